@@ -1,6 +1,6 @@
 # The few compound commands. Everything else is plain cargo.
 
-.PHONY: demo test conformance plugins generated evidence bench bench-quick setup check chaos fuzz mutants simulation
+.PHONY: demo test test-fast conformance plugins generated evidence bench bench-quick setup check chaos fuzz mutants simulation
 
 # Three nodes, a killed leader, a hot swap, and a verdict. About a minute
 # after the first build.
@@ -11,11 +11,20 @@ demo:
 # Everything that the project proves about itself, on SQLite, PostgreSQL, MariaDB, a
 # local directory and an S3 server on loopback. Most tests wait for processes
 # and clocks more than they compute, so four run on each core.
-test: export RUST_TEST_THREADS ?= $(shell echo $$((4 * $$(getconf _NPROCESSORS_ONLN))))
+test test-fast: export RUST_TEST_THREADS ?= $(shell echo $$((4 * $$(getconf _NPROCESSORS_ONLN))))
 test:
 	@.ci/setup test
 	cargo test --workspace --no-fail-fast
 	cargo test --manifest-path plugins/Cargo.toml --features kv-ttl/next
+
+# The short loop: unit, property, conformance and SQLite tests, and a few simulation
+# seeds. Needs only Rust. Every line builds the whole workspace, so that all share one
+# set of features and nothing is compiled twice.
+test-fast: export AEDILE_SIM_SEEDS ?= 12
+test-fast:
+	cargo test --workspace --lib --bins --test captures --test oracle --test simulation
+	cargo test --workspace --test contract -- ::sqlite::
+	cargo test --workspace --test e2e -- dialect coexistence:: upgrade:: --skip postgres --skip mariadb
 
 # Real nodes under load while everything fails, five minutes on each database, with
 # its figures; and 300 clean handovers. Wants an idle machine.
@@ -33,7 +42,7 @@ simulation:
 	AEDILE_SIM_SEEDS= cargo test --release -p aedile-tests-sim --features mutants --test mutants
 
 # The captures in AEDILE_FIXTURES (default: tests/fixtures) against our codec,
-# apply and snapshot.
+# apply and snapshot. AEDILE_DIALECT names the dialect of that directory (default: base).
 conformance:
 	cargo test -p aedile-tests-conformance -- --nocapture
 
