@@ -1,4 +1,4 @@
-//! The 18 commands of the log.
+//! The 18 commands that every dialect has.
 
 use crate::{NodeId, ObjectId, StreamId};
 
@@ -139,7 +139,7 @@ pub enum Command {
         /// The stream's new epoch.
         epoch: i64,
     },
-    /// Type 3: the stream's start offset moves up. Marks no object.
+    /// Type 3: the stream's start offset moves up. Only `retention` marks objects.
     TrimStream {
         /// The node that asks.
         node: NodeId,
@@ -283,6 +283,35 @@ pub enum Command {
 }
 
 impl Command {
+    /// Whether the command's own fields name the node that sends it.
+    pub const fn names_sender(&self) -> bool {
+        crate::codec::names_sender(self.code())
+    }
+
+    /// The type byte.
+    pub(crate) const fn code(&self) -> u8 {
+        match self {
+            Self::CreateStream { .. } => 1,
+            Self::OpenStream { .. } => 2,
+            Self::TrimStream { .. } => 3,
+            Self::CloseStream { .. } => 4,
+            Self::DeleteStream { .. } => 5,
+            Self::PrepareObject { .. } => 6,
+            Self::CommitStreamSetObject { .. } => 7,
+            Self::CompactStreamObject { .. } => 8,
+            Self::ExpirePreparedObjects { .. } => 9,
+            Self::RegisterNode { .. } => 10,
+            Self::CleanDestroyedObjects { .. } => 11,
+            Self::PutKv { .. } => 12,
+            Self::PutKvIfAbsent { .. } => 13,
+            Self::DeleteKv { .. } => 14,
+            Self::TransferStream { .. } => 15,
+            Self::CompleteTransfer { .. } => 16,
+            Self::CreateStreams { .. } => 17,
+            Self::PlaceStream { .. } => 18,
+        }
+    }
+
     /// The command's name as PicoMQ prints it.
     pub const fn name(&self) -> &'static str {
         match self {

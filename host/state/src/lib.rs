@@ -26,7 +26,8 @@
 //!
 //! In reading order: `command` and `codec` (what a row holds), `outcome` (what
 //! is answered), `records`, `map` and `state` (what is known), `apply` (the rules, a
-//! file per family), `snapshot`, `succession`, `query`.
+//! file per family), `snapshot`, `succession`, `query`. A [`Dialect`] selects layouts and
+//! rules, `detect` finds it, and [`Registry`] reads stream names.
 //!
 //! ```
 //! use aedile_state::{Changes, Command, NodeId, State, StreamId, Value, codec};
@@ -59,11 +60,15 @@
 mod apply;
 pub mod codec;
 mod command;
+mod detect;
+mod dialect;
+mod entry;
 mod ids;
 mod map;
 mod outcome;
 mod query;
 mod records;
+mod registry;
 mod snapshot;
 mod state;
 mod succession;
@@ -74,11 +79,15 @@ pub use codec::DecodeError;
 pub use command::{
     Command, CommitRange, CommitRequest, CommitStreamObject, CompactRequest, Operation,
 };
+pub use dialect::{Dialect, DialectSet, UnknownDialect};
+pub use entry::{Action, Entry, Registration, Sender};
 pub use ids::{NOOP, NodeId, ObjectId, StreamId};
 pub use outcome::{Applied, Changes, Outcome, Rejection, Value};
 pub use query::Counts;
 pub use records::{
-    Node, ObjectKind, ObjectRef, Range, Ranges, Stream, StreamState, bucket, is_composite,
+    Node, NodeDetails, ObjectKind, ObjectRef, Range, Ranges, Stream, StreamState, bucket,
+    is_composite,
 };
+pub use registry::{PICOMQ_PREFIXES, Registry};
 pub(crate) use state::NEVER_OPENED;
 pub use state::State;

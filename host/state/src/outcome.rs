@@ -89,6 +89,9 @@ pub enum Rejection {
         /// What did not fit.
         what: &'static str,
     },
+    /// Code 7: no live node with slots can take the stream.
+    #[error("no live node can take the stream")]
+    NoLiveNode,
 }
 
 impl Rejection {
@@ -101,6 +104,7 @@ impl Rejection {
             Self::ExpiredEpoch { .. } => 4,
             Self::NodeEpochMismatch { .. } => 5,
             Self::Redundant => 6,
+            Self::NoLiveNode => 7,
             Self::Unexpected { .. } => 99,
         }
     }

@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::ops::Bound::{Excluded, Included, Unbounded};
 
-use crate::records::{Node, ObjectKind, ObjectRef, Range, Ranges, Stream, is_composite};
+use crate::records::{
+    Node, NodeDetails, ObjectKind, ObjectRef, Range, Ranges, Stream, is_composite,
+};
 use crate::state::{State, StreamObject, StreamObjectKey, StreamRow, StreamSetObject};
 use crate::{NodeId, ObjectId, Operation, StreamId};
 
@@ -102,7 +104,7 @@ impl State {
             stream_objects: self.stream_objects.len(),
             composites: self.composites.len(),
             live_bytes: self.live_bytes,
-            marks: self.marks.len(),
+            marks: self.marks.len() - self.disputed_marks(),
             keys: self.kv.len(),
             transfers: self.transfers.len(),
         }
@@ -138,14 +140,48 @@ impl State {
 
     /// A node's row.
     pub fn node(&self, id: NodeId) -> Option<&Node> {
-        self.nodes.get(&id)
+        self.nodes.get(&id).map(|row| &row.node)
+    }
+
+    /// What later dialects record of a node.
+    pub fn node_details(&self, id: NodeId) -> Option<&NodeDetails> {
+        self.nodes.get(&id).map(|row| &row.details)
+    }
+
+    /// A node's row, unless the node is fenced.
+    pub fn live_node(&self, id: NodeId) -> Option<&Node> {
+        self.nodes
+            .get(&id)
+            .filter(|row| !row.details.fenced)
+            .map(|row| &row.node)
+    }
+
+    /// The nodes that are not fenced, in the order of their ids.
+    pub fn live_nodes(&self) -> impl Iterator<Item = (NodeId, &Node)> + '_ {
+        self.nodes
+            .iter()
+            .filter(|(_, row)| !row.details.fenced)
+            .map(|(&id, row)| (id, &row.node))
+    }
+
+    /// The next producer id to allocate.
+    pub fn next_producer_id(&self) -> u64 {
+        self.next_producer_id
+    }
+
+    /// A stream's epochs in order, each with the offset at which it began.
+    /// Empty in dialects without senders.
+    pub fn stream_epochs(&self, stream: StreamId) -> impl Iterator<Item = (i64, u64)> + '_ {
+        self.epochs
+            .range((stream, i64::MIN)..=(stream, i64::MAX))
+            .map(|(&(_, epoch), &offset)| (epoch, offset))
     }
 
     /// Nodes in the (signed) order of their ids, after the one given.
     pub fn nodes_after(&self, last: Option<NodeId>) -> impl Iterator<Item = (NodeId, &Node)> + '_ {
         self.nodes
             .range((after(last), Unbounded))
-            .map(|(&id, node)| (id, node))
+            .map(|(&id, row)| (id, &row.node))
     }
 
     /// Streams that nodes have open, in the order of the streams' ids.
@@ -154,6 +190,7 @@ impl State {
     }
 
     /// Streams placed on a node and never opened, in the order of their ids.
+    /// In dialects with senders: every closed stream that has a node.
     pub fn placed_streams(&self) -> impl Iterator<Item = (NodeId, StreamId)> + '_ {
         self.placed.iter()
     }
@@ -170,19 +207,36 @@ impl State {
         if let Some(object) = self.stream_sets.get(&id) {
             return Some(stream_set_object(id, object));
         }
-        self.stream_object_by_id(id)
+        self.stream_object_row(id)
+            .map(|(key, row)| stream_object(&key, row))
     }
 
-    fn stream_object_by_id(&self, object: ObjectId) -> Option<ObjectRef> {
+    /// When a live object's newest data was written, in Unix milliseconds.
+    /// `None` in dialects without retention.
+    pub fn last_write_ms(&self, id: ObjectId) -> Option<i64> {
+        let written = match self.stream_sets.get(&id) {
+            Some(row) => row.retention.as_ref()?.last_write_ms,
+            None => self.stream_object_row(id)?.1.last_write_ms,
+        };
+        self.dialect.has_retention().then_some(written)
+    }
+
+    /// The bytes of each range of a stream-set object. `None` in dialects without retention.
+    pub fn range_sizes(&self, id: ObjectId) -> Option<&[u64]> {
+        Some(&self.stream_sets.get(&id)?.retention.as_ref()?.range_sizes)
+    }
+
+    pub(crate) fn stream_object_row(
+        &self,
+        object: ObjectId,
+    ) -> Option<(StreamObjectKey, &StreamObject)> {
         let &(stream, start_offset) = self.stream_object_ids.get(&object)?;
         let key = StreamObjectKey {
             stream,
             start_offset,
             object,
         };
-        self.stream_objects
-            .get(&key)
-            .map(|object| stream_object(&key, object))
+        self.stream_objects.get(&key).map(|row| (key, row))
     }
 
     /// Whether the catalog holds the object.
@@ -286,14 +340,20 @@ impl State {
     }
 
     /// An object's mark: its place in the destroyed queue and what is to
-    /// happen to its bytes.
+    /// happen to its bytes. [Disputed marks](Self::disputed_marks) are left out.
     pub fn mark(&self, id: ObjectId) -> Option<(u64, Operation)> {
+        self.stored_mark(id)
+            .filter(|&(_, operation)| !self.is_disputed(id, operation))
+    }
+
+    pub(crate) fn stored_mark(&self, id: ObjectId) -> Option<(u64, Operation)> {
         let &seq = self.marked.get(&id)?;
         let &(object, operation) = self.marks.get(&seq)?;
         (object == id).then_some((seq, operation))
     }
 
     /// The destroyed queue in order, after the place given.
+    /// [Disputed marks](Self::disputed_marks) are left out.
     pub fn marks_after(
         &self,
         last: Option<u64>,
@@ -301,6 +361,7 @@ impl State {
         self.marks
             .range((after(last), Unbounded))
             .map(|(&seq, &(object, operation))| (seq, object, operation))
+            .filter(|&(_, object, operation)| !self.is_disputed(object, operation))
     }
 
     /// Live objects whose attributes say that they are composites, by id.

@@ -1,5 +1,6 @@
 //! What the catalog knows of a stream, a node and an object.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::{NodeId, ObjectId, StreamId};
@@ -39,6 +40,20 @@ pub struct Node {
     pub http_address: Arc<str>,
     /// Its share of placed streams; 0 takes none.
     pub slots: u32,
+}
+
+/// What later dialects add to a [`Node`]. Fields that a dialect lacks are empty.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct NodeDetails {
+    /// Where it serves other protocols, by protocol name.
+    pub protocol_addresses: Arc<BTreeMap<String, String>>,
+    /// The location of its write-ahead log. May contain credentials.
+    pub wal: Arc<str>,
+    /// How many heartbeats it has sent.
+    pub heartbeats: u64,
+    /// Whether it has stopped or was declared dead.
+    pub fenced: bool,
 }
 
 /// The kinds of object.

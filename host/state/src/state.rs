@@ -4,9 +4,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::detect::Detection;
 use crate::map::SortedMap;
-use crate::records::{Node, ObjectKind, Range, StreamState};
-use crate::{NodeId, ObjectId, Operation, StreamId};
+use crate::records::{Node, NodeDetails, ObjectKind, Range, StreamState};
+use crate::{Dialect, NodeId, ObjectId, Operation, StreamId};
 
 /// The epoch of a stream that no node has opened yet.
 pub(crate) const NEVER_OPENED: i64 = -1;
@@ -19,6 +20,13 @@ pub(crate) struct StreamRow {
     pub(crate) end_offset: u64,
     pub(crate) state: StreamState,
     pub(crate) node: NodeId,
+}
+
+/// A node's row without its id.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct NodeRow {
+    pub(crate) node: Node,
+    pub(crate) details: NodeDetails,
 }
 
 /// Where a stream object stands: ordered by stream, then offset, then id.
@@ -36,6 +44,8 @@ pub(crate) struct StreamObject {
     pub(crate) size: u64,
     pub(crate) committed_ms: i64,
     pub(crate) data_ms: i64,
+    /// 0 in dialects without retention.
+    pub(crate) last_write_ms: i64,
     pub(crate) attributes: u32,
     /// As the snapshot had it; `apply` only ever writes `Stream`.
     pub(crate) kind: ObjectKind,
@@ -48,10 +58,19 @@ pub(crate) struct StreamSetObject {
     pub(crate) size: u64,
     pub(crate) committed_ms: i64,
     pub(crate) data_ms: i64,
+    /// Only in dialects with retention; the others pay one pointer for it.
+    pub(crate) retention: Option<Arc<RetentionFields>>,
     pub(crate) node: NodeId,
     pub(crate) attributes: u32,
     /// As the snapshot had it; `apply` only ever writes `StreamSet`.
     pub(crate) kind: ObjectKind,
+}
+
+/// What dialects with retention add to a stream-set object.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct RetentionFields {
+    pub(crate) range_sizes: Box<[u64]>,
+    pub(crate) last_write_ms: i64,
 }
 
 /// A set of (stream, node) pairs that also knows how many each node has.
@@ -124,15 +143,22 @@ impl FromIterator<(StreamId, NodeId)> for StreamsByNode {
 /// the snapshot's content and the placement index behind it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct State {
+    /// Selects the rules and the snapshot layout.
+    pub(crate) dialect: Dialect,
+    pub(crate) detection: Detection,
+    pub(crate) next_producer_id: u64,
+    /// The offset at which each stream epoch began; only in dialects with senders.
+    pub(crate) epochs: SortedMap<(StreamId, i64), u64>,
     pub(crate) next_stream_id: u64,
     pub(crate) next_object_id: u64,
     pub(crate) next_destroyed_seq: u64,
     pub(crate) streams: SortedMap<StreamId, StreamRow>,
-    pub(crate) nodes: SortedMap<NodeId, Node>,
+    pub(crate) nodes: SortedMap<NodeId, NodeRow>,
     /// Derived: streams that a node has open.
     pub(crate) opened: StreamsByNode,
     /// Derived: streams placed on a node and never opened. A placement on a
-    /// node registered as −1 stands here and not in the snapshot.
+    /// node registered as −1 stands here and not in the snapshot. In dialects
+    /// with senders: every closed stream that has a node.
     pub(crate) placed: StreamsByNode,
     pub(crate) transfers: SortedMap<StreamId, (NodeId, NodeId)>,
     pub(crate) prepared: SortedMap<ObjectId, i64>,
@@ -153,8 +179,19 @@ pub struct State {
 }
 
 impl State {
-    /// The state of an empty log.
+    /// The state of an empty log. It follows the rules of `base` until
+    /// [`apply_row`](Self::apply_row) detects another dialect.
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// The state of an empty log that is known to be in this dialect.
+    pub fn in_dialect(dialect: Dialect) -> Self {
+        Self::detecting(Some(dialect), true)
+    }
+
+    /// The dialect whose rules and snapshot layout this state follows.
+    pub fn dialect(&self) -> Dialect {
+        self.dialect
     }
 }

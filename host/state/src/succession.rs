@@ -38,12 +38,13 @@ impl State {
             ("destroyed queue", |a, b| {
                 b.marks_after(None)
                     .take_while(|(seq, ..)| *seq < a.next_mark_seq())
-                    .any(|(seq, object, _)| a.mark(object).is_none_or(|(at, _)| at != seq))
+                    .any(|(seq, object, _)| a.stored_mark(object).is_none_or(|(at, _)| at != seq))
             }),
         ];
+        let earlier = self.under(later.dialect);
         checks
             .iter()
-            .find(|(_, contradicts)| contradicts(self, later))
+            .find(|(_, contradicts)| contradicts(&earlier, later))
             .map(|&(section, _)| section)
     }
 }

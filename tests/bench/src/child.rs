@@ -81,7 +81,7 @@ pub async fn run(task: Task, input: &str) -> anyhow::Result<()> {
     let start = clock.boot();
     let (seconds, objects, resident) = match task {
         Task::Decode => {
-            let state = State::decode_snapshot(&payload)?;
+            let state = State::new().restore(&payload)?;
             told(&clock, start, before, &state)?
         }
         Task::Open => {

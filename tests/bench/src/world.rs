@@ -1,8 +1,8 @@
 //! Logs and catalogs to measure with, built by the log's own commands.
 
 use aedile_state::{
-    Command, CommitRange, CommitRequest, CommitStreamObject, NOOP, NodeId, ObjectId, State,
-    StreamId, Value, codec,
+    Command, CommitRange, CommitRequest, CommitStreamObject, Dialect, NOOP, NodeId, ObjectId,
+    State, StreamId, Value, codec,
 };
 
 /// The node that every command comes from.
@@ -26,8 +26,17 @@ pub(crate) struct World {
 impl World {
     /// An empty cluster with one node.
     pub(crate) fn new() -> Self {
+        Self::in_dialect(Dialect::Base)
+    }
+
+    fn in_dialect(dialect: Dialect) -> Self {
+        // As after the first row of a log, which rules out the other layouts.
+        let mut state = State::new();
+        state
+            .narrow([dialect].into_iter().collect())
+            .expect("no dialect is configured");
         let mut world = Self {
-            state: State::new(),
+            state,
             commands: Vec::new(),
             keep: true,
         };
@@ -173,13 +182,17 @@ impl World {
 
 /// A catalog of so many streams and objects: half of these are stream objects,
 /// half stream-set objects of three ranges, as the streams take turns.
-pub(crate) fn catalog(streams: usize, objects: usize) -> State {
-    grown(streams, objects).0.state
+pub(crate) fn catalog(dialect: Dialect, streams: usize, objects: usize) -> State {
+    grow(World::in_dialect(dialect), streams, objects).0.state
 }
 
 /// The same, to go on with, and its streams.
 pub(crate) fn grown(streams: usize, objects: usize) -> (World, Vec<StreamId>) {
-    let mut world = World::of_state_only();
+    grow(World::of_state_only(), streams, objects)
+}
+
+fn grow(mut world: World, streams: usize, objects: usize) -> (World, Vec<StreamId>) {
+    world.keep = false;
     let streams: Vec<_> = (0..streams.max(4)).map(|_| world.stream()).collect();
     let mut turn = streams.iter().copied().cycle();
     let mut next = |count| -> Vec<StreamId> { turn.by_ref().take(count).collect() };

@@ -48,6 +48,7 @@ macro_rules! targets {
 targets! {
     row, 10_000, 2048;
     snapshot, 5_000, 4096;
+    dialect, 10_000, 4096;
     apply, 300, 1024;
     control, 5_000, 2048;
     config, 5_000, 2048;

@@ -26,7 +26,8 @@ type Decoder = fn(&[u8]);
 /// The only test of this program: it measures the process.
 #[test]
 fn a_declared_length_takes_no_memory() {
-    let decoders: [(&str, Decoder); 2] = [
+    let decoders: [(&str, Decoder); 3] = [
+        ("dialect", target("dialect").run),
         ("row", |input| {
             let _ = (decode_batch(input), decode_command(input));
         }),

@@ -3,18 +3,32 @@
 //! then: an overlay of what the request itself has changed so far.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use super::{changed_if, unexpected};
 use crate::command::{CommitRequest, CommitStreamObject};
 use crate::records::{ObjectKind, Range};
-use crate::state::{State, StreamObject, StreamObjectKey, StreamRow, StreamSetObject};
-use crate::{NOOP, NodeId, ObjectId, Operation, Outcome, Rejection, StreamId, Value};
+use crate::state::{
+    RetentionFields, State, StreamObject, StreamObjectKey, StreamRow, StreamSetObject,
+};
+use crate::{Dialect, NOOP, NodeId, ObjectId, Operation, Outcome, Rejection, StreamId, Value};
 
 impl State {
     pub(super) fn commit(&mut self, node: NodeId, now_ms: i64, request: &CommitRequest) -> Outcome {
         self.check_not_committed(request)?;
         let data_ms = self.oldest_data(now_ms, &request.compacted)?;
         let ends = self.check_commit(request)?;
+        let sources = request
+            .compacted
+            .iter()
+            .filter_map(|id| self.stream_sets.get(id)?.retention.as_ref());
+        let last_write_ms =
+            self.inherited_write(sources.map(|source| source.last_write_ms), now_ms);
+        let times = Times {
+            committed_ms: now_ms,
+            data_ms,
+            last_write_ms,
+        };
 
         for &object in &request.compacted {
             self.remove_stream_set(object);
@@ -27,11 +41,12 @@ impl State {
         }
         if request.object != NOOP {
             self.end_reservation(request.object);
-            self.insert_stream_set(request.object, stream_set(node, now_ms, data_ms, request));
+            let object = stream_set(self.dialect, node, times, request);
+            self.insert_stream_set(request.object, object);
         }
         for object in &request.stream_objects {
             self.end_reservation(object.object);
-            let (key, object) = stream_object(now_ms, data_ms, object);
+            let (key, object) = stream_object(times, object);
             self.insert_stream_object(key, object);
         }
         // Whatever was accepted and is not empty changed something: a new
@@ -40,6 +55,15 @@ impl State {
             && request.stream_objects.is_empty()
             && request.compacted.is_empty();
         Ok(changed_if(!empty, Value::Unit))
+    }
+
+    /// The last write time of a new object: the latest of its sources, or else now.
+    pub(super) fn inherited_write(&self, sources: impl Iterator<Item = i64>, now_ms: i64) -> i64 {
+        if self.dialect.has_retention() {
+            sources.max().unwrap_or(now_ms)
+        } else {
+            0
+        }
     }
 
     fn check_not_committed(&self, request: &CommitRequest) -> Result<(), Rejection> {
@@ -149,8 +173,28 @@ pub(super) fn check_within(row: StreamRow, start: u64, end: u64) -> Result<(), R
     Ok(())
 }
 
-fn stream_set(node: NodeId, now_ms: i64, data_ms: i64, request: &CommitRequest) -> StreamSetObject {
+/// The timestamps that all objects of one commit share.
+#[derive(Clone, Copy)]
+struct Times {
+    committed_ms: i64,
+    data_ms: i64,
+    last_write_ms: i64,
+}
+
+fn stream_set(
+    dialect: Dialect,
+    node: NodeId,
+    times: Times,
+    request: &CommitRequest,
+) -> StreamSetObject {
+    let sizes = request.ranges.iter().map(|range| range.size);
     StreamSetObject {
+        retention: dialect.has_retention().then(|| {
+            Arc::new(RetentionFields {
+                range_sizes: sizes.collect(),
+                last_write_ms: times.last_write_ms,
+            })
+        }),
         ranges: request
             .ranges
             .iter()
@@ -161,19 +205,15 @@ fn stream_set(node: NodeId, now_ms: i64, data_ms: i64, request: &CommitRequest) 
             })
             .collect(),
         size: request.object_size,
-        committed_ms: now_ms,
-        data_ms,
+        committed_ms: times.committed_ms,
+        data_ms: times.data_ms,
         node,
         attributes: request.attributes,
         kind: ObjectKind::StreamSet,
     }
 }
 
-fn stream_object(
-    now_ms: i64,
-    data_ms: i64,
-    object: &CommitStreamObject,
-) -> (StreamObjectKey, StreamObject) {
+fn stream_object(times: Times, object: &CommitStreamObject) -> (StreamObjectKey, StreamObject) {
     let key = StreamObjectKey {
         stream: object.stream,
         start_offset: object.start_offset,
@@ -182,8 +222,9 @@ fn stream_object(
     let row = StreamObject {
         end_offset: object.end_offset,
         size: object.object_size,
-        committed_ms: now_ms,
-        data_ms,
+        committed_ms: times.committed_ms,
+        data_ms: times.data_ms,
+        last_write_ms: times.last_write_ms,
         attributes: object.attributes,
         kind: ObjectKind::Stream,
     };

@@ -22,7 +22,13 @@ impl State {
                 start_offset: request.start_offset,
                 object,
             };
-            self.insert_stream_object(key, new_object(now_ms, request));
+            let sources = request
+                .sources
+                .iter()
+                .filter_map(|&id| self.stream_object_row(id));
+            let last_write_ms =
+                self.inherited_write(sources.map(|(_, row)| row.last_write_ms), now_ms);
+            self.insert_stream_object(key, new_object(now_ms, last_write_ms, request));
             changed = true;
         }
         for source in &request.sources {
@@ -80,18 +86,19 @@ impl State {
         }
         queued != self.next_destroyed_seq
             || before.iter().any(|(&source, &known)| {
-                self.mark(source)
+                self.stored_mark(source)
                     .is_none_or(|(_, operation)| operation != known)
             })
     }
 }
 
-fn new_object(now_ms: i64, request: &CompactRequest) -> StreamObject {
+fn new_object(now_ms: i64, last_write_ms: i64, request: &CompactRequest) -> StreamObject {
     StreamObject {
         end_offset: request.end_offset,
         size: request.object_size,
         committed_ms: now_ms,
         data_ms: now_ms,
+        last_write_ms,
         attributes: request.attributes,
         kind: ObjectKind::Stream,
     }

@@ -4,13 +4,22 @@ use std::sync::Arc;
 
 use super::{changed, changed_if, unchanged};
 use crate::state::State;
-use crate::{Applied, Value};
+use crate::{Applied, Rejection, Value};
 
 fn bytes(value: &[u8]) -> Value {
     Value::Bytes(Some(value.to_vec()))
 }
 
 impl State {
+    /// A conditional write is redundant unless the key has the expected value.
+    pub(super) fn check_value(&self, key: &str, expected: &[u8]) -> Result<(), Rejection> {
+        if self.kv_get(key) == Some(expected) {
+            Ok(())
+        } else {
+            Err(Rejection::Redundant)
+        }
+    }
+
     pub(super) fn put_kv(&mut self, key: &str, value: &[u8]) -> Applied {
         let differs = self.kv.get(key).is_none_or(|known| **known != *value);
         if differs {

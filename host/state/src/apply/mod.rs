@@ -13,14 +13,61 @@ mod streams;
 mod transfers;
 
 use crate::state::{State, StreamRow};
-use crate::{Applied, Changes, Command, NodeId, Outcome, Rejection, StreamId, Value};
+use crate::{
+    Action, Applied, Changes, Command, Entry, NodeId, Outcome, Registration, Rejection, Sender,
+    StreamId, Value,
+};
 
 impl State {
     /// Applies one command. On an error the state is as before.
     ///
     /// The same state and command give the same state and answer everywhere,
-    /// PicoMQ included.
+    /// PicoMQ included. A command that names no sender is assumed to have a live one.
     pub fn apply(&mut self, command: &Command) -> Outcome {
+        if let Some(alternative) = &mut self.detection.alternative {
+            let _ = alternative.apply(command);
+        }
+        self.apply_command(command)
+    }
+
+    /// Applies one entry of a log row. On an error the state is as before.
+    pub fn apply_entry(&mut self, entry: &Entry) -> Outcome {
+        if let Some(alternative) = &mut self.detection.alternative {
+            let _ = alternative.apply_entry(entry);
+        }
+        if let Some(Sender { node, epoch }) = entry.sender {
+            self.check_node(node, epoch)?;
+        }
+        match &entry.action {
+            Action::Common(command) => self.apply_command(command),
+            Action::RegisterNode(registration) => self.register_node(registration),
+            Action::PlaceStreamOn { stream, target } => {
+                self.place_on_live_node(*stream, Some(*target))
+            }
+            Action::DeleteKvIfMatches { key, expected } => {
+                self.check_value(key, expected)?;
+                Ok(self.delete_kv(key))
+            }
+            Action::PutKvIfMatches {
+                key,
+                expected,
+                value,
+            } => {
+                self.check_value(key, expected)?;
+                Ok(self.put_kv(key, value))
+            }
+            Action::AllocateProducerIds { count } => self.allocate_producer_ids(*count),
+            Action::Heartbeat => {
+                self.heartbeat(entry.sender.map_or(NodeId::NONE, |sender| sender.node))
+            }
+            Action::FenceNode { target, heartbeats } => {
+                self.fence_node(entry.sender, *target, *heartbeats)
+            }
+            Action::SetNodeSlots { target, slots } => self.set_node_slots(*target, *slots),
+        }
+    }
+
+    fn apply_command(&mut self, command: &Command) -> Outcome {
         match *command {
             Command::CreateStream { node, node_epoch } => {
                 self.check_node(node, node_epoch)?;
@@ -51,7 +98,7 @@ impl State {
                 new_start_offset,
             } => {
                 self.check_node(node, node_epoch)?;
-                self.trim_stream(stream, epoch, new_start_offset)
+                self.trim_stream(node, stream, epoch, new_start_offset)
             }
             Command::CloseStream {
                 node,
@@ -60,7 +107,7 @@ impl State {
                 epoch,
             } => {
                 self.check_node(node, node_epoch)?;
-                self.close_stream(stream, epoch)
+                self.close_stream(node, stream, epoch)
             }
             Command::DeleteStream {
                 node,
@@ -69,7 +116,10 @@ impl State {
                 epoch,
             } => {
                 self.check_node(node, node_epoch)?;
-                self.delete_stream(stream, epoch)
+                self.delete_stream(node, stream, epoch)
+            }
+            Command::PlaceStream { stream } if self.dialect.has_senders() => {
+                self.place_on_live_node(stream, None)
             }
             Command::PlaceStream { stream } => self.place_stream(stream),
             Command::TransferStream { stream, from, to } => self.transfer_stream(stream, from, to),
@@ -79,7 +129,13 @@ impl State {
                 node_epoch,
                 ref http_address,
                 slots,
-            } => self.register_node(node, node_epoch, http_address, slots),
+            } => {
+                let identity = Sender {
+                    node,
+                    epoch: node_epoch,
+                };
+                self.register_node(&Registration::new(identity, http_address, slots))
+            }
             Command::PrepareObject {
                 node,
                 node_epoch,
@@ -118,7 +174,7 @@ impl State {
 
     /// A node may ask for something only at the epoch that it registered.
     fn check_node(&self, node: NodeId, epoch: i64) -> Result<(), Rejection> {
-        match self.nodes.get(&node) {
+        match self.live_node(node) {
             Some(known) if known.epoch == epoch => Ok(()),
             _ => Err(Rejection::NodeEpochMismatch { node }),
         }

@@ -3,7 +3,7 @@
 
 use super::{changed, unchanged, unexpected};
 use crate::records::StreamState;
-use crate::state::{State, StreamRow};
+use crate::state::State;
 use crate::{NodeId, Outcome, Rejection, StreamId, Value};
 
 impl State {
@@ -24,7 +24,7 @@ impl State {
         if from == to {
             return unexpected("a transfer needs two nodes");
         }
-        if self.nodes.get(&to).is_none_or(|node| node.slots < 1) {
+        if self.live_node(to).is_none_or(|node| node.slots < 1) {
             return Err(Rejection::NodeEpochMismatch { node: to });
         }
         if row.state != StreamState::Opened || row.node != from {
@@ -45,7 +45,7 @@ impl State {
         if row.epoch != epoch {
             return Err(Rejection::ExpiredEpoch { stream, epoch });
         }
-        self.streams.insert(stream, StreamRow { node: to, ..row });
+        self.assign_closed(stream, row, to);
         self.transfers.remove(&stream);
         Ok(changed(Value::Unit))
     }

@@ -15,6 +15,14 @@ const RESERVE: usize = 256;
 
 /// The commands of one log row's payload.
 pub fn decode_batch(payload: &[u8]) -> Result<Vec<Command>, DecodeError> {
+    batch(payload, body)
+}
+
+/// The items of a row, each decoded by `item`.
+pub(super) fn batch<T>(
+    payload: &[u8],
+    item: impl Fn(&mut Reader<'_>) -> Result<T, DecodeError>,
+) -> Result<Vec<T>, DecodeError> {
     let mut reader = Reader::new(payload);
     reader.version()?;
     let declared = reader.u32("command count cut short")?;
@@ -24,7 +32,7 @@ pub fn decode_batch(payload: &[u8]) -> Result<Vec<Command>, DecodeError> {
             .min(RESERVE),
     );
     for _ in 0..declared {
-        commands.push(body(&mut reader)?);
+        commands.push(item(&mut reader)?);
     }
     reader.end()?;
     Ok(commands)
@@ -39,15 +47,15 @@ pub fn decode_command(payload: &[u8]) -> Result<Command, DecodeError> {
     Ok(command)
 }
 
-fn node(reader: &mut Reader<'_>) -> Result<NodeId, DecodeError> {
+pub(super) fn node(reader: &mut Reader<'_>) -> Result<NodeId, DecodeError> {
     reader.i32("node id cut short").map(NodeId)
 }
 
-fn node_epoch(reader: &mut Reader<'_>) -> Result<i64, DecodeError> {
+pub(super) fn node_epoch(reader: &mut Reader<'_>) -> Result<i64, DecodeError> {
     reader.i64("node epoch cut short")
 }
 
-fn stream(reader: &mut Reader<'_>) -> Result<StreamId, DecodeError> {
+pub(super) fn stream(reader: &mut Reader<'_>) -> Result<StreamId, DecodeError> {
     reader.u64("stream id cut short").map(StreamId)
 }
 
@@ -79,15 +87,15 @@ fn attributes(reader: &mut Reader<'_>) -> Result<u32, DecodeError> {
     reader.u32("attributes cut short")
 }
 
-fn count(reader: &mut Reader<'_>) -> Result<u32, DecodeError> {
+pub(super) fn count(reader: &mut Reader<'_>) -> Result<u32, DecodeError> {
     reader.u32("count cut short")
 }
 
-fn key(reader: &mut Reader<'_>) -> Result<String, DecodeError> {
+pub(super) fn key(reader: &mut Reader<'_>) -> Result<String, DecodeError> {
     reader.text("key cut short or not UTF-8").map(str::to_owned)
 }
 
-fn value(reader: &mut Reader<'_>) -> Result<Vec<u8>, DecodeError> {
+pub(super) fn value(reader: &mut Reader<'_>) -> Result<Vec<u8>, DecodeError> {
     reader.blob("value cut short").map(<[u8]>::to_vec)
 }
 
@@ -116,7 +124,13 @@ fn operation(reader: &mut Reader<'_>) -> Result<Operation, DecodeError> {
 }
 
 fn body(reader: &mut Reader<'_>) -> Result<Command, DecodeError> {
-    Ok(match reader.u8("command type cut short")? {
+    fields(reader.u8("command type cut short")?, reader)
+}
+
+/// The command of this type, from the bytes after the type and the sender.
+#[inline]
+pub(super) fn fields(code: u8, reader: &mut Reader<'_>) -> Result<Command, DecodeError> {
+    Ok(match code {
         1 => Command::CreateStream {
             node: node(reader)?,
             node_epoch: node_epoch(reader)?,

@@ -33,16 +33,16 @@ pub(crate) fn put_blob(out: &mut Vec<u8>, bytes: &[u8]) {
     out.extend_from_slice(bytes);
 }
 
-fn put_node(out: &mut Vec<u8>, node: NodeId, epoch: i64) {
+pub(super) fn put_node(out: &mut Vec<u8>, node: NodeId, epoch: i64) {
     out.extend_from_slice(&node.0.to_le_bytes());
     out.extend_from_slice(&epoch.to_le_bytes());
 }
 
-fn put_u32(out: &mut Vec<u8>, value: u32) {
+pub(super) fn put_u32(out: &mut Vec<u8>, value: u32) {
     out.extend_from_slice(&value.to_le_bytes());
 }
 
-fn put_u64(out: &mut Vec<u8>, value: u64) {
+pub(super) fn put_u64(out: &mut Vec<u8>, value: u64) {
     out.extend_from_slice(&value.to_le_bytes());
 }
 
@@ -58,18 +58,22 @@ fn put_ids(out: &mut Vec<u8>, ids: &[ObjectId]) {
     }
 }
 
-fn put_stream(out: &mut Vec<u8>, code: u8, node: NodeId, epochs: (i64, i64), stream: StreamId) {
+fn put_stream(out: &mut Vec<u8>, node: NodeId, epochs: (i64, i64), stream: StreamId) {
     let (node_epoch, epoch) = epochs;
-    out.push(code);
     put_node(out, node, node_epoch);
     put_u64(out, stream.0);
     put_i64(out, epoch);
 }
 
 fn body(out: &mut Vec<u8>, command: &Command) {
+    out.push(command.code());
+    fields(out, command);
+}
+
+/// Appends what follows the type byte and the sender.
+pub(super) fn fields(out: &mut Vec<u8>, command: &Command) {
     match command {
         Command::CreateStream { node, node_epoch } => {
-            out.push(1);
             put_node(out, *node, *node_epoch);
         }
         Command::OpenStream {
@@ -78,7 +82,7 @@ fn body(out: &mut Vec<u8>, command: &Command) {
             stream,
             epoch,
         } => {
-            put_stream(out, 2, *node, (*node_epoch, *epoch), *stream);
+            put_stream(out, *node, (*node_epoch, *epoch), *stream);
         }
         Command::TrimStream {
             node,
@@ -87,7 +91,7 @@ fn body(out: &mut Vec<u8>, command: &Command) {
             epoch,
             new_start_offset,
         } => {
-            put_stream(out, 3, *node, (*node_epoch, *epoch), *stream);
+            put_stream(out, *node, (*node_epoch, *epoch), *stream);
             put_u64(out, *new_start_offset);
         }
         Command::CloseStream {
@@ -96,7 +100,7 @@ fn body(out: &mut Vec<u8>, command: &Command) {
             stream,
             epoch,
         } => {
-            put_stream(out, 4, *node, (*node_epoch, *epoch), *stream);
+            put_stream(out, *node, (*node_epoch, *epoch), *stream);
         }
         Command::DeleteStream {
             node,
@@ -104,7 +108,7 @@ fn body(out: &mut Vec<u8>, command: &Command) {
             stream,
             epoch,
         } => {
-            put_stream(out, 5, *node, (*node_epoch, *epoch), *stream);
+            put_stream(out, *node, (*node_epoch, *epoch), *stream);
         }
         Command::PrepareObject {
             node,
@@ -113,7 +117,6 @@ fn body(out: &mut Vec<u8>, command: &Command) {
             ttl_ms,
             now_ms,
         } => {
-            out.push(6);
             put_node(out, *node, *node_epoch);
             put_u32(out, *count);
             put_i64(out, *ttl_ms);
@@ -125,7 +128,6 @@ fn body(out: &mut Vec<u8>, command: &Command) {
             now_ms,
             request,
         } => {
-            out.push(7);
             put_node(out, *node, *node_epoch);
             put_i64(out, *now_ms);
             commit(out, request);
@@ -136,13 +138,11 @@ fn body(out: &mut Vec<u8>, command: &Command) {
             now_ms,
             request,
         } => {
-            out.push(8);
             put_node(out, *node, *node_epoch);
             put_i64(out, *now_ms);
             compact(out, request);
         }
         Command::ExpirePreparedObjects { now_ms } => {
-            out.push(9);
             put_i64(out, *now_ms);
         }
         Command::RegisterNode {
@@ -151,37 +151,30 @@ fn body(out: &mut Vec<u8>, command: &Command) {
             http_address,
             slots,
         } => {
-            out.push(10);
             put_node(out, *node, *node_epoch);
             put_blob(out, http_address.as_bytes());
             put_u32(out, *slots);
         }
         Command::CleanDestroyedObjects { objects } => {
-            out.push(11);
             put_ids(out, objects);
         }
         Command::PutKv { key, value } => {
-            out.push(12);
             put_blob(out, key.as_bytes());
             put_blob(out, value);
         }
         Command::PutKvIfAbsent { key, value } => {
-            out.push(13);
             put_blob(out, key.as_bytes());
             put_blob(out, value);
         }
         Command::DeleteKv { key } => {
-            out.push(14);
             put_blob(out, key.as_bytes());
         }
         Command::TransferStream { stream, from, to } => {
-            out.push(15);
             put_u64(out, stream.0);
             out.extend_from_slice(&from.0.to_le_bytes());
             out.extend_from_slice(&to.0.to_le_bytes());
         }
         Command::CompleteTransfer { stream, epoch } => {
-            out.push(16);
             put_u64(out, stream.0);
             put_i64(out, *epoch);
         }
@@ -190,12 +183,10 @@ fn body(out: &mut Vec<u8>, command: &Command) {
             node_epoch,
             count,
         } => {
-            out.push(17);
             put_node(out, *node, *node_epoch);
             put_u32(out, *count);
         }
         Command::PlaceStream { stream } => {
-            out.push(18);
             put_u64(out, stream.0);
         }
     }

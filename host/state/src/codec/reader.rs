@@ -1,6 +1,8 @@
 //! A cursor over a payload. Every read is checked; no length that the payload
 //! declares decides an allocation beyond the bytes that are there.
 
+use std::collections::BTreeMap;
+
 use super::DecodeError;
 
 #[derive(Clone, Debug)]
@@ -85,6 +87,16 @@ impl<'a> Reader<'a> {
         let start = self.at;
         let bytes = self.blob(what)?;
         std::str::from_utf8(bytes).map_err(|_| DecodeError::Corrupt { at: start, what })
+    }
+
+    /// A map of strings, in any order; of two equal keys the later one counts.
+    pub(crate) fn text_map(&mut self) -> Result<BTreeMap<String, String>, DecodeError> {
+        const WHAT: &str = "map cut short or not UTF-8";
+        let mut map = BTreeMap::new();
+        for _ in 0..self.u32(WHAT)? {
+            map.insert(self.text(WHAT)?.to_owned(), self.text(WHAT)?.to_owned());
+        }
+        Ok(map)
     }
 
     /// A declared element count of which each takes at least `smallest` bytes.

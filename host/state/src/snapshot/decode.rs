@@ -5,27 +5,39 @@ use std::sync::Arc;
 
 use crate::codec::{DecodeError, Reader};
 use crate::map::SortedMap;
-use crate::records::{Node, ObjectKind, Range, StreamState};
-use crate::state::{State, StreamObject, StreamObjectKey, StreamRow, StreamSetObject};
-use crate::{NodeId, ObjectId, Operation, StreamId};
+use crate::records::{Node, NodeDetails, ObjectKind, Range, StreamState};
+use crate::state::{
+    NodeRow, RetentionFields, State, StreamObject, StreamObjectKey, StreamRow, StreamSetObject,
+};
+use crate::{Dialect, NodeId, ObjectId, Operation, StreamId};
 
-pub(super) fn decode(payload: &[u8]) -> Result<State, DecodeError> {
+pub(super) fn decode(dialect: Dialect, payload: &[u8]) -> Result<State, DecodeError> {
     let mut reader = Reader::new(payload);
     let reader = &mut reader;
     reader.version()?;
     let mut state = State {
         next_stream_id: reader.u64("next stream id cut short")?,
         streams: section(reader, 37, stream)?,
-        nodes: section(reader, 20, node)?,
+        nodes: section(reader, 20, |reader| node(dialect, reader))?,
+        next_producer_id: if dialect.has_protocols() {
+            reader.u64("next producer id cut short")?
+        } else {
+            0
+        },
         next_object_id: reader.u64("next object id cut short")?,
         prepared: section(reader, 16, reservation)?,
-        stream_sets: section(reader, 45, stream_set)?,
-        stream_objects: section(reader, 65, stream_object)?,
+        stream_sets: section(reader, 45, |reader| stream_set(dialect, reader))?,
+        stream_objects: section(reader, 65, |reader| stream_object(dialect, reader))?,
         marks: section(reader, 17, mark)?,
         next_destroyed_seq: reader.u64("next place in the queue cut short")?,
         kv: section(reader, 8, key)?,
         transfers: section(reader, 16, transfer)?,
-        ..State::default()
+        epochs: if dialect.has_senders() {
+            section(reader, 24, epoch)?
+        } else {
+            SortedMap::default()
+        },
+        ..State::in_dialect(dialect)
     };
     reader.end()?;
     state.derive_all();
@@ -69,14 +81,42 @@ fn stream(reader: &mut Reader<'_>) -> Result<(StreamId, StreamRow), DecodeError>
     Ok((id, row))
 }
 
-fn node(reader: &mut Reader<'_>) -> Result<(NodeId, Node), DecodeError> {
+fn node(dialect: Dialect, reader: &mut Reader<'_>) -> Result<(NodeId, NodeRow), DecodeError> {
     let id = NodeId(reader.i32("node id cut short")?);
     let node = Node {
         epoch: reader.i64("node epoch cut short")?,
         http_address: Arc::from(reader.text("address cut short or not UTF-8")?),
         slots: reader.u32("slots cut short")?,
     };
-    Ok((id, node))
+    let mut details = NodeDetails::default();
+    if dialect.has_protocols() {
+        details.protocol_addresses = Arc::new(reader.text_map()?);
+    }
+    if dialect.has_senders() {
+        details.wal = Arc::from(reader.text("WAL location cut short or not UTF-8")?);
+        details.heartbeats = reader.u64("heartbeat count cut short")?;
+        let at = reader.position();
+        details.fenced = match reader.u8("fenced flag cut short")? {
+            0 => false,
+            1 => true,
+            _ => return out_of_range(at, "the fenced flag is neither 0 nor 1"),
+        };
+    }
+    Ok((id, NodeRow { node, details }))
+}
+
+fn epoch(reader: &mut Reader<'_>) -> Result<((StreamId, i64), u64), DecodeError> {
+    let stream = StreamId(reader.u64("stream id cut short")?);
+    let epoch = reader.i64("stream epoch cut short")?;
+    Ok(((stream, epoch), reader.u64("start offset cut short")?))
+}
+
+fn last_write(dialect: Dialect, reader: &mut Reader<'_>) -> Result<i64, DecodeError> {
+    if dialect.has_retention() {
+        reader.i64("last write time cut short")
+    } else {
+        Ok(0)
+    }
 }
 
 fn reservation(reader: &mut Reader<'_>) -> Result<(ObjectId, i64), DecodeError> {
@@ -120,7 +160,10 @@ fn range(reader: &mut Reader<'_>) -> Result<Range, DecodeError> {
     })
 }
 
-fn stream_set(reader: &mut Reader<'_>) -> Result<(ObjectId, StreamSetObject), DecodeError> {
+fn stream_set(
+    dialect: Dialect,
+    reader: &mut Reader<'_>,
+) -> Result<(ObjectId, StreamSetObject), DecodeError> {
     let node = NodeId(reader.i32("node id cut short")?);
     let object = object(reader)?;
     let declared = reader.u32("range count cut short")?;
@@ -129,7 +172,20 @@ fn stream_set(reader: &mut Reader<'_>) -> Result<(ObjectId, StreamSetObject), De
     for _ in 0..count {
         ranges.push(range(reader)?);
     }
+    let mut retention = None;
+    if dialect.has_retention() {
+        let mut range_sizes = vec![0; count].into_boxed_slice();
+        for size in &mut range_sizes {
+            *size = reader.u64("range size cut short")?;
+        }
+        let last_write_ms = last_write(dialect, reader)?;
+        retention = Some(Arc::new(RetentionFields {
+            range_sizes,
+            last_write_ms,
+        }));
+    }
     let row = StreamSetObject {
+        retention,
         ranges: ranges.into(),
         size: object.size,
         committed_ms: object.committed_ms,
@@ -141,7 +197,10 @@ fn stream_set(reader: &mut Reader<'_>) -> Result<(ObjectId, StreamSetObject), De
     Ok((object.id, row))
 }
 
-fn stream_object(reader: &mut Reader<'_>) -> Result<(StreamObjectKey, StreamObject), DecodeError> {
+fn stream_object(
+    dialect: Dialect,
+    reader: &mut Reader<'_>,
+) -> Result<(StreamObjectKey, StreamObject), DecodeError> {
     let object = object(reader)?;
     let at = reader.position();
     if reader.u32("range count cut short")? != 1 {
@@ -154,6 +213,7 @@ fn stream_object(reader: &mut Reader<'_>) -> Result<(StreamObjectKey, StreamObje
         object: object.id,
     };
     let row = StreamObject {
+        last_write_ms: last_write(dialect, reader)?,
         end_offset: range.end_offset,
         size: object.size,
         committed_ms: object.committed_ms,

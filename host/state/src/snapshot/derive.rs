@@ -14,7 +14,8 @@ impl State {
             .map(|(id, row)| (id, row.node))
             .collect();
         self.placed = streams
-            .filter(|(_, row)| row.state == StreamState::Closed && row.epoch == NEVER_OPENED)
+            .filter(|(_, row)| row.state == StreamState::Closed)
+            .filter(|(_, row)| row.epoch == NEVER_OPENED || self.dialect.has_senders())
             .filter(|(_, row)| row.node != NodeId::NONE)
             .map(|(id, row)| (id, row.node))
             .collect();

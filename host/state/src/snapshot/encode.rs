@@ -1,9 +1,9 @@
 //! A state to bytes.
 
 use crate::ObjectId;
-use crate::codec::{VERSION, put_blob, put_len};
+use crate::codec::{Layout, VERSION, put_blob, put_len, put_locations};
 use crate::records::{ObjectKind, Range, StreamState};
-use crate::state::State;
+use crate::state::{NodeRow, State};
 
 /// Bytes of an object apart from its ranges.
 const OBJECT: usize = 8 + 1 + 8 + 4 + 8 + 8 + 4;
@@ -21,6 +21,9 @@ pub(super) fn encode(state: &State) -> Vec<u8> {
     marks(&mut out, state);
     keys(&mut out, state);
     transfers(&mut out, state);
+    if state.dialect.has_senders() {
+        epochs(&mut out, state);
+    }
     out
 }
 
@@ -31,21 +34,23 @@ fn capacity(state: &State) -> usize {
         .iter()
         .map(|(key, value)| 8 + key.len() + value.len())
         .sum();
-    let addresses: usize = state
-        .nodes
-        .iter()
-        .map(|(_, node)| 20 + node.http_address.len())
-        .sum();
+    let mut node_section = Vec::new();
+    nodes(&mut node_section, state);
+    // A size for each range of a stream-set object, and a time for each object.
+    let extra = if state.dialect.has_retention() { 8 } else { 0 };
     let stream_sets: usize = state
         .stream_sets
         .iter()
-        .map(|(_, object)| 4 + OBJECT + object.ranges.len() * RANGE)
+        .map(|(_, object)| 4 + OBJECT + extra + object.ranges.len() * (RANGE + extra))
         .sum();
-    89 + state.streams.len() * 37
-        + addresses
+    let fixed = if state.dialect.has_senders() { 89 } else { 81 };
+    fixed
+        + state.streams.len() * 37
+        + node_section.len()
+        + state.epochs.len() * 24
         + state.prepared.len() * 16
         + stream_sets
-        + state.stream_objects.len() * (OBJECT + RANGE)
+        + state.stream_objects.len() * (OBJECT + RANGE + extra)
         + state.marks.len() * 17
         + texts
         + state.transfers.len() * 16
@@ -107,11 +112,24 @@ fn streams(out: &mut Vec<u8>, state: &State) {
 
 fn nodes(out: &mut Vec<u8>, state: &State) {
     put_count(out, state.nodes.len());
-    for (id, node) in &state.nodes {
+    for (id, NodeRow { node, details }) in &state.nodes {
         out.extend_from_slice(&id.0.to_le_bytes());
         out.extend_from_slice(&node.epoch.to_le_bytes());
         put_blob(out, node.http_address.as_bytes());
         out.extend_from_slice(&node.slots.to_le_bytes());
+        put_locations(
+            out,
+            Layout::of(state.dialect),
+            &details.protocol_addresses,
+            &details.wal,
+        );
+        if state.dialect.has_senders() {
+            put_u64(out, details.heartbeats);
+            out.push(details.fenced.into());
+        }
+    }
+    if state.dialect.has_protocols() {
+        put_u64(out, state.next_producer_id);
     }
 }
 
@@ -172,6 +190,13 @@ fn objects(out: &mut Vec<u8>, state: &State) {
             data_ms: object.data_ms,
         }
         .put(out, &object.ranges);
+        if state.dialect.has_retention() {
+            let fields = object.retention.clone().unwrap_or_default();
+            for &size in &fields.range_sizes {
+                put_u64(out, size);
+            }
+            out.extend_from_slice(&fields.last_write_ms.to_le_bytes());
+        }
     }
     put_count(out, state.stream_objects.len());
     for (key, object) in &state.stream_objects {
@@ -191,6 +216,9 @@ fn objects(out: &mut Vec<u8>, state: &State) {
                 end_offset: object.end_offset,
             }],
         );
+        if state.dialect.has_retention() {
+            out.extend_from_slice(&object.last_write_ms.to_le_bytes());
+        }
     }
 }
 
@@ -221,6 +249,17 @@ fn transfers(out: &mut Vec<u8>, state: &State) {
             .put(stream.0.to_le_bytes())
             .put(from.0.to_le_bytes())
             .put(to.0.to_le_bytes())
+            .end(out);
+    }
+}
+
+fn epochs(out: &mut Vec<u8>, state: &State) {
+    put_count(out, state.epochs.len());
+    for ((stream, epoch), offset) in &state.epochs {
+        Record::<24>::new()
+            .put(stream.0.to_le_bytes())
+            .put(epoch.to_le_bytes())
+            .put(offset.to_le_bytes())
             .end(out);
     }
 }

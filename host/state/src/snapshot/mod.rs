@@ -5,8 +5,8 @@ mod decode;
 mod derive;
 mod encode;
 
-use crate::State;
 use crate::codec::DecodeError;
+use crate::{Dialect, State};
 
 impl State {
     /// The snapshot's payload. Equal states give equal bytes.
@@ -15,11 +15,17 @@ impl State {
     }
 
     /// The state of a snapshot's payload, with all that is derived from it.
+    /// Reads `base`; [`restore`](Self::restore) detects the dialect.
     ///
     /// Accepts what PicoMQ accepts: also lists out of order, which are then in
     /// order when the state is encoded again.
     pub fn decode_snapshot(payload: &[u8]) -> Result<Self, DecodeError> {
-        decode::decode(payload)
+        decode::decode(Dialect::Base, payload)
+    }
+
+    /// Like [`decode_snapshot`](Self::decode_snapshot), in any known dialect.
+    pub fn decode_snapshot_in(dialect: Dialect, payload: &[u8]) -> Result<Self, DecodeError> {
+        decode::decode(dialect, payload)
     }
 }
 
@@ -38,6 +44,8 @@ pub(crate) fn first_difference(a: &State, b: &State) -> Option<&'static str> {
         ("next mark", a.next_destroyed_seq == b.next_destroyed_seq),
         ("keys", a.kv == b.kv),
         ("transfers", a.transfers == b.transfers),
+        ("next producer id", a.next_producer_id == b.next_producer_id),
+        ("stream epochs", a.epochs == b.epochs),
     ];
     sections
         .iter()
@@ -50,6 +58,6 @@ impl State {
     /// `None` if their snapshots are the same bytes. What both states share
     /// still is compared entry by entry: linear in the state's size.
     pub fn first_difference(&self, other: &Self) -> Option<&'static str> {
-        first_difference(self, other)
+        first_difference(&self.under(other.dialect), other)
     }
 }

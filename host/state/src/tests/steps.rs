@@ -70,6 +70,7 @@ impl Steps {
             ..
         } = object;
         let row = StreamObject {
+            last_write_ms: 0,
             end_offset: object.end_offset,
             size: object.object_size,
             committed_ms: self.now_ms,
@@ -158,6 +159,7 @@ impl Steps {
             end_offset: range.end_offset,
         });
         let row = StreamSetObject {
+            retention: None,
             ranges: ranges.collect(),
             size: request.object_size,
             committed_ms: self.now_ms,

@@ -1,5 +1,6 @@
 //! A large catalog: memory, snapshot, cold start.
 
+use aedile_state::Dialect;
 use sqlx::Connection as _;
 use sqlx::sqlite::{SqliteConnectOptions, SqliteConnection};
 
@@ -10,12 +11,24 @@ use crate::{Bar, Context, Figure, Samples, Unit, database, world};
 pub(super) const ABOUT: &str = "1 000 000 objects (half stream objects, half stream-set objects \
 of three ranges) in 100 000 streams, in a SQLite file that holds a snapshot. Each run is a \
 process of its own; its resident memory is the system's word. The baseline of a cold start reads \
-the snapshot's bytes and decodes nothing. PicoMQ needs 362 bytes an object and decodes in 0.7 s.";
+the snapshot's bytes and decodes nothing. PicoMQ needs 362 bytes an object and decodes in 0.7 s. \
+Decoding and cold starts include dialect detection.";
 
 pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
+    let mut all = Vec::new();
+    for dialect in [Dialect::Base, Dialect::NEWEST] {
+        for mut figure in measure(context, dialect).await? {
+            figure.what = format!("{dialect}: {}", figure.what);
+            all.push(figure);
+        }
+    }
+    Ok(all)
+}
+
+async fn measure(context: &Context, dialect: Dialect) -> anyhow::Result<Vec<Figure>> {
     let objects = context.size(1_000_000, 200_000, 800);
     let streams = context.size(100_000, 20_000, 80);
-    let state = world::catalog(streams, objects);
+    let state = world::catalog(dialect, streams, objects);
 
     let mut encode = Samples::default();
     for _ in 0..context.rounds {

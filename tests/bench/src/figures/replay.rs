@@ -1,6 +1,6 @@
 //! Decoding and applying rows of the log.
 
-use aedile_state::{State, StreamId, codec};
+use aedile_state::{State, StreamId};
 
 use crate::measure::{alternate, rate};
 use crate::world::World;
@@ -89,8 +89,8 @@ pub(super) fn replay(
     let mut count = 0;
     let began = context.now();
     for row in rows {
-        for command in codec::decode_batch(row)? {
-            state.apply(&command)?;
+        for entry in state.read_row(row)? {
+            state.apply_entry(&entry)?;
             count += 1;
             if publish {
                 published = state.clone();

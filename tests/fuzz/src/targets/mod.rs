@@ -4,6 +4,7 @@ pub(crate) mod apply;
 pub(crate) mod composite;
 pub(crate) mod config;
 pub(crate) mod control;
+pub(crate) mod dialect;
 pub(crate) mod module;
 pub(crate) mod row;
 pub(crate) mod schedule;
