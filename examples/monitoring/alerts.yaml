@@ -35,6 +35,13 @@ groups:
         annotations:
           summary: "{{ $value }} nodes lead at once: they do not use the same database"
           runbook: docs/operations.md#aediletwolead
+      - alert: AedileHeldDataLost
+        expr: max(aedile_holds_lost) > 0
+        labels:
+          severity: page
+        annotations:
+          summary: Data under a hold has disappeared from the store
+          runbook: docs/operations.md#aedilehelddatalost
       - alert: AedileFrozen
         expr: max(aedile_lease_frozen) == 1
         for: 1h

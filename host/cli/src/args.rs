@@ -15,6 +15,9 @@ use crate::version;
 
 const LOGGING: [Setting; 3] = [s::CONFIG, s::LOG_FORMAT, s::LOG_LEVEL];
 
+/// Taken by every command that reads a log.
+const DIALECT: [Setting; 3] = [s::DIALECT, s::TRUST_DIALECT, s::SENDER_ID];
+
 /// What a node is set up with: `check` looks at all that `run` takes.
 pub(crate) const OF_A_NODE: [Setting; 23] = [
     s::META_URL,
@@ -97,8 +100,11 @@ pub(crate) fn command() -> Command {
 }
 
 fn named(name: &'static str, settings: &[Setting]) -> Command {
+    let opens_log = settings.contains(&s::META_URL) || settings.contains(&s::STATE);
+    let dialect = s::args(&DIALECT).filter(|_| opens_log);
     Command::new(name)
         .args(s::args(settings))
+        .args(dialect.map(|arg| arg.help_heading("PicoMQ format")))
         .args(s::args(&LOGGING))
 }
 
@@ -117,7 +123,7 @@ fn run() -> Command {
             "Examples:\n  \
          aedile run --meta-url sqlite:./pico.db --storage -2@file://./objects\n  \
          aedile run --meta-url postgres://pico@db/pico \\\n      \
-         --storage='-2@s3://records?region=eu-central-1' --take-over\n  \
+         --storage='-2@s3://records?region=eu-central-1'\n  \
          aedile run --until-idle            one pass, then the exit code tells what is left\n  \
          aedile run --plugin-dir plugins.d  with plugins of your own",
         )
@@ -198,7 +204,8 @@ fn lease() -> Command {
                 .about("List all leases: holder, epoch, time left")
                 .long_about(
                     "List all leases: holder, epoch, and the time left by the database's clock. \
-                     `shared` is the one that PicoMQ's nodes contend for too; the others are those \
+                     `shared` elects Aedile's leader, and `PicoMQ` is PicoMQ's row where the two are \
+                     separate; the others are those \
                      that plugins name. A holder of the form node-<id>-<epoch> is a PicoMQ node.",
                 ),
         )
@@ -223,8 +230,9 @@ fn lease() -> Command {
                 .about("Stop all maintenance: no node holds a lease until it is unfrozen")
                 .long_about(
                     "Stop all maintenance of the cluster: no node holds any lease, until `aedile lease \
-                     unfreeze` or the time that --until gives. PicoMQ's own nodes stop their \
-                     maintenance as well; they go on serving. Whoever leads is refused at its next \
+                     unfreeze` or the time that --until gives. Released PicoMQ keeps running its own \
+                     cleaner unless Aedile had taken over its lease; the output says which applies. \
+                     Whoever leads is refused at its next \
                      renewal and stops, at the latest when its lease would have run out. It is the \
                      lease's row that says so: nodes that restart, or start later, heed it too. Every \
                      node tells of it in its log, its status and its metrics.",
@@ -267,6 +275,16 @@ fn log() -> Command {
         .subcommand_required(true)
         .arg_required_else_help(true)
         .disable_help_subcommand(true)
+        .subcommand(
+            named("convert", &[s::META_URL, s::JSON])
+                .about("Convert a log that holds only Aedile's own rows to another dialect")
+                .long_about(
+                    "Convert a log that was written before PicoMQ's first start to the dialect that \
+                     --dialect names, keeping all deployments and settings. Stop every Aedile node \
+                     first. A log that PicoMQ has written to is refused.",
+                )
+                .after_long_help("Example:\n  aedile log convert --dialect retention"),
+        )
         .subcommand(
             named("clear-divergence", &[s::META_URL, s::NODE, s::JSON])
                 .about("Let a node that has diverged from the cluster read the log anew")

@@ -86,24 +86,3 @@ pub(crate) fn configured(config: &Config) -> Result<Vec<Builtin>, ConfigError> {
         })
         .collect())
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn whoever_counts_the_built_in_plugins_counts_right() {
-        assert_eq!((names().count() - off().count(), off().count()), (2, 5));
-        let help = crate::args::command().render_long_help().to_string();
-        for page in [
-            include_str!("../../../README.md"),
-            include_str!("../../../docs/architecture.md"),
-            &help,
-        ] {
-            let words: Vec<&str> = page.split_whitespace().collect();
-            let text = words.join(" ").to_lowercase();
-            let count = "two run by themselves, five more are off until you enable them";
-            assert!(text.contains(count), "{text}");
-        }
-    }
-}

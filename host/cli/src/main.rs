@@ -121,6 +121,7 @@ async fn run(path: &[&str], leaf: &ArgMatches, config: &Config) -> anyhow::Resul
         ["runs", "show"] => commands::runs::show(config, text(leaf, "run")).await,
         ["explain"] => commands::explain::run(config, text(leaf, "object")).await,
         ["log", "clear-divergence"] => commands::log::clear(config).await,
+        ["log", "convert"] => commands::dialect::convert(config).await,
         ["lease", "ls"] => commands::lease::ls(config).await,
         ["lease", "show"] => commands::lease::show(config, leaf).await,
         ["lease", "history"] => commands::lease::history(config, leaf).await,

@@ -45,6 +45,18 @@ settings! {
          The value may begin with a dash, with or without an equals sign before it; \
          the bucket id may be left out. Credentials for S3 come from AWS_ACCESS_KEY_ID, \
          AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN.";
+    DIALECT = "dialect", "AEDILE_DIALECT", Some("NAME"), file: true, secret: false,
+        "PicoMQ's metadata format: base, auth, kafka, proposer or retention [default: detected]",
+        "PicoMQ 0.1.0 and 0.1.1 use kafka; 0.1.2 and 0.1.3 use retention. Set it to write to a log \
+         before PicoMQ's first start. A value that the data contradicts is refused.";
+    TRUST_DIALECT = "trust-dialect", "AEDILE_TRUST_DIALECT", None, file: true, secret: false,
+        "Do not wait for the dialect to be verified against a PicoMQ snapshot",
+        "Allows orphan deletion, destructive commands and snapshot writing at once. With --dialect \
+         it also decides between proposer and retention; a wrong choice can delete live data.";
+    SENDER_ID = "sender-id", "AEDILE_SENDER_ID", Some("NODE-ID"), file: true, secret: false,
+        "Node id under which to write while no PicoMQ node is live [default: wait for one]",
+        "For the dialects proposer and retention. Choose an id that no PicoMQ node will ever use: \
+         it stays in PicoMQ's node list, fenced and with 0 slots.";
     NODE = "node", "AEDILE_NODE", Some("NAME"), file: true, secret: false,
         "Name of this node in status and history [default: the host name]",
         "1 to 128 characters. The name under which the lease is held has a random \
@@ -67,7 +79,8 @@ settings! {
         "PicoMQ nodes always contend for the lease and one that leads renews for \
          ever. With this, a healthy and caught-up Aedile takes the lease from it; the \
          node goes on serving and leads again when Aedile is gone. A lease that \
-         another Aedile holds is never taken.";
+         another Aedile holds is never taken. In dialect kafka this also stops PicoMQ's token and \
+         TTL sweeps. In later dialects it is refused, because it would stop node failover.";
     NO_LEASE = "no-lease", "AEDILE_NO_LEASE", None, file: true, secret: false,
         "Never contend for a lease: follow, and serve status and metrics",
         "Such a node runs no plugin and deletes nothing, also when no other node is there.";
@@ -98,7 +111,7 @@ settings! {
         "How long a destroyed object stays before its bytes are deleted [default: 0s]",
         "The undelete window: a duration with its unit, from 1s to 365d, or 0s for none. It counts \
          from when a node first saw the mark, whatever plugin deletes, also across restarts. Set \
-         the same on every node: the one that leads goes by its own.";
+         the same on every node: the one that leads goes by its own. PicoMQ's cleaner ignores it.";
     REASON = "reason", "AEDILE_REASON", Some("TEXT"), file: false, secret: false,
         "Why it is held, for whoever asks",
         "Up to 500 characters: a ticket, or a sentence.";

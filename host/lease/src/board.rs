@@ -35,6 +35,14 @@ impl Board {
         }
     }
 
+    /// A board for another lease that publishes to the same subscribers.
+    pub(crate) fn successor(&self, lease: LeaseName) -> Self {
+        Self {
+            shown: self.shown.clone(),
+            ..Self::new(self.clock.clone(), lease, self.holder.clone())
+        }
+    }
+
     pub(crate) fn subscribe(&self) -> watch::Receiver<Leadership> {
         self.shown.subscribe()
     }

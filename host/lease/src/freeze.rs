@@ -3,17 +3,21 @@
 //! All that contend for the row, PicoMQ's own nodes too, find a lease that has not
 //! lapsed, and whoever led is refused at its next renewal. Named leases heed that row
 //! as well. No node has to be asked, and none that starts later can miss it.
+//!
+//! Where Aedile elects on [its own row](LeaseName::own_row), that row is frozen, and
+//! PicoMQ's only if Aedile holds it already.
 
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_clock::SharedClock;
 
-use crate::holder::{frozen, frozen_by};
+use crate::holder::{frozen, frozen_by, is_native};
 use crate::protocol::{Claim, Request, Row};
 use crate::store::{self, Session, StoreError};
 use crate::url::mask;
-use crate::{LeaseError, LeaseOptions};
+use crate::{LeaseError, LeaseName, LeaseOptions};
 
 /// How long the database may take.
 const LIMIT: Duration = Duration::from_secs(5);
@@ -25,6 +29,9 @@ const ATTEMPTS: usize = 10;
 pub struct Freezer {
     url: String,
     clock: SharedClock,
+    /// The row that elects the leader; `None`: the own row if there is one.
+    row: Option<LeaseName>,
+    reserves: bool,
 }
 
 /// A row that was frozen, or is no more.
@@ -63,7 +70,26 @@ impl Freezer {
     /// For the database that a URL names.
     pub fn new(url: impl Into<String>, clock: SharedClock) -> Self {
         let url = url.into();
-        Self { url, clock }
+        Self {
+            url,
+            clock,
+            row: None,
+            reserves: false,
+        }
+    }
+
+    /// Freeze this row. By default it is Aedile's own row if that exists, else `meta_lease`.
+    #[must_use]
+    pub fn on(mut self, row: LeaseName) -> Self {
+        self.row = Some(row);
+        self
+    }
+
+    /// Whether unfreezing leaves `meta_lease` [reserved](crate::RESERVATION) for Aedile nodes.
+    #[must_use]
+    pub fn reserving(mut self, reserve: bool) -> Self {
+        self.reserves = reserve;
+        self
     }
 
     /// Let no node hold a lease for so long; `None`: until it is unfrozen. What was
@@ -74,68 +100,111 @@ impl Freezer {
     pub async fn freeze(&self, by: &str, length: Option<Duration>) -> Result<Frozen, LeaseError> {
         let holder = frozen(by);
         let length = length.unwrap_or(Frozen::LONGEST).min(Frozen::LONGEST);
-        let work = async {
-            let mut session = self.session(&holder, length).await?;
-            for _ in 0..ATTEMPTS {
-                let seen = read(session.as_mut()).await?;
-                let request = Request::Acquire {
-                    claim: Claim::Native,
-                    floor: seen.epoch,
-                    not_after_ms: seen.now_ms.saturating_add(LIMIT.as_millis() as i64),
-                    seen,
-                };
-                // Refused: somebody took it since. It is looked at again.
-                let row = session.perform(&request).await.map_err(unchanged)?;
-                if let Some(frozen) = row.as_ref().and_then(Frozen::of) {
-                    return Ok(frozen);
-                }
+        self.bounded(async {
+            let name = match &self.row {
+                Some(name) => name.clone(),
+                None if self.read(&LeaseName::own_row()).await?.is_some() => LeaseName::own_row(),
+                None => LeaseName::Shared,
+            };
+            if name != LeaseName::Shared {
+                let mut session = self.session(&name, "", LIMIT).await?;
+                session
+                    .perform(&Request::Seed { epoch: 0 })
+                    .await
+                    .map_err(unchanged)?;
+                let ours = |row: &Row| row.expires_at_ms >= row.now_ms && !is_native(&row.holder);
+                self.take(&LeaseName::Shared, &holder, length, ours).await?;
             }
-            let text = "others keep taking it; try again";
-            Err(LeaseError::Unchanged(text.to_owned()))
-        };
-        self.bounded(work).await
+            self.take(&name, &holder, length, |_| true)
+                .await?
+                .ok_or_else(|| unchanged(StoreError::Missing))
+        })
+        .await
     }
 
-    /// Let the nodes contend again; what was frozen, or none if nothing was.
+    /// Let the nodes contend again, on both rows; what was frozen, or none if nothing was.
     ///
     /// # Errors
     /// [`LeaseError::Unchanged`], and those of the URL.
     pub async fn unfreeze(&self) -> Result<Option<Frozen>, LeaseError> {
-        let work = async {
-            for _ in 0..ATTEMPTS {
-                let seen = read(self.session("", LIMIT).await?.as_mut()).await?;
-                let Some(frozen) = Frozen::of(&seen) else {
-                    return Ok(None);
-                };
-                let mut session = self.session(&seen.holder, LIMIT).await?;
-                let release = Request::Release { epoch: seen.epoch };
-                // Refused: it was frozen anew.
-                if session
-                    .perform(&release)
-                    .await
-                    .map_err(unchanged)?
-                    .is_some()
-                {
-                    return Ok(Some(frozen));
-                }
+        self.bounded(async {
+            let picomq = self.release(&LeaseName::Shared).await?;
+            Ok(self.release(&LeaseName::own_row()).await?.or(picomq))
+        })
+        .await
+    }
+
+    /// Freeze one row, if it exists and `wanted` accepts it.
+    async fn take(
+        &self,
+        name: &LeaseName,
+        holder: &str,
+        length: Duration,
+        wanted: impl Fn(&Row) -> bool,
+    ) -> Result<Option<Frozen>, LeaseError> {
+        let mut session = self.session(name, holder, length).await?;
+        for _ in 0..ATTEMPTS {
+            let Some(seen) = read(session.as_mut()).await?.filter(&wanted) else {
+                return Ok(None);
+            };
+            let request = Request::Acquire {
+                claim: Claim::Native,
+                floor: seen.epoch,
+                not_after_ms: seen.now_ms.saturating_add(LIMIT.as_millis() as i64),
+                seen,
+            };
+            // Refused: somebody took it since, so it is read again.
+            let row = session.perform(&request).await.map_err(unchanged)?;
+            if let Some(frozen) = row.as_ref().and_then(Frozen::of) {
+                return Ok(Some(frozen));
             }
-            let text = "others keep freezing it; try again";
-            Err(LeaseError::Unchanged(text.to_owned()))
-        };
-        self.bounded(work).await
+        }
+        Err(LeaseError::Unchanged(
+            "others keep taking it; try again".to_owned(),
+        ))
+    }
+
+    /// Release one row, if it is frozen.
+    async fn release(&self, name: &LeaseName) -> Result<Option<Frozen>, LeaseError> {
+        for _ in 0..ATTEMPTS {
+            let Some(found) = self.read(name).await?.as_ref().and_then(Frozen::of) else {
+                return Ok(None);
+            };
+            let mut session = self.session(name, &frozen(&found.by), LIMIT).await?;
+            let release = Request::Release { epoch: found.epoch };
+            // Refused: it was frozen again.
+            if session
+                .perform(&release)
+                .await
+                .map_err(unchanged)?
+                .is_some()
+            {
+                return Ok(Some(found));
+            }
+        }
+        Err(LeaseError::Unchanged(
+            "others keep freezing it; try again".to_owned(),
+        ))
+    }
+
+    async fn read(&self, name: &LeaseName) -> Result<Option<Row>, LeaseError> {
+        read(self.session(name, "", LIMIT).await?.as_mut()).await
     }
 
     async fn session(
         &self,
+        name: &LeaseName,
         holder: &str,
         length: Duration,
     ) -> Result<Box<dyn Session>, LeaseError> {
         let options = LeaseOptions {
+            name: name.clone(),
             ttl: length,
             timeout: Some(LIMIT),
             ..LeaseOptions::new(self.url.clone(), "freezer")
         };
-        let connector = store::connector(&options, holder)?;
+        let reserves = self.reserves && *name == LeaseName::Shared;
+        let connector = store::reserving::connector(&options, holder, Arc::new(reserves.into()))?;
         connector.connect().await.map_err(unchanged)
     }
 
@@ -150,11 +219,10 @@ impl Freezer {
     }
 }
 
-async fn read(session: &mut dyn Session) -> Result<Row, LeaseError> {
+async fn read(session: &mut dyn Session) -> Result<Option<Row>, LeaseError> {
     match session.perform(&Request::Read).await {
-        Ok(Some(row)) => Ok(row),
-        Ok(None) => Err(unchanged(StoreError::Missing)),
-        Err(error) => Err(unchanged(error)),
+        Err(StoreError::Missing) => Ok(None),
+        other => other.map_err(unchanged),
     }
 }
 

@@ -9,6 +9,9 @@ const LETTERS: &[u8; 16] = b"abcdefghjkmnpqrs";
 /// How the holder begins of a lease that nobody is to hold.
 const FROZEN: &str = "frozen by ";
 
+/// The holder of a lease that any Aedile node may take at once, and no PicoMQ node.
+pub const RESERVED: &str = "reserved for Aedile";
+
 /// The holder of a lease that somebody freezes.
 pub(crate) fn frozen(by: &str) -> String {
     format!("{FROZEN}{by}")

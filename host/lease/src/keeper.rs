@@ -11,6 +11,7 @@ use std::fmt;
 use std::future::Future;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
@@ -50,6 +51,8 @@ pub struct Keeper {
     threads: Vec<JoinHandle<()>>,
     clock: SharedClock,
     patience: Duration,
+    /// Whether a release reserves the row for Aedile nodes.
+    reserves: Arc<AtomicBool>,
 }
 
 /// To whom a handle speaks.
@@ -78,8 +81,11 @@ impl Keeper {
     pub fn start(options: LeaseOptions, clock: SharedClock) -> Result<Self, LeaseError> {
         options.validate()?;
         let holder = holder::unique(&options.node)?;
-        let connector = store::connector(&options, &holder)?;
-        Self::start_on(options, clock, holder, connector)
+        let reserves = Arc::new(AtomicBool::new(false));
+        let connector = store::reserving::connector(&options, &holder, reserves.clone())?;
+        let mut keeper = Self::start_on(options, clock, holder, connector)?;
+        keeper.reserves = reserves;
+        Ok(keeper)
     }
 
     pub(crate) fn start_on(
@@ -88,8 +94,18 @@ impl Keeper {
         holder: String,
         connector: Box<dyn Connector>,
     ) -> Result<Self, LeaseError> {
+        let board = Board::new(clock.clone(), options.name.clone(), holder);
+        Self::spawn_threads(options, clock, board, connector)
+    }
+
+    fn spawn_threads(
+        options: LeaseOptions,
+        clock: SharedClock,
+        board: Board,
+        connector: Box<dyn Connector>,
+    ) -> Result<Self, LeaseError> {
         let seed = seed()?;
-        let (mut keeper, keeping, guarding) = Self::build(options, clock, holder, connector, seed);
+        let (mut keeper, keeping, guarding) = Self::build(options, clock, board, connector, seed);
         let kept = spawn("lease-keeper", move |runtime| {
             runtime.block_on(keeping);
             // A statement or a look-up that hangs is left behind.
@@ -106,13 +122,12 @@ impl Keeper {
     fn build(
         options: LeaseOptions,
         clock: SharedClock,
-        holder: String,
+        board: Board,
         connector: Box<dyn Connector>,
         seed: u64,
     ) -> (Self, impl Future<Output = ()>, impl Future<Output = ()>) {
-        let rules = rules(&options, &holder, seed);
-        let name = options.name.clone();
-        let board = Arc::new(Board::new(clock.clone(), name, holder));
+        let rules = rules(&options, board.holder(), seed);
+        let board = Arc::new(board);
         let (commands, received) = mpsc::unbounded_channel();
         let dropped = CancellationToken::new();
         let ended = CancellationToken::new();
@@ -146,6 +161,7 @@ impl Keeper {
             threads: Vec::new(),
             clock,
             patience,
+            reserves: Arc::default(),
         };
         (keeper, keeping, guarding)
     }
@@ -170,6 +186,33 @@ impl Keeper {
     /// is renewed no more once it may not: end its ticks, then release it.
     pub fn set_eligible(&self, eligible: Result<(), String>) {
         self.tell(Command::Eligible(eligible));
+    }
+
+    /// Whether giving up `meta_lease` keeps it from PicoMQ for [`RESERVATION`](crate::RESERVATION).
+    /// Aedile nodes still take it at their next attempt. No effect on other leases.
+    pub fn set_reserving(&self, reserve: bool) {
+        self.reserves.store(
+            reserve && self.options.name == LeaseName::Shared,
+            Ordering::SeqCst,
+        );
+    }
+
+    /// Release the lease and contend for [`LeaseName::own_row`] instead, not yet eligible.
+    /// The ticks must have ended. Subscriptions to [`Keeper::leadership`] stay valid.
+    ///
+    /// # Errors
+    /// As [`Keeper::start`]; the keeper is then unchanged.
+    pub async fn move_to_own_row(&mut self) -> Result<(), LeaseError> {
+        let options = LeaseOptions {
+            name: LeaseName::own_row(),
+            ..self.options.clone()
+        };
+        let connector = store::connector(&options, self.holder())?;
+        let board = self.board.successor(options.name.clone());
+        let next = Self::spawn_threads(options, self.clock.clone(), board, connector)?;
+        self.set_reserving(false);
+        std::mem::replace(self, next).stop().await;
+        Ok(())
     }
 
     /// The ticks of this term have ended: give its lease up, if it still stands.

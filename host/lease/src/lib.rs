@@ -76,7 +76,8 @@ pub mod simulation {
 pub use authority::Authority;
 pub use error::LeaseError;
 pub use freeze::{Freezer, Frozen};
-pub use holder::{frozen_by, is_native};
+pub use holder::{RESERVED, frozen_by, is_native};
 pub use keeper::{Bundle, Keeper};
 pub use leadership::{Leadership, Seen, Term};
 pub use options::{LeaseName, LeaseOptions};
+pub use store::reserving::RESERVATION;

@@ -19,7 +19,15 @@ pub enum LeaseName {
     Named(String),
 }
 
+/// The row of `aedile_lease` that replaces `meta_lease`. Plugins cannot use the name.
+pub(crate) const OWN_ROW: &str = "shared";
+
 impl LeaseName {
+    /// The row that elects Aedile's leader where `meta_lease` must be left to PicoMQ.
+    pub fn own_row() -> Self {
+        Self::Named(OWN_ROW.to_owned())
+    }
+
     /// The name by which figures know it.
     pub(crate) fn label(&self) -> &str {
         match self {

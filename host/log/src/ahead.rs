@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use aedile_clock::{Mutant, mutant};
-use aedile_state::{Command, Outcome, State, codec};
+use aedile_state::{Action, Command, Entry, Outcome, State};
 
 use crate::LogError;
 use crate::pending::Pending;
@@ -21,15 +21,17 @@ pub(crate) fn apply(
     index: u64,
     payload: &[u8],
 ) -> Result<Vec<Outcome>, LogError> {
-    let commands: Vec<Command> =
-        codec::decode_batch(payload).map_err(|source| LogError::Row { index, source })?;
-    let skipped = |command: &&Command| {
-        mutant(Mutant::SkipsCommands) && matches!(command, Command::DeleteStream { .. })
+    let entries = state
+        .read_row(payload)
+        .map_err(|source| LogError::row(index, source))?;
+    let skipped = |entry: &&Entry| {
+        mutant(Mutant::SkipsCommands)
+            && matches!(entry.action, Action::Common(Command::DeleteStream { .. }))
     };
-    Ok(commands
+    Ok(entries
         .iter()
-        .filter(|command| !skipped(command))
-        .map(|command| state.apply(command))
+        .filter(|entry| !skipped(entry))
+        .map(|entry| state.apply_entry(entry))
         .collect())
 }
 
@@ -96,6 +98,7 @@ impl Ahead {
 #[cfg(test)]
 mod tests {
     use aedile_clock::BootInstant;
+    use aedile_state::codec;
 
     use super::*;
 

@@ -12,8 +12,9 @@ use crate::ahead::{self, Ahead};
 use crate::pending::{Delivery, Pending};
 use crate::selfcheck::{self, Compared, KEPT, Recent};
 use crate::store::{Fetch, Row, Store};
+use crate::verification;
 use crate::view::{Answer, LogHealth, View};
-use crate::{LogError, LogOptions};
+use crate::{DialectOptions, LogError, LogOptions, Verification};
 
 /// How many commands are applied before other tasks get a turn.
 const TURN: usize = 256;
@@ -22,6 +23,8 @@ const TURN: usize = 256;
 #[derive(Debug, Default)]
 pub(crate) struct Applier {
     pub(crate) view: View,
+    /// The latest verification that applies to the view.
+    pub(crate) verification: Option<Verification>,
     /// The bytes of the last applied row; none if a snapshot was installed.
     last: Option<Vec<u8>>,
     /// The newest snapshot that was ever seen; 0 if none was.
@@ -56,10 +59,24 @@ enum Step {
 
 impl Applier {
     /// At the beginning of a log.
-    pub(crate) fn new(workers: Workers) -> Self {
+    pub(crate) fn new(workers: Workers, dialect: DialectOptions) -> Self {
         Self {
+            view: View {
+                index: 0,
+                state: dialect.empty_state(),
+            },
             workers,
             ..Self::default()
+        }
+    }
+
+    /// Settles the dialect after a state has matched a snapshot.
+    pub(crate) fn verify(&mut self, verification: Verification) {
+        let (state, fitting) = (&mut self.view.state, verification.fitting());
+        if state.narrow(fitting).is_ok() && fitting.contains(state.dialect()) {
+            state.set_verified();
+            self.verification = Some(verification);
+            self.ahead.clear();
         }
     }
 
@@ -216,6 +233,9 @@ impl Applier {
         self.unsure = false;
         self.recent = Recent::default();
         self.ahead.clear();
+        if let Some(stored) = verification::load(store, &self.view).await {
+            self.verify(stored);
+        }
         Ok(Install::Done)
     }
 
@@ -388,12 +408,14 @@ fn judge_snapshot(
 ) -> Result<Result<State, &'static str>, LogError> {
     if index == view.index {
         return Ok(match selfcheck::compare(&view.state, index, payload)? {
-            Compared::Same => Ok(view.state.clone()),
+            Compared::Same(_) => Ok(view.state.clone()),
             Compared::Differs(section) => Err(section),
         });
     }
-    let state =
-        State::decode_snapshot(payload).map_err(|source| LogError::Snapshot { index, source })?;
+    let state = view
+        .state
+        .restore(payload)
+        .map_err(|source| LogError::snapshot(index, source))?;
     Ok(match view.state.first_contradiction(&state) {
         Some(section) => Err(section),
         None => Ok(state),

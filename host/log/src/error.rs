@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aedile_state::DecodeError;
+use aedile_state::{DecodeError, Dialect, DialectSet};
 
 /// An error of the log client.
 #[derive(Debug, thiserror::Error)]
@@ -89,7 +89,10 @@ pub enum LogError {
         table: String,
     },
     /// A row of the log cannot be decoded.
-    #[error("row {index} of the log cannot be read: {source}")]
+    #[error(
+        "row {index} of the log is not a supported PicoMQ format ({}): {source}",
+        DialectSet::all()
+    )]
     Row {
         /// Its index.
         index: u64,
@@ -97,7 +100,10 @@ pub enum LogError {
         source: DecodeError,
     },
     /// The snapshot cannot be decoded.
-    #[error("the snapshot at index {index} cannot be read: {source}")]
+    #[error(
+        "the snapshot at index {index} is not a supported PicoMQ format ({}): {source}",
+        DialectSet::all()
+    )]
     Snapshot {
         /// The index that it covers.
         index: u64,
@@ -163,6 +169,21 @@ pub enum LogError {
         /// Its own words.
         reason: String,
     },
+    /// The data contradicts the configured dialect.
+    #[error(
+        "--dialect is {configured}, but the data at index {index} is in {found}; correct or remove the setting"
+    )]
+    WrongDialect {
+        /// Index of the row or snapshot.
+        index: u64,
+        /// The configured dialect.
+        configured: Dialect,
+        /// The dialects that fit the data.
+        found: DialectSet,
+    },
+    /// The log cannot be converted to another dialect.
+    #[error("the log cannot be converted: {0}")]
+    NotConvertible(String),
 }
 
 /// What the caller is to do about a [`LogError`].
@@ -181,12 +202,32 @@ pub enum LogErrorKind {
 }
 
 impl LogError {
+    pub(crate) fn row(index: u64, source: DecodeError) -> Self {
+        match source {
+            DecodeError::WrongDialect { configured, found } => Self::WrongDialect {
+                index,
+                configured,
+                found,
+            },
+            source => Self::Row { index, source },
+        }
+    }
+
+    pub(crate) fn snapshot(index: u64, source: DecodeError) -> Self {
+        match Self::row(index, source) {
+            Self::Row { index, source } => Self::Snapshot { index, source },
+            other => other,
+        }
+    }
+
     /// What the caller is to do.
     pub fn kind(&self) -> LogErrorKind {
         match self {
-            Self::Url { .. } | Self::TooMany { .. } | Self::TooLarge { .. } => {
-                LogErrorKind::Configuration
-            }
+            Self::Url { .. }
+            | Self::WrongDialect { .. }
+            | Self::NotConvertible(_)
+            | Self::TooMany { .. }
+            | Self::TooLarge { .. } => LogErrorKind::Configuration,
             Self::Unreachable { .. }
             | Self::Login { .. }
             | Self::Timeout { .. }

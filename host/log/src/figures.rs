@@ -21,3 +21,15 @@ pub(crate) fn append(took: Duration, answer: &Result<Append, AppendError>) {
 pub(crate) fn row(commands: usize) {
     metrics::histogram!("aedile_log_row_commands").record(commands as f64);
 }
+
+/// Another node's snapshot was `compared` with this node's state, or `installed`.
+pub(crate) fn snapshot(outcome: &'static str) {
+    metrics::counter!("aedile_log_snapshots_total", "outcome" => outcome).increment(1);
+}
+
+/// Publishes the counters at zero, so that rates are defined before the first event.
+pub(crate) fn register() {
+    for outcome in ["compared", "installed"] {
+        metrics::counter!("aedile_log_snapshots_total", "outcome" => outcome).increment(0);
+    }
+}

@@ -24,6 +24,7 @@
 //!    this node passes is compared with it, byte for byte; a difference stops the
 //!    client, also after a restart, until the operator clears it.
 //! 7. **A fenced command lands only while its term stands** ([`Fence`]).
+//! 8. **Rows are in the log's dialect**, which is detected ([`DialectOptions`]).
 //!
 //! The contract suites in `tests/contract` try to break each on every database.
 //!
@@ -33,9 +34,11 @@
 
 mod ahead;
 mod applier;
+mod convert;
 mod error;
 mod fence;
 mod figures;
+mod forecast;
 mod log;
 #[cfg(test)]
 mod lossy_tests;
@@ -46,11 +49,13 @@ mod reader;
 mod records;
 mod schema;
 mod selfcheck;
+mod sender;
 mod snapshots;
 mod store;
 mod tailer;
 pub mod trial;
 mod url;
+mod verification;
 mod view;
 
 /// A database that a simulation answers for, in place of one that a URL names.
@@ -59,14 +64,18 @@ pub mod simulation {
     pub use crate::store::simulated::{Database, Failure, Reply, Statement, Term, open};
 }
 
+pub use convert::convert;
 pub use error::{LogError, LogErrorKind};
 pub use fence::Fence;
 pub use log::Log;
-pub use options::LogOptions;
+pub use options::{DialectOptions, LogOptions};
 pub use reader::{Change, Reader, Trace, add_record, check_writable, clear_divergence};
 pub use records::{
-    DivergenceRecord, LeaseRecord, NODE_KEPT, NodeRecord, OF_LEASE, RUNS_KEPT, Records, RunRecord,
+    DivergenceRecord, LeaseRecord, NODE_KEPT, NodeRecord, OF_LEASE, PICOMQ_LEASE, RUNS_KEPT,
+    Records, RunRecord,
 };
 pub use schema::TableState;
+pub use sender::write_obstacle;
 pub use url::{Backend, MetaUrl};
+pub use verification::Verification;
 pub use view::{Answer, LogHealth, View};

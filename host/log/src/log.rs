@@ -17,14 +17,18 @@ use crate::pending::{Pending, Waiter};
 use crate::proposer::{Proposal, Proposer, first_row};
 use crate::records::Records;
 use crate::selfcheck::SelfCheck;
+use crate::sender::{Encoding, write_obstacle};
 use crate::snapshots::Snapshots;
 use crate::store::{self, Access, Store};
 use crate::tailer::{Passes, Tailer, diverged};
 use crate::view::{Answer, LogHealth, View};
-use crate::{Fence, LogError, LogOptions, MetaUrl, schema};
+use crate::{DialectOptions, Fence, LogError, LogOptions, MetaUrl, Verification, schema};
 
 /// Most commands in one call of [`Log::propose`].
 const PROPOSE_MAX: usize = 100_000;
+
+/// How often another sender is chosen for commands whose sender has gone.
+const SENDER_RETRIES: usize = 4;
 
 /// A client of the metadata log. Clones share one client.
 #[derive(Clone)]
@@ -37,6 +41,8 @@ struct Inner {
     store: Arc<dyn Store>,
     options: LogOptions,
     clock: SharedClock,
+    dialect: DialectOptions,
+    verification: watch::Receiver<Option<Verification>>,
     queue: mpsc::Sender<Proposal>,
     nudge: Arc<Notify>,
     passes: Arc<Passes>,
@@ -65,8 +71,21 @@ impl Log {
         options: LogOptions,
         clock: SharedClock,
     ) -> Result<Self, LogError> {
+        Self::open_with(url, options, DialectOptions::default(), clock).await
+    }
+
+    /// Like [`Log::open`], with options for the dialect.
+    ///
+    /// # Errors
+    /// As [`Log::open`], and [`LogError::WrongDialect`].
+    pub async fn open_with(
+        url: &MetaUrl,
+        options: LogOptions,
+        dialect: DialectOptions,
+        clock: SharedClock,
+    ) -> Result<Self, LogError> {
         let store = store::connect(url, Access::Write, &options, &clock).await?;
-        match Self::start(url, store.clone(), options, clock).await {
+        match Self::start(url, store.clone(), options, dialect, clock).await {
             Ok(log) => Ok(log),
             Err(error) => {
                 store.close().await;
@@ -79,10 +98,12 @@ impl Log {
         url: &MetaUrl,
         store: Arc<dyn Store>,
         options: LogOptions,
+        dialect: DialectOptions,
         clock: SharedClock,
     ) -> Result<Self, LogError> {
+        crate::figures::register();
         store.writable().await?;
-        let mut applier = Applier::new(clock.workers());
+        let mut applier = Applier::new(clock.workers(), dialect);
         // A log that cannot be read is left as it was found: no table is made.
         let tables = schema::inspect(store.as_ref(), url.backend()).await?;
         let there = tables.iter().all(|table| table.present || !table.of_log);
@@ -100,6 +121,7 @@ impl Log {
         let (view_sender, views) = watch::channel(Arc::new(applier.view.clone()));
         let (health_sender, health) =
             watch::channel(noted.as_ref().map_or(LogHealth::Healthy, diverged));
+        let (verified, verification) = watch::channel(applier.verification);
         let own = Arc::new(AtomicU64::new(0));
         let reloads = Arc::new(AtomicU64::new(0));
         let (queue, queued) = mpsc::channel(options.queue.max(1));
@@ -120,6 +142,8 @@ impl Log {
             last: tip.last(),
             reloads: reloads.clone(),
             reloads_seen: 0,
+            has_appended: false,
+            own_epoch: 0,
         };
         let tailer = Tailer {
             snapshots: Snapshots::start(
@@ -135,6 +159,8 @@ impl Log {
             clock: clock.clone(),
             pending,
             nudge: nudge.clone(),
+            dialect,
+            verified,
             views: view_sender,
             health: health_sender,
             passes: passes.clone(),
@@ -151,6 +177,8 @@ impl Log {
                 store,
                 options,
                 clock,
+                dialect,
+                verification,
                 queue,
                 nudge,
                 passes,
@@ -172,6 +200,16 @@ impl Log {
         self.inner.views.clone()
     }
 
+    /// When a replayed state last matched a snapshot of this cluster, if ever.
+    pub fn verification(&self) -> Option<Verification> {
+        *self.inner.verification.borrow()
+    }
+
+    /// Why the dialect allows no append right now, if it does not.
+    pub fn write_obstacle(&self) -> Option<String> {
+        write_obstacle(&self.view().state, self.inner.dialect)
+    }
+
     /// How the client stands to its log.
     pub fn health(&self) -> watch::Receiver<LogHealth> {
         self.inner.health.clone()
@@ -180,6 +218,9 @@ impl Log {
     /// Append commands, together with what others propose at the same time,
     /// and wait for their answers: one for each, in order. The view that holds
     /// them is published before.
+    ///
+    /// In dialects with senders, a command that names no node is sent in the name of a
+    /// live one, and again in another name if that node has gone meanwhile.
     ///
     /// Dropping the future does not take the commands back.
     ///
@@ -209,7 +250,7 @@ impl Log {
 
     async fn propose_with(
         &self,
-        mut commands: Vec<Command>,
+        commands: Vec<Command>,
         fence: Option<Arc<Fence>>,
     ) -> Result<Vec<Answer>, LogError> {
         if commands.len() > PROPOSE_MAX {
@@ -218,6 +259,48 @@ impl Log {
                 limit: PROPOSE_MAX,
             });
         }
+        if commands.is_empty() {
+            return Ok(Vec::new());
+        }
+        let mut encoding = self.encoding()?;
+        if !encoding.dialect.has_senders() {
+            return self.submit(commands, encoding, fence).await;
+        }
+        let mut answers = self
+            .submit(commands.clone(), encoding, fence.clone())
+            .await?;
+        for _ in 0..SENDER_RETRIES {
+            let lost = |at: &usize| encoding.lost_sender(&commands[*at], &answers[*at]);
+            let lost: Vec<usize> = (0..commands.len()).filter(lost).collect();
+            if lost.is_empty() {
+                break;
+            }
+            // Without another sender the rejections are the answer.
+            let Ok(next) = self.encoding() else { break };
+            encoding = next;
+            let again = lost.iter().map(|&at| commands[at].clone()).collect();
+            let retried = match self.submit(again, encoding, fence.clone()).await {
+                Err(LogError::NotAppended { .. }) => break,
+                other => other?,
+            };
+            for (at, answer) in lost.into_iter().zip(retried) {
+                answers[at] = answer;
+            }
+        }
+        Ok(answers)
+    }
+
+    fn encoding(&self) -> Result<Encoding, LogError> {
+        Encoding::choose(&self.view().state, self.inner.dialect.sender_id)
+    }
+
+    /// Queues the commands in rows and collects their answers.
+    async fn submit(
+        &self,
+        mut commands: Vec<Command>,
+        encoding: Encoding,
+        fence: Option<Arc<Fence>>,
+    ) -> Result<Vec<Answer>, LogError> {
         let count = commands.len();
         let batch = self.inner.options.batch_max.max(1);
         let until = self.inner.clock.boot() + self.inner.options.propose_timeout;
@@ -232,6 +315,7 @@ impl Log {
             replies.push((commands.len(), answer));
             let proposal = Proposal {
                 commands,
+                encoding,
                 waiter,
                 until,
                 fence: fence.clone(),

@@ -250,9 +250,15 @@ async fn scene(poll: Duration) -> Scene {
         sight: tokio::sync::Mutex::default(),
         server: AtomicI64::default(),
     });
-    let log = Log::start(&url, lossy.clone(), options, clock)
-        .await
-        .unwrap();
+    let log = Log::start(
+        &url,
+        lossy.clone(),
+        options,
+        crate::DialectOptions::default(),
+        clock,
+    )
+    .await
+    .unwrap();
     log.propose(vec![Command::RegisterNode {
         node: aedile_state::NodeId(1),
         node_epoch: 1,
@@ -485,9 +491,15 @@ async fn a_reply_that_stays_lost_ends_as_unknown() {
         sight: tokio::sync::Mutex::default(),
         server: AtomicI64::default(),
     });
-    let log = Log::start(&url, lossy.clone(), options, clock)
-        .await
-        .unwrap();
+    let log = Log::start(
+        &url,
+        lossy.clone(),
+        options,
+        crate::DialectOptions::default(),
+        clock,
+    )
+    .await
+    .unwrap();
     let answers = log.propose(vec![put("/a")]).await.unwrap();
     assert_eq!(answers, [Answer::Unknown]);
     assert!(

@@ -2,6 +2,36 @@
 
 use std::time::Duration;
 
+use aedile_state::{Dialect, NodeId, State};
+
+/// How a client treats the dialect of its log. By default it is detected.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DialectOptions {
+    /// The dialect. A log that contradicts it is refused.
+    pub dialect: Option<Dialect>,
+    /// Treat the dialect as verified; see [`State::detecting`].
+    pub trust: bool,
+    /// A node id that no PicoMQ node uses. While no node is live, the client sends
+    /// its commands under this id, registered with 0 slots.
+    pub sender_id: Option<NodeId>,
+}
+
+impl DialectOptions {
+    /// Options for a log that is known to be in this dialect.
+    pub fn trusted(dialect: Dialect) -> Self {
+        Self {
+            dialect: Some(dialect),
+            trust: true,
+            sender_id: None,
+        }
+    }
+
+    pub(crate) fn empty_state(self) -> State {
+        State::detecting(self.dialect, self.trust)
+    }
+}
+
 /// Options of a [`Log`](crate::Log).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogOptions {

@@ -7,11 +7,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use aedile_clock::{BootInstant, Mutant, SharedClock, mutant, watch};
-use aedile_state::{Command, codec};
-use tokio::sync::{Notify, mpsc};
+use aedile_state::{Action, Command, Dialect, Entry, State, codec};
+use tokio::sync::{Notify, mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
 use crate::pending::{Pending, Waiter, answer_unknown};
+use crate::sender::{Encoding, Identity};
 use crate::store::{Append, AppendError, Around, Store};
 use crate::view::{LogHealth, View};
 use crate::{Fence, LogError, LogErrorKind, LogOptions, figures};
@@ -44,6 +45,7 @@ const GATHER: Duration = Duration::from_millis(2);
 #[derive(Debug)]
 pub(crate) struct Proposal {
     pub(crate) commands: Vec<Command>,
+    pub(crate) encoding: Encoding,
     pub(crate) waiter: Waiter,
     /// When it is given up if it could not be sent.
     pub(crate) until: BootInstant,
@@ -59,6 +61,7 @@ struct Draft {
 
 /// Rows that go out in one transaction.
 struct Batch {
+    dialect: Dialect,
     drafts: VecDeque<Draft>,
     until: BootInstant,
     /// Of all of them: what is not fenced must not be lost with what is.
@@ -80,6 +83,10 @@ pub(crate) struct Proposer {
     /// How often the log was read anew; what is known of it is void then.
     pub(crate) reloads: Arc<AtomicU64>,
     pub(crate) reloads_seen: u64,
+    /// Whether a row of this client is in the log, which settles the row layout.
+    pub(crate) has_appended: bool,
+    /// The lowest epoch with which this client has not yet registered itself.
+    pub(crate) own_epoch: i64,
 }
 
 /// What became of one round of sending.
@@ -152,9 +159,9 @@ impl Proposer {
     }
 
     /// Build up to `rows_max` rows of what is queued, without waiting. What has
-    /// another fence waits for the next transaction.
+    /// another fence or encoding waits for the next transaction.
     fn pack(
-        &self,
+        &mut self,
         first: Proposal,
         queue: &mut mpsc::Receiver<Proposal>,
         spare: &mut Option<Proposal>,
@@ -162,6 +169,7 @@ impl Proposer {
         let mut drafts = VecDeque::new();
         let mut until = first.until;
         let fence = first.fence.clone();
+        let encoding = first.encoding;
         let mut next = Some(first);
         let mut all = 0;
         while let Some(proposal) = next.take() {
@@ -175,6 +183,7 @@ impl Proposer {
                 if commands.len() + more.commands.len() > self.options.batch_max
                     || grown > ROW_BYTES
                     || more.fence != fence
+                    || more.encoding != encoding
                 {
                     next = Some(more);
                     break;
@@ -184,30 +193,60 @@ impl Proposer {
                 commands.extend(more.commands);
                 waiters.push(more.waiter);
             }
-            figures::row(commands.len());
-            commands.push(Command::DeleteKv { key: self.nonce() });
-            drafts.push_back(Draft {
-                payload: codec::encode_batch(&commands).into(),
-                waiters,
-            });
+            drafts.extend(self.draft(encoding, commands, waiters));
             all += bytes;
             let other = next.as_ref().is_some_and(|next| {
-                next.fence != fence || all + size(&next.commands) > BATCH_BYTES
+                next.fence != fence
+                    || next.encoding != encoding
+                    || all + size(&next.commands) > BATCH_BYTES
             });
             if other || drafts.len() >= self.options.rows_max.max(1) {
                 *spare = next.take();
             }
         }
         Batch {
+            dialect: encoding.dialect,
             drafts,
             until,
             fence,
         }
     }
 
+    /// Encodes one row. If that fails, its waiters get the error.
+    fn draft(
+        &mut self,
+        mut encoding: Encoding,
+        mut commands: Vec<Command>,
+        mut waiters: Vec<Waiter>,
+    ) -> Option<Draft> {
+        figures::row(commands.len());
+        commands.push(nonce(&self.clock));
+        if let Identity::Own(sender) = &mut encoding.identity {
+            // Earlier rows that the view lacks have each used an epoch.
+            sender.epoch = sender.epoch.max(self.own_epoch);
+            self.own_epoch = sender.epoch.saturating_add(1);
+            // Nobody waits for the answer to the registration that opens the row.
+            let (reply, _) = oneshot::channel();
+            waiters.insert(0, Waiter { count: 1, reply });
+        }
+        match encoding.row(commands) {
+            Ok(payload) => Some(Draft {
+                payload: payload.into(),
+                waiters,
+            }),
+            Err(error) => {
+                for waiter in waiters {
+                    waiter.not_appended(&error.to_string());
+                }
+                None
+            }
+        }
+    }
+
     /// Send rows until they stand somewhere or it cannot be told.
     async fn send(&mut self, batch: Batch) {
         let Batch {
+            dialect,
             mut drafts,
             until: deadline,
             fence,
@@ -224,8 +263,24 @@ impl Proposer {
             if reloads != self.reloads_seen {
                 self.reloads_seen = reloads;
                 self.last = 0;
+                self.has_appended = false;
             }
-            let seen = self.views.borrow().index;
+            let view = self.views.borrow().clone();
+            let (seen, detected) = (view.index, view.state.dialect());
+            let unreadable = |draft: &Draft| codec::decode_row(detected, &draft.payload).is_err();
+            if detected != dialect && drafts.iter().any(unreadable) {
+                return give_up(
+                    drafts,
+                    &format!("PicoMQ has just started this log in dialect {detected}; try again"),
+                );
+            }
+            // One row in the wrong layout halts every PicoMQ node. While the layout is a
+            // guess, never append behind a row that has not been read.
+            let guessing = !self.has_appended && is_layout_open(&view.state);
+            drop(view);
+            if guessing {
+                self.last = seen;
+            }
             self.last = self.last.max(seen);
             let first = self.last + 1 + passed;
             let rows: Vec<Arc<[u8]>> = drafts.iter().map(|draft| draft.payload.clone()).collect();
@@ -238,6 +293,7 @@ impl Proposer {
             }
             match self.settle(first, &rows, fence, deadline).await {
                 Sent::Landed(around) => {
+                    self.has_appended = true;
                     self.pending.landed(first, rows.len(), around);
                     // A snapshot may have taken the tailer past them before the reply came:
                     // it will not meet them.
@@ -251,6 +307,10 @@ impl Proposer {
                     self.nudge.notify_one();
                     if self.over(deadline) {
                         return give_up(drafts, "every place was taken by others");
+                    }
+                    if guessing {
+                        backoff = self.pause(backoff, deadline).await;
+                        continue;
                     }
                     // Mostly somebody came first with one row: the place behind it is
                     // tried before the database is asked where the log ends.
@@ -386,13 +446,6 @@ impl Proposer {
         }
     }
 
-    /// A key that nobody has had or will have.
-    fn nonce(&self) -> String {
-        let mut bytes = [0_u8; 16];
-        self.clock.random(&mut bytes);
-        format!("{NONCE}{}", hex::encode(bytes))
-    }
-
     fn random(&self) -> u32 {
         let mut bytes = [0_u8; 4];
         self.clock.random(&mut bytes);
@@ -415,6 +468,28 @@ impl Proposer {
         }
         (backoff * 2).min(BACKOFF_MAX)
     }
+}
+
+/// Whether dialects with and without senders both still fit the log.
+fn is_layout_open(state: &State) -> bool {
+    state
+        .candidates()
+        .iter()
+        .any(|other| other.has_senders() != state.dialect().has_senders())
+}
+
+/// A command that changes nothing and makes its row unique.
+pub(crate) fn nonce(clock: &SharedClock) -> Command {
+    let mut bytes = [0_u8; 16];
+    clock.random(&mut bytes);
+    Command::DeleteKv {
+        key: format!("{NONCE}{}", hex::encode(bytes)),
+    }
+}
+
+/// Whether an entry is a [`nonce`], which marks its row as Aedile's.
+pub(crate) fn is_nonce(entry: &Entry) -> bool {
+    matches!(&entry.action, Action::Common(Command::DeleteKv { key }) if key.starts_with(NONCE))
 }
 
 /// How many of these commands go into a row of at most `most`; at least one.

@@ -14,7 +14,7 @@ use crate::records::{DivergenceRecord, LeaseRecord, NodeRecord, Records, RunReco
 use crate::schema::{self, TableState};
 use crate::store::{self, Access, Store};
 use crate::view::View;
-use crate::{LogError, LogOptions, MetaUrl};
+use crate::{DialectOptions, LogError, LogOptions, MetaUrl, Verification};
 
 pub use trace::{Change, Trace};
 
@@ -24,6 +24,7 @@ pub struct Reader {
     url: MetaUrl,
     store: Mutex<Arc<dyn Store>>,
     options: LogOptions,
+    dialect: DialectOptions,
     clock: SharedClock,
 }
 
@@ -42,8 +43,16 @@ impl Reader {
             url: url.clone(),
             store: Mutex::new(store),
             options,
+            dialect: DialectOptions::default(),
             clock: clock.clone(),
         })
+    }
+
+    /// Reads with these options for the dialect.
+    #[must_use]
+    pub fn with_dialect(mut self, dialect: DialectOptions) -> Self {
+        self.dialect = dialect;
+        self
     }
 
     /// Ask, of what the database holds now.
@@ -80,11 +89,19 @@ impl Reader {
     /// [`LogError::MissingTable`] and [`LogError::ForeignTable`] if this is no
     /// metadata database; those of a row or a snapshot that cannot be read.
     pub async fn view(&self) -> Result<View, LogError> {
+        Ok(self.verified_view().await?.0)
+    }
+
+    /// The state now, and the last verification of its dialect.
+    ///
+    /// # Errors
+    /// As [`Reader::view`].
+    pub async fn verified_view(&self) -> Result<(View, Option<Verification>), LogError> {
         self.check_log().await?;
         self.ask(|store| async move {
-            let mut applier = Applier::default();
+            let mut applier = Applier::new(self.clock.workers(), self.dialect);
             applier.load(store.as_ref(), &self.options).await?;
-            Ok(applier.view)
+            Ok((applier.view, applier.verification))
         })
         .await
     }

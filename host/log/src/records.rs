@@ -20,6 +20,10 @@ pub const NODE_KEPT: Duration = Duration::from_secs(30 * 24 * 3600);
 /// behind it. No plugin has such a name.
 pub const OF_LEASE: &str = "lease:";
 
+/// The name under which `meta_lease` is listed once Aedile elects on a row of its own.
+/// No plugin's lease can have it.
+pub const PICOMQ_LEASE: &str = "PicoMQ";
+
 /// A node that is up, or was.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeRecord {
@@ -68,7 +72,7 @@ pub struct RunRecord {
 /// A lease row.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaseRecord {
-    /// Its name; `shared` is the row that PicoMQ nodes contend for too.
+    /// Its name. `shared` is the row that elects Aedile's leader; see also [`PICOMQ_LEASE`].
     pub name: String,
     /// Who holds it or held it last; empty if nobody ever did.
     pub holder: String,

@@ -136,10 +136,22 @@ const AEDILE_DIVERGENCE: Table = Table {
     seed: None,
 };
 
+/// The last verification of the dialect: one row. Optional, and created on first use.
+pub(crate) const AEDILE_DIALECT: Table = Table {
+    name: "aedile_dialect",
+    columns: &[
+        ("id", KEY, "BIGINT PRIMARY KEY"),
+        ("dialect", "TEXT NOT NULL", "TEXT NOT NULL"),
+        ("idx", "INTEGER NOT NULL", "BIGINT NOT NULL"),
+        ("verified_ms", "INTEGER NOT NULL", "BIGINT NOT NULL"),
+    ],
+    seed: None,
+};
+
 /// PicoMQ's tables: what a log consists of.
 const LOG_TABLES: [&Table; 3] = [&META_LOG, &META_SNAPSHOT, &META_LEASE];
 
-/// All tables.
+/// All required tables.
 const TABLES: [&Table; 7] = [
     &META_LOG,
     &META_SNAPSHOT,

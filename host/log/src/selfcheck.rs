@@ -16,13 +16,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use aedile_clock::{SharedClock, Workers, watch};
-use aedile_state::State;
+use aedile_clock::{SharedClock, watch};
+use aedile_state::{DialectSet, State};
 use tokio::task::JoinHandle;
 
-use crate::LogError;
 use crate::store::Store;
+use crate::verification::{self, Verification};
 use crate::view::View;
+use crate::{LogError, figures};
 
 /// Most views that are kept. A snapshot shows up while its writer encodes and
 /// stores it, which is some rows later.
@@ -76,19 +77,22 @@ impl Recent {
 /// How another's snapshot stands to this node's view of the same index.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Compared {
-    /// The same bytes.
-    Same,
+    /// The same bytes, under these dialects.
+    Same(DialectSet),
     /// They differ, first in this section.
     Differs(&'static str),
 }
 
 /// Compare a snapshot with the state that this node has at its index.
 pub(crate) fn compare(ours: &State, index: u64, payload: &[u8]) -> Result<Compared, LogError> {
-    if ours.encode_snapshot() == payload {
-        return Ok(Compared::Same);
+    let unreadable = |source| LogError::snapshot(index, source);
+    let matching = ours.matching_dialects(payload);
+    if !matching.is_empty() {
+        // Fails if only a dialect other than the configured one matches.
+        ours.clone().narrow(matching).map_err(unreadable)?;
+        return Ok(Compared::Same(matching));
     }
-    let theirs =
-        State::decode_snapshot(payload).map_err(|source| LogError::Snapshot { index, source })?;
+    let theirs = ours.restore(payload).map_err(unreadable)?;
     Ok(Compared::Differs(
         ours.first_difference(&theirs).unwrap_or("encoding"),
     ))
@@ -108,6 +112,7 @@ pub(crate) enum Found {
 pub(crate) struct SelfCheck {
     due: watch::Sender<Option<View>>,
     pub(crate) found: watch::Receiver<Option<Found>>,
+    pub(crate) verified: watch::Receiver<Option<Verification>>,
     task: JoinHandle<()>,
     clock: SharedClock,
 }
@@ -117,6 +122,7 @@ impl SelfCheck {
     pub(crate) fn start(store: Arc<dyn Store>, clock: SharedClock, own: Arc<AtomicU64>) -> Self {
         let (due, mut dues) = watch::channel(None::<View>);
         let (sender, found) = watch::channel(None);
+        let (verifications, verified) = watch::channel(None);
         let timer = clock.clone();
         let task = tokio::spawn(async move {
             while dues.changed().await.is_ok() {
@@ -127,7 +133,7 @@ impl SelfCheck {
                     continue;
                 }
                 loop {
-                    match check(store.as_ref(), timer.workers(), &view).await {
+                    match check(store.as_ref(), &timer, &view, &verifications).await {
                         Ok(None) => break,
                         Ok(Some(found)) => {
                             sender.send_replace(Some(found));
@@ -152,6 +158,7 @@ impl SelfCheck {
         Self {
             due,
             found,
+            verified,
             task,
             clock,
         }
@@ -176,8 +183,9 @@ impl SelfCheck {
 /// by now.
 async fn check(
     store: &dyn Store,
-    workers: Workers,
+    clock: &SharedClock,
     view: &View,
+    verifications: &watch::Sender<Option<Verification>>,
 ) -> Result<Option<Found>, LogError> {
     let Some((index, payload)) = store.snapshot().await? else {
         return Ok(None);
@@ -186,10 +194,18 @@ async fn check(
         return Ok(None);
     }
     let state = view.state.clone();
-    let compared = workers.run(move || compare(&state, index, &payload)).await;
+    let compared = clock
+        .workers()
+        .run(move || compare(&state, index, &payload))
+        .await;
     match compared {
-        Ok(Ok(Compared::Same)) => {
+        Ok(Ok(Compared::Same(matching))) => {
             tracing::debug!(index, "another node's snapshot is this node's state");
+            figures::snapshot("compared");
+            if let Some(found) = Verification::of(matching, index, clock.unix()) {
+                verification::save(store, Some(found)).await;
+                verifications.send_replace(Some(found));
+            }
             Ok(None)
         }
         Ok(Ok(Compared::Differs(section))) => Ok(Some(Found::Differs(index, section))),

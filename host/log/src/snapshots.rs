@@ -2,7 +2,7 @@
 //!
 //! The rows just below a snapshot are kept, so that a writer that lags meets a
 //! conflict instead of an empty place, and a reader that lags needs no
-//! snapshot.
+//! snapshot. None is written while the dialect is unconfirmed: PicoMQ would install it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -55,7 +55,7 @@ impl Snapshots {
                 // Another node may have stored one: then it is not due here.
                 last = last.max(offer.stored);
                 let index = offer.view.index;
-                if index < last.saturating_add(every) {
+                if index < last.saturating_add(every) || !offer.view.state.is_dialect_confirmed() {
                     continue;
                 }
                 if write(store.as_ref(), workers, offer, tail, &own).await {

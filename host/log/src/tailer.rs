@@ -9,13 +9,14 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use crate::applier::{Applier, Progress};
+use crate::forecast::Forecast;
 use crate::pending::Pending;
 use crate::records::DivergenceRecord;
 use crate::selfcheck::{Found, SelfCheck};
 use crate::snapshots::Snapshots;
 use crate::store::Store;
 use crate::view::{LogHealth, View};
-use crate::{LogError, LogOptions};
+use crate::{DialectOptions, LogError, LogOptions, Verification, figures, verification};
 
 /// Longest time between two looks whether a divergence was cleared.
 const CLEARED: Duration = Duration::from_secs(1);
@@ -24,6 +25,8 @@ const CLEARED: Duration = Duration::from_secs(1);
 pub(crate) struct Tailer {
     pub(crate) store: Arc<dyn Store>,
     pub(crate) options: LogOptions,
+    pub(crate) dialect: DialectOptions,
+    pub(crate) verified: watch::Sender<Option<Verification>>,
     pub(crate) clock: SharedClock,
     pub(crate) pending: Arc<Pending>,
     pub(crate) nudge: Arc<Notify>,
@@ -110,6 +113,7 @@ impl Tailer {
             pending: self.pending.clone(),
             armed: true,
         };
+        let mut forecast = Forecast::new(applier.view.index, applier.snapshot());
         let mut go_on = true;
         if let Some(noted) = noted {
             tracing::error!(health = %diverged(&noted), "the log is not read");
@@ -131,7 +135,20 @@ impl Tailer {
                     continue;
                 }
             }
-            let mut due = std::pin::pin!(self.clock.sleep(wait));
+            let timed = !applier.view.state.dialect().is_prerelease();
+            let limit = forecast.observe(
+                applier.view.index,
+                applier.snapshot(),
+                timed,
+                self.clock.boot(),
+            );
+            let reachable = *self.health.borrow() == LogHealth::Healthy;
+            if reachable && limit.is_zero() {
+                tokio::task::yield_now().await;
+                continue;
+            }
+            let pause = if reachable { wait.min(limit) } else { wait };
+            let mut due = std::pin::pin!(self.clock.sleep(pause));
             loop {
                 tokio::select! {
                     biased;
@@ -172,6 +189,8 @@ impl Tailer {
                 let all = self.store.divergences().await;
                 all.map(|all| all.iter().any(|noted| noted.node == record.node))
             } else {
+                verification::save(self.store.as_ref(), None).await;
+                self.verified.send_replace(None);
                 self.store.note_divergence(&record).await.map(|()| true)
             };
             match stands {
@@ -197,11 +216,12 @@ impl Tailer {
 
     /// Forget what was applied, and read what the database holds now.
     async fn start_anew(&mut self, applier: &mut Applier) -> Result<(), LogError> {
-        let mut fresh = Applier::new(self.clock.workers());
+        let mut fresh = Applier::new(self.clock.workers(), self.dialect);
         fresh.load(self.store.as_ref(), &self.options).await?;
         *applier = fresh;
         self.pending.begin_anew(applier.view.index);
         self.check.found.mark_unchanged();
+        self.check.verified.mark_unchanged();
         self.reloads.fetch_add(1, Ordering::SeqCst);
         self.publish(applier);
         self.health.send_replace(LogHealth::Healthy);
@@ -249,6 +269,13 @@ impl Tailer {
         if let Some(look) = self.found() {
             return look;
         }
+        if self.check.verified.has_changed().unwrap_or(false) {
+            let found = *self.check.verified.borrow_and_update();
+            if let Some(found) = found {
+                applier.verify(found);
+                self.publish(applier);
+            }
+        }
         let asked = self.passes.asked();
         let store = self.store.as_ref();
         // What this client appended it need not read. Whatever else is there, the
@@ -290,6 +317,7 @@ impl Tailer {
                 self.publish(applier);
                 self.pending.answered(applier.view.index);
                 tracing::info!(index = applier.view.index, "a snapshot was installed");
+                figures::snapshot("installed");
                 Look::More
             }
             Ok(Progress::Final(health)) => {
@@ -307,7 +335,9 @@ impl Tailer {
 
     fn failed(&self, applier: &Applier, error: LogError) -> Look {
         let poison = match &error {
-            LogError::Row { index, .. } | LogError::Snapshot { index, .. } => Some(*index),
+            LogError::Row { index, .. }
+            | LogError::Snapshot { index, .. }
+            | LogError::WrongDialect { index, .. } => Some(*index),
             LogError::Gap { expected, .. } => Some(*expected),
             LogError::Index { .. } => Some(applier.view.index + 1),
             _ => None,
@@ -354,6 +384,7 @@ impl Tailer {
     }
 
     fn publish(&self, applier: &Applier) {
+        self.verified.send_replace(applier.verification);
         self.views.send_replace(Arc::new(applier.view.clone()));
         if let Some(snapshots) = &self.snapshots {
             snapshots.offer(&applier.view, applier.server(), applier.snapshot());

@@ -11,15 +11,18 @@
 //!
 //! A value that cannot be read holds all the same.
 
+mod lost;
+
 use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
 use aedile_clock::SharedClock;
 use aedile_log::{Answer, Log};
-use aedile_state::{Command, ObjectId, Operation, State, StreamId};
+use aedile_state::{Command, ObjectId, Operation, Registry, State, StreamId};
 use serde::{Deserialize, Serialize};
 
+pub(crate) use self::lost::LostHolds;
 use crate::control::{ControlError, nonce};
 
 /// Where all of it is.
@@ -50,6 +53,50 @@ impl Target {
         match self {
             Self::Object(id) => format!("{PREFIX}object/{id}/"),
             Self::Stream(id) => format!("{PREFIX}stream/{id}/"),
+        }
+    }
+
+    /// Parses a target, which may also be a stream name: `stream:/orders`. A topic
+    /// gives one target for each partition.
+    ///
+    /// # Errors
+    /// The text is no target, or no stream has the name.
+    pub fn resolve(text: &str, state: &State) -> Result<Vec<Self>, String> {
+        let error = match text.parse() {
+            Ok(target) => return Ok(vec![target]),
+            Err(error) => error,
+        };
+        let name = text
+            .strip_prefix("stream:")
+            .or(text.starts_with('/').then_some(text));
+        let name = name.filter(|name| !name.is_empty()).ok_or(error)?;
+        let registry = Registry::of(state);
+        let streams = registry.streams(name);
+        if streams.is_empty() {
+            let hint = registry
+                .problem()
+                .unwrap_or("a deleted stream has only its id, as in stream:7");
+            return Err(format!(
+                "no stream is named `{}`: {hint}",
+                name.escape_debug()
+            ));
+        }
+        Ok(streams.into_iter().map(Self::Stream).collect())
+    }
+
+    /// The stream's name; `None` for an object or an unnamed stream.
+    pub fn name(self, registry: &Registry) -> Option<&str> {
+        match self {
+            Self::Stream(id) => registry.name(id),
+            Self::Object(_) => None,
+        }
+    }
+
+    /// For people: `stream 7 (/orders)`.
+    pub fn label(self, registry: &Registry) -> String {
+        match self.name(registry) {
+            Some(name) => format!("{self} ({})", name.escape_debug()),
+            None => self.to_string(),
         }
     }
 
@@ -208,6 +255,24 @@ pub fn holds(state: &State) -> Vec<Hold> {
     holds
 }
 
+/// Whether any hold is in force.
+pub fn any(state: &State) -> bool {
+    state.kv_scan(PREFIX, None).next().is_some()
+}
+
+/// The holds of all these targets.
+///
+/// # Errors
+/// None of them is held; see [`of`].
+pub fn of_all(state: &State, targets: &[Target]) -> Result<Vec<Hold>, String> {
+    let mut found = holds(state);
+    found.retain(|hold| targets.contains(&hold.target));
+    match targets.first() {
+        Some(&target) if found.is_empty() => of(state, target),
+        _ => Ok(found),
+    }
+}
+
 /// Why something is held; none if it is not.
 pub(crate) fn held(state: &State, target: Target) -> Option<String> {
     // Nearly always there is none at all.
@@ -288,7 +353,10 @@ pub async fn add(
 /// The log does not take it.
 pub async fn remove(log: &Log, holds: &[Hold]) -> Result<(), ControlError> {
     let removed = log.propose(holds.iter().map(release).collect()).await?;
-    if removed.contains(&Answer::Unknown) {
+    if !removed
+        .iter()
+        .all(|answer| matches!(answer, Answer::Applied(_) | Answer::Redundant(_)))
+    {
         return Err(ControlError::Request);
     }
     Ok(())

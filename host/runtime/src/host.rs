@@ -6,6 +6,7 @@
 
 mod commands;
 mod destructive;
+mod names;
 mod orphans;
 mod room;
 mod storage;
@@ -21,7 +22,7 @@ use aedile_engine::wit::{
 };
 use aedile_engine::{Call, Fatal, Host};
 use aedile_log::View;
-use aedile_state::StreamId;
+use aedile_state::{Registry, State, StreamId};
 use async_trait::async_trait;
 
 pub(crate) use self::room::Room;
@@ -51,6 +52,17 @@ pub(crate) struct PluginHost<B> {
 }
 
 impl<B: Backend> PluginHost<B> {
+    /// The state that answers reads of this key or prefix.
+    fn keys_for(&self, key: &str) -> &State {
+        if key.starts_with(names::PREFIX) {
+            self.room
+                .names
+                .get_or_init(|| names::keys(&self.view.state))
+        } else {
+            &self.view.state
+        }
+    }
+
     /// Run a call as a task of the term.
     async fn tracked<T: Send + 'static>(
         &self,
@@ -169,7 +181,7 @@ impl<B: Backend + std::fmt::Debug> Host for PluginHost<B> {
     }
 
     fn kv_get(&mut self, key: &str) -> Option<Vec<u8>> {
-        self.view.state.kv_get(key).map(<[u8]>::to_vec)
+        self.keys_for(key).kv_get(key).map(<[u8]>::to_vec)
     }
 
     fn kv_scan(
@@ -179,7 +191,7 @@ impl<B: Backend + std::fmt::Debug> Host for PluginHost<B> {
         limit: usize,
         bytes: usize,
     ) -> Vec<KvEntry> {
-        view::kv_scan(&self.view.state, prefix, after, limit, bytes)
+        view::kv_scan(self.keys_for(prefix), prefix, after, limit, bytes)
     }
 
     fn kv_keys(
@@ -189,7 +201,7 @@ impl<B: Backend + std::fmt::Debug> Host for PluginHost<B> {
         limit: usize,
         bytes: usize,
     ) -> Vec<String> {
-        view::kv_keys(&self.view.state, prefix, after, limit, bytes)
+        view::kv_keys(self.keys_for(prefix), prefix, after, limit, bytes)
     }
 
     async fn expire_reservations(&mut self) -> Call<Answer> {
@@ -219,9 +231,14 @@ impl<B: Backend + std::fmt::Debug> Host for PluginHost<B> {
     async fn delete_stream(&mut self, streams: Vec<StreamAt>) -> Call<Vec<Answer>> {
         let wanted = streams.iter().map(|at| StreamId(at.id)).collect();
         // One look for all of them, by the view that judges them.
-        let shared = OnceLock::new();
+        let (shared, registry) = (OnceLock::new(), OnceLock::new());
         self.checked("DeleteStream", streams, move |view, at| {
             let shared = shared.get_or_init(|| view.state.in_stream_sets(&wanted));
+            destructive::unnamed(
+                &view.state,
+                registry.get_or_init(|| Registry::of(&view.state)),
+                StreamId(at.id),
+            )?;
             destructive::delete(view, at, shared)
         })
         .await

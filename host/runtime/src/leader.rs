@@ -11,6 +11,7 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use crate::control::SHARED_LEASE;
+use crate::election::Election;
 use crate::shared::Shared;
 use crate::term::{Identity, Lead, lead};
 use crate::terms::record;
@@ -45,7 +46,7 @@ type Cause = (&'static str, String);
 #[derive(Debug)]
 pub(crate) struct Leader {
     shared: Arc<Shared>,
-    keeper: Keeper,
+    election: Election,
     /// Its name; none of the shared one.
     lease: Option<String>,
     leading: Option<Leading>,
@@ -62,7 +63,7 @@ impl Leader {
     pub(crate) fn new(shared: Arc<Shared>, keeper: Keeper, lease: Option<String>) -> Self {
         Self {
             shared,
-            keeper,
+            election: Election::new(keeper),
             lease,
             leading: None,
             over: None,
@@ -100,12 +101,12 @@ impl Leader {
     }
 
     pub(crate) fn leadership(&self) -> watch::Receiver<Leadership> {
-        self.keeper.leadership()
+        self.election.keeper.leadership()
     }
 
     /// Stop the keeper. The term has ended.
     pub(crate) async fn stop(self) {
-        self.keeper.stop().await;
+        self.election.stop(&self.shared).await;
     }
 
     /// Ends when the term's task does; never if no term is led.
@@ -129,7 +130,7 @@ impl Leader {
                 Err(reason) => tracing::info!(lease, %reason, "this node follows"),
                 Ok(()) => {}
             }
-            self.keeper.set_eligible(eligible.clone());
+            self.election.keeper.set_eligible(eligible.clone());
             self.eligible = Some(eligible);
             self.shared.book.touch();
         }
@@ -137,12 +138,25 @@ impl Leader {
 
     /// Whether this node is fit to lead; a term is ended when it is not.
     pub(crate) async fn judge(&mut self) {
-        let eligible = self.fitness();
+        let eligible = self.relocate().await.and_then(|()| self.fitness());
+        self.election.occupy(&self.shared, eligible.is_ok()).await;
         let unfit = eligible.as_ref().err().cloned();
         self.set_eligible(eligible);
         if let Some(reason) = unfit {
             self.end_term(("unfit", reason)).await;
         }
+    }
+
+    /// Leave `meta_lease` to PicoMQ once the log shows a dialect that needs it.
+    async fn relocate(&mut self) -> Result<(), String> {
+        if self.election.is_misplaced(&self.shared) {
+            let reason = "leaving meta_lease to PicoMQ".to_owned();
+            self.election.keeper.set_eligible(Err(reason.clone()));
+            self.end_term(("unfit", reason)).await;
+            self.election.relocate(&self.shared).await?;
+            self.eligible = None;
+        }
+        Ok(())
     }
 
     fn fitness(&mut self) -> Result<(), String> {
@@ -167,6 +181,9 @@ impl Leader {
         }
         if !self.shared.caught_up.load(Ordering::Relaxed) {
             return Err("not caught up with the log".to_owned());
+        }
+        if let Some(obstacle) = self.shared.log.write_obstacle() {
+            return Err(obstacle);
         }
         if self.lease.is_some()
             && let Leadership::WrongRole { detail } = &*self.shared.leadership.borrow()
@@ -314,7 +331,7 @@ impl Leader {
         tracing::info!(epoch, lease, "the term ends; stopping its ticks");
         leading.lead.soft.cancel();
         if mutant(Mutant::ReleasesEarly) {
-            self.keeper.release(&leading.term).await;
+            self.election.keeper.release(&leading.term).await;
         }
         if let Err(error) = leading.task.await {
             // What it had in flight is still tracked: nothing may be left behind.
@@ -325,14 +342,18 @@ impl Leader {
         }
         let mut end = self.record(&leading.term);
         (end.outcome, end.summary) = (cause.0.to_owned(), cause.1);
+        self.election.update_reservation(&self.shared);
         match leading.lead.leave.get() {
             Some(request) => {
                 end.outcome = "stepped-down".to_owned();
                 end.summary = format!("asked by {}", request.who);
                 let cool_down = request.cool_down;
-                self.keeper.step_down(&leading.term, cool_down).await;
+                self.election
+                    .keeper
+                    .step_down(&leading.term, cool_down)
+                    .await;
             }
-            None => self.keeper.release(&leading.term).await,
+            None => self.election.keeper.release(&leading.term).await,
         }
         tracing::info!(epoch, lease, cause = end.outcome, "no longer leading");
         self.shared.terms_told.note(end);

@@ -51,8 +51,10 @@
 //! ```
 
 mod backend;
+pub mod compat;
 pub mod control;
 mod counted;
+mod election;
 mod entropy;
 mod error;
 pub mod explain;

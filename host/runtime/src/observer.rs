@@ -10,7 +10,9 @@ use aedile_lease::{Freezer, Leadership};
 use aedile_log::{Log, RunRecord};
 use aedile_state::ObjectId;
 
+use crate::compat::DialectStatus;
 use crate::control::{self, Record};
+use crate::hold::Target;
 use crate::shared::Shared;
 use crate::status::{Status, UndeleteWindow};
 
@@ -64,6 +66,16 @@ impl Observer {
     /// The metadata log.
     pub fn log(&self) -> &Log {
         &self.shared.log
+    }
+
+    /// The cluster's dialect and its last verification.
+    pub fn dialect(&self) -> DialectStatus {
+        DialectStatus::new(&self.log().view(), self.log().verification())
+    }
+
+    /// The held objects and streams whose data has disappeared from the store.
+    pub fn lost_holds(&self) -> Vec<Target> {
+        self.shared.lost_holds.list()
     }
 
     /// Time.

@@ -12,6 +12,7 @@ use aedile_state::State;
 use tokio_util::sync::CancellationToken;
 
 use crate::backend::{Backend, Live, Trouble};
+use crate::election::Election;
 use crate::error::RuntimeError;
 use crate::guard::{Guards, Why};
 use crate::parked::keep;
@@ -160,16 +161,26 @@ pub(crate) fn left_over<B: Backend>(guards: &Guards<B>, state: &State, until: u6
 /// Acquire the lease, drain, release.
 pub(crate) async fn run(
     shared: &Arc<Shared>,
-    keeper: &Keeper,
+    election: &mut Election,
     wait: Option<Duration>,
     stop: &CancellationToken,
 ) -> Result<Outcome, RuntimeError> {
+    if let Some(reason) = shared.log.write_obstacle() {
+        return Err(RuntimeError::Unavailable { reason });
+    }
+    election
+        .relocate(shared)
+        .await
+        .map_err(|reason| RuntimeError::Unavailable { reason })?;
+    election.occupy(shared, true).await;
+    let keeper = &election.keeper;
     let held = Held::begin(shared, keeper, wait, stop).await?;
     let (node, clock) = (&shared.options.node, &shared.clock);
     let term = held.term.clone();
     let told = || record(None, node, &term.holder, term.epoch, clock.unix());
     shared.terms_told.note(told());
     let outcome = lead(shared, &held.guards, &held.term, stop).await;
+    election.update_reservation(shared);
     held.end(keeper).await;
     let mut end = told();
     (end.outcome, end.summary) = match &outcome {

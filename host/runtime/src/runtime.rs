@@ -15,6 +15,8 @@ use serde::{Deserialize, Serialize};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
+use crate::compat::LeasePolicy;
+use crate::election::Election;
 use crate::entropy::Entropy;
 use crate::error::RuntimeError;
 use crate::guard::{Aside, Tries};
@@ -210,8 +212,10 @@ impl Runtime {
             }
         };
         let (shared, keeper) = share(options, parts, set, Tries::Once);
-        let outcome = crate::pass::run(&shared, &keeper, wait, &stop).await;
-        close(keeper, shared.log.clone()).await;
+        let mut election = Election::new(keeper);
+        let outcome = crate::pass::run(&shared, &mut election, wait, &stop).await;
+        election.stop(&shared).await;
+        shared.log.clone().close().await;
         tokio::select! {
             biased;
             () = shared.store.settle() => {}
@@ -228,6 +232,9 @@ async fn open(
 ) -> Result<(Sources, PluginSet), RuntimeError> {
     options.validate()?;
     let state = parts.log.view().state.clone();
+    if parts.keeper.options().take_over {
+        LeasePolicy::of(state.dialect()).check_take_over()?;
+    }
     let (engine, clock) = (parts.engine.clone(), parts.clock.clone());
     let origin = Origin {
         state: &state,

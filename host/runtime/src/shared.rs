@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 use crate::backend::{Live, fence};
 use crate::entropy::Entropy;
 use crate::guard::{Aside, Guards, StoreTrust, Why, Window, operation_name, ripe};
-use crate::hold::Holds;
+use crate::hold::{Holds, LostHolds};
 use crate::options::RuntimeOptions;
 use crate::parked::{ParkedIndex, is_conflict};
 use crate::plan::LeftObject;
@@ -42,6 +42,7 @@ pub(crate) struct Shared {
     /// Where this node stands to the leases that plugins name, and under which name.
     named: Mutex<BTreeMap<String, (String, watch::Receiver<Leadership>)>>,
     pub(crate) freezer: Freezer,
+    pub(crate) lost_holds: LostHolds,
     pub(crate) terms_told: Terms,
     pub(crate) started: UnixMillis,
     pub(crate) terms: AtomicU64,
@@ -93,6 +94,7 @@ impl Shared {
             holder: parts.holder,
             named: Mutex::default(),
             freezer: parts.freezer,
+            lost_holds: LostHolds::default(),
             terms_told: Terms::default(),
             terms: AtomicU64::new(0),
             caught_up: AtomicBool::new(false),

@@ -2,7 +2,7 @@
 //! row show.
 
 use aedile_lease::{Frozen, frozen_by, is_native};
-use aedile_log::{LeaseRecord, NodeRecord};
+use aedile_log::{LeaseRecord, Log, LogError, NodeRecord};
 use serde::{Deserialize, Serialize};
 
 use crate::parked::ParkedProblem;
@@ -463,7 +463,8 @@ impl LeaseStatus {
         let frozen = frozen_by(&row.holder).filter(|_| held).map(str::to_owned);
         Self {
             name: row.name,
-            holder: (held && frozen.is_none()).then(|| row.holder.clone()),
+            holder: (held && frozen.is_none() && row.holder != aedile_lease::RESERVED)
+                .then(|| row.holder.clone()),
             frozen,
             native: is_native(&row.holder),
             last_holder: row.holder,
@@ -472,6 +473,16 @@ impl LeaseStatus {
             left_ms,
         }
     }
+}
+
+/// Every lease row, as of the database's current time.
+///
+/// # Errors
+/// Those of the database.
+pub async fn lease_statuses(log: &Log) -> Result<Vec<LeaseStatus>, LogError> {
+    let now = log.database_now().await?.0;
+    let rows = log.records().leases().await?.into_iter();
+    Ok(rows.map(|row| LeaseStatus::new(row, now)).collect())
 }
 
 #[cfg(test)]

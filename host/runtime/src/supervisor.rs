@@ -24,6 +24,7 @@ pub(crate) struct Supervisor {
     /// Of the shared lease.
     leader: Leader,
     named: Named,
+    takes_over: bool,
     status: watch::Sender<Arc<Status>>,
     published: Option<BootInstant>,
 }
@@ -35,6 +36,7 @@ impl Supervisor {
         status: watch::Sender<Arc<Status>>,
     ) -> Self {
         Self {
+            takes_over: keeper.options().take_over,
             named: Named::new(shared.clone(), keeper.options().clone()),
             leader: Leader::new(shared.clone(), keeper, None),
             shared,
@@ -54,6 +56,13 @@ impl Supervisor {
         let mut stops = self.shared.stops.subscribe();
         let over = CancellationToken::new();
         let heartbeat = tokio::spawn(Heartbeat::new(self.shared.clone()).run(over.clone()));
+        let shared = self.shared.clone();
+        let holds = tokio::spawn(over.clone().run_until_cancelled_owned(async move {
+            shared
+                .lost_holds
+                .follow(&shared.log, &shared.store, &shared.clock)
+                .await
+        }));
         self.shared.book.install(&set.borrow_and_update().clone());
         self.join_log(&stop).await;
         loop {
@@ -81,11 +90,18 @@ impl Supervisor {
                 () = clock.sleep(LOOK) => {}
             }
         }
+        // Whether the lease is reserved depends on holds, also one added a moment ago.
+        if self.takes_over {
+            let _ = self.shared.log.catch_up(LOOK).await;
+        }
         let stopped = ("stopped", String::new());
         tokio::join!(self.leader.end_term(stopped), self.named.stop());
         over.cancel();
         if let Err(error) = heartbeat.await {
             tracing::error!(%error, "the heartbeat's task died");
+        }
+        if let Err(error) = holds.await {
+            tracing::error!(%error, "the task that monitors holds failed");
         }
         self.leader.stop().await;
     }

@@ -65,11 +65,18 @@ impl Plugin for Retention {
                 names.disputed
             ));
         }
-        if names.unreadable > 0 {
+        if let (Some(problem), Some(_)) = (&names.problem, config.delete_unnamed_after) {
             host.warn(&format!(
-                "{} names cannot be read: no stream is deleted, as one of them may be its name",
-                names.unreadable
+                "some names cannot be read, so no stream is deleted: {problem}"
             ));
+        }
+        for (at, rule) in config.rules.iter().enumerate() {
+            if !names.uses(at) {
+                host.warn(&format!(
+                    "the rule for {:?} matches no stream",
+                    rule.streams
+                ));
+            }
         }
         for (name, by) in [
             ("trimmed", work.trimmed),

@@ -1,4 +1,4 @@
-//! The names of streams, as PicoMQ keeps them in the key-value map.
+//! The names of streams, as the host reads them from PicoMQ's registry.
 
 use std::collections::BTreeMap;
 
@@ -6,17 +6,19 @@ use aedile_plugin::{Host, StreamId};
 
 use crate::Config;
 
-/// The version of an entry that is known: its first byte. The stream's number
-/// follows, eight bytes with the highest first.
-const VERSION: u8 = 1;
+/// The host lists each name as the key `<STREAMS><stream id>/<name>`.
+pub(crate) const STREAMS: &str = "aedile/names/stream/";
+
+/// `complete`, or the reason why the host may have missed names.
+pub(crate) const STATUS: &str = "aedile/names/status";
 
 /// Which streams have a name, and the rule of each.
 #[derive(Debug, Default)]
 pub(crate) struct Names {
     /// The rule of a stream; none for one with a name that no rule fits.
     rules: BTreeMap<StreamId, Ruled>,
-    /// Names that lead nowhere that can be told.
-    pub(crate) unreadable: u64,
+    /// Why names may be missing.
+    pub(crate) problem: Option<String>,
     /// Streams whose names fall under different rules: they are left alone.
     pub(crate) disputed: u64,
 }
@@ -30,18 +32,25 @@ enum Ruled {
 impl Names {
     /// All names of the view.
     pub(crate) fn load(host: &impl Host, config: &Config) -> Self {
-        let mut names = Self::default();
+        let mut names = Self {
+            problem: match host.kv_get(STATUS).as_deref() {
+                Some(b"complete") => None,
+                Some(reason) => Some(String::from_utf8_lossy(reason).into_owned()),
+                None => Some("this version of Aedile does not list stream names".to_owned()),
+            },
+            ..Self::default()
+        };
         let mut after: Option<String> = None;
         loop {
-            let page = host.kv_scan("/", after.as_deref(), 2000);
+            let page = host.kv_scan(STREAMS, after.as_deref(), 2000);
             let Some(last) = page.last() else {
                 return names;
             };
             after = Some(last.key.clone());
             for entry in &page {
-                match stream(&entry.value) {
-                    Some(id) => names.add(id, config.rule(&entry.key)),
-                    None => names.unreadable += 1,
+                match parse(&entry.key) {
+                    Some((id, name)) => names.add(id, config.rule(name)),
+                    None => names.problem = Some(format!("unexpected key {:?}", entry.key)),
                 }
             }
         }
@@ -64,14 +73,20 @@ impl Names {
         }
     }
 
+    /// Whether this rule governs any stream.
+    pub(crate) fn uses(&self, rule: usize) -> bool {
+        self.rules
+            .values()
+            .any(|ruled| *ruled == Ruled::By(Some(rule)))
+    }
+
     /// Whether it is certain that no name leads to a stream.
     pub(crate) fn unnamed(&self, id: StreamId) -> bool {
-        self.unreadable == 0 && !self.rules.contains_key(&id)
+        self.problem.is_none() && !self.rules.contains_key(&id)
     }
 }
 
-fn stream(value: &[u8]) -> Option<StreamId> {
-    let (version, rest) = value.split_first()?;
-    let (id, _) = rest.split_first_chunk::<8>()?;
-    (*version == VERSION).then(|| StreamId::from_be_bytes(*id))
+fn parse(key: &str) -> Option<(StreamId, &str)> {
+    let (id, name) = key.strip_prefix(STREAMS)?.split_once('/')?;
+    Some((id.parse().ok()?, name))
 }

@@ -5,6 +5,7 @@ use aedile_plugin::{
     Answer, Failure, HostError, Report, Stream, StreamId, StreamObject, TimestampMs,
 };
 
+use super::names::{STATUS, STREAMS};
 use super::{Config, Retention};
 
 const HOUR: i64 = 3_600_000;
@@ -38,11 +39,9 @@ fn stream(host: &mut Host, id: StreamId, name: &str, count: u64, opened: bool) {
         let key = (id, object.start_offset, object.id);
         host.state.stream_objects.insert(key, object);
     }
+    host.state.put(STATUS, b"complete");
     if !name.is_empty() {
-        let mut entry = vec![1];
-        entry.extend(id.to_be_bytes());
-        entry.extend(b"\0\0\0\x0atext/plain");
-        host.state.put(name, &entry);
+        host.state.put(&format!("{STREAMS}{id}/{name}"), b"");
     }
 }
 
@@ -188,8 +187,7 @@ fn the_longest_prefix_counts_and_disputed_streams_are_left_alone() {
     stream(&mut host, 1, "/logs/keep/a", 10, true);
     stream(&mut host, 2, "/logs/b", 10, true);
     stream(&mut host, 3, "/logs/c", 10, true);
-    let entry = host.state.kv["/logs/c"].clone();
-    host.state.put("/logs/keep/c", &entry);
+    host.state.put(&format!("{STREAMS}3//logs/keep/c"), b"");
     let config = r#"{"rules":[{"streams":"/logs/","max-bytes":50},{"streams":"/logs/keep/","max-bytes":1000}]}"#;
     assert_eq!(trims(&mut host, config), [(2, 50)]);
     assert!(
@@ -224,10 +222,13 @@ fn only_a_closed_old_stream_that_nothing_names_is_deleted() {
 
 #[test]
 fn a_name_that_cannot_be_read_may_be_any_streams() {
-    for entry in [&b""[..], b"\x02\0\0\0\0\0\0\0\x01", b"\x01\0\0", b"{}"] {
+    for status in [None, Some(""), Some("an unknown key")] {
         let mut host = Host::new("retention");
         stream(&mut host, 1, "", 5, false);
-        host.state.put("/strange", entry);
+        host.state.kv.remove(STATUS);
+        if let Some(status) = status {
+            host.state.put(STATUS, status.as_bytes());
+        }
         host.advance(Duration::from_secs(48 * 3600));
         assert_eq!(
             tick(&mut host, r#"{"delete-unnamed-after":"1d"}"#),

@@ -9,6 +9,7 @@ use aedile_tests_contract::databases::{Database, Kind, Proxy};
 use aedile_tests_contract::leases::Native;
 use aedile_tests_e2e::binary::Node;
 use aedile_tests_e2e::chaos::nodes::offset_by;
+use aedile_tests_e2e::picomq::Picomq;
 use aedile_tests_e2e::site::{BOUND, Site, closed_port};
 use aedile_tests_e2e::tools::{passes, program, text};
 use aedile_tests_e2e::troubles;
@@ -45,6 +46,7 @@ const POISONED: &[&str] = &["AedileLogStopped", "AedileNobodyLeads", "AedileNotR
 const RESTARTING: &[&str] = &["AedileLeaseChangesHands"];
 const FROZEN: &[&str] = &["AedileFrozen"];
 const UNHELD: &[&str] = &["AedileNamedLeaseUnheld"];
+const LOST: &[&str] = &["AedileHeldDataLost"];
 const TWICE: &[&str] = &["AedileTwoLead"];
 
 /// Take samples until they are as a test wants them.
@@ -69,7 +71,8 @@ fn leads(tape: &Tape) -> bool {
 #[test]
 fn each_alarm_has_its_cause_here() {
     let caused = [
-        GONE, ONE_GONE, SICK, STOPPED, NATIVE, CUT_OFF, POISONED, RESTARTING, FROZEN, UNHELD, TWICE,
+        GONE, ONE_GONE, SICK, STOPPED, NATIVE, CUT_OFF, POISONED, RESTARTING, FROZEN, UNHELD,
+        TWICE, LOST,
     ]
     .concat();
     let caused: BTreeSet<String> = caused.into_iter().map(str::to_owned).collect();
@@ -89,6 +92,31 @@ async fn a_node_that_is_well_raises_none_until_it_is_gone() {
     samples.raises(&[]);
     samples.raises_after_the_end(GONE);
     samples.raises_beside_another(ONE_GONE);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn held_data_that_picomq_deletes_raises_an_alarm() {
+    let mut pico = Picomq::new(Kind::Sqlite, "retention".parse().unwrap(), 3).await;
+    let node = pico.node("anna", &["--admin", "127.0.0.1:0", "--admin-token", TOKEN]);
+    let client = Client::of(&node).await;
+    let mut samples = Tape::every(15);
+    tape(&mut samples, &client, leads).await;
+    let reply = client
+        .with(TOKEN)
+        .post("/api/v1/holds/2/add", &json!({}))
+        .await;
+    assert!(reply.body.contains("ignores holds"), "{}", reply.body);
+    pico.destroy(&[2]).await;
+    pico.clean().await;
+    tape(&mut samples, &client, |samples| {
+        samples.last("aedile_holds_lost") == Some(1.0)
+    })
+    .await;
+    assert_eq!(
+        samples.last(r#"aedile_dialect_info{instance="anna",dialect="retention""#),
+        Some(1.0)
+    );
+    samples.raises(LOST);
 }
 
 #[tokio::test(flavor = "multi_thread")]

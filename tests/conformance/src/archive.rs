@@ -13,7 +13,7 @@ use crate::sql::Copy;
 pub fn check(capture: &Capture, database: &Path, report: &mut Report) {
     let state = match Copy::of(&captures::read(database))
         .tables()
-        .and_then(|t| database::rebuild(&t))
+        .and_then(|t| database::rebuild(report.dialect, &t))
     {
         Ok(rebuilt) => rebuilt.state,
         Err(why) => return report.fail(why),

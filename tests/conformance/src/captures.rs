@@ -168,7 +168,13 @@ fn stated(files: &BTreeMap<String, PathBuf>, stem: &str) -> Result<Value, String
 fn objects(files: &BTreeMap<String, PathBuf>, stem: &str) -> Form {
     let database = stem
         .strip_suffix("-objects")
-        .and_then(|of| files.get(&format!("{of}.db")));
+        .and_then(|of| files.get(&format!("{of}.db")))
+        .or_else(|| {
+            files
+                .get("log.db")
+                .or(files.get("snap.db"))
+                .filter(|_| stem == "objects")
+        });
     match database {
         Some(database) => Form::Objects {
             database: database.clone(),

@@ -1,7 +1,7 @@
 //! Commands with their encodings, and payloads that are corrupt.
 
-use aedile_state::codec::{decode_batch, decode_command, encode_batch, encode_command};
-use aedile_state::{Command, DecodeError};
+use aedile_state::codec::{decode_row, encode_row};
+use aedile_state::{DecodeError, Entry};
 use serde_json::{Map, Value, json};
 
 use crate::report::Report;
@@ -46,7 +46,13 @@ fn payload(
     if payload.is_none() {
         report.fail(format!("{what}: {key} is no hex text"));
     }
-    payload
+    // The single form is a row of one command without the count.
+    match payload?.as_slice() {
+        [version, body @ ..] if key == "single_hex" => {
+            Some([&[*version, 1, 0, 0, 0], body].concat())
+        }
+        row => Some(row.to_vec()),
+    }
 }
 
 /// Each encoding decodes to the stated commands and is what they encode to.
@@ -56,24 +62,15 @@ fn encodings(what: &str, line: &Map<String, Value>, stated: &[Value], report: &m
     if batch.is_none() && single.is_none() {
         return report.fail(format!("{what}: no encoding"));
     }
-    if let Some(batch) = batch {
-        match decode_batch(&batch) {
-            Ok(commands) => {
-                words::same_commands(what, &commands, &Value::from(stated), report);
-                report.same(format!("{what}: batch"), &encode_batch(&commands), &batch);
-            }
-            Err(error) => report.fail(format!("{what}: {error}")),
-        }
-    }
-    if let Some(single) = single {
-        match decode_command(&single) {
-            Ok(command) => {
-                let commands = [command];
-                words::same_commands(what, &commands, &Value::from(stated), report);
+    for (form, row) in [("batch", batch), ("single", single)] {
+        let Some(row) = row else { continue };
+        match decode_row(report.dialect, &row) {
+            Ok(entries) => {
+                words::same_commands(what, &entries, &Value::from(stated), report);
                 report.same(
-                    format!("{what}: single"),
-                    &encode_command(&commands[0]),
-                    &single,
+                    format!("{what}: {form}"),
+                    &encode_row(report.dialect, &entries),
+                    &Ok(row),
                 );
             }
             Err(error) => report.fail(format!("{what}: {error}")),
@@ -91,14 +88,12 @@ fn class(error: &DecodeError) -> Value {
 }
 
 fn corrupt(what: &str, line: &Map<String, Value>, report: &mut Report) {
-    let decoded: Result<Vec<Command>, DecodeError> =
-        if let Some(batch) = payload(what, line, "batch_hex", report) {
-            decode_batch(&batch)
-        } else if let Some(single) = payload(what, line, "single_hex", report) {
-            decode_command(&single).map(|command| vec![command])
-        } else {
-            return report.fail(format!("{what}: no payload"));
-        };
+    let row = payload(what, line, "batch_hex", report)
+        .or_else(|| payload(what, line, "single_hex", report));
+    let Some(row) = row else {
+        return report.fail(format!("{what}: no payload"));
+    };
+    let decoded = decode_row(report.dialect, &row);
     let stated = line.get("expect").unwrap_or(&Value::Null);
     let fails = stated.get("error").is_some();
     match decoded {
@@ -115,7 +110,11 @@ fn corrupt(what: &str, line: &Map<String, Value>, report: &mut Report) {
 
 /// A damaged payload that is a valid one still: stated are the commands, or
 /// how many there are.
-fn still_decodes(what: &str, commands: &[Command], stated: &Value, report: &mut Report) {
+fn still_decodes(what: &str, commands: &[Entry], stated: &Value, report: &mut Report) {
+    if let Some(canonical) = stated.get("reencodes_to") {
+        let ours = encode_row(report.dialect, commands).ok().map(hex::encode);
+        return report.same(format!("{what}: canonical form"), &json!(ours), canonical);
+    }
     let values = match stated {
         Value::Object(fields) => fields.values().collect(),
         other => vec![other],

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use aedile_state::codec::{decode_batch, encode_batch};
-use aedile_state::{ObjectId, Outcome, State};
+use aedile_state::codec::{decode_row, encode_row};
+use aedile_state::{Dialect, ObjectId, Outcome, State};
 use serde_json::{Map, Value, json};
 
 use crate::captures::Capture;
@@ -25,17 +25,17 @@ pub struct Rebuilt {
 }
 
 /// Loads the snapshot and applies the rows after it.
-pub fn rebuild(tables: &Tables) -> Result<Rebuilt, String> {
+pub fn rebuild(dialect: Dialect, tables: &Tables) -> Result<Rebuilt, String> {
     let mut snapshot = None;
     if let Some((index, payload)) = &tables.snapshot {
-        let state = State::decode_snapshot(payload)
+        let state = State::decode_snapshot_in(dialect, payload)
             .map_err(|error| format!("snapshot at {index}: {error}"))?;
         if state.encode_snapshot() != *payload {
             return Err(format!("snapshot at {index}: another one after a decode"));
         }
         snapshot = Some((*index, state));
     }
-    let (mut index, mut state) = snapshot.clone().unwrap_or_default();
+    let (mut index, mut state) = snapshot.clone().unwrap_or((0, State::in_dialect(dialect)));
     let mut answers = BTreeMap::new();
     for (row, payload) in tables
         .rows
@@ -46,15 +46,16 @@ pub fn rebuild(tables: &Tables) -> Result<Rebuilt, String> {
         if *row != index + 1 {
             return Err(format!("row {} is missing", index + 1));
         }
-        let commands = decode_batch(payload).map_err(|error| format!("row {row}: {error}"))?;
-        if encode_batch(&commands) != *payload {
+        let commands =
+            decode_row(dialect, payload).map_err(|error| format!("row {row}: {error}"))?;
+        if encode_row(dialect, &commands).as_ref() != Ok(payload) {
             return Err(format!("row {row}: another one after a decode"));
         }
         answers.insert(
             *row,
             commands
                 .iter()
-                .map(|command| state.apply(command))
+                .map(|command| state.apply_entry(command))
                 .collect(),
         );
         index = *row;
@@ -72,8 +73,12 @@ pub fn rebuild(tables: &Tables) -> Result<Rebuilt, String> {
 pub fn check_sqlite(capture: &Capture, stated: &Value, report: &mut Report) {
     let copy = Copy::of(&capture.bytes());
     let tables = copy.tables();
-    if let Some(rebuilt) = tables.as_ref().ok().and_then(|tables| rebuild(tables).ok()) {
-        match copy.view() {
+    if let Some(rebuilt) = tables
+        .as_ref()
+        .ok()
+        .and_then(|tables| rebuild(report.dialect, tables).ok())
+    {
+        match copy.view(report.dialect) {
             Ok(view) => {
                 report.read += 1;
                 report.same("the reader's index", &view.index, &rebuilt.index);
@@ -93,7 +98,8 @@ pub fn check_postgres(capture: &Capture, stated: &Value, report: &mut Report) {
 }
 
 fn check(tables: Result<Tables, String>, stated: &Value, report: &mut Report) {
-    let rebuilt = tables.and_then(|tables| rebuild(&tables).map(|rebuilt| (tables, rebuilt)));
+    let rebuilt =
+        tables.and_then(|tables| rebuild(report.dialect, &tables).map(|rebuilt| (tables, rebuilt)));
     let (tables, rebuilt) = match rebuilt {
         Ok(rebuilt) => rebuilt,
         Err(why) => return report.fail(why),
@@ -175,7 +181,7 @@ fn stated_row(
     };
     let ours = Value::from(hex::encode(payload));
     report.same(format!("{what}: payload"), &ours, &stated[payload_key]);
-    match decode_batch(payload) {
+    match decode_row(report.dialect, payload) {
         Ok(commands) => words::same_commands(&what, &commands, &stated["commands"], report),
         Err(error) => report.fail(format!("{what}: {error}")),
     }
@@ -204,6 +210,8 @@ fn state_form(
     let snapshot = tables.snapshot.as_ref().map_or(0, |&(index, _)| index);
     ours.insert("snapshot_row_idx".to_owned(), snapshot.into());
     let mut stated = stated.clone();
+    // The end-to-end tests check this.
+    stated.remove("after_one_pass");
     if let Some(rows) = stated.remove("first_rows") {
         for row in rows.as_array().into_iter().flatten() {
             stated_row(tables, rebuilt, row, "hex", report);

@@ -2,7 +2,8 @@
 //! is put through our codec, `apply` and snapshot, and all that the capture
 //! states is compared.
 //!
-//! The directory is `tests/fixtures`, or the one that `AEDILE_FIXTURES` names.
+//! The directory is `tests/fixtures`, or the one that `AEDILE_FIXTURES` names, in the
+//! dialect that `AEDILE_DIALECT` names (default `base`).
 //! Files are told apart by their form, not by their name, so that further
 //! captures can be added: see the table in `tests/fixtures/README.md`. A file
 //! of no known form is a failure that names it, and so is a database without

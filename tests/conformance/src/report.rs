@@ -8,6 +8,8 @@ const TOLD: usize = 20;
 /// Counts of what was compared, and the failures.
 #[derive(Debug, Default)]
 pub struct Report {
+    /// The dialect that the captures are in.
+    pub dialect: aedile_state::Dialect,
     /// Sequences, each from the empty state.
     pub sequences: usize,
     /// Commands applied in sequences.

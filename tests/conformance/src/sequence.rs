@@ -1,6 +1,6 @@
 //! Sequences of log rows with the answer to each command.
 
-use aedile_state::codec::{decode_batch, encode_batch};
+use aedile_state::codec::{decode_row, encode_row};
 use aedile_state::{Outcome, State};
 use serde_json::{Map, Value};
 
@@ -8,12 +8,18 @@ use crate::report::Report;
 use crate::words;
 
 /// The state of one sequence, and what is checked at every row of it.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Sequence {
     state: State,
 }
 
 impl Sequence {
+    fn new(report: &Report) -> Self {
+        Self {
+            state: State::in_dialect(report.dialect),
+        }
+    }
+
     /// Applies a row and compares its answers.
     fn row(&mut self, what: &str, payload: &Value, answers: &Value, report: &mut Report) {
         let Some(outcomes) = apply_row(what, &mut self.state, payload, report) else {
@@ -60,7 +66,7 @@ impl Sequence {
                 stated,
             );
         }
-        match State::decode_snapshot(&ours) {
+        match State::decode_snapshot_in(report.dialect, &ours) {
             Ok(restored) => {
                 if restored.encode_snapshot() != ours {
                     report.fail(format!(
@@ -88,9 +94,9 @@ pub(crate) fn apply_row(
         report.fail(format!("{what}: its payload is no hex text"));
         return None;
     };
-    match decode_batch(&payload) {
+    match decode_row(report.dialect, &payload) {
         Ok(commands) => {
-            if encode_batch(&commands) != payload {
+            if encode_row(report.dialect, &commands) != Ok(payload) {
                 report.fail(format!(
                     "{what}: its encoding is another one after a decode"
                 ));
@@ -98,7 +104,7 @@ pub(crate) fn apply_row(
             Some(
                 commands
                     .iter()
-                    .map(|command| state.apply(command))
+                    .map(|command| state.apply_entry(command))
                     .collect(),
             )
         }
@@ -131,12 +137,12 @@ fn field<'a>(line: &'a Map<String, Value>, name: &str) -> &'a Value {
 /// Checks a file of several sequences, each from the empty state.
 pub fn check_apply(text: &str, report: &mut Report) {
     let mut current = None;
-    let mut sequence = Sequence::default();
+    let mut sequence = Sequence::new(report);
     for line in lines(text, report) {
         let number = field(&line, "seq");
         if current.as_ref() != Some(number) {
             current = Some(number.clone());
-            sequence = Sequence::default();
+            sequence = Sequence::new(report);
             report.sequences += 1;
         }
         let what = format!("sequence {number}, step {}", field(&line, "step"));
@@ -152,7 +158,7 @@ pub fn check_apply(text: &str, report: &mut Report) {
 
 /// Checks a file of one sequence with its header.
 pub fn check_fuzz(text: &str, report: &mut Report) {
-    let mut sequence = Sequence::default();
+    let mut sequence = Sequence::new(report);
     let mut steps = 0_u64;
     let mut announced = None;
     report.sequences += 1;

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use aedile_clock::{SharedClock, SystemClock};
-use aedile_log::{LogError, Reader, View};
+use aedile_log::{DialectOptions, LogError, Reader, View};
 use sqlx::{Connection, Row};
 
 /// What the log and snapshot tables hold.
@@ -55,11 +55,13 @@ impl Copy {
     ///
     /// # Errors
     /// What it says.
-    pub fn view(&self) -> Result<View, LogError> {
+    pub fn view(&self, dialect: aedile_state::Dialect) -> Result<View, LogError> {
         let url = format!("sqlite:{}", self.path().display());
         self.runtime.block_on(async {
             let clock: SharedClock = Arc::new(SystemClock);
-            let reader = Reader::open(&url.parse()?, &clock).await?;
+            let reader = Reader::open(&url.parse()?, &clock)
+                .await?
+                .with_dialect(DialectOptions::trusted(dialect));
             let view = reader.view().await;
             reader.close().await;
             view

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use aedile_state::{
-    Command, ObjectKind, ObjectRef, Outcome, Range, State, StreamState, Value as Answer,
+    Action, Command, Dialect, Entry, Node, NodeId, ObjectKind, ObjectRef, Outcome, Range, State,
+    StreamState, Value as Answer,
 };
 use serde_json::{Map, Value, json};
 
@@ -13,6 +14,57 @@ use crate::report::Report;
 pub fn command(command: &Command) -> Value {
     let mut fields = fields(command);
     fields["name"] = json!(command.name());
+    fields
+}
+
+/// An entry as the captures of a dialect print it.
+fn entry(dialect: Dialect, entry: &Entry) -> Value {
+    let mut fields = match &entry.action {
+        Action::Common(common) => command(common),
+        Action::RegisterNode(node) => json!({
+            "type": 10, "name": "RegisterNode", "node_id": node.identity.node.0,
+            "node_epoch": node.identity.epoch, "http_address": node.http_address,
+            "slots": node.slots, "protocol_addresses": node.protocol_addresses,
+        }),
+        Action::PlaceStreamOn { stream, target } => json!({
+            "type": 18, "name": "PlaceStream", "stream_id": stream.0, "target_node_id": target.0,
+        }),
+        Action::DeleteKvIfMatches { key, expected } => json!({
+            "type": 19, "name": "DeleteKvIfMatches", "key": key,
+            "expected_hex": hex::encode(expected),
+        }),
+        Action::AllocateProducerIds { count } => {
+            json!({"type": 20, "name": "AllocateProducerIds", "count": count})
+        }
+        Action::PutKvIfMatches {
+            key,
+            expected,
+            value,
+        } => json!({
+            "type": 21, "name": "PutKvIfMatches", "key": key,
+            "expected_hex": hex::encode(expected), "value_hex": hex::encode(value),
+        }),
+        Action::Heartbeat => json!({"type": 22, "name": "Heartbeat"}),
+        Action::FenceNode { target, heartbeats } => json!({
+            "type": 23, "name": "FenceNode", "target_node_id": target.node.0,
+            "target_node_epoch": target.epoch, "heartbeats": heartbeats,
+        }),
+        Action::SetNodeSlots { target, slots } => {
+            json!({"type": 24, "name": "SetNodeSlots", "target_node_id": target.0, "slots": slots})
+        }
+        other => json!({"name": format!("{other:?}")}),
+    };
+    if let Some(sender) = entry.sender {
+        fields["node_id"] = json!(sender.node.0);
+        fields["node_epoch"] = json!(sender.epoch);
+    }
+    if dialect.has_senders() {
+        match &entry.action {
+            Action::RegisterNode(node) => fields["wal"] = json!(node.wal),
+            Action::Common(Command::PlaceStream { .. }) => fields["target_node_id"] = Value::Null,
+            _ => {}
+        }
+    }
     fields
 }
 
@@ -214,6 +266,33 @@ fn object(object: &ObjectRef) -> Value {
     })
 }
 
+fn with_retention(state: &State, object: &ObjectRef, mut fields: Value) -> Value {
+    if let Some(written) = state.last_write_ms(object.id) {
+        fields["last_write_ms"] = json!(written);
+    }
+    if let Some(sizes) = state.range_sizes(object.id) {
+        fields["range_sizes"] = json!(sizes);
+    }
+    fields
+}
+
+fn node(state: &State, id: NodeId, node: &Node) -> Value {
+    let mut fields = json!({
+        "node_id": id.0, "epoch": node.epoch, "http_address": &*node.http_address,
+        "slots": node.slots,
+    });
+    let details = state.node_details(id).expect("a registered node");
+    if state.dialect().has_protocols() {
+        fields["protocol_addresses"] = json!(*details.protocol_addresses);
+    }
+    if state.dialect().has_senders() {
+        fields["wal"] = json!(*details.wal);
+        fields["heartbeats"] = json!(details.heartbeats);
+        fields["fenced"] = json!(details.fenced);
+    }
+    fields
+}
+
 /// Where a stream object stands in PicoMQ's order.
 fn place(object: &ObjectRef) -> (u64, u64, u64) {
     let &[
@@ -285,10 +364,11 @@ pub fn state(state: &State, applied_index: u64) -> Map<String, Value> {
             "start_offset": stream.start_offset, "end_offset": stream.end_offset,
             "state": stream_state(stream.state), "node_id": stream.node.0,
         })).collect::<Vec<_>>(),
-        "nodes": state.nodes_after(None).map(|(id, node)| json!({
-            "node_id": id.0, "epoch": node.epoch, "http_address": &*node.http_address,
-            "slots": node.slots,
-        })).collect::<Vec<_>>(),
+        "nodes": state.nodes_after(None).map(|(id, row)| node(state, id, row)).collect::<Vec<_>>(),
+        "next_producer_id": state.next_producer_id(),
+        "epochs": state.streams_after(None).flat_map(|stream| {
+            state.stream_epochs(stream.id).map(move |(epoch, at)| (stream.id.0, epoch, at))
+        }).collect::<Vec<_>>(),
         "opening_by_node":
             pairs(state.opened_streams().map(|(node, stream)| (node.0, stream.0)).collect()),
         "placed_by_node":
@@ -300,12 +380,13 @@ pub fn state(state: &State, applied_index: u64) -> Map<String, Value> {
             state.reservations_after(None).map(|(id, deadline)| (id.0, deadline)).collect::<Vec<_>>(),
         "prepared_by_deadline":
             state.lapsed(i64::MAX).map(|(deadline, id)| (deadline, id.0)).collect::<Vec<_>>(),
-        "stream_set_objects": sets.iter().map(|set| json!({
+        "stream_set_objects": sets.iter().map(|set| with_retention(state, set, json!({
             "node_id": set.node.map(|node| node.0), "object": object(set),
-        })).collect::<Vec<_>>(),
+        }))).collect::<Vec<_>>(),
         "sso_ranges": set_ranges,
         "sso_by_node": by_node,
-        "stream_objects": streams.iter().map(object).collect::<Vec<_>>(),
+        "stream_objects":
+            streams.iter().map(|of| with_retention(state, of, object(of))).collect::<Vec<_>>(),
         "stream_object_ids": by_id,
         "mark_destroyed": marks(state),
         "destroyed_by_id": marked,
@@ -380,8 +461,12 @@ pub fn same_answers(what: &str, ours: &[Outcome], stated: &Value, report: &mut R
 }
 
 /// Compares decoded commands with their stated form.
-pub fn same_commands(what: &str, ours: &[Command], stated: &Value, report: &mut Report) {
+pub fn same_commands(what: &str, ours: &[Entry], stated: &Value, report: &mut Report) {
     report.decoded += ours.len();
-    let ours = Value::Array(ours.iter().map(command).collect());
+    let ours = Value::Array(
+        ours.iter()
+            .map(|each| entry(report.dialect, each))
+            .collect(),
+    );
     report.same(format!("{what}: commands"), &ours, stated);
 }

@@ -1,5 +1,8 @@
 //! Puts every capture through codec, `apply` and snapshot.
 
+use std::path::Path;
+
+use aedile_state::Dialect;
 use aedile_tests_conformance::captures::{captures, directory};
 use aedile_tests_conformance::check_all;
 use aedile_tests_conformance::report::Report;
@@ -9,8 +12,24 @@ use aedile_tests_conformance::report::Report;
 #[test]
 fn all_captures_conform() {
     let (directory, own) = directory();
-    let captures = captures(&directory);
+    if !own {
+        let dialect =
+            std::env::var("AEDILE_DIALECT").map(|name| name.parse().expect("AEDILE_DIALECT"));
+        conforms(&directory, dialect.unwrap_or_default());
+        return;
+    }
+    let absent = conforms(&directory, Dialect::Base).absent();
+    assert!(absent.is_empty(), "the tree has no {absent:?}");
+    for dialect in [Dialect::Kafka, Dialect::Proposer, Dialect::Retention] {
+        let report = conforms(&directory.join("dialects").join(dialect.name()), dialect);
+        assert_eq!((report.sequences, report.databases), (16, 2), "{dialect}");
+    }
+}
+
+fn conforms(directory: &Path, dialect: Dialect) -> Report {
+    let captures = captures(directory);
     let mut report = Report::default();
+    report.dialect = dialect;
     check_all(&captures, &mut report);
 
     println!("\n{} captures in {}", captures.len(), directory.display());
@@ -28,11 +47,5 @@ fn all_captures_conform() {
         "nothing to check in {}",
         directory.display()
     );
-    if own {
-        assert!(
-            report.absent().is_empty(),
-            "the tree has no {:?}",
-            report.absent()
-        );
-    }
+    report
 }

@@ -10,6 +10,7 @@ pub mod cluster;
 pub mod ledger;
 pub mod operator;
 pub mod outside;
+pub mod picomq;
 pub mod place;
 pub mod runs;
 pub mod site;

@@ -18,7 +18,8 @@ use crate::run::{Outcome, run};
 
 /// What has to happen in the course of many seeds, so that none of it is held only
 /// because it never happened.
-pub const KINDS: [&str; 29] = [
+pub const KINDS: [&str; 30] = [
+    "PicoMQ's cleaner ran alongside Aedile's",
     "a PicoMQ node took a lease that stood",
     "a PicoMQ node took the lease",
     "a broken plugin was deployed",

@@ -32,6 +32,10 @@ pub(crate) struct Habits {
     /// it is a writer as one of ours would be: it appends under our conditions, and
     /// leaves the rest to others.
     pub(crate) stock: bool,
+    /// Nobody contends for its lease, so it maintains alongside Aedile's leader.
+    pub(crate) coexists: bool,
+    /// Its cleaner deletes but never finishes a pass, so only Aedile can drain the queue.
+    pub(crate) stuck: bool,
     pub(crate) seed: u64,
 }
 
@@ -217,7 +221,7 @@ impl Native {
         let (mut held, mut success) = (None, self.clock.boot());
         let mut next = self.clock.boot();
         loop {
-            if self.clock.boot() >= next {
+            if !self.habits.coexists && self.clock.boot() >= next {
                 let (name, now, began) = (holder.clone(), self.clock.unix().0, self.clock.boot());
                 let machine = self.port.machine;
                 let attempt = self.ask(move |world| world.native_lease(machine, &name, held, now));
@@ -232,7 +236,7 @@ impl Native {
                 next = self.clock.boot() + ATTEMPT;
             }
             self.clock.sleep(TICK).await;
-            if held.is_some() {
+            if self.habits.coexists || held.is_some() {
                 let now_ms = self.clock.unix().0;
                 let expire = Command::ExpirePreparedObjects { now_ms };
                 self.propose(&[expire]).await?;
@@ -253,7 +257,13 @@ impl Native {
             }
             objects.push(id);
         }
-        if !objects.is_empty() {
+        if self.habits.coexists && !objects.is_empty() {
+            self.port
+                .shared
+                .lock()
+                .fired("PicoMQ's cleaner ran alongside Aedile's");
+        }
+        if !objects.is_empty() && !self.habits.stuck {
             let clean = Command::CleanDestroyedObjects { objects };
             self.propose(&[clean]).await?;
         }

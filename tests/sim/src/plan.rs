@@ -62,6 +62,8 @@ pub struct Plan {
     pub nodes: usize,
     /// The PicoMQ node contends, maintains and snapshots as it ships.
     pub stock: bool,
+    /// Aedile elects on a row of its own, as on released PicoMQ, so both cleaners run.
+    pub coexists: bool,
     /// Nodes of ours take the lease from it.
     pub take_over: bool,
     /// Their commands land only while their term stands.
@@ -91,6 +93,7 @@ impl Plan {
             seed,
             nodes,
             stock,
+            coexists: stock && seed.is_multiple_of(3),
             take_over: random.in_thousand(850),
             fenced: random.in_thousand(600),
             ttl,

@@ -338,8 +338,20 @@ impl Cluster {
         host.down = false;
         let clock = host.clock.clone();
         host.up = Some(if machine == self.plan.nodes {
-            let stock = self.plan.stock;
-            Up::boot(native::run(port, clock, Habits { stock, seed }))
+            let Plan {
+                stock, coexists, ..
+            } = self.plan;
+            let stuck = coexists && self.plan.seed.is_multiple_of(2);
+            Up::boot(native::run(
+                port,
+                clock,
+                Habits {
+                    stock,
+                    coexists,
+                    stuck,
+                    seed,
+                },
+            ))
         } else if machine > self.plan.nodes {
             let wanted = self
                 .plan
@@ -460,7 +472,9 @@ impl Cluster {
         if !missing.is_empty() {
             return Some(format!("live objects have no bytes: {missing:?}"));
         }
-        if (self.plan.take_over || !self.plan.stock) && world.leader().is_none() {
+        if (self.plan.take_over || self.plan.coexists || !self.plan.stock)
+            && world.leader().is_none()
+        {
             return Some("nobody leads".to_owned());
         }
         for (machine, host) in self.hosts.iter().enumerate().take(self.plan.nodes) {

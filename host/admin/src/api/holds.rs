@@ -2,7 +2,11 @@
 
 use std::sync::Arc;
 
+use aedile_runtime::compat::unenforced_holds;
+use aedile_runtime::control::ControlError;
 use aedile_runtime::hold::{self, Hold, Target};
+use aedile_runtime::status::lease_statuses;
+use aedile_state::Registry;
 use axum::extract::State;
 use serde::{Deserialize, Serialize};
 
@@ -36,8 +40,8 @@ pub(super) struct Order {
     until: Option<i64>,
 }
 
-fn target(text: &str) -> Result<Target, Problem> {
-    text.parse().map_err(Problem::bad)
+fn targets(site: &Site, text: &str) -> Result<Vec<Target>, Problem> {
+    Target::resolve(text, &site.observer.log().view().state).map_err(Problem::bad)
 }
 
 /// `POST /api/v1/holds/{target}/add`.
@@ -46,7 +50,7 @@ pub(super) async fn add(
     Name(name): Name,
     Json(order): Json<Order>,
 ) -> Answer {
-    let target = target(&name)?;
+    let targets = targets(&site, &name)?;
     let who = who(order.who, &order.why)?;
     if order
         .until
@@ -55,10 +59,24 @@ pub(super) async fn add(
         return Err(Problem::bad("`until` is over already".to_owned()));
     }
     let log = site.observer.log();
-    target.check(&log.view().state).map_err(Problem::conflict)?;
-    hold::add(log, &site.clock, target, (&who, &order.why), order.until).await?;
-    let note = format!("{target} is not deleted, whichever node leads");
-    Ok(Done::so("held", note))
+    let state = log.view().state.clone();
+    let leases = lease_statuses(log).await.map_err(ControlError::Log)?;
+    let registry = Registry::of(&state);
+    let mut notes = Vec::new();
+    for target in targets {
+        target.check(&state).map_err(Problem::conflict)?;
+        hold::add(log, &site.clock, target, (&who, &order.why), order.until).await?;
+        notes.push(format!(
+            "{} is not deleted by any Aedile node",
+            target.label(&registry)
+        ));
+    }
+    notes.extend(unenforced_holds(state.dialect(), &leases));
+    Ok(Json(Done {
+        outcome: "held",
+        revision: None,
+        notes,
+    }))
 }
 
 /// What releasing something takes: nothing.
@@ -72,9 +90,9 @@ pub(super) async fn remove(
     Name(name): Name,
     Json(_): Json<Release>,
 ) -> Answer {
-    let target = target(&name)?;
+    let targets = targets(&site, &name)?;
     let log = site.observer.log();
-    let held = hold::of(&log.view().state, target).map_err(Problem::conflict)?;
+    let held = hold::of_all(&log.view().state, &targets).map_err(Problem::conflict)?;
     hold::remove(log, &held).await?;
     Ok(Json(Done {
         outcome: "released",

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use aedile_lease::{Frozen, LeaseError};
+use aedile_lease::{Freezer, Frozen, LeaseError};
 use aedile_log::RunRecord;
 use aedile_runtime::control::{self, COOL_DOWN, LONGEST_COOL_DOWN, SHARED_LEASE};
 use aedile_runtime::{LeaseStatus, TermStatus, terms};
@@ -123,17 +123,31 @@ pub(super) async fn freeze(State(site): State<Arc<Site>>, Json(order): Json<Free
     if length.is_some_and(|length| length.is_zero()) {
         return Err(Problem::bad("`for_ms` is at least 1".to_owned()));
     }
-    let (freezer, by) = (site.observer.freezer(), (who.as_str(), order.why.as_str()));
+    // A log that stopped before any node registered is in an unknown format.
+    let log = site.observer.log();
+    let health = log.health().borrow().clone();
+    if health.is_final() && log.view().state.counts().nodes == 0 {
+        return Err(Problem::conflict(format!("nothing was frozen: {health}")));
+    }
+    let (freezer, by) = (&freezer(&site), (who.as_str(), order.why.as_str()));
     let (frozen, record) = control::freeze(freezer, &site.clock, by, length).await?;
     keep(&site, &record).await;
     let until = match &frozen {
         Frozen { until_ms: None, .. } => "until they are unfrozen",
         _ => "until the time that was set",
     };
+    let scope = match aedile_runtime::status::lease_statuses(log).await {
+        Ok(leases) => control::freeze_scope(&leases),
+        Err(_) => "`aedile lease ls` shows whether PicoMQ is stopped too",
+    };
     Ok(Done::so(
         "frozen",
-        format!("no node does any maintenance {until}; whoever led stops at its next renewal"),
+        format!("no Aedile node does any maintenance {until}; {scope}"),
     ))
+}
+
+fn freezer(site: &Site) -> Freezer {
+    control::freezer_for(site.observer.freezer(), &site.observer.log().view().state)
 }
 
 /// Who unfreezes the leases.
@@ -148,7 +162,7 @@ pub(super) struct Unfreeze {
 /// `POST /api/v1/lease/unfreeze`.
 pub(super) async fn unfreeze(State(site): State<Arc<Site>>, Json(order): Json<Unfreeze>) -> Answer {
     let who = who(order.who, &order.why)?;
-    let (freezer, by) = (site.observer.freezer(), (who.as_str(), order.why.as_str()));
+    let (freezer, by) = (&freezer(&site), (who.as_str(), order.why.as_str()));
     let Some((frozen, record)) = control::unfreeze(freezer, &site.clock, by).await? else {
         return Ok(Done::so("unchanged", "nothing is frozen".to_owned()));
     };

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use aedile_runtime::compat::DialectStatus;
 use aedile_runtime::{Counted, LeaseStatus, Role, Status, runs, status::is_gone};
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
@@ -59,6 +60,9 @@ pub(crate) struct Overview {
     now: i64,
     node: Status,
     leader: Leader,
+    dialect: DialectStatus,
+    /// Held objects and streams whose data has disappeared.
+    lost_holds: Vec<String>,
     ready: Ready,
     database: Asked,
     /// How far the database's clock is ahead of this node's.
@@ -84,6 +88,13 @@ pub(crate) fn overview(site: &Site) -> Overview {
     Overview {
         now: site.clock.unix().0,
         leader,
+        dialect: site.observer.dialect(),
+        lost_holds: site
+            .observer
+            .lost_holds()
+            .iter()
+            .map(ToString::to_string)
+            .collect(),
         ready: ready(site, &node),
         database: asked(site),
         clock_offset_ms: known.offset_ms,

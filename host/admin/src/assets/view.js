@@ -77,7 +77,7 @@ function stale(s) {
 }
 
 function lease(s) {
-  const { leader, node, ready } = s.overview;
+  const { leader, node, ready, dialect } = s.overview;
   const gone = performance.now() - s.at;
   const left = leader.left_ms === null ? null : Math.max(0, leader.left_ms - gone);
   s.most = leader.epoch === s.epoch ? Math.max(s.most ?? 0, leader.left_ms ?? 0) : leader.left_ms ?? 0;
@@ -98,6 +98,10 @@ function lease(s) {
       h('div', null, h('dt', null, 'Epoch'), h('dd', { id: 'epoch' }, number(leader.epoch))),
       h('div', null, h('dt', null, 'Log row'), h('dd', { id: 'row' }, number(node.applied_index),
         s.overview.log_lag > 0 && `, ${number(s.overview.log_lag)} behind`))),
+    h('p', { class: 'note', id: 'dialect' }, 'PicoMQ dialect: ', h('strong', null, dialect.name ?? 'none yet'),
+      dialect.verified_at === null
+        ? ', not verified yet.'
+        : `, verified ${span(Math.max(0, now(s) - dialect.verified_at))} ago.`),
     leader.frozen && h('p', { class: 'note bad', id: 'frozen' },
       h('strong', null, 'All maintenance is frozen'), ` by ${leader.frozen}, until aedile lease unfreeze or the time that was set.`),
     leader.native && h('p', { class: 'note' },
@@ -114,6 +118,8 @@ function concerns(s) {
   const add = (kind, title, text) => lines.push([kind, title, text]);
   if (node.log) add('bad', 'Metadata log', node.log);
   if (node.store_suspect) add('bad', 'Storage', node.store_suspect);
+  for (const held of s.overview.lost_holds) add('bad', 'Hold', `${held} has disappeared from the store`);
+  if (s.overview.dialect.restriction) add('warn', 'Dialect', s.overview.dialect.restriction);
   for (const plugin of node.plugins) {
     if (plugin.failures > 0) {
       add(plugin.state === 'quarantined' ? 'bad' : 'warn', plugin.name,

@@ -77,6 +77,17 @@ fn lease(site: &Site, status: &aedile_runtime::Status, page: &mut Page) {
 
 fn log(site: &Site, applied: u64, page: &mut Page) {
     page.one("aedile_log_applied_index", applied as f64);
+    let dialect = site.observer.dialect();
+    page.metric("aedile_dialect_info")
+        .value(&[("dialect", dialect.name.unwrap_or("none"))], 1.0);
+    page.one(
+        "aedile_dialect_verified_timestamp_seconds",
+        dialect.verified_at.unwrap_or(0) as f64 / 1000.0,
+    );
+    page.one(
+        "aedile_dialect_restricted",
+        truth(dialect.restriction.is_some()),
+    );
     if let Some(lag) = site.log_lag() {
         page.one("aedile_log_lag_rows", lag as f64);
     }
@@ -166,6 +177,7 @@ fn backlog(site: &Site, status: &aedile_runtime::Status, page: &mut Page) {
         ("aedile_conflict_objects", backlog.conflicts as f64),
         ("aedile_backed_off_objects", backlog.backed_off as f64),
         ("aedile_held_objects", backlog.held as f64),
+        ("aedile_holds_lost", site.observer.lost_holds().len() as f64),
         ("aedile_young_objects", backlog.waiting as f64),
         ("aedile_live_objects", backlog.objects as f64),
         ("aedile_live_bytes", view.state.counts().live_bytes as f64),

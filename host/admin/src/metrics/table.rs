@@ -181,6 +181,26 @@ pub const TABLE: &[Metric] = &[
         "Rows that the metadata log had when the database was last asked, every 15 s, and that this node has not applied yet.",
     ),
     gauge(
+        "aedile_dialect_info",
+        &["dialect"],
+        "1 for the PicoMQ format in use; `none` while the log is empty.",
+    ),
+    gauge(
+        "aedile_dialect_verified_timestamp_seconds",
+        &[],
+        "When a replayed state last matched a snapshot of this cluster; 0 if never.",
+    ),
+    gauge(
+        "aedile_dialect_restricted",
+        &[],
+        "1 while orphan deletion and destructive commands wait for the dialect to be verified.",
+    ),
+    counter(
+        "aedile_log_snapshots_total",
+        &["outcome"],
+        "Snapshots of other nodes that were `compared` with this node's state, or `installed`.",
+    ),
+    gauge(
         "aedile_log_state",
         &["state"],
         "1 for the state that the log is in here: healthy, unreachable, poisoned, went-back, diverged.",
@@ -317,6 +337,11 @@ pub const TABLE: &[Metric] = &[
         "aedile_held_objects",
         &[],
         "Marks that stay because an operator holds what they name.",
+    ),
+    gauge(
+        "aedile_holds_lost",
+        &[],
+        "Held objects and streams whose data has disappeared from the store.",
     ),
     gauge(
         "aedile_young_objects",

@@ -65,7 +65,7 @@ pub(super) fn hold() -> Command {
         Arg::new("target")
             .value_name("OBJECT|STREAM")
             .required(true)
-            .help("An object by its id, as 46; a stream as stream:7")
+            .help("An object by its id, as 46; a stream as stream:7 or stream:/orders")
     };
     Command::new("hold")
         .about("What must not be deleted: hold it, release it, list it")
@@ -83,8 +83,8 @@ pub(super) fn hold() -> Command {
                  on every node and whichever plugin asks. What is marked as destroyed stays in the \
                  queue and counts as held, not as a failure. A delete that was sent a moment before \
                  cannot be called back.\n\n\
-                 Several people can hold the same thing. PicoMQ itself is not bound by it: without \
-                 an Aedile that leads, its own cleaner deletes.",
+                 Several people can hold the same thing. PicoMQ's own cleaner ignores holds; the \
+                 command warns unless Aedile currently keeps that cleaner from running.",
             )
             .arg(target())
             .after_long_help(

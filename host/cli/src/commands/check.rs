@@ -1,6 +1,7 @@
 //! `aedile check`: what is wrong, and what to do. Writes nothing.
 
 mod database;
+mod dialect;
 mod plugins;
 mod storage;
 
@@ -121,7 +122,13 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
     configuration(config, &mut items);
     let clock = commands::clock();
     let looks = async {
-        let view = database::look(config, &clock, &mut items).await;
+        let mut view = database::look(config, &clock, &mut items).await;
+        if view.is_some() {
+            view = dialect::check(config, &clock, &mut items)
+                .await
+                .map_err(|error| items.error("dialect", error))
+                .ok();
+        }
         storage::look(config, &clock, view.as_ref(), &mut items).await;
         plugins::look(config, &clock, &mut items).await;
     };
@@ -163,7 +170,8 @@ fn configuration(config: &Config, items: &mut Items) {
         }
     }
     // Each by itself, so that all mistakes are told at once.
-    let checks: [Result<(), ConfigError>; 16] = [
+    let checks = [
+        commands::dialect::options(config).map(drop),
         config.node().map(drop),
         config.ttl().map(drop),
         config.heartbeat().map(drop),

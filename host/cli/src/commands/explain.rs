@@ -7,7 +7,7 @@ use aedile_runtime::plan::LeftObject;
 use aedile_runtime::runs::deletions;
 use aedile_runtime::status::is_gone;
 use aedile_runtime::{Role, Status};
-use aedile_state::{Command, NOOP, ObjectId, Operation, State};
+use aedile_state::{Command, NOOP, ObjectId, Operation, Registry, State, StreamId};
 use aedile_storage::{KeyKind, key_kind, object_key};
 use serde::Serialize;
 use serde_json::json;
@@ -63,13 +63,14 @@ pub(crate) async fn run(config: &Config, wanted: &str) -> anyhow::Result<Exit> {
     let found = progress::during(&clock, "reading the log", looks, || None).await;
     let (explained, trace, now) = found?;
     let steps = steps(&trace);
+    let registry = Registry::of(&trace.view.state);
     if json {
         let mut value = json!(explained);
         value["key"] = object_key(id.0).into();
         value["history"] = json!({ "since": trace.since, "steps": steps });
         output::json(&value)?;
     } else {
-        print(&explained, &steps, trace.since, now);
+        print(&explained, &registry, &steps, trace.since, now);
     }
     Ok(Exit::Ok)
 }
@@ -208,6 +209,7 @@ fn by(change: &Change<Stands>) -> String {
             request.stream,
             into(request.object)
         ),
+        Command::TrimStream { node, stream, .. } => format!("node {node} trimmed stream {stream}"),
         Command::DeleteStream { node, stream, .. } => {
             format!("node {node} deleted stream {stream}")
         }
@@ -229,7 +231,7 @@ fn into(object: ObjectId) -> String {
     }
 }
 
-fn print(found: &Explained, steps: &[Step], since: u64, now: i64) {
+fn print(found: &Explained, registry: &Registry, steps: &[Step], since: u64, now: i64) {
     let style = Style::stdout();
     output::line(&style.bold(&format!(
         "object {}  {}",
@@ -238,7 +240,11 @@ fn print(found: &Explained, steps: &[Step], since: u64, now: i64) {
     )));
     output::line(&found.answer);
     if let Some(live) = &found.live {
-        let streams: Vec<String> = live.streams.iter().map(u64::to_string).collect();
+        let label = |&id: &u64| match registry.name(StreamId(id)) {
+            Some(name) => format!("{id} ({})", name.escape_debug()),
+            None => id.to_string(),
+        };
+        let streams: Vec<String> = live.streams.iter().map(label).collect();
         output::line(&format!(
             "  {} of {}, committed {}, of stream {}",
             if live.composite {

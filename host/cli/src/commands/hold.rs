@@ -1,48 +1,61 @@
 //! `aedile hold`: what no node deletes.
 
+use aedile_runtime::compat::unenforced_holds;
 use aedile_runtime::hold::{self, Hold, Target, holds};
-use aedile_state::{ObjectId, State};
+use aedile_runtime::status::lease_statuses;
+use aedile_state::{ObjectId, Registry, State};
 use serde_json::json;
 
 use crate::commands;
 use crate::commands::control::{By, Session, refused};
 use crate::config::Config;
 use crate::exit::Exit;
+use crate::output::style::Style;
 use crate::output::table::{Align, Table};
 use crate::output::{self, figures};
 use crate::settings;
 
-fn target(text: &str) -> anyhow::Result<Target> {
-    text.parse().map_err(|reason: String| refused(reason))
-}
-
 /// Hold something.
 pub(crate) async fn add(config: &Config, text: &str) -> anyhow::Result<Exit> {
-    let target = target(text)?;
     let By { who, why } = By::giving(config, settings::REASON)?;
     let session = Session::open(config).await?;
+    let (log, clock) = (&session.log, &session.clock);
+    let state = &log.view().state;
     let held = async {
-        let now = session.log.database_now().await?.0;
-        let until = config.until(settings::UNTIL, now)?;
-        let state = &session.log.view().state;
-        target.check(state).map_err(refused)?;
-        let (log, clock) = (&session.log, &session.clock);
-        let since = hold::add(log, clock, target, (&who, &why), until).await?;
-        anyhow::Ok((since, until, stands(&session.log.view().state, target)))
+        let targets = Target::resolve(text, state).map_err(refused)?;
+        let mut since = log.database_now().await?.0;
+        let until = config.until(settings::UNTIL, since)?;
+        let warning = unenforced_holds(state.dialect(), &lease_statuses(log).await?);
+        for &target in &targets {
+            target.check(state).map_err(refused)?;
+            since = hold::add(log, clock, target, (&who, &why), until).await?;
+        }
+        anyhow::Ok((targets, since, until, warning))
     }
     .await;
     session.log.close().await;
-    let (since, until, stands) = held?;
+    let (targets, since, until, warning) = held?;
     if config.switch(settings::JSON)? {
-        let mut value = json!({ "outcome": "held", "since": since, "until": until, "who": who });
-        value["target"] = json!(target);
-        output::json(&value)?;
-    } else {
+        output::json(&json!({
+            "outcome": "held", "since": since, "until": until, "who": who,
+            "target": targets.first(), "targets": targets, "warning": warning,
+        }))?;
+        return Ok(Exit::Ok);
+    }
+    let registry = Registry::of(state);
+    for target in targets {
         let end = match until {
             Some(until) => format!("until {}", figures::time(until)),
             None => format!("until `aedile hold rm {}`", spelled(target)),
         };
-        output::line(&format!("{target} is held {end}{stands}"));
+        output::line(&format!(
+            "{} is held {end}{}",
+            target.label(&registry),
+            stands(state, target)
+        ));
+    }
+    if let Some(warning) = warning {
+        output::line(&Style::stdout().warn(&format!("warning: {warning}")));
     }
     Ok(Exit::Ok)
 }
@@ -70,10 +83,11 @@ fn stands(state: &State, target: Target) -> &'static str {
 
 /// Release something.
 pub(crate) async fn remove(config: &Config, text: &str) -> anyhow::Result<Exit> {
-    let target = target(text)?;
     let session = Session::open(config).await?;
     let holds = async {
-        let found = hold::of(&session.log.view().state, target).map_err(refused)?;
+        let state = &session.log.view().state;
+        let targets = Target::resolve(text, state).map_err(refused)?;
+        let found = hold::of_all(state, &targets).map_err(refused)?;
         hold::remove(&session.log, &found).await?;
         anyhow::Ok(found)
     }
@@ -99,15 +113,22 @@ pub(crate) async fn list(config: &Config) -> anyhow::Result<Exit> {
     reader.close().await;
     let (now, state) = (now?.0, view?.state);
     let found = holds(&state);
+    let registry = Registry::of(&state);
     if json {
+        let named = |hold: &Hold| {
+            let mut value = json!(hold);
+            value["name"] = json!(hold.target.name(&registry));
+            value
+        };
+        let found: Vec<_> = found.iter().map(named).collect();
         output::json(&json!({ "now": now, "holds": found }))?;
     } else {
-        print(&found, &state, now);
+        print(&found, &state, &registry, now);
     }
     Ok(Exit::Ok)
 }
 
-fn print(holds: &[Hold], state: &State, now: i64) {
+fn print(holds: &[Hold], state: &State, registry: &Registry, now: i64) {
     if holds.is_empty() {
         output::line("nothing is held");
         return;
@@ -121,12 +142,12 @@ fn print(holds: &[Hold], state: &State, now: i64) {
         ("reason", Align::Left),
     ]);
     for hold in holds {
-        let until = hold.until.map_or("released".to_owned(), |until| {
+        let until = hold.until.map_or("no end".to_owned(), |until| {
             let over = if until <= now { " (over)" } else { "" };
             format!("{}{over}", figures::time(until))
         });
         table.row([
-            hold.target.to_string(),
+            hold.target.label(registry),
             is(state, hold.target).to_owned(),
             hold.who.clone(),
             figures::ago(hold.since, now),

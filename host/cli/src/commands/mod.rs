@@ -4,6 +4,7 @@ pub(crate) mod author;
 pub(crate) mod bench;
 pub(crate) mod check;
 pub(crate) mod control;
+pub(crate) mod dialect;
 pub(crate) mod explain;
 pub(crate) mod hold;
 pub(crate) mod install;
@@ -29,7 +30,7 @@ use aedile_log::{Log, LogError, LogOptions, NodeRecord, Reader};
 
 use crate::config::Config;
 
-/// Name of the lease row that PicoMQ nodes contend for too.
+/// Name of the lease that elects Aedile's leader.
 pub(crate) const SHARED_LEASE: &str = "shared";
 
 /// How many of each kind a list shows without `--all`.
@@ -42,7 +43,10 @@ pub(crate) fn clock() -> SharedClock {
 
 /// The configured database, read only.
 async fn reader(config: &Config, clock: &SharedClock) -> anyhow::Result<Reader> {
-    Ok(Reader::open(&config.meta_url()?, clock).await?)
+    let dialect = dialect::options(config)?;
+    Ok(Reader::open(&config.meta_url()?, clock)
+        .await?
+        .with_dialect(dialect))
 }
 
 /// The log of the configured database, to change something. Where there is none, none is
@@ -58,7 +62,17 @@ async fn existing_log(config: &Config, clock: &SharedClock) -> anyhow::Result<Lo
         let table = table.name.to_owned();
         return Err(LogError::MissingTable { table }.into());
     }
-    Ok(Log::open(&config.meta_url()?, LogOptions::default(), clock.clone()).await?)
+    let log = Log::open_with(
+        &config.meta_url()?,
+        LogOptions::default(),
+        dialect::options(config)?,
+        clock.clone(),
+    )
+    .await?;
+    if let Some(warning) = dialect::guess_warning(&log.view().state) {
+        tracing::warn!("{warning}");
+    }
+    Ok(log)
 }
 
 /// What a node told of itself in its row; none if another version wrote it in

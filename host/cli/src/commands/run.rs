@@ -11,13 +11,14 @@ use aedile_admin::Listener;
 use aedile_clock::SharedClock;
 use aedile_engine::{Engine, EngineOptions};
 use aedile_lease::{Keeper, LeaseOptions};
-use aedile_log::{Log, LogOptions, MetaUrl, Reader};
+use aedile_log::{DialectOptions, Log, LogOptions, MetaUrl, Reader};
+use aedile_runtime::compat::{DialectStatus, unenforced_holds};
 use aedile_runtime::plan::LeftObject;
-use aedile_runtime::{Outcome, Parts, Runtime, RuntimeOptions};
+use aedile_runtime::{Outcome, Parts, Runtime, RuntimeOptions, hold};
 use aedile_storage::{StorageUri, Store, StoreOptions};
 use tokio_util::sync::CancellationToken;
 
-use crate::commands::{start, store_facts};
+use crate::commands::{dialect, start, store_facts};
 use crate::config::{Admin, Config, misspelt_variables};
 use crate::exit::Exit;
 use crate::output::{self, figures, progress};
@@ -32,6 +33,7 @@ pub(crate) struct Setup {
     pub(crate) store: StoreOptions,
     pub(crate) runtime: RuntimeOptions,
     pub(crate) log: LogOptions,
+    pub(crate) dialect: DialectOptions,
     pub(crate) lease: LeaseOptions,
 }
 
@@ -61,6 +63,7 @@ impl Setup {
             store,
             runtime,
             log,
+            dialect: dialect::options(config)?,
             lease,
         })
     }
@@ -198,12 +201,14 @@ pub(super) async fn open(setup: &Setup, clock: SharedClock) -> anyhow::Result<Pa
     let store = Store::open(&setup.storage, setup.store.clone(), clock.clone())?;
     store_facts::say(&store).await?;
     look(&setup.url, &clock).await?;
-    let log = Log::open(&setup.url, setup.log.clone(), clock.clone()).await?;
-    let keeper = match Keeper::start(setup.lease.clone(), clock.clone()) {
+    let log = Log::open_with(&setup.url, setup.log.clone(), setup.dialect, clock.clone()).await?;
+    let started =
+        review(setup, &log).and_then(|()| Ok(Keeper::start(setup.lease.clone(), clock.clone())?));
+    let keeper = match started {
         Ok(keeper) => keeper,
         Err(error) => {
             log.close().await;
-            return Err(error.into());
+            return Err(error);
         }
     };
     Ok(Parts {
@@ -213,6 +218,25 @@ pub(super) async fn open(setup: &Setup, clock: SharedClock) -> anyhow::Result<Pa
         keeper,
         store,
     })
+}
+
+/// Log what this cluster's dialect means for the settings, and refuse unsafe ones.
+fn review(setup: &Setup, log: &Log) -> anyhow::Result<()> {
+    let view = log.view();
+    let state = &view.state;
+    let mut warnings = dialect::review(&setup.runtime.builtins, state)?;
+    warnings.extend(dialect::guess_warning(state).map(str::to_owned));
+    warnings.extend(DialectStatus::new(&view, None).restriction);
+    let promised = hold::any(state)
+        || !setup.runtime.min_age.is_zero()
+        || setup.store.keys_per_second.is_some();
+    if promised && !setup.lease.take_over {
+        warnings.extend(unenforced_holds(state.dialect(), &[]));
+    }
+    for warning in warnings {
+        tracing::warn!("{warning}");
+    }
+    Ok(())
 }
 
 /// Read what is there before anything is written: opening the log makes tables

@@ -1,6 +1,7 @@
 //! `aedile status`: who leads, what waits, what runs where, the last ticks.
 
 use aedile_log::{DivergenceRecord, LogError, NodeRecord, Reader, RunRecord};
+use aedile_runtime::compat::DialectStatus;
 use aedile_runtime::status::is_gone;
 use aedile_runtime::{
     Counted, LeaseStatus, PluginState, PluginStatus, Role, Status, Wanted, WantedState,
@@ -24,6 +25,7 @@ pub(super) struct Found {
     pub(super) now: i64,
     pub(super) leases: Vec<LeaseStatus>,
     counted: Counted,
+    dialect: DialectStatus,
     pub(super) nodes: Vec<(NodeRecord, Option<Status>)>,
     pub(super) runs: Vec<RunRecord>,
     pub(super) divergences: Vec<DivergenceRecord>,
@@ -82,7 +84,7 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
 pub(super) async fn look(reader: &Reader, limit: u32) -> Result<Found, LogError> {
     let now = reader.database_now().await?.0;
     let leases = reader.lease_rows().await?;
-    let view = reader.view().await?;
+    let (view, verification) = reader.verified_view().await?;
     let nodes = reader.nodes().await?;
     let runs = reader.runs(limit).await?;
     let divergences = reader.divergences().await?;
@@ -92,6 +94,7 @@ pub(super) async fn look(reader: &Reader, limit: u32) -> Result<Found, LogError>
             .into_iter()
             .map(|row| LeaseStatus::new(row, now))
             .collect(),
+        dialect: DialectStatus::new(&view, verification),
         counted: Counted::new(&view, now),
         nodes: nodes
             .into_iter()
@@ -153,6 +156,7 @@ pub(super) fn as_json(found: &Found) -> Value {
         "divergences": divergences,
         "now": found.now,
         "leases": found.leases,
+        "dialect": found.dialect,
         "state": found.counted,
         "nodes": nodes,
         "runs": runs,
@@ -181,6 +185,13 @@ pub(super) fn print(found: &Found) {
         "log      index {}",
         figures::grouped(figure("index"))
     ));
+    output::line(&format!(
+        "dialect  {}",
+        commands::dialect::line(&found.dialect, found.now)
+    ));
+    if found.dialect.restriction.is_some() {
+        output::line("         orphan deletion and destructive commands wait; see `aedile check`");
+    }
     output::line(&format!(
         "backlog  {} in the destroyed queue, {} ({} lapsed)",
         figures::count(figure("destroyed"), "mark"),

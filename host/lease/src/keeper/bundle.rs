@@ -120,6 +120,7 @@ impl Bundle {
             threads: Vec::new(),
             clock: self.clock.clone(),
             patience,
+            reserves: Arc::default(),
         })
     }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use aedile_clock::SharedClock;
 
+use crate::board::Board;
 use crate::store::simulated::{Connected, Database};
 use crate::{Keeper, LeaseError, LeaseOptions};
 
@@ -23,7 +24,8 @@ pub fn start(
 ) -> Result<Keeper, LeaseError> {
     options.validate()?;
     let connector = Box::new(Connected(database));
-    let (keeper, keeping, guarding) = Keeper::build(options, clock, holder, connector, seed);
+    let board = Board::new(clock.clone(), options.name.clone(), holder);
+    let (keeper, keeping, guarding) = Keeper::build(options, clock, board, connector, seed);
     tokio::spawn(keeping);
     tokio::spawn(guarding);
     Ok(keeper)

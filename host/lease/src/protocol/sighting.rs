@@ -5,7 +5,7 @@ use std::time::Duration;
 use aedile_clock::BootInstant;
 
 use super::{Claim, Row, Rules};
-use crate::{Seen, frozen_by, is_native};
+use crate::{RESERVED, Seen, frozen_by, is_native};
 
 /// No TTL is longer than five minutes: an expiry further away than that, and a little, is
 /// a clock's fault.
@@ -83,7 +83,7 @@ impl Sightings {
             Some(Claim::Own)
         } else if seen.row.expires_at_ms < seen.row.now_ms {
             Some(Claim::Lapsed)
-        } else if rules.take_over && is_native(&seen.row.holder) {
+        } else if seen.row.holder == RESERVED || (rules.take_over && is_native(&seen.row.holder)) {
             Some(Claim::Native)
         } else if frozen_by(&seen.row.holder).is_none()
             && seen.last.since(seen.first) >= seen.patience
@@ -115,7 +115,12 @@ impl Sightings {
         Some(Seen {
             holder: seen.row.holder.clone(),
             epoch: seen.row.epoch,
-            expires_in: seen.row.left(),
+            // To an Aedile node a reserved lease is free.
+            expires_in: if seen.row.holder == RESERVED {
+                Duration::ZERO
+            } else {
+                seen.row.left()
+            },
             native: is_native(&seen.row.holder),
         })
     }

@@ -7,6 +7,7 @@ use super::literal::{Form, Literal};
 use super::statements::{Dialect, Statements};
 use super::{Session, StoreError, stored};
 use crate::LeaseName;
+use crate::options::OWN_ROW;
 use crate::protocol::{Claim, Reply, Request, Row};
 
 /// A request about one named lease.
@@ -133,12 +134,17 @@ impl Writing {
         )
     }
 
-    /// Finds the shared row while it is frozen.
+    /// Finds the shared row while it is frozen: PicoMQ's, or Aedile's own.
     fn freeze(&self) -> String {
-        format!(
-            "FROM meta_lease WHERE id = 0 AND holder LIKE '{}%' AND expires_at_ms >= {}",
+        let frozen = format!(
+            "holder LIKE '{}%' AND expires_at_ms >= {}",
             crate::holder::frozen(""),
             self.dialect.now
+        );
+        format!(
+            "FROM (SELECT holder, epoch, expires_at_ms FROM meta_lease WHERE id = 0 AND {frozen} \
+             UNION ALL SELECT holder, epoch, expires_at_ms FROM {TABLE} \
+             WHERE name = '{OWN_ROW}' AND {frozen} LIMIT 1) frozen"
         )
     }
 

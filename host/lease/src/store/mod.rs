@@ -5,6 +5,7 @@ mod literal;
 pub(crate) mod many;
 mod mariadb;
 mod postgres;
+pub(crate) mod reserving;
 #[cfg(feature = "simulation")]
 pub(crate) mod simulated;
 mod sqlite;

@@ -1,9 +1,9 @@
 //! What became of something, command by command, as far back as the log reaches.
 
-use aedile_state::{Command, State, codec};
+use aedile_state::{Command, State};
 
 use super::{ATTEMPTS, Reader};
-use crate::proposer::NONCE;
+use crate::proposer::is_nonce;
 use crate::store::Store;
 use crate::{LogError, View};
 
@@ -17,7 +17,7 @@ pub struct Change<T> {
     pub time: Option<i64>,
     /// Whether the command itself names it: else it was then or later.
     pub timed: bool,
-    /// The command.
+    /// The command, as [`aedile_state::Entry::into_command`] gives it.
     pub command: Command,
     /// Whether this client appended the row, not a PicoMQ node.
     pub ours: bool,
@@ -53,7 +53,9 @@ impl Reader {
         let mut attempt = 1;
         loop {
             let found = self
-                .ask(|store| async move { follow(store.as_ref(), page, look).await })
+                .ask(|store| async move {
+                    follow(store.as_ref(), self.dialect.empty_state(), page, look).await
+                })
                 .await;
             match found {
                 // A snapshot has replaced rows since the last one was read.
@@ -66,16 +68,17 @@ impl Reader {
 
 async fn follow<T: PartialEq + Clone>(
     store: &dyn Store,
+    empty: State,
     page: u32,
     look: &impl Fn(&State) -> T,
 ) -> Result<Trace<T>, LogError> {
     let (since, state) = match store.snapshot().await? {
-        None => (0, State::new()),
+        None => (0, empty),
         Some((index, payload)) => {
-            let state = State::decode_snapshot(&payload);
+            let state = empty.restore(&payload);
             (
                 index,
-                state.map_err(|source| LogError::Snapshot { index, source })?,
+                state.map_err(|source| LogError::snapshot(index, source))?,
             )
         }
     };
@@ -120,15 +123,19 @@ impl<T: PartialEq + Clone> Trace<T> {
         look: &impl Fn(&State) -> T,
     ) -> Result<(), LogError> {
         let index = self.view.index + 1;
-        let commands =
-            codec::decode_batch(payload).map_err(|source| LogError::Row { index, source })?;
-        let ours = commands
-            .iter()
-            .any(|command| matches!(command, Command::DeleteKv { key } if key.starts_with(NONCE)));
-        for command in commands {
+        let entries = self
+            .view
+            .state
+            .read_row(payload)
+            .map_err(|source| LogError::row(index, source))?;
+        let ours = entries.iter().any(is_nonce);
+        for entry in entries {
+            let _ = self.view.state.apply_entry(&entry);
+            let Some(command) = entry.into_command() else {
+                continue;
+            };
             let named = time_of(&command);
             *time = named.max(*time);
-            let _ = self.view.state.apply(&command);
             let now = look(&self.view.state);
             let before = self.changes.last().map_or(&self.first, |last| &last.now);
             if now != *before {

@@ -12,10 +12,12 @@ use sqlx::{ColumnIndex, Database, Decode, Encode, Executor, Row as _, Type};
 use super::connections::{Connections, ask, send};
 use super::statement::{self, Sent, Value};
 use super::{Append, AppendError, FETCH_BYTES, Fetch, Limits, Row, Store, Tip, fault, judge, rows};
-use crate::records::{DivergenceRecord, LeaseRecord, NODE_KEPT, NodeRecord, RUNS_KEPT, RunRecord};
-use crate::schema::Table;
+use crate::records::{
+    DivergenceRecord, LeaseRecord, NODE_KEPT, NodeRecord, PICOMQ_LEASE, RUNS_KEPT, RunRecord,
+};
+use crate::schema::{AEDILE_DIALECT, Table};
 use crate::url::Backend;
-use crate::{Fence, LogError};
+use crate::{Fence, LogError, Verification};
 
 /// The connections to a database, and how it is asked.
 pub(super) struct Client<D: Database> {
@@ -377,6 +379,12 @@ where
             };
             leases.extend(found.map_err(self.client().fail("the leases"))?);
         }
+        // Where Aedile elects on a row of its own, that row takes over the name.
+        if let [picomq, others @ ..] = &mut leases[..]
+            && others.iter().any(|own| own.name == picomq.name)
+        {
+            PICOMQ_LEASE.clone_into(&mut picomq.name);
+        }
         Ok(leases)
     }
 
@@ -406,6 +414,69 @@ where
         const SQL: &str = "DELETE FROM aedile_divergence WHERE node = $1";
         let values = [Value::Text(node.to_owned())];
         Ok(change!(self, small, "clearing a divergence", SQL, &values) > 0)
+    }
+
+    async fn verification(&self) -> Result<Option<Verification>, LogError> {
+        const SQL: &str = "SELECT dialect, idx, verified_ms FROM aedile_dialect WHERE id = 0";
+        if Store::columns(self, &AEDILE_DIALECT).await?.is_none() {
+            return Ok(None);
+        }
+        let found: Option<(String, i64, i64)> = rows_of!(self, small, SQL, &[])
+            .and_then(|found| {
+                found
+                    .first()
+                    .map(|row| Ok((row.try_get(0)?, row.try_get(1)?, row.try_get(2)?)))
+                    .transpose()
+            })
+            .map_err(self.client().fail("reading the verification"))?;
+        Ok(found.and_then(|(dialect, index, at)| {
+            Some(Verification {
+                dialect: dialect.parse().ok()?,
+                index: index.try_into().ok()?,
+                at: UnixMillis(at),
+            })
+        }))
+    }
+
+    async fn set_verification(&self, record: Option<Verification>) -> Result<(), LogError> {
+        let present = Store::columns(self, &AEDILE_DIALECT).await?.is_some();
+        let Some(record) = record else {
+            if present {
+                change!(
+                    self,
+                    small,
+                    "revoking a verification",
+                    "DELETE FROM aedile_dialect",
+                    &[]
+                );
+            }
+            return Ok(());
+        };
+        if !present {
+            self.create(&AEDILE_DIALECT).await?;
+        }
+        let sql = S::upsert(
+            "aedile_dialect",
+            &["id", "dialect", "idx", "verified_ms"],
+            "0, $1, $2, $3",
+        );
+        let values = [
+            Value::Text(record.dialect.to_string()),
+            record.index.into(),
+            record.at.into(),
+        ];
+        change!(self, small, "storing a verification", &sql, &values);
+        Ok(())
+    }
+
+    async fn collapse(&self, last: u64, payload: Vec<u8>) -> Result<(), LogError> {
+        const SQL: &str =
+            "UPDATE meta_log SET payload = CASE WHEN idx = $1 THEN $2 ELSE $3 END WHERE idx <= $1";
+        self.fits("the converted log", payload.len()).await?;
+        let empty = aedile_state::codec::encode_batch(&[]);
+        let values = [last.into(), Value::Bytes(payload), Value::Bytes(empty)];
+        change!(self, snapshot, "converting the log", SQL, &values);
+        Ok(())
     }
 
     fn overtaken(&self) -> bool {

@@ -21,7 +21,7 @@ use async_trait::async_trait;
 use crate::records::{DivergenceRecord, LeaseRecord, NodeRecord, RunRecord};
 use crate::schema::Table;
 use crate::url::Backend;
-use crate::{Fence, LogError, LogOptions, MetaUrl};
+use crate::{Fence, LogError, LogOptions, MetaUrl, Verification};
 
 pub(crate) use fault::{Judged, judge};
 
@@ -216,6 +216,23 @@ pub(crate) trait Store: Send + Sync {
 
     /// Forget that a node has diverged. Tells whether it had.
     async fn clear_divergence(&self, node: &str) -> Result<bool, LogError>;
+
+    /// The stored verification of the dialect. Storing one is optional.
+    async fn verification(&self) -> Result<Option<Verification>, LogError> {
+        Ok(None)
+    }
+
+    /// Replace or remove the stored verification.
+    async fn set_verification(&self, _: Option<Verification>) -> Result<(), LogError> {
+        Ok(())
+    }
+
+    /// In one statement, replace row `last` by `payload` and empty the rows before it.
+    async fn collapse(&self, _last: u64, _payload: Vec<u8>) -> Result<(), LogError> {
+        Err(LogError::NotConvertible(
+            "this database cannot rewrite rows".to_owned(),
+        ))
+    }
 
     /// Whether what it reads may have been overtaken, so that it must be opened
     /// anew: a file that nobody had open when it was, and that has changed.

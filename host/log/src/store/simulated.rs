@@ -140,7 +140,14 @@ pub async fn open(
         limits: Limits::of(&options),
         clock: clock.clone(),
     };
-    Log::start(&url, Arc::new(store), options, clock).await
+    Log::start(
+        &url,
+        Arc::new(store),
+        options,
+        crate::DialectOptions::default(),
+        clock,
+    )
+    .await
 }
 
 struct Simulated {

@@ -1,15 +1,37 @@
 //! Freezing every lease: no node leads, and so no maintenance is done anywhere.
 //!
 //! It goes by the lease's row and not by the log, so that it also stops nodes that read
-//! the log no further, and PicoMQ's own.
+//! the log no further, and PicoMQ's own where both elect on one row.
 
 use std::time::Duration;
 
 use aedile_clock::SharedClock;
 use aedile_lease::{Freezer, Frozen, LeaseError};
 use aedile_log::RunRecord;
+use aedile_state::State;
 
+use crate::compat::{LeasePolicy, picomq_lease};
 use crate::terms::{Change, record};
+use crate::{LeaseStatus, hold};
+
+/// The freezer for a cluster in this state: on the row that its dialect elects on, and
+/// keeping `meta_lease` from PicoMQ after an unfreeze while something is held.
+pub fn freezer_for(freezer: &Freezer, state: &State) -> Freezer {
+    let policy = LeasePolicy::of(state.dialect());
+    freezer
+        .clone()
+        .on(policy.row())
+        .reserving(policy != LeasePolicy::Never && hold::any(state))
+}
+
+/// What a freeze means for PicoMQ, given the lease rows after it.
+pub fn freeze_scope(leases: &[LeaseStatus]) -> &'static str {
+    if picomq_lease(leases).is_some_and(|row| row.frozen.is_some()) {
+        "PicoMQ's own maintenance is stopped too"
+    } else {
+        "only Aedile is stopped: PicoMQ's own cleaner keeps running"
+    }
+}
 
 /// Who, with the reason if one was given.
 fn named(who: &str, why: &str) -> String {

@@ -37,7 +37,7 @@ mod tests;
 pub use change::{
     Back, ChangeError, Current, back, by_itself, check_who, check_why, current, unreadable,
 };
-pub use freeze::{freeze, unfreeze};
+pub use freeze::{freeze, freeze_scope, freezer_for, unfreeze};
 pub use read::{Damage, Damaged, Revision, before, history, latest, names, revision};
 pub use record::{Action, LimitChanges, ModuleRef, Record, Schedule, StoredModule};
 pub(crate) use run_now::nonce;

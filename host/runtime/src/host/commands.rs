@@ -3,10 +3,11 @@
 use aedile_engine::Call;
 use aedile_engine::wit::{Answer, Put};
 use aedile_log::View;
-use aedile_state::{Command, ObjectId};
+use aedile_state::{Command, ObjectId, Registry, State};
 
 use super::PluginHost;
 use crate::backend::Backend;
+use crate::compat::require_confirmed;
 use crate::guard::{Item, item};
 
 impl<B: Backend> PluginHost<B> {
@@ -32,6 +33,7 @@ impl<B: Backend> PluginHost<B> {
         let prefixes = keys.prefixes();
         let mut judge = |key: &str, value: &[u8]| {
             keys.check(key)?;
+            spare_picomq_key(state, key)?;
             if if_absent && state.kv_get(key).is_some() {
                 return Ok(());
             }
@@ -54,6 +56,7 @@ impl<B: Backend> PluginHost<B> {
         let prefixes = rule.prefixes();
         let mut judge = |key: &str| {
             rule.check(key)?;
+            spare_picomq_key(state, key)?;
             room.take(state, &prefixes, key, None)
         };
         let judged = keys
@@ -85,9 +88,15 @@ impl<B: Backend> PluginHost<B> {
             Ok(view) => view,
             Err(error) => return Ok(Err(error)),
         };
+        let confirmed = require_confirmed(&view.state);
         let judged = items
             .into_iter()
-            .map(|item| check(&view, item).map_err(Item::Rejected))
+            .map(|item| {
+                confirmed
+                    .clone()
+                    .and_then(|()| check(&view, item))
+                    .map_err(Item::Rejected)
+            })
             .collect();
         self.propose_judged(command, judged).await
     }
@@ -127,4 +136,15 @@ impl<B: Backend> PluginHost<B> {
             .collect();
         Ok(Ok(self.answers(command, items)))
     }
+}
+
+/// Released PicoMQ keeps names, tokens and producer state in its keys: no grant reaches them.
+fn spare_picomq_key(state: &State, key: &str) -> Result<(), String> {
+    if state.dialect().is_prerelease() || !Registry::is_picomq_key(key) {
+        return Ok(());
+    }
+    Err(format!(
+        "the key `{}` belongs to PicoMQ and cannot be changed by a plugin",
+        key.escape_debug()
+    ))
 }

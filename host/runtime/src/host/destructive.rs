@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use aedile_engine::wit::{Compaction, StreamAt, Transfer, Trim};
 use aedile_log::View;
 use aedile_state::{
-    Command, CompactRequest, NOOP, NodeId, ObjectId, Operation, State, Stream, StreamId,
+    Command, CompactRequest, NOOP, NodeId, ObjectId, Operation, Registry, State, Stream, StreamId,
     StreamState, is_composite,
 };
 
@@ -22,19 +22,55 @@ fn unheld(state: &State, target: Target) -> Result<(), String> {
     hold::held(state, target).map_or(Ok(()), Err)
 }
 
-/// The node in whose name a command goes: the stream's own if it is registered,
-/// else any; the log only wants a registered one.
+/// The node in whose name a command goes: the stream's own if it is live, else any
+/// live one.
 fn registered(state: &State, stream: &Stream) -> Result<(NodeId, i64), String> {
     state
-        .node(stream.node)
+        .live_node(stream.node)
         .map(|node| (stream.node, node.epoch))
-        .or_else(|| {
-            state
-                .nodes_after(None)
-                .next()
-                .map(|(id, node)| (id, node.epoch))
-        })
-        .ok_or_else(|| "no node is registered".to_owned())
+        .or_else(|| state.live_nodes().next().map(|(id, node)| (id, node.epoch)))
+        .ok_or_else(|| "no PicoMQ node is live".to_owned())
+}
+
+/// In dialects with senders a live owner keeps a stream's offsets in memory, and only a
+/// command in its own name would pass: Aedile does not impersonate it for that.
+fn unowned(state: &State, stream: &Stream) -> Result<(), String> {
+    if state.dialect().has_senders() && state.live_node(stream.node).is_some() {
+        return Err(format!(
+            "stream {} is owned by live node {}, and in dialect {} only its owner may trim or \
+             delete it; use PicoMQ's own retention settings",
+            stream.id,
+            stream.node,
+            state.dialect()
+        ));
+    }
+    Ok(())
+}
+
+/// Refuse to mark held objects up to this offset where PicoMQ's cleaner would delete them.
+fn objects_unheld(state: &State, stream: StreamId, offset: u64) -> Result<(), String> {
+    if state.dialect().is_prerelease() || !hold::any(state) {
+        return Ok(());
+    }
+    state
+        .stream_objects_after(stream, None)
+        .filter(|object| object.ranges.iter().all(|range| range.end_offset <= offset))
+        .try_for_each(|object| unheld(state, Target::Object(object.id)))
+}
+
+/// Refuse to delete a stream that has, or may have, a name. A plugin built for the
+/// pre-release registry would take every topic for an unnamed stream.
+pub(super) fn unnamed(state: &State, registry: &Registry, stream: StreamId) -> Result<(), String> {
+    if state.dialect().is_prerelease() && !registry.has_topics() {
+        return Ok(());
+    }
+    match (registry.name(stream), registry.problem()) {
+        (Some(name), _) => Err(format!(
+            "stream {stream} is named {name:?}; delete it through PicoMQ"
+        )),
+        (None, Some(problem)) => Err(format!("stream {stream} may have a name: {problem}")),
+        (None, None) => Ok(()),
+    }
 }
 
 fn at_epoch(state: &State, id: u64, epoch: i64) -> Result<Stream, String> {
@@ -53,6 +89,8 @@ fn at_epoch(state: &State, id: u64, epoch: i64) -> Result<Stream, String> {
 pub(super) fn trim(view: &View, trim: Trim) -> Checked {
     let stream = at_epoch(&view.state, trim.id, trim.epoch)?;
     unheld(&view.state, Target::Stream(stream.id))?;
+    unowned(&view.state, &stream)?;
+    objects_unheld(&view.state, stream.id, trim.start_offset)?;
     if stream.state != StreamState::Opened {
         return Err(format!("stream {} is not open", trim.id));
     }
@@ -76,6 +114,8 @@ pub(super) fn trim(view: &View, trim: Trim) -> Checked {
 pub(super) fn delete(view: &View, at: StreamAt, shared: &BTreeMap<StreamId, ObjectId>) -> Checked {
     let stream = at_epoch(&view.state, at.id, at.epoch)?;
     unheld(&view.state, Target::Stream(stream.id))?;
+    unowned(&view.state, &stream)?;
+    objects_unheld(&view.state, stream.id, u64::MAX)?;
     if stream.state != StreamState::Closed {
         return Err(format!(
             "stream {} is open; only a closed one can be deleted",
@@ -176,8 +216,8 @@ pub(super) fn transfer(view: &View, transfer: Transfer) -> Checked {
     if from == to {
         return Err(format!("stream {id} is on node {to} already"));
     }
-    if view.state.node(to).is_none_or(|node| node.slots == 0) {
-        return Err(format!("node {to} is not registered, or takes no streams"));
+    if view.state.live_node(to).is_none_or(|node| node.slots == 0) {
+        return Err(format!("node {to} is not live, or takes no streams"));
     }
     Ok(Command::TransferStream {
         stream: stream.id,

@@ -3,15 +3,26 @@
 use std::sync::atomic::Ordering;
 
 use aedile_engine::Call;
-use aedile_engine::wit::{DeleteOutcome, Sweep};
+use aedile_engine::wit::{DeleteOutcome, HostError, Sweep};
 use aedile_state::ObjectId;
 
 use super::PluginHost;
 use crate::backend::Backend;
+use crate::compat::require_confirmed;
 use crate::guard::Portion;
 
 impl<B: Backend> PluginHost<B> {
     pub(super) async fn sweep(&self) -> Call<Sweep> {
+        if let Err(reason) = require_confirmed(&self.view.state) {
+            return Ok(Ok(Sweep {
+                listed: 0,
+                candidates: 0,
+                bytes: 0,
+                complete: true,
+                ripe: Vec::new(),
+                held: Some(reason),
+            }));
+        }
         let (guards, plugin) = (self.guards.clone(), self.plugin.clone());
         let portion = self
             .tracked(async move { guards.find_orphans(&plugin).await })
@@ -36,6 +47,9 @@ impl<B: Backend> PluginHost<B> {
     }
 
     pub(super) async fn delete_orphans(&self, ids: Vec<u64>) -> Call<Vec<DeleteOutcome>> {
+        if let Err(reason) = require_confirmed(&self.view.state) {
+            return Ok(Err(HostError::Unavailable(reason)));
+        }
         let asked: Vec<ObjectId> = ids.iter().copied().map(ObjectId).collect();
         let (guards, plugin) = (self.guards.clone(), self.plugin.clone());
         let deletions = self

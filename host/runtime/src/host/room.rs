@@ -8,6 +8,8 @@ use aedile_state::State;
 /// in bytes.
 #[derive(Debug)]
 pub(crate) struct Room {
+    /// The virtual keys of stream names, built on first use.
+    pub(super) names: std::sync::OnceLock<State>,
     limit: u64,
     /// What the keys hold; not counted before the first put.
     held: Option<u64>,
@@ -18,6 +20,7 @@ pub(crate) struct Room {
 impl Room {
     pub(crate) fn new(limit: u64) -> Self {
         Self {
+            names: std::sync::OnceLock::new(),
             limit,
             held: None,
             put: HashMap::new(),

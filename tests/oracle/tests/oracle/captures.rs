@@ -115,7 +115,9 @@ fn database(name: &str, tables: &Tables) -> usize {
         machine.apply_row(payload).expect("a row decodes");
         rows += 1;
     }
-    let theirs = rebuild(tables).expect("it rebuilds").state;
+    let theirs = rebuild(aedile_state::Dialect::Base, tables)
+        .expect("it rebuilds")
+        .state;
     assert!(machine.snapshot() == theirs.encode_snapshot(), "{name}");
     rows
 }

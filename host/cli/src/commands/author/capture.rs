@@ -2,7 +2,7 @@
 //! snapshot's bytes as PicoMQ writes them.
 
 use aedile_log::View;
-use aedile_state::State;
+use aedile_state::{Dialect, State};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
@@ -29,6 +29,9 @@ struct Header {
     bytes: u64,
     sha256: String,
     written_by: String,
+    /// Absent for `base`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    dialect: Option<String>,
 }
 
 /// What is wrong with a file.
@@ -55,7 +58,9 @@ impl Capture {
     /// The bytes of its file.
     pub(super) fn encode(&self) -> serde_json::Result<Vec<u8>> {
         let payload = self.view.state.encode_snapshot();
+        let dialect = self.view.state.dialect();
         let header = Header {
+            dialect: (dialect != Dialect::Base).then(|| dialect.to_string()),
             aedile_state: FORM,
             index: self.view.index,
             now: self.now,
@@ -97,7 +102,11 @@ impl Capture {
         if digest(payload) != header.sha256 {
             return Err(CaptureError::Damaged);
         }
-        let state = State::decode_snapshot(payload)
+        let dialect = header
+            .dialect
+            .map_or(Ok(Dialect::Base), |name| name.parse::<Dialect>())
+            .map_err(|error| CaptureError::Snapshot(error.to_string()))?;
+        let state = State::decode_snapshot_in(dialect, payload)
             .map_err(|error| CaptureError::Snapshot(error.to_string()))?;
         Ok(Self {
             view: View {

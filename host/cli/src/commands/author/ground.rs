@@ -118,13 +118,15 @@ pub(super) async fn ground(
     engine: Arc<Engine>,
     inspection: &Inspection,
 ) -> anyhow::Result<Prepared> {
-    let capture = match config.text(settings::STATE) {
+    let mut capture = match config.text(settings::STATE) {
         Some(text) => read(config, clock, text).await?,
         None => Capture {
             view: View::default(),
             now: clock.unix().0,
         },
     };
+    // A test changes nothing, so it need not wait for the dialect to be verified.
+    capture.view.state.set_verified();
     let now = match config.text(settings::AT) {
         Some(text) => {
             time_of(text, capture.now).map_err(|reason| config.wrong(settings::AT, reason))?
@@ -173,7 +175,7 @@ async fn read(config: &Config, clock: &SharedClock, text: &str) -> anyhow::Resul
     let path = Path::new(text);
     if !path.is_file() && text.contains(':') {
         let url = MetaUrl::from_str(text).map_err(|error| wrong(error.to_string()))?;
-        return of_database(&url, clock).await;
+        return of_database(config, &url, clock).await;
     }
     let file = std::fs::read(path).map_err(|error| {
         wrong(format!(
@@ -184,7 +186,7 @@ async fn read(config: &Config, clock: &SharedClock, text: &str) -> anyhow::Resul
     if file.starts_with(SQLITE) {
         let url = format!("sqlite:{text}");
         let url = MetaUrl::from_str(&url).map_err(|error| wrong(error.to_string()))?;
-        return of_database(&url, clock).await;
+        return of_database(config, &url, clock).await;
     }
     Ok(Capture::decode(&file).map_err(|error| {
         let hint = match error {
@@ -195,8 +197,13 @@ async fn read(config: &Config, clock: &SharedClock, text: &str) -> anyhow::Resul
     })?)
 }
 
-async fn of_database(url: &MetaUrl, clock: &SharedClock) -> anyhow::Result<Capture> {
-    let reader = Reader::open(url, clock).await?;
+async fn of_database(
+    config: &Config,
+    url: &MetaUrl,
+    clock: &SharedClock,
+) -> anyhow::Result<Capture> {
+    let dialect = crate::commands::dialect::options(config)?;
+    let reader = Reader::open(url, clock).await?.with_dialect(dialect);
     let captured = async {
         Ok::<_, aedile_log::LogError>(Capture {
             now: reader.database_now().await?.0,

@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use aedile_lease::Freezer;
-use aedile_log::{RunRecord, add_record};
+use aedile_log::{PICOMQ_LEASE, RunRecord, add_record};
+use aedile_runtime::compat::picomq_lease;
 use aedile_runtime::control;
+use aedile_state::State;
 use serde_json::json;
 
 use super::rows;
@@ -29,16 +31,28 @@ pub(crate) async fn freeze(config: &Config) -> anyhow::Result<Exit> {
     let length = until.map(|until| Duration::from_millis(until.abs_diff(now)));
     let clock = commands::clock();
     let freezer = Freezer::new(config.meta_url()?.expose(), clock.clone());
+    let freezer = match read_state(config).await {
+        Ok(state) => control::freezer_for(&freezer, &state),
+        // Aedile's own row can be frozen whatever the log holds.
+        Err(_) if rows.iter().any(|row| row.name == PICOMQ_LEASE) => freezer,
+        Err(error) => {
+            return Err(error.context("nothing was frozen: PicoMQ may need its lease for failover"));
+        }
+    };
     let who = (by.who.as_str(), by.why.as_str());
     let (frozen, record) = control::freeze(&freezer, &clock, who, length).await?;
     keep(config, &record).await?;
     // Whoever leads is refused from now on; at last its authority runs out.
-    let held = rows.iter().filter(|row| row.holder.is_some());
+    let (_, after) = super::rows(config).await?;
+    let stops_picomq = picomq_lease(&after).is_some_and(|row| row.frozen.is_some());
+    let held = rows
+        .iter()
+        .filter(|row| row.holder.is_some() && (stops_picomq || !row.native));
     let quiet = held.clone().map(|row| row.left_ms).max().unwrap_or(0);
     if config.switch(settings::JSON)? {
         output::json(&json!({
             "outcome": "frozen", "by": frozen.by, "epoch": frozen.epoch,
-            "until": frozen.until_ms, "quiet_in_ms": quiet,
+            "until": frozen.until_ms, "quiet_in_ms": quiet, "stops_picomq": stops_picomq,
         }))?;
         return Ok(Exit::Ok);
     }
@@ -48,7 +62,8 @@ pub(crate) async fn freeze(config: &Config) -> anyhow::Result<Exit> {
     };
     let style = Style::stdout();
     output::line(&style.warn(&format!(
-        "frozen: no node does any maintenance {until}; PicoMQ's own neither"
+        "frozen: no Aedile node does any maintenance {until}; {}",
+        control::freeze_scope(&after)
     )));
     for row in held {
         output::line(&format!(
@@ -68,6 +83,11 @@ pub(crate) async fn unfreeze(config: &Config) -> anyhow::Result<Exit> {
     rows(config).await?;
     let clock = commands::clock();
     let freezer = Freezer::new(config.meta_url()?.expose(), clock.clone());
+    // A freeze can be lifted even if the log is unreadable.
+    let freezer = match read_state(config).await {
+        Ok(state) => control::freezer_for(&freezer, &state),
+        Err(_) => freezer,
+    };
     let who = (by.who.as_str(), by.why.as_str());
     let thawed = control::unfreeze(&freezer, &clock, who).await?;
     if let Some((_, record)) = &thawed {
@@ -92,6 +112,13 @@ pub(crate) async fn unfreeze(config: &Config) -> anyhow::Result<Exit> {
         None => "unchanged: nothing is frozen".to_owned(),
     });
     Ok(Exit::Ok)
+}
+
+async fn read_state(config: &Config) -> anyhow::Result<State> {
+    let reader = commands::reader(config, &commands::clock()).await?;
+    let view = reader.view().await;
+    reader.close().await;
+    Ok(view?.state)
 }
 
 /// What was done stands, also where it cannot be written down.

@@ -10,7 +10,7 @@ pub(crate) use step_down::step_down;
 
 use std::time::Duration;
 
-use aedile_lease::frozen_by;
+use aedile_lease::{RESERVED, frozen_by};
 use aedile_log::Reader;
 use aedile_runtime::{LeaseStatus, TermStatus};
 use clap::ArgMatches;
@@ -51,6 +51,10 @@ pub(crate) fn line(row: &LeaseStatus, now: i64) -> String {
             row.epoch,
             figures::span(Duration::from_millis(row.left_ms))
         ),
+        None if row.last_holder == RESERVED && row.left_ms > 0 => format!(
+            "{RESERVED}; PicoMQ can take it {}",
+            figures::ago(row.expires, now)
+        ),
         None if row.last_holder.is_empty() => "free; nobody ever held it".to_owned(),
         None if row.expires == 0 => {
             format!(
@@ -85,7 +89,7 @@ async fn with_terms(config: &Config) -> anyhow::Result<(i64, Vec<LeaseStatus>, V
     Ok((now, rows, terms))
 }
 
-async fn look(reader: &Reader) -> anyhow::Result<(i64, Vec<LeaseStatus>)> {
+pub(super) async fn look(reader: &Reader) -> anyhow::Result<(i64, Vec<LeaseStatus>)> {
     let now = reader.database_now().await?.0;
     let rows = reader.lease_rows().await?.into_iter();
     Ok((now, rows.map(|row| LeaseStatus::new(row, now)).collect()))

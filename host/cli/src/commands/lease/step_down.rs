@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use aedile_runtime::LeaseStatus;
 use aedile_runtime::control::{self, COOL_DOWN, LONGEST_COOL_DOWN};
+use aedile_runtime::status::lease_statuses;
 use clap::ArgMatches;
 
 use super::{find, name};
@@ -21,9 +21,7 @@ pub(crate) async fn step_down(config: &Config, leaf: &ArgMatches) -> anyhow::Res
     let cool_down = cool_down.unwrap_or(COOL_DOWN);
     let session = Session::open(config).await?;
     let asked = async {
-        let now = session.log.database_now().await?.0;
-        let rows = session.log.records().leases().await?.into_iter();
-        let rows: Vec<_> = rows.map(|row| LeaseStatus::new(row, now)).collect();
+        let rows = lease_statuses(&session.log).await?;
         let row = find(&rows, lease)?;
         let Some(holder) = row.holder.clone() else {
             return Err(refused(match &row.frozen {
@@ -34,7 +32,7 @@ pub(crate) async fn step_down(config: &Config, leaf: &ArgMatches) -> anyhow::Res
         if row.native {
             return Err(refused(format!(
                 "{holder} holds the lease, a PicoMQ node: it takes no requests. `aedile run \
-                 --take-over` takes the lease from it"
+                 --take-over` takes the lease from it, up to PicoMQ 0.1.1"
             )));
         }
         let (who, why) = (by.who.as_str(), by.why.as_str());

@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::path::PathBuf;
 
 use aedile_clock::SharedClock;
-use aedile_log::{Log, LogOptions};
+use aedile_log::{DialectOptions, Log, LogOptions};
 use aedile_state::{
-    Command, CommitRange, CommitRequest, CommitStreamObject, CompactRequest, NOOP, NodeId,
+    Command, CommitRange, CommitRequest, CommitStreamObject, CompactRequest, Dialect, NOOP, NodeId,
     ObjectId, Operation, StreamId, Value,
 };
 use anyhow::{Context, bail};
@@ -63,7 +63,13 @@ impl Cluster {
     pub(super) async fn open(layout: &Layout, clock: SharedClock) -> anyhow::Result<Self> {
         let url = layout.meta_url().parse()?;
         Ok(Self {
-            log: Log::open(&url, LogOptions::default(), clock).await?,
+            log: Log::open_with(
+                &url,
+                LogOptions::default(),
+                DialectOptions::trusted(Dialect::NEWEST),
+                clock,
+            )
+            .await?,
             objects: layout.objects(),
             ledger: Appender::open(&layout.ledger())?,
             made: BTreeMap::new(),

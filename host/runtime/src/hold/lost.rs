@@ -1,0 +1,118 @@
+//! Detects held data that disappears, as it does when PicoMQ's own cleaner runs.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use aedile_clock::{BootInstant, SharedClock};
+use aedile_log::Log;
+use aedile_state::{ObjectId, State};
+use aedile_storage::Store;
+
+use super::{Target, holds};
+
+/// How often the holds are compared with the view.
+const POLL: Duration = Duration::from_secs(1);
+/// How often a held object that has left the catalog is looked up again.
+const RECHECK: Duration = Duration::from_secs(300);
+/// The most HEAD requests in one round.
+const REQUESTS: usize = 32;
+
+/// The holds whose data is gone.
+#[derive(Debug, Default)]
+pub(crate) struct LostHolds(Mutex<Vec<Target>>);
+
+/// What is known about one held target.
+#[derive(Debug, Default)]
+struct Tracked {
+    /// A stream's oldest readable object and its end offset. It would be deleted first.
+    oldest: Option<(ObjectId, u64)>,
+    /// When the store was last asked, and whether the object was marked then.
+    checked: Option<(BootInstant, bool)>,
+    lost: bool,
+}
+
+impl Tracked {
+    /// The object to look up, if the target's data has left the catalog.
+    fn at_risk(&mut self, state: &State, target: Target) -> Option<ObjectId> {
+        let object = match target {
+            Target::Object(id) => id,
+            Target::Stream(id) => match (state.stream(id), self.oldest) {
+                (None, Some((oldest, _))) => oldest,
+                (Some(stream), Some((oldest, end))) if end <= stream.start_offset => oldest,
+                // Compaction replaces objects without losing data.
+                (Some(stream), _) => {
+                    self.oldest = state
+                        .stream_objects_after(id, None)
+                        .filter_map(|object| Some((object.id, object.ranges.first()?.end_offset)))
+                        .find(|&(_, end)| end > stream.start_offset);
+                    return None;
+                }
+                // Deleted before this node saw it: an empty queue has none of its objects.
+                (None, None) => {
+                    self.lost |= state.counts().marks == 0;
+                    return None;
+                }
+            },
+        };
+        (!state.is_live(object) && !state.is_reserved(object)).then_some(object)
+    }
+}
+
+impl LostHolds {
+    pub(crate) fn list(&self) -> Vec<Target> {
+        self.0
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
+    }
+
+    /// Keeps the list current for as long as it is awaited.
+    pub(crate) async fn follow(&self, log: &Log, store: &Store, clock: &SharedClock) -> Infallible {
+        let mut tracked: BTreeMap<Target, Tracked> = BTreeMap::new();
+        loop {
+            let state = log.view().state.clone();
+            let mut targets: Vec<_> = holds(&state).iter().map(|hold| hold.target).collect();
+            targets.dedup();
+            tracked.retain(|target, _| targets.binary_search(target).is_ok());
+            let mut requests = 0;
+            for target in targets {
+                let entry = tracked.entry(target).or_default();
+                let Some(object) = entry.at_risk(&state, target) else {
+                    continue;
+                };
+                let (now, marked) = (clock.boot(), state.mark(object).is_some());
+                let due = entry
+                    .checked
+                    .is_none_or(|(at, was)| was != marked || now.since(at) >= RECHECK);
+                if due && requests < REQUESTS {
+                    requests += 1;
+                    entry.checked = Some((now, marked));
+                    if let Ok(found) = store.head(object.0).await {
+                        entry.lost = found.is_none();
+                    }
+                }
+            }
+            self.publish(
+                tracked
+                    .iter()
+                    .filter(|(_, entry)| entry.lost)
+                    .map(|(&target, _)| target)
+                    .collect(),
+            );
+            clock.sleep(POLL).await;
+        }
+    }
+
+    fn publish(&self, lost: Vec<Target>) {
+        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        for held in lost
+            .iter()
+            .filter(|target| known.binary_search(target).is_err())
+        {
+            tracing::error!(%held, "held data has disappeared from the store");
+        }
+        *known = lost;
+    }
+}
