@@ -44,8 +44,8 @@ spec:
       containers:
         - name: aedile
           image: registry.example/aedile:0.1.0
-          # The flag is for clusters with PicoMQ nodes, as one that leads renews for ever.
-          args: ["run", "--take-over"]
+          # Pre-release PicoMQ also needs --take-over: see docs/compatibility.md.
+          args: ["run"]
           # The database with its password, the token, the keys of the storage.
           envFrom:
             - secretRef:
