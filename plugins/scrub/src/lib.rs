@@ -38,9 +38,6 @@ const CALL: usize = 500;
 /// store's whole timeout.
 const OTHERS: usize = 2;
 
-/// So many objects, and none of them there: that is the wrong storage.
-const SUSPECT: u64 = 20;
-
 /// Objects that a line names.
 const NAMED: usize = 10;
 
@@ -59,6 +56,10 @@ impl Plugin for Scrub {
     fn tick(host: &mut impl Host, config: &Config) -> Result<Report, Failure> {
         let now = host.now();
         let before = Pass::load(host);
+        // Nothing to check. This also leaves an empty log empty: its format is unknown.
+        if before.is_none() && host.sizes().objects == 0 {
+            return Ok(Report::idle());
+        }
         let every = i64::try_from(config.pass_interval.as_millis()).unwrap_or(i64::MAX);
         let due = before.as_ref().is_none_or(|pass| {
             // A time that lies far ahead is no time of ours.
@@ -74,12 +75,6 @@ impl Plugin for Scrub {
         let mut end = work.again(host);
         if end.is_ok() && !pass.ended {
             end = work.through(host, config, &mut pass);
-        }
-        if work.looked >= SUSPECT && work.there == 0 {
-            return Err(Failure::Reject(format!(
-                "none of {} objects of the catalog is in the storage: look whether it is the right one",
-                work.looked
-            )));
         }
         if let Err(HostError::Unavailable(reason)) = &end
             && work.looked == 0
@@ -114,9 +109,8 @@ struct Work {
     known: Vec<(ObjectId, Finding)>,
     puts: Vec<Put>,
     deletes: Vec<String>,
-    /// Objects looked up, and those of them that the storage has.
+    /// Objects looked up.
     looked: u64,
-    there: u64,
     /// The last object for which the storage answered.
     answered: Option<ObjectId>,
     /// Objects that could not be looked up although the storage answers for others.
@@ -147,13 +141,15 @@ impl Work {
         }
     }
 
-    /// Looks again at what was noted: suspects at once, losses once in a pass.
+    /// Looks again at what was noted: suspects at once, losses once in a pass,
+    /// and the losses that the report names in every tick.
     fn again(&mut self, host: &mut impl Host) -> Result<(), HostError> {
         let mut left = Vec::new();
         let mut end = Ok(());
         for (id, mut finding) in std::mem::take(&mut self.known) {
             let fresh = finding.confirmed && finding.pass == self.pass;
-            if fresh || end.is_err() || host.should_stop() {
+            let skip = fresh && left.len() >= NAMED && host.object(id).is_some();
+            if skip || end.is_err() || host.should_stop() {
                 left.push((id, finding));
                 continue;
             }
@@ -167,7 +163,7 @@ impl Work {
                     left.push((id, finding));
                 }
                 Ok(Look::Failed) => {
-                    if finding.confirmed {
+                    if finding.confirmed && !fresh {
                         finding.pass = self.pass;
                         self.put(host, id, &finding);
                     }
@@ -176,6 +172,9 @@ impl Work {
                 Ok(Look::Same) => {
                     self.deletes.push(finding_key(host, id));
                     self.settled += u64::from(finding.confirmed);
+                }
+                Ok(Look::Wrong(wrong)) if fresh && wrong == finding.wrong => {
+                    left.push((id, finding))
                 }
                 Ok(Look::Wrong(wrong)) => {
                     let certain = !finding.confirmed;
@@ -209,7 +208,9 @@ impl Work {
                 return Ok(());
             }
             for object in page {
-                if host.should_stop() {
+                // With no room for a note, the next tick first decides the suspects:
+                // they may all have been deleted correctly.
+                if host.should_stop() || (self.suspects > 0 && self.known.len() >= KEPT) {
                     return Ok(());
                 }
                 let look = self.look(host, &object)?;
@@ -245,7 +246,6 @@ impl Work {
         let Some(stored) = stored else {
             return Ok(Look::Wrong(Wrong::Missing));
         };
-        self.there += 1;
         let same = if object.composite {
             stored.size > 0
         } else {
@@ -329,7 +329,7 @@ impl Work {
         };
         let missing = count(|wrong| *wrong == Wrong::Missing);
         let sizes = count(|wrong| matches!(wrong, Wrong::Size(_)));
-        if ended || !self.losses.is_empty() || self.settled > 0 {
+        if ended || missing + sizes > 0 || self.settled > 0 {
             host.gauge("missing", missing as f64);
             host.gauge("wrong_size", sizes as f64);
         }
@@ -348,9 +348,12 @@ impl Work {
         }
         let mut parts = Vec::new();
         if !self.losses.is_empty() {
-            let line = losses(&self.losses);
-            host.error(&line);
-            parts.push(line);
+            host.error(&losses(&self.losses));
+        }
+        let mut outstanding = self.known.clone();
+        outstanding.retain(|(_, finding)| finding.confirmed);
+        if !outstanding.is_empty() {
+            parts.push(losses(&outstanding));
         }
         if self.settled > 0 {
             parts.push(format!("{} findings are settled", self.settled));
@@ -363,6 +366,9 @@ impl Work {
                 "{} objects compared: {missing} missing, {sizes} of another size",
                 pass.checked
             ));
+        }
+        if self.suspects > 0 {
+            parts.push(format!("{} suspects await confirmation", self.suspects));
         }
         Report {
             summary: parts.join("; "),

@@ -100,12 +100,12 @@ fn what_is_missing_or_of_another_size_is_reported_once_it_is_certain() {
         (1.0, 1.0)
     );
     host.take_calls();
-    assert_eq!(tick(&mut host, "{}"), Report::idle());
+    let third = tick(&mut host, "{}");
+    assert_eq!((third.failed, third.summary.as_str()), (0, line));
     assert_eq!(host.calls, []);
-    // The bytes come back: the next pass finds that out.
+    // The bytes come back: the next tick finds that out.
     host.store(7, &[0; 10]);
     host.store(9, &[0; 10]);
-    host.advance(Duration::from_secs(8 * 24 * 3600));
     let healed = tick(&mut host, "{}");
     assert!(
         healed.summary.starts_with("2 findings are settled"),
@@ -139,13 +139,33 @@ fn of_a_composite_only_the_existence_is_compared() {
 }
 
 #[test]
-fn the_wrong_storage_is_named_and_nothing_is_noted() {
-    let mut host = world(30);
-    host.stored.clear();
-    for _ in 0..2 {
-        let failure = host.tick::<Scrub>("{}").expect_err("the wrong storage");
-        assert!(matches!(failure, Failure::Reject(text) if text.contains("none of 30 objects")));
+fn any_number_of_lost_objects_is_reported() {
+    for lost in [19, 20, 22, 30] {
+        let mut host = world(30);
+        host.stored.retain(|id, _| *id > lost);
+        assert!(tick(&mut host, "{}").more);
+        let report = tick(&mut host, "{}");
+        assert_eq!(report.failed, lost);
+        assert!(report.summary.contains(": 1 (10 bytes) is missing"));
     }
+}
+
+#[test]
+fn a_catalog_that_another_cleaner_empties_meanwhile_is_no_loss() {
+    let mut host = world(1500);
+    let config = r#"{"objects-per-tick":20000}"#;
+    host.stored.clear();
+    assert!(tick(&mut host, config).more);
+    host.state.objects.clear();
+    assert_eq!(tick(&mut host, config).failed, 0);
+    assert_eq!(errors(&host), Vec::<String>::new());
+    assert_eq!(host.gauges["missing"], 0.0);
+}
+
+#[test]
+fn nothing_is_written_before_the_first_object_exists() {
+    let mut host = world(0);
+    assert_eq!(tick(&mut host, "{}"), Report::idle());
     assert_eq!(host.calls, []);
 }
 
@@ -177,12 +197,11 @@ fn findings_are_bounded() {
     tick(&mut host, config);
     let kept = || |key: &&String| key.contains("/found/");
     assert_eq!(host.state.kv.keys().filter(kept()).count(), 1000);
-    assert!(errors(&host)[0].starts_with("499 more objects"));
-    host.store(2, &[0; 10]);
     let report = tick(&mut host, config);
-    assert_eq!(report.failed, 999);
+    assert_eq!(report.failed, 1000);
+    assert!(errors(&host)[0].starts_with("499 more objects"));
     assert!(
-        report.summary.contains("and 989 more"),
+        report.summary.contains("and 990 more"),
         "{}",
         report.summary
     );
@@ -259,11 +278,17 @@ fn a_finding_that_cannot_be_looked_up_again_holds_up_no_other() {
     host.damaged.clear();
     tick(&mut host, "{}");
     assert!(errors(&host)[1].contains("damaged: 7 (10 bytes) is missing"));
-    // A loss is looked up once in a pass, whatever comes of it.
+    // A loss that cannot be looked up stays one, and is noted once in a pass.
     damage(&mut host, [7]);
     host.advance(Duration::from_secs(8 * 24 * 3600));
     assert!(tick(&mut host, "{}").failed > 0);
-    assert_eq!(tick(&mut host, "{}"), Report::idle());
+    host.take_calls();
+    assert!(
+        tick(&mut host, "{}")
+            .summary
+            .contains("7 (10 bytes) is missing")
+    );
+    assert_eq!(host.calls, []);
 }
 
 #[test]
