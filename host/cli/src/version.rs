@@ -2,20 +2,20 @@
 
 /// Whether the guard that protects live data was left out: a build that exists
 /// to show that the demo's verdict notices.
-pub(crate) const WITHOUT_GUARD: bool = cfg!(feature = "without-guard");
+pub(crate) const WITHOUT_GUARD: bool = aedile_runtime::guard::WITHOUT_GUARD;
 
 /// The version alone.
 pub(crate) const NUMBER: &str = env!("CARGO_PKG_VERSION");
 
 /// What `--version` says after the name.
-#[cfg(not(feature = "without-guard"))]
-pub(crate) const TEXT: &str = env!("CARGO_PKG_VERSION");
-/// What `--version` says after the name.
-#[cfg(feature = "without-guard")]
-pub(crate) const TEXT: &str = concat!(
-    env!("CARGO_PKG_VERSION"),
-    "-WITHOUT-GUARD (deletes live data; for the project's own tests only)"
-);
+pub(crate) const TEXT: &str = if WITHOUT_GUARD {
+    concat!(
+        env!("CARGO_PKG_VERSION"),
+        "-WITHOUT-GUARD (deletes live data; for the project's own tests only)"
+    )
+} else {
+    NUMBER
+};
 
 /// Say loudly what a build without the guard is.
 pub(crate) fn warn_if_unguarded() {

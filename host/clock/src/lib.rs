@@ -24,7 +24,7 @@ use std::time::Duration;
 pub use manual::ManualClock;
 #[cfg(feature = "mutants")]
 pub use mutant::choose;
-pub use mutant::{Mutant, mutant};
+pub use mutant::{FAULT_INJECTION, Mutant, mutant};
 pub use system::SystemClock;
 pub use workers::Workers;
 

@@ -1,7 +1,12 @@
 //! What can be broken on purpose, to see that the simulation notices.
 //!
-//! Each is one line where it breaks, `if mutant(Mutant::…)`. Without the feature
-//! `mutants` that is a constant `false`, so that no other build holds any of it.
+//! Each is one line where it breaks, `if mutant(Mutant::…)`. That is a constant
+//! `false` unless the build has both the feature `mutants` and [`FAULT_INJECTION`].
+
+/// Whether this build was made with `--cfg aedile_fault_injection`. Features that
+/// disable a safety check have no effect without it, so neither `--all-features`
+/// nor another crate in the dependency graph can turn them on.
+pub const FAULT_INJECTION: bool = cfg!(aedile_fault_injection);
 
 /// Something that is broken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,7 +59,7 @@ mod chosen {
 
     /// Whether this is broken on this thread.
     pub fn mutant(which: Mutant) -> bool {
-        CHOSEN.get() == Some(which)
+        super::FAULT_INJECTION && CHOSEN.get() == Some(which)
     }
 
     /// Break this on this thread from now on, or nothing.

@@ -4,6 +4,7 @@
 //! The host above decides; a backend only carries out. So a plan is what a pass
 //! does: everything but the carrying out is shared.
 
+mod catalog;
 mod dry;
 mod live;
 
@@ -13,11 +14,12 @@ use std::time::Duration;
 use aedile_clock::{SharedClock, UnixMillis};
 use aedile_log::{Answer, View};
 use aedile_state::{Command, ObjectId, Operation, State};
-use aedile_storage::{DeleteOutcome, Store};
+use aedile_storage::{DeleteOutcome, Store, Stored};
 use async_trait::async_trait;
 
-use crate::guard::Orphan;
+use crate::guard::{DatabaseTime, Orphan};
 
+pub(crate) use catalog::{Catalog, Tailed, stored_size};
 pub(crate) use dry::{Dry, Noted, World};
 pub(crate) use live::{Live, chain, fence};
 
@@ -68,8 +70,20 @@ pub(crate) trait Backend: Send + Sync + 'static {
     /// A view that has caught up with the log's tail.
     async fn fresh(&self) -> Result<Arc<View>, Trouble>;
 
-    /// The database's time.
-    async fn now(&self) -> Result<UnixMillis, Trouble>;
+    /// The real database; `None` for a dry run on a captured state.
+    fn catalog(&self) -> Option<Arc<dyn Catalog>>;
+
+    /// The database's time, and whether its clock has jumped.
+    async fn time(&self) -> Result<DatabaseTime, Trouble>;
+
+    /// The database's time, for decisions by age. Unavailable after a clock jump.
+    async fn now(&self) -> Result<UnixMillis, Trouble> {
+        let time = self.time().await?;
+        match time.jump {
+            Some(jump) => Err(Trouble::Unavailable(jump.to_string())),
+            None => Ok(time.now),
+        }
+    }
 
     /// Propose commands: one answer each.
     async fn propose(&self, plugin: &str, commands: Vec<Command>) -> Result<Vec<Answer>, Trouble>;
@@ -87,6 +101,17 @@ pub(crate) trait Backend: Send + Sync + 'static {
     /// Whether a dry run has deleted the object, which the store still lists.
     fn gone(&self, _: ObjectId) -> bool {
         false
+    }
+
+    /// Whether commands and deletes are only simulated.
+    fn is_dry_run(&self) -> bool {
+        false
+    }
+
+    /// For an object that the store lacks: what it had at the moment of a dry
+    /// run's view, if the real cluster has destroyed the object since.
+    fn destroyed_since(&self, _: ObjectId) -> Option<Stored> {
+        None
     }
 
     /// The store, to look at.

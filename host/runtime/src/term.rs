@@ -1,5 +1,6 @@
 //! One term of leadership: the plugins' ticks, from the first to the join.
 
+pub(crate) mod audit;
 mod book;
 #[cfg(test)]
 mod book_tests;

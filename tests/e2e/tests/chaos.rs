@@ -112,7 +112,7 @@ fn note(on: &str, seconds: u64, nodes: usize, verdict: &Verdict) {
         format!("AEDILE_CHAOS_SECONDS={seconds} make chaos"),
         format!(
             "{seconds} s: {} live objects whole, {} destroyed ones gone to the byte; the fenced \
-             register had {} writes and {} anomalies, the unfenced one {} and {}",
+             register had {} writes and {} anomalies, the one with default settings {} and {}",
             verdict.live,
             verdict.destroyed,
             fenced.writes,

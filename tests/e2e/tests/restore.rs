@@ -44,7 +44,7 @@ async fn an_older_backup_brings_back_marks_and_loses_what_was_deleted_since() {
     let pass = ["run", "--until-idle", "--enable", "scrub"];
     let output = binary::run(&[&pass[..], &place].concat());
     let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert_eq!(output.status.code(), Some(0), "{said}");
+    assert_eq!(output.status.code(), Some(6), "{said}");
     let after = outside::state(&mut raw).await;
     assert_eq!(outside::marks(&after), BTreeSet::new());
     assert_eq!(outside::live(&after), outside::live(&restored));

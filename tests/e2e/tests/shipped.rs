@@ -132,7 +132,7 @@ async fn scrub_finds_a_store_of_picomqs_whole_and_every_damage_to_it() {
     std::fs::remove_file(damaged.object(gone)).expect("removed");
     let bytes = std::fs::read(damaged.object(cut)).expect("read");
     std::fs::write(damaged.object(cut), &bytes[..bytes.len() - 1]).expect("cut");
-    damaged.pass(0);
+    damaged.pass(6);
     let after = damaged.state().await;
     let found = findings(&after);
     assert_eq!(
@@ -148,6 +148,20 @@ async fn scrub_finds_a_store_of_picomqs_whole_and_every_damage_to_it() {
     assert_eq!(found[0].1["wrong"], "missing");
     assert_eq!(found[1].1["wrong"]["size"], bytes.len() as u64 - 1);
     assert_eq!(outside::live(&after), live, "it reports and takes nothing");
+    // Every pass fails until the objects are restored.
+    damaged.pass(6);
+    for id in [gone, cut] {
+        std::fs::copy(whole.object(id), damaged.object(id)).expect("copied");
+    }
+    damaged.pass(0);
+
+    // It also reports on a store that has lost too much to be cleaned.
+    let refused = Site::of("node-a", config);
+    for &id in live.iter().skip(2) {
+        std::fs::remove_file(refused.object(id)).expect("removed");
+    }
+    refused.pass(5);
+    assert_eq!(findings(&refused.state().await).len(), 34);
 }
 
 /// A name as PicoMQ notes it.
@@ -294,4 +308,31 @@ fn what_is_off_runs_only_where_it_is_told_what_to_do() {
     let said = String::from_utf8_lossy(&output.stderr).into_owned()
         + &String::from_utf8_lossy(&output.stdout);
     assert!(said.contains("rules is empty"), "{said}");
+}
+
+#[tokio::test]
+async fn built_in_plugins_leave_an_empty_log_empty() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let config = dir.path().join("aedile.toml");
+    let settings = r#"
+        plugins.retention = { enabled = true, config.rules = [{ streams = "/", max-age = "1d" }] }
+        plugins.kv-ttl = { enabled = true, kv-prefixes = ["tmp/"], config.rules = [{ prefix = "tmp/", ttl = "1h" }] }
+    "#;
+    std::fs::write(&config, settings).expect("written");
+    let url = format!("sqlite:{}/meta.db", dir.path().display());
+    binary::run_for(
+        0,
+        &[
+            "run",
+            "--until-idle",
+            "--enable=scrub,orphans,trimmed",
+            "--confirm-empty-store",
+            "--min-age=1h",
+            &format!("--config={}", config.display()),
+            &format!("--meta-url={url}"),
+            &format!("--storage=file://{}", dir.path().display()),
+        ],
+    );
+    let mut raw = outside::connect(&url).await;
+    assert_eq!(raw.last().await.expect("an index"), 0);
 }

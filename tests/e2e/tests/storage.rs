@@ -366,3 +366,30 @@ async fn ravel_1694_one_in_a_hundred_that_is_locked_costs_the_others_nothing() {
         "{locked} requests instead of {clean}"
     );
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stale_database_is_refused_by_every_command_until_it_is_confirmed() {
+    let (site, server) = on_server(600, 10).await;
+    let newer = object_key(4096);
+    server.put(&newer, &cluster::content(&newer)).unwrap();
+    let uri = server.uri();
+    let place = ["--json", "--meta-url", site.url(), "--storage", &uri];
+    let run = |code, command: &[&str]| {
+        binary::json_with(code, &[command, &place].concat(), &server.environment())
+    };
+    let pass = ["run", "--until-idle", "--enable", "orphans"];
+    for command in [&["check"][..], &["plan"], &pass] {
+        let before = server.faults().requests().head;
+        let output = run(5, command).to_string();
+        assert!(
+            output.contains(&newer) && output.contains("aedile store confirm"),
+            "{output}"
+        );
+        assert!(server.faults().requests().head - before <= 32);
+    }
+    assert!(site.made.keys().all(|key| server.holds(&key)));
+    assert_eq!(run(0, &["store", "confirm"])["unissued"], 1);
+    run(0, &["check"]);
+    assert_eq!(run(0, &pass)["totals"]["deleted"], 10);
+    assert!(server.holds(&newer));
+}

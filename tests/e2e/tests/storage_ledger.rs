@@ -306,19 +306,25 @@ fn composites(stated: &Value) -> BTreeMap<u64, Vec<u64>> {
 /// An object directory as it must have been, with keys of others in it.
 fn made(root: &Path, stated: &Value, besides: &[u64]) {
     let composites = composites(stated);
-    let next = number(&stated["final_state"], "next_object_id");
+    let state = &stated["final_state"];
+    let of_sets = list(state, "stream_set_objects").iter();
+    let sizes: BTreeMap<u64, u64> = of_sets
+        .map(|entry| &entry["object"])
+        .chain(list(state, "stream_objects"))
+        .map(|object| (number(object, "object_id"), number(object, "object_size")))
+        .collect();
     let write = |name: &str, bytes: &[u8]| {
         let path = root.join(name);
         std::fs::create_dir_all(path.parent().unwrap()).unwrap();
         std::fs::write(path, bytes).unwrap();
     };
     let ids = uploaded(stated);
-    // One that another node uploads under an id that this state has not given
-    // out yet.
-    for id in ids.into_iter().chain([next]).chain(besides.iter().copied()) {
-        let bytes = composites
-            .get(&id)
-            .map_or(plain(id), |parts| composite(parts));
+    for id in ids.into_iter().chain(besides.iter().copied()) {
+        let bytes = match (composites.get(&id), sizes.get(&id)) {
+            (Some(parts), _) => composite(parts),
+            (None, Some(&size)) => plain(id).into_iter().cycle().take(size as usize).collect(),
+            (None, None) => plain(id),
+        };
         write(&key(id), &bytes);
     }
     for name in OTHERS {
@@ -359,10 +365,10 @@ async fn the_parts_of_a_real_composite_that_leaked_go() {
     for id in [19, 20, 21] {
         assert!(before.contains_key(&key(id)) && !after.contains_key(&key(id)));
     }
-    assert_eq!(after.len(), OTHERS.len() + 1);
+    assert_eq!(after.len(), OTHERS.len());
     // And had its own bytes stayed as well, they would go with them.
     let (before, after) = real("real-d1-composite-leak", &[22], &more).await;
-    assert!(before.contains_key(&key(22)) && after.len() == OTHERS.len() + 1);
+    assert!(before.contains_key(&key(22)) && after.len() == OTHERS.len());
 }
 
 #[tokio::test]

@@ -1,5 +1,6 @@
 //! What is broken on purpose is noticed: for each invariant one line of the host, and
-//! the words with which the simulation tells.
+//! the words with which the simulation tells. Without `--cfg aedile_fault_injection`,
+//! each test checks instead that its fault cannot be switched on.
 
 use std::time::Duration;
 
@@ -14,6 +15,15 @@ const SEEDS: u64 = 200;
 
 /// Break one thing and run seeds until something is noticed, which has to be this.
 fn caught(mutant: Mutant, change: impl Fn(Plan) -> Plan, words: &[&str]) {
+    if !aedile_clock::FAULT_INJECTION {
+        choose(Some(mutant));
+        assert!(
+            !aedile_clock::mutant(mutant),
+            "the feature alone enabled it"
+        );
+        println!("{mutant:?} is inert in this build; `make simulation` injects it");
+        return;
+    }
     let seeds = number("AEDILE_SIM_SEEDS").unwrap_or(SEEDS);
     for seed in 1..=seeds {
         let plan = change(Plan::of(seed));

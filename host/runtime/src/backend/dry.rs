@@ -7,11 +7,11 @@ use std::time::Duration;
 use aedile_clock::{SharedClock, UnixMillis};
 use aedile_log::{Answer, View};
 use aedile_state::{Changes, Command, ObjectId, Rejection, State, Value};
-use aedile_storage::{DeleteOutcome, Store, object_key};
+use aedile_storage::{DeleteOutcome, Store, Stored, object_key};
 use async_trait::async_trait;
 
-use super::{Backend, Doomed, Trouble};
-use crate::guard::{Orphan, is_note, operation_name};
+use super::{Backend, Catalog, Doomed, Trouble, chain};
+use crate::guard::{ClockJump, DatabaseTime, Orphan, is_note, operation_name};
 use crate::plan::{PlannedClean, PlannedCommand, PlannedDelete, PlannedExpiry};
 
 /// Looks that are taken at the store at once.
@@ -40,6 +40,12 @@ pub(crate) struct World {
 struct Scratch {
     world: World,
     noted: Noted,
+    /// A later view of the real database, read to explain absent objects.
+    later: Option<Arc<View>>,
+    /// Live objects that the store was seen to lack.
+    absent: HashSet<ObjectId>,
+    /// How many of them had been seen when `later` was read.
+    explained: usize,
 }
 
 /// A scratch copy of the state over a store that is only looked at.
@@ -49,6 +55,8 @@ pub(crate) struct Dry {
     store: Store,
     clock: SharedClock,
     now: UnixMillis,
+    jump: Option<ClockJump>,
+    catalog: Option<Arc<dyn Catalog>>,
 }
 
 impl Dry {
@@ -66,11 +74,28 @@ impl Dry {
             scratch: Mutex::new(Scratch {
                 world,
                 noted: Noted::default(),
+                later: None,
+                absent: HashSet::new(),
+                explained: 0,
             }),
             store,
             clock,
             now,
+            jump: None,
+            catalog: None,
         }
+    }
+
+    /// Compare what the store shows with this database, which goes on changing.
+    pub(crate) fn with_catalog(mut self, catalog: Option<Arc<dyn Catalog>>) -> Self {
+        self.catalog = catalog;
+        self
+    }
+
+    /// Pause age-based decisions as a node would after this jump.
+    pub(crate) fn with_clock_jump(mut self, jump: Option<ClockJump>) -> Self {
+        self.jump = jump;
+        self
     }
 
     fn scratch(&self) -> MutexGuard<'_, Scratch> {
@@ -133,11 +158,27 @@ impl Backend for Dry {
     }
 
     async fn fresh(&self) -> Result<Arc<View>, Trouble> {
+        let absent = self.scratch().absent.len();
+        if let Some(catalog) = &self.catalog
+            && absent > self.scratch().explained
+        {
+            let later = catalog.current().await;
+            let later = later.map_err(|error| Trouble::Unavailable(chain(&error)))?;
+            let mut scratch = self.scratch();
+            (scratch.later, scratch.explained) = (Some(later), absent);
+        }
         Ok(self.latest())
     }
 
-    async fn now(&self) -> Result<UnixMillis, Trouble> {
-        Ok(self.now)
+    fn catalog(&self) -> Option<Arc<dyn Catalog>> {
+        self.catalog.clone()
+    }
+
+    async fn time(&self) -> Result<DatabaseTime, Trouble> {
+        Ok(DatabaseTime {
+            now: self.now,
+            jump: self.jump,
+        })
     }
 
     async fn propose(&self, plugin: &str, commands: Vec<Command>) -> Result<Vec<Answer>, Trouble> {
@@ -225,6 +266,28 @@ impl Backend for Dry {
 
     fn gone(&self, id: ObjectId) -> bool {
         self.scratch().world.gone.contains(&id)
+    }
+
+    fn is_dry_run(&self) -> bool {
+        true
+    }
+
+    /// As in a live run, the answer is up to date from the next tick on: reading the
+    /// database again for each absent object would replay the log each time.
+    fn destroyed_since(&self, id: ObjectId) -> Option<Stored> {
+        let mut scratch = self.scratch();
+        let object = scratch.world.view.state.object(id)?;
+        let later = scratch.later.as_ref();
+        if later.is_none_or(|later| later.state.is_live(id)) {
+            scratch.absent.insert(id);
+            return None;
+        }
+        Some(Stored {
+            key: object_key(id.0),
+            id: Some(id.0),
+            size: object.size,
+            modified: UnixMillis(object.committed_ms),
+        })
     }
 
     fn store(&self) -> &Store {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use aedile_clock::{SharedClock, UnixMillis, watch};
+use aedile_clock::{SharedClock, watch};
 use aedile_lease::{Authority, LeaseName, Term};
 use aedile_log::{Answer, Fence, Log, LogError, View};
 use aedile_state::{Command, ObjectId};
@@ -11,9 +11,9 @@ use aedile_storage::{DeleteOutcome, Store};
 use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
-use super::{Backend, Doomed, Trouble};
+use super::{Backend, Catalog, Doomed, Tailed, Trouble};
 use crate::figures;
-use crate::guard::Orphan;
+use crate::guard::{ClockGuard, DatabaseTime, Orphan};
 use crate::source::PluginSet;
 
 /// The real log and store, for as long as one term's authority holds.
@@ -23,6 +23,8 @@ pub(crate) struct Live {
     pub(crate) store: Store,
     pub(crate) authority: Authority,
     pub(crate) clock: SharedClock,
+    /// The node's check of the database clock.
+    pub(crate) clock_guard: Arc<ClockGuard>,
     /// Cancelled when the term is to end before its authority does.
     pub(crate) stop: CancellationToken,
     /// How long a call waits for the log.
@@ -105,9 +107,15 @@ impl Backend for Live {
             .map_err(|error| Trouble::Unavailable(chain(&error)))
     }
 
-    async fn now(&self) -> Result<UnixMillis, Trouble> {
+    fn catalog(&self) -> Option<Arc<dyn Catalog>> {
+        Some(Arc::new(Tailed(self.log.clone(), self.catch_up)))
+    }
+
+    async fn time(&self) -> Result<DatabaseTime, Trouble> {
         let limit = self.bound()?;
-        match self.clock.timeout(limit, self.log.database_now()).await {
+        let (view, query) = (self.latest(), self.log.database_now());
+        let checked = self.clock_guard.check(&self.clock, &view.state, query);
+        match self.clock.timeout(limit, checked).await {
             Ok(now) => now.map_err(|error| Trouble::Unavailable(chain(&error))),
             Err(_) => Err(Trouble::LeaseLost),
         }
@@ -118,7 +126,7 @@ impl Backend for Live {
         let names = figures::names(&commands);
         // Not bounded here: what was handed to the log may land, and its answer
         // is waited for. The log bounds its own statements.
-        let answers = if self.is_fenced(plugin) {
+        let answers = if self.is_fenced(plugin) || commands.iter().all(writes_key) {
             self.propose_fenced(commands).await
         } else {
             self.log.propose(commands).await
@@ -149,6 +157,15 @@ impl Backend for Live {
     fn clock(&self) -> &SharedClock {
         &self.clock
     }
+}
+
+/// Key writes are always fenced. Unlike the other commands they are not safe to
+/// apply late: one from an earlier term would overwrite a newer value.
+fn writes_key(command: &Command) -> bool {
+    matches!(
+        command,
+        Command::PutKv { .. } | Command::PutKvIfAbsent { .. } | Command::DeleteKv { .. }
+    )
 }
 
 /// An error with its causes, on one line.

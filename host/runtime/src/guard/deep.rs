@@ -151,8 +151,7 @@ impl<B: Backend> Guards<B> {
         let allowed: HashSet<ObjectId> = self.sift(state, &ids, answers).into_iter().collect();
         // The mutant without a guard judges nothing, so it has no parts either.
         let deep = |id: &ObjectId| {
-            cfg!(feature = "without-guard")
-                || matches!(state.mark(*id), Some((_, Operation::DeepDelete)))
+            super::WITHOUT_GUARD || matches!(state.mark(*id), Some((_, Operation::DeepDelete)))
         };
         for id in allowed.iter().filter(|id| !deep(id)) {
             let text = "its mark has just changed; the next tick goes on".to_owned();

@@ -7,8 +7,8 @@ use aedile_state::{ObjectId, Operation, State};
 use aedile_storage::DeleteOutcome;
 use futures_util::{FutureExt as _, StreamExt as _};
 
-use super::guards::{CHUNK, LOOKS, lock};
-use super::{Conflict, Deletion, Found, Guards, Refusal, StoreTrust, Trust, Verdict, Why, judge};
+use super::guards::{CHUNK, lock};
+use super::{Conflict, Deletion, Guards, Refusal, Verdict, Why, judge};
 use crate::backend::{Backend, Doomed, Trouble};
 
 /// Chunks of one call that are in flight.
@@ -34,11 +34,8 @@ impl<B: Backend> Guards<B> {
         let mut chunks: Vec<&[ObjectId]> = plain.chunks(CHUNK).collect();
         // While nothing is known of the store, the first chunk goes alone: it may
         // be what shows that the store is the wrong one.
-        let first = match self.trust.now(self.boot()) {
-            Trust::Trusted => None,
-            Trust::Unknown | Trust::Suspect(_) if chunks.is_empty() => None,
-            Trust::Unknown | Trust::Suspect(_) => Some(chunks.remove(0)),
-        };
+        let unverified = !self.trust.is_verified(self.boot());
+        let first = (unverified && !chunks.is_empty()).then(|| chunks.remove(0));
         let mut lost = None;
         if let Some(chunk) = first {
             self.delete_chunk(plugin, chunk, &mut answers).await?;
@@ -88,7 +85,7 @@ impl<B: Backend> Guards<B> {
         let mut view = self.informed().await?;
         let mut candidates = self.sift(&view.state, ids, answers);
         let mut absent = HashSet::new();
-        if self.trust.now(self.boot()) != Trust::Trusted {
+        if !self.trust.is_verified(self.boot()) {
             match self.trusted(&view.state, &candidates, answers).await? {
                 Some(looked) => absent = looked,
                 None => return Ok(()),
@@ -172,102 +169,6 @@ impl<B: Backend> Guards<B> {
         self.aside.put(id.0, why, self.boot(), &self.entropy)
     }
 
-    /// Whether the store is in doubt before anything was tried: looks at it only
-    /// if the queue holds a mark whose bytes must go.
-    pub(crate) async fn in_doubt(&self) -> Result<bool, Trouble> {
-        let view = self.backend.fresh().await?;
-        let keeps = |operation| operation == Operation::KeepData;
-        if view
-            .state
-            .marks_after(None)
-            .all(|(_, _, operation)| keeps(operation))
-        {
-            return Ok(false);
-        }
-        let trust = self.look_for_live(&view.state).await?;
-        Ok(matches!(trust, Trust::Suspect(_)))
-    }
-
-    /// Look for live objects, unless that was done in this term.
-    async fn look_for_live(&self, state: &State) -> Result<Trust, Trouble> {
-        let trust = self.trust.now(self.boot());
-        if trust != Trust::Unknown {
-            return Ok(trust);
-        }
-        let live = StoreTrust::sample(state);
-        if live.is_empty() {
-            return Ok(Trust::Unknown);
-        }
-        let (found, _) = self.look(state, &live).await?;
-        let trust = self.trust.judge(&live, found, self.boot());
-        if let Trust::Suspect(text) = &trust {
-            tracing::warn!(reason = %text, "nothing is deleted");
-        }
-        Ok(trust)
-    }
-
-    /// Look whether these objects are in the store: how many are, and those that are
-    /// not. An error if none is and a look failed.
-    async fn look(
-        &self,
-        state: &State,
-        ids: &[ObjectId],
-    ) -> Result<(Found, HashSet<ObjectId>), Trouble> {
-        self.authority()?;
-        let ids: Vec<u64> = ids.iter().map(|id| id.0).collect();
-        let (mut found, mut absent, mut failure) = (Found::default(), HashSet::new(), None);
-        let look = self.backend.store().head_many(&ids, LOOKS);
-        for (id, look) in self.look_at(look).await? {
-            let id = ObjectId(id);
-            match look {
-                Ok(Some(stored)) if state.has_other_size(id, stored.size) => found.others += 1,
-                Ok(Some(_)) => found.present += 1,
-                Ok(None) => drop(absent.insert(id)),
-                Err(error) => failure = Some(error.to_string()),
-            }
-        }
-        if let Some(text) = failure.filter(|_| found.present + found.others == 0) {
-            return Err(Trouble::Unavailable(text));
-        }
-        found.absent = absent.len();
-        Ok((found, absent))
-    }
-
-    /// Whether the store is known to be the right one, if need be by a look at
-    /// these objects, which are to be deleted: those that are not there, or none
-    /// if nothing may go; they are answered then.
-    pub(super) async fn trusted(
-        &self,
-        state: &State,
-        candidates: &[ObjectId],
-        answers: &mut HashMap<ObjectId, Deletion>,
-    ) -> Result<Option<HashSet<ObjectId>>, Trouble> {
-        let mut absent = HashSet::new();
-        let mut trust = self.look_for_live(state).await?;
-        if trust == Trust::Unknown && !candidates.is_empty() {
-            let (mut found, gone) = self.look(state, candidates).await?;
-            if found.present == 0 && !self.trust.confirmed() {
-                // A holder may have died after its deletes and before it cleaned the
-                // marks: the rest of the queue still tells.
-                let (rest, _) = self.look(state, &StoreTrust::sample_marked(state)).await?;
-                found.present = rest.present;
-            }
-            absent = gone;
-            trust = self.trust.judge(&[], found, self.boot());
-            if let Trust::Suspect(text) = &trust {
-                tracing::warn!(reason = %text, "nothing is deleted");
-            }
-        }
-        match trust {
-            Trust::Trusted => Ok(Some(absent)),
-            Trust::Suspect(text) => {
-                self.refuse_all(candidates, &text, answers);
-                Ok(None)
-            }
-            Trust::Unknown => Ok(None),
-        }
-    }
-
     /// Judge each object: what may go is returned, the rest is answered.
     pub(super) fn sift(
         &self,
@@ -343,7 +244,12 @@ impl<B: Backend> Guards<B> {
         }
     }
 
-    fn refuse_all(&self, ids: &[ObjectId], text: &str, answers: &mut HashMap<ObjectId, Deletion>) {
+    pub(super) fn refuse_all(
+        &self,
+        ids: &[ObjectId],
+        text: &str,
+        answers: &mut HashMap<ObjectId, Deletion>,
+    ) {
         for &id in ids {
             self.refuse(id, text);
             answers.insert(

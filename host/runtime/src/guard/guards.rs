@@ -12,7 +12,8 @@ use tokio_util::task::TaskTracker;
 
 use super::stay::Belongings;
 use super::{
-    Aside, CleanVerdict, LinkIndex, OrphanOptions, Orphans, StoreTrust, Trust, Window, judge_clean,
+    Aside, CleanVerdict, LinkIndex, OrphanOptions, Orphans, StoreTrust, WITHOUT_GUARD, Window,
+    judge_clean,
 };
 use crate::backend::{Backend, Trouble};
 use crate::entropy::Entropy;
@@ -109,10 +110,11 @@ impl<B: Backend> Guards<B> {
         trust: StoreTrust,
         entropy: Arc<Entropy>,
     ) -> Self {
-        #[cfg(feature = "without-guard")]
-        tracing::error!(
-            "THIS BUILD HAS NO GUARD: it deletes live data; it exists to be caught by the demo"
-        );
+        if WITHOUT_GUARD {
+            tracing::error!(
+                "THIS BUILD HAS NO GUARD: it deletes live data; it exists to be caught by the demo"
+            );
+        }
         Self {
             backend,
             aside,
@@ -176,7 +178,7 @@ impl<B: Backend> Guards<B> {
         list
     }
 
-    /// A doubt about the store: none of it is there, or a live composite cannot
+    /// A doubt about the store: it is refused, or a live composite cannot
     /// be read.
     pub(crate) fn doubt(&self, state: &State) -> Option<String> {
         self.trust
@@ -210,7 +212,7 @@ impl<B: Backend> Guards<B> {
             }
         }
         // Of a store that is in doubt the catalog forgets nothing.
-        if let Trust::Suspect(text) = self.trust.now(self.boot()) {
+        if let Some(text) = self.trust.doubt() {
             return Ok(vec![Item::Rejected(text); ids.len()]);
         }
         for id in ids.iter().copied().collect::<BTreeSet<_>>() {
@@ -225,11 +227,14 @@ impl<B: Backend> Guards<B> {
         let clean = |chunk: &[ObjectId]| Command::CleanDestroyedObjects {
             objects: chunk.to_vec(),
         };
-        let commands: Vec<_> = allowed.chunks(CHUNK).map(clean).collect();
+        let mut commands: Vec<_> = allowed.chunks(CHUNK).map(clean).collect();
         // All at once: the log has one row of them, which writers meet once.
         let answers_of = match &commands[..] {
             [] => Vec::new(),
-            _ => self.propose(plugin, commands).await?,
+            _ => {
+                commands.extend(self.store_record(&view.state));
+                self.propose(plugin, commands).await?
+            }
         };
         for (number, chunk) in allowed.chunks(CHUNK).enumerate() {
             for (at, &id) in chunk.iter().enumerate() {

@@ -11,6 +11,10 @@ use aedile_state::{ObjectId, Operation, State};
 use super::LinkIndex;
 use super::links::{Doubt, Look};
 
+/// Whether this build approves every delete, to test the demo's verdict. That takes
+/// both the feature `without-guard` and `--cfg aedile_fault_injection`.
+pub const WITHOUT_GUARD: bool = cfg!(feature = "without-guard") && aedile_clock::FAULT_INJECTION;
+
 /// Why a mark contradicts the catalog.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Conflict {
@@ -61,34 +65,25 @@ pub enum Verdict {
 /// The order matters only for the text: every reason against is checked, and
 /// [`Verdict::Delete`] is what remains.
 pub fn judge(state: &State, links: &LinkIndex, id: ObjectId) -> Verdict {
-    #[cfg(feature = "without-guard")]
-    {
-        // The mutant: what the demo's verdict must notice.
-        let _ = (state, links, id, in_use);
-        Verdict::Delete
+    if WITHOUT_GUARD || mutant(Mutant::DeletesLive) {
+        return Verdict::Delete;
     }
-    #[cfg(not(feature = "without-guard"))]
-    {
-        if mutant(Mutant::DeletesLive) {
-            return Verdict::Delete;
-        }
-        let Some((_, operation)) = state.mark(id) else {
-            return Verdict::NotMarked;
-        };
-        if operation == Operation::KeepData {
-            return Verdict::KeepData;
-        }
-        if let Some(conflict) = in_use(state, links, id) {
-            return Verdict::Conflict(conflict);
-        }
-        if let Some(doubt) = links.holds_back(state, id) {
-            return Verdict::Held(doubt);
-        }
-        if operation == Operation::DeepDelete {
-            return judge_links(links, id);
-        }
-        Verdict::Delete
+    let Some((_, operation)) = state.mark(id) else {
+        return Verdict::NotMarked;
+    };
+    if operation == Operation::KeepData {
+        return Verdict::KeepData;
     }
+    if let Some(conflict) = in_use(state, links, id) {
+        return Verdict::Conflict(conflict);
+    }
+    if let Some(doubt) = links.holds_back(state, id) {
+        return Verdict::Held(doubt);
+    }
+    if operation == Operation::DeepDelete {
+        return judge_links(links, id);
+    }
+    Verdict::Delete
 }
 
 /// What speaks against the deletion of any object.
@@ -103,7 +98,6 @@ fn in_use(state: &State, links: &LinkIndex, id: ObjectId) -> Option<Conflict> {
 }
 
 /// Whether what a DeepDelete would take is known.
-#[cfg_attr(feature = "without-guard", allow(dead_code))]
 fn judge_links(links: &LinkIndex, id: ObjectId) -> Verdict {
     match links.known(id) {
         // A part is older than its composite; a link to anything else is damage.

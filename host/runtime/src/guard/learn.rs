@@ -88,16 +88,19 @@ impl<B: Backend> Guards<B> {
 
     /// Look again at live composites that could not be read. What is held back
     /// because of them goes as soon as they can, or are live no more; also if
-    /// nothing else is deleted. Dropping it loses nothing.
+    /// nothing else is deleted. A refused store is inspected again too. Dropping
+    /// it loses nothing.
     pub(crate) async fn look_again(&self) -> Result<(), Trouble> {
         let view = self.backend.latest();
         let due = lock(&self.links).due(&view.state, self.boot());
         for batch in due.chunks(BATCH) {
             self.learn(&view.state, batch).await?;
         }
-        let links = lock(&self.links);
-        self.aside.release(|id| links.in_doubt(&view.state, id));
-        Ok(())
+        {
+            let links = lock(&self.links);
+            self.aside.release(|id| links.in_doubt(&view.state, id));
+        }
+        self.review_refusal().await
     }
 
     /// Read what these objects link; how many links that were.

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use aedile_clock::{SharedClock, SystemClock, UnixMillis};
+use aedile_clock::{SharedClock, SystemClock};
 use aedile_log::{Answer, View};
 use aedile_state::{Command, ObjectId, Operation, State};
 use aedile_storage::{DeleteOutcome, Store, StoreOptions, object_key};
@@ -21,8 +21,8 @@ use tempfile::TempDir;
 
 use super::guards::{Deletion, lock};
 use super::testing::{World, composite_bytes};
-use super::{Aside, Guards, Orphan, StoreTrust, Tries};
-use crate::backend::{Backend, Doomed, Trouble};
+use super::{Aside, DatabaseTime, Guards, Orphan, StoreTrust, Tries};
+use crate::backend::{Backend, Catalog, Doomed, Trouble};
 use crate::entropy::Entropy;
 
 /// A log in memory over a real directory, with a store that stops at a crash.
@@ -163,8 +163,15 @@ impl Backend for Arc<Bench> {
         Ok(self.latest())
     }
 
-    async fn now(&self) -> Result<UnixMillis, Trouble> {
-        Ok(self.clock.unix())
+    async fn time(&self) -> Result<DatabaseTime, Trouble> {
+        Ok(DatabaseTime {
+            now: self.clock.unix(),
+            jump: None,
+        })
+    }
+
+    fn catalog(&self) -> Option<Arc<dyn Catalog>> {
+        None
     }
 
     async fn propose(&self, _: &str, commands: Vec<Command>) -> Result<Vec<Answer>, Trouble> {

@@ -10,14 +10,14 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use aedile_clock::BootInstant;
+use aedile_clock::{BootInstant, UnixMillis};
 use aedile_log::View;
-use aedile_state::{Command, ObjectId, State};
+use aedile_state::{Command, ObjectId};
 use aedile_storage::{Composite, DeleteOutcome, Stored};
 
 use super::guards::{CHUNK, lock};
 use super::orphan_notes::{self, Age};
-use super::{Deletion, Guards, OrphanOptions, Refusal, StoreTrust, Trust, known};
+use super::{Deletion, Guards, OrphanOptions, Refusal, known};
 use crate::backend::{Backend, Trouble};
 
 /// How much a sweep takes on.
@@ -97,6 +97,10 @@ struct Listing {
     cursor: Option<String>,
     found: Found,
     kept: Vec<(ObjectId, u64)>,
+    /// Of the objects whose ids `before` has not issued, the highest and the one
+    /// written last.
+    highest_unissued: Option<ObjectId>,
+    newest_unissued: Option<(UnixMillis, ObjectId)>,
 }
 
 /// A sweep that is complete.
@@ -223,6 +227,16 @@ impl<B: Backend> Guards<B> {
                     advanced: true,
                 });
             }
+            if let (Some(highest), Some((_, newest))) =
+                (listing.highest_unissued, listing.newest_unissued)
+            {
+                self.trust.set_suspects(vec![highest, newest]);
+                if let Err(trouble) = self.verify_for_sweep(&self.backend.latest().state).await {
+                    // Once these two are gone, only a new listing shows whether there are others.
+                    work.desk = Desk::Idle;
+                    return Err(trouble);
+                }
+            }
             let ready = self.conclude(plugin, listing).await?;
             work.desk = Desk::Ready(ready);
         }
@@ -238,7 +252,11 @@ impl<B: Backend> Guards<B> {
             give,
         };
         if portion.give.is_empty() {
-            let commands = orphan_notes::forget(&self.backend.latest().state, &ready.gone);
+            let view = self.backend.latest();
+            let mut commands = orphan_notes::forget(&view.state, &ready.gone);
+            if !ready.gone.is_empty() {
+                commands.extend(self.store_record(&view.state));
+            }
             self.note(plugin, commands).await?;
             work.desk = Desk::Idle;
         }
@@ -248,12 +266,14 @@ impl<B: Backend> Guards<B> {
     /// The view that a sweep begins with; none unless the store is trusted.
     async fn begin(&self) -> Result<Listing, Trouble> {
         let before = self.known_composites().await?;
-        self.right_store(&before.state).await?;
+        self.verify_for_sweep(&before.state).await?;
         Ok(Listing {
             before,
             cursor: None,
             found: Found::default(),
             kept: Vec::new(),
+            highest_unissued: None,
+            newest_unissued: None,
         })
     }
 
@@ -305,6 +325,10 @@ impl<B: Backend> Guards<B> {
                 continue;
             };
             listing.found.objects += 1;
+            if id >= listing.before.state.next_object_id() {
+                listing.highest_unissued = listing.highest_unissued.max(Some(id));
+                listing.newest_unissued = listing.newest_unissued.max(Some((stored.modified, id)));
+            }
             if known(&listing.before.state, &links, id).is_some() {
                 continue;
             }
@@ -450,13 +474,13 @@ impl<B: Backend> Guards<B> {
         chunk: &[ObjectId],
         answers: &mut HashMap<ObjectId, Deletion>,
     ) -> Result<(), Trouble> {
-        // First, as it asks the store.
+        // First, as they ask the store.
         let holds = self.backend.fresh().await?;
         let held = self.held_orphans(&holds.state, chunk).await?;
+        self.verify_for_sweep(&holds.state).await?;
         // A commit that came late saves its object: what is sent is judged by a
         // view that has caught up just now.
         let view = self.known_composites().await?;
-        self.right_store(&view.state).await?;
         let mut send = Vec::with_capacity(chunk.len());
         {
             let links = lock(&self.links);
@@ -549,42 +573,5 @@ impl<B: Backend> Guards<B> {
         // Their bytes may come back: each call looks anew.
         lock(&self.orphans.absent).clear();
         Ok(view)
-    }
-
-    /// Whether the store is the catalog's: stricter than for marked objects,
-    /// since here the catalog's silence is what condemns.
-    async fn right_store(&self, state: &State) -> Result<(), Trouble> {
-        let sample = StoreTrust::sample(state);
-        if sample.is_empty() {
-            if self.trust.confirmed() {
-                return Ok(());
-            }
-            return Err(Trouble::Unavailable(
-                "the catalog has no live object to know the store by; if it is the right one, \
-                 confirm it with --confirm-empty-store"
-                    .to_owned(),
-            ));
-        }
-        if let Trust::Suspect(text) = self.trust.now(self.boot()) {
-            return Err(Trouble::Unavailable(text));
-        }
-        let ids: Vec<u64> = sample.iter().map(|id| id.0).collect();
-        let look = self.backend.store().head_many(&ids, LOOKS);
-        for (id, look) in self.look_at(look).await? {
-            match look {
-                Ok(Some(_)) => {}
-                // It may have gone meanwhile, rightly.
-                Ok(None) if !self.backend.fresh().await?.state.is_live(ObjectId(id)) => {}
-                Ok(None) => {
-                    return Err(Trouble::Unavailable(format!(
-                        "the live object {id} is not in the store ({}): it may be the wrong bucket \
-                         or directory, or have lost data; no orphan is deleted until it is there",
-                        aedile_storage::object_key(id)
-                    )));
-                }
-                Err(error) => return Err(Trouble::Unavailable(error.to_string())),
-            }
-        }
-        Ok(())
     }
 }

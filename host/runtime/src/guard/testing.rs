@@ -89,7 +89,7 @@ impl World {
                 offset += 10;
                 CommitStreamObject {
                     object,
-                    object_size: 100,
+                    object_size: b"data".len() as u64,
                     stream: self.stream,
                     start_offset,
                     end_offset: offset,
@@ -131,7 +131,7 @@ impl World {
             now_ms: NOW,
             request: aedile_state::CompactRequest {
                 object,
-                object_size: 100,
+                object_size: b"data".len() as u64,
                 stream: self.stream,
                 stream_epoch: 0,
                 start_offset: offsets.0,

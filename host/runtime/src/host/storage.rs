@@ -94,7 +94,9 @@ impl<B: Backend> PluginHost<B> {
                     return Ok(Ok(None));
                 }
                 let look = guards.backend.store().head(id);
-                guards.look_at(look).await
+                let found = guards.look_at(look).await?;
+                let earlier = || guards.backend.destroyed_since(ObjectId(id));
+                Ok(found.map(|found| found.or_else(earlier)))
             })
             .await?;
         Ok(found.and_then(|found| Ok(self.looked("head", found)?.map(stored))))

@@ -12,7 +12,7 @@ use super::{Plan, PlanTotals, PlannedOrphan, PlannedOrphans, PlannedTicks};
 use crate::backend::{Backend as _, Dry};
 use crate::entropy::Entropy;
 use crate::error::RuntimeError;
-use crate::guard::{Aside, Guards, StoreTrust, Tries, Window};
+use crate::guard::{Aside, ClockGuard, DatabaseTime, Guards, StoreTrust, Tries, Window};
 use crate::options::RuntimeOptions;
 use crate::pass::{Went, drain, left_over};
 use crate::source::{LOADING, Origin, Sources};
@@ -44,16 +44,25 @@ pub async fn plan(options: RuntimeOptions, parts: PlanParts) -> Result<Plan, Run
         reader,
         store,
     } = parts;
+    let reader = Arc::new(reader);
     let planned = dry_run(&options, clock, engine, &reader, store).await;
-    reader.close().await;
+    close(reader).await;
     planned
+}
+
+/// Close the reader of a dry run that has ended. If an interrupted call still
+/// shares it, its connections are dropped with that call.
+pub(super) async fn close(reader: Arc<Reader>) {
+    if let Some(reader) = Arc::into_inner(reader) {
+        reader.close().await;
+    }
 }
 
 async fn dry_run(
     options: &RuntimeOptions,
     clock: aedile_clock::SharedClock,
     engine: Arc<Engine>,
-    reader: &Reader,
+    reader: &Arc<Reader>,
     store: Store,
 ) -> Result<Plan, RuntimeError> {
     let run = DryRun::begin(options, clock.clone(), reader, store.clone()).await?;
@@ -96,18 +105,24 @@ impl DryRun {
     pub(super) async fn begin(
         options: &RuntimeOptions,
         clock: aedile_clock::SharedClock,
-        reader: &Reader,
+        reader: &Arc<Reader>,
         store: Store,
     ) -> Result<Self, RuntimeError> {
         let view = reader.view().await.map_err(RuntimeError::Log)?;
-        let now = reader.database_now().await.map_err(RuntimeError::Log)?;
+        let DatabaseTime { now, jump } = ClockGuard::default()
+            .check(&clock, &view.state, reader.database_now())
+            .await?;
         let index = view.index;
         let until = view.state.next_mark_seq();
         let window = Window::new(options.min_age);
-        window.look(&view.state, now.0);
+        if jump.is_none() {
+            window.look(&view.state, now.0);
+        }
         let guards = Arc::new(
             Guards::new(
-                Dry::new(view, now, store, clock),
+                Dry::new(view, now, store, clock)
+                    .with_catalog(Some(reader.clone()))
+                    .with_clock_jump(jump),
                 Arc::new(Aside::new(Tries::Once)),
                 StoreTrust::new(options.confirm_empty_store),
                 Arc::new(Entropy::new(options.seed)),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::Plan;
-use super::run::{DryRun, PlanParts, control};
+use super::run::{DryRun, PlanParts, close, control};
 use crate::error::RuntimeError;
 use crate::options::RuntimeOptions;
 use crate::pass::Went;
@@ -52,6 +52,7 @@ pub async fn try_out(
         reader,
         store,
     } = parts;
+    let reader = Arc::new(reader);
     let tried = async {
         options.validate()?;
         let settings = PluginSettings {
@@ -81,6 +82,6 @@ pub async fn try_out(
         Ok(run.end(&[went]))
     }
     .await;
-    reader.close().await;
+    close(reader).await;
     tried
 }

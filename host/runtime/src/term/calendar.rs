@@ -67,6 +67,10 @@ pub(crate) fn done(state: &State, name: &str, revision: Option<u64>) -> Option<U
 
 /// Note it.
 pub(crate) async fn note<B: Backend>(guards: &Guards<B>, name: &str, done: UnixMillis) {
+    // An empty log has no known format yet.
+    if guards.backend.latest().index == 0 {
+        return;
+    }
     let put = Command::PutKv {
         key: format!("{DONE}{name}"),
         value: done.0.to_string().into_bytes(),

@@ -236,7 +236,8 @@ fn scratch(guards: &Guards<Live>, view: &Arc<View>, now: UnixMillis) -> Arc<Guar
         now,
         backend.store.clone(),
         backend.clock.clone(),
-    );
+    )
+    .with_catalog(backend.catalog());
     Arc::new(
         Guards::new(
             dry,

@@ -96,11 +96,14 @@ async fn keep_parked(lead: Arc<Lead>) {
         }
         let mut kept = lead.guards.keep_stays().await;
         if lease.is_none() {
+            kept = kept.and(record_clock_jump(&lead.guards).await);
             kept = kept.and(keep(&lead.guards).await);
         }
         match kept {
             Ok(()) => {}
             Err(Trouble::LeaseLost) => return,
+            // The jump was logged when it was detected.
+            Err(_) if lead.guards.backend.clock_guard.jump().is_some() => {}
             Err(Trouble::Unavailable(reason)) => {
                 tracing::warn!(%reason, "parked and held objects are not brought up to date");
             }
@@ -109,7 +112,7 @@ async fn keep_parked(lead: Arc<Lead>) {
             biased;
             () = lead.soft.cancelled() => return,
             () = lead.guards.backend.authority.ended() => return,
-            // Its only trouble is the end of the term, which the next round meets.
+            // A later round retries a failure, or meets the end of the term.
             _ = lead.guards.look_again() => {}
         }
         tokio::select! {
@@ -119,6 +122,22 @@ async fn keep_parked(lead: Arc<Lead>) {
             () = lead.clock.sleep(KEEP) => {}
         }
     }
+}
+
+/// Record the start or the end of a clock jump for nodes that start later.
+async fn record_clock_jump(guards: &Guards<Live>) -> Result<(), Trouble> {
+    let backend = &guards.backend;
+    let view = backend.latest();
+    // An empty log has no known format yet.
+    if view.index == 0 || backend.clock_guard.record(&view.state).is_none() {
+        return Ok(());
+    }
+    // This node's last reading may be older than the record.
+    backend.time().await?;
+    if let Some(command) = backend.clock_guard.record(&view.state) {
+        guards.propose("aedile", vec![command]).await?;
+    }
+    Ok(())
 }
 
 async fn run(lead: &Arc<Lead>, set: &mut watch::Receiver<Arc<PluginSet>>) {

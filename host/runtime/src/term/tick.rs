@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use aedile_clock::UnixMillis;
-use aedile_engine::{Control, Host, TRACES, TickEnd, TickInput, Usage};
+use aedile_engine::{Control, Grant, Host, TRACES, TickEnd, TickInput, Usage};
 use aedile_log::View;
 use tracing::field::Empty;
 use tracing::{Instrument as _, Span};
@@ -254,7 +254,12 @@ pub(crate) async fn tick_seeded<B: Backend + std::fmt::Debug>(
 ) -> Ticked {
     let clock = guards.backend.clock().clone();
     let (began, started) = (clock.boot(), clock.unix());
-    let now = match guards.backend.now().await {
+    let now = if can_act_on_age(loaded) {
+        guards.backend.now().await
+    } else {
+        guards.backend.time().await.map(|time| time.now)
+    };
+    let now = match now {
         Ok(now) => now,
         Err(trouble) => {
             return Ticked {
@@ -308,4 +313,18 @@ pub(crate) async fn tick_seeded<B: Backend + std::fmt::Debug>(
         ticked.more = report.more;
     }
     ticked
+}
+
+/// Whether a wrong time could make the plugin do harm. Reading cannot, and nor can
+/// draining the destroyed queue, where the host enforces holds and the window.
+fn can_act_on_age(loaded: &Loaded) -> bool {
+    !loaded.manifest().grants.iter().all(|grant| {
+        matches!(
+            grant,
+            Grant::State
+                | Grant::Metrics
+                | Grant::Commands("clean-destroyed")
+                | Grant::Storage("delete" | "list" | "head" | "read")
+        )
+    })
 }

@@ -21,6 +21,7 @@ use crate::{
 
 pub(super) const CLEANER: &[u8] = include_bytes!("../../../cli/modules/cleaner.wasm");
 pub(super) const EXPIRY: &[u8] = include_bytes!("../../../cli/modules/expiry.wasm");
+pub(super) const SCRUB: &[u8] = include_bytes!("../../../cli/modules/scrub.wasm");
 pub(crate) const KV_TTL: &[u8] = include_bytes!("../../../cli/modules/kv_ttl.wasm");
 pub(super) const KV_TTL_NEXT: &[u8] = include_bytes!("../../../cli/modules/kv_ttl_next.wasm");
 
@@ -108,7 +109,7 @@ impl Cluster {
         self.dir.path().join("plugins")
     }
 
-    fn path(&self, id: ObjectId) -> PathBuf {
+    pub(super) fn path(&self, id: ObjectId) -> PathBuf {
         self.objects().join(object_key(id.0))
     }
 
@@ -117,6 +118,12 @@ impl Cluster {
             let path = self.path(id);
             std::fs::create_dir_all(path.parent().expect("a parent")).expect("a directory");
             std::fs::write(path, bytes).expect("written");
+        }
+    }
+
+    pub(super) fn remove(&self, ids: &[ObjectId]) {
+        for &id in ids {
+            std::fs::remove_file(self.path(id)).expect("it was there");
         }
     }
 
@@ -253,15 +260,21 @@ pub(crate) use crate::guard::testing::composite_bytes as composite;
 
 /// A plugin that wants to read the state and to put and delete keys.
 pub(crate) async fn kv_ttl() -> Arc<Loaded> {
+    let config = serde_json::json!({ "rules": [{ "prefix": "tmp/", "ttl": "1h" }] });
+    builtin(KV_TTL, config).await
+}
+
+/// A module, loaded with the grants of its manifest.
+pub(super) async fn builtin(module: &[u8], config: serde_json::Value) -> Arc<Loaded> {
     let clock: SharedClock = Arc::new(SystemClock);
     let engine = Engine::new(EngineOptions::default(), clock).expect("an engine");
     let settings = PluginSettings {
-        config: serde_json::json!({ "rules": [{ "prefix": "tmp/", "ttl": "1h" }] }),
+        config,
         ..PluginSettings::default()
     };
     load(
         &engine,
-        KV_TTL.into(),
+        module.into(),
         settings,
         Granting::Builtin,
         "a test".to_owned(),

@@ -2,9 +2,9 @@
 
 use aedile_state::{ObjectId, Operation};
 
-use super::cluster::Cluster;
+use super::cluster::{Cluster, SCRUB};
 use crate::guard::testing::World;
-use crate::{Role, Runtime, RuntimeError};
+use crate::{Builtin, PluginSettings, Role, Runtime, RuntimeError};
 
 /// Whoever acquires the lease loses it in the same statement, unseen: what the
 /// statement answers is the row before this.
@@ -64,5 +64,23 @@ async fn a_node_that_was_fenced_out_ends_its_term() {
         .await;
     assert_eq!(status.terms, 1);
     handle.stop().await;
+    assert_eq!(cluster.view().await.index, before);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn key_writes_are_fenced_without_any_setting() {
+    let (cluster, _) = scene().await;
+    let before = cluster.view().await.index;
+    let mut options = cluster.options("a");
+    options.builtins = vec![Builtin {
+        name: "scrub".to_owned(),
+        bytes: SCRUB.into(),
+        settings: PluginSettings::default(),
+    }];
+    let outcome = cluster.pass_with(options, cluster.store()).await;
+    assert!(
+        matches!(outcome, Err(RuntimeError::LeaseLost)),
+        "{outcome:?}"
+    );
     assert_eq!(cluster.view().await.index, before);
 }

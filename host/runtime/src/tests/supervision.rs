@@ -103,6 +103,7 @@ async fn two_holders_by_mistake_do_each_thing_once() {
             clock: cluster.clock.clone(),
             stop: CancellationToken::new(),
             catch_up: Duration::from_secs(10),
+            clock_guard: Arc::default(),
             fence: Fence::shared("nobody", 0),
             set: watch::channel(Arc::default()).1,
         };
@@ -163,6 +164,7 @@ async fn past_its_authority_a_holder_sends_nothing() {
             clock: cluster.clock.clone(),
             stop: CancellationToken::new(),
             catch_up: Duration::from_secs(10),
+            clock_guard: Arc::default(),
             fence: Fence::shared("nobody", 0),
             set: watch::channel(Arc::default()).1,
         },

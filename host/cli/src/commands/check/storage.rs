@@ -1,19 +1,17 @@
 //! The storage: reachable, and the right one.
 
 use aedile_clock::SharedClock;
-use aedile_log::View;
-use aedile_state::ObjectId;
+use aedile_log::{Reader, View};
+use aedile_runtime::guard::{StoreVerdict, check_clock, verify_store_with_reader};
 use aedile_storage::{Location, Store};
 
 use super::Items;
+use crate::commands;
 use crate::commands::store_facts::{of_bucket, of_clock};
 use crate::config::Config;
 use crate::exit::Exit;
-use crate::output::figures;
 
 const WHAT: &str = "storage";
-/// How many live objects are looked up.
-const SAMPLE: usize = 16;
 
 /// Look at the storage.
 pub(super) async fn look(
@@ -52,80 +50,48 @@ pub(super) async fn look(
     let Some(view) = view else {
         return;
     };
-    let sample: Vec<u64> = view
-        .state
-        .sample_live(SAMPLE)
-        .into_iter()
-        .map(|id| id.0)
-        .collect();
-    if sample.is_empty() {
-        if report.empty {
-            items.warn(
-                WHAT,
-                "it is empty and the catalog names no live object, so it cannot be told whether it is the right one",
-                "if it is, the first run may need --confirm-empty-store",
-            );
-        } else {
-            items.ok(WHAT, "the catalog names no live object to look for");
+    match commands::reader(config, clock).await {
+        Ok(reader) => {
+            ownership(config, &reader, view, &store, items).await;
+            match check_clock(&reader, &view.state, clock).await {
+                Ok(None) => {}
+                Ok(Some(jump)) => items.fail("database", Exit::Database, jump.to_string(), ""),
+                Err(error) => items.error("database", error),
+            }
+            reader.close().await;
         }
-        return;
+        Err(error) => items.error("database", error),
     }
-    let found = store.head_many(&sample, 8).await;
-    if let Some((_, Err(error))) = found.iter().find(|(_, found)| found.is_err()) {
-        let class = crate::exit::Exit::Storage;
-        return items.fail(
+}
+
+/// Report the verdict that a node would reach before it deletes.
+async fn ownership(
+    config: &Config,
+    reader: &Reader,
+    view: &View,
+    store: &Store,
+    items: &mut Items,
+) {
+    // Invalid settings were reported with the configuration.
+    let options = commands::run::runtime_options(config).unwrap_or_default();
+    match verify_store_with_reader(reader, view, store, &options).await {
+        Ok(StoreVerdict::Verified(text)) => items.ok(WHAT, text),
+        Ok(StoreVerdict::Damaged(text)) => items.warn(
             WHAT,
-            class,
-            format!("a live object cannot be looked up: {error}"),
-            "",
-        );
-    }
-    let missing: Vec<u64> = found
-        .iter()
-        .filter(|(_, found)| matches!(found, Ok(None)))
-        .map(|(id, _)| *id)
-        .collect();
-    let others = found.iter().filter(|(id, found)| {
-        let stored = found.as_ref().ok().and_then(Option::as_ref);
-        stored.is_some_and(|stored| view.state.has_other_size(ObjectId(*id), stored.size))
-    });
-    let others = others.count();
-    if others > 0 {
-        items.warn(
-            WHAT,
-            format!(
-                "{others} of {} live objects have another size than the catalog says",
-                sample.len()
-            ),
-            "look whether it is this cluster's storage: another one's has objects of the same ids",
-        );
-    }
-    match missing.len() {
-        0 if others > 0 => {}
-        0 => items.ok(
-            WHAT,
-            format!(
-                "{} looked for, all there",
-                figures::count(sample.len() as u64, "live object")
-            ),
+            text,
+            "`aedile run --until-idle --enable scrub` names the objects that PicoMQ cannot serve",
         ),
-        all if all == sample.len() => items.fail(
+        Ok(StoreVerdict::Undetermined(text)) => items.warn(
+            WHAT,
+            format!("unverified: {text}"),
+            "nothing on a new cluster: nodes verify the store before they delete",
+        ),
+        Ok(verdict) => items.fail(
             WHAT,
             Exit::Storage,
-            format!(
-                "none of {} live objects is there: this looks like the wrong bucket or directory",
-                sample.len()
-            ),
-            "correct --storage; nothing would be deleted from it",
+            verdict.refusal().unwrap_or_default(),
+            "nothing is deleted from this store until that is resolved",
         ),
-        some => items.warn(
-            WHAT,
-            format!(
-                "{some} of {} live objects are missing, such as object {}",
-                sample.len(),
-                missing[0]
-            ),
-            "PicoMQ cannot serve what is missing; look at what else deletes from this storage",
-        ),
+        Err(error) => items.error(WHAT, error),
     }
 }

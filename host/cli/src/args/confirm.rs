@@ -1,0 +1,61 @@
+//! The commands with which an operator overrules a safety check.
+
+use clap::{Arg, ArgAction, Command};
+
+use super::named;
+use crate::settings as s;
+
+/// `aedile store` and `aedile clock`.
+pub(super) fn commands() -> [Command; 2] {
+    let group = |name, about: &'static str, action: Command| {
+        Command::new(name)
+            .about(about)
+            .subcommand_required(true)
+            .arg_required_else_help(true)
+            .disable_help_subcommand(true)
+            .subcommand(action)
+    };
+    [
+        group(
+            "store",
+            "The object store that belongs to this database",
+            confirm(),
+        ),
+        group(
+            "clock",
+            "The database clock, by which ages are measured",
+            accept(),
+        ),
+    ]
+}
+
+fn confirm() -> Command {
+    named("confirm", &[s::META_URL, s::STORAGE, s::WHO, s::WHY, s::JSON])
+        .arg(
+            Arg::new("alias")
+                .long("alias")
+                .action(ArgAction::SetTrue)
+                .help("Record another address of the same store, and keep the known ones"),
+        )
+        .about("Confirm the store after a database restore or a storage migration")
+        .long_about(
+            "Record that --storage belongs to this database, so that deletes resume. Run `aedile \
+             check` first to see why the store is refused. The command lists the whole store and \
+             accepts the missing objects and unissued ids that it has now; later ones stop \
+             deletes again. A store whose objects have other sizes than the catalog's cannot be \
+             confirmed.\n\n\
+             Never confirm a store that another database still uses: its live data would be deleted.",
+        )
+        .after_long_help("Example:\n  aedile store confirm --why \"restored Monday's backup\"")
+}
+
+fn accept() -> Command {
+    named("accept", &[s::META_URL, s::WHO, s::WHY, s::JSON])
+        .about("Accept the database's time after a clock jump")
+        .long_about(
+            "Record that the database clock is right, so that age-based decisions resume on every \
+             node. Holds, retention and expiry are then judged by the new time, which can delete \
+             data at once. If the clock is wrong, correct it instead: nodes resume automatically.",
+        )
+        .after_long_help("Example:\n  aedile clock accept --why \"the clock was an hour slow\"")
+}

@@ -1,0 +1,64 @@
+//! `aedile store confirm` and `aedile clock accept`.
+
+use aedile_runtime::guard::{ConfirmStore, accept_clock, confirm_store};
+use aedile_storage::Store;
+use clap::ArgMatches;
+use serde_json::json;
+
+use crate::commands::control::{By, Session};
+use crate::config::Config;
+use crate::exit::Exit;
+use crate::output::{self, figures, progress};
+use crate::{commands, settings};
+
+/// Record that the configured store belongs to the database.
+pub(crate) async fn store(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Exit> {
+    let json = config.switch(settings::JSON)?;
+    let By { who, why } = By::new(config)?;
+    let mut request = ConfirmStore::default();
+    (request.who, request.why) = (who, why);
+    request.alias = leaf.get_flag("alias");
+    let store = Store::open(&config.storage()?, config.store(), commands::clock())?;
+    let session = Session::open(config).await?;
+    let confirming = confirm_store(&session.log, &store, request);
+    let confirmed = progress::during(&session.clock, "listing", confirming, || None).await;
+    session.log.close().await;
+    let confirmed = confirmed?;
+    if json {
+        output::json(&confirmed)?;
+        return Ok(Exit::Ok);
+    }
+    output::line(&format!(
+        "confirmed {}: {} present, {} missing",
+        confirmed.locations.join(" and "),
+        figures::count(confirmed.present, "live object"),
+        figures::grouped(confirmed.missing),
+    ));
+    if confirmed.unissued > 0 {
+        output::line(&format!(
+            "accepted {} with ids that this database has not issued; PicoMQ will overwrite them, \
+             so copy any that you need first",
+            figures::count(confirmed.unissued, "object"),
+        ));
+    }
+    Ok(Exit::Ok)
+}
+
+/// Record that the database clock is right.
+pub(crate) async fn clock(config: &Config) -> anyhow::Result<Exit> {
+    let json = config.switch(settings::JSON)?;
+    let By { who, why } = By::new(config)?;
+    let session = Session::open(config).await?;
+    let accepted = accept_clock(&session.log, &session.clock, (&who, &why)).await;
+    session.log.close().await;
+    let now = accepted?.0;
+    if json {
+        output::json(&json!({ "outcome": "accepted", "now": now, "who": who }))?;
+    } else {
+        output::line(&format!(
+            "accepted the database's time, {}",
+            figures::time(now)
+        ));
+    }
+    Ok(Exit::Ok)
+}

@@ -1,0 +1,68 @@
+//! Read access to the real metadata database, also from a dry run.
+
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+use std::sync::Arc;
+use std::time::Duration;
+
+use aedile_log::{Log, LogError, Reader, Trace, View};
+use aedile_state::{ObjectId, State, is_composite};
+use async_trait::async_trait;
+
+/// Committed sizes in bytes, by object.
+pub(crate) type Sizes = BTreeMap<ObjectId, u64>;
+
+/// The source of the catalog that observations of the store are compared with.
+#[async_trait]
+pub(crate) trait Catalog: Debug + Send + Sync {
+    /// A view that includes every row committed before the call.
+    async fn current(&self) -> Result<Arc<View>, LogError>;
+
+    /// The sizes that these objects had while they were live, as far as the last
+    /// snapshot and the rows after it still show them. Replays those rows.
+    async fn former_sizes(&self, ids: &[ObjectId]) -> Result<Sizes, LogError>;
+}
+
+/// A log client, with the time it may take to catch up.
+#[derive(Debug)]
+pub(crate) struct Tailed(pub(crate) Log, pub(crate) Duration);
+
+#[async_trait]
+impl Catalog for Tailed {
+    async fn current(&self) -> Result<Arc<View>, LogError> {
+        self.0.catch_up(self.1).await
+    }
+
+    async fn former_sizes(&self, ids: &[ObjectId]) -> Result<Sizes, LogError> {
+        self.0.trace(|state| sizes(state, ids)).await.map(merge)
+    }
+}
+
+#[async_trait]
+impl Catalog for Reader {
+    async fn current(&self) -> Result<Arc<View>, LogError> {
+        self.view().await.map(Arc::new)
+    }
+
+    async fn former_sizes(&self, ids: &[ObjectId]) -> Result<Sizes, LogError> {
+        self.trace(|state| sizes(state, ids)).await.map(merge)
+    }
+}
+
+/// The size that a live object must have in the store. `None` for a composite,
+/// whose catalog size is that of its parts, and where no size was committed.
+pub(crate) fn stored_size(state: &State, id: ObjectId) -> Option<u64> {
+    let object = state.object(id)?;
+    (object.size > 0 && !is_composite(object.attributes)).then_some(object.size)
+}
+
+fn sizes(state: &State, ids: &[ObjectId]) -> Sizes {
+    ids.iter()
+        .filter_map(|&id| Some((id, stored_size(state, id)?)))
+        .collect()
+}
+
+fn merge(trace: Trace<Sizes>) -> Sizes {
+    let later = trace.changes.into_iter().flat_map(|change| change.now);
+    trace.first.into_iter().chain(later).collect()
+}

@@ -1,0 +1,177 @@
+//! An operator's confirmation of a store after a restore or a migration.
+
+use std::collections::{BTreeMap, HashSet};
+use std::time::Duration;
+
+use aedile_log::Log;
+use aedile_state::{ObjectId, State};
+use aedile_storage::Store;
+use serde::Serialize;
+
+use super::evidence::storage_error;
+use super::record::{Confirmation, Record};
+use super::verdict::{Evidence, Finding, sizes_contradict};
+use crate::RuntimeError;
+use crate::backend::stored_size;
+use crate::guard::decision::record_decision;
+
+/// Keys listed per request.
+const PAGE: usize = 1000;
+/// Most ranges of lost objects in the record.
+const RANGES: usize = 1000;
+/// How long the log may take to catch up.
+const CATCH_UP: Duration = Duration::from_secs(30);
+
+/// A request to confirm a store.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct ConfirmStore {
+    /// Who confirms it.
+    pub who: String,
+    /// Why.
+    pub why: String,
+    /// Keep the recorded locations, because this is another address of the same
+    /// store. By default they are replaced.
+    pub alias: bool,
+}
+
+/// What a confirmation accepted.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct StoreConfirmation {
+    /// The addresses that are now recorded for the store.
+    pub locations: Vec<String>,
+    /// Live objects that are in the store.
+    pub present: u64,
+    /// Live objects that are not.
+    pub missing: u64,
+    /// Stored objects whose ids the database has not issued.
+    pub unissued: u64,
+}
+
+/// Record that `store` belongs to the database behind `log`. Lists the whole
+/// store, and accepts the missing objects and unissued ids that it has now. Any
+/// that appear later count against the store again.
+///
+/// # Errors
+/// [`RuntimeError::Storage`] if the store cannot be listed, or if its objects have
+/// other sizes than the catalog's, which neither a restore nor a migration causes.
+/// Otherwise the log did not take the record.
+pub async fn confirm_store(
+    log: &Log,
+    store: &Store,
+    request: ConfirmStore,
+) -> Result<StoreConfirmation, RuntimeError> {
+    let location = store.identity().await;
+    let location = location.map_err(|error| storage_error(&error))?;
+    let before = log.catch_up(CATCH_UP).await.map_err(RuntimeError::Log)?;
+    let mut inventory = Inventory::take(store, &before.state).await?;
+    if sizes_contradict(&inventory.compared) {
+        let evidence = Evidence {
+            compared: inventory.compared,
+            ..Evidence::default()
+        };
+        return Err(RuntimeError::Storage(
+            Finding::WrongSizes.describe(&evidence),
+        ));
+    }
+    let after = log.catch_up(CATCH_UP).await.map_err(RuntimeError::Log)?;
+    let unissued = inventory.unissued.split_off(&after.state.next_object_id());
+    let live: Vec<(u64, bool)> = (before.state.live_after(None))
+        .filter(|&id| after.state.is_live(id))
+        .map(|id| (id.0, inventory.present.contains(&id)))
+        .collect();
+    let mut record = Record::read(&after.state).unwrap_or_default();
+    if !record.locations.contains(&location) {
+        if !request.alias {
+            record.locations.clear();
+        }
+        record.locations.push(location);
+    }
+    let highest = unissued.keys().next_back();
+    record.confirmation = Some(Confirmation {
+        who: request.who,
+        why: request.why,
+        at_ms: log.database_now().await.map_err(RuntimeError::Log)?.0,
+        unissued_below: highest.map_or(0, |id| id.0.saturating_add(1)),
+        unissued_until_ms: unissued.values().copied().max().unwrap_or(0),
+        lost: lost_ranges(&live),
+    });
+    record_decision(log, record.replace()).await?;
+    let present = live.iter().filter(|(_, present)| *present).count();
+    Ok(StoreConfirmation {
+        locations: record.locations,
+        present: present as u64,
+        missing: (live.len() - present) as u64,
+        unissued: unissued.len() as u64,
+    })
+}
+
+/// A full listing, compared with the catalog.
+#[derive(Default)]
+struct Inventory {
+    present: HashSet<ObjectId>,
+    compared: BTreeMap<ObjectId, bool>,
+    /// With the time at which each was written.
+    unissued: BTreeMap<ObjectId, i64>,
+}
+
+impl Inventory {
+    async fn take(store: &Store, state: &State) -> Result<Self, RuntimeError> {
+        let mut inventory = Self::default();
+        let mut cursor: Option<String> = None;
+        loop {
+            let page = store.list("", cursor.as_deref(), PAGE).await;
+            let page = page.map_err(|error| storage_error(&error))?;
+            let complete = page.len() < PAGE;
+            for object in page {
+                if cursor.is_some_and(|last| last >= object.key) {
+                    let reason = "it lists its keys out of order".to_owned();
+                    return Err(RuntimeError::Storage(reason));
+                }
+                cursor = Some(object.key);
+                let Some(id) = object.id.map(ObjectId) else {
+                    continue;
+                };
+                if state.is_live(id) {
+                    inventory.present.insert(id);
+                    let same = stored_size(state, id).map(|size| (id, size == object.size));
+                    inventory.compared.extend(same);
+                } else if id >= state.next_object_id() {
+                    inventory.unissued.insert(id, object.modified.0);
+                }
+            }
+            if complete {
+                return Ok(inventory);
+            }
+        }
+    }
+}
+
+/// The runs of absent objects among `live`. Neighbouring runs are joined where
+/// there are more than [`RANGES`].
+fn lost_ranges(live: &[(u64, bool)]) -> Vec<(u64, u64)> {
+    let runs: Vec<(u64, u64)> = live
+        .split(|(_, present)| *present)
+        .filter_map(|run| Some((run.first()?.0, run.last()?.0)))
+        .collect();
+    runs.chunks(runs.len().div_ceil(RANGES).max(1))
+        .filter_map(|group| Some((group.first()?.0, group.last()?.1)))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lost_objects_fit_a_bounded_record() {
+        let few = [(1, false), (5, false), (6, true), (9, false)];
+        assert_eq!(lost_ranges(&few), [(1, 5), (9, 9)]);
+        let many: Vec<_> = (0..9001).map(|id| (id, id % 2 == 1)).collect();
+        let ranges = lost_ranges(&many);
+        assert!(ranges.len() <= RANGES);
+        let covered = |id| ranges.iter().any(|range| (range.0..=range.1).contains(id));
+        assert!(many.iter().all(|(id, present)| *present || covered(id)));
+    }
+}

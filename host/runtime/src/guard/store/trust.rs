@@ -1,0 +1,200 @@
+//! Applies the store verdict to the deletes of one term.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Mutex;
+use std::time::Duration;
+
+use aedile_clock::BootInstant;
+use aedile_state::{Command, ObjectId, State};
+
+use super::StoreVerdict;
+use super::evidence::{Inspector, deletable};
+use super::record::Record;
+use super::verdict::{Evidence, Finding, judge_store};
+use crate::backend::{Backend, Trouble, chain};
+use crate::guard::guards::lock;
+use crate::guard::{Deletion, Guards};
+
+/// How long a verdict is used before the store is inspected again.
+const VALIDITY: Duration = Duration::from_secs(30);
+
+/// The latest verdict of a term.
+#[derive(Debug)]
+pub(crate) struct StoreTrust {
+    confirmed: bool,
+    inner: Mutex<Inner>,
+}
+
+#[derive(Debug, Default)]
+struct Inner {
+    /// When the verdict was reached; `None` if there is none to reuse.
+    reached: Option<BootInstant>,
+    refusal: Option<String>,
+    /// The store's location, from its verification until a refusal.
+    verified: Option<String>,
+    /// Unissued ids from the last full listing.
+    suspects: Vec<ObjectId>,
+}
+
+impl StoreTrust {
+    /// `confirmed` is `--confirm-empty-store`.
+    pub(crate) fn new(confirmed: bool) -> Self {
+        Self {
+            confirmed,
+            inner: Mutex::default(),
+        }
+    }
+
+    /// Whether the node was started with `--confirm-empty-store`.
+    pub(crate) fn confirmed(&self) -> bool {
+        self.confirmed
+    }
+
+    /// Why the latest verdict refused the store, if it did.
+    pub(crate) fn doubt(&self) -> Option<String> {
+        lock(&self.inner).refusal.clone()
+    }
+
+    /// Whether deletes may be sent without inspecting the store first.
+    pub(crate) fn is_verified(&self, now: BootInstant) -> bool {
+        self.current(now) == Some(Ok(()))
+    }
+
+    /// Probe these ids in every inspection from now on.
+    pub(crate) fn set_suspects(&self, ids: Vec<ObjectId>) {
+        lock(&self.inner).suspects = ids;
+    }
+
+    fn current(&self, now: BootInstant) -> Option<Result<(), String>> {
+        let inner = lock(&self.inner);
+        (now.since(inner.reached?) < VALIDITY).then(|| inner.refusal.clone().map_or(Ok(()), Err))
+    }
+
+    fn update(&self, evidence: &Evidence, now: BootInstant) -> Result<(), String> {
+        let verdict = StoreVerdict::of(evidence);
+        let mut inner = lock(&self.inner);
+        match (verdict.refusal(), &inner.refusal) {
+            (Some(reason), None) => tracing::warn!(%reason, "nothing is deleted"),
+            (None, Some(_)) => tracing::info!("the store is no longer refused"),
+            _ => {}
+        }
+        let finding = judge_store(evidence);
+        inner.refusal = verdict.refusal().map(str::to_owned);
+        inner.verified = (finding == Finding::Verified).then(|| evidence.location.clone());
+        // That finding holds only for the objects that were looked up.
+        inner.reached = (finding != Finding::NothingToDelete).then_some(now);
+        inner.refusal.clone().map_or(Ok(()), Err)
+    }
+}
+
+impl<B: Backend> Guards<B> {
+    async fn inspect_store(
+        &self,
+        state: &State,
+        candidates: &[ObjectId],
+    ) -> Result<Evidence, Trouble> {
+        self.authority()?;
+        let (verified, suspects) = {
+            let inner = lock(&self.trust.inner);
+            (inner.verified.is_some(), inner.suspects.clone())
+        };
+        let catalog = self.backend.catalog();
+        let inspector = Inspector {
+            store: self.backend.store(),
+            catalog: catalog.as_deref(),
+            attested: self.trust.confirmed || verified,
+            suspects: &suspects,
+            candidates,
+        };
+        let evidence = self.look_at(Box::pin(inspector.gather(state))).await?;
+        evidence.map_err(|error| Trouble::Unavailable(chain(&error)))
+    }
+
+    /// Verify the store at the start of a pass; `true` if it is refused.
+    pub(crate) async fn in_doubt(&self) -> Result<bool, Trouble> {
+        let view = self.backend.fresh().await?;
+        let evidence = self.inspect_store(&view.state, &[]).await?;
+        // A pass that has nothing to delete does not need the objects.
+        let idle = deletable(&view.state).next().is_none();
+        if idle && judge_store(&evidence) == Finding::MostlyMissing {
+            return Ok(false);
+        }
+        Ok(self.trust.update(&evidence, self.boot()).is_err())
+    }
+
+    /// Inspect a refused store again once the verdict has expired, so that the
+    /// refusal also ends when no plugin asks for a delete.
+    pub(crate) async fn review_refusal(&self) -> Result<(), Trouble> {
+        if self.trust.doubt().is_none() || self.trust.current(self.boot()).is_some() {
+            return Ok(());
+        }
+        // If the store does not answer, the refusal stands for another period.
+        lock(&self.trust.inner).reached = Some(self.boot());
+        let view = self.backend.latest();
+        let evidence = self.inspect_store(&view.state, &[]).await?;
+        let _ = self.trust.update(&evidence, self.boot());
+        Ok(())
+    }
+
+    /// Verify the store before `candidates` are deleted, and return the objects
+    /// that were seen to be absent. `None` if nothing may be deleted; the
+    /// candidates are answered then.
+    pub(in crate::guard) async fn trusted(
+        &self,
+        state: &State,
+        candidates: &[ObjectId],
+        answers: &mut HashMap<ObjectId, Deletion>,
+    ) -> Result<Option<HashSet<ObjectId>>, Trouble> {
+        if candidates.is_empty() {
+            return Ok(None);
+        }
+        let (verdict, absent) = match self.trust.current(self.boot()) {
+            Some(verdict) => (verdict, Vec::new()),
+            None => {
+                let evidence = self.inspect_store(state, candidates).await?;
+                let verdict = self.trust.update(&evidence, self.boot());
+                (verdict, evidence.marked_absent)
+            }
+        };
+        if let Err(reason) = verdict {
+            self.refuse_all(candidates, &reason, answers);
+            return Ok(None);
+        }
+        Ok(Some(absent.into_iter().collect()))
+    }
+
+    /// Verify the store for the orphan sweep, which deletes what the catalog does
+    /// not mention. It never reuses a verdict, needs every sampled live object,
+    /// and without one needs the operator's confirmation.
+    pub(in crate::guard) async fn verify_for_sweep(&self, state: &State) -> Result<(), Trouble> {
+        let evidence = self.inspect_store(state, &[]).await?;
+        let verdict = self.trust.update(&evidence, self.boot());
+        verdict.map_err(Trouble::Unavailable)?;
+        if let Some(id) = evidence.missing.first().or(evidence.unreadable.first()) {
+            return Err(Trouble::Unavailable(format!(
+                "the live object {id} ({}) is missing or unreadable; no orphan is deleted until \
+                 it is restored, or its loss is accepted with `aedile store confirm`",
+                aedile_storage::object_key(id.0)
+            )));
+        }
+        let (_, confirmation) = Record::lookup(state, &evidence.location);
+        let identified = evidence.present > 0 && judge_store(&evidence) == Finding::Verified;
+        if identified || self.trust.confirmed || confirmation.is_some() {
+            return Ok(());
+        }
+        Err(Trouble::Unavailable(
+            "the catalog has no live object to identify the store by; if it is the right one, \
+             run `aedile store confirm`, or start once with --confirm-empty-store"
+                .to_owned(),
+        ))
+    }
+
+    /// The command that records the verified store, if none is recorded yet. It
+    /// is sent along with other work, so an idle node appends nothing.
+    pub(in crate::guard) fn store_record(&self, state: &State) -> Option<Command> {
+        if self.backend.is_dry_run() || Record::read(state).is_some() {
+            return None;
+        }
+        lock(&self.trust.inner).verified.clone().map(Record::first)
+    }
+}

@@ -1,0 +1,345 @@
+//! Databases paired with stores that are, or are not, their own.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use aedile_clock::{ManualClock, UnixMillis};
+use aedile_log::Reader;
+use aedile_state::{Command, ObjectId, Operation};
+use aedile_storage::DeleteOutcome;
+
+use super::cluster::Cluster;
+use crate::backend::{Backend as _, Dry, Trouble};
+use crate::entropy::Entropy;
+use crate::guard::testing::{NOW, World};
+use crate::guard::{
+    Aside, ConfirmStore, Deletion, Guards, Refusal, StoreTrust, Tries, confirm_store,
+    verify_store_with_reader,
+};
+use crate::{OrphanOptions, Outcome, RuntimeError, RuntimeOptions, StoreVerdict, verify_store};
+
+/// A cluster whose store holds its live and marked objects.
+struct Site {
+    cluster: Cluster,
+    world: World,
+    live: Vec<ObjectId>,
+    marked: Vec<ObjectId>,
+}
+
+impl Site {
+    async fn new(live: u32, marked: u32) -> Self {
+        let mut world = World::new();
+        let mut ids = world.objects(live + marked);
+        let marked = ids.split_off(live as usize);
+        world.compact(&marked, &[]);
+        let cluster = Cluster::with(&world.commands).await;
+        cluster.put(&ids, b"data");
+        cluster.put(&marked, b"data");
+        Self {
+            cluster,
+            world,
+            live: ids,
+            marked,
+        }
+    }
+
+    /// Append the commands that `change` issues.
+    async fn change<T>(&mut self, change: impl FnOnce(&mut World) -> T) -> T {
+        let before = self.world.commands.len();
+        let result = change(&mut self.world);
+        self.cluster.append(&self.world.commands[before..]).await;
+        result
+    }
+
+    async fn verdict(&self, store_of: &Cluster) -> StoreVerdict {
+        let log = self.cluster.log().await;
+        let verdict = verify_store(&log, &store_of.store(), &RuntimeOptions::default()).await;
+        log.close().await;
+        verdict.expect("a verdict")
+    }
+
+    /// Assert that a follower and a pass both refuse the store for this reason.
+    async fn assert_refused(&self, store_of: &Cluster, reason: &str) {
+        let verdict = self.verdict(store_of).await;
+        assert!(
+            verdict.refusal().is_some_and(|text| text.contains(reason)),
+            "{reason}: {verdict:?}"
+        );
+        let index = self.cluster.view().await.index;
+        let outcome = self
+            .cluster
+            .pass_with(self.cluster.options("pass"), store_of.store())
+            .await;
+        let Ok(Outcome::LeftOver {
+            totals,
+            store_suspect,
+            ..
+        }) = outcome
+        else {
+            panic!("{reason}: {outcome:?}");
+        };
+        assert_eq!(store_suspect.as_deref(), verdict.refusal());
+        assert_eq!(
+            (totals.deleted, self.cluster.view().await.index),
+            (0, index)
+        );
+    }
+
+    async fn confirm(&self, store_of: &Cluster, alias: bool) -> Result<(), RuntimeError> {
+        let log = self.cluster.log().await;
+        let request = ConfirmStore {
+            alias,
+            ..ConfirmStore::default()
+        };
+        let confirmed = confirm_store(&log, &store_of.store(), request).await;
+        log.close().await;
+        confirmed.map(drop)
+    }
+
+    async fn reader(&self) -> Reader {
+        Reader::open(&self.cluster.url(), &self.cluster.clock)
+            .await
+            .expect("a reader")
+    }
+
+    /// The guards of a dry run that starts now, and their clock.
+    async fn guards(&self) -> (Guards<Dry>, ManualClock) {
+        let clock = ManualClock::new(UnixMillis(NOW));
+        let (view, store) = (self.cluster.view().await, self.cluster.store());
+        let dry = Dry::new(view, UnixMillis(NOW), store, Arc::new(clock.clone()));
+        let guards = Guards::new(
+            dry.with_catalog(Some(Arc::new(self.reader().await))),
+            Arc::new(Aside::new(Tries::Once)),
+            StoreTrust::new(false),
+            Arc::new(Entropy::new(Some(1))),
+        );
+        let orphans = OrphanOptions {
+            grace: Duration::ZERO,
+            ..OrphanOptions::default()
+        };
+        (guards.with_orphans(orphans), clock)
+    }
+}
+
+/// Another cluster's store, with objects numbered from 0.
+fn foreign(objects: u64, bytes: &[u8]) -> Cluster {
+    let cluster = Cluster::empty();
+    cluster.put(&(0..objects).map(ObjectId).collect::<Vec<_>>(), bytes);
+    cluster
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_larger_smaller_or_equal_foreign_cluster_is_refused() {
+    for live in [20, 0] {
+        let site = Site::new(live, 40 - live).await;
+        for objects in [300, 40, 25, 3] {
+            let other = foreign(objects, b"other data");
+            site.assert_refused(&other, "another size").await;
+        }
+        site.assert_refused(&foreign(41, b"same"), "has not issued")
+            .await;
+        assert_eq!(
+            site.cluster.pass().await.totals().deleted,
+            u64::from(40 - live)
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn marked_objects_of_unknown_size_do_not_identify_a_store() {
+    let site = Site::new(0, 10).await;
+    let view = site.cluster.view().await;
+    site.cluster
+        .store_snapshot(view.index as i64, &view.state.encode_snapshot())
+        .await;
+    site.assert_refused(&foreign(10, b"other data"), "no live object")
+        .await;
+    site.confirm(&site.cluster, false).await.expect("confirmed");
+    assert_eq!(site.cluster.pass().await.totals().deleted, 10);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_identical_store_elsewhere_needs_a_confirmation() {
+    let site = Site::new(20, 5).await;
+    site.cluster.pass().await;
+    let copy = foreign(25, b"data");
+    site.assert_refused(&copy, "last verified with").await;
+    site.confirm(&copy, false).await.expect("confirmed");
+    assert_eq!(site.verdict(&copy).await.refusal(), None);
+    site.assert_refused(&site.cluster, "last verified with")
+        .await;
+    site.confirm(&site.cluster, true).await.expect("confirmed");
+    let linked = Cluster::empty();
+    std::fs::remove_dir(linked.objects()).expect("removed");
+    std::os::unix::fs::symlink(copy.objects(), linked.objects()).expect("linked");
+    for store in [&copy, &site.cluster, &linked] {
+        assert_eq!(site.verdict(store).await.refusal(), None);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_bucket_shared_with_a_younger_cluster_is_refused_and_cannot_be_confirmed() {
+    let site = Site::new(400, 5).await;
+    site.cluster.put(&site.live[..12], b"overwritten");
+    site.assert_refused(&site.cluster, "another cluster writes")
+        .await;
+    let error = site
+        .confirm(&site.cluster, false)
+        .await
+        .expect_err("refused");
+    assert!(error.to_string().contains("another size"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_few_damaged_objects_do_not_stop_cleaning() {
+    let site = Site::new(20, 5).await;
+    site.cluster.put(&site.live[..3], b"cut");
+    site.cluster.remove(&site.live[3..6]);
+    let StoreVerdict::Damaged(text) = site.verdict(&site.cluster).await else {
+        panic!("the damage is not reported");
+    };
+    assert!(
+        text.contains("3 missing") && text.contains("3 of another size"),
+        "{text}"
+    );
+    assert_eq!(site.cluster.pass().await.totals().deleted, 5);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_confirmed_restore_does_not_cover_later_changes_to_the_store() {
+    let site = Site::new(20, 5).await;
+    let store = &site.cluster;
+    store.remove(&site.live[..15]);
+    site.assert_refused(store, "are missing").await;
+    store.put(&[ObjectId(25), ObjectId(30)], b"newer than the backup");
+    site.assert_refused(store, "has not issued").await;
+    site.confirm(store, false).await.expect("confirmed");
+    assert_eq!(store.pass().await.totals().deleted, 5);
+
+    // From here on this database is a clone, and production goes on writing.
+    store.put(&[ObjectId(31)], b"new");
+    site.assert_refused(store, "object 31").await;
+    store.remove(&[ObjectId(31)]);
+    let reused = std::fs::File::open(store.path(ObjectId(25))).expect("a file");
+    let written = reused
+        .metadata()
+        .and_then(|file| file.modified())
+        .expect("a time");
+    reused
+        .set_modified(written + Duration::from_secs(3600))
+        .expect("set");
+    site.assert_refused(store, "object 25").await;
+    store.remove(&[ObjectId(25)]);
+    store.remove(&site.live[15..]);
+    assert!(site.verdict(store).await.refusal().is_some());
+}
+
+#[tokio::test]
+async fn the_sweep_of_a_clone_keeps_uploads_that_production_committed() {
+    let mut site = Site::new(400, 1).await;
+    let uploads = site.change(|world| world.reserve(3, 0)).await;
+    site.change(|world| world.apply(Command::ExpirePreparedObjects { now_ms: NOW }))
+        .await;
+    site.cluster.put(&uploads, b"data");
+    // Neither probed nor on the first page: only the full listing shows it.
+    site.cluster.put(&[ObjectId(0xffff)], b"data");
+    let (guards, _) = site.guards().await;
+    assert_eq!(guards.in_doubt().await, Ok(false));
+    let swept = guards.find_orphans("orphans").await;
+    assert!(
+        matches!(&swept, Err(Trouble::Unavailable(text)) if text.contains("object 65535")),
+        "{swept:?}"
+    );
+    guards
+        .delete_orphans("orphans", &uploads)
+        .await
+        .expect("answers");
+    guards
+        .delete("cleaner", &site.marked)
+        .await
+        .expect("answers");
+    assert_eq!(guards.backend.take_noted().deletes, []);
+}
+
+#[tokio::test]
+async fn the_verdict_is_renewed_during_a_term() {
+    let site = Site::new(5, 2).await;
+    let (guards, clock) = site.guards().await;
+    let delete = async |at: usize| {
+        guards
+            .delete("cleaner", &[site.marked[at]])
+            .await
+            .expect("answers")
+            .remove(0)
+    };
+    assert_eq!(delete(0).await, Deletion::Outcome(DeleteOutcome::Deleted));
+    site.cluster.put(&[ObjectId(7)], b"data");
+    clock.advance(Duration::from_secs(30));
+    assert!(matches!(
+        delete(1).await,
+        Deletion::Refused(Refusal::StoreSuspect(_))
+    ));
+    site.cluster.remove(&[ObjectId(7)]);
+    clock.advance(Duration::from_secs(30));
+    guards.look_again().await.expect("inspected");
+    assert_eq!(guards.trust.doubt(), None);
+    assert_eq!(delete(1).await, Deletion::Outcome(DeleteOutcome::Deleted));
+}
+
+#[tokio::test]
+async fn what_picomq_uploads_or_deletes_after_the_view_is_not_evidence() {
+    for uploads in [true, false] {
+        let mut site = Site::new(20, 5).await;
+        let sampled = site.cluster.view().await;
+        let (live, marked) = (site.live.clone(), site.marked.clone());
+        site.change(|world| world.compact(&live, &[Operation::Delete; 20]))
+            .await;
+        site.cluster.remove(&live);
+        site.cluster.remove(&marked);
+        if uploads {
+            let new = site.change(|world| world.objects(3)).await;
+            site.cluster.put(&new, b"data");
+        } else {
+            site.change(|world| world.clean(&[live, marked].concat()))
+                .await;
+        }
+        let (reader, store) = (site.reader().await, site.cluster.store());
+        let options = RuntimeOptions::default();
+        let verdict = verify_store_with_reader(&reader, &sampled, &store, &options).await;
+        assert!(
+            matches!(
+                (uploads, &verdict),
+                (true, Ok(StoreVerdict::Verified(_))) | (false, Ok(StoreVerdict::Undetermined(_)))
+            ),
+            "{verdict:?}"
+        );
+        reader.close().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn scrub_in_a_plan_reports_only_objects_that_are_still_live() {
+    let mut site = Site::new(30, 1).await;
+    let guards = Arc::new(site.guards().await.0);
+    let destroyed = site.live[1..].to_vec();
+    site.change(|world| world.compact(&destroyed, &[])).await;
+    site.cluster.remove(&site.live);
+    let scrub = super::cluster::builtin(super::cluster::SCRUB, serde_json::json!({})).await;
+    let identity = crate::term::Identity {
+        node: "plan".to_owned(),
+        epoch: 0,
+    };
+    let tick = async || {
+        let control = aedile_engine::Control {
+            authority: Arc::new(|| true),
+            stop: Default::default(),
+        };
+        crate::term::tick(&guards, &scrub, &identity, control).await
+    };
+    assert!(tick().await.more);
+    assert_eq!(
+        tick().await.end.text,
+        "live objects are damaged: 0 (4 bytes) is missing"
+    );
+    assert!(guards.backend.latest().state.is_live(destroyed[0]));
+}
