@@ -39,7 +39,8 @@ chaos:
 simulation: export AEDILE_SIM_SEEDS ?= 2000
 simulation:
 	cargo test --release -p aedile-tests-sim --test simulation -- --nocapture
-	AEDILE_SIM_SEEDS= cargo test --release -p aedile-tests-sim --features mutants --test mutants
+	AEDILE_SIM_SEEDS= RUSTFLAGS="$$RUSTFLAGS --cfg aedile_fault_injection" \
+		cargo test --target-dir target/fault-injection --release -p aedile-tests-sim --features mutants --test mutants
 
 # The captures in AEDILE_FIXTURES (default: tests/fixtures) against our codec,
 # apply and snapshot. AEDILE_DIALECT names the dialect of that directory (default: base).

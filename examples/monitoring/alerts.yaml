@@ -155,6 +155,20 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is {{ $value | humanizeDuration }} off the database's clock"
           runbook: docs/operations.md#aedileclockoff
+      - alert: AedileClockJumped
+        expr: aedile_database_clock_jumped == 1
+        labels:
+          severity: page
+        annotations:
+          summary: "{{ $labels.instance }} saw the database clock jump; age-based decisions are paused"
+          runbook: docs/operations.md#aedileclockjumped
+      - alert: AedileOrphanBreaker
+        expr: max(aedile_orphan_breaker_tripped) == 1
+        labels:
+          severity: warn
+        annotations:
+          summary: The orphan sweep found too many orphans and deletes none
+          runbook: docs/operations.md#aedileorphanbreaker
       - alert: AedileTokenGuessed
         expr: increase(aedile_admin_refused_total{reason="token"}[10m]) > 20
         labels:

@@ -2,6 +2,7 @@
 
 mod author;
 mod bench;
+mod confirm;
 mod control;
 mod install;
 mod look;
@@ -75,6 +76,7 @@ pub(crate) fn public() -> Command {
         .subcommand(log())
         .subcommand(parked())
         .subcommand(look::hold())
+        .subcommands(confirm::commands())
         .subcommand(plugin())
         .subcommand(state())
         .subcommand(bench::command())

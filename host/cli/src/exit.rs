@@ -205,6 +205,7 @@ fn runtime(error: &RuntimeError) -> Option<Exit> {
         | RuntimeError::Directory { .. } => Exit::Usage,
         RuntimeError::Storage(_) => Exit::Storage,
         RuntimeError::NoLease { .. } | RuntimeError::LeaseLost => Exit::Lease,
+        RuntimeError::NotRecorded(_) => Exit::Database,
         RuntimeError::Stopped => Exit::Stopped,
         // Its source has the class.
         RuntimeError::Log(_) => return None,

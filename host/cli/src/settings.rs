@@ -99,7 +99,7 @@ settings! {
          the storage throttles.";
     CONFIRM_EMPTY_STORE = "confirm-empty-store", "AEDILE_CONFIRM_EMPTY_STORE", None, file: false, secret: false,
         "Confirm that the storage is the right one although no object of the catalog is in it",
-        "Without it, nothing is deleted while the storage looks like the wrong bucket. \
+        "It applies when no live object identifies the store, and overrides no contrary evidence. \
          It is given for one start, so the file cannot set it.";
     ENABLE = "enable", "AEDILE_ENABLE", Some("NAMES"), file: false, secret: false,
         "Enable built-in plugins that are off by themselves: orphans, scrub, trimmed",
@@ -285,7 +285,7 @@ settings! {
          change back.";
     FENCED = "fenced", "AEDILE_FENCED", None, file: false, secret: false,
         "Let its commands land only while the term of the node that runs it stands",
-        "Decided by the lease row, in the transaction that appends them.";
+        "Decided by the lease row, in the transaction that appends them. Key writes are always fenced.";
     LEASE = "lease", "AEDILE_LEASE", Some("NAME"), file: false, secret: false,
         "Run it on whichever node holds the lease of this name [default: shared]",
         "Plugins with different leases spread over the nodes; those with the same run on one. The \

@@ -94,6 +94,18 @@ impl Log {
         }
     }
 
+    /// As [`crate::Reader::trace`], over this client's connections.
+    ///
+    /// # Errors
+    /// Those of the database; [`LogError::Gap`] if the log is truncated meanwhile.
+    pub async fn trace<T: PartialEq + Clone>(
+        &self,
+        look: impl Fn(&aedile_state::State) -> T,
+    ) -> Result<crate::Trace<T>, LogError> {
+        let inner = &self.inner;
+        crate::reader::trace::follow(inner.store.as_ref(), inner.options.fetch, &look).await
+    }
+
     pub(crate) async fn start(
         url: &MetaUrl,
         store: Arc<dyn Store>,

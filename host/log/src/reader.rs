@@ -1,6 +1,6 @@
 //! A look at a metadata database that writes nothing.
 
-mod trace;
+pub(crate) mod trace;
 
 use std::fmt;
 use std::io::ErrorKind;

@@ -37,6 +37,9 @@ pub enum RuntimeError {
     /// The object store failed.
     #[error("the object store failed: {0}")]
     Storage(String),
+    /// An operator's decision could not be written to the log.
+    #[error("the decision was not recorded: {0}")]
+    NotRecorded(String),
     /// The lease was not to be had in time.
     #[error("the lease was not to be had within {} s: {reason}", waited.as_secs())]
     NoLease {

@@ -94,6 +94,19 @@ impl Heartbeat {
         let due = since >= due_after(self.failures, self.shared.options.heartbeat);
         if due || (self.failures == 0 && self.written.as_ref() != Some(&key(&status))) {
             self.beat(status).await;
+            self.check_clock().await;
+        }
+    }
+
+    /// Followers read the database clock too, so that one that takes over after a
+    /// jump knows the time from before it.
+    async fn check_clock(&self) {
+        let Shared { clock, log, .. } = &*self.shared;
+        if self.failures == 0 {
+            let (view, guard) = (log.view(), &self.shared.clock_guard);
+            let check = guard.check(clock, &view.state, log.database_now());
+            // The next heartbeat tries again.
+            let _ = clock.timeout(WRITE, check).await;
         }
     }
 

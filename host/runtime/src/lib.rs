@@ -88,7 +88,7 @@ pub mod trial;
 
 pub use counted::Counted;
 pub use error::RuntimeError;
-pub use guard::OrphanOptions;
+pub use guard::{OrphanOptions, StoreVerdict, verify_store};
 pub use observer::Observer;
 pub use options::{Builtin, Retries, RuntimeOptions};
 pub use plan::{Candidate, Plan, PlanParts, TrialError, plan, try_out};

@@ -83,6 +83,11 @@ impl Observer {
         &self.shared.clock
     }
 
+    /// The jump of the database clock for which age-based decisions are paused.
+    pub fn clock_jump(&self) -> Option<crate::guard::ClockJump> {
+        self.shared.clock_guard.jump()
+    }
+
     /// The last runs of this process, newest first, known before the database has
     /// them.
     pub fn runs(&self) -> Vec<Arc<RunRecord>> {

@@ -20,7 +20,7 @@ use crate::plan::LeftObject;
 use crate::runtime::{Outcome, PassTotals};
 use crate::shared::{Shared, frozen, left};
 use crate::source::{Loaded, PluginSet};
-use crate::term::{Identity, Runs, Ticked, tick};
+use crate::term::{Identity, Runs, Ticked, audit, tick};
 use crate::terms::record;
 
 /// Ticks of one plugin after which a pass gives up on it.
@@ -60,19 +60,24 @@ pub(crate) async fn drain<B: Backend + std::fmt::Debug>(
             failure: None,
         })
         .collect();
-    // With the wrong bucket nothing at all is changed. A store that cannot be
-    // looked at is for the ticks to report.
-    if matches!(guards.in_doubt().await, Ok(true)) {
-        return Ok(all);
-    }
+    // With a refused store only the audit runs. A store that cannot be looked at
+    // is for the ticks to report.
+    let refused = matches!(guards.in_doubt().await, Ok(true));
+    let runs = |went: &Went| went.failure.is_none() && (!refused || audit::is_audit(&went.loaded));
+    let mut damage = vec![None; all.len()];
     for _ in 0..ROUNDS {
         let mut effects = 0;
-        for went in all.iter_mut().filter(|went| went.failure.is_none()) {
+        for (went, damage) in all
+            .iter_mut()
+            .zip(&mut damage)
+            .filter(|(went, _)| runs(went))
+        {
             loop {
                 guards.authority()?;
                 let ticked = tick(guards, &went.loaded, identity, control()).await;
                 went.ticks += 1;
                 effects += ticked.effects;
+                *damage = audit::damage(&went.loaded, &ticked);
                 after(&went.loaded, &ticked).await;
                 if ticked.end.lost {
                     return Err(Trouble::LeaseLost);
@@ -91,6 +96,9 @@ pub(crate) async fn drain<B: Backend + std::fmt::Debug>(
         if effects == 0 {
             break;
         }
+    }
+    for (went, damage) in all.iter_mut().zip(damage) {
+        went.failure = went.failure.take().or(damage);
     }
     Ok(all)
 }

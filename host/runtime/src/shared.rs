@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::backend::{Live, fence};
 use crate::entropy::Entropy;
-use crate::guard::{Aside, Guards, StoreTrust, Why, Window, operation_name, ripe};
+use crate::guard::{Aside, ClockGuard, Guards, StoreTrust, Why, Window, operation_name, ripe};
 use crate::hold::{Holds, LostHolds};
 use crate::options::RuntimeOptions;
 use crate::parked::{ParkedIndex, is_conflict};
@@ -30,6 +30,7 @@ use crate::terms::Terms;
 pub(crate) struct Shared {
     pub(crate) options: RuntimeOptions,
     pub(crate) clock: SharedClock,
+    pub(crate) clock_guard: Arc<ClockGuard>,
     pub(crate) log: Log,
     pub(crate) store: Store,
     pub(crate) entropy: Arc<Entropy>,
@@ -84,6 +85,7 @@ impl Shared {
             started: parts.clock.unix(),
             options: parts.options,
             clock: parts.clock,
+            clock_guard: Arc::default(),
             log: parts.log,
             store: parts.store,
             entropy: parts.entropy,
@@ -136,6 +138,7 @@ impl Shared {
             store: self.store.clone(),
             authority,
             clock: self.clock.clone(),
+            clock_guard: self.clock_guard.clone(),
             stop: hard,
             catch_up: self.options.catch_up,
             fence: fence(term),

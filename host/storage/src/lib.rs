@@ -46,6 +46,7 @@ mod directory_tests;
 mod error;
 mod file;
 mod folders;
+mod identity;
 mod keys;
 mod modules;
 mod options;

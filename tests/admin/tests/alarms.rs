@@ -47,6 +47,8 @@ const RESTARTING: &[&str] = &["AedileLeaseChangesHands"];
 const FROZEN: &[&str] = &["AedileFrozen"];
 const UNHELD: &[&str] = &["AedileNamedLeaseUnheld"];
 const LOST: &[&str] = &["AedileHeldDataLost"];
+const JUMPED: &[&str] = &["AedileClockJumped", "AedileClockOff"];
+const BREAKER: &[&str] = &["AedileOrphanBreaker"];
 const TWICE: &[&str] = &["AedileTwoLead"];
 
 /// Take samples until they are as a test wants them.
@@ -71,8 +73,8 @@ fn leads(tape: &Tape) -> bool {
 #[test]
 fn each_alarm_has_its_cause_here() {
     let caused = [
-        GONE, ONE_GONE, SICK, STOPPED, NATIVE, CUT_OFF, POISONED, RESTARTING, FROZEN, UNHELD,
-        TWICE, LOST,
+        GONE, ONE_GONE, SICK, STOPPED, NATIVE, CUT_OFF, POISONED, RESTARTING, FROZEN, UNHELD, LOST,
+        TWICE, JUMPED, BREAKER,
     ]
     .concat();
     let caused: BTreeSet<String> = caused.into_iter().map(str::to_owned).collect();
@@ -207,6 +209,56 @@ async fn stopped_plugins_and_a_wrong_clock_raise_alarms() {
     })
     .await;
     samples.raises(STOPPED);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_database_clock_far_ahead_raises_alerts() {
+    let site = Site::new(Kind::Postgres, 5, 5).await;
+    let storage = site.storage();
+    let args = [
+        ["--meta-url", site.url()],
+        ["--storage", &storage],
+        ["--admin", "127.0.0.1:0"],
+    ];
+    let offset = offset_by("-3600");
+    let offset = offset
+        .each_ref()
+        .map(|(name, value)| (name.as_str(), value.as_str()));
+    let node = Node::start_with("anna", site.dir(), args.as_flattened(), &offset);
+    let client = Client::of(&node).await;
+    let mut samples = Tape::every(15);
+    tape(&mut samples, &client, |samples| {
+        leads(samples)
+            && samples.last("aedile_database_clock_jumped") == Some(1.0)
+            && samples.last("aedile_database_clock_offset_seconds") > Some(50.0)
+    })
+    .await;
+    samples.raises(JUMPED);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tripped_orphan_breaker_raises_an_alert() {
+    let site = Site::new(Kind::Sqlite, 5, 5).await;
+    let storage = site.storage();
+    let pass = [
+        "run",
+        "--until-idle",
+        "--meta-url",
+        site.url(),
+        "--storage",
+        &storage,
+    ];
+    aedile_tests_e2e::binary::run_for(0, &pass);
+    // The deleted objects come back, as orphans.
+    site.put_all();
+    let args = ["--enable", "orphans", "--orphan-breaker-count", "1"];
+    let (_node, client) = start(&site, "anna", &args).await;
+    let mut samples = Tape::every(15);
+    tape(&mut samples, &client, |samples| {
+        leads(samples) && samples.last("aedile_orphan_breaker_tripped") == Some(1.0)
+    })
+    .await;
+    samples.raises(BREAKER);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -13,7 +13,7 @@ use tempfile::TempDir;
 use crate::Context;
 
 /// What lies in an object.
-const BYTES: &[u8] = b"the bytes of an object, more than the last forty-eight of them";
+pub(crate) const BYTES: &[u8] = b"the bytes of an object, more than the last forty-eight of them";
 
 /// A local directory.
 pub(crate) struct Files {

@@ -133,7 +133,7 @@ impl World {
                 *end += 10;
                 CommitStreamObject {
                     object,
-                    object_size: 1 << 20,
+                    object_size: crate::stores::BYTES.len() as u64,
                     stream,
                     start_offset,
                     end_offset: *end,

@@ -121,7 +121,7 @@ pub(crate) fn commit_at(ids: &[u64], offset: u64) -> Command {
                 .zip(offset..)
                 .map(|(&id, offset)| CommitStreamObject {
                     object: ObjectId(id),
-                    object_size: 24,
+                    object_size: content(&object_key(id)).len() as u64,
                     stream: STREAM,
                     start_offset: offset,
                     end_offset: offset + 1,

@@ -4,6 +4,7 @@ mod bad_input;
 mod bench;
 mod captured;
 mod chaos;
+mod clock_jump;
 mod coexistence;
 mod containers;
 mod database;

@@ -85,7 +85,7 @@ fn commit(now_ms: i64, objects: &[(u64, u64)]) -> Command {
             *end += 1;
             CommitStreamObject {
                 object: ObjectId(object),
-                object_size: 24,
+                object_size: content(object).len() as u64,
                 stream: StreamId(stream),
                 start_offset: *end - 1,
                 end_offset: *end,
@@ -108,6 +108,10 @@ fn commit(now_ms: i64, objects: &[(u64, u64)]) -> Command {
     }
 }
 
+fn content(id: u64) -> String {
+    format!("the bytes of object {id}\n").repeat(4)
+}
+
 /// Write the bytes of all six objects below a directory.
 ///
 /// # Panics
@@ -117,7 +121,7 @@ pub fn fill(directory: &Path) {
         let path = directory.join(object_key(id));
         let folder = path.parent().expect("a key has a folder");
         std::fs::create_dir_all(folder).expect("a directory");
-        std::fs::write(path, format!("the bytes of object {id}\n").repeat(4)).expect("written");
+        std::fs::write(path, content(id)).expect("written");
     }
 }
 

@@ -252,6 +252,10 @@ async fn start(
     let keeper =
         aedile_lease::simulation::start(lease, clock.clone(), holder, config.seed, link).ok()?;
     let store = store(port, clock)?;
+    if config.confirm_empty_store && port.shared.lock().failovers > 0 {
+        let confirmed = aedile_runtime::guard::confirm_store(&log, &store, Default::default());
+        confirmed.await.ok()?;
+    }
     let settings = PluginSettings {
         fenced: config.fenced,
         ..PluginSettings::default()

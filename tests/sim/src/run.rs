@@ -187,7 +187,12 @@ impl Cluster {
     fn confirm_the_store(&mut self) {
         let nodes = self.hosts.iter().filter_map(|host| host.window.look());
         let mut doubts = nodes.filter_map(|seen| seen.runtime.status().store_suspect);
-        if self.confirmed || !doubts.any(|doubt| doubt.contains("--confirm-empty-store")) {
+        // Only a database that forgot commits may contradict its own store.
+        let advice = match self.shared.lock().failovers {
+            0 => "--confirm-empty-store",
+            _ => "aedile store confirm",
+        };
+        if self.confirmed || !doubts.any(|doubt| doubt.contains(advice)) {
             return;
         }
         self.confirmed = true;

@@ -69,6 +69,8 @@ fn lease(site: &Site, status: &aedile_runtime::Status, page: &mut Page) {
             offset as f64 / 1000.0,
         );
     }
+    let jumped = site.observer.clock_jump().is_some();
+    page.one("aedile_database_clock_jumped", truth(jumped));
     let mut checks = page.metric("aedile_ready");
     for check in ready(site, status).checks {
         checks.value(&[("check", check.name)], truth(check.ok));
@@ -187,5 +189,9 @@ fn backlog(site: &Site, status: &aedile_runtime::Status, page: &mut Page) {
     if let Some(orphans) = &status.orphans {
         page.one("aedile_orphan_objects", orphans.orphans as f64);
         page.one("aedile_orphan_bytes", orphans.bytes as f64);
+        page.one(
+            "aedile_orphan_breaker_tripped",
+            truth(orphans.held.is_some()),
+        );
     }
 }

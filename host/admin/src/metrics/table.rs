@@ -171,6 +171,11 @@ pub const TABLE: &[Metric] = &[
         "How far the database's clock is ahead of this node's.",
     ),
     gauge(
+        "aedile_database_clock_jumped",
+        &[],
+        "1 while age-based decisions are paused because the database clock jumped.",
+    ),
+    gauge(
         "aedile_log_applied_index",
         &[],
         "Index of the last row of the metadata log that this node has applied.",
@@ -360,6 +365,11 @@ pub const TABLE: &[Metric] = &[
         "Orphans that the last complete sweep of this term found; absent without one.",
     ),
     gauge("aedile_orphan_bytes", &[], "Bytes of these orphans."),
+    gauge(
+        "aedile_orphan_breaker_tripped",
+        &[],
+        "1 if the last sweep found so many orphans that it deleted none.",
+    ),
     counter(
         "aedile_admin_requests_total",
         &["status"],

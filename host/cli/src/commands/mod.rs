@@ -3,6 +3,7 @@
 pub(crate) mod author;
 pub(crate) mod bench;
 pub(crate) mod check;
+pub(crate) mod confirm;
 pub(crate) mod control;
 pub(crate) mod dialect;
 pub(crate) mod explain;

@@ -66,7 +66,7 @@ impl Reader {
     }
 }
 
-async fn follow<T: PartialEq + Clone>(
+pub(crate) async fn follow<T: PartialEq + Clone>(
     store: &dyn Store,
     empty: State,
     page: u32,

@@ -7,6 +7,7 @@ mod expiry;
 mod fence;
 mod keys;
 mod named;
+mod ownership;
 mod parking;
 mod pass;
 mod plugin_directory;

@@ -118,6 +118,9 @@ pub async fn judge_all(
     let fenced = judge(&writes(FENCED, &commands));
     assert!(fenced.writes > 0, "nobody wrote the fenced register");
     assert_eq!((fenced.stale, fenced.lost), (0, 0), "{fenced:?}");
+    // Key writes are fenced without `--fenced` too.
+    let unfenced = judge(&writes(UNFENCED, &commands));
+    assert_eq!((unfenced.stale, unfenced.lost), (0, 0), "{unfenced:?}");
     // A panic: its words may be lost.
     let panicked = nodes.ends.iter().find(|(code, _)| *code == Some(101));
     assert_eq!(panicked, None);
@@ -130,7 +133,7 @@ pub async fn judge_all(
         live: live.len(),
         destroyed: destroyed.len(),
         fenced,
-        unfenced: judge(&writes(UNFENCED, &commands)),
+        unfenced,
         overlaps: history(raw, &witness.holders).await,
     }
 }
