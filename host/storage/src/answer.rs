@@ -42,7 +42,13 @@ const THROTTLED_CODES: [&str; 8] = [
     "RequestLimitExceeded",
 ];
 
-const NO_BULK_CODES: [&str; 3] = ["NotImplemented", "MethodNotAllowed", "MalformedXML"];
+const NO_BULK_CODES: [&str; 5] = [
+    "InvalidArgument",
+    "NotSupported",
+    "NotImplemented",
+    "MethodNotAllowed",
+    "MalformedXML",
+];
 
 const ELSEWHERE_CODES: [&str; 4] = [
     "PermanentRedirect",

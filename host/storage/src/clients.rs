@@ -9,116 +9,129 @@ use object_store::{BackoffConfig, ClientOptions, RetryConfig};
 use url::{Host, Url};
 
 use crate::answer::line;
-use crate::wire::Connector;
-use crate::{S3Location, StorageError, StoreOptions};
+use crate::environment::Variables;
+use crate::transport::Connector;
+use crate::{S3Location, StorageError, StorageUri, StoreOptions};
+
+/// The ways to reach a bucket.
+pub(crate) struct Routes {
+    /// The endpoint, for messages.
+    pub(crate) endpoint: String,
+    /// Whether it is an S3 Express directory bucket.
+    pub(crate) express: bool,
+    /// Clients for the preferred addressing style.
+    pub(crate) preferred: Clients,
+    /// Clients for the other style, if the configuration allows both.
+    pub(crate) fallback: Option<Clients>,
+    /// Sends presigned requests that the library does not support.
+    pub(crate) plain: HttpClient,
+}
 
 /// Clients of one bucket, which differ in what they retry.
 pub(crate) struct Clients {
-    /// Where the bucket is served, for people.
-    pub(crate) endpoint: String,
     /// Bulk deletes, never retried below us: the caller decides.
     pub(crate) bulk: AmazonS3,
     /// Deletes of single objects, likewise.
     pub(crate) single: AmazonS3,
     /// Reads, retried inside the time of one request.
     pub(crate) reader: AmazonS3,
-    /// Questions that the library does not know, signed beforehand.
-    pub(crate) plain: HttpClient,
 }
 
-impl Clients {
+impl Routes {
     pub(crate) fn build(
+        uri: &StorageUri,
         location: &S3Location,
         options: &StoreOptions,
     ) -> Result<Self, StorageError> {
-        install_tls_provider();
-        let base = AmazonS3Builder::from_env();
-        let endpoint = match &location.endpoint {
-            Some(url) => Some(url.clone()),
-            None => base
-                .get_config_value(&AmazonS3ConfigKey::Endpoint)
-                .and_then(|text| Url::parse(&text).ok()),
-        };
         let failed = |error: object_store::Error| StorageError::Failed {
             place: format!("bucket `{}`", location.bucket),
             reason: line(&error.to_string()),
         };
-        let connector = Connector {
-            loopback: endpoint.as_ref().is_some_and(is_loopback),
-            connect_timeout: options.connect_timeout,
-            given: options.http.clone(),
-            unsigned: is_unsigned(&base),
-        };
-        let client_options = ClientOptions::new()
+        let variables = Variables::resolve(uri, options)?;
+        let endpoint = variables.endpoint(location.endpoint.as_ref())?;
+        let express = uri.is_express() || variables.is_true("AWS_S3_EXPRESS");
+        let (builder, client_options) = library_settings(&variables);
+        let client_options = client_options
             .with_allow_http(endpoint.as_ref().is_some_and(|url| url.scheme() == "http"))
             .with_connect_timeout(options.connect_timeout)
             .with_timeout(options.request_timeout);
+        let connector = Connector::new(endpoint.as_ref(), &variables, options);
         let plain = connector.connect(&client_options).map_err(failed)?;
-        let mut builder = base
+        let mut builder = builder
             .with_bucket_name(&location.bucket)
+            .with_s3_express(express)
             .with_disable_bulk_delete(false)
             .with_http_connector(connector)
             .with_client_options(client_options);
         if let Some(region) = &location.region {
             builder = builder.with_region(region);
         }
-        if let Some(credentials) = &options.credentials {
-            builder = builder
-                .with_access_key_id(&credentials.access_key_id)
-                .with_secret_access_key(&credentials.secret_access_key);
-            if let Some(token) = &credentials.session_token {
-                builder = builder.with_token(token);
-            }
+        let endpoint = endpoint.map(|url| url.as_str().trim_end_matches('/').to_owned());
+        if let Some(endpoint) = &endpoint {
+            builder = builder.with_endpoint(endpoint);
         }
-        let mut shown = "AWS".to_owned();
-        if let Some(url) = &endpoint {
-            shown = url.as_str().trim_end_matches('/').to_owned();
-            builder = builder.with_endpoint(&shown);
-        }
-        if let Some(url) = &location.endpoint {
-            let hosted = hosted_endpoint(url, location);
-            builder = builder.with_virtual_hosted_style_request(hosted.is_some());
-            if let Some(hosted) = hosted {
-                builder = builder.with_endpoint(hosted);
-            }
-        } else if location.path_style {
+        if location.path_style || location.endpoint.is_some() {
             builder = builder.with_virtual_hosted_style_request(false);
         }
-        let never = retries(0, options.request_timeout);
-        let bulk = builder
-            .clone()
-            .with_retry(never.clone())
-            .build()
-            .map_err(failed)?;
-        let builder = builder.with_credentials(bulk.credentials().clone());
-        let single = builder
-            .clone()
-            .with_disable_bulk_delete(true)
-            .with_retry(never)
-            .build()
-            .map_err(failed)?;
-        let reader = builder
-            .with_retry(retries(options.read_retries, options.request_timeout))
-            .build()
-            .map_err(failed)?;
+        let mut preferred = Clients::build(builder.clone(), options).map_err(failed)?;
+        let mut fallback = None;
+        if let Some(hosted) = location
+            .endpoint
+            .as_ref()
+            .and_then(|url| hosted_endpoint(url, location))
+        {
+            // PicoMQ uses path style, so that comes first unless something says otherwise.
+            let hosted_first = endpoint.as_ref() == Some(&hosted)
+                || variables.is_true("AWS_VIRTUAL_HOSTED_STYLE_REQUEST");
+            let builder = builder
+                .with_credentials(preferred.bulk.credentials().clone())
+                .with_virtual_hosted_style_request(true)
+                .with_endpoint(hosted);
+            let mut other = Clients::build(builder, options).map_err(failed)?;
+            if hosted_first {
+                std::mem::swap(&mut preferred, &mut other);
+            }
+            fallback = Some(other);
+        }
         Ok(Self {
-            endpoint: shown,
-            bulk,
-            single,
-            reader,
+            endpoint: endpoint.unwrap_or_else(|| "AWS".to_owned()),
+            express,
+            preferred,
+            fallback,
             plain,
         })
     }
 }
 
-/// Whether the library is to ask without a signature: the words it takes for yes.
-fn is_unsigned(builder: &AmazonS3Builder) -> bool {
-    builder
-        .get_config_value(&AmazonS3ConfigKey::SkipSignature)
-        .is_some_and(|text| {
-            let yes = ["1", "true", "on", "yes", "y"];
-            yes.iter().any(|word| text.eq_ignore_ascii_case(word))
+impl Clients {
+    fn build(builder: AmazonS3Builder, options: &StoreOptions) -> object_store::Result<Self> {
+        let builder = builder.with_retry(retries(0, options.request_timeout));
+        let bulk = builder.clone().build()?;
+        let builder = builder.with_credentials(bulk.credentials().clone());
+        let single = builder.clone().with_disable_bulk_delete(true).build()?;
+        let reader = builder
+            .with_retry(retries(options.read_retries, options.request_timeout))
+            .build()?;
+        Ok(Self {
+            bulk,
+            single,
+            reader,
         })
+    }
+}
+
+/// Apply every variable that the client library knows, as PicoMQ does, except the
+/// endpoint: the library would let a variable override the URI.
+fn library_settings(variables: &Variables) -> (AmazonS3Builder, ClientOptions) {
+    let (mut builder, mut client) = (AmazonS3Builder::new(), ClientOptions::new());
+    for (name, value) in variables.iter() {
+        match name.to_ascii_lowercase().parse() {
+            Ok(AmazonS3ConfigKey::Endpoint | AmazonS3ConfigKey::S3Endpoint) | Err(_) => {}
+            Ok(AmazonS3ConfigKey::Client(key)) => client = client.with_config(key, value),
+            Ok(key) => builder = builder.with_config(key, value),
+        }
+    }
+    (builder, client)
 }
 
 fn retries(max_retries: usize, retry_timeout: Duration) -> RetryConfig {
@@ -148,21 +161,6 @@ fn hosted_endpoint(url: &Url, location: &S3Location) -> Option<String> {
         url.set_host(Some(&host)).ok()?;
     }
     Some(url.as_str().trim_end_matches('/').to_owned())
-}
-
-fn is_loopback(url: &Url) -> bool {
-    match url.host() {
-        Some(Host::Domain(name)) => name == "localhost" || name.ends_with(".localhost"),
-        Some(Host::Ipv4(address)) => address.is_loopback(),
-        Some(Host::Ipv6(address)) => address.is_loopback(),
-        None => false,
-    }
-}
-
-/// TLS without a provider of its own asks for the process's default.
-fn install_tls_provider() {
-    // A second installation is refused, which is as well.
-    let _ = rustls::crypto::ring::default_provider().install_default();
 }
 
 #[cfg(test)]
@@ -200,7 +198,6 @@ mod tests {
 
     #[test]
     fn whoever_asks_without_a_signature_is_known() {
-        assert!(!is_unsigned(&AmazonS3Builder::new()));
         for (text, unsigned) in [
             ("true", true),
             ("1", true),
@@ -209,9 +206,8 @@ mod tests {
             ("false", false),
             ("0", false),
         ] {
-            let builder =
-                AmazonS3Builder::new().with_config(AmazonS3ConfigKey::SkipSignature, text);
-            assert_eq!(is_unsigned(&builder), unsigned, "{text}");
+            let variables = Variables::from_iter([("AWS_SKIP_SIGNATURE", text)]);
+            assert_eq!(variables.is_true("AWS_SKIP_SIGNATURE"), unsigned, "{text}");
         }
     }
 
@@ -235,30 +231,6 @@ mod tests {
             biased;
             asked = listener.accept() => drop(asked.expect("a connection")),
             answer = store.head(1) => panic!("nobody was asked: {answer:?}"),
-        }
-    }
-
-    #[test]
-    fn tls_has_a_provider() {
-        install_tls_provider();
-        assert!(rustls::crypto::CryptoProvider::get_default().is_some());
-    }
-
-    #[test]
-    fn loopback_is_recognised() {
-        for (url, loopback) in [
-            ("http://127.0.0.1:9000", true),
-            ("http://[::1]:9000", true),
-            ("http://localhost", true),
-            ("http://minio.localhost:1", true),
-            ("http://10.0.0.1", false),
-            ("https://localhost.example.com", false),
-        ] {
-            assert_eq!(
-                is_loopback(&Url::parse(url).expect("a URL")),
-                loopback,
-                "{url}"
-            );
         }
     }
 }

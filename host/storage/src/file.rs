@@ -13,11 +13,13 @@ use aedile_clock::UnixMillis;
 use bytes::Bytes;
 use cap_std::ambient_authority;
 use cap_std::fs::{Dir, Metadata, MetadataExt as _};
+use rustix::fs::{Access, AtFlags, accessat};
+use rustix::io::Errno;
 
 use crate::delete::Verdict;
 use crate::folders::Folders;
 use crate::walk::Walk;
-use crate::{DeleteOutcome, StorageError, Stored, object_key};
+use crate::{DeleteAccess, DeleteOutcome, StorageError, Stored, object_key};
 
 /// A directory that is a store.
 #[derive(Debug)]
@@ -84,6 +86,36 @@ impl FileStore {
             Some(Ok(_)) => Ok(false),
             Some(Err(error)) => Err(failed(&self.path, &error)),
         }
+    }
+
+    /// Whether this process may unlink files from a sample of the object directories.
+    pub(crate) fn delete_access(&self) -> Result<DeleteAccess, StorageError> {
+        const SAMPLE: usize = 16;
+        let entries = self
+            .root
+            .entries()
+            .map_err(|error| failed(&self.path, &error))?;
+        let mut directories: Vec<PathBuf> = entries
+            .take(SAMPLE)
+            .filter_map(|entry| Some(Path::new(&entry.ok()?.file_name()).join("DEFAULT")))
+            .filter(|directory| self.root.is_dir(directory))
+            .collect();
+        if directories.is_empty() {
+            directories.push(".".into());
+        }
+        let mut access = DeleteAccess::Allowed;
+        for directory in directories {
+            let needed = Access::WRITE_OK | Access::EXEC_OK;
+            let Err(error) = accessat(&self.root, &directory, needed, AtFlags::EACCESS) else {
+                return Ok(DeleteAccess::Allowed);
+            };
+            let reason = format!("{}: {error}", self.path.join(directory).display());
+            access = match error {
+                Errno::ACCESS | Errno::PERM | Errno::ROFS => DeleteAccess::Denied(reason),
+                _ => DeleteAccess::Unverified(reason),
+            };
+        }
+        Ok(access)
     }
 
     /// Delete these objects one after another, for as long as `go_on`.

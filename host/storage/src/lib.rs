@@ -43,6 +43,7 @@ mod contents;
 mod delete;
 #[cfg(test)]
 mod directory_tests;
+mod environment;
 mod error;
 mod file;
 mod folders;
@@ -54,10 +55,12 @@ mod outcome;
 mod pace;
 mod page;
 mod probed;
+mod profile;
 mod s3;
 #[cfg(test)]
 mod service_tests;
 mod store;
+mod transport;
 mod trial;
 mod uri;
 mod walk;
@@ -71,7 +74,7 @@ pub use modules::{MODULE_BYTES, MODULE_PREFIX, ModuleDigest, ModuleError, PutMod
 pub use object_store::client::HttpClient;
 pub use options::{Credentials, StoreOptions};
 pub use outcome::{Composite, DeleteOutcome, Location, StoreReport, StoreTraits, Stored};
-pub use probed::{Found, StoreProbe, Versioning};
+pub use probed::{DeleteAccess, Found, StoreProbe, Versioning};
 pub use store::{Gate, Store};
 pub use trial::TRIAL_IDS;
 pub use uri::{DEFAULT_BUCKET, S3Location, StorageUri};

@@ -50,7 +50,7 @@ pub struct StoreOptions {
     /// The longest link list of a composite that is read, in bytes.
     pub link_list_bytes: u64,
     /// Credentials for an S3 service, for those who embed the store. None
-    /// takes them from `AWS_*` variables, else from the machine's role.
+    /// takes them from `AWS_*` variables, the AWS profile or the machine's role.
     pub credentials: Option<Credentials>,
     /// Carries the requests to an S3 service, for those who embed the store and
     /// reach the service in a way of their own. None makes a client.

@@ -37,3 +37,14 @@ pub struct StoreProbe {
     /// as denied.
     pub object_lock: Found,
 }
+
+/// Whether the current credentials may delete data objects.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum DeleteAccess {
+    /// They may.
+    Allowed,
+    /// They may not, for this reason.
+    Denied(String),
+    /// It could not be established without side effects, for this reason.
+    Unverified(String),
+}

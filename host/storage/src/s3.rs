@@ -1,24 +1,28 @@
 //! A bucket on an S3 service.
 
+mod addressing;
+mod list;
 mod probe;
+mod unordered;
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Mutex, OnceLock};
 use std::time::Duration;
 
 use aedile_clock::{Elapsed, SharedClock, UnixMillis};
 use bytes::{Bytes, BytesMut};
 use futures_util::StreamExt as _;
-use object_store::list::{PaginatedListOptions, PaginatedListStore as _};
 use object_store::path::Path;
 use object_store::{GetOptions, GetRange, ObjectMeta, ObjectStore as _, ObjectStoreExt as _};
 
 use crate::answer::{Refusal, Said, line};
-use crate::clients::Clients;
+use crate::clients::Routes;
 use crate::delete::Verdict;
-use crate::page::Page;
 use crate::wire::{Answer, Record, recorded};
-use crate::{DeleteOutcome, S3Location, StorageError, StoreOptions, Stored, object_key};
+use crate::{
+    DeleteOutcome, S3Location, StorageError, StorageUri, StoreOptions, Stored, object_key,
+};
 
 /// The most keys that the service lists in one answer, and deletes with one
 /// request.
@@ -28,10 +32,21 @@ const PAGE: usize = 1000;
 /// it counts as one without bulk deletes.
 const SMALL_BULK: usize = 100;
 
+/// Consecutive failed bulk deletes after which single deletes are tried, whatever the error.
+const BULK_FAILURES: usize = 3;
+
 /// A bucket, and what was learnt of its service.
 pub(crate) struct S3Store {
     location: S3Location,
-    clients: Clients,
+    routes: Routes,
+    /// Whether the fallback route is the one that reaches the bucket, once that is known.
+    use_fallback: OnceLock<bool>,
+    /// The unread rest of the last listing of a directory bucket.
+    sorted: Mutex<Option<unordered::Sorted>>,
+    /// Bulk deletes that have failed since the last one that worked.
+    bulk_failures: AtomicUsize,
+    /// Whether the latest single delete since then worked.
+    single_works: AtomicBool,
     request_timeout: Duration,
     clock: SharedClock,
     /// The service has no bulk delete.
@@ -52,14 +67,18 @@ impl fmt::Debug for S3Store {
 
 impl S3Store {
     pub(crate) fn open(
+        uri: &StorageUri,
         location: &S3Location,
         options: &StoreOptions,
         clock: SharedClock,
     ) -> Result<Self, StorageError> {
-        let clients = Clients::build(location, options)?;
         Ok(Self {
             location: location.clone(),
-            clients,
+            routes: Routes::build(uri, location, options)?,
+            use_fallback: OnceLock::new(),
+            sorted: Mutex::new(None),
+            bulk_failures: AtomicUsize::new(0),
+            single_works: AtomicBool::new(false),
             request_timeout: options.request_timeout,
             clock,
             without_bulk: AtomicBool::new(false),
@@ -69,7 +88,7 @@ impl S3Store {
     }
 
     pub(crate) fn endpoint(&self) -> &str {
-        &self.clients.endpoint
+        &self.routes.endpoint
     }
 
     pub(crate) fn bucket(&self) -> &str {
@@ -90,18 +109,21 @@ impl S3Store {
 
     /// Delete these objects with one request.
     pub(crate) async fn delete_chunk(&self, ids: &[u64], limit: Duration) -> Vec<(u64, Verdict)> {
+        let all = |verdict: &Verdict| ids.iter().map(|id| (*id, verdict.clone())).collect();
+        let (clients, limit) = match self.clients_within(limit).await {
+            Ok(found) => found,
+            Err(reason) => return all(&retry(reason)),
+        };
         let keys: Vec<String> = ids.iter().map(|id| object_key(*id)).collect();
         let paths: Vec<_> = keys
             .iter()
             .map(|key| Ok(Path::from(key.as_str())))
             .collect();
-        let requests = self
-            .clients
+        let requests = clients
             .bulk
             .delete_stream(futures_util::stream::iter(paths).boxed())
             .collect::<Vec<_>>();
         let (results, record) = recorded(self.clock.timeout(limit, requests)).await;
-        let all = |verdict: &Verdict| ids.iter().map(|id| (*id, verdict.clone())).collect();
         let results = match results {
             Ok(results) => results,
             Err(elapsed) => return all(&retry(elapsed.to_string())),
@@ -109,7 +131,16 @@ impl S3Store {
         self.learn(&record);
         let answer = match &record.answer {
             Some(Answer::Bulk(answer)) => answer,
-            Some(Answer::Refused(refusal)) => return all(&self.chunk_refused(refusal, ids.len())),
+            Some(Answer::Refused(refusal)) => {
+                return match self.chunk_refused(refusal, ids.len()) {
+                    Verdict::Done(DeleteOutcome::Retry(reason))
+                        if !refusal.no_bucket() && !refusal.elsewhere() =>
+                    {
+                        self.chunk_failed(ids, &reason)
+                    }
+                    verdict => all(&verdict),
+                };
+            }
             Some(Answer::Garbled(reason)) => {
                 tracing::warn!(bucket = self.bucket(), %reason, "bulk delete: no usable answer; deleting one by one");
                 return all(&Verdict::Alone);
@@ -123,6 +154,8 @@ impl S3Store {
                 return all(&retry(line(&text)));
             }
         };
+        self.bulk_failures.store(0, Ordering::Relaxed);
+        self.single_works.store(false, Ordering::Relaxed);
         let said = answer.of(keys.iter().map(String::as_str));
         ids.iter()
             .zip(said)
@@ -153,8 +186,12 @@ impl S3Store {
             self.gives_up_bulk(refusal);
             return Verdict::Alone;
         }
-        if refusal.denied() && !refusal.blames_caller() && !refusal.no_bucket() {
-            // One object that must not go can be what the whole was refused for.
+        let rejected = (400..500).contains(&refusal.status)
+            && !matches!(refusal.status, 404 | 408 | 410)
+            && !refusal.throttled()
+            && !refusal.elsewhere();
+        if (rejected || refusal.denied()) && !refusal.blames_caller() && !refusal.no_bucket() {
+            // The cause may be one of the objects, or the form of the request.
             return Verdict::Alone;
         }
         Verdict::Done(match refusal.outcome() {
@@ -164,11 +201,29 @@ impl S3Store {
         })
     }
 
+    /// Handle an error that may be an outage or the service's way of refusing bulk deletes.
+    /// One single delete tells them apart without flooding a service that is down.
+    fn chunk_failed(&self, ids: &[u64], reason: &str) -> Vec<(u64, Verdict)> {
+        let singles = if self.bulk_failures.fetch_add(1, Ordering::Relaxed) < BULK_FAILURES {
+            0
+        } else if self.single_works.load(Ordering::Relaxed) {
+            ids.len()
+        } else {
+            1
+        };
+        let verdicts = std::iter::repeat_n(Verdict::Alone, singles)
+            .chain(std::iter::repeat(retry(reason.to_owned())));
+        ids.iter().copied().zip(verdicts).collect()
+    }
+
     /// Delete one object with a request of its own.
     pub(crate) async fn delete_one(&self, id: u64, limit: Duration) -> DeleteOutcome {
+        let (clients, limit) = match self.clients_within(limit).await {
+            Ok(found) => found,
+            Err(reason) => return DeleteOutcome::Retry(reason),
+        };
         let path = Path::from(object_key(id));
-        let request = self
-            .clients
+        let request = clients
             .single
             .delete_stream(futures_util::stream::iter([Ok(path)]).boxed())
             .collect::<Vec<_>>();
@@ -178,6 +233,8 @@ impl S3Store {
             Err(elapsed) => return DeleteOutcome::Retry(elapsed.to_string()),
         };
         self.learn(&record);
+        let worked = matches!(record.answer, Some(Answer::Success));
+        self.single_works.store(worked, Ordering::Relaxed);
         match record.answer {
             Some(Answer::Success) => DeleteOutcome::Deleted,
             Some(Answer::Refused(refusal)) => refusal.outcome(),
@@ -223,8 +280,9 @@ impl S3Store {
 
     /// What lies at a key.
     pub(crate) async fn head_key(&self, key: &str) -> Result<Option<Stored>, StorageError> {
+        let clients = self.clients().await?;
         let path = Path::from(key);
-        match self.request(self.clients.reader.head(&path)).await {
+        match self.request(clients.reader.head(&path)).await {
             Ok((meta, _)) => Ok(Some(stored(meta))),
             // The answer to HEAD has no body that could say more.
             Err((_, Some(refusal))) if refusal.status == 404 && !refusal.no_bucket() => Ok(None),
@@ -249,10 +307,11 @@ impl S3Store {
         range: GetRange,
         length: u64,
     ) -> Result<Option<(Bytes, u64)>, StorageError> {
+        let clients = self.clients().await?;
         let path = Path::from(key);
         let request = async {
             let options = GetOptions::new().with_range(Some(range));
-            let found = self.clients.reader.get_opts(&path, options).await?;
+            let found = clients.reader.get_opts(&path, options).await?;
             let size = found.meta.size;
             let mut stream = found.into_stream();
             let mut bytes = BytesMut::new();
@@ -281,95 +340,13 @@ impl S3Store {
 
     /// Write a whole object.
     pub(crate) async fn put_key(&self, key: &str, bytes: Bytes) -> Result<(), StorageError> {
+        let clients = self.clients().await?;
         let path = Path::from(key);
-        let request = self.clients.reader.put(&path, bytes.into());
+        let request = clients.reader.put(&path, bytes.into());
         match self.request(request).await {
             Ok(_) => Ok(()),
             Err((error, _)) => Err(error),
         }
-    }
-
-    pub(crate) async fn list(
-        &self,
-        prefix: &str,
-        after: Option<&str>,
-        limit: usize,
-    ) -> Result<Vec<Stored>, StorageError> {
-        let mut found: Vec<Stored> = Vec::new();
-        let mut token = None;
-        while found.len() < limit {
-            let options = PaginatedListOptions {
-                offset: after.map(str::to_owned),
-                max_keys: Some((limit - found.len()).min(PAGE)),
-                page_token: token.take(),
-                ..PaginatedListOptions::default()
-            };
-            let (page, _) = self
-                .page(prefix, options)
-                .await
-                .map_err(|(error, _)| error)?;
-            found.extend(page.objects);
-            token = page.token;
-            if token.is_none() {
-                if page.truncated && found.len() < limit {
-                    let reason = "the service has more keys and does not say how to go on";
-                    return Err(self.unlisted(reason.into()));
-                }
-                break;
-            }
-        }
-        found.truncate(limit);
-        if !found.is_sorted_by(|a, b| a.key <= b.key) {
-            let reason =
-                "the service does not list its keys in order, so a listing cannot be continued";
-            return Err(self.unlisted(reason.into()));
-        }
-        Ok(found)
-    }
-
-    /// Look at the bucket: whether it is empty, and the service's clock in
-    /// milliseconds.
-    pub(crate) async fn check(&self) -> Result<(bool, Option<i64>), StorageError> {
-        let options = PaginatedListOptions {
-            max_keys: Some(1),
-            ..PaginatedListOptions::default()
-        };
-        match self.page("", options).await {
-            Ok((page, date_ms)) => Ok((page.objects.is_empty(), date_ms)),
-            Err((StorageError::Failed { place, reason }, Some(refusal)))
-                if refusal.status == 404 =>
-            {
-                // Some services answer a missing bucket without a body.
-                if refusal.code.is_empty() {
-                    return Err(self.no_bucket());
-                }
-                Err(StorageError::Failed { place, reason })
-            }
-            Err((error, _)) => Err(error),
-        }
-    }
-
-    /// One page of keys, and the service's clock in milliseconds.
-    async fn page(
-        &self,
-        prefix: &str,
-        options: PaginatedListOptions,
-    ) -> Result<(Page, Option<i64>), (StorageError, Option<Refusal>)> {
-        let prefix = (!prefix.is_empty()).then_some(prefix);
-        let request = self.clients.reader.list_paginated(prefix, options);
-        // The library was shown an empty one: see `wire`.
-        let (_, record) = self.request(request).await?;
-        let reason = match record.answer {
-            Some(Answer::Page(page)) => return Ok((page, record.date_ms)),
-            Some(Answer::Garbled(reason)) => reason,
-            _ => "no answer".into(),
-        };
-        Err((self.unlisted(reason), None))
-    }
-
-    fn unlisted(&self, reason: String) -> StorageError {
-        let place = self.place();
-        StorageError::Failed { place, reason }
     }
 
     /// Run a read inside the time of one request. An error comes with the
@@ -435,14 +412,14 @@ impl S3Store {
     fn no_bucket(&self) -> StorageError {
         StorageError::MissingBucket {
             bucket: self.location.bucket.clone(),
-            endpoint: self.clients.endpoint.clone(),
+            endpoint: self.routes.endpoint.clone(),
         }
     }
 
     fn place(&self) -> String {
         format!(
             "bucket `{}` at {}",
-            self.location.bucket, self.clients.endpoint
+            self.location.bucket, self.routes.endpoint
         )
     }
 }

@@ -17,8 +17,8 @@ use crate::pace::Pace;
 use crate::s3::S3Store;
 use crate::uri::Place;
 use crate::{
-    Composite, DeleteOutcome, Location, StorageError, StorageUri, StoreOptions, StoreProbe,
-    StoreReport, StoreTraits, Stored,
+    Composite, DeleteAccess, DeleteOutcome, Location, StorageError, StorageUri, StoreOptions,
+    StoreProbe, StoreReport, StoreTraits, Stored,
 };
 
 /// How long many objects are asked for without one answer.
@@ -80,7 +80,7 @@ impl Store {
         let backend = match uri.place() {
             Place::File(path) => Backend::File(Arc::new(FileStore::open(path)?)),
             Place::S3(location) => {
-                let store = S3Store::open(location, &options, Arc::clone(&clock))?;
+                let store = S3Store::open(uri, location, &options, Arc::clone(&clock))?;
                 Backend::S3(Arc::new(store))
             }
         };
@@ -180,6 +180,26 @@ impl Store {
         match &self.inner.backend {
             Backend::File(_) => None,
             Backend::S3(store) => Some(store.probe().await),
+        }
+    }
+
+    /// Like [`Store::probe`], and also finds out whether data objects may be deleted.
+    ///
+    /// This has no side effects. It deletes only keys that cannot exist, and only from a
+    /// bucket known to be unversioned, where that leaves no delete marker.
+    pub async fn preflight(&self) -> (Option<StoreProbe>, DeleteAccess) {
+        match &self.inner.backend {
+            Backend::File(store) => {
+                let access = on_file(store, FileStore::delete_access).await;
+                (
+                    None,
+                    access.unwrap_or_else(|error| DeleteAccess::Unverified(error.to_string())),
+                )
+            }
+            Backend::S3(store) => {
+                let (probe, access) = store.preflight().await;
+                (Some(probe), access)
+            }
         }
     }
 
@@ -317,6 +337,22 @@ impl Store {
             }
             Backend::S3(store) => store.list(prefix, after, limit).await,
         }
+    }
+
+    /// Up to `limit` keys in the store's own order. Unlike [`Store::list`], this never scans
+    /// a whole S3 Express bucket.
+    ///
+    /// # Errors
+    /// The store's.
+    pub async fn sample(&self, limit: usize) -> Result<Vec<Stored>, StorageError> {
+        let Backend::S3(store) = &self.inner.backend else {
+            return self.list("", None, limit).await;
+        };
+        let mut found = Vec::new();
+        store
+            .scan("", None, limit, |page| found.extend(page))
+            .await?;
+        Ok(found)
     }
 
     /// Whether an object is a composite, and what it links. One short request

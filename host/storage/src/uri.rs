@@ -7,20 +7,37 @@ use std::str::FromStr;
 use url::Url;
 
 use crate::StorageError;
+use crate::environment::Variables;
 
 /// The bucket id of a storage URI that names none, as PicoMQ's default.
 pub const DEFAULT_BUCKET: i16 = -2;
 
 /// The query keys of an S3 location.
-const S3_KEYS: [&str; 3] = ["region", "endpoint", "pathStyle"];
+const S3_KEYS: [&str; 4] = ["region", "endpoint", "pathStyle", "s3Express"];
+
+/// Options that tune PicoMQ's writes and its WAL. They do not affect where objects are.
+const IGNORED_KEYS: [&str; 6] = [
+    "fsync",
+    "batchInterval",
+    "maxBytesInBatch",
+    "maxUnflushedBytes",
+    "maxInflightUploadCount",
+    "readaheadDataSize",
+];
+
+/// The name suffix that AWS reserves for S3 Express directory buckets.
+const EXPRESS_SUFFIX: &str = "--x-s3";
 
 /// Where a store is: `<bucket id>@file://PATH` or
 /// `<bucket id>@s3://bucket?region=…&endpoint=…&pathStyle=true`; the bucket id
-/// may be left out. Credentials are never part of it.
+/// may be left out. Its text never contains credentials.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StorageUri {
     bucket: i16,
     place: Place,
+    /// Whether `s3Express=true` was given.
+    express: bool,
+    variables: Variables,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,7 +55,7 @@ pub struct S3Location {
     pub region: Option<String>,
     /// Where it is served; none is AWS itself.
     pub endpoint: Option<Url>,
-    /// The bucket in the path instead of in the host name.
+    /// Always put the bucket in the path, never in the host name.
     pub path_style: bool,
 }
 
@@ -64,6 +81,26 @@ impl StorageUri {
         }
     }
 
+    /// Add `AWS_*` variables from another source, such as a service's environment file.
+    /// The process environment takes precedence. The values are never displayed.
+    #[must_use]
+    pub fn with_variables(mut self, variables: impl IntoIterator<Item = (String, String)>) -> Self {
+        self.variables = variables.into_iter().collect();
+        self
+    }
+
+    pub(crate) fn variables(&self) -> &Variables {
+        &self.variables
+    }
+
+    /// Whether it names an S3 Express directory bucket.
+    pub(crate) fn is_express(&self) -> bool {
+        self.express
+            || self
+                .s3()
+                .is_some_and(|s3| s3.bucket.ends_with(EXPRESS_SUFFIX))
+    }
+
     pub(crate) fn place(&self) -> &Place {
         &self.place
     }
@@ -74,6 +111,11 @@ impl fmt::Display for StorageUri {
         write!(f, "{}@", self.bucket)?;
         match &self.place {
             Place::File(path) => write!(f, "file://{}", path.display()),
+            Place::S3(location) if self.express => {
+                let location = location.to_string();
+                let separator = if location.contains('?') { '&' } else { '?' };
+                write!(f, "{location}{separator}s3Express=true")
+            }
             Place::S3(location) => location.fmt(f),
         }
     }
@@ -113,14 +155,17 @@ impl FromStr for StorageUri {
             bad("expected `file://PATH` or `s3://bucket?region=…`, after `<bucket id>@` if there is one".into())
         })?;
         let place = match scheme {
-            "file" => file(rest).map(Place::File),
-            "s3" => s3(rest).map(Place::S3),
+            "file" => file(rest).map(|path| (Place::File(path), false)),
+            "s3" => s3(rest).map(|(location, express)| (Place::S3(location), express)),
             "mem" => Err("`mem://` lives inside one PicoMQ process, so no other process can maintain it; use file:// or s3://".into()),
             other => Err(format!("unknown scheme `{other}`; there are file:// and s3://")),
         };
+        let (place, express) = place.map_err(&bad)?;
         Ok(Self {
             bucket,
-            place: place.map_err(&bad)?,
+            place,
+            express,
+            variables: Variables::default(),
         })
     }
 }
@@ -171,7 +216,8 @@ fn file(rest: &str) -> Result<PathBuf, String> {
     Ok(PathBuf::from(path))
 }
 
-fn s3(rest: &str) -> Result<S3Location, String> {
+/// The location, and the value of `s3Express`.
+fn s3(rest: &str) -> Result<(S3Location, bool), String> {
     let (bucket, query) = rest.split_once('?').unwrap_or((rest, ""));
     let bucket = bucket.strip_suffix('/').unwrap_or(bucket);
     if bucket.contains('@') {
@@ -195,6 +241,7 @@ fn s3(rest: &str) -> Result<S3Location, String> {
         endpoint: None,
         path_style: false,
     };
+    let mut express = false;
     let mut seen = Vec::new();
     for (key, value) in pairs(query) {
         if seen.contains(&key) {
@@ -203,19 +250,22 @@ fn s3(rest: &str) -> Result<S3Location, String> {
         match key.as_str() {
             "region" => location.region = (!value.is_empty()).then(|| value.clone()),
             "endpoint" => location.endpoint = Some(endpoint(&value)?),
-            "pathStyle" => {
-                location.path_style = value
-                    .parse()
-                    .map_err(|_| "pathStyle is `true` or `false`".to_owned())?;
-            }
+            "pathStyle" => location.path_style = boolean(&key, &value)?,
+            "s3Express" => express = boolean(&key, &value)?,
             other => return Err(unknown_key(other)),
         }
         seen.push(key);
     }
-    Ok(location)
+    Ok((location, express))
 }
 
-fn endpoint(value: &str) -> Result<Url, String> {
+/// PicoMQ reads anything but `true` as false, so `yes` and `1` are refused as ambiguous.
+fn boolean(key: &str, value: &str) -> Result<bool, String> {
+    let parsed = value.to_ascii_lowercase().parse();
+    parsed.map_err(|_| format!("{key} is `true` or `false`"))
+}
+
+pub(crate) fn endpoint(value: &str) -> Result<Url, String> {
     let mut url = Url::parse(value).map_err(|error| {
         format!("endpoint: {error}; expected https://host[:port] or http://host[:port]")
     })?;
@@ -234,7 +284,9 @@ fn endpoint(value: &str) -> Result<Url, String> {
 }
 
 fn pairs(query: &str) -> impl Iterator<Item = (String, String)> {
-    url::form_urlencoded::parse(query.as_bytes()).into_owned()
+    url::form_urlencoded::parse(query.as_bytes())
+        .into_owned()
+        .filter(|(key, _)| !IGNORED_KEYS.contains(&key.as_str()))
 }
 
 fn unknown_key(key: &str) -> String {
@@ -249,6 +301,7 @@ fn unknown_key(key: &str) -> String {
     }
     let nearest = S3_KEYS
         .into_iter()
+        .chain(IGNORED_KEYS)
         .map(|known| {
             (
                 strsim::damerau_levenshtein(&known.to_lowercase(), &lower.replace(['-', '_'], "")),
@@ -302,6 +355,22 @@ mod tests {
     }
 
     #[test]
+    fn every_picomq_option_is_accepted() {
+        let tuning = "fsync=true&batchInterval=5&maxBytesInBatch=1&maxUnflushedBytes=1\
+                      &maxInflightUploadCount=1&readaheadDataSize=1";
+        for uri in ["file://o", "s3://b"] {
+            assert_eq!(parse(&format!("{uri}?{tuning}")), parse(uri));
+        }
+        assert_eq!(
+            parse("s3://b?pathStyle=TRUE"),
+            parse("s3://b?pathStyle=true")
+        );
+        assert!(parse("s3://b?s3Express=True").is_express());
+        assert!(parse("s3://b--use1-az4--x-s3").is_express());
+        assert!(!parse("s3://b?s3Express=false").is_express());
+    }
+
+    #[test]
     fn the_bucket_id_may_be_left_out() {
         assert_eq!(parse("file://./objects").bucket(), -2);
         assert_eq!(parse("s3://bucket").bucket(), -2);
@@ -315,6 +384,8 @@ mod tests {
             "-2@file://./objects",
             "3@file:///var/lib/o",
             "-2@s3://bucket",
+            "-2@s3://bucket?s3Express=true",
+            "-2@s3://bucket?region=r&s3Express=true",
             "-2@s3://bucket?region=eu-west-1&endpoint=http://127.0.0.1:9000&pathStyle=true",
         ] {
             let uri = parse(text);

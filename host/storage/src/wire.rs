@@ -7,15 +7,12 @@
 //! an empty page of our own making instead.
 
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
 use futures_util::StreamExt as _;
-use object_store::ClientOptions;
 use object_store::client::{
-    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse,
-    HttpResponseBody, HttpService, ReqwestConnector,
+    HttpClient, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpResponseBody, HttpService,
 };
 
 use crate::answer::{BulkAnswer, Refusal, line};
@@ -90,49 +87,12 @@ fn no_answer(text: String, lasting: bool) {
     record(|record| record.answer = Some(Answer::Broken { text, lasting }));
 }
 
-/// Makes the HTTP clients of a store.
+/// An HTTP client that records the responses.
 #[derive(Debug)]
-pub(crate) struct Connector {
-    /// The service is on this machine: no proxy, no certificates.
-    pub(crate) loopback: bool,
-    pub(crate) connect_timeout: Duration,
-    /// What carries the requests instead.
-    pub(crate) given: Option<HttpClient>,
-    /// The bucket is asked without a signature, so that nobody is asked for
-    /// credentials.
+pub(crate) struct Wire {
+    pub(crate) inner: HttpClient,
+    /// Requests to the bucket carry no signature.
     pub(crate) unsigned: bool,
-}
-
-impl HttpConnector for Connector {
-    fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
-        let inner = if let Some(given) = &self.given {
-            given.clone()
-        } else if self.loopback {
-            let client = reqwest::Client::builder()
-                .no_proxy()
-                .http1_only()
-                .tls_certs_only(std::iter::empty())
-                .connect_timeout(self.connect_timeout)
-                .build()
-                .map_err(|source| object_store::Error::Generic {
-                    store: "S3",
-                    source: Box::new(source),
-                })?;
-            HttpClient::new(client)
-        } else {
-            ReqwestConnector::default().connect(options)?
-        };
-        Ok(HttpClient::new(Wire {
-            inner,
-            unsigned: self.unsigned,
-        }))
-    }
-}
-
-#[derive(Debug)]
-struct Wire {
-    inner: HttpClient,
-    unsigned: bool,
 }
 
 /// Whether a request carries a signature, as those to a bucket do. The library sends
@@ -146,10 +106,14 @@ fn is_signed(request: &HttpRequest) -> bool {
 
 impl Wire {
     /// Ask for credentials. What is answered says nothing of a bucket or an object.
-    async fn ask_for_credentials(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+    async fn ask_for_credentials(
+        &self,
+        request: HttpRequest,
+        what: &str,
+    ) -> Result<HttpResponse, HttpError> {
         let host = request.uri().host().unwrap_or_default().to_owned();
         let failed = |why: &str, lasting| {
-            let text = format!("no credentials: {host} was asked for the machine's role: {why}");
+            let text = format!("no credentials: {host} was asked for {what}: {why}");
             no_answer(text, lasting);
         };
         let answer = self.inner.execute(request).await;
@@ -170,7 +134,15 @@ impl Wire {
 impl HttpService for Wire {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         if !self.unsigned && !is_signed(&request) {
-            return self.ask_for_credentials(request).await;
+            return self
+                .ask_for_credentials(request, "the machine's role")
+                .await;
+        }
+        // This one is signed, but its success must not be mistaken for that of a delete.
+        if request.uri().query() == Some("session") {
+            return self
+                .ask_for_credentials(request, "an S3 Express session")
+                .await;
         }
         let query = request.uri().query().unwrap_or_default();
         let bulk = query == "delete";

@@ -4,10 +4,12 @@
 //! MariaDB ([`databases`]), local directories and an S3 service ([`s3`]), an OCI registry
 //! ([`registry`]) and minisign ([`signer`]).
 
+pub mod certificates;
 pub mod cut;
 pub mod databases;
 pub mod leases;
 pub mod logs;
+pub mod moto;
 pub mod privilege;
 pub mod registry;
 pub mod s3;

@@ -32,6 +32,7 @@ mod registry;
 mod storage_cut;
 mod storage_denied;
 mod storage_modules;
+mod storage_moto;
 mod storage_s3;
 mod storage_s3_pace;
 mod storage_s3_probe;

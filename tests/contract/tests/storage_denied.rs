@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::time::Duration;
 
-use aedile_storage::{DeleteOutcome, StoreOptions, object_key};
+use aedile_storage::{DeleteAccess, DeleteOutcome, StoreOptions, object_key};
 use aedile_tests_contract::privilege::without_privilege;
 use aedile_tests_contract::stores::open;
 
@@ -28,6 +28,8 @@ fn what_may_not_be_deleted_is_denied() {
         let store = open(&uri, StoreOptions::default());
 
         set_mode(parent, 0o555);
+        let (_, access) = store.preflight().await;
+        assert!(matches!(access, DeleteAccess::Denied(_)), "{access:?}");
         let gate = || Some(Duration::from_secs(60));
         let (_, outcome) = store.delete(&[1], &gate).await.remove(0);
         let DeleteOutcome::Denied(reason) = &outcome else {

@@ -13,7 +13,7 @@ async fn a_failed_request_is_charged_to_its_own_objects() {
         (500, "InternalError"),
         (500, ""),
         (404, "NoSuchBucket"),
-        (400, "Odd"),
+        (408, "Odd"),
     ] {
         let (server, store) = with(950..1_050).await;
         server.faults().refuse(Kind::Bulk, status, code, 1);

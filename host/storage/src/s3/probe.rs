@@ -15,11 +15,14 @@ use serde::Deserialize;
 use super::S3Store;
 use crate::answer::{Refusal, Said, line, root};
 use crate::wire::{Answer, bounded, recorded};
-use crate::{Found, StoreProbe, Versioning};
+use crate::{DeleteAccess, DeleteOutcome, Found, StoreProbe, Versioning};
 
 /// A key of ours that nobody has: what is deleted to see whether bulk deletes
 /// are known.
 const NOBODYS: &str = "aedile/probe/bulk-delete";
+
+/// PicoMQ's "no object" id. Its key never exists but falls under the same policy as data.
+const UNUSED_ID: u64 = u64::MAX;
 
 /// The longest answer that is read.
 const LIMIT: usize = 64 << 10;
@@ -53,7 +56,7 @@ impl Failure {
 
 impl S3Store {
     pub(crate) async fn probe(&self) -> StoreProbe {
-        let (versioning, object_lock) = tokio::join!(self.versioning(), self.object_lock());
+        let (versioning, object_lock) = self.settings().await;
         // Whoever asks says what was found; the log is not to say it twice.
         if versioning == Versioning::On {
             self.versioned.store(true, Ordering::Relaxed);
@@ -70,6 +73,43 @@ impl S3Store {
             versioning,
             object_lock,
         }
+    }
+
+    pub(crate) async fn preflight(&self) -> (StoreProbe, DeleteAccess) {
+        let (versioning, object_lock) = self.settings().await;
+        let (bulk_delete, access) = if versioning == Versioning::Off {
+            let access = match self.delete_one(UNUSED_ID, self.request_timeout).await {
+                DeleteOutcome::Deleted | DeleteOutcome::Absent => DeleteAccess::Allowed,
+                DeleteOutcome::Denied(reason) => DeleteAccess::Denied(reason),
+                DeleteOutcome::Retry(reason) => DeleteAccess::Unverified(reason),
+                DeleteOutcome::Throttled | DeleteOutcome::NotSent => {
+                    DeleteAccess::Unverified("the service throttled the request".to_owned())
+                }
+            };
+            (self.knows_bulk_deletes().await, access)
+        } else {
+            let reason = "a test could leave a delete marker";
+            (
+                Found::Unknown(reason.to_owned()),
+                DeleteAccess::Unverified(reason.to_owned()),
+            )
+        };
+        (
+            StoreProbe {
+                bulk_delete,
+                versioning,
+                object_lock,
+            },
+            access,
+        )
+    }
+
+    /// Versioning and object lock. Directory buckets support neither.
+    async fn settings(&self) -> (Versioning, Found) {
+        if self.routes.express {
+            return (Versioning::Off, Found::No);
+        }
+        tokio::join!(self.versioning(), self.object_lock())
     }
 
     async fn versioning(&self) -> Versioning {
@@ -102,6 +142,8 @@ impl S3Store {
         // A service that does not know the question may list its keys instead.
         match root(&body) {
             Some(root) if root == document => {}
+            // Moto names the root element after the operation.
+            Some(root) if root == "GetBucketVersioningResponse" && setting == "versioning" => {}
             root => {
                 let root = root.unwrap_or_else(|| "something else".into());
                 return Err(Failure::Other(format!(
@@ -113,10 +155,13 @@ impl S3Store {
     }
 
     async fn body_of(&self, setting: &str) -> Result<Vec<u8>, Failure> {
+        let clients = self
+            .clients()
+            .await
+            .map_err(|error| Failure::Other(error.to_string()))?;
         let question = async {
             let options = SignedUrlOptions::new().with_query([(setting, "")]);
-            let url = self
-                .clients
+            let url = clients
                 .reader
                 .signed_url_opts(Method::GET, &Path::default(), SIGNED_FOR, &options)
                 .await
@@ -127,7 +172,7 @@ impl S3Store {
                 .parse()
                 .map_err(|_| "its address is no URI".to_owned())?;
             let response = self
-                .clients
+                .routes
                 .plain
                 .execute(request)
                 .await
@@ -146,9 +191,12 @@ impl S3Store {
     }
 
     async fn knows_bulk_deletes(&self) -> Found {
+        let clients = match self.clients().await {
+            Ok(clients) => clients,
+            Err(error) => return Found::Unknown(error.to_string()),
+        };
         let path = Path::from(NOBODYS);
-        let request = self
-            .clients
+        let request = clients
             .bulk
             .delete_stream(futures_util::stream::iter([Ok(path)]).boxed())
             .collect::<Vec<_>>();

@@ -1,6 +1,7 @@
 //! An S3 service in memory and in a test's own time: what is sent, when, and what
 //! each answer means. Over a real wire: the suites in `tests/contract`.
 
+mod compatibility;
 mod deletes;
 mod modules;
 mod reads;
@@ -18,7 +19,7 @@ use object_store::client::{
     HttpClient, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpResponseBody, HttpService,
 };
 
-use crate::{Credentials, DeleteOutcome, Store, StoreOptions, object_key};
+use crate::{Credentials, DeleteOutcome, StorageUri, Store, StoreOptions, object_key};
 
 /// How long the service takes for a request.
 const TAKES: Duration = Duration::from_millis(10);
@@ -30,6 +31,8 @@ const NEVER: u16 = 0;
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Asked {
     method: Method,
+    /// Host and path.
+    address: String,
     key: String,
     query: String,
     range: String,
@@ -138,6 +141,7 @@ impl HttpService for Wire {
             *on_their_way += 1;
             Asked {
                 method: request.method,
+                address: format!("{}{path}", request.uri.host().unwrap()),
                 key: path.strip_prefix("/b/").unwrap_or_default().to_owned(),
                 query: request.uri.query().unwrap_or_default().to_owned(),
                 range: range.map_or("", |range| range.to_str().unwrap()).to_owned(),
@@ -180,6 +184,20 @@ struct Place {
 }
 
 impl Place {
+    /// The same service under another URI. No request leaves the process.
+    fn at(self, uri: &str) -> Self {
+        let keys = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"]
+            .map(|name| (name.to_owned(), "dummy".to_owned()));
+        let uri = uri.parse::<StorageUri>().unwrap().with_variables(keys);
+        let options = StoreOptions {
+            http: Some(HttpClient::new(Wire(self.service.clone()))),
+            read_retries: 0,
+            ..StoreOptions::default()
+        };
+        let store = Store::open(&uri, options, Arc::new(self.service.clock.clone())).unwrap();
+        Self { store, ..self }
+    }
+
     fn new(answer: impl Fn(&Asked) -> Option<Says> + Send + Sync + 'static) -> Self {
         Self::with(StoreOptions::default(), answer)
     }

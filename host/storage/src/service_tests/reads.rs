@@ -50,7 +50,7 @@ pub(super) fn serve(
 }
 
 /// What a query says under a name.
-fn field(query: &str, name: &str) -> Option<String> {
+pub(super) fn field(query: &str, name: &str) -> Option<String> {
     let fields = url::form_urlencoded::parse(query.as_bytes());
     let mut found = fields.filter(|(of, _)| of == name);
     found.next().map(|(_, value)| value.into_owned())
@@ -276,7 +276,7 @@ async fn a_listing_goes_on_from_page_to_page() {
     assert_eq!(few.len(), expected);
 }
 
-fn entry(key: &str) -> String {
+pub(super) fn entry(key: &str) -> String {
     format!(
         "<Contents><Key>{key}</Key><LastModified>2026-10-21T07:28:00.000Z</LastModified>\
          <Size>1</Size></Contents>"

@@ -13,6 +13,7 @@ use tempfile::TempDir;
 
 use super::binaries::{self, User};
 use super::{DatabaseError, Kind};
+use crate::certificates::Certificates;
 
 /// How long a start may take.
 const START: Duration = Duration::from_secs(60);
@@ -245,6 +246,21 @@ impl Cluster {
         kill(Pid::from_raw(pid), Signal::SIGQUIT).map_err(std::io::Error::from)?;
         self.stop();
         Ok(())
+    }
+
+    /// Restart PostgreSQL with TLS.
+    ///
+    /// # Errors
+    /// The server does not accept the certificates.
+    pub async fn enable_tls(&mut self, certificates: &Certificates) -> Result<(), DatabaseError> {
+        self.stop();
+        let data = self.directory.path().join("data");
+        for file in ["server.crt", "server.key"] {
+            std::fs::copy(certificates.path(file), data.join(file))?;
+            std::os::unix::fs::chown(data.join(file), self.user.map(|user| user.uid), None)?;
+        }
+        std::fs::write(data.join("postgresql.auto.conf"), "ssl = on\n")?;
+        self.restart().await
     }
 
     /// Have PostgreSQL log every statement, before it is carried out.

@@ -1,0 +1,162 @@
+//! The AWS shared `config` and `credentials` files.
+
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use crate::StorageError;
+use crate::environment::{KEY_ID, SECRET, TOKEN, Variables};
+
+/// The supported profile keys and their equivalent variables.
+const KEYS: [(&str, &str); 6] = [
+    ("aws_access_key_id", KEY_ID),
+    ("aws_secret_access_key", SECRET),
+    ("aws_session_token", TOKEN),
+    ("region", "AWS_REGION"),
+    ("endpoint_url", "AWS_ENDPOINT_URL"),
+    ("ca_bundle", "AWS_CA_BUNDLE"),
+];
+
+/// Credential sources that need the AWS SDK.
+const UNSUPPORTED: [&str; 4] = [
+    "role_arn",
+    "credential_process",
+    "sso_session",
+    "sso_start_url",
+];
+
+/// The selected profile as variables. Without `AWS_PROFILE`, the default profile applies
+/// only if it supplies the credentials, so it cannot redirect a store configured elsewhere.
+pub(crate) fn load(variables: &Variables, home: Option<&Path>) -> Result<Variables, StorageError> {
+    let selected = variables.get("AWS_PROFILE");
+    let has_identity = variables.get(KEY_ID).is_some()
+        || variables.get("AWS_WEB_IDENTITY_TOKEN_FILE").is_some()
+        || variables.is_true("AWS_SKIP_SIGNATURE");
+    if has_identity && selected.is_none() {
+        return Ok(Variables::default());
+    }
+    let name = selected.unwrap_or("default");
+    let mut profile = BTreeMap::new();
+    for (variable, file) in [
+        ("AWS_CONFIG_FILE", "config"),
+        ("AWS_SHARED_CREDENTIALS_FILE", "credentials"),
+    ] {
+        let default = home.map(|home| home.join(".aws").join(file));
+        let Some(path) = variables.get(variable).map(PathBuf::from).or(default) else {
+            continue;
+        };
+        match std::fs::read_to_string(&path) {
+            Ok(text) => profile.extend(section(&text, name)),
+            Err(error) if error.kind() == ErrorKind::NotFound => {}
+            Err(error) => tracing::warn!("{} cannot be read: {error}", path.display()),
+        }
+    }
+    let unsupported = UNSUPPORTED
+        .into_iter()
+        .find(|key| profile.contains_key(*key));
+    let invalid = |reason| StorageError::BadOption {
+        option: "AWS_PROFILE",
+        reason,
+    };
+    if has_identity {
+        profile.retain(|key, _| !key.starts_with("aws_"));
+    } else if selected.is_none() {
+        if unsupported.is_some() || !profile.contains_key("aws_access_key_id") {
+            profile.clear();
+        }
+    } else if profile.is_empty() {
+        return Err(invalid(format!(
+            "profile `{name}` is not in the shared credentials or config file"
+        )));
+    } else if let Some(key) = unsupported {
+        return Err(invalid(format!(
+            "profile `{name}` uses `{key}`, which is not supported; set {KEY_ID} and {SECRET}, \
+             or unset AWS_PROFILE to use the machine's role"
+        )));
+    }
+    Ok(KEYS
+        .into_iter()
+        .filter_map(|(key, variable)| Some((variable, profile.remove(key)?)))
+        .collect())
+}
+
+/// The top-level keys of `[NAME]` or `[profile NAME]`. AWS extends INI with nested settings:
+/// lines indented further than the preceding key. Those are skipped.
+fn section(text: &str, name: &str) -> Vec<(String, String)> {
+    let mut pairs = Vec::new();
+    let mut inside = false;
+    let mut key_indent = usize::MAX;
+    for line in text.trim_start_matches('\u{feff}').lines() {
+        let indent = line.len() - line.trim_start().len();
+        let line = without_comment(line).trim();
+        if let Some((header, _)) = line.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
+            inside = header.trim().trim_start_matches("profile ").trim() == name;
+            key_indent = usize::MAX;
+        } else if inside
+            && indent <= key_indent
+            && let Some((key, value)) = line.split_once('=')
+        {
+            key_indent = indent;
+            pairs.push((key.trim().to_ascii_lowercase(), value.trim().to_owned()));
+        }
+    }
+    pairs
+}
+
+/// A comment starts with `#` or `;` at the start of a line or after whitespace.
+fn without_comment(line: &str) -> &str {
+    line.match_indices(['#', ';'])
+        .map(|(at, _)| &line[..at])
+        .find(|before| before.is_empty() || before.ends_with([' ', '\t']))
+        .unwrap_or(line)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const CONFIG: &str = "[default]\nregion = r0\n[profile prod] # live\nregion = r1 ; ours\n\
+        sts =\n  endpoint_url = nested\n[profile sso]\nsso_session = x\n";
+    const CREDENTIALS: &str = "\u{feff}[default]\r\naws_access_key_id=d\r\n\
+        [prod]\r\n  AWS_ACCESS_KEY_ID = p\r\n  aws_secret_access_key = a#b=\r\n#region = no\r\n";
+
+    fn loaded(variables: &[(&str, &str)]) -> Result<Variables, StorageError> {
+        let home = tempfile::tempdir().unwrap();
+        std::fs::create_dir(home.path().join(".aws")).unwrap();
+        std::fs::write(home.path().join(".aws/config"), CONFIG).unwrap();
+        std::fs::write(home.path().join(".aws/credentials"), CREDENTIALS).unwrap();
+        load(&variables.iter().copied().collect(), Some(home.path()))
+    }
+
+    #[test]
+    fn a_profile_supplies_what_the_environment_lacks() {
+        let prod = ("AWS_PROFILE", "prod");
+        for (given, expected) in [
+            (vec![], vec![(KEY_ID, "d"), ("AWS_REGION", "r0")]),
+            (
+                vec![prod],
+                vec![(KEY_ID, "p"), (SECRET, "a#b="), ("AWS_REGION", "r1")],
+            ),
+            (
+                vec![prod, ("AWS_WEB_IDENTITY_TOKEN_FILE", "t")],
+                vec![("AWS_REGION", "r1")],
+            ),
+            (vec![(KEY_ID, "e")], vec![]),
+            (vec![("AWS_SHARED_CREDENTIALS_FILE", "/nowhere")], vec![]),
+        ] {
+            assert_eq!(
+                loaded(&given).unwrap(),
+                Variables::from_iter(expected),
+                "{given:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn an_unusable_profile_does_not_fall_back_to_another_identity() {
+        for (name, reason) in [("prdo", "is not in"), ("sso", "`sso_session`")] {
+            let error = loaded(&[("AWS_PROFILE", name)]).unwrap_err().to_string();
+            assert!(error.contains(reason), "{error}");
+        }
+    }
+}
