@@ -27,7 +27,7 @@ pub(crate) fn register(secret: &str) {
     }
 }
 
-/// Remember the password in a URL, as written and as meant.
+/// Remember the password in a URL or a `key=value` string, as written and as meant.
 pub(crate) fn register_url(text: &str) {
     // Not by a URL parser alone: what it refuses may hold a password too.
     if let Some((_, rest)) = text.split_once("://")
@@ -38,6 +38,7 @@ pub(crate) fn register_url(text: &str) {
         let decoded = percent_decoded(password);
         register(&decoded);
     }
+    aedile_sql::passwords(text).for_each(|password| register(&password));
     let query = text.split_once('?').map_or("", |(_, query)| query);
     for (key, value) in url::form_urlencoded::parse(query.as_bytes()) {
         if secret(&key) {
@@ -46,12 +47,31 @@ pub(crate) fn register_url(text: &str) {
     }
 }
 
+/// Remember the value of a variable if it is a credential.
+pub(crate) fn register_variable(name: &str, value: &str) {
+    match name {
+        "AWS_SECRET_ACCESS_KEY" | "AWS_SESSION_TOKEN" | "PGPASSWORD" => register(value),
+        "AWS_PROXY_URL" => register_url(value),
+        _ => {}
+    }
+}
+
+/// Print a command-line error. It quotes unexpected arguments, which include the password
+/// when a connection string lacks its shell quotes.
+pub(crate) fn print_usage_error(error: &clap::Error) -> io::Result<()> {
+    for argument in std::env::args_os() {
+        register_url(&argument.to_string_lossy());
+    }
+    match mask(&error.to_string()) {
+        Cow::Owned(masked) if error.use_stderr() => io::stderr().write_all(masked.as_bytes()),
+        _ => error.print(),
+    }
+}
+
 /// Remember the credentials that the environment holds.
 pub(crate) fn register_environment() {
-    for name in ["AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN", "PGPASSWORD"] {
-        if let Ok(secret) = std::env::var(name) {
-            register(&secret);
-        }
+    for (name, value) in std::env::vars_os() {
+        register_variable(&name.to_string_lossy(), &value.to_string_lossy());
     }
     // Headers as `name=value`, with commas between them.
     for name in [

@@ -1,94 +1,16 @@
-//! The forms of a database URL.
+//! Database URLs, with this crate's errors.
 
-use std::path::PathBuf;
+pub(crate) use aedile_sql::mask;
+use aedile_sql::{DatabaseUrl, UrlError};
 
 use crate::LeaseError;
 
-/// Where the lease's row is.
-#[derive(Clone)]
-pub(crate) enum Database {
-    /// A SQLite file.
-    Sqlite(PathBuf),
-    /// A PostgreSQL URL.
-    Postgres(String),
-    /// A MariaDB or MySQL URL.
-    Mariadb(String),
-}
-
-impl Database {
-    pub(crate) fn parse(url: &str) -> Result<Self, LeaseError> {
-        let wrong = |reason| LeaseError::Url {
-            url: mask(url),
-            reason,
-        };
-        if let Some(rest) = url.strip_prefix("sqlite:") {
-            let path = rest.strip_prefix("//").unwrap_or(rest);
-            if path == ":memory:" || path.starts_with("file::memory:") {
-                return Err(wrong(
-                    "a database in memory cannot be shared between nodes; give a file",
-                ));
-            }
-            if path.is_empty() {
-                return Err(wrong("the path is missing: sqlite:PATH"));
-            }
-            if path.contains('?') {
-                return Err(wrong("no options are taken after the path"));
-            }
-            return Ok(Self::Sqlite(PathBuf::from(path)));
-        }
-        if url.starts_with("postgres://") || url.starts_with("postgresql://") {
-            return Ok(Self::Postgres(url.to_owned()));
-        }
-        if url.starts_with("mariadb://") || url.starts_with("mysql://") {
-            return Ok(Self::Mariadb(url.to_owned()));
-        }
-        Err(wrong(
-            "expected sqlite:PATH or postgres://user@host:port/database, or mariadb://… \
-             or mysql://…",
-        ))
-    }
-}
-
-/// The URL with every password in it blotted out. An `@` in the query may end a
-/// password that was not encoded: then none of the query is shown.
-pub(crate) fn mask(url: &str) -> String {
-    if url.starts_with("sqlite:") {
-        return url.to_owned();
-    }
-    let (rest, query) = match url.split_once('?') {
-        Some((rest, query)) => (rest, Some(query)),
-        None => (url, None),
-    };
-    let spilt = query.is_some_and(|query| query.contains('@'));
-    let (scheme, rest) = rest.split_at(rest.find("://").map_or(0, |at| at + 3));
-    let login = rest.rfind('@').or(spilt.then_some(rest.len()));
-    let (login, host) = rest.split_at(login.unwrap_or(0));
-    let mut shown = scheme.to_owned();
-    match login.split_once(':') {
-        Some((user, _)) => {
-            shown.push_str(user);
-            shown.push_str(":***");
-        }
-        None => shown.push_str(login),
-    }
-    shown.push_str(host);
-    if spilt {
-        shown.push_str("?***");
-        return shown;
-    }
-    let mut mark = '?';
-    for pair in query.into_iter().flat_map(|query| query.split('&')) {
-        shown.push(mark);
-        mark = '&';
-        match pair.split_once('=') {
-            Some((key, _)) if key.to_ascii_lowercase().contains("pass") => {
-                shown.push_str(key);
-                shown.push_str("=***");
-            }
-            _ => shown.push_str(pair),
-        }
-    }
-    shown
+pub(crate) fn parse(text: &str) -> Result<DatabaseUrl, LeaseError> {
+    let url = mask(text);
+    text.parse().map_err(|error| match error {
+        UrlError::Form(reason) => LeaseError::Url { url, reason },
+        UrlError::Driver(source) => LeaseError::Driver { url, source },
+    })
 }
 
 #[cfg(test)]
@@ -103,20 +25,8 @@ mod tests {
             ("sqlite:a?mode=ro", "no options"),
             ("http://h/db", "expected"),
         ] {
-            let text = Database::parse(url).err().expect(url).to_string();
+            let text = parse(url).expect_err(url).to_string();
             assert!(text.contains(reason), "{url}: {text}");
         }
-    }
-
-    #[test]
-    fn passwords_are_blotted_out() {
-        assert_eq!(
-            mask("postgres://u:s@cr:et@h:1/db?sslpassword=x&a=b"),
-            "postgres://u:***@h:1/db?sslpassword=***&a=b"
-        );
-        assert_eq!(mask("sqlite:a@b.db"), "sqlite:a@b.db");
-        assert_eq!(mask("postgres://u@h:1/db"), "postgres://u@h:1/db");
-        assert_eq!(mask("postgres://u:a?secret@h"), "postgres://u:***?***");
-        assert_eq!(mask("postgres://u:a@b?secret@h"), "postgres://u:***@b?***");
     }
 }

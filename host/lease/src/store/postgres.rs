@@ -6,8 +6,10 @@
 //! stays for strangers. So a request is one message of plain statements: it
 //! brings its own settings, is one transaction, and takes one round trip.
 
-use std::str::FromStr as _;
+use std::sync::Arc;
 
+use aedile_clock::{SharedClock, SystemClock};
+use aedile_sql::PostgresUrl;
 use async_trait::async_trait;
 use sqlx::postgres::{PgConnectOptions, PgListener, PgPoolOptions, PgRow};
 use sqlx::{Acquire as _, AssertSqlSafe, ConnectOptions as _, Connection as _, Row as _};
@@ -35,7 +37,7 @@ const DIALECT: Dialect = Dialect {
 
 /// A PostgreSQL server.
 pub(super) struct Postgres {
-    options: PgConnectOptions,
+    url: PostgresUrl,
     lease: Lease,
 }
 
@@ -48,30 +50,40 @@ struct PostgresSession {
 }
 
 impl Postgres {
-    pub(super) fn new(url: &str, lease: Lease) -> Result<Self, sqlx::Error> {
-        let mut options = PgConnectOptions::from_str(url)?
+    pub(super) fn new(url: PostgresUrl, lease: Lease) -> Self {
+        Self { url, lease }
+    }
+
+    /// The options for the current primary.
+    async fn options(&self) -> Result<PgConnectOptions, sqlx::Error> {
+        let clock: SharedClock = Arc::new(SystemClock);
+        let options = self
+            .url
+            .locate(&clock, self.lease.timeout / 2)
+            .await?
             .disable_statement_logging()
             // A pooler may refuse it, and nothing here is a float.
             .extra_float_digits(None);
-        if !url.contains("application_name") {
-            options = options.application_name("aedile lease");
-        }
-        Ok(Self { options, lease })
+        Ok(match options.get_application_name() {
+            Some(_) => options,
+            None => options.application_name("aedile lease"),
+        })
     }
 
     /// A connection that can listen. It comes from a pool of one, which tries
     /// again for a while and then forgets why: the reason is asked for apart.
     async fn listener(&self) -> Result<PgListener, StoreError> {
+        let options = self.options().await.map_err(classify)?;
         let pool = PgPoolOptions::new()
             .max_connections(1)
             .acquire_timeout(self.lease.timeout / 2)
             .idle_timeout(None)
             .max_lifetime(None)
             .test_before_acquire(false)
-            .connect_lazy_with(self.options.clone());
+            .connect_lazy_with(options.clone());
         match PgListener::connect_with(&pool).await {
             Ok(listener) => Ok(listener),
-            Err(sqlx::Error::PoolTimedOut) => match self.options.connect().await {
+            Err(sqlx::Error::PoolTimedOut) => match options.connect().await {
                 Ok(connection) => {
                     connection.close().await.map_err(classify)?;
                     Err(StoreError::Lost("connecting took too long".to_owned()))

@@ -29,6 +29,11 @@ const BUSY_AGAIN: Duration = Duration::from_millis(10);
 
 type OptionsOf<D> = <<D as Database>::Connection as Connection>::Options;
 
+/// Produces the options for each new connection, for the given kind of session.
+type Locator<D> = Box<dyn Fn(Session) -> Located<D> + Send + Sync>;
+
+type Located<D> = Pin<Box<dyn Future<Output = Result<OptionsOf<D>, sqlx::Error>> + Send>>;
+
 /// What is said on a new connection before anything else.
 type Greeting<D> =
     Box<dyn for<'c> Fn(&'c mut <D as Database>::Connection) -> Greeted<'c> + Send + Sync + 'static>;
@@ -59,9 +64,7 @@ impl From<TakesNoWrites> for sqlx::Error {
 }
 
 /// How to do with sessions that are shared.
-pub(super) struct Sharing<D: Database> {
-    /// How to connect: without settings of a session.
-    pub(super) options: OptionsOf<D>,
+pub(super) struct Sharing {
     /// The settings that each message begins with instead.
     pub(super) settings: String,
     /// What to tell when the first is met.
@@ -70,9 +73,9 @@ pub(super) struct Sharing<D: Database> {
 
 /// The connections.
 pub(super) struct Connections<D: Database> {
-    options: OptionsOf<D>,
+    locator: Locator<D>,
     greeting: Option<Greeting<D>>,
-    sharing: Option<Sharing<D>>,
+    sharing: Option<Sharing>,
     /// Whether a shared session was met. What suits one suits any other too.
     shared: AtomicBool,
     idle: Mutex<Vec<D::Connection>>,
@@ -104,8 +107,19 @@ impl<D: Database> Connections<D> {
         limit: Duration,
         url: &str,
     ) -> Self {
+        let fixed = move |_| -> Located<D> { Box::pin(std::future::ready(Ok(options.clone()))) };
+        Self::locating(Box::new(fixed), clock, limit, url)
+    }
+
+    /// Connections to a server whose address may change.
+    pub(super) fn locating(
+        locator: Locator<D>,
+        clock: &SharedClock,
+        limit: Duration,
+        url: &str,
+    ) -> Self {
         Self {
-            options,
+            locator,
             greeting: None,
             sharing: None,
             shared: AtomicBool::new(false),
@@ -128,7 +142,7 @@ impl<D: Database> Connections<D> {
     }
 
     /// Do with shared sessions too.
-    pub(super) fn sharing(mut self, sharing: Sharing<D>) -> Self {
+    pub(super) fn sharing(mut self, sharing: Sharing) -> Self {
         self.sharing = Some(sharing);
         self
     }
@@ -139,7 +153,7 @@ impl<D: Database> Connections<D> {
         self.shared().map(|sharing| sharing.settings.as_str())
     }
 
-    fn shared(&self) -> Option<&Sharing<D>> {
+    fn shared(&self) -> Option<&Sharing> {
         let sharing = self.sharing.as_ref();
         sharing.filter(|_| self.shared.load(Ordering::Acquire))
     }
@@ -190,10 +204,12 @@ impl<D: Database> Connections<D> {
         let mut busy = None;
         let connect = async {
             loop {
-                if let Some(sharing) = self.shared() {
-                    break D::Connection::connect_with(&sharing.options).await;
+                if self.shared().is_some() {
+                    let options = (self.locator)(Session::Shared).await?;
+                    break D::Connection::connect_with(&options).await;
                 }
-                match D::Connection::connect_with(&self.options).await {
+                let options = (self.locator)(Session::Own).await?;
+                match D::Connection::connect_with(&options).await {
                     Err(sqlx::Error::Database(error)) if super::fault::is_busy(&*error) => {
                         busy = Some(error);
                         self.clock.sleep(BUSY_AGAIN).await;
@@ -230,7 +246,7 @@ impl<D: Database> Connections<D> {
         }
     }
 
-    fn no_connection(&self, error: sqlx::Error) -> LogError {
+    pub(super) fn no_connection(&self, error: sqlx::Error) -> LogError {
         match error {
             // The database's words, without the driver's frame.
             sqlx::Error::Database(error) => super::fault::judge_connect(&*error, &self.url),

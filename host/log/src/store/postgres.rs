@@ -1,13 +1,13 @@
 //! PostgreSQL.
 
 use std::fmt::Write as _;
-use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_clock::SharedClock;
+use aedile_sql::PostgresUrl;
 use async_trait::async_trait;
-use sqlx::postgres::{PgConnectOptions, PgConnection, PgQueryResult, PgRow};
+use sqlx::postgres::{PgConnection, PgQueryResult, PgRow};
 use sqlx::{AssertSqlSafe, Executor as _, Row as _};
 
 use super::common::{Client, Dialect, rows_of, sent};
@@ -66,25 +66,25 @@ impl Postgres {
                 (", READ ONLY", None)
             }
         };
-        let shared = PgConnectOptions::from_str(&url.expose())
-            .map_err(|error| LogError::Url {
-                url: shown.clone(),
-                reason: error.to_string(),
-            })?
-            .application_name("aedile")
-            // A pooler may refuse it, and nothing here is a float.
-            .extra_float_digits(None);
-        let own = shared.clone().options(settings);
-        let connections =
-            Connections::<sqlx::Postgres>::new(own, clock, options.connect_timeout, &shown);
+        let server = url.postgres()?;
+        let connections = connections(
+            server.clone(),
+            settings,
+            clock,
+            options.connect_timeout,
+            &shown,
+        );
+        let located = server
+            .locate(clock, options.connect_timeout / 2)
+            .await
+            .map_err(|error| connections.no_connection(error))?;
         // What the URL sets, such as another schema, is not to be lost on the way.
-        let connections = if shared.get_options().is_some() {
+        let connections = if located.get_options().is_some() {
             connections.greeting(move |connection| Box::pin(own_session(connection, access)))
         } else {
             connections
                 .greeting(move |connection| Box::pin(session(connection, access)))
                 .sharing(Sharing {
-                    options: shared,
                     settings: format!(
                         "SET TRANSACTION ISOLATION LEVEL READ COMMITTED{read_only}; \
                          SET LOCAL statement_timeout = {longest}; \
@@ -104,6 +104,38 @@ impl Postgres {
             append_timeout: options.statement_timeout,
         })
     }
+}
+
+/// Connections to whichever host is the primary at the time. `settings` apply to sessions
+/// that are not shared through a pooler.
+fn connections(
+    server: PostgresUrl,
+    settings: Vec<(&'static str, String)>,
+    clock: &SharedClock,
+    limit: Duration,
+    shown: &str,
+) -> Connections<sqlx::Postgres> {
+    let captured = (server, settings, clock.clone());
+    Connections::locating(
+        Box::new(move |session| {
+            let (server, settings, clock) = captured.clone();
+            Box::pin(async move {
+                let options = server
+                    .locate(&clock, limit / 2)
+                    .await?
+                    .application_name("aedile")
+                    // A pooler may refuse it, and nothing here is a float.
+                    .extra_float_digits(None);
+                Ok(match session {
+                    Session::Own => options.options(settings),
+                    Session::Shared => options,
+                })
+            })
+        }),
+        clock,
+        limit,
+        shown,
+    )
 }
 
 /// Whose session this is: some poolers take settings and drop them.

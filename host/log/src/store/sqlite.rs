@@ -45,6 +45,8 @@ struct Mark {
 
 impl Mark {
     fn of(path: &Path) -> io::Result<Self> {
+        // SQLite keeps its WAL next to a symlink's target, not next to the link.
+        let path = &std::fs::canonicalize(path)?;
         let file = std::fs::metadata(path)?;
         Ok(Self {
             bytes: file.len(),

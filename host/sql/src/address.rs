@@ -1,0 +1,107 @@
+//! The accepted forms of a database address.
+
+use std::fmt;
+use std::path::PathBuf;
+use std::str::FromStr;
+
+use sqlx::mysql::MySqlConnectOptions;
+
+use crate::{PostgresUrl, dsn, mask};
+
+/// A parsed database address. `Display` and `Debug` hide its password.
+#[derive(Clone)]
+pub enum DatabaseUrl {
+    /// A SQLite file.
+    Sqlite(PathBuf),
+    /// One or more PostgreSQL servers.
+    Postgres(PostgresUrl),
+    /// The URL of a MariaDB or MySQL server.
+    Mariadb(String),
+}
+
+/// Why an address is invalid. It never contains a password.
+#[derive(Debug, thiserror::Error)]
+pub enum UrlError {
+    /// It has none of the accepted forms.
+    #[error("{0}")]
+    Form(&'static str),
+    /// The driver rejects part of it.
+    #[error(transparent)]
+    Driver(#[from] sqlx::Error),
+}
+
+impl DatabaseUrl {
+    /// The address as a URL, including its password.
+    pub fn expose(&self) -> String {
+        match self {
+            // Parsing drops two slashes after the scheme.
+            Self::Sqlite(path) if path.as_os_str().as_encoded_bytes().starts_with(b"//") => {
+                format!("sqlite://{}", path.display())
+            }
+            Self::Sqlite(path) => format!("sqlite:{}", path.display()),
+            Self::Postgres(url) => url.0.text.clone(),
+            Self::Mariadb(url) => url.clone(),
+        }
+    }
+}
+
+impl FromStr for DatabaseUrl {
+    type Err = UrlError;
+
+    fn from_str(text: &str) -> Result<Self, UrlError> {
+        if let Some(rest) = text.strip_prefix("sqlite:") {
+            return sqlite(rest.strip_prefix("//").unwrap_or(rest));
+        }
+        if dsn::is_dsn(text) {
+            return dsn::to_url(text).map_err(UrlError::Form)?.parse();
+        }
+        let parsed = match text.split_once("://") {
+            Some(("postgres" | "postgresql", _)) => PostgresUrl::parse(text).map(Self::Postgres),
+            Some(("mysql" | "mariadb", _)) => mariadb(text),
+            _ => Err(UrlError::Form(
+                "expected sqlite:PATH or postgres://user@host:port/database, or mariadb://… or mysql://…",
+            )),
+        };
+        parsed.map_err(|error| match error {
+            // The driver quotes the value that it rejects.
+            UrlError::Driver(_) if mask::has_stray_secret(text) => UrlError::Form(
+                "if the password holds a `?`, `/` or `@`, write %3F, %2F or %40; separate parameters with `&`",
+            ),
+            other => other,
+        })
+    }
+}
+
+fn sqlite(path: &str) -> Result<DatabaseUrl, UrlError> {
+    let reason = if path == ":memory:" || path.starts_with("file::memory:") {
+        "a database in memory cannot be shared between nodes; give a file"
+    } else if path.is_empty() {
+        "the path is missing: sqlite:PATH"
+    } else if path.contains('?') {
+        "no options are taken after the path"
+    } else {
+        return Ok(DatabaseUrl::Sqlite(path.into()));
+    };
+    Err(UrlError::Form(reason))
+}
+
+fn mariadb(url: &str) -> Result<DatabaseUrl, UrlError> {
+    match MySqlConnectOptions::from_str(url)?.get_database() {
+        Some(_) => Ok(DatabaseUrl::Mariadb(url.to_owned())),
+        None => Err(UrlError::Form(
+            "the database is missing: mariadb://user@host:port/database",
+        )),
+    }
+}
+
+impl fmt::Display for DatabaseUrl {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&mask(&self.expose()))
+    }
+}
+
+impl fmt::Debug for DatabaseUrl {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}

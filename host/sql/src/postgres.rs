@@ -1,0 +1,183 @@
+//! PostgreSQL URLs, including the libpq features that the driver lacks.
+
+use std::fmt;
+use std::sync::{Arc, OnceLock};
+
+use sqlx::postgres::PgConnectOptions;
+use url::form_urlencoded;
+
+use crate::{UrlError, mask, parameters, tls};
+
+/// A parsed PostgreSQL URL. Clones share the choice of schema.
+#[derive(Clone)]
+pub struct PostgresUrl(pub(crate) Arc<Parsed>);
+
+pub(crate) struct Parsed {
+    pub(crate) text: String,
+    /// Driver options for each host, in the order given.
+    pub(crate) hosts: Vec<PgConnectOptions>,
+    pub(crate) search_path: Option<String>,
+    /// Whether connections set `search_path`. Decided on first contact.
+    pub(crate) sets_search_path: OnceLock<bool>,
+    warnings: Vec<String>,
+}
+
+/// Decoded query parameters.
+pub(crate) struct Query(Vec<(String, String)>);
+
+impl Query {
+    /// The last value under any of these names.
+    pub(crate) fn get(&self, names: &[&str]) -> Option<&str> {
+        let found = self
+            .0
+            .iter()
+            .rfind(|(key, _)| names.contains(&key.as_str()));
+        found.map(|(_, value)| value.as_str())
+    }
+
+    /// The schema parameter, unless `options` sets the search path, which takes precedence.
+    fn search_path(&self) -> Option<String> {
+        let overridden = self.0.iter().any(|(key, value)| {
+            key == "options[search_path]" || (key == "options" && value.contains("search_path"))
+        });
+        self.get(parameters::SCHEMA)
+            .filter(|path| !overridden && !path.is_empty())
+            .map(str::to_owned)
+    }
+
+    /// One warning per parameter that has no effect.
+    fn ignored(&self, url: &str) -> Vec<String> {
+        // An unknown key may be the rest of a password that was not encoded.
+        let mut after_secret = mask::has_stray_secret(url);
+        let mut warnings = Vec::new();
+        for (key, value) in &self.0 {
+            let used = parameters::is_for_driver(key)
+                || parameters::SCHEMA.contains(&key.as_str())
+                || (key == "target_session_attrs"
+                    && matches!(value.as_str(), "any" | "primary" | "read-write"));
+            after_secret |= parameters::is_secret(key);
+            if after_secret && !parameters::is_known(key) {
+                warnings.push("an unknown connection parameter is ignored".to_owned());
+            } else if !used {
+                warnings.push(format!(
+                    "the connection parameter `{key}` is not supported and is ignored"
+                ));
+            }
+        }
+        warnings
+    }
+}
+
+impl PostgresUrl {
+    pub(crate) fn parse(text: &str) -> Result<Self, UrlError> {
+        let url = text.split('#').next().unwrap_or_default().trim_end();
+        let (base, query) = url.split_once('?').unwrap_or((url, ""));
+        let query = Query(
+            form_urlencoded::parse(query.as_bytes())
+                .into_owned()
+                .collect(),
+        );
+        let mut warnings = query.ignored(text);
+        let mut hosts = Vec::new();
+        for url in single_host_urls(base, &query)? {
+            let (options, warning) = tls::configure(url.parse()?, &query)?;
+            hosts.push(options);
+            warnings.extend(warning.map(str::to_owned));
+        }
+        warnings.dedup();
+        Ok(Self(Arc::new(Parsed {
+            text: text.to_owned(),
+            hosts,
+            search_path: query.search_path(),
+            sets_search_path: OnceLock::new(),
+            warnings,
+        })))
+    }
+
+    /// Where the URL does less than it would in libpq, and what to do about it.
+    pub fn warnings(&self) -> &[String] {
+        &self.0.warnings
+    }
+}
+
+/// Expand comma-separated hosts and ports into one URL per host, for the driver.
+fn single_host_urls(base: &str, query: &Query) -> Result<Vec<String>, UrlError> {
+    const LISTS: [&str; 3] = ["host", "hostaddr", "port"];
+    let rest = base.split_once("://").map_or(base, |(_, rest)| rest);
+    let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
+    let (login, hosts) = authority.split_at(authority.rfind('@').map_or(0, |at| at + 1));
+    let lists = LISTS
+        .iter()
+        .filter_map(|key| query.get(&[key]))
+        .chain([hosts]);
+    let count = lists.fold(1, |count, list| count.max(list.split(',').count()));
+    (0..count)
+        .map(|index| {
+            let mut encoded = form_urlencoded::Serializer::new(String::new());
+            for (key, value) in &query.0 {
+                if LISTS.contains(&key.as_str()) {
+                    encoded.append_pair(key, item(value, index, count)?);
+                } else if parameters::is_for_driver(key) {
+                    encoded.append_pair(key, value);
+                }
+            }
+            let host = item(hosts, index, count)?;
+            Ok(format!(
+                "postgres://{login}{host}{path}?{}",
+                encoded.finish()
+            ))
+        })
+        .collect()
+}
+
+/// The entry for one of `count` hosts. A single entry applies to all.
+fn item(list: &str, index: usize, count: usize) -> Result<&str, UrlError> {
+    let items: Vec<&str> = list.split(',').collect();
+    match items[..] {
+        [only] => Ok(only),
+        _ if items.len() == count && !items.contains(&"") => Ok(items[index]),
+        _ => Err(UrlError::Form(
+            "give one port, or one for each host, and leave no entry empty",
+        )),
+    }
+}
+
+impl fmt::Debug for PostgresUrl {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&mask(&self.0.text))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn host_lists_are_expanded() {
+        for (url, expected) in [
+            ("postgres://u:p,q@a:1,[::1]:2/d", [("a", 1), ("[::1]", 2)]),
+            ("postgres:///d?host=a,b&port=1,2", [("a", 1), ("b", 2)]),
+            ("postgres://a,b/d?port=7", [("a", 7), ("b", 7)]),
+        ] {
+            let parsed = PostgresUrl::parse(url).unwrap();
+            let hosts = parsed
+                .0
+                .hosts
+                .iter()
+                .map(|host| (host.get_host(), host.get_port()));
+            assert!(hosts.eq(expected), "{url}");
+        }
+        for url in ["postgres://a,b,c/d?port=1,2", "postgres://a,/d"] {
+            assert!(PostgresUrl::parse(url).is_err(), "{url}");
+        }
+    }
+
+    /// The benchmarks rely on this to stay out of the cluster's schema.
+    #[test]
+    fn options_override_the_schema_parameter() {
+        let parsed =
+            PostgresUrl::parse("postgres://h/d?search_path=pico&options[search_path]=bench")
+                .unwrap();
+        assert_eq!(parsed.0.search_path, None);
+    }
+}
