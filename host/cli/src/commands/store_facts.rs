@@ -1,7 +1,12 @@
 //! What a store is like, as a node says it when it starts and `aedile check`
 //! when asked.
 
-use aedile_storage::{Found, StorageError, Store, StoreProbe, StoreReport, Versioning};
+use aedile_storage::{
+    DeleteAccess, Found, StorageError, Store, StoreProbe, StoreReport, Versioning,
+};
+
+use crate::commands::check::Items;
+use crate::exit::Exit;
 
 /// An offset of clocks that would confuse a reader of times, in milliseconds.
 const OFFSET_MS: u64 = 60_000;
@@ -17,7 +22,7 @@ pub(crate) struct Fact {
 }
 
 /// What is to be known of a bucket.
-pub(crate) fn of_bucket(probe: &StoreProbe) -> Vec<Fact> {
+fn of_bucket(probe: &StoreProbe) -> Vec<Fact> {
     let fact = |text: String, todo| Fact { text, todo };
     let versioning = match &probe.versioning {
         Versioning::Off => fact("a delete frees its bytes: versioning is off".into(), ""),
@@ -73,6 +78,31 @@ pub(crate) fn of_clock(report: &StoreReport) -> Option<Fact> {
             todo: "",
         }
     })
+}
+
+/// Report whether objects may be deleted, and return the bucket's facts. Changes nothing.
+pub(crate) async fn preflight(store: &Store, items: &mut Items) -> Option<Vec<Fact>> {
+    const WHAT: &str = "storage";
+    let todo = match store.uri().directory() {
+        Some(_) => "the user that runs Aedile needs write access to the object directories",
+        None => "the credentials need s3:DeleteObject on the bucket's objects",
+    };
+    let (probe, access) = store.preflight().await;
+    match access {
+        DeleteAccess::Allowed => items.ok(WHAT, "objects may be deleted"),
+        DeleteAccess::Denied(reason) => items.fail(
+            WHAT,
+            Exit::Storage,
+            format!("deletes are denied: {reason}"),
+            todo,
+        ),
+        DeleteAccess::Unverified(reason) => items.warn(
+            WHAT,
+            format!("permission to delete is unverified: {reason}"),
+            todo,
+        ),
+    }
+    probe.as_ref().map(of_bucket)
 }
 
 /// Look at the store and log what is to be known of it. Only what makes it

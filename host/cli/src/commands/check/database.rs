@@ -1,9 +1,11 @@
 //! The database: reachable, its tables, every row, the lease.
 
+mod privileges;
+
 use std::path::Path;
 
 use aedile_clock::SharedClock;
-use aedile_log::{LogError, LogErrorKind, MetaUrl, Reader, View};
+use aedile_log::{LogError, LogErrorKind, MetaUrl, Reader, TableState, View};
 use aedile_runtime::LeaseStatus;
 
 use super::Items;
@@ -37,6 +39,7 @@ pub(super) async fn look(config: &Config, clock: &SharedClock, items: &mut Items
                     "`aedile run` makes it, for a new system; if there is a cluster already, the \
                      path is another",
                 );
+                permissions(config, &url, &[], None, clock, items).await;
             } else {
                 refused(error, items);
             }
@@ -45,10 +48,32 @@ pub(super) async fn look(config: &Config, clock: &SharedClock, items: &mut Items
     };
     items.ok(WHAT, format!("{url} answers"));
     let view = content(&reader, &url, clock, items).await;
+    if let Ok(tables) = reader.tables().await {
+        permissions(config, &url, &tables, view.as_ref(), clock, items).await;
+    }
     divergences(&reader, items).await;
     lease(config, &reader, clock, items).await;
     reader.close().await;
     view
+}
+
+async fn permissions(
+    config: &Config,
+    url: &MetaUrl,
+    tables: &[TableState],
+    _view: Option<&View>,
+    clock: &SharedClock,
+    items: &mut Items,
+) {
+    if let Some(path) = url.path() {
+        return privileges::check_sqlite_files(path, items);
+    }
+    let contends = !config.switch(settings::NO_LEASE).unwrap_or(false);
+    let usage = privileges::Usage {
+        lease_table: contends.then_some("meta_lease"),
+        writes_snapshots: config.text(settings::SNAPSHOT_EVERY).is_some(),
+    };
+    privileges::check(url, tables, &usage, clock, items).await;
 }
 
 /// Whether it is a file that a node would make.

@@ -1,0 +1,167 @@
+//! Whether this user has the database privileges that `aedile run` needs.
+
+use std::path::Path;
+
+use aedile_clock::SharedClock;
+use aedile_log::{Backend, MetaUrl, TableState};
+use aedile_sql::Privilege::{Create, Delete, Insert, Select, Update};
+use aedile_sql::{Privilege, Privileges};
+use nix::unistd::{AccessFlags, access};
+
+use super::{Items, WHAT};
+use crate::exit::Exit;
+
+/// What decides which privileges a node needs.
+pub(super) struct Usage {
+    /// The table that holds the lease it contends for. `None` with `--no-lease`.
+    pub(super) lease_table: Option<&'static str>,
+    pub(super) writes_snapshots: bool,
+}
+
+/// Privileges on one table, and what happens without them.
+struct Need {
+    privileges: &'static [Privilege],
+    /// Whether a node cannot do its job without them.
+    essential: bool,
+    consequence: &'static str,
+}
+
+impl Usage {
+    fn needs(&self, table: &TableState, backend: Backend) -> Vec<Need> {
+        let need = |privileges, essential, consequence| Need {
+            privileges,
+            essential,
+            consequence,
+        };
+        let elects = self.lease_table == Some(table.name);
+        // MariaDB replaces a row where PostgreSQL updates it.
+        let upsert: &[Privilege] = match backend {
+            Backend::Mariadb => &[Select, Insert, Delete],
+            _ => &[Select, Insert, Update, Delete],
+        };
+        let at_start: &[Privilege] = match (table.name, table.present) {
+            ("meta_log" | "meta_lease", false) => &[Create, Select, Insert],
+            (_, false) => &[Create, Select],
+            ("aedile_run" | "aedile_node", true) => &[],
+            (_, true) => &[Select],
+        };
+        let mut needs = vec![need(at_start, true, "a node cannot start")];
+        needs.push(match table.name {
+            "meta_lease" if elects => need(&[Update], true, "a node cannot lead"),
+            "aedile_lease" if elects => need(&[Insert, Update], true, "a node cannot lead"),
+            "aedile_lease" if self.lease_table.is_some() => need(
+                &[Insert, Update],
+                false,
+                "plugins on named leases cannot run",
+            ),
+            "meta_log" if self.writes_snapshots => {
+                need(&[Delete], true, "the log cannot be truncated")
+            }
+            "meta_snapshot" if self.writes_snapshots => {
+                need(&[Insert, Update], true, "snapshots cannot be written")
+            }
+            "aedile_run" => need(
+                &[Select, Insert, Delete],
+                false,
+                "the run history cannot be kept",
+            ),
+            "aedile_node" => need(upsert, false, "the node list cannot be kept"),
+            "aedile_divergence" => {
+                need(upsert, false, "a divergence cannot be recorded or cleared")
+            }
+            _ => return needs,
+        });
+        needs
+    }
+}
+
+/// Report each privilege that the role lacks on a database server.
+pub(super) async fn check(
+    url: &MetaUrl,
+    tables: &[TableState],
+    usage: &Usage,
+    clock: &SharedClock,
+    items: &mut Items,
+) {
+    let checked = async {
+        let Some(mut role) = Privileges::connect(url.address(), clock).await? else {
+            return Ok(());
+        };
+        let mut complete = true;
+        for table in tables {
+            for need in usage.needs(table, url.backend()) {
+                complete &= check_need(&mut role, table.name, &need, items).await?;
+            }
+        }
+        if complete {
+            items.ok(WHAT, "the role has every privilege that a node needs");
+        }
+        anyhow::Ok(role.close().await?)
+    };
+    if let Err(error) = checked.await {
+        items.warn(
+            WHAT,
+            format!("the role's privileges are unverified: {error}"),
+            "",
+        );
+    }
+}
+
+/// Returns whether the need is met.
+async fn check_need(
+    role: &mut Privileges,
+    table: &str,
+    need: &Need,
+    items: &mut Items,
+) -> anyhow::Result<bool> {
+    const TODO: &str = "grant it; docs/connections.md lists the privileges";
+    let mut missing = Vec::new();
+    for &privilege in need.privileges {
+        if !role.has(privilege, table).await? {
+            missing.push(privilege.to_string());
+        }
+    }
+    if missing.is_empty() {
+        return Ok(true);
+    }
+    let text = format!(
+        "the role lacks {} for {table}, so {}",
+        missing.join(", "),
+        need.consequence
+    );
+    if need.essential {
+        items.fail(WHAT, Exit::Database, text, TODO);
+    } else {
+        items.warn(WHAT, text, TODO);
+    }
+    Ok(false)
+}
+
+/// Report whether SQLite can write, or create, the WAL files next to the database.
+pub(super) fn check_sqlite_files(database: &Path, items: &mut Items) {
+    let Ok(database) = database
+        .canonicalize()
+        .or_else(|_| std::path::absolute(database))
+    else {
+        return;
+    };
+    for suffix in ["-wal", "-shm"] {
+        let mut file = database.clone().into_os_string();
+        file.push(suffix);
+        let file = Path::new(&file);
+        let needed = file.parent().filter(|_| !file.exists()).unwrap_or(file);
+        if let Err(error) = access(needed, AccessFlags::W_OK) {
+            let text = format!(
+                "SQLite cannot write to {}: {}",
+                needed.display(),
+                error.desc()
+            );
+            return items.fail(
+                WHAT,
+                Exit::Database,
+                text,
+                "give the user that runs Aedile write access",
+            );
+        }
+    }
+}
