@@ -247,11 +247,12 @@ async fn what_breaks_is_told_in_the_log_and_the_status() {
 async fn a_second_node_of_the_same_name_says_so() {
     let site = Site::new(Kind::Sqlite, 1, 0).await;
     let _first = site.node("anna", "2s", &["--heartbeat", "1s"]);
+    let mut raw = site.raw().await;
     until("its row", BOUND, async || {
-        let status = binary::run_for(0, &["status", "--meta-url", site.url()]);
-        status.contains("anna").then_some(())
+        raw.texts("SELECT node FROM aedile_node").await.ok()?.pop()
     })
     .await;
+    // Both append to one log file. Which of them notices depends on who writes the row last.
     let second = site.node("anna", "2s", &["--heartbeat", "1s"]);
     said(&second, "another process runs as the node anna too").await;
 }

@@ -96,7 +96,8 @@ async fn a_stopped_leader_hands_over(kind: Kind) {
     let site = Site::new(kind, 20, 20).await;
     let mut raw = site.raw().await;
     let mut nodes: Vec<Node> = ["a", "b", "c"]
-        .map(|name| site.node(name, TWO_SECONDS, &[]))
+        // Long enough that a lapse cannot be mistaken for a release.
+        .map(|name| site.node(name, "20s", &[]))
         .into();
     for node in &nodes {
         seen(&mut raw, node).await;
@@ -116,24 +117,20 @@ async fn a_stopped_leader_hands_over(kind: Kind) {
             after.epoch,
             before.epoch
         );
-        let ended = when(&stopped.log(), "no longer leading").expect("it says that it stopped");
+        // "no longer leading" is logged after the release, so the successor may log first.
+        let ticks_stopped = format!("all ticks have stopped epoch={} ", before.epoch);
+        let ended = when(&stopped.log(), &ticks_stopped).expect("it says that it stopped");
         let epoch = format!("leading epoch={}", after.epoch);
         said(rest[next], &epoch).await;
         let began = when(&rest[next].log(), &epoch).expect("it says that it leads");
+        assert!(began >= ended, "the next began before the last had ended");
         assert!(
-            began >= ended - 1,
-            "the next began before the last had ended"
+            began < before.expires,
+            "the lease lapsed instead of being released"
         );
         handovers.push(began - ended);
     }
     println!("handovers after a clean stop on {kind:?}: {handovers:?} ms");
-    // A lease that is not released is free only when it lapses, counted from a renewal
-    // that is an interval old at most, with its jitter of a quarter.
-    let lapse = i64::try_from((TTL - INTERVAL * 5 / 4).as_millis()).expect("it fits");
-    assert!(
-        handovers.iter().all(|&took| took < lapse),
-        "{handovers:?}, as if nothing had been released"
-    );
     // How much sooner a release that is announced is heard of is the benchmark's to
     // say (`takeover`): here other tests share the machine.
 }

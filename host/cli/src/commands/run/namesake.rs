@@ -1,47 +1,54 @@
-//! Another process that runs under this node's name, as by default a second one on the
-//! same machine does: each overwrites what the other tells of itself.
+//! Detects another process running under this node's name, as a second one on the same
+//! machine does by default. The two overwrite each other's heartbeat row.
+//!
+//! If both write at the same interval, one of them may never see the other's row. So every
+//! node watches for as long as it runs, twice per heartbeat: one process owns the row for
+//! at least half of each interval, and the other then sees it.
 
+use std::convert::Infallible;
 use std::time::Duration;
 
-use aedile_clock::SharedClock;
-use aedile_log::{Log, NodeRecord};
-use aedile_runtime::status::is_gone;
+use aedile_log::NodeRecord;
+use aedile_runtime::Observer;
 
-/// How long between two looks; a node writes its row every two seconds at most.
-const LOOK: Duration = Duration::from_secs(1);
-/// How long a process has to go on writing: one that is about to stop does so too.
-const GOES_ON: Duration = Duration::from_secs(6);
+/// A node writes its row at most every two seconds.
+const MIN_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The row of a process that had this name and did not stop: it runs still, or was killed.
-pub(super) async fn row(log: &Log, name: &str) -> Option<NodeRecord> {
-    let now = log.database_now().await.ok()?.0;
-    let row = find(log, name).await?;
-    (row.status["role"] != "stopped" && !is_gone(&row, now)).then_some(row)
-}
+/// How long the other process must keep writing. One that is shutting down writes too.
+const OVERLAP_MS: i64 = 6_000;
 
-async fn find(log: &Log, name: &str) -> Option<NodeRecord> {
-    let rows = log.records().nodes().await.ok()?;
-    rows.into_iter().find(|row| row.node == name)
-}
-
-/// Whether the process of this row goes on writing it. One that was killed does not.
-pub(super) async fn lives(log: &Log, clock: &SharedClock, row: &NodeRecord) -> bool {
-    let mut last = row.clone();
+/// Log one warning if another process keeps writing this node's row.
+pub(super) async fn watch(observer: &Observer, name: &str, heartbeat: Duration) -> Infallible {
+    // The other process's start time, and the database time at which it was noticed.
+    let mut noticed = None;
     loop {
-        clock.sleep(LOOK).await;
-        let found = find(log, &row.node).await;
-        last = found
-            .filter(|found| found.started == row.started)
-            .unwrap_or(last);
-        if last.status["role"] == "stopped" {
-            return false;
-        }
-        if i128::from(last.seen.0 - row.seen.0) >= GOES_ON.as_millis().cast_signed() {
-            return true;
-        }
-        match log.database_now().await {
-            Ok(now) if !is_gone(&last, now.0) => {}
-            _ => return false,
+        observer
+            .clock()
+            .sleep((heartbeat / 2).max(MIN_INTERVAL))
+            .await;
+        let Some(row) = foreign_row(observer, name).await else {
+            continue;
+        };
+        match noticed.filter(|(started, _)| *started == row.started) {
+            Some((_, since)) if row.seen.0.saturating_sub(since) >= OVERLAP_MS => break,
+            Some(_) => {}
+            None => {
+                let now = observer.log().database_now().await.ok();
+                noticed = now.map(|now| (row.started, now.0));
+            }
         }
     }
+    tracing::warn!(
+        "another process runs as the node {name} too, and they overwrite each other's status: \
+         give each a name of its own with --node"
+    );
+    std::future::pending().await
+}
+
+/// This node's row, if another running process wrote it last.
+async fn foreign_row(observer: &Observer, name: &str) -> Option<NodeRecord> {
+    let rows = observer.log().records().nodes().await.ok()?;
+    rows.into_iter().find(|row| {
+        row.node == name && row.started != observer.started() && row.status["role"] != "stopped"
+    })
 }
