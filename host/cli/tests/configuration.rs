@@ -195,3 +195,75 @@ fn help_and_version_are_successes_on_standard_output() {
         assert!(!ran.stdout.is_empty() && ran.stderr.is_empty(), "{ran:#?}");
     }
 }
+
+#[test]
+fn picomq_variables_are_the_last_resort() {
+    let directory = tempfile::tempdir().unwrap();
+    let run = || -> Ran {
+        let mut command = cluster::aedile(directory.path());
+        command
+            .env("PICO_META_URL", "sqlite:of-picomq.db")
+            .arg("state")
+            .output()
+            .unwrap()
+            .into()
+    };
+    run().exits(3).says(&["of-picomq.db"]);
+    std::fs::write(
+        directory.path().join("aedile.toml"),
+        "meta-url = 'sqlite:of-the-file.db'",
+    )
+    .unwrap();
+    run().exits(3).says(&["of-the-file.db"]);
+}
+
+#[test]
+fn a_connection_string_never_shows_its_password() {
+    let directory = tempfile::tempdir().unwrap();
+    let host = format!("host={}", directory.path().display());
+    for words in [
+        &[&*format!("{host} password='a hunter6zz'")][..],
+        &[&format!("{host} sslpassword=hunter6zz")],
+        &[&format!("{host};Password=hunter6zz")],
+        // The shell quotes were forgotten.
+        &[&host, "password=hunter6zz"],
+    ] {
+        let arguments = [&["status", "--log-level=trace", "--meta-url"], words].concat();
+        let ran = cluster::run(directory.path(), &arguments);
+        assert!(
+            ran.code != Some(0) && !format!("{ran:?}").contains("hunter6zz"),
+            "{ran:#?}"
+        );
+    }
+}
+
+#[test]
+fn flags_files_and_plugins_share_one_grammar() {
+    let cluster = Cluster::unpack("node-a");
+    let file = "take-over = 'True'\norphan-grace = '1W'\n\
+        [plugins.retention]\nenabled = 'Yes'\nlimits.memory = '128MB'\nschedule.cron = '0 3 * * ? *'\n\
+        config.rules = [{ streams = '/', max-age = '7 days', max-bytes = '1.5GiB' }]\n";
+    let path = cluster.path().join("aedile.toml");
+    std::fs::write(&path, file).unwrap();
+    cluster
+        .run(&["check", "--heartbeat=1H", "--min-age=5M"])
+        .exits(0)
+        .says(&[
+            "--min-age: `M` in `5M` means months",
+            "the first is seconds",
+        ]);
+    cluster
+        .run(&[
+            "plugin",
+            "set",
+            "expiry",
+            "--cron=TZ=Asia/Tokyo @midnight",
+            "--limit=memory=32Mi",
+        ])
+        .exits(0)
+        .says(&["next runs", "T15:00:00Z, "]);
+    std::fs::write(&path, file.replace("7 days", "7 dyas")).unwrap();
+    cluster
+        .run(&["check"])
+        .says(&["max-age: `7 dyas` is no duration"]);
+}

@@ -65,6 +65,7 @@ mod run;
 mod text;
 mod tick;
 mod ticker;
+pub mod value;
 
 pub use bindings::wit;
 pub use engine::Engine;

@@ -201,31 +201,16 @@ fn check_version(version: &str) -> Result<(), ManifestError> {
 
 /// A whole number and a unit.
 fn duration(field: &'static str, text: &str) -> Result<Duration, ManifestError> {
-    let end = text
-        .find(|c: char| !c.is_ascii_digit())
-        .unwrap_or(text.len());
-    let (number, unit) = text.split_at(end);
-    let unit_ms = match unit {
-        "ms" => Some(1),
-        "s" => Some(1_000),
-        "m" => Some(60_000),
-        "h" => Some(3_600_000),
-        "d" => Some(86_400_000),
-        _ => None,
-    };
     let most = Duration::from_secs(366 * 86_400);
-    number
-        .parse::<u64>()
+    crate::value::duration(text)
         .ok()
-        .zip(unit_ms)
-        .and_then(|(number, unit_ms)| number.checked_mul(unit_ms))
-        .map(Duration::from_millis)
+        .filter(|_| crate::value::duration_warning(text).is_none())
         .filter(|duration| *duration <= most)
         .ok_or_else(|| {
             wrong(
                 field,
                 format!(
-                    "`{}` must be a whole number and a unit, as 250ms, 1s, 5m, 2h or 7d, \
+                    "`{}` must be a duration such as 250ms, 5m, 1h30m or 7d, \
                      and at most 366d",
                     crate::text::line_of(text, 64)
                 ),
@@ -300,7 +285,7 @@ mod tests {
                 "`schedule.interval` is wrong: it must be above zero",
             ),
             ("5m", "5", "as 250ms, 1s, 5m, 2h or 7d"),
-            ("5m", "1.5s", "`schedule.interval`"),
+            ("5m", "5M", "`schedule.interval`"),
             ("5m", "99999999999999999999d", "`schedule.interval`"),
             ("250ms", "400d", "`schedule.jitter`"),
             ("\"5m\"", "5", "invalid type"),

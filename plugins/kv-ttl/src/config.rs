@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer};
 
 /// Where Aedile's own keys are. No rule may reach them.
 const CONTROL: &str = "aedile/";
@@ -29,8 +29,12 @@ pub struct Rule {
     /// What the keys begin with.
     pub prefix: String,
     /// How long a key may stay unchanged, like `30s`, `1h`, `7d`.
-    #[serde(deserialize_with = "aedile_plugin::duration::deserialize")]
+    #[serde(deserialize_with = "ttl")]
     pub ttl: Duration,
+}
+
+fn ttl<'de, D: Deserializer<'de>>(from: D) -> Result<Duration, D::Error> {
+    aedile_plugin::duration::deserialize_key("ttl", from)
 }
 
 fn keys_per_tick() -> u32 {
@@ -66,7 +70,7 @@ impl Config {
             if prefix.starts_with(CONTROL) || CONTROL.starts_with(prefix.as_str()) {
                 return Err(format!("rules: {prefix} reaches Aedile's own keys"));
             }
-            if rule.ttl.is_zero() {
+            if rule.ttl.as_millis() == 0 {
                 return Err(format!("rules: the ttl of {prefix} is zero"));
             }
         }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use serde::{Deserialize, Deserializer};
+use serde::{Deserialize, Deserializer, de::Error};
 
 /// The shortest age. The times of objects come from the nodes' clocks.
 const SHORTEST_AGE: Duration = Duration::from_secs(3600);
@@ -20,7 +20,7 @@ pub struct Config {
     pub rules: Vec<Rule>,
     /// Delete closed streams that no name leads to and whose newest data is
     /// older than this, at least a day. None: no stream is deleted.
-    #[serde(default, deserialize_with = "optional")]
+    #[serde(default, deserialize_with = "delete_unnamed_after")]
     pub delete_unnamed_after: Option<Duration>,
     /// Streams trimmed or deleted in one tick, 1 to 9000.
     #[serde(default = "streams_per_tick")]
@@ -35,10 +35,10 @@ pub struct Rule {
     /// What the names begin with.
     pub streams: String,
     /// What is older goes; at least an hour.
-    #[serde(default, deserialize_with = "optional")]
+    #[serde(default, deserialize_with = "max_age")]
     pub max_age: Option<Duration>,
     /// What exceeds this goes, the oldest first.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "max_bytes")]
     pub max_bytes: Option<u64>,
 }
 
@@ -46,8 +46,30 @@ fn streams_per_tick() -> u32 {
     1000
 }
 
-fn optional<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Duration>, D::Error> {
-    aedile_plugin::duration::deserialize(from).map(Some)
+fn delete_unnamed_after<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Duration>, D::Error> {
+    aedile_plugin::duration::deserialize_key("delete-unnamed-after", from).map(Some)
+}
+
+fn max_age<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Duration>, D::Error> {
+    aedile_plugin::duration::deserialize_key("max-age", from).map(Some)
+}
+
+fn max_bytes<'de, D: Deserializer<'de>>(from: D) -> Result<Option<u64>, D::Error> {
+    #[derive(Deserialize)]
+    #[serde(
+        untagged,
+        expecting = "max-bytes: expected a number or a size such as 10GiB"
+    )]
+    enum Size {
+        Bytes(Option<u64>),
+        Text(String),
+    }
+    match Size::deserialize(from)? {
+        Size::Bytes(bytes) => Ok(bytes),
+        Size::Text(text) => aedile_plugin::value::size(&text)
+            .map(Some)
+            .map_err(|error| D::Error::custom(format_args!("max-bytes: {error}"))),
+    }
 }
 
 impl Config {

@@ -1,5 +1,5 @@
-//! Durations in a configuration: a whole number and a unit, `250ms`, `1s`,
-//! `5m`, `2h`, `7d`. The manifest's schedule is written in the same way.
+//! Durations in a configuration: `250ms`, `1h30m`, `7 days` (see
+//! [`value::duration`]). The manifest's schedule is written in the same way.
 //!
 //! ```
 //! #[derive(serde::Deserialize)]
@@ -15,6 +15,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Deserializer, de::Error};
 
+use crate::value;
+
 /// Units and their length in milliseconds, longest first.
 const UNITS: [(&str, u64); 5] = [
     ("d", 24 * 60 * 60 * 1000),
@@ -24,23 +26,16 @@ const UNITS: [(&str, u64); 5] = [
     ("ms", 1),
 ];
 
-/// Reads a duration.
+/// Reads a duration. The unit `M` is refused: it is easily mistaken for minutes.
 ///
 /// # Errors
 /// What is wrong with the text, with an example of the right form.
 pub fn parse(text: &str) -> Result<Duration, String> {
-    let digits = text.bytes().take_while(u8::is_ascii_digit).count();
-    let (number, unit) = text.split_at(digits);
-    let wrong = || format!("`{text}` is no duration; write it like 250ms, 1s, 5m, 2h or 7d");
-    let number: u64 = number.parse().map_err(|_| wrong())?;
-    let (_, length) = UNITS
-        .iter()
-        .find(|(name, _)| *name == unit)
-        .ok_or_else(wrong)?;
-    let millis = number
-        .checked_mul(*length)
-        .ok_or_else(|| format!("`{text}` is too long"))?;
-    Ok(Duration::from_millis(millis))
+    let duration = value::duration(text)?;
+    if u64::try_from(duration.as_millis()).is_err() {
+        return Err(format!("`{text}` is too long"));
+    }
+    value::duration_warning(text).map_or(Ok(duration), Err)
 }
 
 /// Writes a duration for people, in its two largest units: `1h 5m`.
@@ -68,6 +63,17 @@ pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Duration, D::Er
     parse(&String::deserialize(from)?).map_err(D::Error::custom)
 }
 
+/// Like [`deserialize`], with the key named in errors.
+///
+/// # Errors
+/// As [`parse`].
+pub fn deserialize_key<'de, D: Deserializer<'de>>(
+    key: &str,
+    from: D,
+) -> Result<Duration, D::Error> {
+    deserialize(from).map_err(|error| D::Error::custom(format_args!("{key}: {error}")))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -88,19 +94,7 @@ mod tests {
 
     #[test]
     fn anything_else_is_refused_with_an_example() {
-        for text in [
-            "",
-            "s",
-            "1",
-            "1.5s",
-            "-1s",
-            "1 s",
-            "1S",
-            "1min",
-            "1s1s",
-            "é",
-            "99999999999999999999s",
-        ] {
+        for text in ["", "s", "1", "-1s", "é", "99999999999999999999s"] {
             let error = parse(text).expect_err(text);
             assert!(error.contains("write it like"), "{text}: {error}");
         }

@@ -25,6 +25,8 @@ pub(crate) struct File {
     pub(crate) values: BTreeMap<&'static str, (String, Source)>,
     /// Settings of the built-in plugins by name.
     pub(crate) plugins: BTreeMap<&'static str, PluginSettings>,
+    /// Warnings about the plugin settings.
+    pub(crate) warnings: Vec<String>,
 }
 
 /// Read and check a file.
@@ -145,6 +147,11 @@ fn plugins(
         let mut settings = toml::to_string(&plain(table))
             .map_err(|error| error.to_string())
             .and_then(|text| {
+                for warning in aedile_runtime::source::settings_warnings(&text) {
+                    let place = format!("{}:{}", at.path.display(), line());
+                    file.warnings
+                        .push(format!("{place}: [plugins.{known}]: {warning}"));
+                }
                 aedile_runtime::source::parse_settings(&text).map_err(|error| error.to_string())
             })
             .map_err(|reason| ConfigError::Line {

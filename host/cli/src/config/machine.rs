@@ -2,11 +2,10 @@
 //! they read them where no other file is named.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
-
-use aedile_storage::Credentials;
 
 use super::{Source, file};
 use crate::{secrets, settings};
@@ -25,10 +24,20 @@ pub(super) struct Machine {
     pub(super) file: Option<PathBuf>,
     /// What the variables set, by the name of the setting.
     pub(super) values: BTreeMap<&'static str, (String, Source)>,
-    /// Those of an S3 service, unless the environment has some.
-    pub(super) storage: Option<Credentials>,
+    /// The other variables, such as `AWS_*` and `PICO_*`.
+    pub(super) variables: Variables,
     /// Files that are there and cannot be read, and why.
     pub(super) unread: Vec<String>,
+}
+
+/// Environment variables. `Debug` shows only their names.
+#[derive(Default)]
+pub(super) struct Variables(pub(super) BTreeMap<String, String>);
+
+impl fmt::Debug for Variables {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_set().entries(self.0.keys()).finish()
+    }
 }
 
 impl Machine {
@@ -37,11 +46,7 @@ impl Machine {
         let folder = std::env::var_os(FOLDER_VARIABLE)
             .and_then(|folders| std::env::split_paths(&folders).next())
             .filter(|folder| !folder.as_os_str().is_empty());
-        let mut machine = Self::of(&folder.unwrap_or_else(|| FOLDER.into()));
-        if std::env::var_os("AWS_ACCESS_KEY_ID").is_some_and(|key| !key.is_empty()) {
-            machine.storage = None;
-        }
-        machine
+        Self::of(&folder.unwrap_or_else(|| FOLDER.into()))
     }
 
     fn of(folder: &Path) -> Self {
@@ -69,7 +74,7 @@ impl Machine {
     }
 
     fn take(&mut self, path: &Path, text: &str) {
-        let mut others = BTreeMap::new();
+        let others = &mut self.variables.0;
         for (line, text) in (1..).zip(text.lines()) {
             // An empty variable counts as one that is not set.
             let Some((name, value)) = variable(text).filter(|(_, value)| !value.is_empty()) else {
@@ -77,28 +82,18 @@ impl Machine {
             };
             let known = settings::ALL.iter().find(|setting| setting.env == name);
             let Some(setting) = known else {
-                others.insert(name, value);
+                secrets::register_variable(name, &value);
+                others.insert(name.to_owned(), value);
                 continue;
             };
             let path = path.to_owned();
             let source = Source::File { path, line };
             self.values.insert(setting.name, (value, source));
         }
-        let (id, secret) = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY");
-        let Some((access_key_id, secret_access_key)) = others.remove(id).zip(others.remove(secret))
-        else {
-            return;
-        };
-        let session_token = others.remove("AWS_SESSION_TOKEN");
-        secrets::register(&secret_access_key);
-        if let Some(token) = &session_token {
-            secrets::register(token);
+        let keys = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"];
+        if !keys.iter().all(|key| others.contains_key(*key)) {
+            others.retain(|name, _| !keys.contains(&name.as_str()));
         }
-        self.storage = Some(Credentials {
-            access_key_id,
-            secret_access_key,
-            session_token,
-        });
     }
 }
 
@@ -158,11 +153,10 @@ mod tests {
         let of = |text: &str| {
             let mut machine = Machine::default();
             machine.take(Path::new("credentials"), text);
-            machine.storage
+            machine.variables.0
         };
-        assert!(of("AWS_ACCESS_KEY_ID=AKIA\n").is_none());
-        let found = of("AWS_ACCESS_KEY_ID=AKIA\nAWS_SECRET_ACCESS_KEY=x/y+z\n").expect("both");
-        assert_eq!(found.secret_access_key, "x/y+z");
-        assert_eq!(found.session_token, None);
+        assert!(of("AWS_ACCESS_KEY_ID=AKIA\n").is_empty());
+        let found = of("AWS_ACCESS_KEY_ID=AKIA\nAWS_SECRET_ACCESS_KEY=x/y+z\n");
+        assert_eq!(found["AWS_SECRET_ACCESS_KEY"], "x/y+z");
     }
 }

@@ -11,6 +11,7 @@ mod machine;
 mod source;
 mod supply;
 mod time;
+mod warnings;
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -18,10 +19,11 @@ use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use aedile_engine::value;
 use aedile_lease::LeaseOptions;
 use aedile_log::MetaUrl;
 use aedile_runtime::{OrphanOptions, PluginSettings};
-use aedile_storage::{Credentials, StorageUri, StoreOptions};
+use aedile_storage::{StorageUri, StoreOptions};
 use clap::ArgMatches;
 use clap::parser::ValueSource;
 
@@ -32,7 +34,7 @@ pub(crate) use machine::FOLDER_VARIABLE;
 pub(crate) use source::Source;
 pub(crate) use time::written;
 
-use machine::Machine;
+use machine::{Machine, Variables};
 
 use crate::settings::{self, Setting};
 use crate::{builtins, secrets};
@@ -43,7 +45,9 @@ pub(crate) struct Config {
     values: BTreeMap<&'static str, (String, Source)>,
     plugins: BTreeMap<&'static str, PluginSettings>,
     file: Option<PathBuf>,
-    credentials: Option<Credentials>,
+    /// Variables of the service that are not Aedile settings.
+    variables: Variables,
+    file_warnings: Vec<String>,
     unread: Vec<String>,
 }
 
@@ -83,12 +87,14 @@ impl Config {
             values: file.values,
             plugins: file.plugins,
             file: path,
-            credentials: machine.storage,
+            variables: machine.variables,
+            file_warnings: file.warnings,
             unread: machine.unread,
         };
         // They are the service's environment, which wins over its file.
         config.values.extend(machine.values);
         config.values.extend(values);
+        config.fall_back_to_picomq();
         for setting in settings::ALL.iter().filter(|setting| setting.secret) {
             if let Some(text) = config.text(*setting) {
                 if [settings::REGISTRY_PASSWORD, settings::ADMIN_TOKEN].contains(setting) {
@@ -98,6 +104,21 @@ impl Config {
             }
         }
         Ok(config)
+    }
+
+    /// Take the database and storage from PicoMQ's variables if nothing else sets them.
+    fn fall_back_to_picomq(&mut self) {
+        for (setting, name) in [
+            (settings::META_URL, "PICO_META_URL"),
+            (settings::STORAGE, "PICO_STORAGE"),
+        ] {
+            let value = std::env::var(name).ok().filter(|value| !value.is_empty());
+            if let Some(value) = value.or_else(|| self.variables.0.get(name).cloned()) {
+                self.values
+                    .entry(setting.name)
+                    .or_insert((value, Source::Picomq(name)));
+            }
+        }
     }
 
     /// The file that was read, if one was.
@@ -123,12 +144,9 @@ impl Config {
 
     /// Whether a switch is on.
     pub(crate) fn switch(&self, setting: Setting) -> Result<bool, ConfigError> {
-        match self.text(setting) {
-            None => Ok(false),
-            Some("true" | "1" | "yes" | "on") => Ok(true),
-            Some("false" | "0" | "no" | "off") => Ok(false),
-            Some(text) => Err(self.wrong(setting, format!("`{text}` is neither true nor false"))),
-        }
+        self.text(setting)
+            .map_or(Ok(false), value::boolean)
+            .map_err(|reason| self.wrong(setting, reason))
     }
 
     /// A duration within bounds.
@@ -141,12 +159,7 @@ impl Config {
         let Some(text) = self.text(setting) else {
             return Ok(None);
         };
-        let value = humantime::parse_duration(text).map_err(|error| {
-            self.wrong(
-                setting,
-                format!("`{text}` is no duration with its unit, such as 10s or 1m ({error})"),
-            )
-        })?;
+        let value = value::duration(text).map_err(|reason| self.wrong(setting, reason))?;
         if value < least || value > most {
             let reason = format!(
                 "`{text}` is out of the range {} to {}",
@@ -168,7 +181,7 @@ impl Config {
         let Some(text) = self.text(setting) else {
             return Ok(None);
         };
-        match text.parse() {
+        match text.trim().parse() {
             Ok(value) if (least..=most).contains(&value) => Ok(Some(value)),
             _ => Err(self.wrong(
                 setting,
@@ -193,17 +206,15 @@ impl Config {
     /// The object storage.
     pub(crate) fn storage(&self) -> Result<StorageUri, ConfigError> {
         let text = self.required(settings::STORAGE)?;
-        text.parse().map_err(|error: aedile_storage::StorageError| {
-            self.wrong(settings::STORAGE, error.to_string())
-        })
+        let uri = text
+            .parse::<StorageUri>()
+            .map_err(|error| self.wrong(settings::STORAGE, error.to_string()))?;
+        Ok(uri.with_variables(self.variables.0.clone()))
     }
 
     /// How the storage is used, as far as no command says more.
     pub(crate) fn store(&self) -> StoreOptions {
-        StoreOptions {
-            credentials: self.credentials.clone(),
-            ..StoreOptions::default()
-        }
+        StoreOptions::default()
     }
 
     /// The node's name.
@@ -304,7 +315,7 @@ impl Config {
         let Some(text) = self.text(settings::SNAPSHOT_EVERY) else {
             return Ok(None);
         };
-        match text.parse() {
+        match text.trim().parse() {
             Ok(rows @ 16..=10_000_000) => Ok(Some(rows)),
             _ => Err(self.wrong(
                 settings::SNAPSHOT_EVERY,
@@ -320,7 +331,7 @@ impl Config {
         let Some(text) = self.text(settings::DELETE_RATE) else {
             return Ok(None);
         };
-        match text.parse() {
+        match text.trim().parse() {
             Ok(keys @ 1..=1_000_000) => Ok(NonZeroU32::new(keys)),
             _ => Err(self.wrong(
                 settings::DELETE_RATE,
@@ -414,7 +425,7 @@ impl Config {
         let Some(text) = self.text(setting) else {
             return Ok(None);
         };
-        match text.parse::<u64>() {
+        match text.trim().parse::<u64>() {
             Ok(number) if number <= most => Ok(Some(number)),
             _ => Err(self.wrong(setting, format!("`{text}` is no number from 0 to {most}"))),
         }

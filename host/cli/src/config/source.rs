@@ -12,6 +12,8 @@ pub(crate) enum Source {
     Flag,
     /// An environment variable.
     Env,
+    /// This variable of PicoMQ's.
+    Picomq(&'static str),
     /// A line of the configuration file.
     File {
         /// The file.
@@ -26,6 +28,7 @@ impl fmt::Display for Source {
         match self {
             Self::Flag => f.write_str("flag"),
             Self::Env => f.write_str("environment"),
+            Self::Picomq(name) => f.write_str(name),
             Self::File { path, line } => write!(f, "{}:{line}", path.display()),
         }
     }
@@ -36,6 +39,7 @@ pub(super) fn place(setting: Setting, source: Option<&Source>) -> String {
     match source {
         Some(Source::Flag) => format!("--{}", setting.name),
         Some(Source::Env) => setting.env.to_owned(),
+        Some(Source::Picomq(name)) => (*name).to_owned(),
         Some(source @ Source::File { .. }) => format!("{source}: `{}`", setting.name),
         None => format!("`{}`", setting.name),
     }

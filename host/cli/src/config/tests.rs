@@ -169,3 +169,15 @@ fn a_password_is_in_no_message() {
         assert!(!error.contains("hunter2zz"), "{error}");
     }
 }
+
+proptest::proptest! {
+    /// Earlier releases parsed durations with `humantime`.
+    #[test]
+    fn durations_keep_their_meaning(
+        text in "( ?[0-9]{1,4}( 000|\\.5|\\.25)? ?(ns|nsec|nanos|us|µs|usec|ms|msec|millis|s|secs?|seconds?|m|mins?|minutes?|h|hrs?|hours?|d|days?|w|wks?|weeks?|M|months?|y|yrs?|years?)){1,3}"
+    ) {
+        if let Ok(before) = humantime::parse_duration(&text) {
+            proptest::prop_assert_eq!(value::duration(&text), Ok(before));
+        }
+    }
+}

@@ -36,7 +36,7 @@ impl Config {
         let Some(text) = self.text(setting) else {
             return Ok(None);
         };
-        let distance = humantime::parse_duration(text).ok();
+        let distance = aedile_engine::value::duration(text).ok();
         let distance = distance.and_then(|distance| i64::try_from(distance.as_millis()).ok());
         let time = distance.map(away).or_else(|| written(text));
         time.map(Some).ok_or_else(|| {

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use aedile_engine::Limits;
+use aedile_engine::{Limits, value};
 use toml::{Table, Value};
 
 use super::{PluginSettings, ScheduleSettings};
 use crate::control::{HARMLESS, LimitChanges, check_lease, check_prefix};
 use crate::schedule::check_interval;
-use crate::timetable::check_cron;
+use crate::timetable::{check_cron, cron_warning};
 
 /// A mistake in a settings file.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -71,16 +71,15 @@ pub fn parse_settings(text: &str) -> Result<PluginSettings, SettingsError> {
         SettingsError::Syntax(error.to_string().trim_end().to_owned())
     })?;
     known(&table, "", &TOP)?;
+    for warning in settings_warnings(text) {
+        tracing::warn!("plugin settings: {warning}");
+    }
     let mut settings = PluginSettings::default();
     if let Some(value) = table.get("enabled") {
-        settings.enabled = value
-            .as_bool()
-            .ok_or_else(|| wrong("enabled", "must be true or false"))?;
+        settings.enabled = boolean("enabled", value)?;
     }
     if let Some(value) = table.get("fenced") {
-        settings.fenced = value
-            .as_bool()
-            .ok_or_else(|| wrong("fenced", "must be true or false"))?;
+        settings.fenced = boolean("fenced", value)?;
     }
     if let Some(value) = table.get("lease") {
         let name = value
@@ -117,9 +116,7 @@ pub fn parse_settings(text: &str) -> Result<PluginSettings, SettingsError> {
             settings.schedule.cron = Some(text.to_owned());
         }
         if let Some(value) = table.get("on-demand") {
-            settings.schedule.on_demand = value
-                .as_bool()
-                .ok_or_else(|| wrong("schedule.on-demand", "must be true or false"))?;
+            settings.schedule.on_demand = boolean("schedule.on-demand", value)?;
         }
         let ways = [
             settings.schedule.interval.is_some(),
@@ -140,6 +137,26 @@ pub fn parse_settings(text: &str) -> Result<PluginSettings, SettingsError> {
         limits(subtable("limits", value)?, &mut settings.limits)?;
     }
     Ok(settings)
+}
+
+/// Valid values in a settings file that may not mean what was intended, each with its key.
+pub fn settings_warnings(text: &str) -> Vec<String> {
+    let table: Table = text.parse().unwrap_or_default();
+    let warning = |key: &&str| {
+        let text = table.get("schedule")?.get(*key)?.as_str()?;
+        let warning = value::duration_warning(text).or_else(|| cron_warning(text))?;
+        Some(format!("`schedule.{key}`: {warning}"))
+    };
+    SCHEDULE.iter().filter_map(warning).collect()
+}
+
+fn boolean(key: &str, value: &Value) -> Result<bool, SettingsError> {
+    let parsed = match value {
+        Value::String(text) => value::boolean(text).ok(),
+        Value::Integer(number) => value::boolean(&number.to_string()).ok(),
+        other => other.as_bool(),
+    };
+    parsed.ok_or_else(|| wrong(key, "must be true or false"))
 }
 
 fn limits(table: &Table, limits: &mut Limits) -> Result<(), SettingsError> {
@@ -224,12 +241,9 @@ fn duration(table: &Table, key: &str, name: &str) -> Result<Option<Duration>, Se
     let text = value
         .as_str()
         .ok_or_else(|| wrong(key, "must be a text with a unit: \"30s\", \"5m\""))?;
-    humantime::parse_duration(text).map(Some).map_err(|error| {
-        wrong(
-            key,
-            &format!("`{text}` is no duration ({error}); write \"30s\" or \"5m\""),
-        )
-    })
+    value::duration(text)
+        .map(Some)
+        .map_err(|reason| wrong(key, &reason))
 }
 
 /// A number, or a text with a unit of bytes.
@@ -237,29 +251,13 @@ fn size<T: TryFrom<u64>>(table: &Table, key: &str, name: &str) -> Result<Option<
     let number = match table.get(name) {
         None => return Ok(None),
         Some(Value::Integer(number)) => u64::try_from(*number).ok(),
-        Some(Value::String(text)) => bytes(text),
+        Some(Value::String(text)) => value::size(text).ok(),
         Some(_) => None,
     };
     number
         .and_then(|number| T::try_from(number).ok())
         .map(Some)
         .ok_or_else(|| wrong(key, "must be a number, or a text such as \"64 MiB\""))
-}
-
-fn bytes(text: &str) -> Option<u64> {
-    let text = text.trim();
-    let end = text
-        .find(|c: char| !c.is_ascii_digit())
-        .unwrap_or(text.len());
-    let number: u64 = text.get(..end)?.parse().ok()?;
-    let unit = match text.get(end..)?.trim() {
-        "" | "B" => 1,
-        "KiB" => 1 << 10,
-        "MiB" => 1 << 20,
-        "GiB" => 1 << 30,
-        _ => return None,
-    };
-    number.checked_mul(unit)
 }
 
 fn json(value: &Value) -> serde_json::Value {
@@ -351,15 +349,15 @@ mod tests {
                 "[schedule]\njitter = \"18446744073709551615s\"",
                 "`schedule.jitter`",
             ),
-            ("[schedule]\non-demand = 1", "must be true or false"),
+            ("[schedule]\non-demand = 2", "must be true or false"),
             (
                 "[schedule]\non-demand = true\ncron = \"* * * * *\"",
                 "one of the three",
             ),
             ("[schedule]\ninterval = \"30 parsecs\"", "is no duration"),
             ("grants = \"state\"", "must be a list of texts"),
-            ("enabled = 1", "must be true or false"),
-            ("fenced = \"yes\"", "must be true or false"),
+            ("enabled = 2", "must be true or false"),
+            ("fenced = \"maybe\"", "must be true or false"),
             ("lease = 1", "must be a text"),
             ("lease = \"Reports\"", "no lease's name"),
             ("lease = \"shared\"", "leave it out"),
@@ -367,7 +365,7 @@ mod tests {
             ("kv-prefixes = [\"aed\"]", "control range"),
             ("kv-prefixes = [\"aedile/\"]", "control range"),
             ("kv-prefixes = [\"aedile/plugins/\"]", "control range"),
-            ("[limits]\nmemory = \"1 MB\"", "such as \"64 MiB\""),
+            ("[limits]\nmemory = \"1 XB\"", "such as \"64 MiB\""),
             ("= 3", "not valid TOML"),
         ] {
             let error = parse_settings(text).expect_err(text).to_string();

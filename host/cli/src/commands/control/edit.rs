@@ -1,6 +1,9 @@
 //! The changes that need no new module: each makes one revision out of the
 //! newest.
 
+use std::time::{Duration, UNIX_EPOCH};
+
+use aedile_clock::UnixMillis;
 use aedile_engine::Grant;
 use aedile_log::View;
 use aedile_runtime::control::{self, Action, ModuleRef, Record, check_prefix};
@@ -264,6 +267,17 @@ pub(crate) async fn set(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Ex
     }
 }
 
+/// A line with the next three run times, if the command sets a cron schedule.
+pub(super) fn next_runs(config: &Config, now: i64) -> Option<String> {
+    let runs = aedile_runtime::next_cron_runs(config.text(settings::CRON)?, UnixMillis(now), 3);
+    let times: Vec<String> = runs
+        .into_iter()
+        .map(|run| UNIX_EPOCH + Duration::from_millis(run.0.unsigned_abs()))
+        .map(|time| humantime::format_rfc3339_seconds(time).to_string())
+        .collect();
+    Some(format!("  next runs {}", times.join(", ")))
+}
+
 /// What a change would do.
 fn show_dry(config: &Config, name: &str, before: &Record, record: &Record) -> anyhow::Result<()> {
     let outcome = if before.same_setting(record) {
@@ -280,6 +294,9 @@ fn show_dry(config: &Config, name: &str, before: &Record, record: &Record) -> an
         }));
     }
     diff::print(Some(before), record);
+    if let Some(line) = next_runs(config, crate::commands::clock().unix().0) {
+        output::line(&line);
+    }
     output::line("nothing was written");
     Ok(())
 }
