@@ -55,7 +55,7 @@ fn usage(error: &clap::Error) -> Exit {
         error.kind(),
         ErrorKind::DisplayHelp | ErrorKind::DisplayVersion
     );
-    let printed = error.print();
+    let printed = secrets::print_usage_error(error);
     if !asked_for {
         return Exit::Usage;
     }
@@ -99,6 +99,10 @@ fn begin(matches: &ArgMatches) -> anyhow::Result<Exit> {
     } else {
         logging::start(&config, "warn", None)?
     };
+    // `check` lists them in its report.
+    for warning in config.warnings().iter().filter(|_| path != ["check"]) {
+        tracing::warn!("{warning}");
+    }
     let exit = block_on(run(&path, leaf, &config));
     if exit.is_err() {
         for unread in config.unread() {

@@ -269,7 +269,7 @@ settings! {
         "A duration with its unit, from 100ms to 365d, from the beginning of a tick to that of \
          the next.";
     CRON = "cron", "AEDILE_CRON", Some("EXPRESSION"), file: false, secret: false,
-        "Run it at these times, in UTC by the database's clock",
+        "Run it at these times by the database's clock, in UTC unless CRON_TZ=ZONE comes first",
         "Five fields, as in \"30 4 * * *\": minute, hour, day of the month, month, day of the week. \
          Runs that were missed are made up for by one.";
     ON_DEMAND = "on-demand", "AEDILE_ON_DEMAND", None, file: false, secret: false,

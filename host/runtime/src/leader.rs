@@ -340,6 +340,7 @@ impl Leader {
             leading.lead.guards.in_flight.close();
             leading.lead.guards.in_flight.wait().await;
         }
+        tracing::info!(epoch, lease, "all ticks have stopped");
         let mut end = self.record(&leading.term);
         (end.outcome, end.summary) = (cause.0.to_owned(), cause.1);
         self.election.update_reservation(&self.shared);

@@ -101,4 +101,4 @@ pub use status::{
     PluginStatus, Role, RolledBack, Status, StopFile, UndeleteWindow, Wanted, WantedState,
 };
 pub use terms::{TermStatus, terms};
-pub use timetable::check_cron;
+pub use timetable::{check_cron, cron_warning, describe_cron, next_cron_runs};

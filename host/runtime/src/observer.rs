@@ -88,6 +88,11 @@ impl Observer {
         self.shared.clock_guard.jump()
     }
 
+    /// When this node started, as its heartbeat row records it.
+    pub fn started(&self) -> aedile_clock::UnixMillis {
+        self.shared.started
+    }
+
     /// The last runs of this process, newest first, known before the database has
     /// them.
     pub fn runs(&self) -> Vec<Arc<RunRecord>> {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer};
 
 /// The shortest time from pass to pass.
 const SHORTEST: Duration = Duration::from_secs(60);
@@ -15,8 +15,12 @@ pub struct Config {
     /// storage.
     pub objects_per_tick: u32,
     /// From the beginning of one pass to that of the next, at least a minute.
-    #[serde(deserialize_with = "aedile_plugin::duration::deserialize")]
+    #[serde(deserialize_with = "pass_interval")]
     pub pass_interval: Duration,
+}
+
+fn pass_interval<'de, D: Deserializer<'de>>(from: D) -> Result<Duration, D::Error> {
+    aedile_plugin::duration::deserialize_key("pass-interval", from)
 }
 
 impl Default for Config {

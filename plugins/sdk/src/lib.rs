@@ -55,6 +55,7 @@ pub mod imports;
 mod plugin;
 mod streams;
 pub mod testing;
+pub mod value;
 
 pub use crate::host::{Commands, Host, Job, Logging, Metrics, State, Storage};
 pub use crate::plugin::Plugin;

@@ -62,12 +62,17 @@ pub fn unconfigured(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new(program);
     for (name, _) in std::env::vars_os() {
         let text = name.to_string_lossy();
-        if text.starts_with("AEDILE_") || text.starts_with("AWS_") {
+        if ["AEDILE_", "AWS_", "PICO_"]
+            .iter()
+            .any(|prefix| text.starts_with(prefix))
+        {
             command.env_remove(name);
         }
     }
     // Nor a service that is installed here.
     command.env("CONFIGURATION_DIRECTORY", "/nowhere");
+    command.env("AWS_SHARED_CREDENTIALS_FILE", "/nowhere");
+    command.env("AWS_CONFIG_FILE", "/nowhere");
     command
 }
 

@@ -6,6 +6,8 @@ mod captured;
 mod chaos;
 mod clock_jump;
 mod coexistence;
+mod connect_database;
+mod connect_storage;
 mod containers;
 mod database;
 mod deploy_cli;

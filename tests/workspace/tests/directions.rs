@@ -8,11 +8,15 @@ use cargo_metadata::{DependencyKind, Metadata, MetadataCommand};
 
 /// What each crate of the host may depend on among the others. A crate that is
 /// not here fails the test: its place has to be decided.
-const MAY_SEE: [(&str, &[&str]); 10] = [
+const MAY_SEE: [(&str, &[&str]); 11] = [
     ("aedile-clock", &[]),
     ("aedile-state", &[]),
-    ("aedile-log", &["aedile-clock", "aedile-state"]),
-    ("aedile-lease", &["aedile-clock"]),
+    ("aedile-sql", &["aedile-clock"]),
+    (
+        "aedile-log",
+        &["aedile-clock", "aedile-sql", "aedile-state"],
+    ),
+    ("aedile-lease", &["aedile-clock", "aedile-sql"]),
     ("aedile-storage", &["aedile-clock"]),
     ("aedile-engine", &["aedile-clock"]),
     ("aedile-supply", &["aedile-clock"]),
@@ -42,6 +46,7 @@ const MAY_SEE: [(&str, &[&str]); 10] = [
         "aedile",
         &[
             "aedile-admin",
+            "aedile-sql",
             "aedile-clock",
             "aedile-state",
             "aedile-log",
@@ -58,7 +63,7 @@ const MAY_SEE: [(&str, &[&str]); 10] = [
 const ONLY: [(&str, &[&str]); 6] = [
     ("wasmtime", &["aedile-engine"]),
     ("anyhow", &["aedile"]),
-    ("sqlx", &["aedile-log", "aedile-lease"]),
+    ("sqlx", &["aedile-sql", "aedile-log", "aedile-lease"]),
     ("object_store", &["aedile-storage"]),
     ("oci-client", &["aedile-supply"]),
     ("axum", &["aedile-admin"]),

@@ -148,6 +148,9 @@ fn configuration(config: &Config, items: &mut Items) {
         Some(path) => items.ok(WHAT, format!("file {}", path.display())),
         None => items.ok(WHAT, "no file; flags and environment alone"),
     }
+    for warning in config.warnings() {
+        items.warn(WHAT, warning, "");
+    }
     for unread in config.unread() {
         items.warn(WHAT, unread, "use sudo, to check with what the service has");
     }

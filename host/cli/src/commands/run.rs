@@ -2,7 +2,6 @@
 
 mod namesake;
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -133,21 +132,10 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
         opened = start::patiently(&setup, clock, listener) => opened?,
         () = stop.cancelled() => return Ok(Exit::Ok),
     };
-    let before = namesake::row(&opened.log, &setup.runtime.node).await;
+    let (node, heartbeat) = (setup.runtime.node.clone(), setup.runtime.heartbeat);
     let handle = Runtime::start(setup.runtime, opened).await?;
     let observer = handle.observer();
-    let namesake = async {
-        if let Some(row) = before
-            && namesake::lives(observer.log(), observer.clock(), &row).await
-        {
-            tracing::warn!(
-                "another process runs as the node {} too, and each overwrites what the other \
-                 tells of itself: give this one a name of its own with --node",
-                row.node
-            );
-        }
-        std::future::pending::<Infallible>().await
-    };
+    let namesake = namesake::watch(&observer, &node, heartbeat);
     let admin = listener.map(|listener| listener.serve(observer.clone()));
     let mut status = handle.watch();
     // A runtime that ends by itself drops its status.

@@ -11,10 +11,11 @@ pub(crate) mod simulated;
 mod sqlite;
 mod statements;
 
+use aedile_sql::DatabaseUrl;
 use async_trait::async_trait;
 
 use crate::protocol::{Reply, Request, Row};
-use crate::url::{Database, mask};
+use crate::url::{self, mask};
 use crate::{LeaseError, LeaseOptions};
 
 /// Makes connections.
@@ -83,16 +84,10 @@ pub(crate) fn connector(
         ttl_ms: i64::try_from(options.ttl.as_millis()).unwrap_or(i64::MAX),
         timeout: options.attempt_limit(),
     };
-    match Database::parse(&options.url)? {
-        Database::Sqlite(path) => Ok(Box::new(sqlite::Sqlite::new(path, lease))),
-        Database::Postgres(url) => match postgres::Postgres::new(&url, lease) {
-            Ok(postgres) => Ok(Box::new(postgres)),
-            Err(source) => Err(LeaseError::Driver {
-                url: mask(&url),
-                source,
-            }),
-        },
-        Database::Mariadb(url) => match mariadb::Mariadb::new(&url, lease) {
+    match url::parse(&options.url)? {
+        DatabaseUrl::Sqlite(path) => Ok(Box::new(sqlite::Sqlite::new(path, lease))),
+        DatabaseUrl::Postgres(url) => Ok(Box::new(postgres::Postgres::new(url, lease))),
+        DatabaseUrl::Mariadb(url) => match mariadb::Mariadb::new(&url, lease) {
             Ok(mariadb) => {
                 tracing::info!(
                     interval = ?options.interval,

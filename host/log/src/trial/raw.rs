@@ -1,13 +1,16 @@
 //! The baseline: one row after another, each committed by itself, with nothing of
 //! Aedile in between.
 
+use std::sync::Arc;
+
+use aedile_clock::{SharedClock, SystemClock};
 use sqlx::mysql::MySqlConnection;
 use sqlx::postgres::PgConnection;
 use sqlx::sqlite::{SqliteConnectOptions, SqliteConnection, SqliteJournalMode, SqliteSynchronous};
 use sqlx::{AssertSqlSafe, Connection as _, Executor as _};
 
 use crate::url::Backend;
-use crate::{LogError, MetaUrl};
+use crate::{LogError, LogOptions, MetaUrl};
 
 /// A connection without a client around it.
 pub struct Raw {
@@ -63,7 +66,16 @@ impl Raw {
             None if url.backend() == Backend::Mariadb => MySqlConnection::connect(&text)
                 .await
                 .map(Connection::Mariadb),
-            None => PgConnection::connect(&text).await.map(Connection::Postgres),
+            None => {
+                let clock: SharedClock = Arc::new(SystemClock);
+                let limit = LogOptions::default().connect_timeout;
+                match url.postgres()?.locate(&clock, limit).await {
+                    Ok(options) => PgConnection::connect_with(&options)
+                        .await
+                        .map(Connection::Postgres),
+                    Err(error) => Err(error),
+                }
+            }
         };
         let url = url.to_string();
         match connection {

@@ -12,7 +12,7 @@ mod watch;
 
 pub(crate) use deployed::SELF;
 pub(crate) use load::{Granting, Loaded, Trial, load};
-pub use settings::{SettingsError, parse_settings};
+pub use settings::{SettingsError, parse_settings, settings_warnings};
 pub(crate) use watch::{LOADING, Origin, PluginSet, Sources};
 
 /// When a plugin's ticks are due; what is not set is the manifest's.

@@ -224,7 +224,7 @@ fn time_of(text: &str, from: i64) -> Result<i64, String> {
         )
     };
     if let Some(later) = text.strip_prefix('+') {
-        let later = humantime::parse_duration(later).map_err(|_| wrong())?;
+        let later = aedile_engine::value::duration(later).map_err(|_| wrong())?;
         let later = i64::try_from(later.as_millis()).map_err(|_| wrong())?;
         return from.checked_add(later).ok_or_else(wrong);
     }

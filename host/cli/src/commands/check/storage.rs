@@ -7,7 +7,7 @@ use aedile_storage::{Location, Store};
 
 use super::Items;
 use crate::commands;
-use crate::commands::store_facts::{of_bucket, of_clock};
+use crate::commands::store_facts::{of_clock, preflight};
 use crate::config::Config;
 use crate::exit::Exit;
 
@@ -39,7 +39,7 @@ pub(super) async fn look(
         }
         other => items.ok(WHAT, format!("{other:?}")),
     }
-    let facts = store.probe().await.map(|probe| of_bucket(&probe));
+    let facts = preflight(&store, items).await;
     for fact in facts.into_iter().flatten().chain(of_clock(&report)) {
         if fact.todo.is_empty() {
             items.ok(WHAT, fact.text);

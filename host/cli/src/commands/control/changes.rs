@@ -3,7 +3,7 @@
 use std::io::Read as _;
 use std::time::Duration;
 
-use aedile_engine::{Grant, Limits};
+use aedile_engine::{Grant, Limits, value};
 use aedile_runtime::control::{
     LimitChanges, Record, SHARED_LEASE, Schedule, check_lease, check_prefix, stays_shared,
 };
@@ -120,7 +120,7 @@ fn limit(text: &str, limits: &mut LimitChanges) -> Result<(), String> {
         .ok_or_else(|| "write NAME=VALUE, as memory=32MiB".to_owned())?;
     let value = value.trim();
     let value = (value != "default").then_some(value);
-    let bytes = || value.map(bytes).transpose();
+    let bytes = || value.map(value::size).transpose();
     let time = || value.map(time).transpose();
     let count = || value.map(count).transpose();
     match name.trim() {
@@ -138,34 +138,12 @@ fn limit(text: &str, limits: &mut LimitChanges) -> Result<(), String> {
 }
 
 fn time(text: &str) -> Result<u64, String> {
-    humantime::parse_duration(text)
-        .map(millis)
-        .map_err(|error| format!("`{text}` is no duration ({error}); write 500ms or 5s"))
+    value::duration(text).map(millis)
 }
 
 fn count(text: &str) -> Result<u64, String> {
     text.parse()
         .map_err(|_| format!("`{text}` is no whole number"))
-}
-
-fn bytes(text: &str) -> Result<u64, String> {
-    let end = text
-        .find(|c: char| !c.is_ascii_digit())
-        .unwrap_or(text.len());
-    let (number, unit) = text.split_at(end);
-    let unit = match unit.trim() {
-        "" | "B" => Some(1_u64),
-        "KiB" => Some(1 << 10),
-        "MiB" => Some(1 << 20),
-        "GiB" => Some(1 << 30),
-        _ => None,
-    };
-    number
-        .parse::<u64>()
-        .ok()
-        .zip(unit)
-        .and_then(|(number, unit)| number.checked_mul(unit))
-        .ok_or_else(|| format!("`{text}` is no size; write 1048576 or 32MiB"))
 }
 
 /// The configuration that `--plugin-config` gives.
@@ -282,9 +260,9 @@ mod tests {
         for (text, expected) in [
             ("memory", "write NAME=VALUE"),
             ("mem=1", "the limits are memory, cpu"),
-            ("memory=32MB", "write 1048576 or 32MiB"),
+            ("memory=32XB", "write 1048576 or 32MiB"),
             ("memory=99999999999GiB", "is no size"),
-            ("cpu=5", "write 500ms or 5s"),
+            ("cpu=5", "such as 10s"),
             ("commands=-1", "no whole number"),
         ] {
             let error = limit(text, &mut LimitChanges::default()).expect_err(text);

@@ -209,6 +209,7 @@ impl Done {
             Written::Written { number } | Written::Unchanged { number } => number,
             Written::Lost { .. } => 0,
         };
+        self.notes.extend(edit::next_runs(config, now));
         let mut late = false;
         if number > 0 && !limit.is_zero() {
             let clock = commands::clock();

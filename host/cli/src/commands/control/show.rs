@@ -176,7 +176,7 @@ fn schedule(record: &Record) -> String {
     let schedule = &record.schedule;
     let mut text = match (schedule.interval_ms, &schedule.cron, schedule.on_demand) {
         (Some(interval), ..) => format!("every {}", time(interval)),
-        (_, Some(cron), _) => format!("at {cron} (UTC)"),
+        (_, Some(cron), _) => format!("at {}", aedile_runtime::describe_cron(cron)),
         (_, _, true) => "on demand".to_owned(),
         _ => "as its manifest says".to_owned(),
     };
