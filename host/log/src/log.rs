@@ -103,7 +103,13 @@ impl Log {
         look: impl Fn(&aedile_state::State) -> T,
     ) -> Result<crate::Trace<T>, LogError> {
         let inner = &self.inner;
-        crate::reader::trace::follow(inner.store.as_ref(), inner.options.fetch, &look).await
+        crate::reader::trace::follow(
+            inner.store.as_ref(),
+            inner.dialect.empty_state(),
+            inner.options.fetch,
+            &look,
+        )
+        .await
     }
 
     pub(crate) async fn start(
