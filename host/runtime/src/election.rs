@@ -6,7 +6,6 @@ use aedile_lease::{Keeper, LeaseName, LeaseOptions};
 
 use crate::backend::chain;
 use crate::compat::{LeasePolicy, picomq_lease};
-use crate::hold;
 use crate::shared::Shared;
 use crate::status::lease_statuses;
 
@@ -76,11 +75,11 @@ impl Election {
 
     /// Decides whether giving up `meta_lease` now would reserve it for Aedile nodes.
     pub(crate) fn update_reservation(&self, shared: &Shared) {
-        let protects = !shared.options.min_age.is_zero() || hold::any(&shared.log.view().state);
+        let yields = shared.store_access.borrow().problem().is_some();
+        let protects = shared.protects_data() && (self.keeper.options().take_over || yields);
         // Until a node has registered, this may be a PicoMQ that needs its row for failover.
         let unknown = shared.log.view().state.counts().nodes == 0;
-        let reserve =
-            protects && !unknown && self.keeper.options().take_over && !self.is_misplaced(shared);
+        let reserve = protects && !unknown && !self.is_misplaced(shared);
         for keeper in self.occupier.iter().chain([&self.keeper]) {
             keeper.set_reserving(reserve);
         }

@@ -185,6 +185,7 @@ impl Leader {
         if let Some(obstacle) = self.shared.log.write_obstacle() {
             return Err(obstacle);
         }
+        self.shared.store_access.borrow().eligibility()?;
         if self.lease.is_some()
             && let Leadership::WrongRole { detail } = &*self.shared.leadership.borrow()
         {

@@ -78,6 +78,7 @@ mod shared;
 pub mod source;
 pub mod status;
 mod stopfile;
+mod store_access;
 mod supervisor;
 mod term;
 mod terms;

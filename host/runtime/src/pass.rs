@@ -176,6 +176,21 @@ pub(crate) async fn run(
     if let Some(reason) = shared.log.write_obstacle() {
         return Err(RuntimeError::Unavailable { reason });
     }
+    // A pass that cannot use the store must not displace PicoMQ.
+    if election.keeper.options().take_over
+        && let Some(reason) = crate::verify_store(&shared.log, &shared.store, &shared.options)
+            .await?
+            .refusal()
+    {
+        return Ok(Outcome::LeftOver {
+            totals: PassTotals::default(),
+            parked: Vec::new(),
+            conflicts: Vec::new(),
+            failed: Vec::new(),
+            plugins: Vec::new(),
+            store_suspect: Some(reason.to_owned()),
+        });
+    }
     election
         .relocate(shared)
         .await
@@ -270,7 +285,7 @@ async fn acquire(
                 };
                 format!("{} holds it{native}", seen.holder)
             }
-            Leadership::Follower { .. } => "nobody holds it yet".to_owned(),
+            Leadership::Follower { .. } => "the lease is free; acquiring it".to_owned(),
             Leadership::Unreachable { error, .. } => error,
             Leadership::WrongRole { detail } => detail,
         };

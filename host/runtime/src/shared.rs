@@ -15,13 +15,14 @@ use tokio_util::sync::CancellationToken;
 use crate::backend::{Live, fence};
 use crate::entropy::Entropy;
 use crate::guard::{Aside, ClockGuard, Guards, StoreTrust, Why, Window, operation_name, ripe};
-use crate::hold::{Holds, LostHolds};
+use crate::hold::{self, Holds, LostHolds};
 use crate::options::RuntimeOptions;
 use crate::parked::{ParkedIndex, is_conflict};
 use crate::plan::LeftObject;
 use crate::source::PluginSet;
 use crate::status::{Backlog, NamedLease, OrphanStatus, Role, Status, StopFile, UndeleteWindow};
 use crate::stopfile::{self, Stops};
+use crate::store_access::StoreAccess;
 use crate::term::Book;
 use crate::terms::Terms;
 
@@ -43,6 +44,7 @@ pub(crate) struct Shared {
     /// Where this node stands to the leases that plugins name, and under which name.
     named: Mutex<BTreeMap<String, (String, watch::Receiver<Leadership>)>>,
     pub(crate) freezer: Freezer,
+    pub(crate) store_access: watch::Sender<StoreAccess>,
     pub(crate) lost_holds: LostHolds,
     pub(crate) terms_told: Terms,
     pub(crate) started: UnixMillis,
@@ -96,6 +98,7 @@ impl Shared {
             holder: parts.holder,
             named: Mutex::default(),
             freezer: parts.freezer,
+            store_access: watch::Sender::default(),
             lost_holds: LostHolds::default(),
             terms_told: Terms::default(),
             terms: AtomicU64::new(0),
@@ -109,6 +112,22 @@ impl Shared {
     /// What the store said when it was last asked whether it can be used; none before.
     pub(crate) fn store_said(&self) -> Option<Result<(), String>> {
         lock(&self.store_said).clone()
+    }
+
+    /// What is wrong with the store, as far as this node knows.
+    pub(crate) fn store_suspect(&self) -> Option<String> {
+        let view = self.log.view();
+        let doubt = lock(&self.guards)
+            .values()
+            .find_map(|guards| guards.doubt(&view.state));
+        doubt
+            .or_else(|| self.store_said()?.err())
+            .or_else(|| self.store_access.borrow().problem().cloned())
+    }
+
+    /// Whether a hold or an undelete window is in force, which PicoMQ's cleaner would ignore.
+    pub(crate) fn protects_data(&self) -> bool {
+        !self.options.min_age.is_zero() || hold::any(&self.log.view().state)
     }
 
     /// Ask the store whether it can be used, and tell where that has changed.
@@ -204,10 +223,7 @@ impl Shared {
         }
         status.plugins = self.book.status(&set, &led, &stops);
         status.stop_file = self.stop_file(&stops, &set);
-        status.store_suspect = lock(&self.guards)
-            .values()
-            .find_map(|guards| guards.doubt(&view.state))
-            .or_else(|| self.store_said()?.err());
+        status.store_suspect = self.store_suspect();
         status.store_notes = self.store.notes();
         status.orphans = lock(&self.guards)
             .values()

@@ -13,6 +13,7 @@ use crate::leader::{LOOK, Leader};
 use crate::named::Named;
 use crate::shared::Shared;
 use crate::status::Status;
+use crate::store_access::{self, StoreAccess};
 
 /// Least time between two published statuses.
 const PUBLISH: Duration = Duration::from_millis(200);
@@ -56,12 +57,15 @@ impl Supervisor {
         let mut stops = self.shared.stops.subscribe();
         let over = CancellationToken::new();
         let heartbeat = tokio::spawn(Heartbeat::new(self.shared.clone()).run(over.clone()));
-        let shared = self.shared.clone();
-        let holds = tokio::spawn(over.clone().run_until_cancelled_owned(async move {
-            shared
+        let (shared, takes_over) = (self.shared.clone(), self.takes_over);
+        if takes_over {
+            shared.store_access.send_replace(StoreAccess::Unverified);
+        }
+        let monitors = tokio::spawn(over.clone().run_until_cancelled_owned(async move {
+            let holds = shared
                 .lost_holds
-                .follow(&shared.log, &shared.store, &shared.clock)
-                .await
+                .follow(&shared.log, &shared.store, &shared.clock);
+            futures_util::future::join(holds, store_access::follow(&shared, takes_over)).await
         }));
         self.shared.book.install(&set.borrow_and_update().clone());
         self.join_log(&stop).await;
@@ -100,8 +104,8 @@ impl Supervisor {
         if let Err(error) = heartbeat.await {
             tracing::error!(%error, "the heartbeat's task died");
         }
-        if let Err(error) = holds.await {
-            tracing::error!(%error, "the task that monitors holds failed");
+        if let Err(error) = monitors.await {
+            tracing::error!(%error, "the task that monitors holds and the store failed");
         }
         self.leader.stop().await;
     }

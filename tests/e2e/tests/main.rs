@@ -29,6 +29,7 @@ mod restore;
 mod shipped;
 mod storage;
 mod storage_ledger;
+mod store_access;
 mod supply;
 mod swap;
 mod swap_ticks;

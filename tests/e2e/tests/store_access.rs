@@ -1,0 +1,65 @@
+//! A node that cannot use the store does not keep others from working.
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use std::time::Duration;
+
+use aedile_state::Dialect;
+use aedile_tests_contract::databases::Kind;
+use aedile_tests_contract::leases::Native;
+use aedile_tests_e2e::binary::Node;
+use aedile_tests_e2e::outside;
+use aedile_tests_e2e::picomq::Picomq;
+use aedile_tests_e2e::site::{BOUND, drained, leader, said};
+use aedile_tests_e2e::wait::until;
+
+const HOUR: Duration = Duration::from_secs(3600);
+
+async fn cluster() -> (Picomq, Native) {
+    let mut pico = Picomq::new(Kind::Sqlite, Dialect::Base, 8).await;
+    pico.destroy(&[6, 7]).await;
+    std::fs::create_dir(pico.dir().join("mount")).unwrap();
+    let native = Native::new(outside::connect(&pico.url()).await, "node-1-1");
+    (pico, native)
+}
+
+/// A node whose store is an empty mount point, once it has noticed.
+async fn unmounted(pico: &Picomq, name: &str, more: &[&str]) -> Node {
+    let storage = format!("-2@file://{}/mount", pico.dir().display());
+    let place = ["--meta-url", &pico.url(), "--storage", &storage];
+    let node = Node::start(name, pico.dir(), &[&place[..], more].concat());
+    said(&node, "this node cannot use the store").await;
+    node
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn under_a_hold_the_lease_passes_only_between_aedile_nodes() {
+    let (mut pico, mut native) = cluster().await;
+    pico.aedile(0, "hold add 7");
+    let anna = unmounted(&pico, "anna", &[]).await;
+    let ben = unmounted(&pico, "ben", &[]).await;
+    let _cleo = pico.node("cleo", &[]);
+    until("the healthy node deletes", BOUND, async || {
+        assert!(!native.acquire(HOUR).await, "PicoMQ got the lease");
+        (pico.state().await.counts().marks == 1).then_some(())
+    })
+    .await;
+    assert_eq!(pico.stored(8), [0, 1, 2, 3, 4, 5, 7]);
+    for node in [anna, ben] {
+        assert!(node.log().contains("no longer leading"), "{}", node.log());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn it_takes_over_only_once_the_store_is_back() {
+    let (mut pico, mut native) = cluster().await;
+    assert!(native.acquire(HOUR).await);
+    pico.aedile(5, "run --until-idle --take-over --storage file://DIR/mount");
+    let node = unmounted(&pico, "anna", &["--take-over"]).await;
+    assert_eq!(
+        outside::lease(&mut pico.raw).await.unwrap().holder,
+        "node-1-1"
+    );
+    std::fs::rename(pico.dir().join("objects"), pico.dir().join("mount")).unwrap();
+    leader(&mut pico.raw, &[&node], BOUND).await;
+    drained(&mut pico.raw, BOUND).await;
+}
