@@ -2,10 +2,12 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on ends there")]
 
+use aedile_state::Dialect;
 use aedile_tests_contract::certificates::Certificates;
 use aedile_tests_contract::databases::{Cluster, Database, Kind, Proxy, Raw};
 use aedile_tests_contract::for_each_server;
 use aedile_tests_e2e::binary::{self, Node};
+use aedile_tests_e2e::picomq::Picomq;
 use aedile_tests_e2e::site::{BOUND, Site, closed_port, drained, leader};
 use aedile_tests_e2e::{cluster, outside};
 
@@ -192,4 +194,25 @@ async fn certificates_are_verified_or_a_warning_says_why_not() {
             "{url}: {stderr}"
         );
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn released_picomq_needs_no_write_access_to_its_lease() {
+    let mut pico = Picomq::new(Kind::Postgres, Dialect::Retention, 2).await;
+    pico.aedile(0, "run --until-idle");
+    pico.raw
+        .run("UPDATE meta_lease SET holder = 'node-1-1', expires_at_ms = 99999999999999")
+        .await
+        .unwrap();
+    let grants = [
+        "SELECT, INSERT, DELETE ON ALL TABLES IN SCHEMA public",
+        "UPDATE ON aedile_lease",
+    ];
+    let url = pico.database.role(&grants[..1]).await.unwrap();
+    let report = pico.aedile(3, &format!("check --meta-url {url}"));
+    assert!(report.contains("UPDATE for aedile_lease"), "{report}");
+    let url = pico.database.role(&grants).await.unwrap();
+    let report = pico.aedile(0, &format!("check --meta-url {url}"));
+    assert!(!report.contains("--take-over"), "{report}");
+    pico.aedile(0, &format!("run --until-idle --wait 60s --meta-url {url}"));
 }

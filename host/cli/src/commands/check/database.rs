@@ -7,10 +7,11 @@ use std::path::Path;
 use aedile_clock::SharedClock;
 use aedile_log::{LogError, LogErrorKind, MetaUrl, Reader, TableState, View};
 use aedile_runtime::LeaseStatus;
+use aedile_runtime::compat::LeasePolicy;
 
 use super::Items;
 use crate::commands::SHARED_LEASE;
-use crate::commands::lease;
+use crate::commands::{dialect, lease};
 use crate::config::Config;
 use crate::output::figures;
 use crate::settings;
@@ -30,7 +31,8 @@ pub(super) async fn look(config: &Config, clock: &SharedClock, items: &mut Items
         }
     };
     let reader = match Reader::open(&url, clock).await {
-        Ok(reader) => reader,
+        // An invalid dialect was reported with the configuration.
+        Ok(reader) => reader.with_dialect(dialect::options(config).unwrap_or_default()),
         Err(error) => {
             if is_new(&url) {
                 items.warn(
@@ -48,11 +50,15 @@ pub(super) async fn look(config: &Config, clock: &SharedClock, items: &mut Items
     };
     items.ok(WHAT, format!("{url} answers"));
     let view = content(&reader, &url, clock, items).await;
+    // Without a readable log it is not known which row a node would contend for.
+    let policy = view
+        .as_ref()
+        .map(|view| LeasePolicy::of(view.state.dialect()));
     if let Ok(tables) = reader.tables().await {
-        permissions(config, &url, &tables, view.as_ref(), clock, items).await;
+        permissions(config, &url, &tables, policy, clock, items).await;
     }
     divergences(&reader, items).await;
-    lease(config, &reader, clock, items).await;
+    lease(config, &reader, policy, clock, items).await;
     reader.close().await;
     view
 }
@@ -61,7 +67,7 @@ async fn permissions(
     config: &Config,
     url: &MetaUrl,
     tables: &[TableState],
-    _view: Option<&View>,
+    policy: Option<LeasePolicy>,
     clock: &SharedClock,
     items: &mut Items,
 ) {
@@ -69,8 +75,14 @@ async fn permissions(
         return privileges::check_sqlite_files(path, items);
     }
     let contends = !config.switch(settings::NO_LEASE).unwrap_or(false);
+    let take_over = config.switch(settings::TAKE_OVER).unwrap_or(false);
     let usage = privileges::Usage {
-        lease_table: contends.then_some("meta_lease"),
+        lease_tables: match policy.filter(|_| contends) {
+            None => &[],
+            Some(LeasePolicy::Shared) => &["meta_lease"],
+            Some(LeasePolicy::OnRequest) if take_over => &["aedile_lease", "meta_lease"],
+            Some(_) => &["aedile_lease"],
+        },
         writes_snapshots: config.text(settings::SNAPSHOT_EVERY).is_some(),
     };
     privileges::check(url, tables, &usage, clock, items).await;
@@ -170,7 +182,13 @@ async fn divergences(reader: &Reader, items: &mut Items) {
     }
 }
 
-async fn lease(config: &Config, reader: &Reader, clock: &SharedClock, items: &mut Items) {
+async fn lease(
+    config: &Config,
+    reader: &Reader,
+    policy: Option<LeasePolicy>,
+    clock: &SharedClock,
+    items: &mut Items,
+) {
     let now = match reader.database_now().await {
         Ok(now) => now.0,
         Err(error) => return items.error(LEASE, error),
@@ -199,7 +217,11 @@ async fn lease(config: &Config, reader: &Reader, clock: &SharedClock, items: &mu
             line,
             "aedile lease unfreeze, once the reason is gone",
         );
-    } else if row.holder.is_some() && row.native && !take_over {
+    } else if row.holder.is_some()
+        && row.native
+        && !take_over
+        && policy == Some(LeasePolicy::Shared)
+    {
         items.warn(
             LEASE,
             line,

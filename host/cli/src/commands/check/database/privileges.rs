@@ -13,8 +13,8 @@ use crate::exit::Exit;
 
 /// What decides which privileges a node needs.
 pub(super) struct Usage {
-    /// The table that holds the lease it contends for. `None` with `--no-lease`.
-    pub(super) lease_table: Option<&'static str>,
+    /// The tables of the leases that it contends for.
+    pub(super) lease_tables: &'static [&'static str],
     pub(super) writes_snapshots: bool,
 }
 
@@ -33,7 +33,7 @@ impl Usage {
             essential,
             consequence,
         };
-        let elects = self.lease_table == Some(table.name);
+        let elects = self.lease_tables.contains(&table.name);
         // MariaDB replaces a row where PostgreSQL updates it.
         let upsert: &[Privilege] = match backend {
             Backend::Mariadb => &[Select, Insert, Delete],
@@ -49,7 +49,7 @@ impl Usage {
         needs.push(match table.name {
             "meta_lease" if elects => need(&[Update], true, "a node cannot lead"),
             "aedile_lease" if elects => need(&[Insert, Update], true, "a node cannot lead"),
-            "aedile_lease" if self.lease_table.is_some() => need(
+            "aedile_lease" if !self.lease_tables.is_empty() => need(
                 &[Insert, Update],
                 false,
                 "plugins on named leases cannot run",
