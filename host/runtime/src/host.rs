@@ -10,6 +10,7 @@ mod names;
 mod orphans;
 mod room;
 mod storage;
+mod trim;
 mod view;
 
 use std::future::Future;
@@ -225,7 +226,7 @@ impl<B: Backend + std::fmt::Debug> Host for PluginHost<B> {
     }
 
     async fn trim_stream(&mut self, trims: Vec<Trim>) -> Call<Vec<Answer>> {
-        self.checked("TrimStream", trims, destructive::trim).await
+        self.trim(trims).await
     }
 
     async fn delete_stream(&mut self, streams: Vec<StreamAt>) -> Call<Vec<Answer>> {

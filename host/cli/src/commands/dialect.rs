@@ -1,9 +1,9 @@
 //! The dialect settings, the advice that depends on the dialect, and `aedile log convert`.
 
 use aedile_log::DialectOptions;
-use aedile_runtime::Builtin;
 use aedile_runtime::compat::DialectStatus;
 use aedile_runtime::status::is_gone;
+use aedile_runtime::{Builtin, LOG_TRIM_WARNING, Services};
 use aedile_state::{Dialect, NodeId, PICOMQ_PREFIXES, Registry, State};
 
 use crate::commands::{self, control::refused};
@@ -60,7 +60,11 @@ pub(crate) fn guess_warning(state: &State) -> Option<&'static str> {
 ///
 /// # Errors
 /// A `kv-ttl` rule reaches the keys of a released PicoMQ.
-pub(crate) fn review(builtins: &[Builtin], state: &State) -> anyhow::Result<Vec<String>> {
+pub(crate) fn review(
+    builtins: &[Builtin],
+    services: &Services,
+    state: &State,
+) -> anyhow::Result<Vec<String>> {
     let dialect = state.dialect();
     let rules = |plugin: &'static str, key: &'static str| {
         let enabled = builtins
@@ -90,11 +94,15 @@ pub(crate) fn review(builtins: &[Builtin], state: &State) -> anyhow::Result<Vec<
         }
     }
     let registry = std::cell::LazyCell::new(|| Registry::of(state));
+    let through_log = services.picomq.is_none();
+    if through_log && !dialect.has_senders() && rules("retention", "streams").next().is_some() {
+        warnings.push(LOG_TRIM_WARNING.to_owned());
+    }
     for prefix in rules("retention", "streams") {
-        if dialect.has_senders() {
+        if through_log && dialect.has_senders() {
             warnings.push(format!(
                 "the retention rule for {prefix:?} cannot act in dialect {dialect}, where only a \
-                 stream's live owner may trim it; use PicoMQ's own retention settings"
+                 stream's live owner may trim it; set --picomq-url, or use PicoMQ's own retention"
             ));
         } else if !registry.iter().any(|(_, name)| name.starts_with(prefix)) {
             warnings.push(format!(

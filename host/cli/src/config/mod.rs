@@ -22,7 +22,7 @@ use std::time::Duration;
 use aedile_engine::value;
 use aedile_lease::LeaseOptions;
 use aedile_log::MetaUrl;
-use aedile_runtime::{OrphanOptions, PluginSettings};
+use aedile_runtime::{OrphanOptions, PicomqApi, PluginSettings, Services};
 use aedile_storage::{StorageUri, StoreOptions};
 use clap::ArgMatches;
 use clap::parser::ValueSource;
@@ -97,7 +97,13 @@ impl Config {
         config.fall_back_to_picomq();
         for setting in settings::ALL.iter().filter(|setting| setting.secret) {
             if let Some(text) = config.text(*setting) {
-                if [settings::REGISTRY_PASSWORD, settings::ADMIN_TOKEN].contains(setting) {
+                if [
+                    settings::REGISTRY_PASSWORD,
+                    settings::ADMIN_TOKEN,
+                    settings::PICOMQ_TOKEN,
+                ]
+                .contains(setting)
+                {
                     secrets::register(text);
                 }
                 secrets::register_url(text);
@@ -215,6 +221,20 @@ impl Config {
     /// How the storage is used, as far as no command says more.
     pub(crate) fn store(&self) -> StoreOptions {
         StoreOptions::default()
+    }
+
+    /// The outside services that the runtime uses.
+    pub(crate) fn services(&self) -> Result<Services, ConfigError> {
+        let mut services = Services::default();
+        let token = self.text(settings::PICOMQ_TOKEN);
+        if let Some(url) = self.text(settings::PICOMQ_URL) {
+            let api = PicomqApi::new(url, token);
+            services.picomq =
+                Some(api.map_err(|error| self.wrong(settings::PICOMQ_URL, error.to_string()))?);
+        } else if token.is_some() {
+            return Err(self.missing(settings::PICOMQ_URL));
+        }
+        Ok(services)
     }
 
     /// The node's name.

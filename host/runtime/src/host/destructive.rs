@@ -38,7 +38,7 @@ fn unowned(state: &State, stream: &Stream) -> Result<(), String> {
     if state.dialect().has_senders() && state.live_node(stream.node).is_some() {
         return Err(format!(
             "stream {} is owned by live node {}, and in dialect {} only its owner may trim or \
-             delete it; use PicoMQ's own retention settings",
+             delete it; use PicoMQ's own retention settings, or --picomq-url for trims",
             stream.id,
             stream.node,
             state.dialect()
@@ -73,7 +73,7 @@ pub(super) fn unnamed(state: &State, registry: &Registry, stream: StreamId) -> R
     }
 }
 
-fn at_epoch(state: &State, id: u64, epoch: i64) -> Result<Stream, String> {
+pub(super) fn at_epoch(state: &State, id: u64, epoch: i64) -> Result<Stream, String> {
     let stream = state
         .stream(StreamId(id))
         .ok_or_else(|| format!("stream {id} does not exist"))?;
@@ -86,10 +86,17 @@ fn at_epoch(state: &State, id: u64, epoch: i64) -> Result<Stream, String> {
     Ok(stream)
 }
 
+/// A trim that Aedile appends to the log itself.
 pub(super) fn trim(view: &View, trim: Trim) -> Checked {
+    let command = trim_by_owner(view, trim)?;
+    unowned(&view.state, &at_epoch(&view.state, trim.id, trim.epoch)?)?;
+    Ok(command)
+}
+
+/// A trim that the stream's owner is asked to make.
+pub(super) fn trim_by_owner(view: &View, trim: Trim) -> Checked {
     let stream = at_epoch(&view.state, trim.id, trim.epoch)?;
     unheld(&view.state, Target::Stream(stream.id))?;
-    unowned(&view.state, &stream)?;
     objects_unheld(&view.state, stream.id, trim.start_offset)?;
     if stream.state != StreamState::Opened {
         return Err(format!("stream {} is not open", trim.id));

@@ -1,0 +1,221 @@
+//! Trims through a mock of PicoMQ's HTTP API. Each test scripts the requests that it expects.
+
+#![allow(clippy::unwrap_used, reason = "a test that cannot go on ends there")]
+
+use aedile_state::{Command, Dialect, NodeId, StreamId};
+use aedile_tests_contract::databases::Kind;
+use aedile_tests_e2e::binary::Node;
+use aedile_tests_e2e::picomq::{NODE, Picomq, assert_says};
+use aedile_tests_e2e::site::BOUND;
+use aedile_tests_e2e::wait::{clock, until};
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::{TcpListener, TcpStream};
+
+/// The response to `HEAD` for the test's stream.
+const OFFSETS: &str = "200 OK\r\nPico-Start-Seq: 0\r\nPico-Next-Seq: 5";
+
+struct Api(TcpListener);
+
+struct Request(BufReader<TcpStream>);
+
+impl Api {
+    async fn start() -> Self {
+        Self(TcpListener::bind("127.0.0.1:0").await.unwrap())
+    }
+
+    fn url(&self) -> String {
+        format!("http://{}", self.0.local_addr().unwrap())
+    }
+
+    /// The next request, which must contain these texts and the token.
+    async fn expect(&self, texts: &[&str]) -> Request {
+        let receive = async {
+            let mut stream = BufReader::new(self.0.accept().await.unwrap().0);
+            let mut head = String::new();
+            while stream.read_line(&mut head).await.unwrap() > 2 {}
+            for text in texts.iter().chain(&["Bearer dummy-token"]) {
+                assert_says(&head, text);
+            }
+            Request(stream)
+        };
+        clock().timeout(BOUND, receive).await.unwrap()
+    }
+
+    /// Waits for the pass to end and asserts that it sent nothing more.
+    async fn finish(self, mut pass: Node) -> Option<i32> {
+        let (code, _) = until("the end of the pass", BOUND, async || pass.ended()).await;
+        assert!(
+            self.0.into_std().unwrap().accept().is_err(),
+            "an unexpected request"
+        );
+        code
+    }
+}
+
+impl Request {
+    async fn reply(mut self, head: &str) {
+        let response = format!("HTTP/1.1 {head}\r\nContent-Length: 0\r\nConnection: close\r\n\r\n");
+        self.0.write_all(response.as_bytes()).await.unwrap();
+    }
+}
+
+fn name(key: &str, stream: u64) -> Command {
+    Command::PutKv {
+        key: key.to_owned(),
+        value: [&[1][..], &stream.to_be_bytes()].concat(),
+    }
+}
+
+fn trim(new_start_offset: u64) -> Vec<Command> {
+    vec![Command::TrimStream {
+        node: NODE.node,
+        node_epoch: NODE.epoch,
+        stream: StreamId(0),
+        epoch: 1,
+        new_start_offset,
+    }]
+}
+
+/// A cluster whose stream `/logs/api` has five records, all due for trimming.
+async fn cluster(dialect: Dialect) -> Picomq {
+    let mut pico = Picomq::new(Kind::Sqlite, dialect, 5).await;
+    let names = if dialect.has_senders() {
+        let value = [&[2][..], &[0; 16], b"\0\0\0\x09/logs/api"].concat();
+        vec![
+            Command::PutKv {
+                key: "topic/logs.api".to_owned(),
+                value,
+            },
+            name(&format!("log/partition/{:032}/3", 0), 0),
+        ]
+    } else {
+        vec![name("/logs/api", 0)]
+    };
+    pico.send(names).await;
+    let config = format!(
+        "dialect = '{dialect}'\n[plugins.retention]\nenabled = true\nconfig.rules = [{{ streams = '/', max-age = '1d' }}]"
+    );
+    std::fs::write(pico.dir().join("aedile.toml"), config).unwrap();
+    pico
+}
+
+fn pass(pico: &Picomq, api: &Api) -> Node {
+    let config = format!("--config={}/aedile.toml", pico.dir().display());
+    pico.node(
+        "a",
+        &[
+            &config,
+            "--until-idle",
+            "--trust-dialect",
+            "--picomq-url",
+            &api.url(),
+            "--picomq-token=dummy-token",
+        ],
+    )
+}
+
+async fn start_offset(pico: &mut Picomq) -> u64 {
+    pico.state().await.stream(StreamId(0)).unwrap().start_offset
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_trim_reaches_the_owner_and_a_lost_reply_is_not_retried() {
+    for (dialect, target) in [
+        (Dialect::Base, "/logs/api "),
+        (Dialect::Retention, "/logs/api?partition=3 "),
+    ] {
+        let (mut pico, entry, owner) = (
+            cluster(dialect).await,
+            Api::start().await,
+            Api::start().await,
+        );
+        pico.send(vec![Command::RegisterNode {
+            node: NodeId(2),
+            node_epoch: 1,
+            http_address: owner.url(),
+            slots: 1,
+        }])
+        .await;
+        let plan = pico.aedile(
+            0,
+            &format!(
+                "plan --config DIR/aedile.toml --trust-dialect --picomq-url {}",
+                entry.url()
+            ),
+        );
+        assert_says(&plan, "stream 0 from offset 5");
+
+        let pass = pass(&pico, &entry);
+        let redirect = format!("307 Moved\r\nLocation: {}{target}", owner.url());
+        entry.expect(&["HEAD", target]).await.reply(&redirect).await;
+        owner.expect(&["HEAD", target]).await.reply(OFFSETS).await;
+        let first = owner.expect(&["POST", target, "pico-trim-seq: 1\r"]).await;
+        pico.send(trim(1)).await;
+        first.reply("200 OK\r\nPico-Start-Seq: 1").await;
+        let second = owner.expect(&["POST", target, "pico-trim-seq: 5\r"]).await;
+        pico.send(trim(5)).await;
+        drop(second);
+        assert_eq!(owner.finish(pass).await, Some(0));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_hold_or_a_reused_name_stops_the_trim() {
+    let hold = Command::PutKv {
+        key: format!("{}stream/0/a", aedile_runtime::hold::PREFIX),
+        value: Vec::new(),
+    };
+    for (change, reason) in [
+        (hold, "is held"),
+        (name("/logs/api", 9), "does not lead to stream 0"),
+    ] {
+        let (mut pico, api) = (cluster(Dialect::Base).await, Api::start().await);
+        let pass = pass(&pico, &api);
+        let head = api.expect(&["HEAD"]).await;
+        pico.send(vec![change]).await;
+        head.reply(OFFSETS).await;
+        api.finish(pass).await;
+        assert_says(
+            &std::fs::read_to_string(pico.dir().join("a.log")).unwrap(),
+            reason,
+        );
+        assert_eq!(start_offset(&mut pico).await, 0);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn another_cluster_is_asked_to_trim_one_record_at_most() {
+    let (mut pico, api) = (cluster(Dialect::Base).await, Api::start().await);
+    let first = pass(&pico, &api);
+    api.expect(&["HEAD"]).await.reply(OFFSETS).await;
+    api.expect(&["pico-trim-seq: 1\r"])
+        .await
+        .reply("200 OK\r\nPico-Start-Seq: 1")
+        .await;
+    assert_ne!(api.finish(first).await, Some(0));
+
+    let unregistered = Api::start().await;
+    for response in [
+        OFFSETS.replace("Seq: 0", "Seq: 1"),
+        format!("307 Moved\r\nLocation: {}/logs/api", unregistered.url()),
+    ] {
+        let api = Api::start().await;
+        let again = pass(&pico, &api);
+        api.expect(&["HEAD"]).await.reply(&response).await;
+        assert_ne!(api.finish(again).await, Some(0));
+    }
+    assert!(unregistered.0.into_std().unwrap().accept().is_err());
+    assert_eq!(start_offset(&mut pico).await, 0);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn trimming_through_the_log_warns() {
+    let mut pico = cluster(Dialect::Base).await;
+    for command in ["check", "plan", "run --until-idle"] {
+        assert_says(
+            &pico.aedile(0, &format!("{command} --config DIR/aedile.toml")),
+            "set --picomq-url",
+        );
+    }
+    assert_eq!(start_offset(&mut pico).await, 5);
+}
