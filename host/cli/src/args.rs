@@ -20,7 +20,7 @@ const LOGGING: [Setting; 3] = [s::CONFIG, s::LOG_FORMAT, s::LOG_LEVEL];
 const DIALECT: [Setting; 3] = [s::DIALECT, s::TRUST_DIALECT, s::SENDER_ID];
 
 /// What a node is set up with: `check` looks at all that `run` takes.
-pub(crate) const OF_A_NODE: [Setting; 23] = [
+pub(crate) const OF_A_NODE: [Setting; 25] = [
     s::META_URL,
     s::STORAGE,
     s::NODE,
@@ -35,6 +35,8 @@ pub(crate) const OF_A_NODE: [Setting; 23] = [
     s::HEARTBEAT,
     s::ENABLE,
     s::MIN_AGE,
+    s::PICOMQ_URL,
+    s::PICOMQ_TOKEN,
     s::ORPHAN_GRACE,
     s::ORPHAN_BREAKER_COUNT,
     s::ORPHAN_BREAKER_PERCENT,
@@ -139,6 +141,7 @@ fn plan() -> Command {
             s::STOP_FILE,
             s::ENABLE,
             s::MIN_AGE,
+            s::PICOMQ_URL,
             s::ORPHAN_GRACE,
             s::ORPHAN_BREAKER_COUNT,
             s::ORPHAN_BREAKER_PERCENT,

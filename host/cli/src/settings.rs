@@ -112,6 +112,13 @@ settings! {
         "The undelete window: a duration with its unit, from 1s to 365d, or 0s for none. It counts \
          from when a node first saw the mark, whatever plugin deletes, also across restarts. Set \
          the same on every node: the one that leads goes by its own. PicoMQ's cleaner ignores it.";
+    PICOMQ_URL = "picomq-url", "AEDILE_PICOMQ_URL", Some("URL"), file: true, secret: true,
+        "Send trims to this PicoMQ stream listener [default: append them to the log]",
+        "Any node of this database's cluster, as in http://pico:4437. A node does not notice a \
+         trim that reaches only the log. See docs/connections.md.";
+    PICOMQ_TOKEN = "picomq-token", "AEDILE_PICOMQ_TOKEN", Some("TOKEN"), file: false, secret: true,
+        "Bearer token for --picomq-url, allowed to inspect and trim streams",
+        "Better kept in the environment than on the command line. It is never printed.";
     REASON = "reason", "AEDILE_REASON", Some("TEXT"), file: false, secret: false,
         "Why it is held, for whoever asks",
         "Up to 500 characters: a ticket, or a sentence.";

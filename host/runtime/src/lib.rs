@@ -70,10 +70,12 @@ mod observer;
 mod options;
 pub mod parked;
 mod pass;
+mod picomq;
 pub mod plan;
 pub mod runs;
 mod runtime;
 mod schedule;
+mod services;
 mod shared;
 pub mod source;
 pub mod status;
@@ -92,10 +94,12 @@ pub use error::RuntimeError;
 pub use guard::{OrphanOptions, StoreVerdict, verify_store};
 pub use observer::Observer;
 pub use options::{Builtin, Retries, RuntimeOptions};
-pub use plan::{Candidate, Plan, PlanParts, TrialError, plan, try_out};
+pub use picomq::PicomqApi;
+pub use plan::{Candidate, Plan, PlanParts, TrialError, plan, plan_with, try_out};
 #[cfg(feature = "bench")]
 pub use runtime::bench;
 pub use runtime::{Outcome, Parts, PassTotals, Runtime, RuntimeHandle};
+pub use services::{LOG_TRIM_WARNING, Services};
 pub use source::{PluginSettings, Problem, ScheduleSettings};
 pub use status::{
     Backlog, EffectiveLimits, LastTick, LeaseStatus, NamedLease, OrphanStatus, PluginState,

@@ -24,6 +24,7 @@ use crate::observer::Observer;
 use crate::options::RuntimeOptions;
 use crate::plan::LeftObject;
 use crate::schedule::Policy;
+use crate::services::Services;
 use crate::shared::{Shared, SharedParts};
 use crate::source::{LOADING, Origin, PluginSet, Sources};
 use crate::status::Status;
@@ -139,6 +140,18 @@ impl Runtime {
         options: RuntimeOptions,
         parts: Parts,
     ) -> Result<RuntimeHandle, RuntimeError> {
+        Self::start_with(options, parts, Services::default()).await
+    }
+
+    /// [`Runtime::start`] with outside services.
+    ///
+    /// # Errors
+    /// As [`Runtime::start`].
+    pub async fn start_with(
+        options: RuntimeOptions,
+        parts: Parts,
+        services: Services,
+    ) -> Result<RuntimeHandle, RuntimeError> {
         // What is not there in time is loaded while the rest runs.
         let opened = open(&options, &parts, options.catch_up).await;
         let (sources, set) = match opened {
@@ -151,7 +164,7 @@ impl Runtime {
         let path = options.plugin_dir.clone();
         let log = parts.log.clone();
         let tries = Tries::OnTheCurve(options.retries);
-        let (shared, keeper) = share(options, parts, set, tries);
+        let (shared, keeper) = share(options, parts, services, set, tries);
         let stop = CancellationToken::new();
         let status = watch::Sender::new(Arc::new(shared.status()));
         let receiver = status.subscribe();
@@ -204,6 +217,20 @@ impl Runtime {
         wait: Option<Duration>,
         stop: CancellationToken,
     ) -> Result<Outcome, RuntimeError> {
+        Self::run_until_idle_with(options, parts, Services::default(), wait, stop).await
+    }
+
+    /// [`Runtime::run_until_idle`] with outside services.
+    ///
+    /// # Errors
+    /// As [`Runtime::run_until_idle`].
+    pub async fn run_until_idle_with(
+        options: RuntimeOptions,
+        parts: Parts,
+        services: Services,
+        wait: Option<Duration>,
+        stop: CancellationToken,
+    ) -> Result<Outcome, RuntimeError> {
         let set = match open(&options, &parts, LOADING).await {
             Ok((_, set)) => set,
             Err(error) => {
@@ -211,7 +238,7 @@ impl Runtime {
                 return Err(error);
             }
         };
-        let (shared, keeper) = share(options, parts, set, Tries::Once);
+        let (shared, keeper) = share(options, parts, services, set, Tries::Once);
         let mut election = Election::new(keeper);
         let outcome = crate::pass::run(&shared, &mut election, wait, &stop).await;
         election.stop(&shared).await;
@@ -252,6 +279,7 @@ async fn close(keeper: Keeper, log: Log) {
 fn share(
     options: RuntimeOptions,
     parts: Parts,
+    services: Services,
     set: PluginSet,
     tries: Tries,
 ) -> (Arc<Shared>, Keeper) {
@@ -266,6 +294,7 @@ fn share(
         book: Arc::new(Book::new(parts.clock.clone(), policy)),
         aside: Arc::new(Aside::new(tries)),
         options,
+        services,
         clock: parts.clock,
         log: parts.log,
         store: parts.store,

@@ -19,6 +19,7 @@ use crate::hold::{self, Holds, LostHolds};
 use crate::options::RuntimeOptions;
 use crate::parked::{ParkedIndex, is_conflict};
 use crate::plan::LeftObject;
+use crate::services::Services;
 use crate::source::PluginSet;
 use crate::status::{Backlog, NamedLease, OrphanStatus, Role, Status, StopFile, UndeleteWindow};
 use crate::stopfile::{self, Stops};
@@ -30,6 +31,7 @@ use crate::terms::Terms;
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) options: RuntimeOptions,
+    pub(crate) services: Services,
     pub(crate) clock: SharedClock,
     pub(crate) clock_guard: Arc<ClockGuard>,
     pub(crate) log: Log,
@@ -66,6 +68,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 #[derive(Debug)]
 pub(crate) struct SharedParts {
     pub(crate) options: RuntimeOptions,
+    pub(crate) services: Services,
     pub(crate) clock: SharedClock,
     pub(crate) log: Log,
     pub(crate) store: Store,
@@ -86,6 +89,7 @@ impl Shared {
             stops: Arc::new(watch::Sender::new(Arc::new(stops))),
             started: parts.clock.unix(),
             options: parts.options,
+            services: parts.services,
             clock: parts.clock,
             clock_guard: Arc::default(),
             log: parts.log,
@@ -167,6 +171,7 @@ impl Shared {
         let guards = Guards::new(backend, self.aside.clone(), trust, self.entropy.clone());
         let guards = guards
             .with_orphans(self.options.orphans)
+            .with_trims(self.services.trim_route())
             .with_window(Window::new(self.options.min_age));
         Arc::new(guards)
     }

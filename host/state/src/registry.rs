@@ -105,6 +105,21 @@ impl Registry {
         self.has_topics
     }
 
+    /// Looks up one name as PicoMQ would, without reading the whole registry. `None` if it
+    /// does not lead to this stream; otherwise the partition, where the name is a topic's.
+    pub fn partition(state: &State, name: &str, id: StreamId) -> Option<Option<u32>> {
+        let canonical = name.strip_prefix('/').unwrap_or(name).replace('/', ".");
+        let Some(record) = state.kv_get(&format!("topic/{canonical}")) else {
+            return (name.starts_with('/') && stream(state.kv_get(name)?) == Some(id))
+                .then_some(None);
+        };
+        let prefix = format!("log/partition/{:032x}/", topic(record)?.0);
+        let (key, _) = state
+            .kv_scan(&prefix, None)
+            .find(|(_, value)| stream(value) == Some(id))?;
+        key[prefix.len()..].parse().ok().map(Some)
+    }
+
     /// The first of a stream's names.
     pub fn name(&self, stream: StreamId) -> Option<&str> {
         self.names.get(&stream)?.first().map(String::as_str)

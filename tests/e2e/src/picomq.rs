@@ -27,7 +27,8 @@ pub struct Picomq {
     /// A direct connection to the database.
     pub raw: Raw,
     dialect: Dialect,
-    database: Database,
+    /// The database.
+    pub database: Database,
     dir: TempDir,
 }
 

@@ -36,5 +36,6 @@ mod swap_ticks;
 mod swaps;
 mod takeover;
 mod traces;
+mod trim_api;
 mod unheard;
 mod upgrade;

@@ -34,6 +34,7 @@ file is named or lies in the working directory.
 
 A DURATION has its unit: `500ms`, `10s`, `1m`, `24h`, `7d`. A switch is on as a flag
 alone or as `true`, off as `false`. A variable that is empty counts as not set.
+[connections.md](connections.md#values) has the full syntax of values.
 ";
 
 const REST: &str = "
@@ -41,7 +42,8 @@ const REST: &str = "
 
 | variable | for |
 |---|---|
-| `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY`, `AWS_SESSION_TOKEN` | the storage, if it is S3 |
+| `PICO_META_URL`, `PICO_STORAGE` | `meta-url` and `storage`, if nothing else sets them |
+| `AWS_*`, `SSL_CERT_FILE`, `HTTPS_PROXY` | S3 credentials, endpoint and TLS: see [connections.md](connections.md) |
 | `CONFIGURATION_DIRECTORY` | the folder that stands for `/etc/aedile`, as systemd sets it for a unit with `ConfigurationDirectory=` |
 | `DOCKER_CONFIG` | the folder with the `config.json` in which `docker login` notes users of registries; else `~/.docker` |
 | `NO_COLOR` | no colours, if it is set |

@@ -165,7 +165,7 @@ fn configuration(config: &Config, items: &mut Items) {
         let value = match setting.name {
             "meta-url" => config.meta_url().map(|url| url.to_string()),
             "storage" => config.storage().map(|storage| storage.to_string()),
-            "admin-token" => Ok("***".to_owned()),
+            "admin-token" | "picomq-token" => Ok("***".to_owned()),
             _ => Ok(config.text(*setting).unwrap_or_default().to_owned()),
         };
         if let Ok(value) = value {
@@ -188,6 +188,7 @@ fn configuration(config: &Config, items: &mut Items) {
         config.roll_back_after().map(drop),
         config.enabled().map(drop),
         config.min_age().map(drop),
+        config.services().map(drop),
         config.orphans().map(drop),
         config.admin().map(drop),
         config.collector().map(drop),

@@ -22,6 +22,7 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
     let url = config.meta_url()?;
     let storage = config.storage()?;
     let options = runtime_options(config)?;
+    let services = config.services()?;
     let clock = commands::clock();
     let engine = Arc::new(Engine::new(EngineOptions::default(), clock.clone())?);
     let store = Store::open(&storage, config.store(), clock.clone())?;
@@ -33,7 +34,7 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
         reader,
         store,
     };
-    let planned = aedile_runtime::plan(options, parts);
+    let planned = aedile_runtime::plan_with(options, parts, &services);
     let plan = progress::during(&clock, "planning", planned, || None).await?;
     if json {
         output::json(&plan)?;

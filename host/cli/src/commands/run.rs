@@ -13,7 +13,7 @@ use aedile_lease::{Keeper, LeaseOptions};
 use aedile_log::{DialectOptions, Log, LogOptions, MetaUrl, Reader};
 use aedile_runtime::compat::{DialectStatus, unenforced_holds};
 use aedile_runtime::plan::LeftObject;
-use aedile_runtime::{Outcome, Parts, Runtime, RuntimeOptions, hold};
+use aedile_runtime::{Outcome, Parts, Runtime, RuntimeOptions, Services, hold};
 use aedile_storage::{StorageUri, Store, StoreOptions};
 use tokio_util::sync::CancellationToken;
 
@@ -31,6 +31,7 @@ pub(crate) struct Setup {
     pub(crate) storage: StorageUri,
     pub(crate) store: StoreOptions,
     pub(crate) runtime: RuntimeOptions,
+    pub(crate) services: Services,
     pub(crate) log: LogOptions,
     pub(crate) dialect: DialectOptions,
     pub(crate) lease: LeaseOptions,
@@ -61,6 +62,7 @@ impl Setup {
             storage,
             store,
             runtime,
+            services: config.services()?,
             log,
             dialect: dialect::options(config)?,
             lease,
@@ -126,14 +128,14 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
             opened = open(&setup, clock) => opened?,
             () = stop.cancelled() => return Ok(Exit::Stopped),
         };
-        return pass(setup.runtime, opened, wait, stop, json).await;
+        return pass(setup, opened, wait, stop, json).await;
     }
     let (opened, listener) = tokio::select! {
         opened = start::patiently(&setup, clock, listener) => opened?,
         () = stop.cancelled() => return Ok(Exit::Ok),
     };
     let (node, heartbeat) = (setup.runtime.node.clone(), setup.runtime.heartbeat);
-    let handle = Runtime::start(setup.runtime, opened).await?;
+    let handle = Runtime::start_with(setup.runtime, opened, setup.services).await?;
     let observer = handle.observer();
     let namesake = namesake::watch(&observer, &node, heartbeat);
     let admin = listener.map(|listener| listener.serve(observer.clone()));
@@ -212,7 +214,7 @@ pub(super) async fn open(setup: &Setup, clock: SharedClock) -> anyhow::Result<Pa
 fn review(setup: &Setup, log: &Log) -> anyhow::Result<()> {
     let view = log.view();
     let state = &view.state;
-    let mut warnings = dialect::review(&setup.runtime.builtins, state)?;
+    let mut warnings = dialect::review(&setup.runtime.builtins, &setup.services, state)?;
     warnings.extend(dialect::guess_warning(state).map(str::to_owned));
     warnings.extend(DialectStatus::new(&view, None).restriction);
     let promised = hold::any(state)
@@ -243,7 +245,7 @@ async fn look(url: &MetaUrl, clock: &SharedClock) -> anyhow::Result<()> {
 
 /// One pass, and what it left.
 async fn pass(
-    options: RuntimeOptions,
+    setup: Setup,
     parts: Parts,
     wait: Option<Duration>,
     stop: CancellationToken,
@@ -258,7 +260,7 @@ async fn pass(
         let all = most.fetch_max(left, Ordering::Relaxed).max(left);
         (all > 0).then(|| (all - left, all))
     };
-    let ran = Runtime::run_until_idle(options, parts, wait, stop);
+    let ran = Runtime::run_until_idle_with(setup.runtime, parts, setup.services, wait, stop);
     let outcome = progress::during(&clock, "marks cleaned", ran, far).await?;
     if json {
         output::json(&outcome)?;

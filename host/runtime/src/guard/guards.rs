@@ -18,6 +18,7 @@ use super::{
 use crate::backend::{Backend, Trouble};
 use crate::entropy::Entropy;
 use crate::parked::ParkedIndex;
+use crate::services::TrimRoute;
 
 /// Most objects in a chunk: of a delete, and of a clean command.
 pub(crate) const CHUNK: usize = 1000;
@@ -85,6 +86,7 @@ pub(crate) struct Guards<B> {
     pub(crate) orphans: Orphans,
     /// How long a mark waits before its object may go.
     pub(crate) window: Window,
+    pub(crate) trims: TrimRoute,
     /// What marked objects hold of streams that are held.
     pub(super) belongings: Mutex<Belongings>,
     /// When holds that have an end are looked at again.
@@ -125,6 +127,7 @@ impl<B: Backend> Guards<B> {
             in_flight: TaskTracker::new(),
             orphans: Orphans::default(),
             window: Window::default(),
+            trims: TrimRoute::Log,
             belongings: Mutex::default(),
             release: Mutex::default(),
             links: Mutex::default(),
@@ -137,6 +140,12 @@ impl<B: Backend> Guards<B> {
     /// With these rules for orphans instead of the default ones.
     pub(crate) fn with_orphans(mut self, options: OrphanOptions) -> Self {
         self.orphans = Orphans::new(options);
+        self
+    }
+
+    /// With this route for trims instead of the log.
+    pub(crate) fn with_trims(mut self, trims: TrimRoute) -> Self {
+        self.trims = trims;
         self
     }
 

@@ -15,6 +15,7 @@ use crate::error::RuntimeError;
 use crate::guard::{Aside, ClockGuard, DatabaseTime, Guards, StoreTrust, Tries, Window};
 use crate::options::RuntimeOptions;
 use crate::pass::{Went, drain, left_over};
+use crate::services::Services;
 use crate::source::{LOADING, Origin, Sources};
 use crate::stopfile;
 use crate::term::Identity;
@@ -37,6 +38,18 @@ pub struct PlanParts {
 /// # Errors
 /// The database or the store cannot be read, or a built-in plugin does not load.
 pub async fn plan(options: RuntimeOptions, parts: PlanParts) -> Result<Plan, RuntimeError> {
+    plan_with(options, parts, &Services::default()).await
+}
+
+/// [`plan`] for a node that has these services. Nothing is sent to them.
+///
+/// # Errors
+/// As [`plan`].
+pub async fn plan_with(
+    options: RuntimeOptions,
+    parts: PlanParts,
+    services: &Services,
+) -> Result<Plan, RuntimeError> {
     options.validate()?;
     let PlanParts {
         clock,
@@ -45,7 +58,7 @@ pub async fn plan(options: RuntimeOptions, parts: PlanParts) -> Result<Plan, Run
         store,
     } = parts;
     let reader = Arc::new(reader);
-    let planned = dry_run(&options, clock, engine, &reader, store).await;
+    let planned = dry_run(&options, services, clock, engine, &reader, store).await;
     close(reader).await;
     planned
 }
@@ -60,12 +73,13 @@ pub(super) async fn close(reader: Arc<Reader>) {
 
 async fn dry_run(
     options: &RuntimeOptions,
+    services: &Services,
     clock: aedile_clock::SharedClock,
     engine: Arc<Engine>,
     reader: &Arc<Reader>,
     store: Store,
 ) -> Result<Plan, RuntimeError> {
-    let run = DryRun::begin(options, clock.clone(), reader, store.clone()).await?;
+    let run = DryRun::begin(options, services, clock.clone(), reader, store.clone()).await?;
     let origin = Origin {
         state: &run.guards.backend.latest().state,
         store,
@@ -104,6 +118,7 @@ pub(super) struct DryRun {
 impl DryRun {
     pub(super) async fn begin(
         options: &RuntimeOptions,
+        services: &Services,
         clock: aedile_clock::SharedClock,
         reader: &Arc<Reader>,
         store: Store,
@@ -128,6 +143,7 @@ impl DryRun {
                 Arc::new(Entropy::new(options.seed)),
             )
             .with_orphans(options.orphans)
+            .with_trims(services.trim_route().simulated())
             .with_window(window),
         );
         let identity = Identity {

@@ -69,7 +69,8 @@ pub async fn try_out(
         )
         .await
         .map_err(|unfit| TrialError::Refused(unfit.text))?;
-        let run = DryRun::begin(options, clock, &reader, store).await?;
+        let run =
+            DryRun::begin(options, &crate::Services::default(), clock, &reader, store).await?;
         let ticked = tick(&run.guards, &loaded, &run.identity, control()).await;
         if ticked.end.failure.is_some() {
             return Err(TrialError::Tick(ticked.end.text));

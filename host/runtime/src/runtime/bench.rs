@@ -37,7 +37,13 @@ impl Ticks {
         parts: Parts,
         wait: Duration,
     ) -> Result<Self, RuntimeError> {
-        let (shared, keeper) = share(options, parts, PluginSet::default(), Tries::Once);
+        let (shared, keeper) = share(
+            options,
+            parts,
+            crate::Services::default(),
+            PluginSet::default(),
+            Tries::Once,
+        );
         let stop = CancellationToken::new();
         match Held::begin(&shared, &keeper, Some(wait), &stop).await {
             Ok(held) => Ok(Self {

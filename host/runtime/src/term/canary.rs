@@ -246,6 +246,7 @@ fn scratch(guards: &Guards<Live>, view: &Arc<View>, now: UnixMillis) -> Arc<Guar
             guards.entropy.clone(),
         )
         .with_orphans(guards.orphans.options())
+        .with_trims(guards.trims.simulated())
         .with_window(guards.window.still()),
     )
 }

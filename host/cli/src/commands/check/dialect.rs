@@ -37,7 +37,11 @@ pub(super) async fn check(
         items.warn(WHAT, warning, "");
     }
     coexistence(config, &view, &leases, items);
-    match dialect::review(&builtins::configured(config).unwrap_or_default(), state) {
+    match dialect::review(
+        &builtins::configured(config).unwrap_or_default(),
+        &config.services().unwrap_or_default(),
+        state,
+    ) {
         Ok(warnings) => warnings
             .into_iter()
             .for_each(|warning| items.warn("plugins", warning, "")),

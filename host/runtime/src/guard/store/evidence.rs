@@ -169,7 +169,7 @@ impl Inspector<'_> {
         if self.is_large_directory(state) {
             return Vec::new();
         }
-        let page = self.store.list("", None, PAGE).await;
+        let page = self.store.sample(PAGE).await;
         page.inspect_err(|error| tracing::debug!(%error, "verifying the store without a listing"))
             .unwrap_or_default()
     }
