@@ -17,6 +17,7 @@ use std::future::Future;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use aedile_clock::BootInstant;
 use aedile_engine::wit::{
     Answer, Compaction, Counts, DeleteOutcome, HostError, KvEntry, Level, Mark, Node, Object, Put,
     Reservation, Stored, Stream, StreamAt, StreamCursor, StreamObject, Sweep, Transfer, Trim,
@@ -44,6 +45,10 @@ pub(crate) struct PluginHost<B> {
     pub(crate) keys: KeyRule,
     /// What its keys may still hold.
     pub(crate) room: Room,
+    /// The virtual keys of stream names, built on first use.
+    pub(crate) names: OnceLock<State>,
+    /// When this tick stops sending trims to PicoMQ. Set by the first one.
+    pub(crate) trim_deadline: OnceLock<BootInstant>,
     /// What its calls achieved.
     pub(crate) effects: Arc<AtomicU64>,
     /// Whether it got on with something that takes several ticks.
@@ -56,9 +61,7 @@ impl<B: Backend> PluginHost<B> {
     /// The state that answers reads of this key or prefix.
     fn keys_for(&self, key: &str) -> &State {
         if key.starts_with(names::PREFIX) {
-            self.room
-                .names
-                .get_or_init(|| names::keys(&self.view.state))
+            self.names.get_or_init(|| names::keys(&self.view.state))
         } else {
             &self.view.state
         }

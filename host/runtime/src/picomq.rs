@@ -1,4 +1,4 @@
-//! A client for the two requests of PicoMQ's HTTP API that trimming needs.
+//! A client for the requests of PicoMQ's HTTP API that trimming needs.
 //!
 //! It never retries and never follows a redirect by itself. The caller limits its time.
 
@@ -10,11 +10,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use aedile_state::State;
 use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderValue, LOCATION};
-use reqwest::{Client, Response, StatusCode, Url};
+use reqwest::{Client, Method, Response, StatusCode, Url};
 
 pub(crate) use self::route::Route;
 use crate::RuntimeError;
 use crate::backend::chain;
+
+/// Lets PicoMQ expire a probe stream that could not be deleted.
+const PROBE_TTL_SECONDS: u64 = 3_600;
 
 /// The stream listener of a PicoMQ cluster. Clones share their state.
 #[derive(Clone, Debug)]
@@ -24,9 +27,9 @@ pub struct PicomqApi(Arc<Inner>);
 struct Inner {
     base: Url,
     client: Client,
-    /// A trim sent here has appeared in this database's log.
+    /// A stream created here has appeared in this database's log.
     verified: AtomicBool,
-    /// A trim that was confirmed here has not.
+    /// A change that was confirmed here has not.
     foreign: AtomicBool,
 }
 
@@ -89,20 +92,7 @@ impl PicomqApi {
         route: &Route,
         state: &State,
     ) -> Result<(Url, Range<u64>), Refusal> {
-        let head = async |url: &Url| {
-            self.0
-                .client
-                .head(url.clone())
-                .send()
-                .await
-                .map_err(|error| chain(&error))
-        };
-        let mut url = route.url(&self.0.base);
-        let mut response = head(&url).await.map_err(Refusal::Cluster)?;
-        if response.status() == StatusCode::TEMPORARY_REDIRECT {
-            url = route.url(&self.redirect_target(&response, state)?);
-            response = head(&url).await.map_err(Refusal::Stream)?;
-        }
+        let response = self.at_owner(Method::HEAD, route, state).await?;
         if response.status() != StatusCode::OK {
             return Err(refusal(&response));
         }
@@ -110,7 +100,7 @@ impl PicomqApi {
             header(&response, "Pico-Start-Seq"),
             header(&response, "Pico-Next-Seq"),
         ) {
-            (Some(start), Some(next)) => Ok((url, start..next)),
+            (Some(start), Some(next)) => Ok((response.url().clone(), start..next)),
             _ => Err(Refusal::Cluster(format!(
                 "{} does not speak the Pico protocol",
                 self.0.base
@@ -118,16 +108,65 @@ impl PicomqApi {
         }
     }
 
+    /// Creates the empty stream that identifies the cluster. Any node accepts this request.
+    pub(crate) async fn create_probe(&self, probe: &Route) -> Result<(), Refusal> {
+        let url = probe.url(&self.0.base);
+        let request = self
+            .0
+            .client
+            .put(url.clone())
+            .header("Pico-TTL", PROBE_TTL_SECONDS)
+            .header("Content-Length", 0);
+        match request.send().await.map(|response| response.status()) {
+            Ok(StatusCode::CREATED) => Ok(()),
+            Ok(status) => Err(Refusal::Cluster(format!(
+                "cannot identify the cluster: creating {url} returned {status}; check \
+                 --picomq-url, and that --picomq-token may create and delete such streams"
+            ))),
+            Err(error) => Err(Refusal::Cluster(chain(&error))),
+        }
+    }
+
+    /// Returns whether the probe stream was deleted.
+    pub(crate) async fn delete_probe(&self, probe: &Route, state: &State) -> bool {
+        let response = self.at_owner(Method::DELETE, probe, state).await;
+        response.is_ok_and(|response| response.status().is_success())
+    }
+
+    /// Sends a request without a body, following one redirect to the stream's owner.
+    async fn at_owner(
+        &self,
+        method: Method,
+        route: &Route,
+        state: &State,
+    ) -> Result<Response, Refusal> {
+        let send = async |node: &Url| {
+            let request = self.0.client.request(method.clone(), route.url(node));
+            request.send().await.map_err(|error| chain(&error))
+        };
+        let response = send(&self.0.base).await.map_err(Refusal::Cluster)?;
+        if response.status() != StatusCode::TEMPORARY_REDIRECT {
+            return Ok(response);
+        }
+        let owner = self.redirect_target(&response, state)?;
+        send(&owner).await.map_err(Refusal::Stream)
+    }
+
     /// The token goes only to this cluster's nodes, and never from HTTPS to HTTP.
     fn redirect_target(&self, response: &Response, state: &State) -> Result<Url, Refusal> {
         let target = header::<Url>(response, LOCATION.as_str()).map(|url| url.origin());
+        let schemes = [self.0.base.scheme(), "https"];
         state
             .live_nodes()
             .filter_map(|(_, node)| Url::parse(&node.http_address).ok())
-            .find(|node| Some(node.origin()) == target && [self.0.base.scheme(), "https"].contains(&node.scheme()))
-            .ok_or_else(|| Refusal::Cluster(format!(
-                "{} redirects to an address that is not a live node in this database, or drops TLS", self.0.base
-            )))
+            .find(|node| Some(node.origin()) == target && schemes.contains(&node.scheme()))
+            .ok_or_else(|| {
+                Refusal::Cluster(format!(
+                    "{} redirects to an address that is not a live node in this database, or \
+                     drops TLS",
+                    self.0.base
+                ))
+            })
     }
 
     /// Returns the new start offset, or `None` if the outcome is unknown.
@@ -168,8 +207,9 @@ impl PicomqApi {
     pub(crate) fn mark_foreign(&self) -> Refusal {
         self.0.foreign.store(true, Ordering::Relaxed);
         Refusal::Cluster(format!(
-            "{} confirmed a trim that is not in this database's log, so it may be another \
-             cluster; no more trims are sent until you check --picomq-url and restart",
+            "{} confirmed a change that is not in this database's log, so it is another \
+             cluster, or the token adds a prefix to names; no trims are sent until you check \
+             --picomq-url and --picomq-token and restart",
             self.0.base
         ))
     }

@@ -108,8 +108,7 @@ impl Registry {
     /// Looks up one name as PicoMQ would, without reading the whole registry. `None` if it
     /// does not lead to this stream; otherwise the partition, where the name is a topic's.
     pub fn partition(state: &State, name: &str, id: StreamId) -> Option<Option<u32>> {
-        let canonical = name.strip_prefix('/').unwrap_or(name).replace('/', ".");
-        let Some(record) = state.kv_get(&format!("topic/{canonical}")) else {
+        let Some(record) = state.kv_get(&topic_key(name)) else {
             return (name.starts_with('/') && stream(state.kv_get(name)?) == Some(id))
                 .then_some(None);
         };
@@ -118,6 +117,13 @@ impl Registry {
             .kv_scan(&prefix, None)
             .find(|(_, value)| stream(value) == Some(id))?;
         key[prefix.len()..].parse().ok().map(Some)
+    }
+
+    /// Whether this name is registered, even if it has no stream yet.
+    pub fn contains(state: &State, name: &str) -> bool {
+        let name = name.strip_prefix('/').unwrap_or(name);
+        let keys = [format!("/{name}"), topic_key(name)];
+        keys.iter().any(|key| state.kv_get(key).is_some())
     }
 
     /// The first of a stream's names.
@@ -149,6 +155,11 @@ impl Registry {
             .map(|(id, _)| id)
             .collect()
     }
+}
+
+fn topic_key(name: &str) -> String {
+    let name = name.strip_prefix('/').unwrap_or(name);
+    format!("topic/{}", name.replace('/', "."))
 }
 
 fn stream(value: &[u8]) -> Option<StreamId> {

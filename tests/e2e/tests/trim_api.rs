@@ -16,7 +16,10 @@ const OFFSETS: &str = "200 OK\r\nPico-Start-Seq: 0\r\nPico-Next-Seq: 5";
 
 struct Api(TcpListener);
 
-struct Request(BufReader<TcpStream>);
+struct Request {
+    stream: BufReader<TcpStream>,
+    path: String,
+}
 
 impl Api {
     async fn start() -> Self {
@@ -36,9 +39,22 @@ impl Api {
             for text in texts.iter().chain(&["Bearer dummy-token"]) {
                 assert_says(&head, text);
             }
-            Request(stream)
+            let path = head.split(' ').nth(1).unwrap().to_owned();
+            Request { stream, path }
         };
         clock().timeout(BOUND, receive).await.unwrap()
+    }
+
+    /// Answers the probe. Its name is stored in `pico` after this key prefix.
+    async fn identify(&self, pico: &mut Picomq, prefix: &str) {
+        let create = self.expect(&["PUT /aedile-probe-"]).await;
+        let path = create.path.clone();
+        let key = format!("{prefix}{}", &path[1..]);
+        pico.send(vec![name(&key, 99)]).await;
+        create.reply("201 Created").await;
+        let delete = self.expect(&["DELETE", &path]).await;
+        pico.send(vec![Command::DeleteKv { key }]).await;
+        delete.reply("204 No Content").await;
     }
 
     /// Waits for the pass to end and asserts that it sent nothing more.
@@ -55,7 +71,7 @@ impl Api {
 impl Request {
     async fn reply(mut self, head: &str) {
         let response = format!("HTTP/1.1 {head}\r\nContent-Length: 0\r\nConnection: close\r\n\r\n");
-        self.0.write_all(response.as_bytes()).await.unwrap();
+        self.stream.write_all(response.as_bytes()).await.unwrap();
     }
 }
 
@@ -120,9 +136,9 @@ async fn start_offset(pico: &mut Picomq) -> u64 {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_trim_reaches_the_owner_and_a_lost_reply_is_not_retried() {
-    for (dialect, target) in [
-        (Dialect::Base, "/logs/api "),
-        (Dialect::Retention, "/logs/api?partition=3 "),
+    for (dialect, prefix, target) in [
+        (Dialect::Base, "/", "/logs/api "),
+        (Dialect::Retention, "topic/", "/logs/api?partition=3 "),
     ] {
         let (mut pico, entry, owner) = (
             cluster(dialect).await,
@@ -146,15 +162,13 @@ async fn a_trim_reaches_the_owner_and_a_lost_reply_is_not_retried() {
         assert_says(&plan, "stream 0 from offset 5");
 
         let pass = pass(&pico, &entry);
+        entry.identify(&mut pico, prefix).await;
         let redirect = format!("307 Moved\r\nLocation: {}{target}", owner.url());
         entry.expect(&["HEAD", target]).await.reply(&redirect).await;
         owner.expect(&["HEAD", target]).await.reply(OFFSETS).await;
-        let first = owner.expect(&["POST", target, "pico-trim-seq: 1\r"]).await;
-        pico.send(trim(1)).await;
-        first.reply("200 OK\r\nPico-Start-Seq: 1").await;
-        let second = owner.expect(&["POST", target, "pico-trim-seq: 5\r"]).await;
+        let request = owner.expect(&["POST", target, "pico-trim-seq: 5\r"]).await;
         pico.send(trim(5)).await;
-        drop(second);
+        drop(request);
         assert_eq!(owner.finish(pass).await, Some(0));
     }
 }
@@ -171,6 +185,7 @@ async fn a_new_hold_or_a_reused_name_stops_the_trim() {
     ] {
         let (mut pico, api) = (cluster(Dialect::Base).await, Api::start().await);
         let pass = pass(&pico, &api);
+        api.identify(&mut pico, "/").await;
         let head = api.expect(&["HEAD"]).await;
         pico.send(vec![change]).await;
         head.reply(OFFSETS).await;
@@ -184,16 +199,22 @@ async fn a_new_hold_or_a_reused_name_stops_the_trim() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn another_cluster_is_asked_to_trim_one_record_at_most() {
-    let (mut pico, api) = (cluster(Dialect::Base).await, Api::start().await);
-    let first = pass(&pico, &api);
-    api.expect(&["HEAD"]).await.reply(OFFSETS).await;
-    api.expect(&["pico-trim-seq: 1\r"])
-        .await
-        .reply("200 OK\r\nPico-Start-Seq: 1")
-        .await;
-    assert_ne!(api.finish(first).await, Some(0));
+async fn nothing_is_trimmed_in_a_twin_cluster_or_under_a_name_prefix() {
+    let (mut pico, mut twin) = (cluster(Dialect::Base).await, cluster(Dialect::Base).await);
+    let api = Api::start().await;
+    let node = pass(&pico, &api);
+    api.identify(&mut twin, "/").await;
+    assert_ne!(api.finish(node).await, Some(0));
 
+    let api = Api::start().await;
+    let node = pass(&pico, &api);
+    api.identify(&mut pico, "/tenant/").await;
+    assert_ne!(api.finish(node).await, Some(0));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn contradictory_offsets_or_a_redirect_elsewhere_stop_the_trim() {
+    let mut pico = cluster(Dialect::Base).await;
     let unregistered = Api::start().await;
     for response in [
         OFFSETS.replace("Seq: 0", "Seq: 1"),
@@ -201,8 +222,9 @@ async fn another_cluster_is_asked_to_trim_one_record_at_most() {
     ] {
         let api = Api::start().await;
         let again = pass(&pico, &api);
+        api.identify(&mut pico, "/").await;
         api.expect(&["HEAD"]).await.reply(&response).await;
-        assert_ne!(api.finish(again).await, Some(0));
+        api.finish(again).await;
     }
     assert!(unregistered.0.into_std().unwrap().accept().is_err());
     assert_eq!(start_offset(&mut pico).await, 0);

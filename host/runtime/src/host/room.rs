@@ -8,10 +8,6 @@ use aedile_state::State;
 /// in bytes.
 #[derive(Debug)]
 pub(crate) struct Room {
-    /// The virtual keys of stream names, built on first use.
-    pub(super) names: std::sync::OnceLock<State>,
-    /// When this tick stops sending trims to PicoMQ. Set by the first one.
-    pub(super) trim_deadline: std::sync::OnceLock<aedile_clock::BootInstant>,
     limit: u64,
     /// What the keys hold; not counted before the first put.
     held: Option<u64>,
@@ -22,8 +18,6 @@ pub(crate) struct Room {
 impl Room {
     pub(crate) fn new(limit: u64) -> Self {
         Self {
-            names: std::sync::OnceLock::new(),
-            trim_deadline: std::sync::OnceLock::new(),
             limit,
             held: None,
             put: HashMap::new(),

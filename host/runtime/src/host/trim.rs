@@ -21,6 +21,7 @@ use crate::picomq::{PicomqApi, Refusal, Route};
 use crate::services::{LOG_TRIM_WARNING, TrimRoute};
 
 const COMMAND: &str = "TrimStream";
+const TIMED_OUT: &str = "timed out waiting for PicoMQ";
 
 /// The time limit for one request.
 const REQUEST: Duration = Duration::from_secs(5);
@@ -58,10 +59,7 @@ impl<B: Backend> PluginHost<B> {
     async fn trim_through(&self, api: &PicomqApi, trims: Vec<Trim>) -> Call<Vec<Answer>> {
         const POSTPONED: &str = "this tick's time for trims is used up; the next one continues";
         let clock = self.guards.backend.clock();
-        let deadline = *self
-            .room
-            .trim_deadline
-            .get_or_init(|| clock.boot() + PER_TICK);
+        let deadline = *self.trim_deadline.get_or_init(|| clock.boot() + PER_TICK);
         if clock.boot() >= deadline {
             return Ok(Err(HostError::Unavailable(POSTPONED.to_owned())));
         }
@@ -150,26 +148,39 @@ impl<B: Backend> Attempt<B> {
         if stream.start_offset == target {
             return Err(Stop::Item(Item::Redundant));
         }
-        let inspected = self.limited(self.api.inspect(&route, &view.state)).await?;
-        let (url, offsets) = inspected
-            .ok_or_else(|| Refusal::Stream("PicoMQ did not answer in time".to_owned()))??;
-        compare(&stream, &offsets, verified)?;
         if !verified {
-            // The API does not identify its cluster. If it is the wrong one, this costs it
-            // one record instead of everything up to the target.
-            let first = stream.start_offset + 1;
-            if self.send(&route, &url, first).await? != Some(first) {
-                let reason = "the first trim through PicoMQ could not be confirmed in the log";
-                return Err(Refusal::Cluster(reason.to_owned()).into());
-            }
-            self.api.mark_verified();
-            if first == target {
-                return Ok(());
-            }
+            self.verify_cluster().await?;
         }
+        let inspected = self.limited(self.api.inspect(&route, &view.state)).await?;
+        let (url, offsets) = inspected.ok_or_else(|| Refusal::Stream(TIMED_OUT.to_owned()))??;
+        compare(&stream, &offsets)?;
         if self.send(&route, &url, target).await? < Some(target) {
             return Err(Stop::Item(Item::Unknown));
         }
+        Ok(())
+    }
+
+    /// Proves that the API writes to this database's log. It does not name its cluster, and
+    /// another one, such as the original of a cloned database, can have the same streams.
+    async fn verify_cluster(&self) -> Result<(), Stop> {
+        let mut nonce = [0; 16];
+        self.guards.backend.clock().random(&mut nonce);
+        let probe = Route::probe(nonce);
+        self.limited(self.api.create_probe(&probe))
+            .await?
+            .ok_or_else(|| Refusal::Cluster(TIMED_OUT.to_owned()))??;
+        let view = self.guards.backend.fresh().await?;
+        let delete = self.api.delete_probe(&probe, &view.state);
+        if self.limited(delete).await? != Some(true) {
+            tracing::warn!(
+                stream = probe.name(),
+                "could not delete the empty probe stream"
+            );
+        }
+        if !Registry::contains(&view.state, probe.name()) {
+            return Err(self.api.mark_foreign().into());
+        }
+        self.api.mark_verified();
         Ok(())
     }
 
@@ -218,25 +229,12 @@ impl<B: Backend> Attempt<B> {
 }
 
 /// Refuses a stream whose offsets at the owner contradict the catalog.
-fn compare(stream: &Stream, owner: &Range<u64>, verified: bool) -> Result<(), Refusal> {
-    let text = |advice| {
-        format!(
-            "PicoMQ has offsets {owner:?} for stream {}, the catalog {:?}; {advice}",
+fn compare(stream: &Stream, owner: &Range<u64>) -> Result<(), Refusal> {
+    if owner.start > stream.start_offset || owner.end < stream.end_offset {
+        return Err(Refusal::Stream(format!(
+            "PicoMQ has offsets {owner:?} for stream {}, but the catalog has {:?}",
             stream.id,
             stream.start_offset..stream.end_offset
-        )
-    };
-    if owner.start > stream.start_offset || owner.end < stream.end_offset {
-        let text = text("check that --picomq-url leads to this database's cluster");
-        return Err(if verified {
-            Refusal::Stream(text)
-        } else {
-            Refusal::Cluster(text)
-        });
-    }
-    if owner.start < stream.start_offset && !verified {
-        return Err(Refusal::Stream(text(
-            "restart its owner, which missed an earlier trim",
         )));
     }
     Ok(())

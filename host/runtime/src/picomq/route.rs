@@ -27,6 +27,19 @@ impl Route {
         })
     }
 
+    /// A name that no cluster has yet, given a random `nonce`.
+    pub(crate) fn probe(nonce: [u8; 16]) -> Self {
+        Self {
+            path: format!("aedile-probe-{:032x}", u128::from_be_bytes(nonce)),
+            partition: None,
+        }
+    }
+
+    /// The name without its leading slash.
+    pub(crate) fn name(&self) -> &str {
+        &self.path
+    }
+
     pub(super) fn url(&self, node: &Url) -> Url {
         let mut url = node.clone();
         url.set_path(&self.path);

@@ -81,6 +81,8 @@ impl Ticks {
             now,
             keys: KeyRule::new(plugin, Vec::new()),
             room: Room::new(aedile_engine::Limits::default().kv_bytes),
+            names: std::sync::OnceLock::new(),
+            trim_deadline: std::sync::OnceLock::new(),
             effects: Arc::default(),
             advanced: Arc::default(),
             notes: Arc::default(),

@@ -287,6 +287,8 @@ pub(crate) async fn tick_seeded<B: Backend + std::fmt::Debug>(
         now: now.0,
         keys: KeyRule::new(name, loaded.settings.kv_prefixes.clone()),
         room: Room::new(loaded.settings.limits.kv_bytes),
+        names: std::sync::OnceLock::new(),
+        trim_deadline: std::sync::OnceLock::new(),
         effects: effects.clone(),
         advanced: advanced.clone(),
         notes: notes.clone(),
