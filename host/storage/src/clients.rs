@@ -47,7 +47,7 @@ impl Routes {
             place: format!("bucket `{}`", location.bucket),
             reason: line(&error.to_string()),
         };
-        let variables = Variables::resolve(uri, options)?;
+        let variables = Variables::resolve(uri, options);
         let endpoint = variables.endpoint(location.endpoint.as_ref())?;
         let express = uri.is_express() || variables.is_true("AWS_S3_EXPRESS");
         let (builder, client_options) = library_settings(&variables);

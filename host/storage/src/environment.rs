@@ -47,7 +47,7 @@ impl<N: Into<String>, V: Into<String>> FromIterator<(N, V)> for Variables {
 impl Variables {
     /// Merge all sources. In order of precedence: explicit credentials, the process
     /// environment, the URI's extra variables, the profile.
-    pub(crate) fn resolve(uri: &StorageUri, options: &StoreOptions) -> Result<Self, StorageError> {
+    pub(crate) fn resolve(uri: &StorageUri, options: &StoreOptions) -> Self {
         let explicit = options.credentials.iter().flat_map(|given| {
             [
                 (KEY_ID, given.access_key_id.as_str()),
@@ -62,8 +62,8 @@ impl Variables {
             .or(uri.variables().clone());
         // A caller with its own transport does not expect the user's files to be read.
         let home = std::env::var_os("HOME").filter(|_| options.http.is_none());
-        let profile = profile::load(&variables, home.as_ref().map(AsRef::as_ref))?;
-        Ok(variables.or(profile))
+        let profile = profile::load(&variables, home.as_ref().map(AsRef::as_ref));
+        variables.or(profile)
     }
 
     /// Take from `fallback` the settings that are not set here.

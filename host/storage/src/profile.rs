@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use crate::StorageError;
 use crate::environment::{KEY_ID, SECRET, TOKEN, Variables};
 
 /// The supported profile keys and their equivalent variables.
@@ -27,13 +26,13 @@ const UNSUPPORTED: [&str; 4] = [
 
 /// The selected profile as variables. Without `AWS_PROFILE`, the default profile applies
 /// only if it supplies the credentials, so it cannot redirect a store configured elsewhere.
-pub(crate) fn load(variables: &Variables, home: Option<&Path>) -> Result<Variables, StorageError> {
+pub(crate) fn load(variables: &Variables, home: Option<&Path>) -> Variables {
     let selected = variables.get("AWS_PROFILE");
     let has_identity = variables.get(KEY_ID).is_some()
         || variables.get("AWS_WEB_IDENTITY_TOKEN_FILE").is_some()
         || variables.is_true("AWS_SKIP_SIGNATURE");
     if has_identity && selected.is_none() {
-        return Ok(Variables::default());
+        return Variables::default();
     }
     let name = selected.unwrap_or("default");
     let mut profile = BTreeMap::new();
@@ -54,10 +53,6 @@ pub(crate) fn load(variables: &Variables, home: Option<&Path>) -> Result<Variabl
     let unsupported = UNSUPPORTED
         .into_iter()
         .find(|key| profile.contains_key(*key));
-    let invalid = |reason| StorageError::BadOption {
-        option: "AWS_PROFILE",
-        reason,
-    };
     if has_identity {
         profile.retain(|key, _| !key.starts_with("aws_"));
     } else if selected.is_none() {
@@ -65,19 +60,19 @@ pub(crate) fn load(variables: &Variables, home: Option<&Path>) -> Result<Variabl
             profile.clear();
         }
     } else if profile.is_empty() {
-        return Err(invalid(format!(
-            "profile `{name}` is not in the shared credentials or config file"
-        )));
+        tracing::warn!(
+            "ignoring AWS_PROFILE: `{name}` is not in the shared credentials or config file"
+        );
     } else if let Some(key) = unsupported {
-        return Err(invalid(format!(
-            "profile `{name}` uses `{key}`, which is not supported; set {KEY_ID} and {SECRET}, \
-             or unset AWS_PROFILE to use the machine's role"
-        )));
+        tracing::warn!(
+            "ignoring AWS_PROFILE: `{name}` uses `{key}`, which is not supported; set {KEY_ID} \
+             and {SECRET} unless the machine's role has access"
+        );
+        profile.clear();
     }
-    Ok(KEYS
-        .into_iter()
+    KEYS.into_iter()
         .filter_map(|(key, variable)| Some((variable, profile.remove(key)?)))
-        .collect())
+        .collect()
 }
 
 /// The top-level keys of `[NAME]` or `[profile NAME]`. AWS extends INI with nested settings:
@@ -120,7 +115,7 @@ mod tests {
     const CREDENTIALS: &str = "\u{feff}[default]\r\naws_access_key_id=d\r\n\
         [prod]\r\n  AWS_ACCESS_KEY_ID = p\r\n  aws_secret_access_key = a#b=\r\n#region = no\r\n";
 
-    fn loaded(variables: &[(&str, &str)]) -> Result<Variables, StorageError> {
+    fn loaded(variables: &[(&str, &str)]) -> Variables {
         let home = tempfile::tempdir().unwrap();
         std::fs::create_dir(home.path().join(".aws")).unwrap();
         std::fs::write(home.path().join(".aws/config"), CONFIG).unwrap();
@@ -142,21 +137,12 @@ mod tests {
                 vec![("AWS_REGION", "r1")],
             ),
             (vec![(KEY_ID, "e")], vec![]),
+            // An unusable profile is not replaced by the default one.
+            (vec![("AWS_PROFILE", "prdo")], vec![]),
+            (vec![("AWS_PROFILE", "sso")], vec![]),
             (vec![("AWS_SHARED_CREDENTIALS_FILE", "/nowhere")], vec![]),
         ] {
-            assert_eq!(
-                loaded(&given).unwrap(),
-                Variables::from_iter(expected),
-                "{given:?}"
-            );
-        }
-    }
-
-    #[test]
-    fn an_unusable_profile_does_not_fall_back_to_another_identity() {
-        for (name, reason) in [("prdo", "is not in"), ("sso", "`sso_session`")] {
-            let error = loaded(&[("AWS_PROFILE", name)]).unwrap_err().to_string();
-            assert!(error.contains(reason), "{error}");
+            assert_eq!(loaded(&given), Variables::from_iter(expected), "{given:?}");
         }
     }
 }
