@@ -122,13 +122,7 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
     configuration(config, &mut items);
     let clock = commands::clock();
     let looks = async {
-        let mut view = database::look(config, &clock, &mut items).await;
-        if view.is_some() {
-            view = dialect::check(config, &clock, &mut items)
-                .await
-                .map_err(|error| items.error("dialect", error))
-                .ok();
-        }
+        let view = database::look(config, &clock, &mut items).await;
         storage::look(config, &clock, view.as_ref(), &mut items).await;
         plugins::look(config, &clock, &mut items).await;
     };

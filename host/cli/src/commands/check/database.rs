@@ -5,7 +5,7 @@ mod privileges;
 use std::path::Path;
 
 use aedile_clock::SharedClock;
-use aedile_log::{LogError, LogErrorKind, MetaUrl, Reader, TableState, View};
+use aedile_log::{LogError, LogErrorKind, MetaUrl, Reader, TableState, Verification, View};
 use aedile_runtime::LeaseStatus;
 use aedile_runtime::compat::LeasePolicy;
 
@@ -49,7 +49,7 @@ pub(super) async fn look(config: &Config, clock: &SharedClock, items: &mut Items
         }
     };
     items.ok(WHAT, format!("{url} answers"));
-    let view = content(&reader, &url, clock, items).await;
+    let (view, verification) = content(&reader, &url, clock, items).await.unzip();
     // Without a readable log it is not known which row a node would contend for.
     let policy = view
         .as_ref()
@@ -59,6 +59,12 @@ pub(super) async fn look(config: &Config, clock: &SharedClock, items: &mut Items
     }
     divergences(&reader, items).await;
     lease(config, &reader, policy, clock, items).await;
+    if let Some(view) = &view
+        && let Err(error) =
+            super::dialect::check(config, &reader, view, verification.flatten(), items).await
+    {
+        items.error("dialect", error);
+    }
     reader.close().await;
     view
 }
@@ -112,7 +118,7 @@ async fn content(
     url: &MetaUrl,
     clock: &SharedClock,
     items: &mut Items,
-) -> Option<View> {
+) -> Option<(View, Option<Verification>)> {
     match aedile_log::check_writable(url, clock).await {
         Ok(()) => items.ok(WHAT, "this user may write"),
         Err(error) => items.error(WHAT, error),
@@ -137,8 +143,8 @@ async fn content(
             items.ok(WHAT, format!("`aedile run` will make {}", names(false)));
         }
     }
-    match reader.view().await {
-        Ok(view) => {
+    match reader.verified_view().await {
+        Ok((view, verification)) => {
             let counts = view.state.counts();
             items.ok(
                 WHAT,
@@ -149,7 +155,7 @@ async fn content(
                     figures::count(counts.marks as u64, "mark"),
                 ),
             );
-            Some(view)
+            Some((view, verification))
         }
         Err(error) => {
             refused(error, items);

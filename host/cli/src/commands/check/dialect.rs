@@ -1,42 +1,40 @@
 //! The dialect, and which of the settings this version of PicoMQ allows.
 
-use aedile_clock::SharedClock;
-use aedile_log::{View, write_obstacle};
+use aedile_log::{Reader, Verification, View, write_obstacle};
 use aedile_runtime::compat::{DialectStatus, LeasePolicy, picomq_lease, unenforced_holds};
 use aedile_runtime::{LeaseStatus, hold};
 
 use super::Items;
-use crate::commands::{self, dialect, lease};
+use crate::commands::{dialect, lease};
 use crate::config::Config;
 use crate::{builtins, settings};
 
 const WHAT: &str = "dialect";
 
-/// Checks a readable log against the settings, and returns its view under them.
+/// Checks a log's view against the settings.
 pub(super) async fn check(
     config: &Config,
-    clock: &SharedClock,
+    reader: &Reader,
+    view: &View,
+    verification: Option<Verification>,
     items: &mut Items,
-) -> anyhow::Result<View> {
-    let reader = commands::reader(config, clock).await?;
-    let (read, leases) = (reader.verified_view().await, lease::look(&reader).await);
-    reader.close().await;
-    let ((view, verification), (now, leases)) = (read?, leases?);
+) -> anyhow::Result<()> {
+    let (now, leases) = lease::look(reader).await?;
     let state = &view.state;
-    let status = DialectStatus::new(&view, verification);
+    let status = DialectStatus::new(view, verification);
     items.ok(WHAT, dialect::line(&status, now));
     let guess = dialect::guess_warning(state).map(str::to_owned);
     for warning in [
         status.restriction,
         guess,
-        write_obstacle(state, dialect::options(config)?),
+        write_obstacle(state, dialect::options(config).unwrap_or_default()),
     ]
     .into_iter()
     .flatten()
     {
         items.warn(WHAT, warning, "");
     }
-    coexistence(config, &view, &leases, items);
+    coexistence(config, view, &leases, items);
     match dialect::review(
         &builtins::configured(config).unwrap_or_default(),
         &config.services().unwrap_or_default(),
@@ -47,7 +45,7 @@ pub(super) async fn check(
             .for_each(|warning| items.warn("plugins", warning, "")),
         Err(error) => items.error("plugins", error),
     }
-    Ok(view)
+    Ok(())
 }
 
 /// Invalid settings were reported with the configuration and count as unset here.
