@@ -3,8 +3,10 @@
 use std::sync::Arc;
 
 use aedile_engine::{Engine, EngineOptions};
-use aedile_runtime::plan::LeftObject;
-use aedile_runtime::{Plan, PlanParts};
+use aedile_log::{Reader, View};
+use aedile_runtime::compat::DialectStatus;
+use aedile_runtime::plan::{LeftObject, plan_from};
+use aedile_runtime::{Plan, PlanParts, RuntimeOptions};
 use aedile_storage::Store;
 
 use crate::commands::{self, LISTED, run::runtime_options};
@@ -34,7 +36,15 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
         reader,
         store,
     };
-    let planned = aedile_runtime::plan_with(options, parts, &services);
+    let planned = async {
+        match reviewed_view(&parts.reader, &options).await {
+            Ok(view) => Ok(plan_from(view, options, parts, &services).await?),
+            Err(error) => {
+                parts.reader.close().await;
+                Err(error)
+            }
+        }
+    };
     let plan = progress::during(&clock, "planning", planned, || None).await?;
     if json {
         output::json(&plan)?;
@@ -44,6 +54,17 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
         print(&plan, limit);
     }
     Ok(exit_of(&plan))
+}
+
+/// Read the view, and warn about or refuse the settings as `run` would.
+async fn reviewed_view(reader: &Reader, options: &RuntimeOptions) -> anyhow::Result<View> {
+    let view = reader.view().await?;
+    let mut warnings = commands::dialect::review(&options.builtins, &view.state)?;
+    warnings.extend(DialectStatus::new(&view, None).restriction);
+    for warning in warnings {
+        tracing::warn!("{warning}");
+    }
+    Ok(view)
 }
 
 /// A plan that could be computed is a success, whatever it says; one that a

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 mod run;
 mod trial;
 
-pub use run::{PlanParts, plan, plan_with};
+pub use run::{PlanParts, plan, plan_from, plan_with};
 pub use trial::{Candidate, TrialError, try_out};
 
 /// An object whose bytes a pass would delete.

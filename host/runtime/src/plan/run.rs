@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_engine::{Control, Engine};
-use aedile_log::Reader;
+use aedile_log::{Reader, View};
 use aedile_storage::{Store, object_key};
 use tokio_util::sync::CancellationToken;
 
@@ -51,6 +51,26 @@ pub async fn plan_with(
     services: &Services,
 ) -> Result<Plan, RuntimeError> {
     options.validate()?;
+    match parts.reader.view().await {
+        Ok(view) => plan_from(view, options, parts, services).await,
+        Err(error) => {
+            parts.reader.close().await;
+            Err(RuntimeError::Log(error))
+        }
+    }
+}
+
+/// [`plan_with`] for a caller that has just read `view`, which saves replaying the log.
+///
+/// # Errors
+/// As [`plan`].
+pub async fn plan_from(
+    view: View,
+    options: RuntimeOptions,
+    parts: PlanParts,
+    services: &Services,
+) -> Result<Plan, RuntimeError> {
+    options.validate()?;
     let PlanParts {
         clock,
         engine,
@@ -58,7 +78,7 @@ pub async fn plan_with(
         store,
     } = parts;
     let reader = Arc::new(reader);
-    let planned = dry_run(&options, services, clock, engine, &reader, store).await;
+    let planned = dry_run(view, &options, services, clock, engine, &reader, store).await;
     close(reader).await;
     planned
 }
@@ -72,6 +92,7 @@ pub(super) async fn close(reader: Arc<Reader>) {
 }
 
 async fn dry_run(
+    view: View,
     options: &RuntimeOptions,
     services: &Services,
     clock: aedile_clock::SharedClock,
@@ -79,7 +100,15 @@ async fn dry_run(
     reader: &Arc<Reader>,
     store: Store,
 ) -> Result<Plan, RuntimeError> {
-    let run = DryRun::begin(options, services, clock.clone(), reader, store.clone()).await?;
+    let run = DryRun::begin(
+        view,
+        options,
+        services,
+        clock.clone(),
+        reader,
+        store.clone(),
+    )
+    .await?;
     let origin = Origin {
         state: &run.guards.backend.latest().state,
         store,
@@ -117,13 +146,13 @@ pub(super) struct DryRun {
 
 impl DryRun {
     pub(super) async fn begin(
+        view: View,
         options: &RuntimeOptions,
         services: &Services,
         clock: aedile_clock::SharedClock,
         reader: &Arc<Reader>,
         store: Store,
     ) -> Result<Self, RuntimeError> {
-        let view = reader.view().await.map_err(RuntimeError::Log)?;
         let DatabaseTime { now, jump } = ClockGuard::default()
             .check(&clock, &view.state, reader.database_now())
             .await?;

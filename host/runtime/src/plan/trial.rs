@@ -69,8 +69,9 @@ pub async fn try_out(
         )
         .await
         .map_err(|unfit| TrialError::Refused(unfit.text))?;
-        let run =
-            DryRun::begin(options, &crate::Services::default(), clock, &reader, store).await?;
+        let view = reader.view().await.map_err(RuntimeError::Log)?;
+        let services = crate::Services::default();
+        let run = DryRun::begin(view, options, &services, clock, &reader, store).await?;
         let ticked = tick(&run.guards, &loaded, &run.identity, control()).await;
         if ticked.end.failure.is_some() {
             return Err(TrialError::Tick(ticked.end.text));
