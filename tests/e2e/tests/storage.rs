@@ -4,11 +4,13 @@
 
 use std::time::Duration;
 
+use aedile_state::Dialect;
 use aedile_storage::{Credentials, DeleteOutcome, Store, StoreOptions, object_key};
 use aedile_tests_contract::databases::Kind;
 use aedile_tests_contract::s3::{self, ACCESS_KEY_ID, S3Server, SECRET_ACCESS_KEY};
 use aedile_tests_e2e::binary::{self, Node};
 use aedile_tests_e2e::captured::Captured;
+use aedile_tests_e2e::picomq::{Picomq, assert_says};
 use aedile_tests_e2e::site::{BOUND, Site, drained, leader, said};
 use aedile_tests_e2e::wait::{clock, until};
 use aedile_tests_e2e::{cluster, ledger, outside};
@@ -392,4 +394,26 @@ async fn a_stale_database_is_refused_by_every_command_until_it_is_confirmed() {
     run(0, &["check"]);
     assert_eq!(run(0, &pass)["totals"]["deleted"], 10);
     assert!(server.holds(&newer));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn objects_that_picomq_deleted_first_do_not_count_against_the_store() {
+    for (dialect, deleted) in [
+        (Dialect::Kafka, 40),
+        (Dialect::Retention, 40),
+        (Dialect::Retention, 39),
+    ] {
+        let mut pico = Picomq::new(Kind::Sqlite, dialect, 40).await;
+        pico.destroy(&Vec::from_iter(0..40)).await;
+        for id in 0..deleted {
+            std::fs::remove_file(pico.path(id)).unwrap();
+        }
+        pico.aedile(0, "check");
+        // The plan also says what waits for the dialect to be verified.
+        assert_says(&pico.aedile(0, "plan --enable scrub"), "--trust-dialect");
+        assert_says(
+            &pico.aedile(0, "run --until-idle --enable scrub"),
+            "cleaned 40 marks",
+        );
+    }
 }

@@ -18,7 +18,7 @@ use aedile_storage::{Contents, StorageError};
 
 use super::guards::{LOOKS, lock};
 use super::links::Look;
-use super::{Guards, LinkIndex};
+use super::{Guards, Item, LinkIndex, item};
 use crate::backend::{Backend, Trouble};
 use crate::hold::{Hold, Holds, holds, release};
 
@@ -274,8 +274,9 @@ impl<B: Backend> Guards<B> {
             return Ok(());
         }
         let ends = over.iter().map(|hold| release(hold)).collect();
-        self.propose("aedile", ends).await?;
-        for hold in over {
+        let answers = self.propose("aedile", ends).await?;
+        let answered = over.iter().zip(answers.iter().map(item));
+        for (hold, _) in answered.filter(|(_, item)| *item == Item::Applied) {
             tracing::warn!(reason = %hold.reason(), "no longer held: its time is over");
         }
         Ok(())

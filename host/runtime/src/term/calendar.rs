@@ -76,9 +76,12 @@ pub(crate) async fn note<B: Backend>(guards: &Guards<B>, name: &str, done: UnixM
         value: done.0.to_string().into_bytes(),
     };
     match guards.propose("aedile", vec![put]).await {
-        Ok(answers) if !answers.contains(&Answer::Unknown) => {}
+        Ok(answers) if matches!(answers[..], [Answer::Applied(_) | Answer::Redundant(_)]) => {}
         Err(Trouble::LeaseLost) => {}
-        Ok(_) => tracing::warn!(plugin = name, "it is not known whether its run was noted"),
+        Ok(_) => tracing::warn!(
+            plugin = name,
+            "the log did not confirm the record of its run"
+        ),
         Err(Trouble::Unavailable(reason)) => {
             tracing::warn!(plugin = name, %reason, "its run was not noted; another holder may run it once more");
         }

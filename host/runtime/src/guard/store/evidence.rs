@@ -96,6 +96,7 @@ impl Inspector<'_> {
             location,
             recorded,
             attested,
+            concurrent_cleaner: !state.dialect().is_prerelease(),
             present: live.found.len(),
             missing: live.absent,
             unreadable: live.failed.iter().map(|(id, _)| *id).collect(),
