@@ -38,6 +38,10 @@ pub enum Mutant {
     LeavesParts,
     /// The lease is given back before the last tick has ended.
     ReleasesEarly,
+    /// Every store passes verification.
+    TrustsAnyStore,
+    /// A jump of the database clock pauses nothing.
+    IgnoresClockJumps,
 }
 
 /// Whether this is broken: never, but in the simulation's own build.

@@ -11,7 +11,7 @@ mod live;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aedile_clock::{SharedClock, UnixMillis};
+use aedile_clock::{Mutant, SharedClock, UnixMillis, mutant};
 use aedile_log::{Answer, View};
 use aedile_state::{Command, ObjectId, Operation, State};
 use aedile_storage::{DeleteOutcome, Store, Stored};
@@ -79,7 +79,7 @@ pub(crate) trait Backend: Send + Sync + 'static {
     /// The database's time, for decisions by age. Unavailable after a clock jump.
     async fn now(&self) -> Result<UnixMillis, Trouble> {
         let time = self.time().await?;
-        match time.jump {
+        match time.jump.filter(|_| !mutant(Mutant::IgnoresClockJumps)) {
             Some(jump) => Err(Trouble::Unavailable(jump.to_string())),
             None => Ok(time.now),
         }

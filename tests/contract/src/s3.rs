@@ -8,6 +8,7 @@
 
 mod faults;
 mod half;
+mod listing;
 mod objects;
 mod quota;
 
@@ -60,7 +61,7 @@ impl S3Server {
             .map_err(|error| io::Error::other(format!("{error:?}")))?;
         let faults = Arc::new(Faults::default());
         let clock: SharedClock = Arc::new(SystemClock);
-        let objects = objects::Objects::new(files, Arc::clone(&faults), clock);
+        let objects = objects::Objects::new(files, root.path(), Arc::clone(&faults), clock);
         let mut builder = S3ServiceBuilder::new(objects);
         builder.set_auth(SimpleAuth::from_single(ACCESS_KEY_ID, SECRET_ACCESS_KEY));
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;

@@ -23,6 +23,11 @@ const DATA_MAGIC: u64 = 0x88E2_41B7_85F4_CFF7;
 /// How composites end.
 const LINK_MAGIC: u64 = 0x88E2_41B7_85F4_CFF8;
 
+/// The bucket of another cluster.
+pub(crate) const FOREIGN: &str = "foreign";
+/// How many objects it has.
+const FOREIGN_OBJECTS: u64 = 40;
+
 const WHEN: &str = "Fri, 15 Jan 2027 08:00:00 GMT";
 
 /// What is stored, and how the service feels.
@@ -36,6 +41,8 @@ pub(crate) struct Bucket {
     pub(crate) refuses: u64,
     /// It answers every request with an error.
     pub(crate) down: bool,
+    /// The nodes are configured with [`FOREIGN`] instead.
+    pub(crate) misconfigured: bool,
 }
 
 /// An object that holds data.
@@ -142,6 +149,23 @@ impl World {
             _ if asked.key.is_empty() => ok(self.list(&asked.query)),
             _ => self.read(asked),
         }
+    }
+
+    /// Serve a request for the other cluster's bucket, whose objects are all live.
+    fn serve_foreign(&mut self, asked: &Asked) -> Answered {
+        self.fired("a node used a foreign bucket");
+        if matches!(asked.method, Method::POST | Method::DELETE) {
+            self.truth
+                .fail(|| "a delete was sent to another cluster's bucket".to_owned());
+        }
+        let own = std::mem::take(&mut self.bucket);
+        let bytes = Bytes::from(plain().repeat(2));
+        for id in 0..FOREIGN_OBJECTS {
+            self.bucket.put(object_key(id), bytes.clone());
+        }
+        let answered = self.serve(asked);
+        self.bucket = own;
+        answered
     }
 
     /// The code of the key's own error, if it has one.
@@ -257,6 +281,11 @@ impl HttpService for Wire {
         let path = request.uri().path().trim_start_matches('/');
         // Path style: the bucket's name comes first.
         let key = path.split_once('/').map_or("", |(_, key)| key);
+        let serve = if path.starts_with(FOREIGN) {
+            World::serve_foreign
+        } else {
+            World::serve
+        };
         let range = request.headers().get("range");
         let mut asked = Asked {
             method: request.method().clone(),
@@ -273,7 +302,7 @@ impl HttpService for Wire {
         }
         let answered = self
             .0
-            .ask(Server::Bucket, move |world| world.serve(&asked))
+            .ask(Server::Bucket, move |world| serve(world, &asked))
             .await;
         let (status, headers, body) =
             answered.map_err(|Lost| HttpError::new(HttpErrorKind::Interrupted, Broken))?;

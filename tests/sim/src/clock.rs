@@ -17,6 +17,9 @@ use crate::world::{Event, Nanos, Shared};
 /// When the simulation begins, in Unix milliseconds.
 pub(crate) const EPOCH_MS: i64 = 1_800_000_000_000;
 
+/// How far the database clock jumps.
+pub(crate) const YEAR_MS: i64 = 365 * 24 * 3_600_000;
+
 /// How a machine's clocks stand to the simulation's time. Kept in atomics, for it
 /// is read far more often than anything else.
 #[derive(Debug, Default)]

@@ -15,7 +15,7 @@ use aedile_storage::{Credentials, HttpClient, StorageUri, Store, StoreOptions};
 use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
-use crate::bucket::Wire;
+use crate::bucket::{FOREIGN, Wire};
 use crate::operator::deployable;
 use crate::plan::Module;
 use crate::world::{Lost, Port, Server, World};
@@ -300,9 +300,12 @@ pub(crate) async fn log(port: &Port, clock: &SharedClock, options: LogOptions) -
 
 /// The real client of S3, over a wire of ours.
 pub(crate) fn store(port: &Port, clock: &SharedClock) -> Option<Store> {
-    let uri: StorageUri = "-2@s3://bucket?region=none&endpoint=http://127.0.0.1:1&pathStyle=true"
-        .parse()
-        .ok()?;
+    let misconfigured = port.shared.lock().bucket.misconfigured;
+    let bucket = if misconfigured { FOREIGN } else { "bucket" };
+    let uri: StorageUri =
+        format!("-2@s3://{bucket}?region=none&endpoint=http://127.0.0.1:1&pathStyle=true")
+            .parse()
+            .ok()?;
     let options = StoreOptions {
         read_retries: 0,
         request_timeout: Duration::from_secs(3),

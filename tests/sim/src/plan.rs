@@ -34,6 +34,10 @@ pub enum Fault {
     Refuse(Duration),
     /// The store answers with errors only.
     Down(Duration),
+    /// All nodes are restarted with another cluster's bucket, and later with their own.
+    WrongBucket(Duration),
+    /// The database clock is a year ahead.
+    ClockJump(Duration),
     /// An operator deploys this.
     Deploy(Module),
 }

@@ -9,7 +9,7 @@ use aedile_log::simulation::Statement;
 use aedile_runtime::Role;
 use tokio_util::sync::CancellationToken;
 
-use crate::clock::{MachineClock, Reading};
+use crate::clock::{MachineClock, Reading, YEAR_MS};
 use crate::machine::Up;
 use crate::native::{self, Habits};
 use crate::node::{self, Config, Window};
@@ -573,6 +573,20 @@ impl World {
             Fault::Refuse(long) => {
                 self.bucket.refuses = 300;
                 self.after(long, |world| world.bucket.refuses = 0);
+            }
+            Fault::WrongBucket(long) => {
+                let configure = |world: &mut Self, wrong| {
+                    world.bucket.misconfigured = wrong;
+                    world.orders.extend((0..world.native).map(Order::Boot));
+                };
+                configure(self, true);
+                self.after(long, move |world| configure(world, false));
+            }
+            Fault::ClockJump(long) => {
+                self.database.off_ms += YEAR_MS;
+                // The jump ends the lease before its holder can know.
+                self.unjudged = self.now + nanos(long + Duration::from_secs(12));
+                self.after(long, |world| world.database.off_ms -= YEAR_MS);
             }
             // The operator knows.
             Fault::Deploy(_) => {}

@@ -8,6 +8,7 @@ use aedile_log::View;
 use aedile_tests_oracle::{Command, Machine, Operation, decode_row};
 
 use crate::bucket::Bucket;
+use crate::clock::{EPOCH_MS, YEAR_MS};
 
 /// The log as it was committed, and a ledger of what lies in the store.
 #[derive(Default)]
@@ -89,6 +90,12 @@ impl Truth {
         for command in &commands {
             let object_ids = match command {
                 Command::CleanDestroyedObjects { object_ids } => object_ids,
+                Command::ExpirePreparedObjects { now_ms } if *now_ms >= EPOCH_MS + YEAR_MS => {
+                    self.fail(|| {
+                        format!("row {index} expires reservations by a clock that jumped")
+                    });
+                    continue;
+                }
                 Command::PutKv { key, .. }
                 | Command::PutKvIfAbsent { key, .. }
                 | Command::DeleteKv { key }

@@ -147,3 +147,24 @@ fn a_row_is_appended_twice() {
     };
     caught(Mutant::AppendsTwice, lossy, &words);
 }
+
+/// Only this fault, for 15 s.
+fn only(fault: fn(Duration) -> Fault) -> impl Fn(Plan) -> Plan {
+    let long = Duration::from_secs(15);
+    move |plan| Plan {
+        trouble: long * 2,
+        ..plan.keep(&[]).with(Duration::from_secs(2), fault(long))
+    }
+}
+
+#[test]
+fn a_foreign_bucket_is_trusted() {
+    let words = ["another cluster's bucket"];
+    caught(Mutant::TrustsAnyStore, only(Fault::WrongBucket), &words);
+}
+
+#[test]
+fn a_clock_jump_is_ignored() {
+    let words = ["a clock that jumped"];
+    caught(Mutant::IgnoresClockJumps, only(Fault::ClockJump), &words);
+}

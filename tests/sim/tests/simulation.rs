@@ -1,10 +1,11 @@
 //! The simulation.
 
 use std::path::Path;
+use std::time::Duration;
 
 use aedile_tests_evidence::Found;
 use aedile_tests_sim::campaign::{Campaign, number};
-use aedile_tests_sim::plan::Plan;
+use aedile_tests_sim::plan::{Fault, Plan};
 use aedile_tests_sim::run::run;
 
 /// Seeds of a plain test run: what fits in a minute or two.
@@ -53,4 +54,25 @@ fn a_seed_repeats() {
         let (one, two) = (run(&plan, false), run(&plan, false));
         assert_eq!(one, two, "seed {seed}");
     }
+}
+
+#[test]
+fn a_wrong_bucket_or_a_clock_jump_loses_nothing() {
+    let long = Duration::from_secs(15);
+    let mut foreign_requests = 0;
+    for seed in 1..=20 {
+        for fault in [Fault::WrongBucket(long), Fault::ClockJump(long)] {
+            let plan = Plan {
+                trouble: long * 2,
+                ..Plan::of(seed).keep(&[])
+            };
+            let outcome = run(&plan.with(Duration::from_millis(400 * seed), fault), false);
+            assert_eq!(outcome.violation, None, "seed {seed}, {fault:?}");
+            foreign_requests += outcome
+                .fired
+                .get("a node used a foreign bucket")
+                .unwrap_or(&0);
+        }
+    }
+    assert!(foreign_requests > 0);
 }

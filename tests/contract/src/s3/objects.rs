@@ -1,5 +1,6 @@
 //! The objects, some of which may not be deleted.
 
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
 
@@ -16,18 +17,25 @@ use s3s::dto::{
 use s3s::{S3, S3Error, S3ErrorCode, S3Request, S3Response, S3Result, s3_error};
 use s3s_fs::FileSystem;
 
-use super::Faults;
+use super::{Faults, listing};
 
 pub(super) struct Objects {
     files: FileSystem,
+    root: PathBuf,
     faults: Arc<Faults>,
     clock: SharedClock,
 }
 
 impl Objects {
-    pub(super) fn new(files: FileSystem, faults: Arc<Faults>, clock: SharedClock) -> Self {
+    pub(super) fn new(
+        files: FileSystem,
+        root: &Path,
+        faults: Arc<Faults>,
+        clock: SharedClock,
+    ) -> Self {
         Self {
             files,
+            root: root.to_owned(),
             faults,
             clock,
         }
@@ -155,9 +163,17 @@ impl S3 for Objects {
             .max(input.start_after.clone());
         let most = input.max_keys.and_then(|most| usize::try_from(most).ok());
         let most = most.unwrap_or(1000);
-        let mut response = self.files.list_objects_v2(request).await?;
+        let bucket = self.root.join(&input.bucket);
+        if !bucket.is_dir() {
+            return Err(s3_error!(NoSuchBucket));
+        }
+        let (below, from) = (prefix.clone(), after.clone().unwrap_or_default());
+        let page =
+            tokio::task::spawn_blocking(move || listing::page(&bucket, &below, &from, most + 1));
+        let page = page.await.map_err(S3Error::internal_error)?;
+        let mut objects = page.map_err(S3Error::internal_error)?;
+        let mut response = S3Response::new(ListObjectsV2Output::default());
         let output = &mut response.output;
-        let mut objects = output.contents.take().unwrap_or_default();
         let mut foreign = self.faults.foreign();
         foreign.retain(|key| key.starts_with(&prefix));
         let foreign = foreign.into_iter().map(Some).filter(|key| *key > after);
@@ -168,7 +184,7 @@ impl S3 for Objects {
             ..Object::default()
         }));
         objects.sort_by(|a, b| a.key.cmp(&b.key));
-        let more = output.is_truncated == Some(true) || objects.len() > most;
+        let more = objects.len() > most;
         objects.truncate(most);
         let last = objects.last().and_then(|last| last.key.clone());
         output.is_truncated = Some(more);

@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Mutex;
 use std::time::Duration;
 
-use aedile_clock::BootInstant;
+use aedile_clock::{BootInstant, Mutant, mutant};
 use aedile_state::{Command, ObjectId, State};
 
 use super::StoreVerdict;
@@ -57,7 +57,7 @@ impl StoreTrust {
 
     /// Whether deletes may be sent without inspecting the store first.
     pub(crate) fn is_verified(&self, now: BootInstant) -> bool {
-        self.current(now) == Some(Ok(()))
+        self.current(now) == Some(Ok(())) || mutant(Mutant::TrustsAnyStore)
     }
 
     /// Probe these ids in every inspection from now on.
