@@ -6,7 +6,7 @@ use aedile_engine::{Engine, EngineOptions};
 use aedile_log::{Reader, View};
 use aedile_runtime::compat::DialectStatus;
 use aedile_runtime::plan::{LeftObject, plan_from};
-use aedile_runtime::{Plan, PlanParts, RuntimeOptions};
+use aedile_runtime::{Plan, PlanParts, RuntimeOptions, Services};
 use aedile_storage::Store;
 
 use crate::commands::{self, LISTED, run::runtime_options};
@@ -37,7 +37,7 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
         store,
     };
     let planned = async {
-        match reviewed_view(&parts.reader, &options).await {
+        match reviewed_view(&parts.reader, &options, &services).await {
             Ok(view) => Ok(plan_from(view, options, parts, &services).await?),
             Err(error) => {
                 parts.reader.close().await;
@@ -57,9 +57,13 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
 }
 
 /// Read the view, and warn about or refuse the settings as `run` would.
-async fn reviewed_view(reader: &Reader, options: &RuntimeOptions) -> anyhow::Result<View> {
+async fn reviewed_view(
+    reader: &Reader,
+    options: &RuntimeOptions,
+    services: &Services,
+) -> anyhow::Result<View> {
     let view = reader.view().await?;
-    let mut warnings = commands::dialect::review(&options.builtins, &view.state)?;
+    let mut warnings = commands::dialect::review(&options.builtins, services, &view.state)?;
     warnings.extend(DialectStatus::new(&view, None).restriction);
     for warning in warnings {
         tracing::warn!("{warning}");
