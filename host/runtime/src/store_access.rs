@@ -11,7 +11,7 @@ use aedile_log::LogError;
 use crate::compat::picomq_lease;
 use crate::shared::Shared;
 use crate::status::{is_gone, lease_statuses};
-use crate::{RuntimeError, verify_store};
+use crate::{RuntimeError, StoreVerdict, verify_store};
 
 /// How often the decision is made again.
 const POLL: Duration = Duration::from_secs(2);
@@ -92,12 +92,32 @@ pub(crate) async fn follow(shared: &Shared, takes_over: bool) -> Infallible {
 
 /// Why the store is refused, if it is; an error if that could not be established.
 async fn probe(shared: &Shared) -> Result<Option<String>, String> {
-    let verdict = verify_store(&shared.log, &shared.store, &shared.options);
-    match shared.clock.timeout(PROBE, Box::pin(verdict)).await {
+    match shared.clock.timeout(PROBE, Box::pin(verify(shared))).await {
         Ok(Ok(verdict)) => Ok(verdict.refusal().map(str::to_owned)),
         Ok(Err(RuntimeError::Storage(error))) => Err(error),
         Ok(Err(error)) => Err(crate::backend::chain(&error)),
         Err(elapsed) => Err(elapsed.to_string()),
+    }
+}
+
+/// Verifies the store. A remounted directory is adopted only on positive evidence, because
+/// a running term may still rely on its verdict for the previous one.
+async fn verify(shared: &Shared) -> Result<StoreVerdict, RuntimeError> {
+    let replacement = shared.store.replacement().await;
+    let Some(store) = replacement.map_err(|error| RuntimeError::Storage(error.to_string()))? else {
+        return verify_store(&shared.log, &shared.store, &shared.options).await;
+    };
+    let mut options = shared.options.clone();
+    options.confirm_empty_store = false;
+    match verify_store(&shared.log, &store, &options).await? {
+        StoreVerdict::Undetermined(reason) | StoreVerdict::Refused(reason) => Ok(
+            StoreVerdict::Refused(format!("the directory was replaced, and {reason}")),
+        ),
+        verdict => {
+            tracing::info!("using the remounted directory");
+            shared.store.adopt(&store);
+            Ok(verdict)
+        }
     }
 }
 

@@ -7,7 +7,7 @@
 use std::io::{self, ErrorKind, Read as _, Seek as _, SeekFrom, Write as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use aedile_clock::UnixMillis;
 use bytes::Bytes;
@@ -25,12 +25,18 @@ use crate::{DeleteAccess, DeleteOutcome, StorageError, Stored, object_key};
 #[derive(Debug)]
 pub(crate) struct FileStore {
     path: PathBuf,
-    root: Dir,
-    /// Device and inode of the open directory.
-    identity: (u64, u64),
+    root: Mutex<Arc<Root>>,
     /// Where the last listing stopped.
     walk: Mutex<Option<Walk>>,
     folders: Folders,
+}
+
+/// The open directory.
+#[derive(Debug)]
+struct Root {
+    dir: Dir,
+    /// Its device and inode.
+    identity: (u64, u64),
 }
 
 impl FileStore {
@@ -40,16 +46,33 @@ impl FileStore {
         if !metadata.is_dir() {
             return Err(StorageError::NotADirectory { path });
         }
-        let root = Dir::open_ambient_dir(&path, ambient_authority())
+        let dir = Dir::open_ambient_dir(&path, ambient_authority())
             .map_err(|error| failed(&path, &error))?;
-        let metadata = root.dir_metadata().map_err(|error| failed(&path, &error))?;
+        let metadata = dir.dir_metadata().map_err(|error| failed(&path, &error))?;
+        let identity = (metadata.dev(), metadata.ino());
         Ok(Self {
-            identity: (metadata.dev(), metadata.ino()),
             path,
-            root,
+            root: Mutex::new(Arc::new(Root { dir, identity })),
             walk: Mutex::new(None),
             folders: Folders::default(),
         })
+    }
+
+    fn root(&self) -> Arc<Root> {
+        Arc::clone(&self.root.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// The directory that the path leads to now, if it is not the open one.
+    pub(crate) fn replacement(&self) -> Result<Option<Self>, StorageError> {
+        let current = Self::open(&self.path)?;
+        Ok((current.root().identity != self.root().identity).then_some(current))
+    }
+
+    /// Uses the other's directory from now on.
+    pub(crate) fn adopt(&self, other: &Self) {
+        let root = other.root();
+        *self.root.lock().unwrap_or_else(PoisonError::into_inner) = root;
+        *self.walk.lock().unwrap_or_else(PoisonError::into_inner) = None;
     }
 
     /// What waits for its removal.
@@ -65,12 +88,12 @@ impl FileStore {
     /// moved away or unmounted, everything would look absent.
     fn still_there(&self) -> Result<(), StorageError> {
         let metadata = std::fs::metadata(&self.path).map_err(|error| failed(&self.path, &error))?;
-        if (metadata.dev(), metadata.ino()) == self.identity {
+        if (metadata.dev(), metadata.ino()) == self.root().identity {
             return Ok(());
         }
         Err(StorageError::Failed {
             place: self.place(),
-            reason: "another directory has taken its place since it was opened; restart".into(),
+            reason: "it was replaced or remounted after it was opened".into(),
         })
     }
 
@@ -78,7 +101,8 @@ impl FileStore {
     pub(crate) fn check(&self) -> Result<bool, StorageError> {
         self.still_there()?;
         let mut entries = self
-            .root
+            .root()
+            .dir
             .entries()
             .map_err(|error| failed(&self.path, &error))?;
         match entries.next() {
@@ -92,13 +116,14 @@ impl FileStore {
     pub(crate) fn delete_access(&self) -> Result<DeleteAccess, StorageError> {
         const SAMPLE: usize = 16;
         let entries = self
-            .root
+            .root()
+            .dir
             .entries()
             .map_err(|error| failed(&self.path, &error))?;
         let mut directories: Vec<PathBuf> = entries
             .take(SAMPLE)
             .filter_map(|entry| Some(Path::new(&entry.ok()?.file_name()).join("DEFAULT")))
-            .filter(|directory| self.root.is_dir(directory))
+            .filter(|directory| self.root().dir.is_dir(directory))
             .collect();
         if directories.is_empty() {
             directories.push(".".into());
@@ -106,7 +131,8 @@ impl FileStore {
         let mut access = DeleteAccess::Allowed;
         for directory in directories {
             let needed = Access::WRITE_OK | Access::EXEC_OK;
-            let Err(error) = accessat(&self.root, &directory, needed, AtFlags::EACCESS) else {
+            let Err(error) = accessat(&self.root().dir, &directory, needed, AtFlags::EACCESS)
+            else {
                 return Ok(DeleteAccess::Allowed);
             };
             let reason = format!("{}: {error}", self.path.join(directory).display());
@@ -135,7 +161,7 @@ impl FileStore {
 
     fn delete_one(&self, id: u64) -> DeleteOutcome {
         let key = object_key(id);
-        let error = match self.root.remove_file(&key) {
+        let error = match self.root().dir.remove_file(&key) {
             Ok(()) => {
                 self.put_folders_off(id);
                 return DeleteOutcome::Deleted;
@@ -186,12 +212,12 @@ impl FileStore {
         };
         // A link in its place leads to a directory that is no object's.
         let is_dir = |metadata: Metadata| metadata.is_dir();
-        if !self.root.symlink_metadata(outer).is_ok_and(is_dir) {
+        if !self.root().dir.symlink_metadata(outer).is_ok_and(is_dir) {
             return;
         }
-        if self.root.remove_dir(folders).is_ok() {
+        if self.root().dir.remove_dir(folders).is_ok() {
             // Not empty any more is as good an answer.
-            let _ = self.root.remove_dir(outer);
+            let _ = self.root().dir.remove_dir(outer);
         }
     }
 
@@ -222,7 +248,7 @@ impl FileStore {
         if self.file(key)?.is_none() {
             return Ok(None);
         }
-        let file = match self.root.open(key) {
+        let file = match self.root().dir.open(key) {
             Ok(file) => file.into_std(),
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(self.key_failed(key, &error)),
@@ -253,16 +279,16 @@ impl FileStore {
         self.still_there()?;
         let write = || -> io::Result<()> {
             if let Some((folders, _)) = key.rsplit_once('/') {
-                self.root.create_dir_all(folders)?;
+                self.root().dir.create_dir_all(folders)?;
             }
-            let mut file = self.root.create(apart)?;
+            let mut file = self.root().dir.create(apart)?;
             file.write_all(bytes)?;
             file.sync_all()?;
-            self.root.rename(apart, &self.root, key)
+            self.root().dir.rename(apart, &self.root().dir, key)
         };
         write().map_err(|error| {
             // What was begun is of no use to anybody.
-            let _ = self.root.remove_file(apart);
+            let _ = self.root().dir.remove_file(apart);
             self.key_failed(key, &error)
         })
     }
@@ -285,7 +311,7 @@ impl FileStore {
         let mut found = Vec::new();
         while found.len() < limit {
             let next = walk
-                .next(&self.root)
+                .next(&self.root().dir)
                 .map_err(|(at, error)| self.key_failed(&at, &error))?;
             let Some(key) = next else { break };
             // It may have gone since its directory was read.
@@ -301,7 +327,7 @@ impl FileStore {
 
     /// What lies at a key, if it is a file.
     fn file(&self, key: &str) -> Result<Option<Metadata>, StorageError> {
-        match self.root.metadata(key) {
+        match self.root().dir.metadata(key) {
             Ok(metadata) if metadata.is_file() => Ok(Some(metadata)),
             Ok(_) => Ok(None),
             Err(error) if error.kind() == ErrorKind::NotFound => {

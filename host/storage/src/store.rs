@@ -95,6 +95,35 @@ impl Store {
         })
     }
 
+    /// The directory that has replaced this store's own, as after a mount; `None` if there is
+    /// none. Every operation on this store fails until [`Store::adopt`] accepts it.
+    ///
+    /// # Errors
+    /// The path leads to no directory.
+    pub async fn replacement(&self) -> Result<Option<Self>, StorageError> {
+        let Backend::File(store) = self.backend() else {
+            return Ok(None);
+        };
+        let replacement = on_file(store, FileStore::replacement).await?;
+        Ok(replacement.map(|directory| Self {
+            inner: Arc::new(Inner {
+                uri: self.inner.uri.clone(),
+                backend: Backend::File(Arc::new(directory)),
+                options: self.inner.options.clone(),
+                clock: self.inner.clock.clone(),
+                pace: Pace::new(self.inner.options.keys_per_second),
+            }),
+        }))
+    }
+
+    /// Switches this store and its clones to its [`Store::replacement`]. Verify that one
+    /// first: pending deletes go there at once.
+    pub fn adopt(&self, replacement: &Self) {
+        if let (Backend::File(own), Backend::File(new)) = (self.backend(), replacement.backend()) {
+            own.adopt(new);
+        }
+    }
+
     /// Where it is.
     pub fn uri(&self) -> &StorageUri {
         &self.inner.uri

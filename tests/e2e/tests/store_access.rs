@@ -63,3 +63,17 @@ async fn it_takes_over_only_once_the_store_is_back() {
     leader(&mut pico.raw, &[&node], BOUND).await;
     drained(&mut pico.raw, BOUND).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn another_clusters_directory_mounted_during_a_term_is_not_adopted() {
+    let (mut pico, _) = cluster().await;
+    let other = Picomq::new(Kind::Sqlite, Dialect::Base, 20).await;
+    let node = pico.node("anna", &[]);
+    drained(&mut pico.raw, BOUND).await;
+    std::fs::rename(pico.dir().join("objects"), pico.dir().join("mount")).unwrap();
+    std::fs::rename(other.dir().join("objects"), pico.dir().join("objects")).unwrap();
+    pico.destroy(&[5]).await;
+    said(&node, "the directory was replaced, and").await;
+    assert_eq!(pico.stored(20).len(), 20);
+    assert_eq!(pico.state().await.counts().marks, 1);
+}
