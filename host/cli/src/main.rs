@@ -138,7 +138,7 @@ async fn run(path: &[&str], leaf: &ArgMatches, config: &Config) -> anyhow::Resul
         ["hold", "list"] => commands::hold::list(config).await,
         ["hold", "add"] => commands::hold::add(config, text(leaf, "target")).await,
         ["hold", "rm"] => commands::hold::remove(config, text(leaf, "target")).await,
-        ["store", "confirm"] => commands::confirm::store(config, leaf).await,
+        ["store", "confirm"] => commands::confirm::store(config).await,
         ["clock", "accept"] => commands::confirm::clock(config).await,
         ["plugin", "list"] => commands::plugin::list(config).await,
         ["plugin", "inspect"] => {

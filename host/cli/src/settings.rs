@@ -97,6 +97,9 @@ settings! {
         "A whole number from 1 to 1000000, for a provider with a limit of its own. Each \
          object of a bulk delete counts. Without it, deletes slow down by themselves when \
          the storage throttles.";
+    ALIAS = "alias", "AEDILE_ALIAS", None, file: false, secret: false,
+        "Record another address of the same store, and keep the known ones",
+        "Use it when nodes reach one store through different paths or endpoints.";
     CONFIRM_EMPTY_STORE = "confirm-empty-store", "AEDILE_CONFIRM_EMPTY_STORE", None, file: false, secret: false,
         "Confirm that the storage is the right one although no object of the catalog is in it",
         "It applies when no live object identifies the store, and overrides no contrary evidence. \

@@ -1,6 +1,6 @@
 //! The commands with which an operator overrules a safety check.
 
-use clap::{Arg, ArgAction, Command};
+use clap::Command;
 
 use super::named;
 use crate::settings as s;
@@ -30,13 +30,7 @@ pub(super) fn commands() -> [Command; 2] {
 }
 
 fn confirm() -> Command {
-    named("confirm", &[s::META_URL, s::STORAGE, s::WHO, s::WHY, s::JSON])
-        .arg(
-            Arg::new("alias")
-                .long("alias")
-                .action(ArgAction::SetTrue)
-                .help("Record another address of the same store, and keep the known ones"),
-        )
+    named("confirm", &[s::META_URL, s::STORAGE, s::ALIAS, s::WHO, s::WHY, s::JSON])
         .about("Confirm the store after a database restore or a storage migration")
         .long_about(
             "Record that --storage belongs to this database, so that deletes resume. Run `aedile \

@@ -2,7 +2,6 @@
 
 use aedile_runtime::guard::{ConfirmStore, accept_clock, confirm_store};
 use aedile_storage::Store;
-use clap::ArgMatches;
 use serde_json::json;
 
 use crate::commands::control::{By, Session};
@@ -12,12 +11,12 @@ use crate::output::{self, figures, progress};
 use crate::{commands, settings};
 
 /// Record that the configured store belongs to the database.
-pub(crate) async fn store(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Exit> {
+pub(crate) async fn store(config: &Config) -> anyhow::Result<Exit> {
     let json = config.switch(settings::JSON)?;
     let By { who, why } = By::new(config)?;
     let mut request = ConfirmStore::default();
     (request.who, request.why) = (who, why);
-    request.alias = leaf.get_flag("alias");
+    request.alias = config.switch(settings::ALIAS)?;
     let store = Store::open(&config.storage()?, config.store(), commands::clock())?;
     let session = Session::open(config).await?;
     let confirming = confirm_store(&session.log, &store, request);
