@@ -39,6 +39,11 @@ impl Three {
             operator,
         };
         three.leads().await;
+        // `--wait` waits only for nodes that have reported.
+        three
+            .operator
+            .all(&NAMES, "cleaner", "every node reports", |_| true)
+            .await;
         three
     }
 

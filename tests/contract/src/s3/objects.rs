@@ -8,7 +8,7 @@ use aedile_clock::SharedClock;
 use async_trait::async_trait;
 use s3s::dto::{
     BucketVersioningStatus, DeleteObjectInput, DeleteObjectOutput, DeleteObjectsInput,
-    DeleteObjectsOutput, Error, GetBucketVersioningInput, GetBucketVersioningOutput,
+    DeleteObjectsOutput, DeletedObject, Error, GetBucketVersioningInput, GetBucketVersioningOutput,
     GetObjectInput, GetObjectLockConfigurationInput, GetObjectLockConfigurationOutput,
     GetObjectOutput, HeadBucketInput, HeadBucketOutput, HeadObjectInput, HeadObjectOutput,
     ListObjectsV2Input, ListObjectsV2Output, Object, ObjectLockConfiguration, ObjectLockEnabled,
@@ -40,6 +40,26 @@ impl Objects {
             clock,
         }
     }
+}
+
+/// Deletes keys in one blocking call. `s3s-fs` switches threads for each key, so on a busy
+/// machine a bulk delete outlasts the client's timeout.
+fn remove_all(bucket: &Path, keys: Vec<String>) -> S3Result<Vec<DeletedObject>> {
+    let remove = |key: String| {
+        if key.split('/').any(|part| matches!(part, "" | "..")) {
+            return Err(s3_error!(InvalidArgument, "the key leaves the bucket"));
+        }
+        match std::fs::remove_file(bucket.join(&key)) {
+            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+                Err(S3Error::internal_error(error))
+            }
+            _ => Ok(DeletedObject {
+                key: Some(key),
+                ..DeletedObject::default()
+            }),
+        }
+    };
+    keys.into_iter().map(remove).collect()
 }
 
 #[async_trait]
@@ -77,9 +97,16 @@ impl S3 for Objects {
             }
             denied.is_none()
         });
-        let mut response = self.files.delete_objects(request).await?;
-        response.output.errors = (!errors.is_empty()).then_some(errors);
-        Ok(response)
+        let keys: Vec<String> = objects.drain(..).map(|object| object.key).collect();
+        let bucket = self.root.join(&request.input.bucket);
+        let deleted = tokio::task::spawn_blocking(move || remove_all(&bucket, keys))
+            .await
+            .map_err(S3Error::internal_error)??;
+        Ok(S3Response::new(DeleteObjectsOutput {
+            deleted: Some(deleted),
+            errors: (!errors.is_empty()).then_some(errors),
+            ..DeleteObjectsOutput::default()
+        }))
     }
 
     async fn delete_object(
