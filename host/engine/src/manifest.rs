@@ -284,7 +284,7 @@ mod tests {
                 "0s",
                 "`schedule.interval` is wrong: it must be above zero",
             ),
-            ("5m", "5", "as 250ms, 1s, 5m, 2h or 7d"),
+            ("5m", "5", "must be a duration"),
             ("5m", "5M", "`schedule.interval`"),
             ("5m", "99999999999999999999d", "`schedule.interval`"),
             ("250ms", "400d", "`schedule.jitter`"),

@@ -114,6 +114,8 @@ pub(crate) struct Queue {
     pub(crate) live: u64,
     /// The marked ones, in the queue's order.
     pub(crate) marked: Vec<u64>,
+    /// The number of issued ids. A store with a higher id is refused as foreign.
+    pub(crate) issued: u64,
     module: Module,
 }
 
@@ -149,6 +151,7 @@ impl Queue {
             payload: world.state.encode_snapshot(),
             live: live.first().map_or(0, |id| id.0),
             marked,
+            issued: world.state.next_object_id().0,
             module: Module::load(&context.clock).await?,
         })
     }

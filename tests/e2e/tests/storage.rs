@@ -263,13 +263,14 @@ async fn refused_bulk_deletes_are_said_and_single_ones_do() {
     let text = String::from_utf8_lossy(&output.stdout);
     assert_eq!(output.status.code(), Some(0), "{text}");
     assert!(text.contains("refuses bulk deletes"), "{text}");
-    assert!(server.faults().asked().is_empty());
+    // `check` tests its permission on the key of "no object".
+    assert_eq!(server.faults().asked(), [(object_key(u64::MAX), 1)].into());
 
     let run = [&["run", "--until-idle", "--json"], &place[..]].concat();
     let outcome = binary::json_with(0, &run, &server.environment());
     assert_eq!(outcome["totals"]["cleaned"], 30, "{outcome}");
     let requests = server.faults().requests();
-    assert_eq!((requests.bulk, requests.single), (2, 30), "asked at start");
+    assert_eq!((requests.bulk, requests.single), (2, 31), "asked at start");
     let gone = |id: &u64| !server.holds(&object_key(*id));
     assert!(site.made.marked.iter().all(gone));
 }
@@ -348,8 +349,10 @@ async fn requests_for(locked: usize) -> (u64, usize) {
     let outcome = binary::json_with(code, &args, &server.environment());
     let after = server.faults().requests();
     let count = |requests: aedile_tests_contract::s3::Requests| {
-        requests.bulk + requests.single + requests.get + requests.head
+        requests.bulk + requests.single + requests.get
     };
+    // Verification repeats with time, not with objects, and lists once each time.
+    assert!(after.head <= 32 * after.list, "{after:?}");
     let cleaned = outcome["totals"]["cleaned"].as_u64().unwrap();
     println!("{locked} locked: {cleaned} cleaned, {after:?}");
     (cleaned, count(after) - count(before))
@@ -361,8 +364,8 @@ async fn ravel_1694_one_in_a_hundred_that_is_locked_costs_the_others_nothing() {
     assert_eq!(cleaned, 100_000);
     let (cleaned, locked) = requests_for(1000).await;
     assert_eq!(cleaned, 99_000);
-    // A look at the store, and a request for each thousand.
-    assert!(clean <= 130, "{clean} requests");
+    // A request for each thousand.
+    assert!(clean <= 110, "{clean} requests");
     assert!(
         locked * 10 <= clean * 11,
         "{locked} requests instead of {clean}"

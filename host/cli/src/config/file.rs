@@ -341,13 +341,13 @@ mod tests {
     }
 
     #[test]
-    fn the_example_for_operators_leads_beside_picomq_nodes() {
+    fn the_example_for_operators_suits_released_picomq() {
         let page = include_str!("../../../../docs/operations.md");
         let (_, example) = page.split_once("```toml\n").expect("an example");
         let (example, _) = example.split_once("```").expect("its end");
         let values = parse(Path::new("a.toml"), example).expect("valid").values;
         let set = |name| values.get(name).map(|(value, _)| value.as_str());
-        assert_eq!(set("take-over"), Some("true"));
+        assert_eq!(set("take-over"), None);
         assert!(set("meta-url").is_some() && set("storage").is_some());
     }
 

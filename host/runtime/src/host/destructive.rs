@@ -224,7 +224,9 @@ pub(super) fn transfer(view: &View, transfer: Transfer) -> Checked {
         return Err(format!("stream {id} is on node {to} already"));
     }
     if view.state.live_node(to).is_none_or(|node| node.slots == 0) {
-        return Err(format!("node {to} is not live, or takes no streams"));
+        return Err(format!(
+            "node {to} is not registered, is not live, or takes no streams"
+        ));
     }
     Ok(Command::TransferStream {
         stream: stream.id,

@@ -35,8 +35,7 @@ const LIMIT: Duration = Duration::from_secs(60);
 pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
     let backlog = context.size(1_000_000, 100_000, 20_000);
     let queue = Queue::new(context, backlog).await?;
-    let objects = 2 * backlog as u64 + 10;
-    let numbers = Numbers::start(objects, LATENCY, None, &context.clock).await?;
+    let numbers = Numbers::start(queue.issued, LATENCY, None, &context.clock).await?;
     let (own, other) = (
         Database::create(Kind::Postgres).await?,
         Database::create(Kind::Postgres).await?,

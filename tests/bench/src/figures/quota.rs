@@ -45,9 +45,8 @@ async fn quota(context: &Context, keys: usize) -> anyhow::Result<Vec<Figure>> {
     let (mut sustained, mut rejected) = (Samples::default(), Samples::default());
     for _ in 0..context.rounds {
         // A new one each time: it has saved a second's worth.
-        let objects = 2 * keys as u64 + 10;
         let quota = Some(QUOTA as f64);
-        let numbers = Numbers::start(objects, Duration::ZERO, quota, &context.clock).await?;
+        let numbers = Numbers::start(queue.issued, Duration::ZERO, quota, &context.clock).await?;
         let report = drain(context, &queue, &numbers).await?;
         let counted = keys.saturating_sub(QUOTA) as f64;
         sustained.push(100.0 * counted / report.seconds / QUOTA as f64);
@@ -64,8 +63,7 @@ async fn quota(context: &Context, keys: usize) -> anyhow::Result<Vec<Figure>> {
 
 async fn cpu(context: &Context, keys: usize) -> anyhow::Result<Figure> {
     let queue = Queue::new(context, keys).await?;
-    let objects = 2 * keys as u64 + 10;
-    let numbers = Numbers::start(objects, Duration::ZERO, None, &context.clock).await?;
+    let numbers = Numbers::start(queue.issued, Duration::ZERO, None, &context.clock).await?;
     let mut spent = Samples::default();
     for _ in 0..context.rounds {
         let report = drain(context, &queue, &numbers).await?;
