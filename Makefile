@@ -24,7 +24,7 @@ test-fast: export AEDILE_SIM_SEEDS ?= 12
 test-fast:
 	cargo test --workspace --lib --bins --test captures --test oracle --test simulation
 	cargo test --workspace --test contract -- ::sqlite::
-	cargo test --workspace --test e2e -- dialect coexistence:: upgrade:: --skip postgres --skip mariadb
+	cargo test --workspace --test e2e -- dialect coexistence:: interface:: upgrade:: --skip postgres --skip mariadb
 
 # Real nodes under load while everything fails, five minutes on each database, with
 # its figures; and 300 clean handovers. Wants an idle machine.

@@ -19,6 +19,7 @@ mod divergence;
 mod handovers;
 mod hold;
 mod install;
+mod interface;
 mod lease;
 mod look;
 mod overlap;

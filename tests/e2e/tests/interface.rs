@@ -1,0 +1,72 @@
+//! Every command, flag, variable, route, API field and metric of Aedile 4f33a1e still exists.
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use aedile_tests_e2e::binary::run_for;
+use serde_json::Value;
+
+/// One line for each item: `KIND NAME: MEMBER MEMBER ...`.
+const RELEASED: &str = include_str!("../../fixtures/upgrade/interface.txt");
+// Other tests check these two against a running node.
+const OPENAPI: &str = include_str!("../../../host/admin/src/openapi.json");
+const METRICS: &str = include_str!("../../../docs/metrics.md");
+
+/// Asserts that each released item of this kind still has all its members.
+fn assert_kept(kind: &str, members_now: impl Fn(&str) -> BTreeSet<String>) {
+    let items: BTreeMap<&str, &str> = RELEASED
+        .lines()
+        .filter_map(|line| line.strip_prefix(kind)?.trim().split_once(": "))
+        .collect();
+    assert!(!items.is_empty(), "no released {kind} is listed");
+    for (name, members) in items {
+        let now = members_now(name);
+        for member in members.split(' ') {
+            assert!(now.contains(member), "{kind} {name} has lost {member}");
+        }
+    }
+}
+
+fn words(text: &str) -> impl Iterator<Item = String> {
+    text.split([' ', ',', '`', '[', ']', '.', '='])
+        .map(str::to_owned)
+}
+
+fn keys(object: Option<&Value>) -> BTreeSet<String> {
+    let entries = object.and_then(Value::as_object).into_iter().flatten();
+    entries.map(|(key, _)| key.clone()).collect()
+}
+
+#[test]
+fn commands_keep_their_flags_and_variables() {
+    assert_kept("command", |name| {
+        let args: Vec<&str> = name.split(' ').chain(["--help"]).collect();
+        let declarations = ["  -", "      --", "          [env: "];
+        run_for(0, &args)
+            .lines()
+            .filter(|line| declarations.iter().any(|start| line.starts_with(start)))
+            .flat_map(words)
+            .collect()
+    });
+}
+
+#[test]
+fn the_api_keeps_its_routes_and_fields() {
+    let api: Value = serde_json::from_str(OPENAPI).unwrap();
+    assert_kept("route", |path| keys(api["paths"].get(path)));
+    assert_kept("schema", |name| {
+        keys(api.pointer(&format!("/components/schemas/{name}/properties")))
+    });
+}
+
+#[test]
+fn metrics_keep_their_types_and_labels() {
+    assert_kept("metric", |name| {
+        METRICS
+            .lines()
+            .filter_map(|line| line.strip_prefix(&format!("| `{name}` |")))
+            .flat_map(|cells| cells.split('|').take(2))
+            .flat_map(words)
+            .collect()
+    });
+}
