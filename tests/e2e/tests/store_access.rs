@@ -6,10 +6,12 @@ use std::time::Duration;
 use aedile_state::Dialect;
 use aedile_tests_contract::databases::Kind;
 use aedile_tests_contract::leases::Native;
+use aedile_tests_contract::s3::{self, S3Server};
 use aedile_tests_e2e::binary::Node;
+use aedile_tests_e2e::cluster::content;
 use aedile_tests_e2e::outside;
 use aedile_tests_e2e::picomq::Picomq;
-use aedile_tests_e2e::site::{BOUND, drained, leader, said};
+use aedile_tests_e2e::site::{BOUND, Site, drained, leader, said};
 use aedile_tests_e2e::wait::until;
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -76,4 +78,37 @@ async fn another_clusters_directory_mounted_during_a_term_is_not_adopted() {
     said(&node, "the directory was replaced, and").await;
     assert_eq!(pico.stored(20).len(), 20);
     assert_eq!(pico.state().await.counts().marks, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn with_revoked_keys_it_yields_to_picomq_until_they_work_again() {
+    let server = S3Server::start("records").await.unwrap();
+    let site = Site::without_bytes(Kind::Sqlite, 8, 2).await;
+    for key in site.made.keys() {
+        server.put(&key, &content(&key)).unwrap();
+    }
+    let args = [
+        "--meta-url",
+        site.url(),
+        "--storage",
+        &server.uri(),
+        "--take-over",
+    ];
+    let node = Node::start_with("anna", site.dir(), &args, &server.environment());
+    let mut raw = site.raw().await;
+    drained(&mut raw, BOUND).await;
+
+    server
+        .faults()
+        .refuse(s3::Kind::Any, 403, "InvalidAccessKeyId", usize::MAX);
+    said(&node, "the storage cannot be used").await;
+    let mut native = Native::new(site.raw().await, "node-1-1");
+    until("PicoMQ leads", BOUND, async || {
+        native.acquire(HOUR).await.then_some(())
+    })
+    .await;
+    said(&node, "this node cannot use the store").await;
+
+    server.faults().clear();
+    leader(&mut raw, &[&node], BOUND).await;
 }
