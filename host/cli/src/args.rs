@@ -48,16 +48,65 @@ pub(crate) const OF_A_NODE: [Setting; 25] = [
     s::OTLP,
 ];
 
-/// All that a user can say.
+/// The sections of `--help`. Other flags appear under "Options".
+const HEADINGS: [(&str, &[Setting]); 6] = [
+    ("Leader election", &[s::TAKE_OVER, s::NO_LEASE, s::TTL]),
+    (
+        "Plugins",
+        &[
+            s::PLUGIN_DIR,
+            s::STOP_FILE,
+            s::ROLL_BACK_AFTER,
+            s::ENABLE,
+            s::TRUSTED_KEYS,
+            s::REQUIRE_SIGNATURE,
+        ],
+    ),
+    (
+        "Deletion",
+        &[
+            s::DELETE_RATE,
+            s::MIN_AGE,
+            s::ORPHAN_GRACE,
+            s::ORPHAN_BREAKER_COUNT,
+            s::ORPHAN_BREAKER_PERCENT,
+            s::CONFIRM_EMPTY_STORE,
+        ],
+    ),
+    (
+        "PicoMQ",
+        &[
+            s::DIALECT,
+            s::TRUST_DIALECT,
+            s::SENDER_ID,
+            s::SNAPSHOT_EVERY,
+            s::PICOMQ_URL,
+            s::PICOMQ_TOKEN,
+        ],
+    ),
+    (
+        "Monitoring",
+        &[
+            s::HEARTBEAT,
+            s::ADMIN,
+            s::ADMIN_TOKEN_FILE,
+            s::ADMIN_TOKEN,
+            s::OTLP,
+        ],
+    ),
+    ("Logging", &[s::LOG_FORMAT, s::LOG_LEVEL]),
+];
+
+/// The documented commands.
 pub(crate) fn public() -> Command {
     Command::new("aedile")
         .version(version::TEXT)
-        .about("Maintenance of a PicoMQ cluster, on one node at a time, by plugins in WebAssembly")
+        .about("Run a PicoMQ cluster's maintenance as WebAssembly plugins")
         .long_about(
-            "Aedile runs the maintenance of a PicoMQ cluster: abandoned reservations expire, \
-             destroyed objects leave object storage. A lease row in the metadata database elects \
-             the one node that works. The jobs are WebAssembly plugins: two run by themselves, \
-             five more are off until you enable them.\n\n\
+            "Aedile runs the maintenance of a PicoMQ cluster: it expires abandoned reservations \
+             and deletes destroyed objects. A lease in the metadata database elects the node that \
+             does the work. The jobs are WebAssembly plugins: two are enabled by default, and five \
+             more are built in.\n\n\
              New here:              aedile demo\n\
              Before production:     aedile check, then aedile plan (neither writes anything)\n\
              In production:         aedile run, on two or more machines",
@@ -105,30 +154,37 @@ pub(crate) fn command() -> Command {
 
 fn named(name: &'static str, settings: &[Setting]) -> Command {
     let opens_log = settings.contains(&s::META_URL) || settings.contains(&s::STATE);
-    let dialect = s::args(&DIALECT).filter(|_| opens_log);
-    Command::new(name)
-        .args(s::args(settings))
-        .args(dialect.map(|arg| arg.help_heading("PicoMQ format")))
-        .args(s::args(&LOGGING))
+    let dialect = DIALECT.iter().filter(|_| opens_log);
+    let flags = settings
+        .iter()
+        .chain(dialect)
+        .chain(&LOGGING)
+        .map(|setting| {
+            let section = HEADINGS
+                .iter()
+                .find(|(_, members)| members.contains(setting));
+            s::arg(setting).help_heading(section.map(|(heading, _)| *heading))
+        });
+    Command::new(name).args(flags)
 }
 
 fn run() -> Command {
     let of_this_start = [s::CONFIRM_EMPTY_STORE, s::UNTIL_IDLE, s::WAIT, s::JSON];
     named("run", &[&OF_A_NODE[..], &of_this_start].concat())
-        .about("Contend for the lease and do the maintenance while holding it")
+        .about("Start a node that runs maintenance while it holds the lease")
         .long_about(
-            "Contend for the lease and do the maintenance while holding it. Run it on two or more \
-         machines: one leads, the others take over within seconds.\n\n\
-         SIGTERM and SIGINT stop it cleanly: the ticks end, the lease is released, another node \
-         takes it at once. A second signal ends the process at once; the lease then has to expire. \
-         Log lines go to standard error.",
+            "Start a node that runs maintenance while it holds the lease. Run it on two or more \
+             machines: if the leader fails, another node takes over within seconds.\n\n\
+             On SIGTERM or SIGINT the node stops its ticks and releases the lease for an \
+             immediate handover. A second signal exits at once and leaves the lease to expire. \
+             Logs go to standard error.",
         )
         .after_long_help(
             "Examples:\n  \
          aedile run --meta-url sqlite:./pico.db --storage -2@file://./objects\n  \
          aedile run --meta-url postgres://pico@db/pico \\\n      \
          --storage='-2@s3://records?region=eu-central-1'\n  \
-         aedile run --until-idle            one pass, then the exit code tells what is left\n  \
+         aedile run --until-idle            run one pass and exit\n  \
          aedile run --plugin-dir plugins.d  with plugins of your own",
         )
 }
@@ -153,40 +209,39 @@ fn plan() -> Command {
         ])
         .about("Show what a pass would delete and propose now; writes nothing")
         .long_about(
-            "Show exactly what a pass would delete and propose now, with the reason and the bytes \
-             of each, and what it would leave and why. It reads the database and looks at the \
-             storage; it writes to neither. The first command to run against production.",
+            "Show what a pass would delete and propose now, with reasons and sizes, and what it \
+             would keep and why. Does not modify the database or the store. Run this first \
+             against production.",
         )
         .after_long_help(
             "Examples:\n  \
              aedile plan --meta-url postgres://pico@db/pico --storage -2@s3://records?region=eu-central-1\n  \
-             aedile plan --enable orphans,trimmed        what these would take, were they on\n  \
+             aedile plan --enable orphans,trimmed        preview these plugins\n  \
              aedile plan --json | jq '.totals'",
         )
 }
 
 fn check() -> Command {
     named("check", &[&OF_A_NODE[..], &[s::JSON]].concat())
-    .about("Check configuration, database, lease and storage: what is wrong and what to do")
-    .long_about(
-        "Check the configuration, the database (reachable, writable, the tables it expects, every \
-         row decodes), the lease, the storage (reachable, the right bucket, what it does with a \
-         delete) and the plugins. Each is ok, a warning or a failure with what to do about it. It \
-         writes nothing; to see whether a bucket takes bulk deletes, it sends one for a key that \
-         nobody has. The exit code is the class of the first failure, 0 if there is none.",
-    )
-    .after_long_help(
-        "Example:\n  aedile check --meta-url sqlite:./pico.db --storage -2@file://./objects",
-    )
+        .about("Check the configuration, database, lease, store and plugins")
+        .long_about(
+            "Check the configuration, the database (access, permissions, tables, log format), the \
+         lease, the store (access, identity, delete support) and the plugins. Warnings and \
+         failures include a suggested fix. Nothing is modified: delete support is tested on \
+         keys that do not exist. Exits with the code of the first failure, or 0.",
+        )
+        .after_long_help(
+            "Example:\n  aedile check --meta-url sqlite:./pico.db --storage -2@file://./objects",
+        )
 }
 
 fn status() -> Command {
     named("status", &[s::META_URL, s::WATCH, s::EVERY, s::JSON])
-        .about("Show who leads, what waits, which plugins run, and the last ticks")
+        .about("Show the leader, backlog, plugins and recent runs")
         .long_about(
-            "Show the lease (holder, epoch, time left), the log's index, what waits, the nodes with \
-             their plugins by digest, and the last ticks that did something or failed. All of it \
-             is read from the database; no node is asked.",
+            "Show the lease (holder, epoch, time left), the log index, the backlog, each node's \
+             plugins with their digests, and recent ticks that did work or failed. Reads only \
+             the database and contacts no node.",
         )
         .after_long_help(
             "Examples:\n  \
@@ -198,9 +253,9 @@ fn status() -> Command {
 
 fn lease() -> Command {
     let lease = |text: &'static str| Arg::new("row").value_name("NAME").help(text);
-    let row = || lease("The lease, as `aedile lease ls` names it [default: shared]");
+    let row = || lease("Lease name from `aedile lease ls` [default: shared]");
     Command::new("lease")
-        .about("The leases that elect the nodes that work")
+        .about("Inspect and control leader election")
         .subcommand_required(true)
         .arg_required_else_help(true)
         .disable_help_subcommand(true)
@@ -208,39 +263,38 @@ fn lease() -> Command {
             named("ls", &[s::META_URL, s::JSON])
                 .about("List all leases: holder, epoch, time left")
                 .long_about(
-                    "List all leases: holder, epoch, and the time left by the database's clock. \
-                     `shared` elects Aedile's leader, and `PicoMQ` is PicoMQ's row where the two are \
-                     separate; the others are those \
-                     that plugins name. A holder of the form node-<id>-<epoch> is a PicoMQ node.",
+                    "List all leases: holder, epoch and time left on the database clock. \
+                     `shared` elects Aedile's leader, and `PicoMQ` is PicoMQ's row where the \
+                     two are separate. Other leases belong to plugins. A holder named \
+                     node-<id>-<epoch> is a PicoMQ node.",
                 ),
         )
         .subcommand(
             named("show", &[s::META_URL, s::JSON])
                 .arg(row())
-                .about("Show one lease: who holds it, and its last terms")
+                .about("Show a lease's holder and recent terms")
                 .after_long_help("Example:\n  aedile lease show reports"),
         )
         .subcommand(
             named("history", &[s::META_URL, s::EVERY, s::JSON])
-                .arg(lease("Of this lease alone [default: all]"))
-                .about("List who led when, and why it ended")
+                .arg(lease("Show only this lease [default: all]"))
+                .about("List leadership terms and why they ended")
                 .long_about(
-                    "List who led when, and why it ended, newest first. Each node writes down when a \
-                     term of its own begins and ends; PicoMQ's nodes do not.",
+                    "List leadership terms and why they ended, newest first. Terms of PicoMQ \
+                     nodes are not recorded.",
                 )
                 .after_long_help("Example:\n  aedile lease history --all --json"),
         )
         .subcommand(
             named("freeze", &[s::META_URL, s::UNTIL, s::WHO, s::WHY, s::JSON])
-                .about("Stop all maintenance: no node holds a lease until it is unfrozen")
+                .about("Pause maintenance by blocking all leases")
                 .long_about(
-                    "Stop all maintenance of the cluster: no node holds any lease, until `aedile lease \
-                     unfreeze` or the time that --until gives. Released PicoMQ keeps running its own \
-                     cleaner unless Aedile had taken over its lease; the output says which applies. \
-                     Whoever leads is refused at its next \
-                     renewal and stops, at the latest when its lease would have run out. It is the \
-                     lease's row that says so: nodes that restart, or start later, heed it too. Every \
-                     node tells of it in its log, its status and its metrics.",
+                    "Pause maintenance by blocking all leases until `aedile lease unfreeze` or \
+                     --until. Released PicoMQ keeps running its own cleaner unless Aedile had \
+                     taken over its lease; the output says which applies.\n\n\
+                     The leader stops at its next renewal, or at the latest when its lease \
+                     expires. The freeze is stored in the database, so it also applies to nodes \
+                     that start later. Nodes report it in their logs, status and metrics.",
                 )
                 .after_long_help(
                     "Examples:\n  \
@@ -250,7 +304,7 @@ fn lease() -> Command {
         )
         .subcommand(
             named("unfreeze", &[s::META_URL, s::WHO, s::WHY, s::JSON])
-                .about("Let the maintenance go on")
+                .about("Resume maintenance")
                 .after_long_help("Example:\n  aedile lease unfreeze"),
         )
         .subcommand(
@@ -259,12 +313,12 @@ fn lease() -> Command {
                 &[s::META_URL, s::COOL_DOWN, s::WHO, s::WHY, s::JSON],
             )
             .arg(row())
-            .about("Have the node that leads give the lease up to another")
+            .about("Ask the leader to release the lease")
             .long_about(
-                "Have the node that leads end its ticks and give the lease up to another, as \
-                 before work on its machine. The request is left in the metadata; it is about the \
-                 present holder alone, whoever leads later is not meant. Without another node \
-                 nobody leads until the time is over.",
+                "Ask the leader to stop its ticks and release the lease, for example before a \
+                 reboot. The request is stored in the metadata and applies only to the current \
+                 holder. If no other node is running, there is no leader until the cool-down \
+                 ends.",
             )
             .after_long_help(
                 "Examples:\n  \
@@ -276,7 +330,7 @@ fn lease() -> Command {
 
 fn log() -> Command {
     Command::new("log")
-        .about("The metadata log as this node reads it")
+        .about("Convert the metadata log or recover from a divergence")
         .subcommand_required(true)
         .arg_required_else_help(true)
         .disable_help_subcommand(true)
@@ -292,12 +346,12 @@ fn log() -> Command {
         )
         .subcommand(
             named("clear-divergence", &[s::META_URL, s::NODE, s::JSON])
-                .about("Let a node that has diverged from the cluster read the log anew")
+                .about("Let a diverged node reload the log")
                 .long_about(
-                    "Forget that a node has diverged: that a snapshot of another node contradicted \
-                     what it had applied. Find out first which of the two is right: `aedile status` \
-                     names the snapshot and its first section that differs. The node then takes the \
-                     stored snapshot for the truth; a running one does so by itself.",
+                    "Clear the record that a snapshot contradicted a node's replayed state. \
+                     First establish which is correct: `aedile status` shows the snapshot and \
+                     the first section that differs. The node then accepts the stored snapshot, \
+                     without a restart.",
                 )
                 .after_long_help("Example:\n  aedile log clear-divergence --node maintenance-1"),
         )
@@ -309,35 +363,34 @@ fn parked() -> Command {
             .value_name("ID")
             .action(ArgAction::Append)
             .value_parser(clap::value_parser!(u64))
-            .help("Objects, by the numbers that `aedile parked list` shows")
+            .help("Object ids from `aedile parked list`")
     };
     Command::new("parked")
-        .about("What cannot be deleted: list it, have it tried again, or have it forgotten")
+        .about("List, retry or forget objects that could not be deleted")
         .subcommand_required(true)
         .arg_required_else_help(true)
         .disable_help_subcommand(true)
         .subcommand(
             named("list", &[s::META_URL, s::EVERY, s::JSON])
-                .about("List the parked objects with their reasons, and what was asked for")
+                .about("List parked objects, their errors and pending requests")
                 .long_about(
-                    "List the objects that could not be deleted however often they were tried, \
-                     with the reason of the last try. They stay as they are, on every node and \
-                     across restarts, until you have them tried again or forgotten. Exit code 4 if \
-                     a part of the list cannot be read.",
+                    "List objects whose deletion failed repeatedly, with the last error. They \
+                     stay parked across nodes and restarts until you retry or forget them. \
+                     Exits 4 if part of the list is unreadable.",
                 ),
         )
         .subcommand(
             named("retry", &[s::META_URL, s::NODE, s::JSON])
-                .about("Have parked objects tried again, after their reason was mended")
+                .about("Retry deleting parked objects once the cause is fixed")
                 .long_about(
-                    "Have parked objects tried again from the beginning. The request is left in \
-                     the metadata: the node that leads carries it out within seconds, or the next \
-                     one that does.",
+                    "Retry deleting parked objects, with a fresh retry count. The request is \
+                     stored in the metadata, and the current or next leader handles it within \
+                     seconds.",
                 )
                 .arg(objects())
                 .arg(
                     s::arg(&s::EVERY)
-                        .help("Try all parked objects again")
+                        .help("Retry all parked objects")
                         .long_help(None::<&str>),
                 )
                 .after_long_help(
@@ -346,13 +399,12 @@ fn parked() -> Command {
         )
         .subcommand(
             named("forget", &[s::META_URL, s::NODE, s::LEAVE_BYTES, s::JSON])
-                .about("Have the catalog forget parked objects although their bytes stay")
+                .about("Remove parked objects from the queue without deleting them")
                 .long_about(
-                    "Take the marks of parked objects off the destroyed queue although their bytes \
-                     were not deleted. The bytes stay in storage, and nothing names them any more: \
-                     so it has to be confirmed with --leave-bytes, after a look at the keys that \
-                     it prints without. A mark that contradicts the catalog, which `aedile plan` \
-                     calls a conflict, is dropped in the same way; its object is in use and stays so.",
+                    "Remove parked objects from the destroyed queue without deleting them. They \
+                     remain in the store unreferenced, so --leave-bytes is required; without \
+                     it, the command prints their keys. This also removes a mark that `aedile \
+                     plan` reports as a conflict, and leaves that object in use.",
                 )
                 .arg(objects().required(true))
                 .after_long_help("Example:\n  aedile parked forget 46 --leave-bytes"),
@@ -361,28 +413,28 @@ fn parked() -> Command {
 
 fn plugin() -> Command {
     Command::new("plugin")
-        .about("The plugins: which run where, and what a file asks for")
+        .about("Create, test, deploy and manage plugins")
         .subcommand_required(true)
         .arg_required_else_help(true)
         .disable_help_subcommand(true)
         .subcommand(
             named("list", &[s::META_URL, s::JSON])
-                .about("List the plugins of every node, and the built-in ones of this binary"),
+                .about("List each node's plugins and this binary's built-in plugins"),
         )
         .subcommand(
             named("inspect", &[s::JSON])
-                .about("Show what a module is and which grants it needs; runs nothing")
+                .about("Show a module's manifest and required grants without running it")
                 .long_about(
-                    "Show name, version, digest, schedule and imports of a module, and the grants that \
-                     it needs. Nothing of it runs. A file that no node would load is refused with the \
-                     reason, with exit code 6.",
+                    "Show a module's name, version, digest, schedule, imports and required \
+                     grants without running it. Exits 6 with the reason if a node would refuse \
+                     the file.",
                 )
                 .arg(
                     Arg::new("file")
                         .value_name("FILE")
                         .required(true)
                         .value_parser(ValueParser::path_buf())
-                        .help("The module, as dropped into --plugin-dir; a built-in plugin goes by its name"),
+                        .help("Module file, or the name of a built-in plugin"),
                 )
                 .after_long_help("Example:\n  aedile plugin inspect ./kv_ttl.wasm"),
         )
@@ -393,28 +445,28 @@ fn plugin() -> Command {
 
 fn state() -> Command {
     named("state", &[s::META_URL, s::JSON])
-        .about("Count what the metadata holds")
-        .long_about("Count what the metadata holds: streams, nodes, objects and bytes, reservations, the destroyed queue by operation, keys.")
+        .about("Summarise or export the metadata")
+        .long_about("Count the streams, nodes, objects, bytes, reservations, queued deletes and keys in the \
+         metadata.")
         .args_conflicts_with_subcommands(true)
         .subcommand(author::export())
 }
 
 fn demo() -> Command {
     named("demo", &[s::DIR, s::KEEP, s::JSON])
-        .about("See the main job in a minute: three nodes, a killed leader, a hot swap, a verdict")
+        .about("Run a one-minute demo with three nodes, a failover and a hot swap")
         .long_about(
-            "See the main job in about a minute, on SQLite and a directory. Three nodes run as real \
-             processes beside a writer that acts as a PicoMQ node: it uploads objects, abandons \
-             some, deletes streams, and makes one mark that names a live object. The leader is \
-             killed in the middle of its work; its successor is stopped cleanly; a plugin is dropped \
-             into the plugin directory, then a newer build of it.\n\n\
-             At the end a separate process reads database and directory and gives the verdict. A \
-             bound that does not hold ends the demo with exit code 8.",
+            "Run a one-minute demo on SQLite and a local directory. Three node processes run \
+             alongside a simulated PicoMQ node that uploads objects, abandons some, deletes \
+             streams and wrongly marks one live object. The leader is killed during its work, \
+             its successor is stopped cleanly, and a plugin is added and then upgraded.\n\n\
+             Finally, a separate process verifies the database and the directory. Exits 8 if a \
+             check fails.",
         )
         .after_long_help(
             "Examples:\n  \
              aedile demo\n  \
-             aedile demo --dir ./demo          keep everything for a look\n  \
+             aedile demo --dir ./demo          keep the files\n  \
              aedile demo --json | jq .checks",
         )
 }

@@ -77,24 +77,22 @@ impl Exit {
     /// What it means.
     pub(crate) fn about(self) -> &'static str {
         match self {
-            Self::Ok => "done; with --until-idle: nothing is left",
-            Self::Internal => "an internal failure, or output that cannot be written",
-            Self::Usage => "the command line or the configuration is wrong",
-            Self::Database => "the database cannot be reached, or refuses writes",
-            Self::Content => {
-                "the database's content: a foreign table, a corrupt row, an unknown version"
-            }
+            Self::Ok => "success; with --until-idle, no work remains",
+            Self::Internal => "internal error, or output cannot be written",
+            Self::Usage => "invalid command line or configuration",
+            Self::Database => "the database is unreachable or refuses writes",
+            Self::Content => "unexpected table, corrupt row or unsupported format in the database",
             Self::Storage => {
-                "the object storage: missing, denied, unreachable, the wrong one, or objects that stay"
+                "the store is missing, denied, unreachable or the wrong one, or deletes failed"
             }
-            Self::Plugin => "a plugin is refused, not to be had, or keeps failing",
+            Self::Plugin => "a plugin is refused, unavailable or keeps failing",
             Self::LeftOver => "--until-idle: only conflicts and parked objects are left",
-            Self::Verdict => "the demo's verdict: a bound does not hold",
-            Self::Lease => "the lease was not to be had in time, or was lost during a pass",
-            Self::Stopped => "stopped by a signal before it was done",
-            Self::Lost => "somebody else changed the plugin first; nothing was written",
-            Self::Unwell => "probe: the node does not answer, or says that it is not well",
-            Self::Address => "the address of --admin is taken, or not this machine's yet",
+            Self::Verdict => "a demo check failed",
+            Self::Lease => "timed out waiting for the lease, or lost it during a pass",
+            Self::Stopped => "interrupted by a signal",
+            Self::Lost => "the plugin was changed concurrently; nothing was written",
+            Self::Unwell => "probe: the node is unreachable or unhealthy",
+            Self::Address => "the --admin address is in use or not assigned to this machine",
         }
     }
 }
@@ -105,10 +103,8 @@ pub(crate) fn help() -> String {
     for exit in Exit::ALL {
         let _ = writeln!(text, "  {:>2}  {}", exit.code(), exit.about());
     }
-    text.push_str("  128 + n  ended at once by a second signal n\n\n");
-    text.push_str(
-        "Flags win over the environment, the environment over the file, the file over defaults.",
-    );
+    text.push_str("  128 + n  terminated immediately by a second signal n\n\n");
+    text.push_str("Order of precedence: flags, environment, configuration file, defaults.");
     text
 }
 

@@ -35,16 +35,15 @@ macro_rules! settings {
 
 settings! {
     META_URL = "meta-url", "AEDILE_META_URL", Some("URL"), file: true, secret: true,
-        "The metadata database, as PicoMQ's own --meta-url",
-        "sqlite:PATH, sqlite://PATH, postgres://USER:PASSWORD@HOST:PORT/DATABASE, or the same \
-         with mariadb:// or mysql://. A password is better kept in the environment than on the command line; \
-         it is masked wherever Aedile prints the URL.";
+        "The metadata database; the same value as PicoMQ's --meta-url",
+        "sqlite:PATH, sqlite://PATH, postgres://USER:PASSWORD@HOST:PORT/DATABASE, the same with \
+         mariadb:// or mysql://, or a libpq key=value string. Falls back to PICO_META_URL. Pass \
+         a password in the environment, not on the command line. It is masked in all output.";
     STORAGE = "storage", "AEDILE_STORAGE", Some("BUCKET-ID@URI"), file: true, secret: true,
-        "The object storage, as PicoMQ's own --storage",
-        "-2@file://./objects, or -2@s3://bucket?region=…&endpoint=…&pathStyle=true. \
-         The value may begin with a dash, with or without an equals sign before it; \
-         the bucket id may be left out. Credentials for S3 come from AWS_ACCESS_KEY_ID, \
-         AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN.";
+        "The object store; the same value as PicoMQ's --storage",
+        "-2@file://./objects or -2@s3://bucket?region=…&endpoint=…. The bucket id is optional, \
+         and its leading dash needs no escaping. Falls back to PICO_STORAGE. S3 credentials \
+         come from the AWS_* variables, an AWS profile or the machine's role.";
     DIALECT = "dialect", "AEDILE_DIALECT", Some("NAME"), file: true, secret: false,
         "PicoMQ's metadata format: base, auth, kafka, proposer or retention [default: detected]",
         "PicoMQ 0.1.0 and 0.1.1 use kafka; 0.1.2 and 0.1.3 use retention. Set it to write to a log \
@@ -59,157 +58,151 @@ settings! {
          it stays in PicoMQ's node list, fenced and with 0 slots.";
     NODE = "node", "AEDILE_NODE", Some("NAME"), file: true, secret: false,
         "Name of this node in status and history [default: the host name]",
-        "1 to 128 characters. The name under which the lease is held has a random \
-         part besides, so that two starts are never mistaken for each other.";
+        "1 to 128 characters. The lease holder id adds a random suffix, so each process is \
+         distinct.";
     PLUGIN_DIR = "plugin-dir", "AEDILE_PLUGIN_DIR", Some("DIR"), file: true, secret: false,
         "Directory of plugins, watched while running [default: only the built-in ones]",
-        "Each NAME.wasm in it runs; NAME.toml beside it holds grants, schedule and \
-         configuration. A newer file replaces the older one between two ticks.";
+        "Runs each NAME.wasm with the grants, schedule and configuration in NAME.toml. A \
+         changed file is loaded between two ticks.";
     STOP_FILE = "stop-file", "AEDILE_STOP_FILE", Some("FILE"), file: true, secret: false,
-        "File that stops plugins on this node while it is there [default: none]",
-        "It names plugins, one a line, or * for all. These do not tick here while the file is \
-         there; one that ticks is asked to end. It needs neither the log nor the database. It must \
-         belong to the user that runs Aedile or to root, and only its owner may write it.";
+        "File that lists plugins to stop on this node [default: none]",
+        "One plugin name per line, or * for all. While the file exists, these plugins do not \
+         run on this node, and a running tick is asked to stop. Works without the database. The \
+         file must be owned by Aedile's user or root, and be writable only by its owner.";
     ROLL_BACK_AFTER = "roll-back-after", "AEDILE_ROLL_BACK_AFTER", Some("FAILURES"), file: true, secret: false,
-        "Failures of a deployed plugin's first ticks that take it back [default: 3]",
-        "A whole number from 0 to 1000; 0 never takes one back. A version that has ticked well \
-         once stays, whatever comes later.";
+        "Roll back a new revision after this many failed ticks [default: 3]",
+        "0 to 1000; 0 disables automatic rollback. A revision that has had a successful tick is \
+         never rolled back automatically.";
     TAKE_OVER = "take-over", "AEDILE_TAKE_OVER", None, file: true, secret: false,
         "Take the lease from a PicoMQ node that holds it",
-        "PicoMQ nodes always contend for the lease and one that leads renews for \
-         ever. With this, a healthy and caught-up Aedile takes the lease from it; the \
-         node goes on serving and leads again when Aedile is gone. A lease that \
-         another Aedile holds is never taken. In dialect kafka this also stops PicoMQ's token and \
-         TTL sweeps. In later dialects it is refused, because it would stop node failover.";
+        "A PicoMQ leader renews its lease indefinitely. With this flag, a healthy Aedile node \
+         that has caught up takes it. PicoMQ keeps serving, and leads again after Aedile stops. \
+         The lease is never taken from another Aedile node. In dialect kafka this also stops \
+         PicoMQ's token and TTL sweeps. In later dialects it is refused, because it would stop \
+         node failover.";
     NO_LEASE = "no-lease", "AEDILE_NO_LEASE", None, file: true, secret: false,
-        "Never contend for a lease: follow, and serve status and metrics",
-        "Such a node runs no plugin and deletes nothing, also when no other node is there.";
+        "Never become leader; only follow the log and serve status and metrics",
+        "The node runs no plugins and deletes nothing, even if it is the only node.";
     TTL = "ttl", "AEDILE_TTL", Some("DURATION"), file: true, secret: false,
         "How long the lease lasts without renewal [default: 10s]",
-        "A duration with its unit, such as 10s or 1m, from 2s to 5m. A crashed holder \
-         is succeeded after at most this and a quarter of it; an attempt is made every \
-         quarter of it.";
+        "2s to 5m. Nodes try to acquire or renew the lease four times per TTL, so a crashed \
+         leader is replaced within 1.25 times this duration.";
     SNAPSHOT_EVERY = "snapshot-every", "AEDILE_SNAPSHOT_EVERY", Some("ROWS"), file: true, secret: false,
-        "Write a snapshot of the metadata every so many log rows [default: never]",
-        "Leave it out beside PicoMQ nodes: they write the snapshots.";
+        "Number of log rows between metadata snapshots [default: never]",
+        "Leave this unset when PicoMQ nodes are running, because they write the snapshots.";
     DELETE_RATE = "delete-rate", "AEDILE_DELETE_RATE", Some("KEYS"), file: true, secret: false,
-        "Delete at most so many objects a second from the storage [default: what it takes]",
-        "A whole number from 1 to 1000000, for a provider with a limit of its own. Each \
-         object of a bulk delete counts. Without it, deletes slow down by themselves when \
-         the storage throttles.";
+        "Maximum number of objects to delete per second [default: unlimited]",
+        "1 to 1000000. Each object in a bulk delete counts. Even without a limit, deletion \
+         slows down when the store throttles requests. PicoMQ's cleaner ignores this limit.";
     ALIAS = "alias", "AEDILE_ALIAS", None, file: false, secret: false,
         "Record another address of the same store, and keep the known ones",
         "Use it when nodes reach one store through different paths or endpoints.";
     CONFIRM_EMPTY_STORE = "confirm-empty-store", "AEDILE_CONFIRM_EMPTY_STORE", None, file: false, secret: false,
-        "Confirm that the storage is the right one although no object of the catalog is in it",
-        "It applies when no live object identifies the store, and overrides no contrary evidence. \
-         It is given for one start, so the file cannot set it.";
+        "Confirm that the store is correct although it holds no object from the catalog",
+        "Applies only when no live object identifies the store, and never overrides contrary \
+         evidence. Valid for one start, so it cannot be set in the configuration file.";
     ENABLE = "enable", "AEDILE_ENABLE", Some("NAMES"), file: false, secret: false,
-        "Enable built-in plugins that are off by themselves: orphans, scrub, trimmed",
-        "Their names with commas between them. In the file it is `enabled = true` below \
-         [plugins.orphans] and its like; kv-ttl and retention have to be told there what to do. \
-         Read docs/safety.md before; `aedile plan --enable orphans,trimmed` shows what they \
-         would take.";
+        "Enable optional built-in plugins: orphans, scrub, trimmed",
+        "A comma-separated list. In the configuration file, set `enabled = true` under \
+         [plugins.NAME]; kv-ttl and retention also need rules there. Read docs/safety.md first, \
+         and preview the effect with `aedile plan --enable orphans,trimmed`.";
     MIN_AGE = "min-age", "AEDILE_MIN_AGE", Some("DURATION"), file: true, secret: false,
-        "How long a destroyed object stays before its bytes are deleted [default: 0s]",
-        "The undelete window: a duration with its unit, from 1s to 365d, or 0s for none. It counts \
-         from when a node first saw the mark, whatever plugin deletes, also across restarts. Set \
-         the same on every node: the one that leads goes by its own. PicoMQ's cleaner ignores it.";
+        "How long to keep a destroyed object before deleting it [default: 0s]",
+        "The undelete window: 1s to 365d, or 0s to disable it. It starts when a node first sees \
+         the mark, applies to every plugin and survives restarts. The leader uses its own \
+         value, so set the same one on all nodes. PicoMQ's cleaner ignores it.";
     PICOMQ_URL = "picomq-url", "AEDILE_PICOMQ_URL", Some("URL"), file: true, secret: true,
         "Send trims to this PicoMQ stream listener [default: append them to the log]",
         "Any node of this database's cluster, as in http://pico:4437. A node does not notice a \
          trim that reaches only the log. See docs/connections.md.";
     PICOMQ_TOKEN = "picomq-token", "AEDILE_PICOMQ_TOKEN", Some("TOKEN"), file: false, secret: true,
-        "Bearer token for --picomq-url, allowed to inspect and trim streams",
-        "Better kept in the environment than on the command line. It is never printed.";
+        "Bearer token for --picomq-url; docs/connections.md lists its permissions",
+        "Pass it in the environment, not on the command line. It is never printed.";
     REASON = "reason", "AEDILE_REASON", Some("TEXT"), file: false, secret: false,
-        "Why it is held, for whoever asks",
-        "Up to 500 characters: a ticket, or a sentence.";
+        "Reason for the hold",
+        "Up to 500 characters, such as a ticket number.";
     UNTIL = "until", "AEDILE_UNTIL", Some("TIME"), file: false, secret: false,
-        "When it ends by itself [default: never]",
-        "In how long, as in 90d, or a time: 2026-12-31T23:59:59Z, or Unix milliseconds. By the \
-         database's clock.";
+        "Expiry time [default: never]",
+        "A duration from now (90d), a timestamp (2026-12-31T23:59:59Z) or Unix milliseconds. \
+         Uses the database clock.";
     ORPHAN_GRACE = "orphan-grace", "AEDILE_ORPHAN_GRACE", Some("DURATION"), file: true, secret: false,
-        "How long bytes must have been an orphan before they are deleted [default: 24h]",
-        "A duration with its unit, from 1m to 365d. It must be longer than any node may take to \
-         commit an upload after its reservation has lapsed. 0s is for tests: an upload that \
-         commits late loses its data.";
+        "How long an object must be orphaned before it is deleted [default: 24h]",
+        "1m to 365d. Must exceed the longest time a node can take to commit an upload after its \
+         reservation expires. Use 0s only in tests: an upload that commits late loses its data.";
     ORPHAN_BREAKER_COUNT = "orphan-breaker-count", "AEDILE_ORPHAN_BREAKER_COUNT", Some("COUNT"), file: true, secret: false,
-        "Orphans up to which a sweep is never held back [default: 1000]",
-        "More than this many that are more than --orphan-breaker-percent of the data objects in \
-         the storage: nothing is deleted until one of the two is raised.";
+        "Number of orphans above which the circuit breaker can trip [default: 1000]",
+        "If a sweep exceeds both this count and --orphan-breaker-percent of the stored data \
+         objects, it deletes nothing until you raise one of the limits.";
     ORPHAN_BREAKER_PERCENT = "orphan-breaker-percent", "AEDILE_ORPHAN_BREAKER_PERCENT", Some("PERCENT"), file: true, secret: false,
-        "Share of orphans up to which a sweep is never held back [default: 10]",
-        "A whole number from 0 to 100. See --orphan-breaker-count.";
+        "Percentage of orphans above which the circuit breaker can trip [default: 10]",
+        "0 to 100. See --orphan-breaker-count.";
     HEARTBEAT = "heartbeat", "AEDILE_HEARTBEAT", Some("DURATION"), file: true, secret: false,
-        "How often this node writes its row for `aedile status` [default: 30s]",
-        "A duration with its unit, from 1s to 1h. One small row in aedile_node. Three missed ones, \
-         and the node is shown as gone.";
+        "How often this node reports to `aedile status` [default: 30s]",
+        "1s to 1h. Updates one row in aedile_node. After three missed heartbeats the node is \
+         shown as gone.";
     ADMIN = "admin", "AEDILE_ADMIN", Some("ADDRESS|off"), file: true, secret: false,
-        "Where the dashboard, the API, the metrics and the probes answer [default: 127.0.0.1:7460]",
-        "An address with its port, or off. The default is given up if its port is taken; an \
-         address that is named must be free. One that other machines reach needs a token.";
+        "Listen address for the dashboard, API, metrics and probes [default: 127.0.0.1:7460]",
+        "An address and port, or off. If the default port is in use, the node runs without a \
+         listener; an explicit address must be free. A non-loopback address requires a token.";
     ADMIN_TOKEN_FILE = "admin-token-file", "AEDILE_ADMIN_TOKEN_FILE", Some("FILE"), file: true, secret: false,
-        "File with the token of the admin API [default: none, and nothing can be changed there]",
-        "Its first line, 16 characters or more: openssl rand -hex 16 makes one. Whoever has it can \
-         enable, disable, run and roll back plugins and have this node step down.";
+        "File containing the admin API token [default: none; the API is read-only]",
+        "The first line, at least 16 characters. Generate one with `openssl rand -hex 16`. The \
+         token allows every change that the API offers, including deploying plugins.";
     ADMIN_TOKEN = "admin-token", "AEDILE_ADMIN_TOKEN", Some("TOKEN"), file: false, secret: true,
-        "The token itself, instead of a file",
-        "Better kept in the environment than on the command line. It is never printed.";
+        "The admin API token, as an alternative to --admin-token-file",
+        "Pass it in the environment, not on the command line. It is never printed.";
     OTLP = "otlp", "AEDILE_OTLP", Some("URL"), file: true, secret: true,
         "Send traces of the ticks to this OpenTelemetry collector [default: none]",
-        "Where it takes OTLP over HTTP, as http://127.0.0.1:4318; without a path, /v1/traces is \
-         meant. Each tick is a span, with one for each host call that it waited for. A token goes \
-         into OTEL_EXPORTER_OTLP_HEADERS, as authorization=Bearer%20…. A collector that is down \
-         costs its traces and nothing else.";
+        "An OTLP/HTTP endpoint, such as http://127.0.0.1:4318; the path defaults to /v1/traces. \
+         Each tick is a span, with a child span for each host call it waits for. To send a \
+         token, set OTEL_EXPORTER_OTLP_HEADERS to authorization=Bearer%20…. If the collector is \
+         down, only traces are lost.";
     COOL_DOWN = "cool-down", "AEDILE_COOL_DOWN", Some("DURATION"), file: false, secret: false,
-        "How long the node leaves the lease to others [default: 1m]",
-        "A duration with its unit, up to 1h.";
+        "How long the node waits before contending again [default: 1m]",
+        "At most 1h.";
     TRUSTED_KEYS = "trusted-keys", "AEDILE_TRUSTED_KEYS", Some("KEYS"), file: true, secret: false,
-        "Whose signatures of modules count: minisign public keys [default: nothing is checked]",
-        "With commas between them; each is a key as minisign prints it (RW…), or a file with \
-         such keys. With keys, a signature that does not verify is refused, at deploy and again \
-         on every node when it loads the module.";
+        "Minisign public keys trusted to sign modules [default: signatures are not checked]",
+        "A comma-separated list of keys (RW…) or key files. An invalid signature is refused at \
+         deployment, and again when a node loads the module.";
     REQUIRE_SIGNATURE = "require-signature", "AEDILE_REQUIRE_SIGNATURE", None, file: true, secret: false,
         "Refuse modules that are not signed with one of the trusted keys",
-        "It needs --trusted-keys. The built-in modules are part of the binary and are not asked \
-         for a signature; one in --plugin-dir has it in NAME.wasm.minisig beside it.";
+        "Requires --trusted-keys. Built-in modules are exempt. In --plugin-dir, the signature \
+         of NAME.wasm is NAME.wasm.minisig.";
     PLAIN_HTTP = "plain-http", "AEDILE_PLAIN_HTTP", None, file: true, secret: false,
-        "Speak plain HTTP with the registry instead of TLS",
-        "For a registry on this machine. A password goes over it as it is.";
+        "Connect to the registry over HTTP instead of HTTPS",
+        "Intended for a local registry. Passwords are sent unencrypted.";
     REGISTRY_USER = "registry-user", "AEDILE_REGISTRY_USER", Some("USER"), file: true, secret: false,
-        "User at the registry [default: what `docker login` noted for it, else nobody]",
-        "The note is read from config.json in DOCKER_CONFIG or ~/.docker. Credential helpers are \
-         not run.";
+        "Registry user name [default: from `docker login`, otherwise anonymous]",
+        "Saved logins are read from config.json in DOCKER_CONFIG or ~/.docker. Credential \
+         helpers are not supported.";
     REGISTRY_PASSWORD = "registry-password", "AEDILE_REGISTRY_PASSWORD", Some("PASSWORD"), file: false, secret: true,
         "Password or token of --registry-user",
-        "Better kept in the environment than on the command line. It is never printed.";
+        "Pass it in the environment, not on the command line. It is never printed.";
     OUTPUT = "output", "AEDILE_OUTPUT", Some("FILE"), file: false, secret: false,
-        "Where the module goes [default: NAME.wasm, after the plugin]",
-        "A file that is there is not overwritten.";
+        "Output file [default: NAME.wasm, using the plugin's name]",
+        "An existing file is not overwritten.";
     LEAVE_BYTES = "leave-bytes", "AEDILE_LEAVE_BYTES", None, file: false, secret: false,
-        "Confirm that the bytes of the objects that are forgotten stay in storage",
-        "Nothing names them any more then: they are what an orphan sweep looks for.";
+        "Confirm that the forgotten objects remain in the store",
+        "They become orphans, which the orphans plugin can delete later.";
     UNTIL_IDLE = "until-idle", "AEDILE_UNTIL_IDLE", None, file: false, secret: false,
-        "Make one pass, trying each object once, then end",
-        "Exit code 0 if nothing is left; 7 if all that is left are conflicts and parked \
-         objects, which no further pass would change.";
+        "Run one pass, trying each object once, then exit",
+        "Exits 0 if no work remains, or 7 if only conflicts and parked objects remain, which \
+         another pass would not resolve.";
     WAIT = "wait", "AEDILE_WAIT", Some("DURATION"), file: false, secret: false,
-        "With --until-idle: how long to wait for the lease [default: without end]",
-        "A duration with its unit. Exit code 9 if another holder did not give it up in time.";
+        "With --until-idle, how long to wait for the lease [default: no limit]",
+        "Exits 9 on timeout.";
     CONFIG = "config", "AEDILE_CONFIG", Some("FILE"), file: false, secret: false,
         "Configuration file [default: ./aedile.toml, else /etc/aedile/aedile.toml]",
-        "Its keys are the long flags without the dashes, as `meta-url = \"…\"`; \
-         [plugins.cleaner] and its like set up the built-in plugins. A flag wins \
-         over the environment, the environment over the file. Where neither this nor \
-         ./aedile.toml is there, the variables in /etc/aedile/credentials count too, as for \
-         the service.";
+        "Keys are flag names without the leading dashes, such as `meta-url = \"…\"`; \
+         [plugins.NAME] configures a built-in plugin. Flags override the environment, which \
+         overrides the file. Without this flag or ./aedile.toml, the variables in \
+         /etc/aedile/credentials also apply, as they do for the service.";
     LOG_FORMAT = "log-format", "AEDILE_LOG_FORMAT", Some("text|json"), file: true, secret: false,
-        "How log lines look [default: text]",
-        "They go to standard error; json writes one object a line.";
+        "Format of log lines [default: text]",
+        "Logs go to standard error; json writes one object per line.";
     LOG_LEVEL = "log-level", "AEDILE_LOG_LEVEL", Some("LEVEL"), file: true, secret: false,
-        "What is logged: error, warn, info, debug or trace [default: info for run, else warn]",
-        "Parts can be set apart, as in info,aedile_lease=debug.";
+        "Log level: error, warn, info, debug or trace [default: info for run, else warn]",
+        "Accepts per-module levels, such as info,aedile_lease=debug.";
     JSON = "json", "AEDILE_JSON", None, file: false, secret: false,
         "Print JSON instead of text",
         "One object on standard output. Its keys are stable.";
@@ -220,107 +213,108 @@ settings! {
         "Language of the new plugin: rust, c, js or python [default: rust]",
         "Go is not supported yet.";
     WATCH = "watch", "AEDILE_WATCH", None, file: false, secret: false,
-        "Go on showing it: redrawn on a terminal, else a line for each change",
-        "Ctrl-C ends it. While the database does not answer it says so, and how old is what it shows.";
+        "Keep updating: redraw on a terminal, otherwise print a line per change",
+        "Press Ctrl-C to stop. While the database is unreachable, the age of the data is shown.";
     OF_PLUGIN = "plugin", "AEDILE_PLUGIN", Some("NAME"), file: false, secret: false,
-        "Of this plugin only",
+        "Show only this plugin's runs",
         "";
     FAILED = "failed", "AEDILE_FAILED", None, file: false, secret: false,
-        "Failed ones only",
+        "Show only failed runs",
         "";
     SINCE = "since", "AEDILE_SINCE", Some("TIME"), file: false, secret: false,
-        "Those that ended since then only",
-        "How long ago, as in 2h or 30m, or a time: 2026-12-31T23:59:59Z, or Unix milliseconds.";
+        "Show only runs that ended after this time",
+        "A duration before now (2h), a timestamp (2026-12-31T23:59:59Z) or Unix milliseconds.";
     STATE = "state", "AEDILE_STATE", Some("DATABASE|FILE"), file: false, secret: true,
-        "The captured state: a database, or a file of `aedile state export`",
-        "A database as --meta-url takes it, a SQLite file by its path, or an exported file. It \
-         is only read. Without it, the state is empty.";
+        "State to run against: a database, or a file from `aedile state export`",
+        "A database URL, the path of a SQLite file, or an exported file. It is never modified. \
+         The default is an empty state.";
     AT = "at", "AEDILE_AT", Some("TIME"), file: false, secret: false,
-        "Time of the ticks [default: that of the capture]",
-        "2026-12-31T23:59:59Z, Unix milliseconds, or +90m for so much after the capture.";
+        "Simulated time of the ticks [default: the capture time]",
+        "A timestamp (2026-12-31T23:59:59Z), Unix milliseconds, or an offset from the capture \
+         time (+90m).";
     SETTINGS = "settings", "AEDILE_SETTINGS", Some("FILE"), file: false, secret: false,
         "The plugin's grants, configuration and limits [default: NAME.toml beside NAME.wasm]",
-        "The file that `aedile run --plugin-dir` reads. Without one, the plugin gets the grants \
-         that its manifest wants, an empty configuration and the default limits.";
+        "The same format as in --plugin-dir. Without a file, the plugin gets the grants that \
+         its manifest requests, an empty configuration and the default limits.";
     EXPECT = "expect", "AEDILE_EXPECT", Some("FILE"), file: false, secret: false,
-        "What must come of it: JSON, a part of what --json prints",
-        "An object may leave out what does not matter; a list has to be whole, in its order.";
+        "JSON file with the expected result, a subset of the --json output",
+        "Objects may omit keys. Arrays must be complete and in order.";
     ATTACKS = "attacks", "AEDILE_ATTACKS", Some("COUNT"), file: false, secret: false,
-        "Attacks on its idempotency, spread over its calls [default: 400]",
-        "Each tick is run twice, and stopped at every call that sends something. 0 makes none.";
+        "Number of idempotency checks, spread over the plugin's calls [default: 400]",
+        "Each tick is repeated, and interrupted at every call with side effects. 0 disables the \
+         checks.";
     RUNS = "runs", "AEDILE_RUNS", Some("COUNT"), file: false, secret: false,
-        "Ticks that are timed [default: 100]",
-        "A whole number from 1 to 1000000. Each is a first one on the captured state.";
+        "Number of ticks to measure [default: 100]",
+        "1 to 1000000. Each tick starts from the captured state.";
     YES = "yes", "AEDILE_YES", None, file: false, secret: false,
-        "Go ahead; without it, it only says what it would write, and where",
+        "Run the benchmark; otherwise only show what it would write, and where",
         "";
     WHO = "who", "AEDILE_WHO", Some("NAME"), file: false, secret: false,
-        "Who does this, for the history [default: USER@HOST]",
-        "1 to 128 characters. Every action on a plugin keeps it.";
+        "Operator name to record in the history [default: USER@HOST]",
+        "1 to 128 characters.";
     WHY = "why", "AEDILE_WHY", Some("TEXT"), file: false, secret: false,
-        "Why, for the history",
-        "Up to 500 characters: a ticket, or a sentence.";
+        "Reason to record in the history",
+        "Up to 500 characters, such as a ticket number.";
     GRANT = "grant", "AEDILE_GRANT", Some("GRANT"), file: false, secret: false,
-        "Grant this to the plugin; may be given several times",
-        "As `aedile plugin inspect FILE` lists them: state, metrics, commands.put-kv, … The first \
-         two are granted by themselves. A destructive grant is given by its own name, or not at all: \
-         nothing grants several at once.";
+        "Permission to grant to the plugin; repeatable",
+        "`aedile plugin inspect FILE` lists the grants that a module needs, such as \
+         commands.put-kv. state and metrics are granted by default. Each destructive grant must \
+         be named individually.";
     KV_PREFIX = "kv-prefix", "AEDILE_KV_PREFIX", Some("PREFIX"), file: false, secret: false,
-        "Let it write keys that begin so, besides its own; may be given several times",
-        "Its own are those below aedile/kv/NAME/. No prefix reaches into the rest of aedile/.";
+        "Additional key prefix that the plugin may write; repeatable",
+        "The plugin's own prefix is aedile/kv/NAME/. Other keys under aedile/ cannot be granted.";
     PLUGIN_CONFIG = "plugin-config", "AEDILE_PLUGIN_CONFIG", Some("FILE|JSON"), file: false, secret: false,
         "The plugin's configuration: a JSON object, or a file with one",
-        "A value that begins with { is JSON, any other is a file's path; - is standard input. It is \
-         checked against the schema of the plugin's manifest, and by the plugin itself. It \
-         replaces the whole configuration. No secrets: everybody with access to the metadata \
-         reads it.";
+        "Inline JSON (starting with {), a file path, or - for standard input. Replaces the \
+         whole configuration, after validation by the manifest's schema and the plugin. Do not \
+         include secrets: anyone with access to the metadata can read them.";
     INTERVAL = "every", "AEDILE_EVERY", Some("DURATION"), file: false, secret: false,
-        "Run it this often [default: as its manifest says]",
-        "A duration with its unit, from 100ms to 365d, from the beginning of a tick to that of \
-         the next.";
+        "Interval between ticks [default: from the manifest]",
+        "100ms to 365d, measured from the start of one tick to the start of the next.";
     CRON = "cron", "AEDILE_CRON", Some("EXPRESSION"), file: false, secret: false,
-        "Run it at these times by the database's clock, in UTC unless CRON_TZ=ZONE comes first",
-        "Five fields, as in \"30 4 * * *\": minute, hour, day of the month, month, day of the week. \
-         Runs that were missed are made up for by one.";
+        "Cron schedule on the database clock; UTC unless prefixed with CRON_TZ=ZONE",
+        "Five fields, such as \"30 4 * * *\": minute, hour, day of month, month, day of week. \
+         Missed runs are combined into one.";
     ON_DEMAND = "on-demand", "AEDILE_ON_DEMAND", None, file: false, secret: false,
-        "Run it only when `aedile plugin run` asks for it",
+        "Run only when requested with `aedile plugin run`",
         "";
     JITTER = "jitter", "AEDILE_JITTER", Some("DURATION"), file: false, secret: false,
-        "Add up to this much at random to each interval",
-        "A duration with its unit, from 0s to 365d.";
+        "Maximum random delay added to each interval",
+        "0s to 365d.";
     LIMIT = "limit", "AEDILE_LIMIT", Some("NAME=VALUE"), file: false, secret: false,
-        "Change a limit of its ticks, as memory=32MiB; may be given several times",
-        "memory, cpu, wall, host-call-bytes, log-bytes, commands, storage-operations, kv-bytes. \
-         Bytes take a unit (KiB, MiB, GiB), times take one too (500ms, 5s). NAME=default takes a \
-         change back.";
+        "Set a resource limit, such as memory=32MiB; repeatable",
+        "Limits: memory, cpu, wall, host-call-bytes, log-bytes, commands, storage-operations, \
+         kv-bytes. Sizes and durations take a unit (MiB, ms). NAME=default restores the \
+         default.";
     FENCED = "fenced", "AEDILE_FENCED", None, file: false, secret: false,
-        "Let its commands land only while the term of the node that runs it stands",
-        "Decided by the lease row, in the transaction that appends them. Key writes are always fenced.";
+        "Reject the plugin's commands once its node has lost the lease",
+        "The lease is checked in the transaction that appends the commands. Key writes are \
+         always fenced.";
     LEASE = "lease", "AEDILE_LEASE", Some("NAME"), file: false, secret: false,
-        "Run it on whichever node holds the lease of this name [default: shared]",
-        "Plugins with different leases spread over the nodes; those with the same run on one. The \
-         lease is there as soon as a plugin names it. `shared` goes back to that of all others.";
+        "Lease whose holder runs the plugin [default: shared]",
+        "Plugins with the same lease run on one node; different leases are spread across nodes. \
+         A lease is created on first use. `shared` restores the default.";
     CANARY = "canary", "AEDILE_CANARY", Some("TICKS"), file: false, secret: false,
-        "Let it plan beside the version that runs for so many ticks before it takes over",
-        "A whole number from 1 to 10000. Nothing of it is applied meanwhile; `aedile plugin show` \
-         tells in what the two differ. It takes over by itself if no tick fails.";
+        "Number of dry-run ticks before the new version replaces the running one",
+        "1 to 10000. The canary's commands are not applied; `aedile plugin show` reports how \
+         they differ from the running version's. It is promoted automatically if no tick fails.";
     SIGN_FILE = "sign-file", "AEDILE_SIGN_FILE", Some("FILE"), file: false, secret: false,
-        "The module's minisign signature [default: FILE.minisig if it is there]",
-        "Made by `minisign -Sm plugin.wasm`; a value that begins with `untrusted comment:` is the \
-         signature itself. Every node checks it again before it loads the module.";
+        "The module's minisign signature [default: FILE.minisig, if it exists]",
+        "Create it with `minisign -Sm plugin.wasm`. A value starting with `untrusted comment:` \
+         is read as the signature itself. Every node verifies it before loading the module.";
     DRY_RUN = "dry-run", "AEDILE_DRY_RUN", None, file: false, secret: false,
         "Check everything and show what would be done; write nothing",
         "";
     REVISION = "to", "AEDILE_TO", Some("REVISION"), file: false, secret: false,
-        "Go back to this revision [default: the last one that wanted something else]",
-        "A number, as `aedile plugin history` lists them.";
+        "Revision to restore [default: the latest one that differs from the current one]",
+        "A revision number from `aedile plugin history`.";
     IF_REVISION = "if-revision", "AEDILE_IF_REVISION", Some("REVISION"), file: false, secret: false,
-        "Change it only if this is still its newest revision",
-        "A number, as `aedile plugin history` lists them; 0 if there is none yet. Exit code 11 if \
-         somebody has changed it since.";
+        "Apply the change only if this is still the latest revision",
+        "A revision number from `aedile plugin history`, or 0 if there is none yet. Exits 11 if \
+         the plugin has changed since.";
     DIR = "dir", "AEDILE_DIR", Some("DIR"), file: false, secret: false,
-        "Where the demo works: a new or empty directory [default: a temporary one]",
-        "A directory that was named is kept.";
+        "Working directory, new or empty [default: a temporary directory]",
+        "A directory given here is not deleted afterwards.";
     KEEP = "keep", "AEDILE_DEMO_KEEP", None, file: false, secret: false,
         "Keep the temporary directory",
         "It holds the database, the objects, the nodes' logs, and the files that the \

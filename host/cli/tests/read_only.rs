@@ -146,5 +146,5 @@ fn a_held_native_lease_is_a_warning_that_says_what_to_do() {
     cluster
         .run(&["run", "--until-idle", "--wait", "1s"])
         .exits(9)
-        .says(&["the lease was not to be had", "node-"]);
+        .says(&["timed out waiting for the lease", "node-"]);
 }

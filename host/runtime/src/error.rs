@@ -41,7 +41,7 @@ pub enum RuntimeError {
     #[error("the decision was not recorded: {0}")]
     NotRecorded(String),
     /// The lease was not to be had in time.
-    #[error("the lease was not to be had within {} s: {reason}", waited.as_secs())]
+    #[error("timed out waiting for the lease after {} s: {reason}", waited.as_secs())]
     NoLease {
         /// How long it was waited for.
         waited: std::time::Duration,

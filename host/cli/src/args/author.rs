@@ -12,7 +12,7 @@ pub(super) fn commands() -> [Command; 4] {
 }
 
 fn module() -> Arg {
-    file("The module; a built-in plugin goes by its name")
+    file("Module file, or the name of a built-in plugin")
 }
 
 fn file(help: &'static str) -> Arg {
@@ -30,11 +30,10 @@ fn set_up(command: Command) -> Command {
 
 fn check() -> Command {
     set_up(named("check", &[s::SETTINGS, s::PLUGIN_CONFIG, s::JSON]))
-        .about("Check a module: all that a deploy checks and that needs no cluster")
+        .about("Validate a module without a cluster")
         .long_about(
-            "Check a module: its types against the world, its manifest, the memory that it wants, \
-             whether it accepts its configuration, and one tick on an empty state. Exit code 6 if \
-             a deploy would refuse it.",
+            "Validate a module's interface, manifest, memory use and configuration, and run one \
+             tick on an empty state. Exits 6 if a deployment would refuse it.",
         )
         .arg(module())
         .after_long_help("Example:\n  aedile plugin check ./kv_ttl.wasm --settings kv_ttl.toml")
@@ -59,17 +58,17 @@ fn test() -> Command {
             s::JSON,
         ],
     ))
-    .about("Try a plugin on a captured state, then attack its idempotency; writes nothing")
+    .about("Test a plugin and its idempotency on a captured state")
     .long_about(
-        "Try a plugin on a captured state, with the host, limits and guards of production. It \
-         ticks until a tick changes nothing any more; what it did is told, and compared with \
+        "Test a plugin on a captured state with the production host, limits and guards. The \
+         plugin runs until a tick changes nothing. Its effects are printed and compared with \
          --expect.\n\n\
-         A tick may end anywhere and run again on another node. So each tick is then run twice, \
-         and stopped at every call that sends something: before the call, after it, in the middle \
-         of its list, and with its answer lost. Another holder goes on from there, and must come \
-         to the same end. Where it does not, the call and the difference are named. Exit code 6 \
-         then, and where an expectation is not met.\n\n\
-         Nothing is written: neither to the database nor to the storage.",
+         A tick can be interrupted and repeated on another node. Each tick is therefore run \
+         twice, and interrupted at every call with side effects: before it, after it, partway \
+         through its batch, and with its response lost. A new leader must then reach the same \
+         final state; otherwise the call and the difference are reported. Exits 6 in that case, \
+         or if an expectation is not met.\n\n\
+         The database and the store are not modified.",
     )
     .arg(module())
     .after_long_help(
@@ -97,11 +96,11 @@ fn bench() -> Command {
             s::JSON,
         ],
     ))
-    .about("Measure what a tick costs, each figure beside its limit; writes nothing")
+    .about("Measure a tick's resource use against its limits; writes nothing")
     .long_about(
-        "Measure what a tick on a captured state costs: fuel (instructions, the same on every \
-         machine), time, peak memory, what crosses the boundary, commands and requests to the \
-         storage, each as a share of its limit. The first tick is taken, many times anew.",
+        "Repeat the first tick on a captured state and measure its fuel (a machine-independent \
+         instruction count), time, peak memory, host call bytes, commands and storage requests, \
+         each as a share of its limit.",
     )
     .arg(module())
     .after_long_help(
@@ -112,33 +111,35 @@ fn bench() -> Command {
 /// Below `aedile state`.
 pub(super) fn export() -> Command {
     named("export", &[s::META_URL, s::JSON])
-        .about("Write the state into a file, for `aedile plugin test --state`")
+        .about("Export the state for `aedile plugin test --state`")
         .long_about(
-            "Write the whole state at this moment into a file that `aedile plugin test` and `bench` \
-             take as --state. It holds the cluster's keys and values: only you can read it. The \
-             file must not be there yet.",
+            "Export the current state for use as --state in `aedile plugin test` and `bench`. \
+             The file contains the cluster's keys and values, so it is readable only by its \
+             owner. An existing file is not overwritten.",
         )
         .arg(file("The file to write"))
-        .after_long_help("Example:\n  aedile state export cluster.state --meta-url sqlite:./pico.db")
+        .after_long_help(
+            "Example:\n  aedile state export cluster.state --meta-url sqlite:./pico.db",
+        )
 }
 
 fn new() -> Command {
     named("new", &[s::LANG, s::JSON])
-        .about("Write the project of a new plugin: it builds, tests and deploys as it is")
+        .about("Create a plugin project that is ready to build, test and deploy")
         .long_about(
-            "Write the project of a new plugin: a small working one to change, with its tests, its \
-             manifest, and all that it is built from. The commands that build, test and deploy it \
-             are printed. Nothing is overwritten, and nothing is fetched.",
+            "Create a project with a small working plugin, its tests, manifest and SDK, and \
+             print the commands to build, test and deploy it. Nothing is overwritten or \
+             downloaded.",
         )
         .arg(
             Arg::new("name")
                 .value_name("NAME")
                 .required(true)
-                .help("Its name: 1 to 64 of a-z, 0-9 and -, beginning with a letter"),
+                .help("Plugin name: 1 to 64 characters (a-z, 0-9, -), starting with a letter"),
         )
         .arg(
             s::arg(&s::DIR)
-                .help("Folder of the project, new or empty [default: ./NAME]")
+                .help("Project directory, new or empty [default: ./NAME]")
                 .long_help(None::<&str>),
         )
         .after_long_help(

@@ -8,23 +8,24 @@ use crate::settings::{self as s, Setting};
 /// `aedile bench` and what is below it.
 pub(super) fn command() -> Command {
     Command::new("bench")
-        .about("Measure your own database and storage, each figure beside a baseline")
+        .about("Benchmark your database and store against a baseline")
         .long_about(
-            "Measure your own database and storage before you trust them with the work, each figure \
-             beside a baseline of the same run. Nothing live is touched: it works in a place of its \
-             own, which it names first and removes at the end. Without --yes it only names it.",
+            "Benchmark your database and store against a baseline from the same run. Live data \
+             is not touched: the command uses a temporary location and removes it afterwards. \
+             Without --yes it only prints that location.",
         )
         .subcommand_required(true)
         .arg_required_else_help(true)
         .disable_help_subcommand(true)
         .subcommand(
             measures("log", &[s::META_URL])
-                .about("Commands a second into a log on this database, beside plain inserts")
+                .about("Measure log throughput compared with plain inserts")
                 .long_about(
-                    "Commands a second into a log on this database, by one proposer and by sixteen, \
-                     beside rows that are inserted one after another. On PostgreSQL it makes a schema \
-                     aedile_bench_…, on MariaDB a database, and drops it; the role must be allowed \
-                     to (MariaDB: GRANT ALL ON `aedile\\_bench\\_%`.*). On SQLite it makes a file beside the database's and removes it.",
+                    "Measure commands per second with 1 and 16 proposers, compared with \
+                     sequential inserts. Creates and drops a schema aedile_bench_… on \
+                     PostgreSQL, or a database on MariaDB, so the role needs that privilege \
+                     (MariaDB: GRANT ALL ON `aedile\\_bench\\_%`.*). On SQLite it uses a \
+                     temporary file next to the database.",
                 )
                 .after_long_help(
                     "Example:\n  aedile bench log --meta-url postgres://pico@db/pico --yes",
@@ -32,22 +33,22 @@ pub(super) fn command() -> Command {
         )
         .subcommand(
             measures("lease", &[s::META_URL])
-                .about("How long nobody leads after a clean stop, beside one insert")
+                .about("Measure lease handover time compared with one insert")
                 .long_about(
-                    "How long nobody leads after a clean stop, by two contenders for a lease of \
-                     their own, beside the time of one inserted row. Where it writes is as with \
-                     `aedile bench log`.",
+                    "Measure the handover time after a clean stop, with two contenders for a \
+                     temporary lease, compared with one insert. Uses the same kind of temporary \
+                     location as `aedile bench log`.",
                 )
                 .after_long_help("Example:\n  aedile bench lease --meta-url sqlite:./pico.db --yes"),
         )
         .subcommand(
             measures("storage", &[s::STORAGE, s::DELETE_RATE])
-                .about("Deletes a second from this storage, beside one after another")
+                .about("Measure delete throughput compared with sequential deletes")
                 .long_about(
-                    "Deletes a second from this storage as Aedile sends them, beside one after \
-                     another. Each run writes 220 small objects first, with ids that no catalog \
-                     gives out; a bucket that keeps versions keeps those too. Requests to a provider \
-                     cost what they cost.",
+                    "Measure Aedile's deletes per second compared with sequential deletes. Each \
+                     run first writes 220 small objects with ids that PicoMQ never issues. A \
+                     versioned bucket keeps their old versions, and your provider's request \
+                     charges apply.",
                 )
                 .after_long_help(
                     "Example:\n  aedile bench storage --storage '-2@s3://records?region=eu-central-1' --yes",
@@ -59,8 +60,8 @@ fn measures(name: &'static str, settings: &[Setting]) -> Command {
     named(name, settings)
         .arg(
             s::arg(&s::RUNS)
-                .help("Runs of each figure [default: 5]")
-                .long_help("Runs of each figure [default: 5]\n\nA whole number from 1 to 100."),
+                .help("Runs per measurement [default: 5]")
+                .long_help("Runs per measurement [default: 5]\n\n1 to 100."),
         )
         .args(s::args(&[s::YES, s::JSON]))
 }

@@ -34,7 +34,7 @@ fn plugin() -> Arg {
     Arg::new("name")
         .value_name("NAME")
         .required(true)
-        .help("The plugin, as `aedile plugin list` names it")
+        .help("Plugin name from `aedile plugin list`")
 }
 
 fn grants() -> Arg {
@@ -43,22 +43,18 @@ fn grants() -> Arg {
         .required(true)
         .action(ArgAction::Append)
         .num_args(1..)
-        .help(
-            "Grants by their names, as `aedile plugin inspect` lists them; kv-prefix=PREFIX for keys \
-             that begin so",
-        )
+        .help("Grant names from `aedile plugin inspect`, or kv-prefix=PREFIX for a key prefix")
 }
 
 /// How long to wait for the nodes.
 pub(super) fn wait() -> Arg {
     s::arg(&s::WAIT)
-        .help(
-            "Wait so long until every live node runs it [default: 30s on a terminal, else not at all]",
-        )
+        .help("How long to wait for all live nodes [default: 30s on a terminal, otherwise no wait]")
         .long_help(
-            "Wait so long until every live node runs it [default: 30s on a terminal, else not at \
-             all]\n\nA duration with its unit. Exit code 6 if a node does not run it by then: it is \
-             named, with the reason. What was written stands.",
+            "How long to wait for all live nodes [default: 30s on a terminal, otherwise no \
+             wait]\n\n\
+             If a node has not applied the change in time, exits 6 and reports the node and the \
+             reason. The change is not undone.",
         )
 }
 
@@ -97,22 +93,20 @@ fn deploy() -> Command {
             .value_name("FILE|oci://REFERENCE")
             .required(true)
             .value_parser(ValueParser::os_string())
-            .help("The module: a file, - for standard input, or a reference into a registry"),
+            .help("Module file, registry reference, or - for standard input"),
     )
-    .about("Deploy a module to every node, or a newer version of one")
+    .about("Deploy or upgrade a plugin on all nodes")
     .long_about(
-        "Deploy a module to every node of the cluster, or a newer version of one, without a restart. \
-         Its name is the one in its manifest.\n\n\
-         All of it is checked before anything is written: the module against the world of plugins, \
-         the grants, the configuration against the schema in its manifest and by the plugin itself, \
-         its memory against the limit, and one tick in a dry run on the state of this moment. Then \
-         the module goes into the object storage, named by its SHA-256, and the revision into the \
-         metadata: each node learns of it there, fetches the module, checks it again, and swaps it \
-         in between two ticks.\n\n\
-         What an earlier deploy set is kept: grants, configuration, schedule and limits need not be \
-         given again. A module that wants a grant which it does not have is kept waiting for it \
-         (needs-approval), and the version before it goes on. The same module with the same \
-         settings changes nothing.",
+        "Deploy or upgrade a plugin on all nodes without a restart. The name comes from the \
+         module's manifest.\n\n\
+         Before writing anything, the command validates the module's interface, grants, \
+         configuration and memory use, and dry-runs one tick on the current state. It then \
+         uploads the module to the store under its SHA-256 and records a revision in the \
+         metadata. Each node fetches and verifies the module, and switches to it between two \
+         ticks.\n\n\
+         Grants, configuration, schedule and limits carry over from the previous revision. A \
+         module that lacks a grant waits in the needs-approval state while any previous version \
+         keeps running. Deploying the same module with the same settings has no effect.",
     )
     .after_long_help(
         "Examples:\n  \
@@ -127,10 +121,10 @@ fn deploy() -> Command {
 fn show() -> Command {
     named("show", &[s::META_URL, s::JSON])
         .arg(plugin())
-        .about("Show what a plugin is to do, and what each node does of it")
+        .about("Show a plugin's latest revision and its status on each node")
         .long_about(
-            "Show the newest revision of a plugin (module, grants, schedule, limits, configuration, \
-             who and why), and what each node really runs, by digest.",
+            "Show a plugin's latest revision (module, grants, schedule, limits, configuration, \
+             author and reason) and the digest that each node is running.",
         )
         .after_long_help("Example:\n  aedile plugin show kv-ttl")
 }
@@ -138,10 +132,10 @@ fn show() -> Command {
 fn history() -> Command {
     named("history", &[s::META_URL, s::EVERY, s::JSON])
         .arg(plugin())
-        .about("List the revisions of a plugin: what was done, by whom, and why")
+        .about("List a plugin's revisions with their authors and reasons")
         .long_about(
-            "List the revisions of a plugin, newest first. A revision is never changed and never \
-             removed. Exit code 4 if one of them cannot be read.",
+            "List a plugin's revisions, newest first. Revisions are never changed or removed. \
+             Exits 4 if one is unreadable.",
         )
         .after_long_help("Example:\n  aedile plugin history kv-ttl")
 }
@@ -154,9 +148,9 @@ fn diff() -> Command {
     };
     named("diff", &[s::META_URL, s::JSON])
         .arg(plugin())
-        .arg(revision("one", "A").help("The one revision [default: the one before the newest]"))
-        .arg(revision("other", "B").help("The other [default: the newest]"))
-        .about("Show in what two revisions of a plugin differ")
+        .arg(revision("one", "A").help("First revision [default: the second newest]"))
+        .arg(revision("other", "B").help("Second revision [default: the newest]"))
+        .about("Compare two revisions of a plugin")
         .after_long_help(
             "Examples:\n  \
              aedile plugin diff kv-ttl            the newest against the one before\n  \
@@ -179,11 +173,11 @@ fn set() -> Command {
     .arg(several(&s::LIMIT))
     .arg(wait())
     .arg(plugin())
-    .about("Change configuration, schedule or limits of a plugin while it runs")
+    .about("Change a running plugin's configuration, schedule or limits")
     .long_about(
-        "Change configuration, schedule or limits of a plugin; the next tick has them. What is not \
-         named stays. For a module out of the object storage, a new configuration is checked as for \
-         a deploy, so --storage is needed then. Grants are changed by `aedile plugin grant` and `revoke`.",
+        "Change a plugin's configuration, schedule or limits from its next tick. Other settings \
+         are kept. Changing a deployed module's configuration requires --storage, to validate \
+         it with the module. To change grants, use `aedile plugin grant` and `revoke`.",
     )
     .after_long_help(
         "Examples:\n  \
@@ -197,7 +191,7 @@ fn enable() -> Command {
     change("enable", &[])
         .arg(plugin())
         .arg(wait())
-        .about("Let a plugin run again")
+        .about("Enable a plugin on all nodes")
         .after_long_help("Example:\n  aedile plugin enable kv-ttl --why \"the store is back\"")
 }
 
@@ -205,7 +199,7 @@ fn disable() -> Command {
     change("disable", &[])
         .arg(plugin())
         .arg(wait())
-        .about("Let a plugin rest on every node; a tick that runs ends first")
+        .about("Disable a plugin on all nodes after its current tick")
         .after_long_help("Example:\n  aedile plugin disable kv-ttl --why \"the store is full\"")
 }
 
@@ -213,23 +207,25 @@ fn grant() -> Command {
     change("grant", &[])
         .args([plugin(), grants()])
         .arg(wait())
-        .about("Give a plugin grants: what it may read and do")
+        .about("Grant permissions to a plugin")
         .long_about(
-            "Give a plugin grants, or keys to write: kv-prefix=PREFIX. It has what it both wants and is granted: a grant that its module \
-             does not ask for has no effect. Destructive ones can take live data out of the catalog; \
-             they are given by name, one by one.",
+            "Grant permissions to a plugin, or write access to keys with kv-prefix=PREFIX. A \
+             grant that the module does not request has no effect. Destructive grants can \
+             remove live data from the catalog and must be named individually.",
         )
-        .after_long_help("Example:\n  aedile plugin grant kv-ttl commands.put-kv commands.delete-kv")
+        .after_long_help(
+            "Example:\n  aedile plugin grant kv-ttl commands.put-kv commands.delete-kv",
+        )
 }
 
 fn revoke() -> Command {
     change("revoke", &[])
         .args([plugin(), grants()])
         .arg(wait())
-        .about("Take grants from a plugin")
+        .about("Revoke a plugin's permissions")
         .long_about(
-            "Take grants from a plugin. A module that wants one of them does not run any more: it \
-             waits for approval, and so does every older version that wants it.",
+            "Revoke a plugin's permissions. Any version that needs one of them stops running \
+             and waits for approval.",
         )
         .after_long_help("Example:\n  aedile plugin revoke kv-ttl commands.put-kv")
 }
@@ -238,11 +234,10 @@ fn rollback() -> Command {
     change("rollback", &[s::REVISION])
         .arg(plugin())
         .arg(wait())
-        .about("Go back to an earlier revision of a plugin")
+        .about("Restore an earlier revision of a plugin")
         .long_about(
-            "Go back to an earlier revision of a plugin: its module, configuration, schedule and \
-             limits. It is a new revision, so the history stays. Grants that were taken since are \
-             not given back, and a plugin that is disabled stays so.",
+            "Restore an earlier revision's module, configuration, schedule and limits as a new \
+             revision. Revoked grants are not restored, and a disabled plugin stays disabled.",
         )
         .after_long_help(
             "Examples:\n  \
@@ -254,11 +249,10 @@ fn rollback() -> Command {
 fn run() -> Command {
     named("run", &[s::META_URL, s::WHO, s::JSON])
         .arg(plugin())
-        .about("Have a plugin's next tick run now, on the node that leads")
+        .about("Run a plugin now on the leader")
         .long_about(
-            "Have a plugin's next tick run now. The request is left in the metadata: the node that \
-             leads runs the tick within seconds, or the next one that does. Several requests that \
-             wait are one tick.",
+            "Run a plugin now. The request is stored in the metadata, and the current or next \
+             leader handles it within seconds. Pending requests are combined into one tick.",
         )
         .after_long_help("Example:\n  aedile plugin run kv-ttl")
 }
@@ -267,11 +261,10 @@ fn reset() -> Command {
     change("reset", &[])
         .arg(plugin())
         .arg(wait())
-        .about("Let a built-in plugin run the module of its own binary again")
+        .about("Restore a built-in plugin's original module")
         .long_about(
-            "Let a built-in plugin run the module that is in each node's binary again, with the \
-             schedule, limits and configuration that an operator set; a module that was deployed in \
-             its place is no longer used.",
+            "Switch a built-in plugin from a deployed module back to the one in each node's \
+             binary. Its schedule, limits and configuration are kept.",
         )
         .after_long_help("Example:\n  aedile plugin reset cleaner")
 }
@@ -280,11 +273,11 @@ fn remove() -> Command {
     change("remove", &[])
         .arg(plugin())
         .arg(wait())
-        .about("Take a plugin off every node; its history stays")
+        .about("Remove a plugin from all nodes, keeping its history")
         .long_about(
-            "Take a deployed plugin off every node. Its history stays, and so do the keys that it \
-             wrote. A built-in one runs from its binary again, as the nodes' own configuration says: \
-             to stop it, disable it.",
+            "Remove a deployed plugin from all nodes, keeping its history and its keys. A \
+             built-in plugin reverts to each node's own module and configuration; to stop it, \
+             use `disable`.",
         )
         .after_long_help("Example:\n  aedile plugin remove kv-ttl --why \"replaced by retention\"")
 }

@@ -13,14 +13,13 @@ pub(super) fn commands() -> [Command; 3] {
 
 fn probe() -> Command {
     named("probe", &[s::ADMIN, s::ADMIN_TOKEN_FILE, s::ADMIN_TOKEN])
-        .about("Ask the node on this machine whether it is well, for a health check")
+        .about("Check the health of the node on this machine")
         .long_about(
-            "Ask the node on this machine whether it is well, as a container's health check does. \
-             It asks where --admin has the node listen: give it the same variable or file. `live` \
-             says whether the process does its work, else it wants a restart; `ready` whether \
-             database, log, storage and lease are in order. Exit code 12 if not, or without an \
-             answer within 5 s. A node that other machines reach says why it is not ready only to \
-             those with its token.",
+            "Check the health of the node on this machine, for example in a container. Use the \
+             same --admin setting as the node. `live` fails if the process needs a restart; \
+             `ready` checks the database, log, store and lease. Exits 12 on failure or after 5 \
+             s without a response. A node on a non-loopback address gives the reason only with \
+             the admin token.",
         )
         .arg(
             Arg::new("what")
@@ -28,14 +27,14 @@ fn probe() -> Command {
                 .value_parser(["live", "ready"])
                 .hide_possible_values(true)
                 .default_value("live")
-                .help("What is asked"),
+                .help("The check to run"),
         )
         .after_long_help("Example:\n  HEALTHCHECK CMD [\"/usr/local/bin/aedile\", \"probe\"]")
 }
 
 fn completions() -> Command {
     Command::new("completions")
-        .about("Print the completions of a shell")
+        .about("Print a shell completion script")
         .arg(
             Arg::new("shell")
                 .value_name("SHELL")
@@ -56,15 +55,15 @@ fn man() -> Command {
     Command::new("man")
         .about("Write the man pages, one for each command")
         .long_about(
-            "Write the man pages, one for each command, into a directory, which is made if it is \
-             not there. Pages of the same names are replaced.",
+            "Write a man page for each command. The directory is created if necessary, and \
+             existing pages are replaced.",
         )
         .arg(
             Arg::new("dir")
                 .value_name("DIR")
                 .required(true)
                 .value_parser(ValueParser::path_buf())
-                .help("Where to"),
+                .help("Output directory"),
         )
         .after_long_help("Example:\n  aedile man /usr/local/share/man/man1")
 }

@@ -18,11 +18,10 @@ pub(super) fn runs() -> Command {
             s::JSON,
         ],
     )
-    .about("List the last ticks that did something or failed, and show one of them whole")
+    .about("List recent plugin runs, or show one in detail")
     .long_about(
-        "List the ticks that did something or failed, on all nodes, the newest first. Ticks of one \
-         plugin that followed each other without a pause are one run. The last 1000 of each plugin \
-         are kept.",
+        "List ticks that did work or failed on any node, newest first. Consecutive ticks of one \
+         plugin form one run. The last 1000 runs of each plugin are kept.",
     )
     .after_long_help(
         "Examples:\n  \
@@ -33,10 +32,13 @@ pub(super) fn runs() -> Command {
     .args_conflicts_with_subcommands(true)
     .subcommand(
         named("show", &[s::META_URL, s::JSON])
-            .about("Show a run: its commands, what became of its deletes, its last log lines")
-            .arg(Arg::new("run").value_name("ID").required(true).help(
-                "The run, by the number that `aedile runs` shows, or by its name in the admin API",
-            ))
+            .about("Show a run's commands, delete results and last log lines")
+            .arg(
+                Arg::new("run")
+                    .value_name("ID")
+                    .required(true)
+                    .help("Run number from `aedile runs`, or run id from the admin API"),
+            )
             .after_long_help("Example:\n  aedile runs show 1204"),
     )
 }
@@ -44,17 +46,17 @@ pub(super) fn runs() -> Command {
 /// `aedile explain`.
 pub(super) fn explain() -> Command {
     named("explain", &[s::META_URL, s::JSON])
-        .about("Say what is known of one object: who marked it, when its bytes went, and why not")
+        .about("Show an object's history and why it was or was not deleted")
         .long_about(
-            "Say what the metadata has of an object, and what became of it: who reserved, committed \
-             and marked it, as far back as the log reaches; what the store answered when it was to \
-             be deleted; why it is still there, if it is. It reads the database alone.",
+            "Show which nodes reserved, committed and marked an object, as far back as the log \
+             reaches, the store's response to its deletion, and why it is still kept, if it is. \
+             Reads only the database.",
         )
         .arg(
             Arg::new("object")
                 .value_name("OBJECT")
                 .required(true)
-                .help("The object: its id, or its key in the storage"),
+                .help("Object id or storage key"),
         )
         .after_long_help("Examples:\n  aedile explain 46\n  aedile explain e2000000/DEFAULT/46")
 }
@@ -65,10 +67,10 @@ pub(super) fn hold() -> Command {
         Arg::new("target")
             .value_name("OBJECT|STREAM")
             .required(true)
-            .help("An object by its id, as 46; a stream as stream:7 or stream:/orders")
+            .help("Object id (46), stream id (stream:7) or stream name (stream:/orders)")
     };
     Command::new("hold")
-        .about("What must not be deleted: hold it, release it, list it")
+        .about("Protect objects and streams from deletion")
         .subcommand_required(true)
         .arg_required_else_help(true)
         .disable_help_subcommand(true)
@@ -77,14 +79,13 @@ pub(super) fn hold() -> Command {
                 "add",
                 &[s::META_URL, s::WHO, s::REASON, s::UNTIL, s::JSON],
             )
-            .about("Keep an object, or all that belongs to a stream, from being deleted")
+            .about("Protect an object or a stream from deletion")
             .long_about(
-                "Keep an object, or every object that holds a part of a stream, from being deleted, \
-                 on every node and whichever plugin asks. What is marked as destroyed stays in the \
-                 queue and counts as held, not as a failure. A delete that was sent a moment before \
-                 cannot be called back.\n\n\
-                 Several people can hold the same thing. PicoMQ's own cleaner ignores holds; the \
-                 command warns unless Aedile currently keeps that cleaner from running.",
+                "Protect an object, or every object with data of a stream, from deletion by any \
+                 Aedile node or plugin. Destroyed objects stay in the queue and count as held, \
+                 not failed. A delete that has already been sent cannot be cancelled.\n\n\
+                 Several people can hold the same target. PicoMQ's own cleaner ignores holds; \
+                 the command warns unless Aedile currently keeps that cleaner from running.",
             )
             .arg(target())
             .after_long_help(
@@ -95,13 +96,13 @@ pub(super) fn hold() -> Command {
         )
         .subcommand(
             named("rm", &[s::META_URL, s::JSON])
-                .about("Release what is held: it is deleted as soon as nothing else keeps it")
+                .about("Release a hold, allowing destroyed objects to be deleted")
                 .arg(target())
                 .after_long_help("Example:\n  aedile hold rm 46"),
         )
         .subcommand(
             named("list", &[s::META_URL, s::JSON])
-                .about("List what is held, by whom, why and until when")
+                .about("List holds with their owners, reasons and expiry times")
                 .after_long_help("Example:\n  aedile hold list --json"),
         )
 }

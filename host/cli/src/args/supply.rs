@@ -31,17 +31,16 @@ pub(super) fn commands() -> [Command; 5] {
     };
     [
         named("export", &[s::META_URL, s::STORAGE, s::JSON])
-            .about("Write a deployed plugin to one file, for a site without a network")
+            .about("Export a deployed plugin to a file for offline transfer")
             .long_about(
-                "Write a deployed plugin to one file: its module, its signature, and how it is to \
-                 run. The file is a tar archive; size and SHA-256 of each part are in it. A file \
-                 that is there is not overwritten.",
+                "Export a deployed plugin's module, signature and settings as a tar archive, \
+                 with the size and SHA-256 of each part. An existing file is not overwritten.",
             )
             .arg(
                 Arg::new("name")
                     .value_name("NAME")
                     .required(true)
-                    .help("The plugin, as `aedile plugin list` names it"),
+                    .help("Plugin name from `aedile plugin list`"),
             )
             .arg(bundle("The new file; - for standard output"))
             .after_long_help(
@@ -64,11 +63,10 @@ pub(super) fn commands() -> [Command; 5] {
         .arg(s::arg(&s::GRANT).action(ArgAction::Append))
         .arg(s::arg(&s::KV_PREFIX).action(ArgAction::Append))
         .arg(super::control::wait())
-        .about("Deploy the plugin of a file that `export` wrote")
+        .about("Deploy a plugin from an exported file")
         .long_about(
-            "Deploy the plugin of a file that `aedile plugin export` wrote, with the settings it \
-             had there. All of it is checked as a deploy is, before anything is written. What is \
-             destructive and was granted there has to be granted here again, by name.",
+            "Deploy a plugin and its settings from a file written by `aedile plugin export`. It \
+             is validated like any deployment. Destructive grants must be given again by name.",
         )
         .arg(bundle("The file; - for standard input"))
         .after_long_help(
@@ -77,9 +75,8 @@ pub(super) fn commands() -> [Command; 5] {
         named("verify", &[s::TRUSTED_KEYS, s::SIGN_FILE, s::JSON])
             .about("Check a module's signature against the trusted keys")
             .long_about(
-                "Check the minisign signature of a module against the trusted keys, as a deploy \
-                 and every node do. A module that is not signed, or not with one of these keys, \
-                 or was changed since, ends with exit code 6.",
+                "Verify a module's minisign signature against the trusted keys. Exits 6 if the \
+                 module is unsigned, signed with another key or modified.",
             )
             .arg(module())
             .after_long_help(
@@ -99,13 +96,12 @@ pub(super) fn commands() -> [Command; 5] {
         )
         .about("Push a module to a registry, with its signature")
         .long_about(
-            "Push a module to an OCI registry, in the CNCF's layout for Wasm: a config \
-             application/vnd.wasm.config.v0+json and one layer application/wasm. Its signature \
-             goes with it as an annotation. The module is checked as a node would before; the \
-             same module gives the same digest, which is printed.",
+            "Validate a module and push it to an OCI registry in the CNCF Wasm layout: an \
+             application/vnd.wasm.config.v0+json config and one application/wasm layer, with \
+             the signature as an annotation. Prints the digest, which is reproducible.",
         )
         .arg(module())
-        .arg(reference("Where to: a registry, a repository and a tag"))
+        .arg(reference("Destination registry, repository and tag"))
         .after_long_help(
             "Example:\n  aedile plugin push kv_ttl.wasm oci://ghcr.io/example/kv-ttl:0.1.0",
         ),
@@ -123,11 +119,13 @@ pub(super) fn commands() -> [Command; 5] {
         )
         .about("Pull a module from a registry into a file, with its signature")
         .long_about(
-            "Pull a module from an OCI registry into a file, and its signature beside it. A tag \
-             is resolved once; the digest that it named is printed. An artifact of another layout \
-             is refused, with the media types that were found.",
+            "Download a module and its signature from an OCI registry. A tag is resolved once, \
+             and its digest is printed. An artifact with another layout is refused, and its \
+             media types are reported.",
         )
-        .arg(reference("Where from: a tag, or @sha256: and a digest"))
+        .arg(reference(
+            "Source reference, with a tag or an @sha256: digest",
+        ))
         .after_long_help("Example:\n  aedile plugin pull oci://ghcr.io/example/kv-ttl:0.1.0"),
     ]
 }

@@ -213,7 +213,7 @@ impl<B: Backend> Guards<B> {
                 }
                 // Not parked for it: the store was busy, or away.
                 Verdict::Failed(reason) => {
-                    let text = format!("what it links was not to be had: {reason}");
+                    let text = format!("its list of parts could not be read: {reason}");
                     self.set_aside(id, Why::Failed(text.clone()));
                     let outcome = Deletion::Outcome(DeleteOutcome::Retry(text));
                     answers.insert(id, outcome);

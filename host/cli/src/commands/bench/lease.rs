@@ -86,7 +86,7 @@ async fn term(
 ) -> anyhow::Result<Term> {
     let held = leadership.wait_for(|now| now.holding().is_some());
     let held = clock.timeout(LIMIT, held).await;
-    let held = held.context("the lease is not to be had")??;
+    let held = held.context("timed out waiting for the lease")??;
     let (term, _) = held.holding().context("the term is over")?;
     Ok(term.clone())
 }

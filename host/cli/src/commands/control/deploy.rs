@@ -343,8 +343,7 @@ pub(super) fn notes(manifest: &Manifest, current: &Current, done: &mut Done) {
         let style = Style::stdout();
         let destructive = missing.iter().any(Grant::destructive);
         done.notes.push(style.warn(&format!(
-            "  needs approval: it wants {}{}, and waits until that is granted; the version before it \
-             goes on",
+            "  needs approval: it wants {}{}, and does not run until that is granted",
             list(&missing),
             if destructive { " (destructive)" } else { "" }
         )));

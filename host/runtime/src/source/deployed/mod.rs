@@ -201,7 +201,7 @@ impl Deployments {
                 job,
             }) => {
                 if passing {
-                    tracing::warn!(plugin = name, revision = number, %reason, "revision not to be had yet");
+                    tracing::warn!(plugin = name, revision = number, %reason, "revision is not available yet");
                 } else {
                     let digest = job.record.module.digest().unwrap_or_default();
                     tracing::error!(plugin = name, revision = number, digest, %reason, "revision refused");
