@@ -8,6 +8,7 @@
 //! which they disagree, so no caller can delete those objects.
 
 use crate::codec::{DecodeError, Layout};
+use crate::snapshot::decode;
 use crate::{Dialect, DialectSet, Entry, ObjectId, Operation, Outcome, State};
 
 /// What is known about the dialect of the log that a state was read from.
@@ -203,12 +204,13 @@ impl State {
     /// # Errors
     /// The snapshot fits no candidate, or not the configured one.
     pub fn restore(&self, payload: &[u8]) -> Result<Self, DecodeError> {
+        let prefix = decode::prefix(payload)?;
         let mut decoded: Vec<Self> = Vec::new();
         let mut errors = Vec::new();
         for dialect in self.candidates().iter() {
             let result = match decoded.last() {
                 Some(base) if dialect == Dialect::Auth => Ok(base.under(dialect)),
-                _ => Self::decode_snapshot_in(dialect, payload),
+                _ => decode::finish(dialect, prefix.clone()),
             };
             match result {
                 Ok(state) => decoded.push(state),

@@ -99,6 +99,7 @@ fn sender(reader: &mut Reader<'_>) -> Result<Sender, DecodeError> {
     })
 }
 
+#[inline]
 fn entry(layout: Layout, reader: &mut Reader<'_>) -> Result<Entry, DecodeError> {
     let code = reader.u8("command type cut short")?;
     if !layout.has_type(code) {

@@ -11,13 +11,29 @@ use crate::state::{
 };
 use crate::{Dialect, NodeId, ObjectId, Operation, StreamId};
 
-pub(super) fn decode(dialect: Dialect, payload: &[u8]) -> Result<State, DecodeError> {
+/// A snapshot decoded as far as all dialects agree, so that detection does that only once.
+#[derive(Clone)]
+pub(crate) struct Prefix<'a> {
+    next_stream_id: u64,
+    streams: SortedMap<StreamId, StreamRow>,
+    rest: Reader<'a>,
+}
+
+pub(crate) fn prefix(payload: &[u8]) -> Result<Prefix<'_>, DecodeError> {
     let mut reader = Reader::new(payload);
-    let reader = &mut reader;
     reader.version()?;
-    let mut state = State {
+    Ok(Prefix {
         next_stream_id: reader.u64("next stream id cut short")?,
-        streams: section(reader, 37, stream)?,
+        streams: section(&mut reader, 37, stream)?,
+        rest: reader,
+    })
+}
+
+pub(crate) fn finish(dialect: Dialect, mut prefix: Prefix<'_>) -> Result<State, DecodeError> {
+    let reader = &mut prefix.rest;
+    let mut state = State {
+        next_stream_id: prefix.next_stream_id,
+        streams: prefix.streams,
         nodes: section(reader, 20, |reader| node(dialect, reader))?,
         next_producer_id: if dialect.has_protocols() {
             reader.u64("next producer id cut short")?

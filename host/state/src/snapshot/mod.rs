@@ -1,7 +1,7 @@
 //! The snapshot's binary form: the whole state in a fixed order, every list
 //! in the order of its keys, so that equal states give equal bytes.
 
-mod decode;
+pub(crate) mod decode;
 mod derive;
 mod encode;
 
@@ -20,12 +20,12 @@ impl State {
     /// Accepts what PicoMQ accepts: also lists out of order, which are then in
     /// order when the state is encoded again.
     pub fn decode_snapshot(payload: &[u8]) -> Result<Self, DecodeError> {
-        decode::decode(Dialect::Base, payload)
+        decode::finish(Dialect::Base, decode::prefix(payload)?)
     }
 
     /// Like [`decode_snapshot`](Self::decode_snapshot), in any known dialect.
     pub fn decode_snapshot_in(dialect: Dialect, payload: &[u8]) -> Result<Self, DecodeError> {
-        decode::decode(dialect, payload)
+        decode::finish(dialect, decode::prefix(payload)?)
     }
 }
 

@@ -61,13 +61,14 @@ async fn measure(context: &Context, dialect: Dialect) -> anyhow::Result<Vec<Figu
         resident.push(report.resident as f64 / objects as f64);
     }
 
+    let what = format!("encoding the snapshot, {megabytes:.0} MB");
+    let mut encoding = Figure::new(what, Unit::Seconds, encode);
+    // PicoMQ's own time is known only for the smaller `base` snapshot.
+    if dialect == Dialect::Base {
+        encoding = encoding.must(Bar::AtMost(0.15, "PicoMQ: 0.18"));
+    }
     let mut figures = vec![
-        Figure::new(
-            format!("encoding the snapshot, {megabytes:.0} MB"),
-            Unit::Seconds,
-            encode,
-        )
-        .must(Bar::AtMost(0.15, "PicoMQ: 0.18")),
+        encoding,
         Figure::new("decoding the snapshot", Unit::Seconds, decode)
             .must(Bar::AtMost(0.35, "PicoMQ: 0.7")),
         Figure::new("resident memory", Unit::Bytes("object"), resident)
