@@ -121,7 +121,9 @@ fn benchmarks(page: &mut String, benchmarks: &str) {
     let _ = write!(page, "\n## Benchmarks\n\n{TABLE}");
     for section in benchmarks.split("\n## ").skip(1) {
         let (name, rest) = section.split_once('\n').unwrap_or((section, ""));
-        let ran = rest.lines().find(|line| line.starts_with("`cargo run"));
+        let ran = rest
+            .lines()
+            .find(|line| line.starts_with('`') && line.contains("cargo run"));
         let (command, when) = ran
             .and_then(|line| line.strip_prefix('`')?.split_once('`'))
             .unwrap_or(("", ""));
