@@ -82,7 +82,10 @@ fn the_manifest_holds_and_bad_configurations_are_named() {
             r#"{"rules":[{"streams":"/a","max-bytes":0}]}"#,
             "max-bytes of /a is 0",
         ),
-        (r#"{"rules":[{"streams":"/a","max-bytes":-1}]}"#, "-1"),
+        (
+            r#"{"rules":[{"streams":"/a","max-bytes":-1}]}"#,
+            "max-bytes:",
+        ),
         (
             r#"{"rules":[{"streams":"/a","max-age":"59m"}]}"#,
             "at least 1h",
@@ -234,7 +237,7 @@ fn a_name_that_cannot_be_read_may_be_any_streams() {
             tick(&mut host, r#"{"delete-unnamed-after":"1d"}"#),
             Report::idle()
         );
-        assert!(host.lines()[0].message.contains("1 names cannot be read"));
+        assert!(host.lines()[0].message.contains("no stream is deleted"));
     }
 }
 
