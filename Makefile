@@ -19,10 +19,12 @@ test:
 
 # The short loop: unit, property, conformance and SQLite tests, and a few simulation
 # seeds. Needs only Rust. Every line builds the whole workspace, so that all share one
-# set of features and nothing is compiled twice.
+# set of features and nothing is compiled twice. `--lib` overrides `test = false`, so the
+# crates that include another crate's sources, and its tests, are excluded by name.
 test-fast: export AEDILE_SIM_SEEDS ?= 12
 test-fast:
-	cargo test --workspace --lib --bins --test captures --test oracle --test simulation
+	cargo test --workspace --exclude 'aedile-bench-*' --exclude aedile-tests-fuzz \
+		--lib --bins --test captures --test oracle --test simulation
 	cargo test --workspace --test contract -- ::sqlite::
 	cargo test --workspace --test e2e -- dialect coexistence:: interface:: upgrade:: --skip postgres --skip mariadb
 
