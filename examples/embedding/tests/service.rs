@@ -5,10 +5,10 @@ use std::net::{SocketAddr, TcpStream};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use aedile_tests_contract::databases::Kind;
 use aedile_tests_e2e::outside;
 use aedile_tests_e2e::site::Site;
 use aedile_tests_e2e::wait::until;
+use aedile_tests_support::databases::Kind;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;

@@ -5,8 +5,6 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use aedile_tests_admin::{Client, TOKEN, Tape};
-use aedile_tests_contract::databases::{Database, Kind, Proxy};
-use aedile_tests_contract::leases::Native;
 use aedile_tests_e2e::binary::Node;
 use aedile_tests_e2e::chaos::nodes::offset_by;
 use aedile_tests_e2e::picomq::Picomq;
@@ -14,6 +12,8 @@ use aedile_tests_e2e::site::{BOUND, Site, closed_port};
 use aedile_tests_e2e::tools::{passes, program, text};
 use aedile_tests_e2e::troubles;
 use aedile_tests_e2e::wait::{clock, until};
+use aedile_tests_support::databases::{Database, Kind, Proxy};
+use aedile_tests_support::leases::Native;
 use serde_json::json;
 
 use crate::start;

@@ -1,11 +1,11 @@
 //! What the API answers and does.
 
 use aedile_tests_admin::{Contract, TOKEN};
-use aedile_tests_contract::databases::Kind;
 use aedile_tests_e2e::operator::{Module, Operator};
 use aedile_tests_e2e::site::{BOUND, Site};
 use aedile_tests_e2e::troubles;
 use aedile_tests_e2e::wait::until;
+use aedile_tests_support::databases::Kind;
 use serde_json::{Value, json};
 
 use crate::{start, tasks};

@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use aedile_tests_admin::{Client, TOKEN, root};
-use aedile_tests_contract::databases::Kind;
 use aedile_tests_e2e::operator::{Module, Operator};
 use aedile_tests_e2e::site::Site;
+use aedile_tests_support::databases::Kind;
 use nix::sys::signal::Signal;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 

@@ -1,9 +1,9 @@
 //! What looking costs.
 
 use aedile_tests_admin::Client;
-use aedile_tests_contract::databases::{Cluster, Kind};
 use aedile_tests_e2e::site::{BOUND, Site};
 use aedile_tests_e2e::wait::{clock, until};
+use aedile_tests_support::databases::{Cluster, Kind};
 
 use crate::start;
 

@@ -3,10 +3,10 @@
 use std::io::ErrorKind;
 
 use aedile_tests_admin::{Client, Contract, TOKEN};
-use aedile_tests_contract::databases::Kind;
 use aedile_tests_e2e::binary;
 use aedile_tests_e2e::site::{BOUND, Site};
 use aedile_tests_e2e::wait::until;
+use aedile_tests_support::databases::Kind;
 use serde_json::{Value, json};
 use tokio::net::TcpStream;
 

@@ -2,8 +2,8 @@
 //! each is answered as the document says, and none brings anything down.
 
 use aedile_tests_admin::{Client, Contract, TOKEN};
-use aedile_tests_contract::databases::Kind;
 use aedile_tests_e2e::site::Site;
+use aedile_tests_support::databases::Kind;
 use serde_json::{Value, json};
 
 use crate::start;

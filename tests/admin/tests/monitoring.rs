@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use aedile_admin::metrics::TABLE;
 use aedile_tests_admin::{metric_of, root};
-use aedile_tests_contract::databases::Kind;
 use aedile_tests_e2e::site::Site;
+use aedile_tests_support::databases::Kind;
 use serde_json::Value;
 
 use crate::start;

@@ -1,9 +1,9 @@
 //! Requests that schemathesis makes of the API's own document.
 
 use aedile_tests_admin::TOKEN;
-use aedile_tests_contract::databases::Kind;
 use aedile_tests_e2e::site::Site;
 use aedile_tests_e2e::tools::{packaged, passes};
+use aedile_tests_support::databases::Kind;
 
 use crate::start;
 

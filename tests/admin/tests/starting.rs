@@ -1,10 +1,10 @@
 //! A node whose database is away when it starts.
 
 use aedile_tests_admin::{Client, TOKEN};
-use aedile_tests_contract::databases::{Database, Kind};
-use aedile_tests_contract::leases::Proxy;
 use aedile_tests_e2e::binary::{self, Node};
 use aedile_tests_e2e::site::{Site, closed_port};
+use aedile_tests_support::databases::{Database, Kind};
+use aedile_tests_support::leases::Proxy;
 use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,9 +1,9 @@
 //! A leader gives the lease up when it is asked to.
 
 use aedile_tests_admin::TOKEN;
-use aedile_tests_contract::databases::Kind;
 use aedile_tests_e2e::binary;
 use aedile_tests_e2e::site::Site;
+use aedile_tests_support::databases::Kind;
 use serde_json::json;
 
 use crate::start;

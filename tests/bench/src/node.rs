@@ -5,7 +5,7 @@ use std::num::NonZeroU32;
 use aedile_clock::SharedClock;
 use aedile_log::MetaUrl;
 use aedile_storage::{Credentials, Store, StoreOptions};
-use aedile_tests_contract::s3::{ACCESS_KEY_ID, SECRET_ACCESS_KEY};
+use aedile_tests_support::s3::{ACCESS_KEY_ID, SECRET_ACCESS_KEY};
 use anyhow::Context as _;
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use aedile_clock::SharedClock;
 use aedile_storage::object_key;
-use aedile_tests_contract::s3::{Quota, REGION};
+use aedile_tests_support::s3::{Quota, REGION};
 use futures_util::StreamExt as _;
 use hyper::body::Incoming;
 use hyper::header::{CONTENT_LENGTH, CONTENT_RANGE, ETAG, LAST_MODIFIED};

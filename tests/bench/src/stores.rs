@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use aedile_storage::{Credentials, Store, StoreOptions, object_key};
-use aedile_tests_contract::s3::{ACCESS_KEY_ID, S3Server, SECRET_ACCESS_KEY};
+use aedile_tests_support::s3::{ACCESS_KEY_ID, S3Server, SECRET_ACCESS_KEY};
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use object_store::ObjectStore as _;
 use object_store::aws::{AmazonS3, AmazonS3Builder};

@@ -6,9 +6,9 @@ use aedile_log::{Log, LogOptions};
 use aedile_runtime::control::{
     self, Action, ControlError, ModuleRef, Record, StoredModule, Written,
 };
-use aedile_tests_contract::databases::{Database, Kind};
-use aedile_tests_contract::for_each_database;
-use aedile_tests_contract::logs::{lagging, open, put, until};
+use aedile_tests_support::databases::{Database, Kind};
+use aedile_tests_support::for_each_database;
+use aedile_tests_support::logs::{lagging, open, put, until};
 use futures_util::future::join_all;
 
 for_each_database!(

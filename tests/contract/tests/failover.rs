@@ -5,10 +5,10 @@
 
 use aedile_lease::Leadership;
 use aedile_log::LogOptions;
-use aedile_tests_contract::databases::{Cluster, Kind, Proxy, Raw};
-use aedile_tests_contract::for_each_server;
-use aedile_tests_contract::leases::{Node, options, shared_row};
-use aedile_tests_contract::logs::{open, propose, put, register, until};
+use aedile_tests_support::databases::{Cluster, Kind, Proxy, Raw};
+use aedile_tests_support::for_each_server;
+use aedile_tests_support::leases::{Node, options, shared_row};
+use aedile_tests_support::logs::{open, propose, put, register, until};
 
 for_each_server!(
     a_switchover_that_cuts_nobody_is_followed,

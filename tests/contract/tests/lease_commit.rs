@@ -1,9 +1,9 @@
 //! A change of the row that is answered and then not committed.
 
 use aedile_lease::Leadership;
-use aedile_tests_contract::databases::{Database, Kind};
-use aedile_tests_contract::for_each_database;
-use aedile_tests_contract::leases::{Node, named, row};
+use aedile_tests_support::databases::{Database, Kind};
+use aedile_tests_support::for_each_database;
+use aedile_tests_support::leases::{Node, named, row};
 
 // MariaDB looks at every rule in the statement, and none is left for the commit.
 for_each_database!(@one sqlite, Sqlite, what_is_not_committed_is_no_lease);

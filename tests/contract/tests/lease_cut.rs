@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_lease::{Leadership, Term};
-use aedile_tests_contract::databases::{Database, Kind, Raw};
-use aedile_tests_contract::for_each_database;
-use aedile_tests_contract::leases::{Held, LIMIT, Node, TTL, clock, named, row};
-use aedile_tests_contract::logs::until;
+use aedile_tests_support::databases::{Database, Kind, Raw};
+use aedile_tests_support::for_each_database;
+use aedile_tests_support::leases::{Held, LIMIT, Node, TTL, clock, named, row};
+use aedile_tests_support::logs::until;
 use tokio::task::JoinSet;
 
 for_each_database!(

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use aedile_lease::Leadership;
-use aedile_tests_contract::databases::{Database, Kind, Raw};
-use aedile_tests_contract::leases::{Node, options, shared_row};
-use aedile_tests_contract::{for_each_database, for_each_server};
+use aedile_tests_support::databases::{Database, Kind, Raw};
+use aedile_tests_support::leases::{Node, options, shared_row};
+use aedile_tests_support::{for_each_database, for_each_server};
 
 for_each_database!(kuberhealthy_1533_one_error_on_every_node_ends_no_contention);
 
@@ -81,8 +81,8 @@ async fn kuberhealthy_1533_one_error_on_every_node_ends_no_contention(kind: Kind
 
 /// Wait until one of these leads; its epoch.
 async fn any_term(nodes: &mut [Node]) -> u64 {
-    let clock = aedile_tests_contract::leases::clock();
-    let end = clock.boot() + aedile_tests_contract::leases::LIMIT;
+    let clock = aedile_tests_support::leases::clock();
+    let end = clock.boot() + aedile_tests_support::leases::LIMIT;
     loop {
         if let Some((term, _)) = nodes.iter().find_map(|node| {
             let now = node.now();

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use aedile_lease::{Leadership, LeaseOptions};
-use aedile_tests_contract::databases::{Cluster, Database, Kind, Raw};
-use aedile_tests_contract::leases::{
+use aedile_tests_support::databases::{Cluster, Database, Kind, Raw};
+use aedile_tests_support::leases::{
     LIMIT, Node, Proxy, TTL, clock, options, row, shared_row, wall_ms,
 };
 
@@ -463,7 +463,7 @@ async fn a_followers_readings_write_nothing_on_sqlite() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_table_of_named_leases_is_ours_and_the_shared_one_is_not_made_for_it() {
     let (database, mut raw) = database().await;
-    let named = aedile_tests_contract::leases::named(&database.url(), "a", "job");
+    let named = aedile_tests_support::leases::named(&database.url(), "a", "job");
     let mut node = Node::start(named);
     node.term().await;
     let found = row(&mut raw, "aedile_lease WHERE name = 'job'").await;

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use aedile_lease::Leadership;
-use aedile_tests_contract::databases::{Database, Kind};
-use aedile_tests_contract::leases::{Node, TTL, options};
+use aedile_tests_support::databases::{Database, Kind};
+use aedile_tests_support::leases::{Node, TTL, options};
 
 /// Of sorted spans: the middle one, the one that 99 of 100 do not exceed, and
 /// the longest.

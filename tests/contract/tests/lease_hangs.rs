@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use aedile_clock::BootInstant;
 use aedile_lease::{Authority, LeaseOptions};
-use aedile_tests_contract::databases::{Database, Kind, Raw};
-use aedile_tests_contract::leases::{Held, LIMIT, Node, Proxy, clock, named, wall_ms};
+use aedile_tests_support::databases::{Database, Kind, Raw};
+use aedile_tests_support::leases::{Held, LIMIT, Node, Proxy, clock, named, wall_ms};
 use tokio::runtime;
 use tokio::task::JoinSet;
 

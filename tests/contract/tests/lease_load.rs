@@ -3,9 +3,9 @@
 use std::sync::mpsc;
 use std::time::Duration;
 
-use aedile_tests_contract::databases::{Cluster, Database, Kind, Raw};
-use aedile_tests_contract::for_each_database;
-use aedile_tests_contract::leases::{LIMIT, Node, TTL, clock, options, shared_row};
+use aedile_tests_support::databases::{Cluster, Database, Kind, Raw};
+use aedile_tests_support::for_each_database;
+use aedile_tests_support::leases::{LIMIT, Node, TTL, clock, options, shared_row};
 
 for_each_database!(sp1_cluster_163_blocked_executor_threads_delay_no_renewal);
 

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use aedile_lease::{Bundle, Freezer, Leadership};
-use aedile_tests_contract::cut::at_every_await;
-use aedile_tests_contract::databases::{Database, Kind, Raw};
-use aedile_tests_contract::for_each_database;
-use aedile_tests_contract::leases::{
+use aedile_tests_support::cut::at_every_await;
+use aedile_tests_support::databases::{Database, Kind, Raw};
+use aedile_tests_support::for_each_database;
+use aedile_tests_support::leases::{
     LIMIT, Native, Node, TTL, clock, options, row, shared_row, wall_ms,
 };
 
@@ -42,7 +42,7 @@ impl Site {
         Bundle::start(options(&self.url, node), clock()).expect("a bundle")
     }
 
-    async fn row(&mut self, lease: &str) -> aedile_tests_contract::leases::LeaseRow {
+    async fn row(&mut self, lease: &str) -> aedile_tests_support::leases::LeaseRow {
         let from = format!("aedile_lease WHERE name = '{lease}'");
         row(&mut self.raw, &from).await.expect("a row")
     }

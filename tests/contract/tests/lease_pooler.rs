@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use aedile_tests_contract::databases::{Cluster, Pooler, Raw};
-use aedile_tests_contract::leases::{LIMIT, Node, TTL, clock, options, shared_row};
+use aedile_tests_support::databases::{Cluster, Pooler, Raw};
+use aedile_tests_support::leases::{LIMIT, Node, TTL, clock, options, shared_row};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn authentik_23876_a_pooler_in_transaction_mode_is_enough() {

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use aedile_lease::{Leadership, LeaseOptions};
-use aedile_tests_contract::databases::{Database, Kind, Raw};
-use aedile_tests_contract::for_each_database;
-use aedile_tests_contract::leases::{
+use aedile_tests_support::databases::{Database, Kind, Raw};
+use aedile_tests_support::for_each_database;
+use aedile_tests_support::leases::{
     LIMIT, LeaseRow, Native, Node, TTL, clock, named, options, row, shared_row, wall_ms,
 };
 

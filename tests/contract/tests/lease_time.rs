@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_lease::Leadership;
-use aedile_tests_contract::databases::{Database, Kind, Raw};
-use aedile_tests_contract::for_each_database;
-use aedile_tests_contract::leases::{
+use aedile_tests_support::databases::{Database, Kind, Raw};
+use aedile_tests_support::for_each_database;
+use aedile_tests_support::leases::{
     LIMIT, LeaseRow, Node, Skewed, TTL, clock, named, options, row,
 };
 

@@ -9,11 +9,11 @@ use std::time::Duration;
 use aedile_clock::{Clock as _, UnixMillis};
 use aedile_log::{Answer, Fence, Log, LogError, LogOptions, NodeRecord, RunRecord};
 use aedile_state::Command;
-use aedile_tests_contract::cut::{Cut, Moment, at_every_await};
-use aedile_tests_contract::databases::{Database, Kind, Raw};
-use aedile_tests_contract::for_each_database;
-use aedile_tests_contract::logs::expiring::Expiring;
-use aedile_tests_contract::logs::{
+use aedile_tests_support::cut::{Cut, Moment, at_every_await};
+use aedile_tests_support::databases::{Database, Kind, Raw};
+use aedile_tests_support::for_each_database;
+use aedile_tests_support::logs::expiring::Expiring;
+use aedile_tests_support::logs::{
     clock, create_stream, id, lagging, meta_url, open, propose, put, register, until,
 };
 

@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use aedile_log::{Answer, Log, LogError, LogHealth, LogOptions};
 use aedile_state::{Command, Value, codec};
-use aedile_tests_contract::databases::{Cluster, Database, Kind, Lose, Proxy, Raw};
-use aedile_tests_contract::for_each_server;
-use aedile_tests_contract::logs::held::{
+use aedile_tests_support::databases::{Cluster, Database, Kind, Lose, Proxy, Raw};
+use aedile_tests_support::for_each_server;
+use aedile_tests_support::logs::held::{
     HOLD, HOLD_AT_COMMIT, LET_GO, Watching, patient, someone_waits, waiting_since,
 };
-use aedile_tests_contract::logs::{
+use aedile_tests_support::logs::{
     BOUND, clock, create_stream, id, lagging, literal, meta_url, open, propose, put, register,
     until,
 };

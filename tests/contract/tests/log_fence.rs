@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 
 use aedile_log::{Answer, Fence, Log, LogOptions};
 use aedile_state::{Command, codec};
-use aedile_tests_contract::databases::{Database, Kind, Lose, Proxy, Raw};
-use aedile_tests_contract::logs::held::{HOLD, HOLD_AT_COMMIT, LET_GO, patient, someone_waits};
-use aedile_tests_contract::logs::{create_stream, id, open, propose, put, register, until, weak};
-use aedile_tests_contract::{for_each_database, for_each_server};
+use aedile_tests_support::databases::{Database, Kind, Lose, Proxy, Raw};
+use aedile_tests_support::logs::held::{HOLD, HOLD_AT_COMMIT, LET_GO, patient, someone_waits};
+use aedile_tests_support::logs::{create_stream, id, open, propose, put, register, until, weak};
+use aedile_tests_support::{for_each_database, for_each_server};
 
 for_each_database!(
     it_lands_while_the_term_stands,

@@ -4,12 +4,12 @@
 
 use aedile_log::LogOptions;
 use aedile_state::{State, codec};
-use aedile_tests_contract::databases::{Database, Kind, Raw};
-use aedile_tests_contract::logs::held::{patient, someone_waits};
-use aedile_tests_contract::logs::{
+use aedile_tests_support::databases::{Database, Kind, Raw};
+use aedile_tests_support::logs::held::{patient, someone_waits};
+use aedile_tests_support::logs::{
     BOUND, create_stream, id, lagging, literal, open, propose, put, register, until, weak,
 };
-use aedile_tests_contract::{for_each_database, for_each_server};
+use aedile_tests_support::{for_each_database, for_each_server};
 
 for_each_database!(
     a_check_apart_from_the_insert_lets_it_land_below_a_snapshot,

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use aedile_log::{Answer, Log, LogHealth, LogOptions};
 use aedile_state::{State, StreamId, codec};
-use aedile_tests_contract::databases::{Database, Kind, Raw};
-use aedile_tests_contract::for_each_database;
-use aedile_tests_contract::logs::{
+use aedile_tests_support::databases::{Database, Kind, Raw};
+use aedile_tests_support::for_each_database;
+use aedile_tests_support::logs::{
     BOUND, clock, create_stream, id, lagging, open, propose, put, register, until,
 };
 

@@ -3,8 +3,8 @@
 #![allow(clippy::unwrap_used, reason = "a test ends with what went wrong")]
 
 use aedile_log::{Answer, Fence, LogErrorKind, LogOptions, Reader};
-use aedile_tests_contract::databases::{Cluster, Pooler, Raw};
-use aedile_tests_contract::logs::{
+use aedile_tests_support::databases::{Cluster, Pooler, Raw};
+use aedile_tests_support::logs::{
     BOUND, clock, create_stream, id, meta_url, open, propose, put, register, until,
 };
 

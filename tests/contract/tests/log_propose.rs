@@ -8,9 +8,9 @@ use aedile_log::{
     Answer, Log, LogError, LogOptions, NODE_KEPT, NodeRecord, RUNS_KEPT, Reader, RunRecord,
 };
 use aedile_state::{Applied, Changes, Command, ObjectId, Rejection, State, StreamId, Value, codec};
-use aedile_tests_contract::databases::{Database, Kind};
-use aedile_tests_contract::for_each_database;
-use aedile_tests_contract::logs::{
+use aedile_tests_support::databases::{Database, Kind};
+use aedile_tests_support::for_each_database;
+use aedile_tests_support::logs::{
     BOUND, NODE, NODE_EPOCH, clock, create_stream, id, lagging, meta_url, open, prepare, propose,
     put, register, until,
 };

@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use aedile_log::{Answer, Log, LogOptions};
 use aedile_state::{Changes, Command, Value, codec};
-use aedile_tests_contract::databases::{Database, Kind, Raw};
-use aedile_tests_contract::for_each_database;
-use aedile_tests_contract::logs::{
+use aedile_tests_support::databases::{Database, Kind, Raw};
+use aedile_tests_support::for_each_database;
+use aedile_tests_support::logs::{
     BOUND, clock, create_stream, id, literal, open, prepare, propose, register, until,
 };
 

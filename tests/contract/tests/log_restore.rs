@@ -5,9 +5,9 @@
 use std::collections::BTreeSet;
 
 use aedile_log::{Answer, Log, LogError, LogHealth, LogOptions};
-use aedile_tests_contract::databases::{Database, Kind, Raw};
-use aedile_tests_contract::for_each_database;
-use aedile_tests_contract::logs::{
+use aedile_tests_support::databases::{Database, Kind, Raw};
+use aedile_tests_support::for_each_database;
+use aedile_tests_support::logs::{
     BOUND, create_stream, id, lagging, open, propose, put, register, until,
 };
 

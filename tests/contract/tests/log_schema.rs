@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use aedile_log::{Log, LogError, LogErrorKind, LogOptions, Reader};
 use aedile_state::State;
-use aedile_tests_contract::databases::{Database, Kind, Raw};
-use aedile_tests_contract::for_each_database;
-use aedile_tests_contract::logs::{clock, create_stream, id, meta_url, open, propose, register};
+use aedile_tests_support::databases::{Database, Kind, Raw};
+use aedile_tests_support::for_each_database;
+use aedile_tests_support::logs::{clock, create_stream, id, meta_url, open, propose, register};
 
 for_each_database!(
     a_complete_schema_is_only_read,

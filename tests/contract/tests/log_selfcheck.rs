@@ -4,9 +4,9 @@
 
 use aedile_log::{Log, LogError, LogErrorKind, LogHealth, LogOptions, Reader, clear_divergence};
 use aedile_state::{Command, NodeId, State, StreamId};
-use aedile_tests_contract::databases::{Database, Kind, Raw};
-use aedile_tests_contract::for_each_database;
-use aedile_tests_contract::logs::{
+use aedile_tests_support::databases::{Database, Kind, Raw};
+use aedile_tests_support::for_each_database;
+use aedile_tests_support::logs::{
     BOUND, clock, create_stream, id, lagging, meta_url, open, prepare, propose, put, register,
     until,
 };

@@ -3,9 +3,9 @@
 
 use aedile_log::{Log, LogError, LogErrorKind, LogHealth, LogOptions};
 use aedile_state::{State, codec};
-use aedile_tests_contract::databases::{Database, Kind, Raw};
-use aedile_tests_contract::for_each_database;
-use aedile_tests_contract::logs::{
+use aedile_tests_support::databases::{Database, Kind, Raw};
+use aedile_tests_support::for_each_database;
+use aedile_tests_support::logs::{
     BOUND, create_stream, literal, open, propose, put, register, until,
 };
 

@@ -4,9 +4,9 @@
 use aedile_clock::UnixMillis;
 use aedile_log::{Log, LogError, LogOptions, Reader, RunRecord};
 use aedile_state::{Command, ObjectId};
-use aedile_tests_contract::databases::{Database, Kind};
-use aedile_tests_contract::for_each_database;
-use aedile_tests_contract::logs::{clock, meta_url, open, prepare, propose, register};
+use aedile_tests_support::databases::{Database, Kind};
+use aedile_tests_support::for_each_database;
+use aedile_tests_support::logs::{clock, meta_url, open, prepare, propose, register};
 
 for_each_database!(
     a_trace_names_each_command_that_changed_what_is_looked_at,
@@ -26,7 +26,7 @@ async fn a_trace_names_each_command_that_changed_what_is_looked_at(kind: Kind) {
     let mut raw = database.raw().await.unwrap();
     // A PicoMQ node's row, then one of this client.
     raw.append_next(&[register(), prepare(2, 5)]).await.unwrap();
-    log.catch_up(aedile_tests_contract::logs::BOUND)
+    log.catch_up(aedile_tests_support::logs::BOUND)
         .await
         .unwrap();
     propose(&log, Command::ExpirePreparedObjects { now_ms: 7 }).await;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use aedile_clock::{SharedClock, SystemClock};
 use aedile_log::{LogError, check_writable};
-use aedile_tests_contract::privilege::without_privilege;
+use aedile_tests_support::privilege::without_privilege;
 
 /// A file of this mode in a directory that everybody may enter.
 fn file(mode: u32) -> tempfile::TempDir {

@@ -7,10 +7,10 @@ use std::time::Duration;
 use aedile_lease::Leadership;
 use aedile_log::{Fence, Log, LogError, LogErrorKind, LogOptions, NodeRecord, Reader};
 use aedile_state::Command;
-use aedile_tests_contract::databases::{Cluster, Database, Kind, Raw};
-use aedile_tests_contract::leases::{Node, options, shared_row, wall_ms};
-use aedile_tests_contract::logs::held::{patient, someone_waits};
-use aedile_tests_contract::logs::{
+use aedile_tests_support::databases::{Cluster, Database, Kind, Raw};
+use aedile_tests_support::leases::{Node, options, shared_row, wall_ms};
+use aedile_tests_support::logs::held::{patient, someone_waits};
+use aedile_tests_support::logs::{
     clock, create_stream, id, lagging, literal, meta_url, open, propose, put, register, until,
 };
 

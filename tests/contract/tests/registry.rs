@@ -10,8 +10,8 @@ use aedile_supply::{
     Credentials, OciReference, Package, Pulled, Registry, RegistryOptions, SupplyError,
     SupplyErrorKind, Trust, TrustedKeys, Verdict, sha256_hex,
 };
-use aedile_tests_contract::registry::{self, Registry as Server};
-use aedile_tests_contract::signer::Signer;
+use aedile_tests_support::registry::{self, Registry as Server};
+use aedile_tests_support::signer::Signer;
 use oci_client::client::{ClientConfig, ClientProtocol};
 use oci_client::secrets::RegistryAuth;
 use serde_json::{Value, json};

@@ -7,9 +7,9 @@ use std::path::Path;
 use aedile_storage::{
     Composite, Contents, DeleteOutcome, ModuleDigest, Store, StoreOptions, object_key,
 };
-use aedile_tests_contract::cut::{Cut, Moment, at_every_await};
-use aedile_tests_contract::s3::S3Server;
-use aedile_tests_contract::stores::{OPEN, ids, open, options};
+use aedile_tests_support::cut::{Cut, Moment, at_every_await};
+use aedile_tests_support::s3::S3Server;
+use aedile_tests_support::stores::{OPEN, ids, open, options};
 use tempfile::TempDir;
 
 /// What is deleted: many small requests, few at a time.

@@ -7,8 +7,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use aedile_storage::{DeleteAccess, DeleteOutcome, StoreOptions, object_key};
-use aedile_tests_contract::privilege::without_privilege;
-use aedile_tests_contract::stores::open;
+use aedile_tests_support::privilege::without_privilege;
+use aedile_tests_support::stores::open;
 
 fn set_mode(path: &Path, mode: u32) {
     fs::set_permissions(path, fs::Permissions::from_mode(mode)).expect("permissions");

@@ -4,8 +4,8 @@ use std::fs;
 use std::path::PathBuf;
 
 use aedile_storage::{MODULE_BYTES, ModuleDigest, ModuleError, Store, StoreOptions};
-use aedile_tests_contract::s3::{Kind, S3Server};
-use aedile_tests_contract::stores::{open, options};
+use aedile_tests_support::s3::{Kind, S3Server};
+use aedile_tests_support::stores::{open, options};
 use bytes::Bytes;
 use tempfile::TempDir;
 

@@ -3,8 +3,8 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on ends there")]
 
 use aedile_storage::{Composite, DeleteAccess, Found, StorageError, Store, Versioning, object_key};
-use aedile_tests_contract::moto::Moto;
-use aedile_tests_contract::stores::{OPEN, deleted, ids, open, options};
+use aedile_tests_support::moto::Moto;
+use aedile_tests_support::stores::{OPEN, deleted, ids, open, options};
 
 async fn all_keys(store: &Store, page: usize) -> Vec<String> {
     let mut keys: Vec<String> = Vec::new();

@@ -2,8 +2,8 @@
 //! is wrong. What goes wrong: `storage_s3_wire.rs`; how fast: `storage_s3_pace.rs`.
 
 use aedile_storage::{Composite, DeleteOutcome, object_key};
-use aedile_tests_contract::s3::Kind;
-use aedile_tests_contract::stores::{OPEN, deleted, held, open, options, with};
+use aedile_tests_support::s3::Kind;
+use aedile_tests_support::stores::{OPEN, deleted, held, open, options, with};
 
 /// Public cases slatedb#1714 (batching undone on the way to the store) and
 /// dvc#8549 (most of the time went into listing).

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use aedile_clock::{BootInstant, Clock, ManualClock, Sleep, UnixMillis};
 use aedile_storage::{DeleteOutcome, Store};
-use aedile_tests_contract::s3::Kind;
-use aedile_tests_contract::stores::{
+use aedile_tests_support::s3::Kind;
+use aedile_tests_support::stores::{
     OPEN, clock as system, count, deleted, held, ids, open, open_on, options, with,
 };
 use tokio::sync::watch;

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use aedile_storage::{DeleteOutcome, Found, StoreProbe, Versioning, object_key};
-use aedile_tests_contract::s3::{BulkBody, Kind};
-use aedile_tests_contract::stores::{OPEN, clock, deleted, held, open, options, with};
+use aedile_tests_support::s3::{BulkBody, Kind};
+use aedile_tests_support::stores::{OPEN, clock, deleted, held, open, options, with};
 
 #[tokio::test]
 async fn a_bucket_that_keeps_versions_shows() {

@@ -2,8 +2,8 @@
 //! Each test says what went over the wire, besides what became of the objects.
 
 use aedile_storage::{Credentials, DeleteOutcome, object_key};
-use aedile_tests_contract::s3::{ACCESS_KEY_ID, BulkBody, Kind, SECRET_ACCESS_KEY};
-use aedile_tests_contract::stores::{
+use aedile_tests_support::s3::{ACCESS_KEY_ID, BulkBody, Kind, SECRET_ACCESS_KEY};
+use aedile_tests_support::stores::{
     OPEN, count, deleted, denied, held, ids, open, options, to_retry, with,
 };
 

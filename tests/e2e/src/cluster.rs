@@ -5,7 +5,7 @@ use aedile_state::{
     Command, CommitRequest, CommitStreamObject, CompactRequest, NOOP, NodeId, ObjectId, StreamId,
 };
 use aedile_storage::object_key;
-use aedile_tests_contract::databases::Raw;
+use aedile_tests_support::databases::Raw;
 
 pub(crate) const NODE: NodeId = NodeId(1);
 pub(crate) const NODE_EPOCH: i64 = 1;

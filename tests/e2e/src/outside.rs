@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use aedile_state::{Command, Outcome, State};
-use aedile_tests_contract::databases::{Raw, Replay};
+use aedile_tests_support::databases::{Raw, Replay};
 use sha2::{Digest, Sha256};
 
 /// The lease row that is shared with PicoMQ.

@@ -7,7 +7,7 @@ use aedile_state::{
     Action, Command, Dialect, Entry, NodeId, ObjectId, Operation, Sender, State, StreamId,
 };
 use aedile_storage::object_key;
-use aedile_tests_contract::databases::{Database, Kind, Raw};
+use aedile_tests_support::databases::{Database, Kind, Raw};
 use serde_json::Value;
 use tempfile::TempDir;
 

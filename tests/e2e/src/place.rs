@@ -3,8 +3,8 @@
 
 use std::path::{Path, PathBuf};
 
-use aedile_tests_contract::databases::Kind;
 use aedile_tests_engine::module;
+use aedile_tests_support::databases::Kind;
 use serde_json::{Value, json};
 
 use crate::site::Site;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use aedile_tests_contract::databases::Raw;
+use aedile_tests_support::databases::Raw;
 
 /// A tick that did something, or failed.
 #[derive(Clone, Debug, PartialEq, Eq)]

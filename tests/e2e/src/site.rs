@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use aedile_tests_contract::databases::{Database, Kind, Raw};
+use aedile_tests_support::databases::{Database, Kind, Raw};
 use tempfile::TempDir;
 
 use crate::binary::Node;

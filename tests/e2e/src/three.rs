@@ -1,7 +1,7 @@
 //! Three nodes on one database, and an operator who deploys to them.
 
 use aedile_runtime::{PluginStatus, WantedState};
-use aedile_tests_contract::databases::Kind;
+use aedile_tests_support::databases::Kind;
 
 use crate::binary::Node;
 use crate::operator::{Module, Operator};

@@ -4,12 +4,12 @@
 
 use std::path::Path;
 
-use aedile_tests_contract::databases::{Database, Kind};
-use aedile_tests_contract::s3::{self, S3Server};
 use aedile_tests_e2e::binary;
 use aedile_tests_e2e::captured::Captured;
 use aedile_tests_e2e::outside;
 use aedile_tests_e2e::site::closed_port;
+use aedile_tests_support::databases::{Database, Kind};
+use aedile_tests_support::s3::{self, S3Server};
 
 /// Run it; demand the exit code and that each part is said.
 fn refused(code: i32, args: &[&str], parts: &[&str]) {

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use aedile_tests_contract::databases::{Database, Kind};
-use aedile_tests_contract::s3::S3Server;
 use aedile_tests_e2e::binary;
+use aedile_tests_support::databases::{Database, Kind};
+use aedile_tests_support::s3::S3Server;
 
 /// Every file below a directory.
 fn files(root: &Path) -> BTreeMap<String, Vec<u8>> {

@@ -6,9 +6,6 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use aedile_tests_contract::databases::{Cluster, Database, Kind};
-use aedile_tests_contract::leases::Proxy;
-use aedile_tests_contract::s3::S3Server;
 use aedile_tests_e2e::chaos::database::Ground;
 use aedile_tests_e2e::chaos::load::Load;
 use aedile_tests_e2e::chaos::nodes::{Nodes, Start};
@@ -20,6 +17,9 @@ use aedile_tests_e2e::chaos::{Fault, Hand};
 use aedile_tests_e2e::cluster;
 use aedile_tests_e2e::site::Site;
 use aedile_tests_e2e::wait::clock;
+use aedile_tests_support::databases::{Cluster, Database, Kind};
+use aedile_tests_support::leases::Proxy;
+use aedile_tests_support::s3::S3Server;
 use tokio_util::sync::CancellationToken;
 
 /// How long the faults go on, unless more is asked for.

@@ -3,12 +3,12 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on ends there")]
 
 use aedile_storage::object_key;
-use aedile_tests_contract::databases::Kind;
 use aedile_tests_e2e::binary::{self, Node};
 use aedile_tests_e2e::chaos::nodes::offset_by;
 use aedile_tests_e2e::site::{BOUND, Site, said};
 use aedile_tests_e2e::wait::until;
 use aedile_tests_e2e::{cluster, outside};
+use aedile_tests_support::databases::Kind;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_hold_outlasts_a_clock_jump_and_a_restart_until_the_time_is_accepted() {

@@ -1,17 +1,17 @@
 //! Aedile alongside PicoMQ's own lease and cleaner.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use aedile_tests_contract::databases::Kind;
-use aedile_tests_contract::for_each_database;
 use aedile_tests_e2e::wait::until;
+use aedile_tests_support::databases::Kind;
+use aedile_tests_support::for_each_database;
 use std::time::Duration;
 
 use aedile_state::Dialect::{Base, Kafka, Retention};
 use aedile_state::{Command, StreamId};
-use aedile_tests_contract::leases::Native;
 use aedile_tests_e2e::outside;
 use aedile_tests_e2e::picomq::{NODE, Picomq, assert_says};
 use aedile_tests_e2e::site::{BOUND, leader, said};
+use aedile_tests_support::leases::Native;
 
 for_each_database!(
     a_freeze_stops_aedile_alone,

@@ -3,13 +3,13 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on ends there")]
 
 use aedile_state::Dialect;
-use aedile_tests_contract::certificates::Certificates;
-use aedile_tests_contract::databases::{Cluster, Database, Kind, Proxy, Raw};
-use aedile_tests_contract::for_each_server;
 use aedile_tests_e2e::binary::{self, Node};
 use aedile_tests_e2e::picomq::Picomq;
 use aedile_tests_e2e::site::{BOUND, Site, closed_port, drained, leader};
 use aedile_tests_e2e::{cluster, outside};
+use aedile_tests_support::certificates::Certificates;
+use aedile_tests_support::databases::{Cluster, Database, Kind, Proxy, Raw};
+use aedile_tests_support::for_each_server;
 
 for_each_server!(check_names_missing_privileges);
 

@@ -2,12 +2,12 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on ends there")]
 
-use aedile_tests_contract::certificates::Certificates;
-use aedile_tests_contract::databases::Kind;
-use aedile_tests_contract::moto::Moto;
-use aedile_tests_contract::s3::{self, ACCESS_KEY_ID, S3Server, SECRET_ACCESS_KEY};
 use aedile_tests_e2e::site::{Site, closed_port};
 use aedile_tests_e2e::{binary, cluster};
+use aedile_tests_support::certificates::Certificates;
+use aedile_tests_support::databases::Kind;
+use aedile_tests_support::moto::Moto;
+use aedile_tests_support::s3::{self, ACCESS_KEY_ID, S3Server, SECRET_ACCESS_KEY};
 
 const KEYS: [(&str, &str); 2] = [
     ("AWS_ACCESS_KEY_ID", ACCESS_KEY_ID),

@@ -10,12 +10,12 @@ use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use aedile_tests_contract::databases::{Database, Kind};
-use aedile_tests_contract::s3::S3Server;
 use aedile_tests_e2e::binary::{self, Node, unconfigured};
 use aedile_tests_e2e::site::BOUND;
 use aedile_tests_e2e::tools::{packaged, passes, program, root, text};
 use aedile_tests_e2e::wait::until;
+use aedile_tests_support::databases::{Database, Kind};
+use aedile_tests_support::s3::S3Server;
 use serde_json::Value;
 use tempfile::TempDir;
 

@@ -2,11 +2,11 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on ends there")]
 
-use aedile_tests_contract::databases::{Cluster, Database, Kind, Proxy};
 use aedile_tests_e2e::binary::{Node, when};
 use aedile_tests_e2e::site::{BOUND, Site, drained, leader, said};
 use aedile_tests_e2e::wait::{clock, until};
 use aedile_tests_e2e::{cluster, outside};
+use aedile_tests_support::databases::{Cluster, Database, Kind, Proxy};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_database_that_stops_ends_leadership_in_time_and_comes_back() {

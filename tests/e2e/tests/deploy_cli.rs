@@ -3,9 +3,9 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on ends there")]
 
-use aedile_tests_contract::databases::Kind;
 use aedile_tests_e2e::place::{IDLE, Place, built_in, plugin};
 use aedile_tests_e2e::{binary, outside};
+use aedile_tests_support::databases::Kind;
 use serde_json::{Value, json};
 
 async fn a_deploy_says_who_and_why_is_kept_and_a_second_one_changes_nothing(kind: Kind) {

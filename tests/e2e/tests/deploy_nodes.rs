@@ -3,12 +3,12 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on ends there")]
 
-use aedile_tests_contract::databases::Kind;
 use aedile_tests_e2e::operator::Module;
 use aedile_tests_e2e::site::{BOUND, Site, leader};
 use aedile_tests_e2e::three::{NAMES, Three, key};
 use aedile_tests_e2e::wait::until;
 use aedile_tests_e2e::{binary, outside};
+use aedile_tests_support::databases::Kind;
 use serde_json::{Value, json};
 
 /// How long a command waits for the nodes: far above what it takes.

@@ -3,11 +3,11 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on ends there")]
 
-use aedile_tests_contract::databases::Kind;
-use aedile_tests_contract::registry::Registry;
-use aedile_tests_contract::signer::Signer;
 use aedile_tests_e2e::place::{IDLE, Place, plugin};
 use aedile_tests_engine::guest;
+use aedile_tests_support::databases::Kind;
+use aedile_tests_support::registry::Registry;
+use aedile_tests_support::signer::Signer;
 use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread")]

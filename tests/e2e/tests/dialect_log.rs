@@ -4,12 +4,12 @@
 use aedile_log::{Answer, DialectOptions, Log, LogError, LogOptions};
 use aedile_state::Dialect::{Kafka, Proposer, Retention};
 use aedile_state::{Command, NodeId, Sender, StreamId};
-use aedile_tests_contract::databases::Kind;
-use aedile_tests_contract::for_each_database;
-use aedile_tests_contract::logs::{clock, lagging, meta_url, open, put};
 use aedile_tests_e2e::picomq::{NODE, Picomq, register};
 use aedile_tests_e2e::site::BOUND;
 use aedile_tests_e2e::wait::until;
+use aedile_tests_support::databases::Kind;
+use aedile_tests_support::for_each_database;
+use aedile_tests_support::logs::{clock, lagging, meta_url, open, put};
 
 for_each_database!(
     a_guessed_layout_never_follows_picomqs_first_row,

@@ -3,13 +3,13 @@
 
 use aedile_state::Dialect::{self, Base, Kafka, Proposer, Retention};
 use aedile_state::{Command, CompactRequest, NodeId, ObjectId, Operation, Sender, StreamId};
-use aedile_tests_contract::databases::Kind;
-use aedile_tests_contract::for_each_database;
 use aedile_tests_e2e::operator::Module;
 use aedile_tests_e2e::picomq::{NODE, Picomq, assert_says, register};
 use aedile_tests_e2e::site::{BOUND, said};
 use aedile_tests_e2e::wait::until;
 use aedile_tests_e2e::{outside, troubles};
+use aedile_tests_support::databases::Kind;
+use aedile_tests_support::for_each_database;
 use serde_json::json;
 
 for_each_database!(

@@ -4,11 +4,11 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on ends there")]
 
 use aedile_state::Command;
-use aedile_tests_contract::databases::Kind;
 use aedile_tests_e2e::binary::Node;
 use aedile_tests_e2e::site::{BOUND, Site, drained, leader, said};
 use aedile_tests_e2e::wait::until;
 use aedile_tests_e2e::{binary, cluster, outside};
+use aedile_tests_support::databases::Kind;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_diverged_node_leads_again_once_it_is_cleared_sqlite() {

@@ -4,13 +4,13 @@
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
-use aedile_tests_contract::databases::Kind;
 use aedile_tests_e2e::binary::Node;
 use aedile_tests_e2e::chaos::registers::{UNFENCED, module};
 use aedile_tests_e2e::operator::Operator;
 use aedile_tests_e2e::runs::{self, Run};
 use aedile_tests_e2e::site::{BOUND, Site, leader};
 use aedile_tests_e2e::wait::until;
+use aedile_tests_support::databases::Kind;
 
 /// How many, unless more are asked for.
 const COUNT: usize = 8;

@@ -7,11 +7,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use aedile_storage::{Contents, Store, StoreOptions, object_key};
-use aedile_tests_contract::databases::Kind;
 use aedile_tests_e2e::captured::Captured;
 use aedile_tests_e2e::site::{BOUND, Site, drained};
 use aedile_tests_e2e::wait::{clock, until};
 use aedile_tests_e2e::{binary, cluster, outside};
+use aedile_tests_support::databases::Kind;
 use serde_json::json;
 
 fn has(site: &Site, id: u64) -> bool {

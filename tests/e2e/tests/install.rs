@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 
-use aedile_tests_contract::databases::Kind;
 use aedile_tests_e2e::binary::{self, Node, unconfigured};
 use aedile_tests_e2e::site::{BOUND, Site, drained};
 use aedile_tests_e2e::tools::{passes, program, text};
+use aedile_tests_support::databases::Kind;
 
 const UNIT: &str = "examples/deployment/aedile.service";
 /// Where the unit has the binary.

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use aedile_tests_contract::databases::Kind;
 use aedile_tests_e2e::binary;
 use aedile_tests_e2e::site::{BOUND, Site};
 use aedile_tests_e2e::wait::until;
+use aedile_tests_support::databases::Kind;
 use serde_json::Value;
 
 fn lease(site: &Site, code: i32, args: &[&str]) -> Value {

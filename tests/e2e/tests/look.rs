@@ -7,11 +7,11 @@ use std::io::{BufRead as _, BufReader, Read as _};
 use std::process::{Child, Command, Stdio};
 
 use aedile_storage::object_key;
-use aedile_tests_contract::databases::Kind;
 use aedile_tests_e2e::site::{BOUND, Site, drained, said};
 use aedile_tests_e2e::wait::until;
 use aedile_tests_e2e::{binary, cluster};
 use aedile_tests_engine::guest;
+use aedile_tests_support::databases::Kind;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::{Value, json};

@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use aedile_state::{Changes, Command};
 use aedile_storage::object_key;
-use aedile_tests_contract::databases::Kind;
-use aedile_tests_contract::s3::S3Server;
 use aedile_tests_e2e::binary::{Node, when};
 use aedile_tests_e2e::site::{BOUND, Site, drained, leader, said};
 use aedile_tests_e2e::wait::until;
 use aedile_tests_e2e::{cluster, outside};
+use aedile_tests_support::databases::Kind;
+use aedile_tests_support::s3::S3Server;
 
 /// Keys in one request for a bulk delete.
 const CHUNK: usize = 1000;

@@ -7,11 +7,11 @@ use std::collections::BTreeSet;
 
 use aedile_state::ObjectId;
 use aedile_storage::object_key;
-use aedile_tests_contract::databases::Kind;
 use aedile_tests_e2e::site::{BOUND, Site};
 use aedile_tests_e2e::troubles::{Left, composite, conflict, unreadable, write};
 use aedile_tests_e2e::wait::until;
 use aedile_tests_e2e::{binary, cluster, outside};
+use aedile_tests_support::databases::Kind;
 
 /// A site with a composite of two live objects, marked DeepDelete, whose own
 /// bytes are damaged; the composite and its parts.

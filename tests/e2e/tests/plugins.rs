@@ -5,11 +5,11 @@
 use std::path::{Path, PathBuf};
 
 use aedile_state::Command;
-use aedile_tests_contract::databases::{Kind, Raw};
 use aedile_tests_e2e::binary::{self, Node};
 use aedile_tests_e2e::site::{BOUND, Site, leader};
 use aedile_tests_e2e::wait::until;
 use aedile_tests_e2e::{cluster, outside};
+use aedile_tests_support::databases::{Kind, Raw};
 use serde_json::Value;
 
 const SETTINGS: &str = r#"

@@ -2,9 +2,9 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on ends there")]
 
-use aedile_tests_contract::databases::{Cluster, Pooler};
 use aedile_tests_e2e::site::Site;
 use aedile_tests_e2e::{binary, ledger};
+use aedile_tests_support::databases::{Cluster, Pooler};
 use serde_json::Value;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

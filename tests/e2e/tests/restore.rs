@@ -6,10 +6,10 @@
 use std::collections::BTreeSet;
 
 use aedile_storage::object_key;
-use aedile_tests_contract::databases::Kind;
 use aedile_tests_e2e::site::{BOUND, Site, drained};
 use aedile_tests_e2e::tools::{passes, program, text};
 use aedile_tests_e2e::{binary, cluster, outside};
+use aedile_tests_support::databases::Kind;
 
 /// Run the command of the page that begins so, on this site.
 fn as_written(site: &Site, begins: &str) {

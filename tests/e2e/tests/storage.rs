@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use aedile_state::Dialect;
 use aedile_storage::{Credentials, DeleteOutcome, Store, StoreOptions, object_key};
-use aedile_tests_contract::databases::Kind;
-use aedile_tests_contract::s3::{self, ACCESS_KEY_ID, S3Server, SECRET_ACCESS_KEY};
 use aedile_tests_e2e::binary::{self, Node};
 use aedile_tests_e2e::captured::Captured;
 use aedile_tests_e2e::picomq::{Picomq, assert_says};
 use aedile_tests_e2e::site::{BOUND, Site, drained, leader, said};
 use aedile_tests_e2e::wait::{clock, until};
 use aedile_tests_e2e::{cluster, ledger, outside};
+use aedile_tests_support::databases::Kind;
+use aedile_tests_support::s3::{self, ACCESS_KEY_ID, S3Server, SECRET_ACCESS_KEY};
 
 /// A site whose bytes are on a server.
 async fn on_server(live: usize, marked: usize) -> (Site, S3Server) {
@@ -348,7 +348,7 @@ async fn requests_for(locked: usize) -> (u64, usize) {
     let code = if locked == 0 { 0 } else { 5 };
     let outcome = binary::json_with(code, &args, &server.environment());
     let after = server.faults().requests();
-    let count = |requests: aedile_tests_contract::s3::Requests| {
+    let count = |requests: aedile_tests_support::s3::Requests| {
         requests.bulk + requests.single + requests.get
     };
     // Verification repeats with time, not with objects, and lists once each time.

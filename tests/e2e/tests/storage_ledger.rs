@@ -10,10 +10,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use aedile_tests_contract::databases::{Database, Kind};
 use aedile_tests_e2e::captured::{Captured, fixture};
 use aedile_tests_e2e::ledger::{self, Ledger};
 use aedile_tests_e2e::{binary, outside};
+use aedile_tests_support::databases::{Database, Kind};
 use serde_json::Value;
 use tempfile::TempDir;
 

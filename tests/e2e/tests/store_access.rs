@@ -4,15 +4,15 @@
 use std::time::Duration;
 
 use aedile_state::Dialect;
-use aedile_tests_contract::databases::Kind;
-use aedile_tests_contract::leases::Native;
-use aedile_tests_contract::s3::{self, S3Server};
 use aedile_tests_e2e::binary::Node;
 use aedile_tests_e2e::cluster::content;
 use aedile_tests_e2e::outside;
 use aedile_tests_e2e::picomq::Picomq;
 use aedile_tests_e2e::site::{BOUND, Site, drained, leader, said};
 use aedile_tests_e2e::wait::until;
+use aedile_tests_support::databases::Kind;
+use aedile_tests_support::leases::Native;
+use aedile_tests_support::s3::{self, S3Server};
 
 const HOUR: Duration = Duration::from_secs(3600);
 

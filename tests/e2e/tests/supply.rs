@@ -3,10 +3,10 @@
 
 use std::path::{Path, PathBuf};
 
-use aedile_tests_contract::registry::{self, Registry};
-use aedile_tests_contract::signer::Signer;
 use aedile_tests_e2e::binary;
 use aedile_tests_e2e::captured::Captured;
+use aedile_tests_support::registry::{self, Registry};
+use aedile_tests_support::signer::Signer;
 use tempfile::TempDir;
 
 /// A module that a node would load.

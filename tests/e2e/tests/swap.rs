@@ -4,10 +4,10 @@
 use aedile_runtime::control::{Action, ModuleRef};
 use aedile_runtime::{PluginState, WantedState};
 use aedile_storage::MODULE_PREFIX;
-use aedile_tests_contract::databases::Kind;
 use aedile_tests_e2e::operator::{Module, Operator};
 use aedile_tests_e2e::site::{BOUND, Site};
 use aedile_tests_e2e::three::{NAMES, Three, key, node, wanted};
+use aedile_tests_support::databases::Kind;
 
 async fn a_version_follows_another(kind: Kind) {
     let mut three = Three::start(kind).await;

@@ -3,12 +3,12 @@
 
 use aedile_runtime::control::{Action, ModuleRef};
 use aedile_runtime::{PluginState, WantedState};
-use aedile_tests_contract::databases::Kind;
 use aedile_tests_e2e::operator::{Module, Operator};
 use aedile_tests_e2e::site::{BOUND, Site, drained};
 use aedile_tests_e2e::three::{NAMES, Three, key, node};
 use aedile_tests_e2e::wait::until;
 use aedile_tests_e2e::{cluster, outside};
+use aedile_tests_support::databases::Kind;
 
 async fn a_version_that_fails_its_first_ticks_is_taken_back(kind: Kind) {
     let three = Three::start(kind).await;

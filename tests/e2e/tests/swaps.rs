@@ -6,12 +6,12 @@
 use std::collections::BTreeMap;
 
 use aedile_state::Command;
-use aedile_tests_contract::databases::Kind;
 use aedile_tests_e2e::binary::Node;
 use aedile_tests_e2e::operator::{Module, Operator};
 use aedile_tests_e2e::site::{BOUND, Site, drained, leader};
 use aedile_tests_e2e::wait::until;
 use aedile_tests_e2e::{cluster, outside};
+use aedile_tests_support::databases::Kind;
 
 /// Swaps unless the variable says otherwise: those after the fiftieth tell
 /// whether memory grows.

@@ -4,13 +4,13 @@
 
 use std::time::Duration;
 
-use aedile_tests_contract::databases::{Kind, Raw};
-use aedile_tests_contract::for_each_database;
-use aedile_tests_contract::s3::S3Server;
 use aedile_tests_e2e::binary::{Node, times, when};
 use aedile_tests_e2e::site::{BOUND, INTERVAL, Site, TTL, drained, leader, said};
 use aedile_tests_e2e::wait::{clock, until};
 use aedile_tests_e2e::{cluster, outside};
+use aedile_tests_support::databases::{Kind, Raw};
+use aedile_tests_support::for_each_database;
+use aedile_tests_support::s3::S3Server;
 use nix::sys::signal::Signal;
 
 for_each_database!(

@@ -3,11 +3,11 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on ends there")]
 
 use aedile_state::{Command, Dialect, NodeId, StreamId};
-use aedile_tests_contract::databases::Kind;
 use aedile_tests_e2e::binary::Node;
 use aedile_tests_e2e::picomq::{NODE, Picomq, assert_says};
 use aedile_tests_e2e::site::BOUND;
 use aedile_tests_e2e::wait::{clock, until};
+use aedile_tests_support::databases::Kind;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 

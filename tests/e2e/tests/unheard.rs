@@ -3,9 +3,9 @@
 use std::fs::File;
 use std::process::{Child, Command, Stdio};
 
-use aedile_tests_contract::databases::Kind;
 use aedile_tests_e2e::binary::{path, unconfigured};
 use aedile_tests_e2e::site::{BOUND, Site, drained};
+use aedile_tests_support::databases::Kind;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 

@@ -2,11 +2,11 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use aedile_state::{Command, Dialect};
-use aedile_tests_contract::databases::Kind;
 use aedile_tests_e2e::binary::{json_for, run_for};
 use aedile_tests_e2e::captured::fixture;
 use aedile_tests_e2e::outside;
 use aedile_tests_e2e::picomq::{Picomq, assert_says};
+use aedile_tests_support::databases::Kind;
 use serde_json::Value;
 
 /// Asserts that `now` has everything that `then` had.

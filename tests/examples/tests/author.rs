@@ -6,11 +6,11 @@ use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::time::Duration;
 
-use aedile_tests_contract::databases::Kind;
 use aedile_tests_e2e::binary;
 use aedile_tests_e2e::three::{NAMES, Three, key};
 use aedile_tests_e2e::wait::clock;
 use aedile_tests_examples::{Toolchain, guests, installed, run};
+use aedile_tests_support::databases::Kind;
 
 const NAME: &str = "night-count";
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use aedile_clock::BootInstant;
 use aedile_log::{Answer, Log, LogOptions};
 use aedile_state::{Command, Outcome};
-use aedile_tests_contract::databases::{Database, Kind};
+use aedile_tests_support::databases::{Database, Kind};
 use tokio::task::JoinSet;
 
 use crate::measure::{alternate, rate};

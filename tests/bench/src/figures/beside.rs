@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use aedile_tests_contract::databases::{Database, Kind};
 use aedile_tests_engine::guests;
+use aedile_tests_support::databases::{Database, Kind};
 use sqlx::{Connection as _, SqliteConnection};
 
 use crate::child::Task;

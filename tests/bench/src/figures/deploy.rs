@@ -10,7 +10,7 @@ use aedile_log::{Log, LogOptions, MetaUrl};
 use aedile_runtime::control::{self, Action, ModuleRef, Record, StoredModule, Written};
 use aedile_runtime::{Parts, Runtime, RuntimeHandle, RuntimeOptions};
 use aedile_storage::{StorageUri, Store, StoreOptions};
-use aedile_tests_contract::databases::{Database, Kind};
+use aedile_tests_support::databases::{Database, Kind};
 use anyhow::Context as _;
 use tempfile::TempDir;
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use aedile_log::{Answer, Log, LogOptions};
 use aedile_state::{Command, ObjectId, State};
-use aedile_tests_contract::databases::{Database, Kind};
+use aedile_tests_support::databases::{Database, Kind};
 
 use crate::child::Task;
 use crate::cleaning::Queue;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use aedile_admin::{AdminOptions, Listener};
 use aedile_log::MetaUrl;
 use aedile_runtime::{PluginStatus, RuntimeOptions};
-use aedile_tests_contract::databases::{Database, Kind};
+use aedile_tests_support::databases::{Database, Kind};
 use anyhow::Context as _;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};

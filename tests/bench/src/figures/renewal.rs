@@ -5,7 +5,7 @@ use std::time::Duration;
 use aedile_lease::bench::Session;
 use aedile_lease::protocol::Request;
 use aedile_lease::{LeaseName, LeaseOptions};
-use aedile_tests_contract::databases::Cluster;
+use aedile_tests_support::databases::Cluster;
 use anyhow::Context as _;
 use sqlx::{AssertSqlSafe, Connection as _, Executor as _, PgConnection};
 use tokio::task::JoinSet;

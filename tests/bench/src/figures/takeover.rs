@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use aedile_clock::watch;
 use aedile_lease::{Keeper, Leadership, LeaseName, LeaseOptions, Term};
-use aedile_tests_contract::databases::{Database, Kind};
+use aedile_tests_support::databases::{Database, Kind};
 use anyhow::Context as _;
 use tokio::task::JoinSet;
 

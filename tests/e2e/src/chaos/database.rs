@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use aedile_tests_contract::databases::{Cluster, Raw};
-use aedile_tests_contract::leases::Proxy;
+use aedile_tests_support::databases::{Cluster, Raw};
+use aedile_tests_support::leases::Proxy;
 
 use super::{Fault, Hand};
 use crate::wait::clock;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use aedile_log::{Answer, Log, LogOptions};
 use aedile_state::{Command, Value};
 use aedile_storage::object_key;
-use aedile_tests_contract::s3::S3Server;
+use aedile_tests_support::s3::S3Server;
 use tokio_util::sync::CancellationToken;
 
 use crate::cluster::{self, NODE, NODE_EPOCH, STREAM};

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use aedile_tests_contract::databases::Raw;
+use aedile_tests_support::databases::Raw;
 use nix::sys::signal::Signal;
 
 use super::{Fault, Hand};

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use aedile_tests_contract::s3::{Kind, S3Server};
+use aedile_tests_support::s3::{Kind, S3Server};
 
 use super::registers::{FENCED, UNFENCED, module};
 use super::{Fault, Hand};

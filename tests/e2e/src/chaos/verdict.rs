@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use aedile_state::Command;
 use aedile_storage::object_key;
-use aedile_tests_contract::databases::Raw;
-use aedile_tests_contract::s3::S3Server;
+use aedile_tests_support::databases::Raw;
+use aedile_tests_support::s3::S3Server;
 
 use super::nodes::Nodes;
 use super::registers::{FENCED, Found, UNFENCED, judge, writes};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use aedile_state::{Command, Outcome, State};
-use aedile_tests_contract::databases::{Raw, Replay};
+use aedile_tests_support::databases::{Raw, Replay};
 use tokio_util::sync::CancellationToken;
 
 use crate::outside;

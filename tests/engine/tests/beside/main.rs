@@ -7,9 +7,9 @@ mod site;
 use std::time::Duration;
 
 use aedile_clock::{Clock as _, SystemClock};
-use aedile_tests_contract::databases::Kind;
 use aedile_tests_engine::{Peak, resident};
 use aedile_tests_evidence::Found;
+use aedile_tests_support::databases::Kind;
 
 use guests::{Expected, GUESTS};
 use site::{Site, ended};

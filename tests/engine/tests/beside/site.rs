@@ -13,9 +13,9 @@ use aedile_runtime::{
     Status,
 };
 use aedile_storage::{Store, StoreOptions};
-use aedile_tests_contract::databases::{Database, Kind};
 use aedile_tests_engine::catalog::{LIVE, RESERVED, contradicted, fill, has_bytes};
 use aedile_tests_engine::guest;
+use aedile_tests_support::databases::{Database, Kind};
 use tempfile::TempDir;
 
 use crate::guests::Expected;
