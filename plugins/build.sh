@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds the guests into host/cli/modules and writes modules.lock beside them.
+# Builds the guests into host/builtins/modules and writes modules.lock beside them.
 #
 #   plugins/build.sh            build, write the modules and the lock
 #   plugins/build.sh --check    build aside and compare with what is there
@@ -10,7 +10,7 @@ set -euo pipefail
 root=$(cd "$(dirname "$0")/.." && pwd -P)
 cd "$root"
 
-modules=host/cli/modules
+modules=host/builtins/modules
 lock=$modules/modules.lock
 target=wasm32-unknown-unknown
 target_dir=${CARGO_TARGET_DIR:-$root/plugins/target}

@@ -14,11 +14,11 @@ use aedile_storage::{StorageUri, Store, StoreOptions};
 const PLUGINS: [(&str, &[u8]); 2] = [
     (
         "expiry",
-        include_bytes!("../../../host/cli/modules/expiry.wasm"),
+        include_bytes!("../../../host/builtins/modules/expiry.wasm"),
     ),
     (
         "cleaner",
-        include_bytes!("../../../host/cli/modules/cleaner.wasm"),
+        include_bytes!("../../../host/builtins/modules/cleaner.wasm"),
     ),
 ];
 

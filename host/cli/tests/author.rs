@@ -97,7 +97,7 @@ fn a_wrong_name_and_an_unknown_language_write_nothing() {
 }
 
 fn fitting(module: &str) -> String {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("modules");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../builtins/modules");
     path.join(module).display().to_string()
 }
 

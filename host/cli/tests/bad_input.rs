@@ -271,7 +271,7 @@ fn an_import_that_is_not_granted() {
     let cluster = Cluster::unpack("node-a");
     let plugins = cluster.path().join("plugins");
     std::fs::create_dir(&plugins).unwrap();
-    let module = Path::new(env!("CARGO_MANIFEST_DIR")).join("modules/kv_ttl.wasm");
+    let module = Path::new(env!("CARGO_MANIFEST_DIR")).join("../builtins/modules/kv_ttl.wasm");
     std::fs::copy(module, plugins.join("kv_ttl.wasm")).unwrap();
     cluster
         .run(&["check", "--plugin-dir", "plugins"])

@@ -17,7 +17,7 @@ use crate::figures::engine;
 use crate::{hostile, node};
 
 /// A plugin in Rust as it ships.
-pub(crate) const KV_TTL: &[u8] = include_bytes!("../../../host/cli/modules/kv_ttl.wasm");
+pub(crate) const KV_TTL: &[u8] = include_bytes!("../../../host/builtins/modules/kv_ttl.wasm");
 
 /// What a child does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]

@@ -22,7 +22,7 @@ use crate::world::{EPOCH, NODE, NOW, World};
 use crate::{Context, database};
 
 /// The module as it ships.
-pub(crate) const MODULE: &[u8] = include_bytes!("../../../host/cli/modules/cleaner.wasm");
+pub(crate) const MODULE: &[u8] = include_bytes!("../../../host/builtins/modules/cleaner.wasm");
 /// Longest wait for the lease.
 const WAIT: Duration = Duration::from_secs(30);
 /// Marks of one clean command of PicoMQ's own cleaner.

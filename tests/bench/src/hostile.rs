@@ -19,8 +19,8 @@ use tempfile::TempDir;
 
 use crate::other;
 
-const CLEANER: &[u8] = include_bytes!("../../../host/cli/modules/cleaner.wasm");
-const EXPIRY: &[u8] = include_bytes!("../../../host/cli/modules/expiry.wasm");
+const CLEANER: &[u8] = include_bytes!("../../../host/builtins/modules/cleaner.wasm");
+const EXPIRY: &[u8] = include_bytes!("../../../host/builtins/modules/expiry.wasm");
 
 /// Between two renewals.
 pub(crate) const INTERVAL: Duration = Duration::from_millis(50);

@@ -146,6 +146,6 @@ pub const IDLE: &str = "(data (i32.const 0) \"idle\")";
 /// A built-in module's file.
 pub fn built_in(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("../../host/cli/modules")
+        .join("../../host/builtins/modules")
         .join(name)
 }

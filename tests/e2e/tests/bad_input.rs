@@ -208,7 +208,8 @@ async fn a_foreign_table_is_named_with_its_columns() {
 async fn a_change_where_no_node_has_started_is_refused_and_makes_nothing() {
     let place = Place::new();
     let storage = place.captured.storage();
-    let module = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../host/cli/modules/kv_ttl.wasm");
+    let module =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../host/builtins/modules/kv_ttl.wasm");
     let module = module.display().to_string();
     let changes = [
         &["plugin", "disable", "cleaner"][..],
@@ -382,7 +383,8 @@ fn a_plugin_without_its_grants_fails_check_with_the_line_to_add() {
     let place = Place::new();
     let (url, storage) = (place.captured.meta_url(), place.captured.storage());
     let dir = tempfile::tempdir().unwrap();
-    let module = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../host/cli/modules/kv_ttl.wasm");
+    let module =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../host/builtins/modules/kv_ttl.wasm");
     std::fs::copy(module, dir.path().join("kv_ttl.wasm")).unwrap();
     let plugins = dir.path().display().to_string();
     let at = [

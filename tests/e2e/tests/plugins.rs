@@ -26,7 +26,7 @@ rules = [{ prefix = "sessions/", ttl = "250ms" }]
 
 fn module(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("../../host/cli/modules")
+        .join("../../host/builtins/modules")
         .join(name)
 }
 

@@ -13,7 +13,7 @@ use tempfile::TempDir;
 fn module(directory: &Path) -> PathBuf {
     let source = concat!(
         env!("CARGO_MANIFEST_DIR"),
-        "/../../host/cli/modules/kv_ttl.wasm"
+        "/../../host/builtins/modules/kv_ttl.wasm"
     );
     let path = directory.join("kv_ttl.wasm");
     std::fs::copy(source, &path).expect("copied");
@@ -202,7 +202,7 @@ fn a_plugin_travels_in_one_file_and_consent_to_what_is_destructive_does_not() {
     let file = dir.path().join("retention.wasm");
     let built_in = concat!(
         env!("CARGO_MANIFEST_DIR"),
-        "/../../host/cli/modules/retention.wasm"
+        "/../../host/builtins/modules/retention.wasm"
     );
     std::fs::copy(built_in, &file).expect("copied");
     signer.sign_file(&file, "retention");
@@ -302,7 +302,7 @@ fn istio_32002_a_node_checks_signatures_again_by_its_own_keys() {
     let file = dir.path().join("retention.wasm");
     let built_in = concat!(
         env!("CARGO_MANIFEST_DIR"),
-        "/../../host/cli/modules/retention.wasm"
+        "/../../host/builtins/modules/retention.wasm"
     );
     std::fs::copy(built_in, &file).expect("copied");
     signer.sign_file(&file, "retention");

@@ -210,7 +210,7 @@ async fn a_tick_comes_when_asked_for_postgres() {
 fn cleaner(version: &str) -> Module {
     let path = concat!(
         env!("CARGO_MANIFEST_DIR"),
-        "/../../host/cli/modules/cleaner.wasm"
+        "/../../host/builtins/modules/cleaner.wasm"
     );
     Module {
         name: "cleaner".to_owned(),

@@ -47,7 +47,7 @@ fn swaps() -> usize {
 fn cleaner() -> Module {
     let path = concat!(
         env!("CARGO_MANIFEST_DIR"),
-        "/../../host/cli/modules/cleaner.wasm"
+        "/../../host/builtins/modules/cleaner.wasm"
     );
     Module {
         name: "cleaner".to_owned(),

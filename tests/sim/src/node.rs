@@ -20,8 +20,8 @@ use crate::operator::deployable;
 use crate::plan::Module;
 use crate::world::{Lost, Port, Server, World};
 
-pub(crate) const CLEANER: &[u8] = include_bytes!("../../../host/cli/modules/cleaner.wasm");
-const EXPIRY: &[u8] = include_bytes!("../../../host/cli/modules/expiry.wasm");
+pub(crate) const CLEANER: &[u8] = include_bytes!("../../../host/builtins/modules/cleaner.wasm");
+const EXPIRY: &[u8] = include_bytes!("../../../host/builtins/modules/expiry.wasm");
 
 /// What a node is told.
 #[derive(Clone, Debug)]

@@ -8,7 +8,7 @@ use cargo_metadata::{DependencyKind, Metadata, MetadataCommand};
 
 /// What each crate of the host may depend on among the others. A crate that is
 /// not here fails the test: its place has to be decided.
-const MAY_SEE: [(&str, &[&str]); 11] = [
+const MAY_SEE: [(&str, &[&str]); 12] = [
     ("aedile-clock", &[]),
     ("aedile-state", &[]),
     ("aedile-sql", &["aedile-clock"]),
@@ -32,6 +32,7 @@ const MAY_SEE: [(&str, &[&str]); 11] = [
             "aedile-supply",
         ],
     ),
+    ("aedile-builtins", &["aedile-runtime"]),
     (
         "aedile-admin",
         &[
@@ -46,6 +47,7 @@ const MAY_SEE: [(&str, &[&str]); 11] = [
         "aedile",
         &[
             "aedile-admin",
+            "aedile-builtins",
             "aedile-sql",
             "aedile-clock",
             "aedile-state",

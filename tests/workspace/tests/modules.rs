@@ -4,7 +4,7 @@ use aedile_tests_workspace::{files, read, sha256, text};
 use toml::Table;
 use wasmparser::{Parser, Payload};
 
-const FOLDER: &str = "host/cli/modules";
+const FOLDER: &str = "host/builtins/modules";
 
 /// Each module and the manifest that it was built with.
 const MODULES: [(&str, &str); 8] = [
@@ -19,7 +19,7 @@ const MODULES: [(&str, &str); 8] = [
 ];
 
 fn lock() -> Table {
-    text("host/cli/modules/modules.lock")
+    text("host/builtins/modules/modules.lock")
         .parse()
         .expect("modules.lock is TOML")
 }

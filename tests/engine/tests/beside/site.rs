@@ -20,8 +20,8 @@ use tempfile::TempDir;
 
 use crate::guests::Expected;
 
-const CLEANER: &[u8] = include_bytes!("../../../../host/cli/modules/cleaner.wasm");
-const EXPIRY: &[u8] = include_bytes!("../../../../host/cli/modules/expiry.wasm");
+const CLEANER: &[u8] = include_bytes!("../../../../host/builtins/modules/cleaner.wasm");
+const EXPIRY: &[u8] = include_bytes!("../../../../host/builtins/modules/expiry.wasm");
 
 /// What any wait is bounded by.
 const LONG: Duration = Duration::from_secs(120);

@@ -9,7 +9,7 @@ use aedile_tests_engine::{Double, Trial, engine};
 
 async fn shipped(name: &str) -> Plugin {
     let path = Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("../../host/cli/modules")
+        .join("../../host/builtins/modules")
         .join(format!("{name}.wasm"));
     let bytes = std::fs::read(&path)
         .unwrap_or_else(|error| panic!("{}: {error}; `make plugins` builds it", path.display()));

@@ -1,0 +1,62 @@
+//! Builds the plugin list for `RuntimeOptions::builtins`.
+
+use aedile_runtime::{Builtin, PluginSettings};
+
+use crate::PLUGINS;
+
+/// Returns the built-in plugins with default settings: only `cleaner` and `expiry` are enabled.
+pub fn defaults() -> Vec<Builtin> {
+    configured(|_, _| {})
+}
+
+/// Returns the built-in plugins, after calling `configure` with each name and its default
+/// settings. Disabled plugins that [need configuration](crate::Plugin::needs_config) are omitted.
+///
+/// ```
+/// let builtins = aedile_builtins::configured(|name, settings| {
+///     settings.enabled |= name == "scrub";
+/// });
+/// ```
+pub fn configured(mut configure: impl FnMut(&str, &mut PluginSettings)) -> Vec<Builtin> {
+    PLUGINS
+        .iter()
+        .filter_map(|plugin| {
+            let mut settings = PluginSettings {
+                enabled: plugin.enabled_by_default(),
+                ..PluginSettings::default()
+            };
+            configure(plugin.name, &mut settings);
+            (settings.enabled || !plugin.needs_config()).then(|| Builtin {
+                name: plugin.name.to_owned(),
+                bytes: plugin.bytes.into(),
+                settings,
+            })
+        })
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn names(builtins: &[Builtin], enabled: bool) -> Vec<&str> {
+        builtins
+            .iter()
+            .filter(|builtin| builtin.settings.enabled == enabled)
+            .map(|builtin| builtin.name.as_str())
+            .collect()
+    }
+
+    #[test]
+    fn only_cleaner_and_expiry_are_enabled_by_default() {
+        assert_eq!(names(&defaults(), true), ["cleaner", "expiry"]);
+        assert_eq!(names(&defaults(), false), ["orphans", "scrub", "trimmed"]);
+    }
+
+    #[test]
+    fn plugins_that_need_config_are_listed_only_when_enabled() {
+        let builtins = configured(|name, settings| settings.enabled = name == "retention");
+        assert_eq!(names(&builtins, true), ["retention"]);
+        assert!(!names(&builtins, false).contains(&"kv-ttl"));
+    }
+}
