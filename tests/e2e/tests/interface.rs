@@ -7,7 +7,7 @@ use aedile_tests_e2e::binary::run_for;
 use serde_json::Value;
 
 /// One line for each item: `KIND NAME: MEMBER MEMBER ...`.
-const RELEASED: &str = include_str!("../../fixtures/upgrade/interface.txt");
+const RELEASED: &str = include_str!("../../compat/released/interface.txt");
 // Other tests check these two against a running node.
 const OPENAPI: &str = include_str!("../../../host/admin/src/openapi.json");
 const METRICS: &str = include_str!("../../../docs/metrics.md");
