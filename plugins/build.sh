@@ -26,7 +26,7 @@ command -v sha256sum >/dev/null || sha256=(shasum -a 256)
 
 # One hash over all that goes into a module. tests/workspace computes the same.
 inputs() {
-    find wit plugins -name target -prune -o -type f \( \
+    find wit plugins sdk/rust -name target -prune -o -type f \( \
         -name '*.rs' -o -name '*.toml' -o -name '*.json' -o -name '*.wit' \
         -o -name '*.sh' -o -path plugins/Cargo.lock \) -print |
         LC_ALL=C sort | tr '\n' '\0' | xargs -0 "${sha256[@]}" | "${sha256[@]}" | cut -d' ' -f1
@@ -86,8 +86,10 @@ build() { # build PACKAGE MODULE [FEATURE]
         export RUSTC=$rustc CARGO_INCREMENTAL=0 CARGO_TARGET_DIR=$target_dir
         CARGO_ENCODED_RUSTFLAGS=$(IFS=$'\x1f'; printf '%s' "${flags[*]}")
         export CARGO_ENCODED_RUSTFLAGS
+        # Cargo hashes the absolute path of a crate outside the workspace directory into its
+        # symbols. Reaching the SDK through the plugins/sdk symlink keeps builds reproducible.
         "$cargo" build --quiet --locked --release --target $target ${build_std[@]+"${build_std[@]}"} \
-            --package "$1" ${3:+--features "$3"}
+            --config 'paths=["sdk"]' --package "$1" ${3:+--features "$3"}
     )
     cp "$target_dir/$target/release/${1#aedile-}.wasm" "$out/$2" 2>/dev/null ||
         cp "$target_dir/$target/release/$(printf %s "${1#aedile-}" | tr - _).wasm" "$out/$2"
@@ -108,7 +110,7 @@ write_lock() {
     cat <<EOF
 # Written by plugins/build.sh; \`make plugins\` renews it.
 
-# All that the modules are made of: wit/ and plugins/.
+# Hash of the sources in wit/, plugins/ and sdk/rust/.
 inputs = "$(inputs)"
 
 [toolchain]

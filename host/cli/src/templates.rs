@@ -153,7 +153,7 @@ mod tests {
         };
         let workspace = read("../../plugins/Cargo.toml")["workspace"].clone();
         let guest = file("vendor/aedile-plugin/Cargo.toml");
-        let sdk = read("../../plugins/sdk/Cargo.toml");
+        let sdk = read("../../sdk/rust/Cargo.toml");
         assert_eq!(guest["package"]["version"], workspace["package"]["version"]);
         let own = sdk["dependencies"].as_table().expect("dependencies");
         let copied = guest["dependencies"].as_table().expect("dependencies");

@@ -1,1 +1,1 @@
-../../../plugins/sdk/src/value.rs
+../../../sdk/rust/src/value.rs

@@ -16,7 +16,7 @@ impl Functions {
     #[must_use]
     pub fn read() -> Self {
         let mut found = BTreeMap::new();
-        for folder in ["host", "plugins", "examples", "tests"] {
+        for folder in ["host", "plugins", "sdk/rust", "examples", "tests"] {
             if !root().join(folder).is_dir() {
                 continue;
             }

@@ -27,7 +27,7 @@ fn lock() -> Table {
 /// What goes into a module: the set that `plugins/build.sh` hashes.
 fn inputs() -> Vec<String> {
     let endings = [".rs", ".toml", ".json", ".wit", ".sh"];
-    let mut inputs: Vec<_> = ["wit", "plugins"]
+    let mut inputs: Vec<_> = ["wit", "plugins", "sdk/rust"]
         .into_iter()
         .flat_map(files)
         .filter(|path| {
@@ -45,6 +45,7 @@ fn the_lock_names_the_sources_that_the_modules_were_built_from() {
         "wit/world.wit",
         "plugins/Cargo.lock",
         "plugins/kv-ttl/src/lib.rs",
+        "sdk/rust/src/lib.rs",
     ] {
         assert!(
             inputs.iter().any(|path| path == needed),
@@ -60,7 +61,7 @@ fn the_lock_names_the_sources_that_the_modules_were_built_from() {
     assert_eq!(
         sha256(lines.as_bytes()),
         locked,
-        "wit/ or plugins/ changed since the modules in {FOLDER} were built \
+        "wit/, plugins/ or sdk/rust/ changed since the modules in {FOLDER} were built \
          ({} files: *.rs, *.toml, *.json, *.wit, *.sh and plugins/Cargo.lock): run `make plugins` \
          and commit the modules with modules.lock",
         inputs.len()

@@ -48,7 +48,7 @@ fn the_host_watches_values_in_order() {
 
 #[test]
 fn no_source_file_is_longer_than_a_reader_can_hold() {
-    let sources: Vec<_> = ["host", "plugins", "examples", "tests"]
+    let sources: Vec<_> = ["host", "plugins", "sdk/rust", "examples", "tests"]
         .into_iter()
         .flat_map(files)
         .filter(|path| path.ends_with(".rs"))

@@ -92,7 +92,7 @@ fn every_copy_of_the_contract_is_the_same() {
         .map(|path| path.trim_start_matches("wit/").to_owned())
         .collect();
     assert!(names.iter().any(|name| name == "world.wit"));
-    for copy in ["host/engine/wit", "plugins/sdk/wit"] {
+    for copy in ["host/engine/wit", "sdk/rust/wit"] {
         // `read_dir` follows the link, if it is one.
         let mut there: Vec<_> = fs::read_dir(root().join(copy))
             .unwrap_or_else(|error| panic!("{copy}: {error}"))

@@ -2,9 +2,9 @@
 //! host. A plugin built against it calls the host's functions directly: the
 //! same source as in Wasm, without the boundary.
 
-#[path = "../../../../plugins/sdk/src/host.rs"]
+#[path = "../../../../sdk/rust/src/host.rs"]
 pub mod host;
-#[path = "../../../../plugins/sdk/src/plugin.rs"]
+#[path = "../../../../sdk/rust/src/plugin.rs"]
 mod plugin;
 
 pub use crate::host::{Commands, Host, Job, Logging, Metrics, State, Storage};
