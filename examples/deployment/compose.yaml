@@ -1,4 +1,4 @@
-# Two nodes with a database and an S3-compatible store, on one machine, to try it:
+# Single-machine evaluation setup: two nodes, a database and an S3-compatible store.
 #
 #   export AEDILE_ADMIN_TOKEN=$(openssl rand -hex 16)
 #   docker compose -f examples/deployment/compose.yaml up --build
@@ -31,7 +31,7 @@ services:
       storage:
         condition: service_healthy
     restart: unless-stopped
-    # A stop waits for the tick that runs.
+    # Shutdown waits for running ticks to finish.
     stop_grace_period: 90s
     read_only: true
     cap_drop: [ALL]
@@ -43,7 +43,7 @@ services:
       POSTGRES_USER: pico
       POSTGRES_PASSWORD: pico
     healthcheck:
-      # By TCP: while it is being set up it answers on its socket alone.
+      # Use TCP: during initialization, PostgreSQL accepts only Unix socket connections.
       test: ["CMD", "pg_isready", "--host=127.0.0.1", "--username=pico"]
       interval: 2s
       retries: 30
@@ -52,7 +52,7 @@ services:
 
   storage:
     image: minio/minio:RELEASE.2025-04-22T22-12-26Z
-    # A folder that is there when it starts is a bucket.
+    # MinIO treats each directory that exists at startup as a bucket.
     entrypoint: ["/bin/sh", "-c", "mkdir -p /data/records && exec minio server /data"]
     environment:
       MINIO_ROOT_USER: picomq

@@ -1,4 +1,4 @@
-# Two nodes on Kubernetes. Put your image, storage and region below, then
+# Two nodes on Kubernetes. Set your image, storage URL and region below, then run:
 #
 #   kubectl create secret generic aedile \
 #     --from-literal=AEDILE_META_URL='postgres://pico:…@db/pico' \
@@ -13,7 +13,7 @@ metadata:
   labels:
     app.kubernetes.io/name: aedile
 spec:
-  # One leads, the other takes over.
+  # One leader and one standby.
   replicas: 2
   selector:
     matchLabels:
@@ -24,9 +24,9 @@ spec:
         app.kubernetes.io/name: aedile
     spec:
       automountServiceAccountToken: false
-      # Else a service named aedile would add variables that look like settings.
+      # Otherwise a Service named aedile would inject variables that look like settings.
       enableServiceLinks: false
-      # A stop waits for the tick that runs.
+      # Shutdown waits for running ticks to finish.
       terminationGracePeriodSeconds: 90
       securityContext:
         runAsNonRoot: true
@@ -46,7 +46,7 @@ spec:
           image: registry.example/aedile:0.1.0
           # Pre-release PicoMQ also needs --take-over: see docs/compatibility.md.
           args: ["run"]
-          # The database with its password, the token, the keys of the storage.
+          # The database URL and password, the admin token and the storage credentials.
           envFrom:
             - secretRef:
                 name: aedile
@@ -60,7 +60,7 @@ spec:
           ports:
             - name: admin
               containerPort: 7460
-          # It answers once it has read the metadata.
+          # The node responds once it has loaded the metadata.
           startupProbe:
             httpGet:
               path: /livez
@@ -99,7 +99,7 @@ metadata:
     app.kubernetes.io/name: aedile
 spec:
   maxUnavailable: 1
-  # A node that is not ready may always go: the database is away, not the machine.
+  # Allow evicting unready pods: an unreachable database must not block a node drain.
   unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels:

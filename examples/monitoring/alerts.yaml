@@ -1,5 +1,5 @@
-# Alarms for Prometheus: rule_files in prometheus.yml. What to do for each is in the
-# section of docs/operations.md that it names.
+# Prometheus alerting rules; load them with rule_files in prometheus.yml.
+# Each alert's runbook annotation links to the steps for resolving it.
 groups:
   - name: aedile
     rules:
@@ -9,23 +9,23 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: No node of Aedile answers
+          summary: No Aedile node is reachable
           runbook: docs/operations.md#aedilenonode
       - alert: AedileNodeGone
-        # While none answers, the alarm above says so.
+        # AedileNoNode covers the case where all nodes are down.
         expr: up{job="aedile"} == 0 unless on () absent(aedile_build_info)
         for: 5m
         labels:
           severity: warn
         annotations:
-          summary: "{{ $labels.instance }} does not answer, other nodes do"
+          summary: "{{ $labels.instance }} is unreachable; other nodes are up"
           runbook: docs/operations.md#aedilenodegone
       - alert: AedileNobodyLeads
         expr: min(aedile_lease_leaderless_seconds) > 60 unless max(aedile_lease_frozen) == 1
         labels:
           severity: page
         annotations:
-          summary: No node has led for {{ $value | humanizeDuration }}; no maintenance is done
+          summary: No leader for {{ $value | humanizeDuration }}; maintenance has stopped
           runbook: docs/operations.md#aedilenobodyleads
       - alert: AedileTwoLead
         expr: sum(aedile_lease_held) > 1
@@ -33,7 +33,7 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: "{{ $value }} nodes lead at once: they do not use the same database"
+          summary: "{{ $value }} nodes each hold the lease; they are using different databases"
           runbook: docs/operations.md#aediletwolead
       - alert: AedileHeldDataLost
         expr: max(aedile_holds_lost) > 0
@@ -56,7 +56,7 @@ groups:
         labels:
           severity: warn
         annotations:
-          summary: No node holds the lease {{ $labels.lease }}; the plugins that name it do not run
+          summary: No node holds the lease {{ $labels.lease }}; its plugins are not running
           runbook: docs/operations.md#aedilenamedleaseunheld
       - alert: AedileNotReady
         expr: min by (instance, check) (aedile_ready) == 0
@@ -64,44 +64,44 @@ groups:
         labels:
           severity: warn
         annotations:
-          summary: "{{ $labels.instance }} is not ready: {{ $labels.check }}"
+          summary: "{{ $labels.instance }} is not ready: the {{ $labels.check }} check is failing"
           runbook: docs/operations.md#aedilenotready
       - alert: AedileLogStopped
         expr: aedile_log_state{state=~"poisoned|went-back|diverged"} == 1
         labels:
           severity: page
         annotations:
-          summary: "{{ $labels.instance }} reads the metadata log no further: {{ $labels.state }}"
+          summary: "{{ $labels.instance }} has stopped reading the metadata log: {{ $labels.state }}"
           runbook: docs/operations.md#aedilelogstopped
       - alert: AedileRenewalsMissed
         expr: increase(aedile_lease_missed_renewals_total[10m]) > 5
         labels:
           severity: warn
         annotations:
-          summary: "{{ $labels.instance }} keeps failing to renew its lease: the database is slow or away"
+          summary: "{{ $labels.instance }} keeps failing to renew its lease: the database is slow or unreachable"
           runbook: docs/operations.md#aedilerenewalsmissed
       - alert: AedileLeaseChangesHands
         expr: changes(max(aedile_lease_epoch)[30m:30s]) > 6
         labels:
           severity: warn
         annotations:
-          summary: The lease changed hands {{ $value }} times or more in half an hour
+          summary: The lease holder changed at least {{ $value }} times in 30 minutes
           runbook: docs/operations.md#aedileleasechangeshands
       - alert: AedilePluginQuarantined
         expr: max by (plugin) (aedile_plugin_quarantined) == 1
         labels:
           severity: page
         annotations:
-          summary: "{{ $labels.plugin }} failed too often in a row and rests"
+          summary: "{{ $labels.plugin }} is quarantined after too many consecutive failures"
           runbook: docs/operations.md#aedilepluginquarantined
       - alert: AedilePluginRefused
-        # For a while: of a deployment by copying files, half a file is refused first.
+        # The delay ignores a plugin file that is rejected while it is still being copied.
         expr: max(aedile_plugins_refused) > 0
         for: 10m
         labels:
           severity: warn
         annotations:
-          summary: "{{ $value }} plugin files or revisions do not run on a node"
+          summary: "A node cannot run {{ $value }} plugin files or revisions"
           runbook: docs/operations.md#aedilepluginrefused
       - alert: AedilePluginFails
         expr: >
@@ -109,10 +109,10 @@ groups:
         labels:
           severity: warn
         annotations:
-          summary: "{{ $labels.plugin }} fails again and again"
+          summary: "{{ $labels.plugin }} is failing repeatedly"
           runbook: docs/operations.md#aedilepluginfails
       - alert: AedileDeletesStuck
-        # Whoever leads, a PicoMQ node too. While nobody does, that is what to mend.
+        # Also fires when a PicoMQ node leads. AedileNobodyLeads covers a missing leader.
         expr: >
           max(aedile_destroyed_oldest_seconds) > 3600
           unless max(aedile_lease_frozen) == 1
@@ -129,7 +129,7 @@ groups:
         labels:
           severity: warn
         annotations:
-          summary: A lapsed reservation has not expired for {{ $value | humanizeDuration }}
+          summary: A reservation is {{ $value | humanizeDuration }} past its deadline and has not been expired
           runbook: docs/operations.md#aedilereservationsstuck
       - alert: AedileObjectsParked
         expr: max(aedile_parked_objects) > 0
@@ -137,7 +137,7 @@ groups:
         labels:
           severity: warn
         annotations:
-          summary: "{{ $value }} objects wait for an operator"
+          summary: "{{ $value }} objects could not be deleted and need operator action"
           runbook: docs/operations.md#aedileobjectsparked
       - alert: AedileConflicts
         expr: max(aedile_conflict_objects) > 0
@@ -145,7 +145,7 @@ groups:
         labels:
           severity: warn
         annotations:
-          summary: "{{ $value }} marks contradict the catalog"
+          summary: "{{ $value }} deletion marks conflict with the catalog"
           runbook: docs/operations.md#aedileconflicts
       - alert: AedileClockOff
         expr: abs(aedile_database_clock_offset_seconds) > 5
@@ -153,7 +153,7 @@ groups:
         labels:
           severity: warn
         annotations:
-          summary: "{{ $labels.instance }} is {{ $value | humanizeDuration }} off the database's clock"
+          summary: "The clock of {{ $labels.instance }} differs from the database clock by {{ $value | humanizeDuration }}"
           runbook: docs/operations.md#aedileclockoff
       - alert: AedileClockJumped
         expr: aedile_database_clock_jumped == 1
@@ -167,12 +167,12 @@ groups:
         labels:
           severity: warn
         annotations:
-          summary: The orphan sweep found too many orphans and deletes none
+          summary: Orphan deletion is suspended because the sweep found too many orphans
           runbook: docs/operations.md#aedileorphanbreaker
       - alert: AedileTokenGuessed
         expr: increase(aedile_admin_refused_total{reason="token"}[10m]) > 20
         labels:
           severity: warn
         annotations:
-          summary: "Somebody asks {{ $labels.instance }} with a wrong token"
+          summary: "{{ $labels.instance }} is receiving requests with an invalid token"
           runbook: docs/operations.md#aediletokenguessed

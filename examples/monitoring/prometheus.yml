@@ -1,9 +1,9 @@
-# A scrape of three nodes and the alarms beside this file.
+# Scrapes three nodes and loads the alerting rules from this directory.
 rule_files:
   - alerts.yaml
 scrape_configs:
   - job_name: aedile
-    # Where the nodes listen for other machines, they want the token.
+    # Nodes that listen on a non-loopback address require the admin token.
     authorization:
       credentials_file: /etc/prometheus/aedile-token
     static_configs:

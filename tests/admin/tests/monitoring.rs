@@ -1,4 +1,4 @@
-//! What is shipped for Prometheus and Grafana, and what they find.
+//! Checks the Prometheus and Grafana examples against the metrics that a node exports.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,7 @@ fn text(path: &str) -> String {
     std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
-/// Look up every metric that a query names.
+/// Asserts that every metric in `query` exists and that its brackets are balanced.
 fn check(query: &str) {
     let word = |letter: char| letter.is_ascii_alphanumeric() || letter == '_';
     let names: Vec<&str> = query
@@ -36,7 +36,7 @@ fn check(query: &str) {
 }
 
 #[test]
-fn the_alarms_parse_and_every_metric_exists() {
+fn alert_rules_parse_and_use_existing_metrics() {
     let rules: Value = serde_yaml_ng::from_str(&text("examples/monitoring/alerts.yaml")).unwrap();
     let rules = rules["groups"][0]["rules"].as_array().unwrap();
     let operations = text("docs/operations.md");
@@ -71,7 +71,7 @@ fn the_grafana_dashboard_parses_and_every_metric_exists() {
 }
 
 #[test]
-fn a_metric_that_is_not_there_is_noticed() {
+fn unknown_metrics_are_detected() {
     assert_eq!(metric_of("aedile_lease_held"), Some("aedile_lease_held"));
     assert_eq!(metric_of("aedile_lease_held_bucket"), None);
     assert_eq!(metric_of("aedile_log_row_commands"), None);
@@ -87,7 +87,7 @@ fn ticked(status: &Value, name: &str) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_rendered_is_in_the_table_and_the_other_way_round() {
+async fn exported_metrics_match_the_metric_table() {
     let site = Site::new(Kind::Sqlite, 5, 5).await;
     let config = site.dir().join("aedile.toml");
     let plugins = "[plugins.orphans]\nenabled = true\nlease = \"sweeps\"\n\
@@ -102,7 +102,7 @@ async fn what_is_rendered_is_in_the_table_and_the_other_way_round() {
                 && ticked(status, "scrub")
         })
         .await;
-    // Something to refuse.
+    // Populates `aedile_admin_refused_total`.
     client
         .with("wrong-wrong-wrong")
         .ask("GET", "/api/v1/status", &[], None)
@@ -116,7 +116,7 @@ async fn what_is_rendered_is_in_the_table_and_the_other_way_round() {
             let (what, name) = (words.next().unwrap(), words.next().unwrap());
             assert!(
                 described.insert((what, name)),
-                "{what} {name} stands there twice"
+                "duplicate {what} line for {name}"
             );
             continue;
         }
@@ -132,13 +132,13 @@ async fn what_is_rendered_is_in_the_table_and_the_other_way_round() {
         }
         rendered.insert(name);
     }
-    // What only an accident brings about.
+    // Exported only after a plugin sets a custom metric.
     let rare = "aedile_plugin_figure";
     for metric in TABLE {
         let there = rendered.contains(metric.name) || metric.name == rare;
         assert!(
             there,
-            "{} is in the table and nowhere else:\n{page}",
+            "{} is in the table but not exported:\n{page}",
             metric.name
         );
     }
