@@ -51,59 +51,37 @@
 //! ```
 
 mod backend;
-pub mod compat;
 pub mod control;
-mod counted;
-mod election;
-mod entropy;
-mod error;
-pub mod explain;
-mod figures;
 pub mod guard;
-mod heartbeat;
-pub mod hold;
 mod host;
-mod leader;
-mod named;
-mod notes;
-mod observer;
-mod options;
-pub mod parked;
-mod pass;
-mod picomq;
+mod model;
+mod node;
 pub mod plan;
-pub mod runs;
-mod runtime;
-mod schedule;
-mod services;
-mod shared;
+mod scheduler;
 pub mod source;
-pub mod status;
-mod stopfile;
-mod store_access;
-mod supervisor;
-mod term;
-mod terms;
 #[cfg(test)]
 mod tests;
-mod timetable;
 pub mod trial;
 
-pub use counted::Counted;
-pub use error::RuntimeError;
+pub use backend::picomq::PicomqApi;
+pub use backend::services::{LOG_TRIM_WARNING, Services};
+pub use control::lease_history::{TermStatus, terms};
+#[doc(inline)]
+pub use control::{compat, explain, hold, parked};
 pub use guard::{OrphanOptions, StoreVerdict, verify_store};
-pub use observer::Observer;
-pub use options::{Builtin, Retries, RuntimeOptions};
-pub use picomq::PicomqApi;
-pub use plan::{Candidate, Plan, PlanParts, TrialError, plan, plan_with, try_out};
-#[cfg(feature = "bench")]
-pub use runtime::bench;
-pub use runtime::{Outcome, Parts, PassTotals, Runtime, RuntimeHandle};
-pub use services::{LOG_TRIM_WARNING, Services};
-pub use source::{PluginSettings, Problem, ScheduleSettings};
-pub use status::{
+pub use model::counted::Counted;
+pub use model::error::RuntimeError;
+pub use model::options::{Builtin, Retries, RuntimeOptions};
+pub use model::report::{Outcome, PassTotals};
+pub use model::status::{
     Backlog, EffectiveLimits, LastTick, LeaseStatus, NamedLease, OrphanStatus, PluginState,
     PluginStatus, Role, RolledBack, Status, StopFile, UndeleteWindow, Wanted, WantedState,
 };
-pub use terms::{TermStatus, terms};
-pub use timetable::{check_cron, cron_warning, describe_cron, next_cron_runs};
+pub use model::timetable::{check_cron, cron_warning, describe_cron, next_cron_runs};
+pub use model::{runs, status};
+pub use node::observer::Observer;
+#[cfg(feature = "bench")]
+pub use node::runtime::bench;
+pub use node::runtime::{Parts, Runtime, RuntimeHandle};
+pub use plan::{Candidate, Plan, PlanParts, TrialError, plan, plan_with, try_out};
+pub use source::{PluginSettings, Problem, ScheduleSettings};

@@ -10,9 +10,12 @@ use aedile_state::{Changes, Command, ObjectId, Rejection, State, Value};
 use aedile_storage::{DeleteOutcome, Store, Stored, object_key};
 use async_trait::async_trait;
 
-use super::{Backend, Catalog, Doomed, Trouble, chain};
-use crate::guard::{ClockJump, DatabaseTime, Orphan, is_note, operation_name};
-use crate::plan::{PlannedClean, PlannedCommand, PlannedDelete, PlannedExpiry};
+use super::{Backend, Catalog, Doomed, Trouble};
+use crate::backend::{ClockJump, DatabaseTime};
+use crate::model::error::chain;
+use crate::model::orphan::{Orphan, is_note};
+use crate::model::plan::{PlannedClean, PlannedCommand, PlannedDelete, PlannedExpiry};
+use crate::model::report::operation_name;
 
 /// Looks that are taken at the store at once.
 const LOOKS: usize = 16;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use aedile_clock::{SharedClock, watch};
+use aedile_clock::SharedClock;
 use aedile_lease::{Authority, LeaseName, Term};
 use aedile_log::{Answer, Fence, Log, LogError, View};
 use aedile_state::{Command, ObjectId};
@@ -12,9 +12,18 @@ use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
 use super::{Backend, Catalog, Doomed, Tailed, Trouble};
-use crate::figures;
-use crate::guard::{ClockGuard, DatabaseTime, Orphan};
-use crate::source::PluginSet;
+use crate::backend::{ClockGuard, DatabaseTime, metrics};
+use crate::model::error::chain;
+use crate::model::orphan::Orphan;
+
+/// What the live backend needs to know about the plugins that are currently loaded.
+pub(crate) trait PluginLookup: std::fmt::Debug + Send + Sync {
+    /// The version for metric labels; empty for the runtime's own writes.
+    fn version(&self, plugin: &str) -> String;
+
+    /// Whether all of the plugin's commands are fenced.
+    fn is_fenced(&self, plugin: &str) -> bool;
+}
 
 /// The real log and store, for as long as one term's authority holds.
 #[derive(Debug)]
@@ -31,8 +40,7 @@ pub(crate) struct Live {
     pub(crate) catch_up: Duration,
     /// The term, as the log knows it.
     pub(crate) fence: Fence,
-    /// Whose settings say which plugins are fenced.
-    pub(crate) set: watch::Receiver<Arc<PluginSet>>,
+    pub(crate) plugins: Box<dyn PluginLookup>,
 }
 
 impl Live {
@@ -47,21 +55,8 @@ impl Live {
             .into_iter()
             .map(|(id, outcome)| (ObjectId(id), outcome))
             .collect();
-        figures::deletions(plugin, &self.version(plugin), &outcomes);
+        metrics::deletions(plugin, &self.plugins.version(plugin), &outcomes);
         outcomes
-    }
-
-    /// The version that runs; empty of the runtime's own.
-    fn version(&self, plugin: &str) -> String {
-        let set = self.set.borrow();
-        let loaded = set.plugins.get(plugin);
-        loaded.map_or_else(String::new, |loaded| loaded.manifest().version.to_string())
-    }
-
-    fn is_fenced(&self, plugin: &str) -> bool {
-        let set = self.set.borrow();
-        let loaded = set.plugins.get(plugin);
-        loaded.is_some_and(|loaded| loaded.settings.fenced)
     }
 
     async fn propose_fenced(&self, commands: Vec<Command>) -> Result<Vec<Answer>, LogError> {
@@ -123,16 +118,16 @@ impl Backend for Live {
 
     async fn propose(&self, plugin: &str, commands: Vec<Command>) -> Result<Vec<Answer>, Trouble> {
         self.bound()?;
-        let names = figures::names(&commands);
+        let names = metrics::names(&commands);
         // Not bounded here: what was handed to the log may land, and its answer
         // is waited for. The log bounds its own statements.
-        let answers = if self.is_fenced(plugin) || commands.iter().all(writes_key) {
+        let answers = if self.plugins.is_fenced(plugin) || commands.iter().all(writes_key) {
             self.propose_fenced(commands).await
         } else {
             self.log.propose(commands).await
         };
         let answers = answers.map_err(|error| Trouble::Unavailable(chain(&error)))?;
-        figures::answers(plugin, &self.version(plugin), &names, &answers);
+        metrics::answers(plugin, &self.plugins.version(plugin), &names, &answers);
         Ok(answers)
     }
 
@@ -166,18 +161,6 @@ fn writes_key(command: &Command) -> bool {
         command,
         Command::PutKv { .. } | Command::PutKvIfAbsent { .. } | Command::DeleteKv { .. }
     )
-}
-
-/// An error with its causes, on one line.
-pub(crate) fn chain(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut source = error.source();
-    while let Some(cause) = source {
-        text.push_str(": ");
-        text.push_str(&cause.to_string());
-        source = cause.source();
-    }
-    text
 }
 
 /// A term as the log knows it.

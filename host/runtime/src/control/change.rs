@@ -7,7 +7,7 @@ use super::{
     Action, Damage, Damaged, LimitChanges, ModuleRef, Record, Revision, Schedule, before, latest,
     revision,
 };
-use crate::source::PluginSettings;
+use crate::model::settings::PluginSettings;
 
 /// Longest name of who acts, in characters.
 const WHO: usize = 128;

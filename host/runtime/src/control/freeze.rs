@@ -10,9 +10,10 @@ use aedile_lease::{Freezer, Frozen, LeaseError};
 use aedile_log::RunRecord;
 use aedile_state::State;
 
-use crate::compat::{LeasePolicy, picomq_lease};
-use crate::terms::{Change, record};
-use crate::{LeaseStatus, hold};
+use crate::control::compat::{LeasePolicy, picomq_lease};
+use crate::control::hold;
+use crate::control::lease_history::{Change, record};
+use crate::model::status::LeaseStatus;
 
 /// The freezer for a cluster in this state: on the row that its dialect elects on, and
 /// keeping `meta_lease` from PicoMQ after an unfreeze while something is held.

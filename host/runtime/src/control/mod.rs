@@ -23,12 +23,18 @@
 //! revision), `run_now`, and `step_down` and `freeze`, which are about the leases.
 
 mod change;
+pub mod compat;
+pub mod explain;
 mod freeze;
+pub mod hold;
+pub(crate) mod lease_history;
+pub mod parked;
 mod read;
 mod record;
 mod run_now;
 mod settings;
 mod step_down;
+pub(crate) mod stop_file;
 mod write;
 
 #[cfg(test)]
@@ -47,12 +53,10 @@ pub(crate) use step_down::step_downs;
 pub use step_down::{COOL_DOWN, LONGEST_COOL_DOWN, StepDown, ask_to_step_down};
 pub use write::{ControlError, Written, write};
 
+pub use crate::model::settings::HARMLESS;
+
 /// Where all of it is.
 pub const PREFIX: &str = "aedile/plugin/";
-
-/// What a plugin is granted unless an operator takes it back: neither changes
-/// anything.
-pub const HARMLESS: [&str; 2] = ["state", "metrics"];
 
 /// The form of a value.
 const VERSION: u64 = 1;

@@ -5,8 +5,8 @@ use std::time::Duration;
 use aedile_engine::{Grant, Limits};
 
 use super::{LimitChanges, Record, SHARED_LEASE, Schedule, is_name};
-use crate::schedule::check_interval;
-use crate::source::{PluginSettings, ScheduleSettings};
+use crate::model::schedule::check_interval;
+use crate::model::settings::{PluginSettings, ScheduleSettings};
 
 /// A setting in a record that this version cannot carry out.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

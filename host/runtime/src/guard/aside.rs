@@ -3,7 +3,7 @@
 //! A page of the destroyed queue leaves these out, so that one object that can
 //! never be deleted does not delay the others. A successor tries each once more.
 //! What has failed to the end of its curve is due to be parked for good (see
-//! [`crate::parked`]), unless nothing at all was deleted meanwhile: then it is the
+//! [`crate::control::parked`]), unless nothing at all was deleted meanwhile: then it is the
 //! store that fails, and not these objects.
 
 use std::collections::HashMap;
@@ -14,9 +14,9 @@ use aedile_clock::BootInstant;
 use aedile_state::ObjectId;
 
 use super::links::Doubt;
-use crate::entropy::Entropy;
-use crate::options::Retries;
-use crate::parked::{CHUNK, ParkedObject};
+use crate::control::parked::{CHUNK, ParkedObject};
+use crate::model::entropy::Entropy;
+use crate::model::options::Retries;
 
 /// Wait of an object that is held back: what it waits for is another object.
 const HELD: Duration = Duration::from_secs(300);

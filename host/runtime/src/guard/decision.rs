@@ -4,7 +4,7 @@ use aedile_log::Log;
 use aedile_state::Command;
 
 use super::{Item, item};
-use crate::RuntimeError;
+use crate::model::error::RuntimeError;
 
 /// Append `command`, and fail unless it is known to have taken effect.
 pub(super) async fn record_decision(log: &Log, command: Command) -> Result<(), RuntimeError> {

@@ -15,10 +15,10 @@ use super::{
     Aside, CleanVerdict, LinkIndex, OrphanOptions, Orphans, StoreTrust, WITHOUT_GUARD, Window,
     judge_clean,
 };
+use crate::backend::services::TrimRoute;
 use crate::backend::{Backend, Trouble};
-use crate::entropy::Entropy;
-use crate::parked::ParkedIndex;
-use crate::services::TrimRoute;
+use crate::control::parked::ParkedIndex;
+use crate::model::entropy::Entropy;
 
 /// Most objects in a chunk: of a delete, and of a clean command.
 pub(crate) const CHUNK: usize = 1000;

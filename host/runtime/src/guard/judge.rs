@@ -181,12 +181,3 @@ pub(crate) fn judge_clean(state: &State, deleted: bool, id: ObjectId) -> CleanVe
     }
     CleanVerdict::Clean(operation)
 }
-
-/// The name of an operation as the plugins' interface has it.
-pub(crate) fn operation_name(operation: Operation) -> &'static str {
-    match operation {
-        Operation::Delete => "delete",
-        Operation::KeepData => "keep-data",
-        Operation::DeepDelete => "deep-delete",
-    }
-}

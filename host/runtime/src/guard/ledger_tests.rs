@@ -23,7 +23,7 @@ use super::guards::{Deletion, lock};
 use super::testing::{World, composite_bytes};
 use super::{Aside, DatabaseTime, Guards, Orphan, StoreTrust, Tries};
 use crate::backend::{Backend, Catalog, Doomed, Trouble};
-use crate::entropy::Entropy;
+use crate::model::entropy::Entropy;
 
 /// A log in memory over a real directory, with a store that stops at a crash.
 #[derive(Debug)]
@@ -297,7 +297,7 @@ impl Run {
         let Some(id) = pick(&there, pick_one) else {
             return;
         };
-        let key = format!("{}object/{id}/1", crate::hold::PREFIX);
+        let key = format!("{}object/{id}/1", crate::control::hold::PREFIX);
         let value = Vec::new();
         self.write(|world| drop(world.apply(Command::PutKv { key, value })));
         self.held.insert(id);
@@ -308,8 +308,8 @@ impl Run {
     }
 
     fn release(&mut self) {
-        for hold in crate::hold::holds(&self.bench.state()) {
-            self.write(|world| drop(world.apply(crate::hold::release(&hold))));
+        for hold in crate::control::hold::holds(&self.bench.state()) {
+            self.write(|world| drop(world.apply(crate::control::hold::release(&hold))));
         }
         self.held.clear();
     }
@@ -587,7 +587,7 @@ async fn a_composite_with_a_held_part_stays_whole_and_is_no_failure() {
     let mut run = Run::new();
     let (composite, parts) = deep(&mut run);
     let (other, _) = deep(&mut run);
-    let key = format!("{}object/{}/1", crate::hold::PREFIX, parts[1]);
+    let key = format!("{}object/{}/1", crate::control::hold::PREFIX, parts[1]);
     run.write(|world| {
         let value = Vec::new();
         drop(world.apply(Command::PutKv { key, value }));

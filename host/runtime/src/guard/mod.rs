@@ -25,29 +25,32 @@ mod orphan_notes;
 mod orphan_sweep;
 #[cfg(test)]
 mod orphan_tests;
+mod parking;
 mod stay;
 mod store;
 #[cfg(test)]
 pub(crate) mod testing;
 mod window;
 
-pub use clock::{ClockJump, accept_clock, check_clock};
-pub(crate) use judge::{CleanVerdict, judge_clean, operation_name};
+pub use clock::{accept_clock, check_clock};
+pub(crate) use judge::{CleanVerdict, judge_clean};
 pub use judge::{Conflict, PartVerdict, Verdict, WITHOUT_GUARD, judge, judge_part};
 pub use links::{LinkIndex, Look};
-pub use orphan::{Known, OrphanOptions, known};
+pub use orphan::{Known, known};
 pub use store::{
     ConfirmStore, StoreConfirmation, StoreVerdict, confirm_store, verify_store,
     verify_store_with_reader,
 };
 
 pub(crate) use aside::{Aside, Tries, Why};
-pub(crate) use clock::{ClockGuard, DatabaseTime};
 pub(crate) use guards::{Deletion, Guards, Item, NOT_SENT, Refusal, item};
 pub(crate) use keys::KeyRule;
 #[cfg(test)]
 pub(crate) use orphan_notes::age as notes_age;
-pub(crate) use orphan_notes::is_note;
-pub(crate) use orphan_sweep::{Orphan, Orphans, Portion};
+pub(crate) use orphan_sweep::{Orphans, Portion};
+pub(crate) use parking::keep;
 pub(crate) use store::StoreTrust;
 pub(crate) use window::{Window, ripe};
+
+pub use crate::backend::ClockJump;
+pub use crate::model::orphan::OrphanOptions;

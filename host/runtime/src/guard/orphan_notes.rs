@@ -12,8 +12,8 @@ use std::time::Duration;
 use aedile_state::{Command, ObjectId, State};
 use serde::{Deserialize, Serialize};
 
-/// Below it all of the notes are; in the control range, where no plugin writes.
-pub(crate) const PREFIX: &str = "aedile/orphans/";
+use crate::model::orphan::{Age, PREFIX};
+
 const CLOCK: &str = "aedile/orphans/clock";
 const SEEN: &str = "aedile/orphans/seen/";
 /// Most ids in one note.
@@ -40,15 +40,6 @@ struct Seen {
     /// Where the clock of ages stood.
     since: i64,
     ids: BTreeSet<u64>,
-}
-
-/// How old an orphan is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Age {
-    /// The database's time when a complete sweep first saw it, in milliseconds.
-    pub(crate) first_seen: i64,
-    /// What counts of the time since then.
-    pub(crate) counted: Duration,
 }
 
 /// What a sweep makes of the notes.
@@ -195,14 +186,6 @@ fn put(key: String, value: &impl Serialize) -> Command {
 
 fn millis(count: i64) -> Duration {
     Duration::from_millis(u64::try_from(count).unwrap_or(0))
-}
-
-/// Whether a command writes notes: a plan lists orphans, not notes.
-pub(crate) fn is_note(command: &Command) -> bool {
-    match command {
-        Command::PutKv { key, .. } | Command::DeleteKv { key } => key.starts_with(PREFIX),
-        _ => false,
-    }
 }
 
 /// The notes as they are, for tests.

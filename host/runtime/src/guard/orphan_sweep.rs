@@ -16,9 +16,10 @@ use aedile_state::{Command, ObjectId};
 use aedile_storage::{Composite, DeleteOutcome, Stored};
 
 use super::guards::{CHUNK, lock};
-use super::orphan_notes::{self, Age};
+use super::orphan_notes;
 use super::{Deletion, Guards, OrphanOptions, Refusal, known};
 use crate::backend::{Backend, Trouble};
+use crate::model::orphan::{Age, Orphan};
 
 /// How much a sweep takes on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,15 +51,6 @@ const LEFT: Duration = Duration::from_secs(6 * 3600);
 const LOOKS: usize = 32;
 /// Notes that are proposed at once.
 const NOTES: usize = 64;
-
-/// An orphan in the store.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Orphan {
-    pub(crate) id: ObjectId,
-    /// Size of its bytes.
-    pub(crate) size: u64,
-    pub(crate) age: Age,
-}
 
 /// What a complete sweep found.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -15,7 +15,7 @@ use super::orphan_sweep::Bounds;
 use super::testing::{EPOCH, NODE, NOW, World};
 use super::{Aside, Deletion, Guards, OrphanOptions, Portion, Refusal, StoreTrust, Tries};
 use crate::backend::{Backend as _, Dry, Trouble};
-use crate::entropy::Entropy;
+use crate::model::entropy::Entropy;
 use crate::tests::cluster::composite;
 
 const DAY: Duration = Duration::from_secs(86_400);

@@ -20,7 +20,7 @@ use super::guards::{LOOKS, lock};
 use super::links::Look;
 use super::{Guards, Item, LinkIndex, item};
 use crate::backend::{Backend, Trouble};
-use crate::hold::{Hold, Holds, holds, release};
+use crate::control::hold::{Hold, Holds, holds, release};
 
 /// How often holds that have an end are looked at.
 const RELEASE: Duration = Duration::from_secs(10);

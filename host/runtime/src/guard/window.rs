@@ -128,11 +128,6 @@ impl Default for Window {
 }
 
 impl Window {
-    /// Shortest window besides none.
-    pub(crate) const SHORTEST: Duration = Duration::from_secs(1);
-    /// Longest window.
-    pub(crate) const LONGEST: Duration = Duration::from_secs(365 * 24 * 3600);
-
     pub(crate) fn new(length: Duration) -> Self {
         let ripe = if length.is_zero() { u64::MAX } else { 0 };
         Self {
@@ -290,6 +285,6 @@ mod tests {
     fn without_a_window_every_mark_may_go_and_nothing_is_read() {
         assert_eq!(ripe(&State::new(), 0, Duration::ZERO), u64::MAX);
         assert_eq!(Window::default().ripe(), u64::MAX);
-        assert_eq!(Window::new(Window::SHORTEST).ripe(), 0);
+        assert_eq!(Window::new(Duration::from_secs(1)).ripe(), 0);
     }
 }

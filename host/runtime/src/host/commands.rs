@@ -7,7 +7,7 @@ use aedile_state::{Command, ObjectId, Registry, State};
 
 use super::PluginHost;
 use crate::backend::Backend;
-use crate::compat::require_confirmed;
+use crate::control::compat::require_confirmed;
 use crate::guard::{Item, item};
 
 impl<B: Backend> PluginHost<B> {

@@ -10,7 +10,7 @@ use aedile_state::{
     StreamState, is_composite,
 };
 
-use crate::hold::{self, Target};
+use crate::control::hold::{self, Target};
 
 /// Most objects of one compaction.
 const OBJECTS: usize = 1000;

@@ -8,7 +8,7 @@ use aedile_state::ObjectId;
 
 use super::PluginHost;
 use crate::backend::Backend;
-use crate::compat::require_confirmed;
+use crate::control::compat::require_confirmed;
 use crate::guard::Portion;
 
 impl<B: Backend> PluginHost<B> {

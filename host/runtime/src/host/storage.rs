@@ -8,8 +8,8 @@ use aedile_state::ObjectId;
 use aedile_storage::StorageError;
 
 use super::PluginHost;
-use crate::backend::Backend;
-use crate::{figures, guard};
+use crate::backend::{Backend, metrics};
+use crate::guard;
 
 impl<B: Backend> PluginHost<B> {
     pub(super) async fn delete_bytes(&self, ids: Vec<u64>) -> Call<Vec<DeleteOutcome>> {
@@ -51,7 +51,7 @@ impl<B: Backend> PluginHost<B> {
                 });
             }
         };
-        self.notes.deletion(id, figures::word(&outcome));
+        self.notes.deletion(id, metrics::word(&outcome));
         if matches!(outcome, Outcome::Deleted | Outcome::Absent) {
             self.effects.fetch_add(1, Ordering::Relaxed);
         }

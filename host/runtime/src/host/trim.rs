@@ -14,11 +14,11 @@ use aedile_log::View;
 use aedile_state::{Command, Registry, Stream, StreamId};
 
 use super::{PluginHost, destructive};
+use crate::backend::picomq::{PicomqApi, Refusal, Route};
+use crate::backend::services::{LOG_TRIM_WARNING, TrimRoute};
 use crate::backend::{Backend, Trouble};
-use crate::compat::require_confirmed;
+use crate::control::compat::require_confirmed;
 use crate::guard::{Guards, Item};
-use crate::picomq::{PicomqApi, Refusal, Route};
-use crate::services::{LOG_TRIM_WARNING, TrimRoute};
 
 const COMMAND: &str = "TrimStream";
 const TIMED_OUT: &str = "timed out waiting for PicoMQ";

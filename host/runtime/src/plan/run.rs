@@ -9,16 +9,15 @@ use aedile_storage::{Store, object_key};
 use tokio_util::sync::CancellationToken;
 
 use super::{Plan, PlanTotals, PlannedOrphan, PlannedOrphans, PlannedTicks};
-use crate::backend::{Backend as _, Dry};
-use crate::entropy::Entropy;
-use crate::error::RuntimeError;
-use crate::guard::{Aside, ClockGuard, DatabaseTime, Guards, StoreTrust, Tries, Window};
-use crate::options::RuntimeOptions;
-use crate::pass::{Went, drain, left_over};
-use crate::services::Services;
+use crate::backend::services::Services;
+use crate::backend::{Backend as _, ClockGuard, DatabaseTime, Dry};
+use crate::control::stop_file;
+use crate::guard::{Aside, Guards, StoreTrust, Tries, Window};
+use crate::model::entropy::Entropy;
+use crate::model::error::RuntimeError;
+use crate::model::options::RuntimeOptions;
+use crate::scheduler::{Identity, Went, drain, left_over};
 use crate::source::{LOADING, Origin, Sources};
-use crate::stopfile;
-use crate::term::Identity;
 
 /// The adapters of a dry run: none of them writes.
 #[derive(Debug)]
@@ -116,7 +115,7 @@ async fn dry_run(
     };
     let (_, mut set) = Sources::open(options, engine, clock, origin).await?;
     // What a pass here would leave out.
-    let stops = stopfile::look(options.stop_file.as_deref());
+    let stops = stop_file::look(options.stop_file.as_deref());
     set.plugins.retain(|name, _| !stops.stops(name));
     let went = drain(&run.guards, &set, &run.identity, control, async |_, _| {})
         .await

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use super::Plan;
 use super::run::{DryRun, PlanParts, close, control};
-use crate::error::RuntimeError;
-use crate::options::RuntimeOptions;
-use crate::pass::Went;
-use crate::source::{Granting, PluginSettings, load};
-use crate::term::tick;
+use crate::model::error::RuntimeError;
+use crate::model::options::RuntimeOptions;
+use crate::model::settings::PluginSettings;
+use crate::scheduler::{Went, tick};
+use crate::source::{Granting, load};
 
 /// A module and the settings that it is to run with.
 #[derive(Clone, Debug)]
@@ -70,7 +70,7 @@ pub async fn try_out(
         .await
         .map_err(|unfit| TrialError::Refused(unfit.text))?;
         let view = reader.view().await.map_err(RuntimeError::Log)?;
-        let services = crate::Services::default();
+        let services = crate::backend::services::Services::default();
         let run = DryRun::begin(view, options, &services, clock, &reader, store).await?;
         let ticked = tick(&run.guards, &loaded, &run.identity, control()).await;
         if ticked.end.failure.is_some() {

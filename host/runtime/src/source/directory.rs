@@ -18,7 +18,7 @@ use aedile_supply::Trust;
 
 use super::load::{Granting, Loaded, load};
 use super::{PluginSettings, Problem, parse_settings};
-use crate::backend::chain;
+use crate::model::error::chain;
 
 /// Largest module that is read, in bytes.
 const MODULE: u64 = 32 << 20;

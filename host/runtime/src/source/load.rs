@@ -6,10 +6,10 @@ use std::time::Duration;
 use aedile_engine::{Engine, Grant, Grants, Manifest, Plugin};
 
 use super::PluginSettings;
-use crate::backend::chain;
 use crate::control::stays_shared;
-use crate::schedule::Rhythm;
-use crate::timetable::{Cron, Timetable};
+use crate::model::error::chain;
+use crate::model::schedule::Rhythm;
+use crate::model::timetable::{Cron, Timetable};
 
 /// Shortest interval: a plugin never spins.
 const SHORTEST: Duration = Duration::from_millis(100);
@@ -154,7 +154,7 @@ pub(crate) async fn ready(
             Err(end) => {
                 return Err(format!(
                     "checking its configuration failed: {}",
-                    crate::term::describe(&end).text
+                    crate::model::tick::describe(&end).text
                 ));
             }
         }

@@ -6,9 +6,9 @@ use aedile_engine::{Limits, value};
 use toml::{Table, Value};
 
 use super::{PluginSettings, ScheduleSettings};
-use crate::control::{HARMLESS, LimitChanges, check_lease, check_prefix};
-use crate::schedule::check_interval;
-use crate::timetable::{check_cron, cron_warning};
+use crate::control::{LimitChanges, check_lease, check_prefix};
+use crate::model::schedule::check_interval;
+use crate::model::timetable::{check_cron, cron_warning};
 
 /// A mistake in a settings file.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -46,21 +46,6 @@ const TOP: [&str; 8] = [
     "limits",
 ];
 const SCHEDULE: [&str; 4] = ["interval", "jitter", "cron", "on-demand"];
-
-impl Default for PluginSettings {
-    fn default() -> Self {
-        Self {
-            enabled: true,
-            fenced: false,
-            lease: None,
-            grants: HARMLESS.iter().map(|&grant| grant.to_owned()).collect(),
-            kv_prefixes: Vec::new(),
-            schedule: ScheduleSettings::default(),
-            config: serde_json::Value::Object(serde_json::Map::new()),
-            limits: Limits::default(),
-        }
-    }
-}
 
 /// Read a settings file.
 ///
@@ -326,7 +311,7 @@ mod tests {
     #[test]
     fn nothing_set_grants_only_what_is_harmless() {
         let settings = parse_settings("").expect("valid");
-        assert_eq!(settings.grants, HARMLESS);
+        assert_eq!(settings.grants, crate::control::HARMLESS);
         assert!(settings.enabled && !settings.fenced && settings.kv_prefixes.is_empty());
         assert_eq!(settings.config, serde_json::json!({}));
     }

@@ -18,8 +18,9 @@ use super::Problem;
 use super::deployed::{Deployed, Deployments, Kit};
 use super::directory::Directory;
 use super::load::{Granting, Loaded, load};
-use crate::error::RuntimeError;
-use crate::options::RuntimeOptions;
+use crate::backend::PluginLookup;
+use crate::model::error::RuntimeError;
+use crate::model::options::RuntimeOptions;
 
 /// Least time between two looks at what the log wants: rows come in many views.
 const LOOK: Duration = Duration::from_millis(20);
@@ -47,6 +48,20 @@ pub(crate) struct PluginSet {
     pub(crate) deployed: BTreeMap<String, Deployed>,
     /// The plugins that the binary has, and the grants that they run with.
     pub(crate) builtins: Arc<BTreeMap<String, Vec<String>>>,
+}
+
+impl PluginLookup for watch::Receiver<Arc<PluginSet>> {
+    fn version(&self, plugin: &str) -> String {
+        let set = self.borrow();
+        let loaded = set.plugins.get(plugin);
+        loaded.map_or_else(String::new, |loaded| loaded.manifest().version.to_string())
+    }
+
+    fn is_fenced(&self, plugin: &str) -> bool {
+        let set = self.borrow();
+        let loaded = set.plugins.get(plugin);
+        loaded.is_some_and(|loaded| loaded.settings.fenced)
+    }
 }
 
 /// Where the plugins come from.

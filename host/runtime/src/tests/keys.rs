@@ -6,8 +6,9 @@ use std::time::Duration;
 use aedile_state::{Command, ObjectId, State};
 use proptest::prelude::*;
 
+use crate::control;
+use crate::control::hold;
 use crate::guard::{notes_age, ripe};
-use crate::{control, hold};
 
 fn number() -> impl Strategy<Value = i64> {
     prop_oneof![

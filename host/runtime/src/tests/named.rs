@@ -5,9 +5,10 @@ use aedile_log::Reader;
 use aedile_state::Command;
 
 use super::cluster::{Cluster, KV_TTL};
-use crate::control;
 use crate::guard::testing::World;
-use crate::{NamedLease, Role, Runtime, RuntimeHandle, RuntimeOptions, Status, TermStatus};
+use crate::{
+    NamedLease, Role, Runtime, RuntimeHandle, RuntimeOptions, Status, TermStatus, control,
+};
 
 const SETTINGS: &str = r#"
 lease = "sweeps"

@@ -10,12 +10,12 @@ use aedile_storage::DeleteOutcome;
 
 use super::cluster::Cluster;
 use crate::backend::{Backend as _, Dry, Trouble};
-use crate::entropy::Entropy;
 use crate::guard::testing::{NOW, World};
 use crate::guard::{
     Aside, ConfirmStore, Deletion, Guards, Refusal, StoreTrust, Tries, confirm_store,
     verify_store_with_reader,
 };
+use crate::model::entropy::Entropy;
 use crate::{OrphanOptions, Outcome, RuntimeError, RuntimeOptions, StoreVerdict, verify_store};
 
 /// A cluster whose store holds its live and marked objects.
@@ -325,7 +325,7 @@ async fn scrub_in_a_plan_reports_only_objects_that_are_still_live() {
     site.change(|world| world.compact(&destroyed, &[])).await;
     site.cluster.remove(&site.live);
     let scrub = super::cluster::builtin(super::cluster::SCRUB, serde_json::json!({})).await;
-    let identity = crate::term::Identity {
+    let identity = crate::scheduler::Identity {
         node: "plan".to_owned(),
         epoch: 0,
     };
@@ -334,7 +334,7 @@ async fn scrub_in_a_plan_reports_only_objects_that_are_still_live() {
             authority: Arc::new(|| true),
             stop: Default::default(),
         };
-        crate::term::tick(&guards, &scrub, &identity, control).await
+        crate::scheduler::tick(&guards, &scrub, &identity, control).await
     };
     assert!(tick().await.more);
     assert_eq!(

@@ -184,7 +184,7 @@ async fn a_pass_does_what_its_plan_says_and_the_second_appends_nothing() {
         (&vec![], &vec![], &None)
     );
     assert_eq!((&parked, &conflicts), (&plan.parked, &plan.conflicts));
-    let ids = |list: &[crate::plan::LeftObject]| -> BTreeSet<u64> {
+    let ids = |list: &[crate::model::report::LeftObject]| -> BTreeSet<u64> {
         list.iter().map(|left| left.id).collect()
     };
     assert_eq!(ids(&parked), BTreeSet::from([all.unreadable.0.0]));

@@ -12,9 +12,10 @@ use tokio_util::sync::CancellationToken;
 
 use super::cluster::{Cluster, KV_TTL, LONG};
 use crate::backend::Live;
-use crate::entropy::Entropy;
 use crate::guard::testing::World;
 use crate::guard::{Aside, Guards, StoreTrust, Tries};
+use crate::model::entropy::Entropy;
+use crate::source::PluginSet;
 use crate::{Parts, PluginState, Role, Runtime};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -105,7 +106,7 @@ async fn two_holders_by_mistake_do_each_thing_once() {
             catch_up: Duration::from_secs(10),
             clock_guard: Arc::default(),
             fence: Fence::shared("nobody", 0),
-            set: watch::channel(Arc::default()).1,
+            plugins: Box::new(watch::channel(Arc::<PluginSet>::default()).1),
         };
         Guards::new(
             live,
@@ -166,7 +167,7 @@ async fn past_its_authority_a_holder_sends_nothing() {
             catch_up: Duration::from_secs(10),
             clock_guard: Arc::default(),
             fence: Fence::shared("nobody", 0),
-            set: watch::channel(Arc::default()).1,
+            plugins: Box::new(watch::channel(Arc::<PluginSet>::default()).1),
         },
         Arc::new(Aside::new(Tries::Once)),
         StoreTrust::new(false),

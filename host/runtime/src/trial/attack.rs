@@ -10,11 +10,10 @@ use super::differ::difference;
 use super::watched::{Journal, SharedJournal, Stop, Watched, lock};
 use super::{Divergence, Ground, RESTLESS, Subject, Trial, TrialError, TrialTick};
 use crate::backend::{Backend as _, Dry, World};
-use crate::entropy::Entropy;
 use crate::guard::{Aside, Guards, StoreTrust, Tries};
-use crate::pass::left_over;
+use crate::model::entropy::Entropy;
+use crate::scheduler::{Identity, Ticked, left_over, tick_on};
 use crate::source::{Granting, Loaded, load};
-use crate::term::{Identity, Ticked, tick_on};
 
 /// Ticks after which a run is given up whatever it does.
 const TICKS: usize = 10_000;

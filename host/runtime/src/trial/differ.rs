@@ -6,7 +6,7 @@ use std::fmt::Debug;
 use aedile_state::State;
 
 use crate::backend::World;
-use crate::guard::operation_name;
+use crate::model::report::operation_name;
 
 /// Longest value that is shown, in bytes.
 const SHOWN: usize = 64;

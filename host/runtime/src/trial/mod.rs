@@ -30,9 +30,10 @@ use aedile_log::View;
 use aedile_storage::Store;
 use serde::{Deserialize, Serialize};
 
-use crate::guard::OrphanOptions;
-use crate::plan::{LeftObject, PlannedClean, PlannedCommand, PlannedDelete, PlannedExpiry};
-use crate::source::PluginSettings;
+use crate::model::orphan::OrphanOptions;
+use crate::model::plan::{PlannedClean, PlannedCommand, PlannedDelete, PlannedExpiry};
+use crate::model::report::LeftObject;
+use crate::model::settings::PluginSettings;
 
 pub use measure::{MeasureError, Measured, Share, measure};
 pub use watched::{Boundary, Sent, Stop};

@@ -11,9 +11,9 @@ use serde::Serialize;
 use super::evidence::storage_error;
 use super::record::{Confirmation, Record};
 use super::verdict::{Evidence, Finding, sizes_contradict};
-use crate::RuntimeError;
 use crate::backend::stored_size;
 use crate::guard::decision::record_decision;
+use crate::model::error::RuntimeError;
 
 /// Keys listed per request.
 const PAGE: usize = 1000;

@@ -26,7 +26,8 @@ pub(crate) use trust::StoreTrust;
 use self::evidence::Inspector;
 use self::verdict::{Evidence, Finding, judge_store};
 use crate::backend::{Catalog, Tailed};
-use crate::{RuntimeError, RuntimeOptions};
+use crate::model::error::RuntimeError;
+use crate::model::options::RuntimeOptions;
 
 /// Whether a store belongs to a database. Each text names the evidence.
 #[derive(Clone, Debug, PartialEq, Eq)]

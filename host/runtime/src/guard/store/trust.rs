@@ -11,9 +11,10 @@ use super::StoreVerdict;
 use super::evidence::{Inspector, deletable};
 use super::record::Record;
 use super::verdict::{Evidence, Finding, judge_store};
-use crate::backend::{Backend, Trouble, chain};
+use crate::backend::{Backend, Trouble};
 use crate::guard::guards::lock;
 use crate::guard::{Deletion, Guards};
+use crate::model::error::chain;
 
 /// How long a verdict is used before the store is inspected again.
 const VALIDITY: Duration = Duration::from_secs(30);

@@ -11,8 +11,8 @@ use bytes::Bytes;
 use tokio::sync::mpsc;
 
 use super::entry::Verdict;
-use crate::backend::chain;
 use crate::control::{ModuleRef, Record, StoredModule, lacking};
+use crate::model::error::chain;
 use crate::source::load::{Loaded, ready};
 
 /// What loading needs.

@@ -31,8 +31,8 @@ use self::one::Deployment;
 use super::Problem;
 use super::load::Loaded;
 use crate::control::{self, ModuleRef, StoredModule};
-use crate::entropy::Entropy;
-use crate::status::{RolledBack, Wanted};
+use crate::model::entropy::Entropy;
+use crate::model::status::{RolledBack, Wanted};
 
 /// First wait before a revision that could not be had is tried again.
 const FIRST: Duration = Duration::from_secs(1);

@@ -10,9 +10,9 @@ use super::Deployed;
 use super::entry::{Base, Entry, Verdict, choose};
 use super::fetch::Job;
 use crate::control::{self, Action, ModuleRef, StoredModule, grant_command, revision_key};
-use crate::source::Problem;
+use crate::model::report::Problem;
+use crate::model::status::{RolledBack, Wanted, WantedState};
 use crate::source::load::{Loaded, Trial};
-use crate::status::{RolledBack, Wanted, WantedState};
 
 /// Revisions that are looked at: a fallback lies further back only if as many
 /// newer ones cannot run.

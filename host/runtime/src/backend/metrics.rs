@@ -1,0 +1,70 @@
+//! Figures of the plugins, for whoever records them.
+
+use std::collections::BTreeMap;
+
+use aedile_log::Answer;
+use aedile_state::{Command, ObjectId};
+use aedile_storage::DeleteOutcome;
+use metrics::Label;
+
+/// Which plugin a figure is about.
+pub(crate) fn labels(
+    plugin: &str,
+    version: &str,
+    more: &[(&'static str, &'static str)],
+) -> Vec<Label> {
+    let mut labels = vec![
+        Label::new("plugin", plugin.to_owned()),
+        Label::new("version", version.to_owned()),
+    ];
+    labels.extend(more.iter().map(Label::from));
+    labels
+}
+
+/// The commands that a plugin proposes, by their names.
+pub(crate) fn names(commands: &[Command]) -> Vec<&'static str> {
+    commands.iter().map(Command::name).collect()
+}
+
+/// The log has answered them.
+pub(crate) fn answers(plugin: &str, version: &str, names: &[&'static str], answers: &[Answer]) {
+    let mut counts: BTreeMap<(&'static str, &'static str), u64> = BTreeMap::new();
+    for (name, answer) in names.iter().zip(answers) {
+        let answer = match answer {
+            Answer::Applied(_) => "applied",
+            Answer::Redundant(_) => "redundant",
+            Answer::Rejected(_) => "rejected",
+            Answer::Unknown => "unknown",
+            Answer::FencedOut(_) => "fenced-out",
+        };
+        *counts.entry((name, answer)).or_default() += 1;
+    }
+    for ((name, answer), count) in counts {
+        let labels = labels(plugin, version, &[("command", name), ("answer", answer)]);
+        metrics::counter!("aedile_plugin_commands_total", labels).increment(count);
+    }
+}
+
+/// The store has answered requests to delete.
+pub(crate) fn deletions(plugin: &str, version: &str, outcomes: &[(ObjectId, DeleteOutcome)]) {
+    let mut counts: BTreeMap<&'static str, u64> = BTreeMap::new();
+    for (_, outcome) in outcomes {
+        *counts.entry(word(outcome)).or_default() += 1;
+    }
+    for (outcome, count) in counts {
+        let labels = labels(plugin, version, &[("outcome", outcome)]);
+        metrics::counter!("aedile_plugin_deletions_total", labels).increment(count);
+    }
+}
+
+/// An outcome in a word.
+pub(crate) fn word(outcome: &DeleteOutcome) -> &'static str {
+    match outcome {
+        DeleteOutcome::Deleted => "deleted",
+        DeleteOutcome::Absent => "absent",
+        DeleteOutcome::Throttled => "throttled",
+        DeleteOutcome::Retry(_) => "retry",
+        DeleteOutcome::Denied(_) => "denied",
+        DeleteOutcome::NotSent => "not-sent",
+    }
+}

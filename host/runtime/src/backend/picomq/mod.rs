@@ -1,0 +1,246 @@
+//! A client for the requests of PicoMQ's HTTP API that trimming needs.
+//!
+//! It never retries and never follows a redirect by itself. The caller limits its time.
+
+mod route;
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use aedile_state::State;
+use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderValue, LOCATION};
+use reqwest::{Client, Method, Response, StatusCode, Url};
+
+pub(crate) use self::route::Route;
+use crate::model::error::{RuntimeError, chain};
+
+/// Lets PicoMQ expire a probe stream that could not be deleted.
+const PROBE_TTL_SECONDS: u64 = 3_600;
+
+/// The stream listener of a PicoMQ cluster. Clones share their state.
+#[derive(Clone, Debug)]
+pub struct PicomqApi(Arc<Inner>);
+
+#[derive(Debug)]
+struct Inner {
+    base: Url,
+    client: Client,
+    /// A stream created here has appeared in this database's log.
+    verified: AtomicBool,
+    /// A change that was confirmed here has not.
+    foreign: AtomicBool,
+}
+
+/// Why a request had no effect.
+#[derive(Debug)]
+pub(crate) enum Refusal {
+    /// The cause is specific to this stream or its owner.
+    Stream(String),
+    /// Other streams would fare no better.
+    Cluster(String),
+}
+
+impl PicomqApi {
+    /// A client for `http://host:port` or `https://host:port`. Sends nothing yet.
+    ///
+    /// # Errors
+    /// The URL or the token is invalid, or TLS cannot be set up.
+    pub fn new(url: &str, token: Option<&str>) -> Result<Self, RuntimeError> {
+        let invalid = |option, reason: &str| RuntimeError::Option {
+            option,
+            reason: reason.to_owned(),
+        };
+        let base = Url::parse(url)
+            .ok()
+            .filter(|url| matches!(url.scheme(), "http" | "https"))
+            .filter(|url| url.as_str() == format!("{}/", url.origin().ascii_serialization()))
+            .ok_or_else(|| {
+                invalid(
+                    "picomq-url",
+                    "expected http://host:port or https://host:port, with no path or login",
+                )
+            })?;
+        let mut headers = HeaderMap::new();
+        if let Some(token) = token {
+            let mut value = HeaderValue::from_str(&format!("Bearer {}", token.trim()))
+                .map_err(|_| invalid("picomq-token", "it contains control characters"))?;
+            value.set_sensitive(true);
+            headers.insert(AUTHORIZATION, value);
+        }
+        // This fails only if the process has a provider already.
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        let client = Client::builder()
+            .default_headers(headers)
+            .redirect(reqwest::redirect::Policy::none())
+            .retry(reqwest::retry::never())
+            .no_proxy()
+            .build()
+            .map_err(|error| invalid("picomq-url", &chain(&error)))?;
+        Ok(Self(Arc::new(Inner {
+            base,
+            client,
+            verified: AtomicBool::new(false),
+            foreign: AtomicBool::new(false),
+        })))
+    }
+
+    /// The stream's URL at its owner, and its offsets as the owner sees them.
+    pub(crate) async fn inspect(
+        &self,
+        route: &Route,
+        state: &State,
+    ) -> Result<(Url, Range<u64>), Refusal> {
+        let response = self.at_owner(Method::HEAD, route, state).await?;
+        if response.status() != StatusCode::OK {
+            return Err(refusal(&response));
+        }
+        match (
+            header(&response, "Pico-Start-Seq"),
+            header(&response, "Pico-Next-Seq"),
+        ) {
+            (Some(start), Some(next)) => Ok((response.url().clone(), start..next)),
+            _ => Err(Refusal::Cluster(format!(
+                "{} does not speak the Pico protocol",
+                self.0.base
+            ))),
+        }
+    }
+
+    /// Creates the empty stream that identifies the cluster. Any node accepts this request.
+    pub(crate) async fn create_probe(&self, probe: &Route) -> Result<(), Refusal> {
+        let url = probe.url(&self.0.base);
+        let request = self
+            .0
+            .client
+            .put(url.clone())
+            .header("Pico-TTL", PROBE_TTL_SECONDS)
+            .header("Content-Length", 0);
+        match request.send().await.map(|response| response.status()) {
+            Ok(StatusCode::CREATED) => Ok(()),
+            Ok(status) => Err(Refusal::Cluster(format!(
+                "cannot identify the cluster: creating {url} returned {status}; check \
+                 --picomq-url, and that --picomq-token may create and delete such streams"
+            ))),
+            Err(error) => Err(Refusal::Cluster(chain(&error))),
+        }
+    }
+
+    /// Returns whether the probe stream was deleted.
+    pub(crate) async fn delete_probe(&self, probe: &Route, state: &State) -> bool {
+        let response = self.at_owner(Method::DELETE, probe, state).await;
+        response.is_ok_and(|response| response.status().is_success())
+    }
+
+    /// Sends a request without a body, following one redirect to the stream's owner.
+    async fn at_owner(
+        &self,
+        method: Method,
+        route: &Route,
+        state: &State,
+    ) -> Result<Response, Refusal> {
+        let send = async |node: &Url| {
+            let request = self.0.client.request(method.clone(), route.url(node));
+            request.send().await.map_err(|error| chain(&error))
+        };
+        let response = send(&self.0.base).await.map_err(Refusal::Cluster)?;
+        if response.status() != StatusCode::TEMPORARY_REDIRECT {
+            return Ok(response);
+        }
+        let owner = self.redirect_target(&response, state)?;
+        send(&owner).await.map_err(Refusal::Stream)
+    }
+
+    /// The token goes only to this cluster's nodes, and never from HTTPS to HTTP.
+    fn redirect_target(&self, response: &Response, state: &State) -> Result<Url, Refusal> {
+        let target = header::<Url>(response, LOCATION.as_str()).map(|url| url.origin());
+        let schemes = [self.0.base.scheme(), "https"];
+        state
+            .live_nodes()
+            .filter_map(|(_, node)| Url::parse(&node.http_address).ok())
+            .find(|node| Some(node.origin()) == target && schemes.contains(&node.scheme()))
+            .ok_or_else(|| {
+                Refusal::Cluster(format!(
+                    "{} redirects to an address that is not a live node in this database, or \
+                     drops TLS",
+                    self.0.base
+                ))
+            })
+    }
+
+    /// Returns the new start offset, or `None` if the outcome is unknown.
+    pub(crate) async fn trim(&self, url: Url, offset: u64) -> Result<Option<u64>, Refusal> {
+        let request = self
+            .0
+            .client
+            .post(url)
+            .header("Pico-Trim-Seq", offset)
+            .header("Content-Length", 0);
+        match request.send().await {
+            Ok(response) if response.status() == StatusCode::OK => {
+                Ok(header(&response, "Pico-Start-Seq"))
+            }
+            Ok(response) if (300..500).contains(&response.status().as_u16()) => {
+                Err(refusal(&response))
+            }
+            Ok(_) | Err(_) => Ok(None),
+        }
+    }
+
+    /// Whether the URL is known to lead to this database's cluster.
+    ///
+    /// # Errors
+    /// It is known not to.
+    pub(crate) fn is_verified(&self) -> Result<bool, Refusal> {
+        if self.0.foreign.load(Ordering::Relaxed) {
+            return Err(self.mark_foreign());
+        }
+        Ok(self.0.verified.load(Ordering::Relaxed))
+    }
+
+    pub(crate) fn mark_verified(&self) {
+        self.0.verified.store(true, Ordering::Relaxed);
+    }
+
+    /// Stop using this URL for the life of the process.
+    pub(crate) fn mark_foreign(&self) -> Refusal {
+        self.0.foreign.store(true, Ordering::Relaxed);
+        Refusal::Cluster(format!(
+            "{} confirmed a change that is not in this database's log, so it is another \
+             cluster, or the token adds a prefix to names; no trims are sent until you check \
+             --picomq-url and --picomq-token and restart",
+            self.0.base
+        ))
+    }
+}
+
+fn header<T: std::str::FromStr>(response: &Response, name: &str) -> Option<T> {
+    response.headers().get(name)?.to_str().ok()?.parse().ok()
+}
+
+fn refusal(response: &Response) -> Refusal {
+    let text = format!("{} answered {}", response.url(), response.status());
+    match response.status() {
+        StatusCode::UNAUTHORIZED => Refusal::Cluster(format!("{text}; check --picomq-token")),
+        _ => Refusal::Stream(text),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_origin_is_accepted_and_no_secret_is_shown() {
+        for (url, valid) in [
+            ("http://localhost:4437", true),
+            ("localhost:4437", false),
+            ("http://localhost/orders", false),
+            ("http://u:hunter2@localhost", false),
+        ] {
+            let api = PicomqApi::new(url, Some("hunter2"));
+            assert_eq!(api.is_ok(), valid, "{url}");
+            assert!(!format!("{api:?}").contains("hunter2"));
+        }
+    }
+}

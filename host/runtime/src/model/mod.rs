@@ -1,0 +1,22 @@
+//! Options, schedules, errors, and status and report types. Imports no other layer.
+
+pub(crate) mod counted;
+pub(crate) mod entropy;
+pub(crate) mod error;
+pub(crate) mod options;
+pub(crate) mod orphan;
+pub(crate) mod plan;
+pub(crate) mod report;
+pub mod runs;
+pub(crate) mod schedule;
+pub(crate) mod settings;
+pub mod status;
+pub(crate) mod tick;
+pub(crate) mod timetable;
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+/// Locks `mutex`, ignoring poisoning so that a panic in one task does not spread.
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,277 @@
+//! A single live pass: acquire the lease, drain the backlog, release the lease.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use aedile_engine::Control;
+use aedile_lease::{Authority, Keeper, Leadership, Term};
+use tokio_util::sync::CancellationToken;
+
+use crate::backend::{Live, Trouble};
+use crate::control::lease_history::record;
+use crate::guard::{Guards, keep};
+use crate::model::error::RuntimeError;
+use crate::model::report::{Outcome, PassTotals};
+use crate::node::election::Election;
+use crate::node::shared::{Shared, frozen};
+use crate::scheduler::{Identity, Runs, drain, left_over};
+
+/// Acquire the lease, drain, release.
+pub(crate) async fn run(
+    shared: &Arc<Shared>,
+    election: &mut Election,
+    wait: Option<Duration>,
+    stop: &CancellationToken,
+) -> Result<Outcome, RuntimeError> {
+    if let Some(reason) = shared.log.write_obstacle() {
+        return Err(RuntimeError::Unavailable { reason });
+    }
+    // A pass that cannot use the store must not displace PicoMQ.
+    if election.keeper.options().take_over
+        && let Some(reason) =
+            crate::guard::verify_store(&shared.log, &shared.store, &shared.options)
+                .await?
+                .refusal()
+    {
+        return Ok(Outcome::LeftOver {
+            totals: PassTotals::default(),
+            parked: Vec::new(),
+            conflicts: Vec::new(),
+            failed: Vec::new(),
+            plugins: Vec::new(),
+            store_suspect: Some(reason.to_owned()),
+        });
+    }
+    election
+        .relocate(shared)
+        .await
+        .map_err(|reason| RuntimeError::Unavailable { reason })?;
+    election.occupy(shared, true).await;
+    let keeper = &election.keeper;
+    let held = Held::begin(shared, keeper, wait, stop).await?;
+    let (node, clock) = (&shared.options.node, &shared.clock);
+    let term = held.term.clone();
+    let told = || record(None, node, &term.holder, term.epoch, clock.unix());
+    shared.terms_told.note(told());
+    let outcome = lead(shared, &held.guards, &held.term, stop).await;
+    election.update_reservation(shared);
+    held.end(keeper).await;
+    let mut end = told();
+    (end.outcome, end.summary) = match &outcome {
+        Err(RuntimeError::LeaseLost) => ("lost".to_owned(), String::new()),
+        _ => ("stopped".to_owned(), "a single pass".to_owned()),
+    };
+    shared.terms_told.note(end);
+    shared.terms_told.write(&shared.log, clock).await;
+    outcome
+}
+
+/// A term, and the guards that stand in it.
+#[derive(Debug)]
+pub(crate) struct Held {
+    pub(crate) guards: Arc<Guards<Live>>,
+    term: Term,
+    /// Nothing is sent once it is cancelled.
+    hard: CancellationToken,
+}
+
+impl Held {
+    /// Catch up, contend and wait for the term.
+    pub(crate) async fn begin(
+        shared: &Shared,
+        keeper: &Keeper,
+        wait: Option<Duration>,
+        stop: &CancellationToken,
+    ) -> Result<Self, RuntimeError> {
+        let stopped = || stop.cancelled();
+        tokio::select! {
+            biased;
+            () = stopped() => return Err(RuntimeError::Stopped),
+            caught_up = shared.log.catch_up(shared.options.catch_up) => {
+                caught_up.map_err(RuntimeError::Log)?;
+            }
+        }
+        keeper.set_eligible(Ok(()));
+        let (term, authority) = acquire(shared, wait, stop).await?;
+        // Asked to stop, the pass sends nothing more.
+        let hard = stop.child_token();
+        let guards = shared.guards(&term, authority, hard.clone());
+        Ok(Self { guards, term, hard })
+    }
+
+    /// Stop, join what is in flight, then release.
+    pub(crate) async fn end(self, keeper: &Keeper) {
+        self.hard.cancel();
+        self.guards.in_flight.close();
+        self.guards.in_flight.wait().await;
+        keeper.release(&self.term).await;
+    }
+}
+
+/// Wait for the lease.
+async fn acquire(
+    shared: &Shared,
+    wait: Option<Duration>,
+    stop: &CancellationToken,
+) -> Result<(Term, Authority), RuntimeError> {
+    let mut leadership = shared.leadership.clone();
+    let began = shared.clock.boot();
+    let mut warned = None;
+    loop {
+        let now = leadership.borrow_and_update().clone();
+        let reason = match now {
+            Leadership::Holder { term, authority } if authority.holds() => {
+                return Ok((term, authority));
+            }
+            Leadership::Holder { .. } => "the authority has just ended".to_owned(),
+            Leadership::Ineligible { reason } => reason,
+            Leadership::Follower { seen: Some(seen) } if seen.frozen().is_some() => {
+                frozen(seen.frozen().unwrap_or_default())
+            }
+            Leadership::Follower { seen: Some(seen) } if !seen.holder.is_empty() => {
+                let native = if seen.native {
+                    " (a PicoMQ node: it renews for ever, and only --take-over takes the lease from it)"
+                } else {
+                    ""
+                };
+                format!("{} holds it{native}", seen.holder)
+            }
+            Leadership::Follower { .. } => "the lease is free; acquiring it".to_owned(),
+            Leadership::Unreachable { error, .. } => error,
+            Leadership::WrongRole { detail } => detail,
+        };
+        if warned.as_ref() != Some(&reason) {
+            tracing::info!(%reason, "waiting for the lease");
+            warned = Some(reason.clone());
+        }
+        let waited = shared.clock.boot().since(began);
+        let left = match wait {
+            Some(wait) if waited >= wait => return Err(RuntimeError::NoLease { waited, reason }),
+            Some(wait) => wait - waited,
+            None => Duration::from_secs(3600),
+        };
+        tokio::select! {
+            biased;
+            () = stop.cancelled() => return Err(RuntimeError::Stopped),
+            changed = leadership.changed() => if changed.is_err() {
+                return Err(RuntimeError::NoLease { waited, reason: "the keeper is gone".to_owned() });
+            },
+            () = shared.clock.sleep(left) => {}
+        }
+    }
+}
+
+async fn lead(
+    shared: &Arc<Shared>,
+    guards: &Arc<Guards<Live>>,
+    term: &Term,
+    stop: &CancellationToken,
+) -> Result<Outcome, RuntimeError> {
+    let set = shared.unstopped();
+    let all = shared.set.borrow().clone();
+    for (name, loaded) in &all.plugins {
+        if let Some(lease) = loaded
+            .settings
+            .lease
+            .as_ref()
+            .filter(|_| loaded.settings.enabled)
+        {
+            tracing::info!(
+                plugin = name,
+                lease,
+                "left to the nodes that keep running: it has a lease of its own"
+            );
+        }
+    }
+    let identity = Arc::new(Identity {
+        node: shared.options.node.clone(),
+        epoch: term.epoch,
+    });
+    let control = || {
+        let authority = guards.backend.authority.clone();
+        let stop = stop.clone();
+        Control {
+            authority: Arc::new({
+                let stop = stop.clone();
+                move || !stop.is_cancelled() && authority.holds()
+            }),
+            stop,
+        }
+    };
+    if let Err(trouble) = keep(guards).await.and(guards.keep_stays().await) {
+        match trouble {
+            Trouble::LeaseLost if stop.is_cancelled() => return Err(RuntimeError::Stopped),
+            Trouble::LeaseLost => return Err(RuntimeError::LeaseLost),
+            Trouble::Unavailable(reason) => {
+                tracing::warn!(%reason, "what operators ask of parked and held objects is not done");
+            }
+        }
+    }
+    let until = shared.log.view().state.next_mark_seq();
+    let mut ticks = 0;
+    let mut runs = std::collections::HashMap::new();
+    let drained = drain(guards, &set, &identity, control, async |loaded, ticked| {
+        ticks += 1;
+        runs.entry(loaded.name().to_owned())
+            .or_insert_with(|| {
+                let (log, clock) = (shared.log.clone(), shared.clock.clone());
+                Runs::new(log, clock, identity.clone(), shared.book.clone())
+            })
+            .note(loaded, ticked)
+            .await;
+    })
+    .await;
+    // Fenced out, the last tick may still have come to its end.
+    let over = guards.backend.stop.is_cancelled() && !stop.is_cancelled();
+    let went = match drained {
+        Ok(_) if over => return Err(RuntimeError::LeaseLost),
+        Ok(went) => went,
+        Err(_) if stop.is_cancelled() => return Err(RuntimeError::Stopped),
+        Err(_) => return Err(RuntimeError::LeaseLost),
+    };
+    let counters = &guards.counters;
+    let view = shared.log.view();
+    let left = left_over(guards, &view.state, until);
+    let totals = PassTotals {
+        held: left.held.len() as u64,
+        waiting: left.waiting,
+        ticks,
+        deleted: counters.deleted.load(Ordering::Relaxed),
+        parts: counters.parts.load(Ordering::Relaxed),
+        cleaned: counters.cleaned.load(Ordering::Relaxed),
+        expired: counters.expired.load(Ordering::Relaxed),
+        commands: counters.commands.load(Ordering::Relaxed),
+    };
+    let plugins: Vec<(String, String)> = went
+        .into_iter()
+        .filter_map(|went| Some((went.loaded.name().to_owned(), went.failure?)))
+        .chain(
+            set.problems
+                .iter()
+                .map(|problem| (problem.origin.clone(), problem.text.clone())),
+        )
+        .chain(guards.orphans.found().and_then(|found| {
+            let text = format!("no orphan is deleted: {}", found.held?);
+            Some(("orphans".to_owned(), text))
+        }))
+        .collect();
+    let store_suspect = guards.doubt(&view.state);
+    let nothing = left.parked.is_empty()
+        && left.conflicts.is_empty()
+        && left.failed.is_empty()
+        && plugins.is_empty()
+        && store_suspect.is_none();
+    Ok(if nothing {
+        Outcome::Idle { totals }
+    } else {
+        Outcome::LeftOver {
+            totals,
+            parked: left.parked,
+            conflicts: left.conflicts,
+            failed: left.failed,
+            plugins,
+            store_suspect,
+        }
+    })
+}

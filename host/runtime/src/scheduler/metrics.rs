@@ -1,0 +1,33 @@
+//! Per-tick metrics.
+
+use crate::backend::metrics::labels;
+use crate::scheduler::Ticked;
+use crate::source::Loaded;
+
+/// A tick has ended.
+pub(crate) fn tick(loaded: &Loaded, ticked: &Ticked) {
+    let (name, version) = (loaded.name(), loaded.manifest().version.to_string());
+    let of = |more: &[(&'static str, &'static str)]| labels(name, &version, more);
+    metrics::counter!(
+        "aedile_plugin_ticks_total",
+        of(&[("outcome", ticked.end.outcome)])
+    )
+    .increment(1);
+    metrics::histogram!("aedile_plugin_tick_duration_seconds", of(&[])).record(ticked.took);
+    for (figure, count) in [
+        (
+            "aedile_plugin_storage_requests_total",
+            ticked.usage.storage_operations,
+        ),
+        (
+            "aedile_plugin_log_lines_dropped_total",
+            ticked.usage.log_dropped,
+        ),
+    ] {
+        metrics::counter!(figure, of(&[])).increment(count);
+    }
+    for (call, outcome, count) in ticked.noted.looks() {
+        let labels = of(&[("call", call), ("outcome", outcome)]);
+        metrics::counter!("aedile_plugin_storage_looks_total", labels).increment(count);
+    }
+}
