@@ -10,7 +10,7 @@ use aedile_state::{Changes, Command, ObjectId, Rejection, State, Value};
 use aedile_storage::{DeleteOutcome, Store, Stored, object_key};
 use async_trait::async_trait;
 
-use super::{Backend, Catalog, Doomed, Trouble};
+use super::{Backend, BackendError, Catalog, DeleteCandidate};
 use crate::backend::{ClockJump, DatabaseTime};
 use crate::model::error::chain;
 use crate::model::orphan::{Orphan, is_note};
@@ -160,13 +160,13 @@ impl Backend for Dry {
         self.scratch().world.view.clone()
     }
 
-    async fn fresh(&self) -> Result<Arc<View>, Trouble> {
+    async fn fresh(&self) -> Result<Arc<View>, BackendError> {
         let absent = self.scratch().absent.len();
         if let Some(catalog) = &self.catalog
             && absent > self.scratch().explained
         {
             let later = catalog.current().await;
-            let later = later.map_err(|error| Trouble::Unavailable(chain(&error)))?;
+            let later = later.map_err(|error| BackendError::Unavailable(chain(&error)))?;
             let mut scratch = self.scratch();
             (scratch.later, scratch.explained) = (Some(later), absent);
         }
@@ -177,14 +177,18 @@ impl Backend for Dry {
         self.catalog.clone()
     }
 
-    async fn time(&self) -> Result<DatabaseTime, Trouble> {
+    async fn time(&self) -> Result<DatabaseTime, BackendError> {
         Ok(DatabaseTime {
             now: self.now,
             jump: self.jump,
         })
     }
 
-    async fn propose(&self, plugin: &str, commands: Vec<Command>) -> Result<Vec<Answer>, Trouble> {
+    async fn propose(
+        &self,
+        plugin: &str,
+        commands: Vec<Command>,
+    ) -> Result<Vec<Answer>, BackendError> {
         let mut scratch = self.scratch();
         let mut state = scratch.world.view.state.clone();
         let mut answers = Vec::with_capacity(commands.len());
@@ -205,7 +209,11 @@ impl Backend for Dry {
         Ok(answers)
     }
 
-    async fn delete(&self, plugin: &str, objects: &[Doomed]) -> Vec<(ObjectId, DeleteOutcome)> {
+    async fn delete(
+        &self,
+        plugin: &str,
+        objects: &[DeleteCandidate],
+    ) -> Vec<(ObjectId, DeleteOutcome)> {
         let ids: Vec<u64> = objects.iter().map(|doomed| doomed.id.0).collect();
         let looks = self.store.head_many(&ids, LOOKS).await;
         let mut scratch = self.scratch();
@@ -303,7 +311,7 @@ impl Backend for Dry {
 }
 
 /// Why an object may go, for people.
-fn reason(doomed: &Doomed, there: bool) -> String {
+fn reason(doomed: &DeleteCandidate, there: bool) -> String {
     let named = match doomed.part_of {
         Some(of) => format!("part of the composite {of}, which goes with its parts"),
         None => "marked destroyed".to_owned(),

@@ -11,7 +11,7 @@ use aedile_storage::{DeleteOutcome, Store};
 use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
-use super::{Backend, Catalog, Doomed, Tailed, Trouble};
+use super::{Backend, BackendError, Catalog, DeleteCandidate, Tailed};
 use crate::backend::{ClockGuard, DatabaseTime, metrics};
 use crate::model::error::chain;
 use crate::model::orphan::Orphan;
@@ -45,8 +45,8 @@ pub(crate) struct Live {
 
 impl Live {
     /// How long one call may take now.
-    fn bound(&self) -> Result<Duration, Trouble> {
-        self.authority().ok_or(Trouble::LeaseLost)
+    fn bound(&self) -> Result<Duration, BackendError> {
+        self.authority().ok_or(BackendError::LeaseLost)
     }
 
     async fn unlink(&self, plugin: &str, ids: &[u64]) -> Vec<(ObjectId, DeleteOutcome)> {
@@ -94,29 +94,33 @@ impl Backend for Live {
         self.log.view()
     }
 
-    async fn fresh(&self) -> Result<Arc<View>, Trouble> {
+    async fn fresh(&self) -> Result<Arc<View>, BackendError> {
         let limit = self.bound()?.min(self.catch_up);
         self.log
             .catch_up(limit)
             .await
-            .map_err(|error| Trouble::Unavailable(chain(&error)))
+            .map_err(|error| BackendError::Unavailable(chain(&error)))
     }
 
     fn catalog(&self) -> Option<Arc<dyn Catalog>> {
         Some(Arc::new(Tailed(self.log.clone(), self.catch_up)))
     }
 
-    async fn time(&self) -> Result<DatabaseTime, Trouble> {
+    async fn time(&self) -> Result<DatabaseTime, BackendError> {
         let limit = self.bound()?;
         let (view, query) = (self.latest(), self.log.database_now());
         let checked = self.clock_guard.check(&self.clock, &view.state, query);
         match self.clock.timeout(limit, checked).await {
-            Ok(now) => now.map_err(|error| Trouble::Unavailable(chain(&error))),
-            Err(_) => Err(Trouble::LeaseLost),
+            Ok(now) => now.map_err(|error| BackendError::Unavailable(chain(&error))),
+            Err(_) => Err(BackendError::LeaseLost),
         }
     }
 
-    async fn propose(&self, plugin: &str, commands: Vec<Command>) -> Result<Vec<Answer>, Trouble> {
+    async fn propose(
+        &self,
+        plugin: &str,
+        commands: Vec<Command>,
+    ) -> Result<Vec<Answer>, BackendError> {
         self.bound()?;
         let names = metrics::names(&commands);
         // Not bounded here: what was handed to the log may land, and its answer
@@ -126,12 +130,16 @@ impl Backend for Live {
         } else {
             self.log.propose(commands).await
         };
-        let answers = answers.map_err(|error| Trouble::Unavailable(chain(&error)))?;
+        let answers = answers.map_err(|error| BackendError::Unavailable(chain(&error)))?;
         metrics::answers(plugin, &self.plugins.version(plugin), &names, &answers);
         Ok(answers)
     }
 
-    async fn delete(&self, plugin: &str, objects: &[Doomed]) -> Vec<(ObjectId, DeleteOutcome)> {
+    async fn delete(
+        &self,
+        plugin: &str,
+        objects: &[DeleteCandidate],
+    ) -> Vec<(ObjectId, DeleteOutcome)> {
         let ids: Vec<u64> = objects.iter().map(|doomed| doomed.id.0).collect();
         self.unlink(plugin, &ids).await
     }

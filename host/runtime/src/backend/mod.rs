@@ -31,7 +31,7 @@ pub(crate) use live::{Live, PluginLookup, fence};
 
 /// Why a backend could not serve a call.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Trouble {
+pub(crate) enum BackendError {
     /// The term is over: nothing was sent.
     LeaseLost,
     /// A part failed; the next tick may succeed.
@@ -40,7 +40,7 @@ pub(crate) enum Trouble {
 
 /// An object whose bytes are to go.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Doomed {
+pub(crate) struct DeleteCandidate {
     pub(crate) id: ObjectId,
     /// What the mark says because of which it goes.
     pub(crate) operation: Operation,
@@ -48,7 +48,7 @@ pub(crate) struct Doomed {
     pub(crate) part_of: Option<ObjectId>,
 }
 
-impl Doomed {
+impl DeleteCandidate {
     /// One that its own mark names.
     pub(crate) fn marked(state: &State, id: ObjectId) -> Self {
         Self {
@@ -74,28 +74,36 @@ pub(crate) trait Backend: Send + Sync + 'static {
     fn latest(&self) -> Arc<View>;
 
     /// A view that has caught up with the log's tail.
-    async fn fresh(&self) -> Result<Arc<View>, Trouble>;
+    async fn fresh(&self) -> Result<Arc<View>, BackendError>;
 
     /// The real database; `None` for a dry run on a captured state.
     fn catalog(&self) -> Option<Arc<dyn Catalog>>;
 
     /// The database's time, and whether its clock has jumped.
-    async fn time(&self) -> Result<DatabaseTime, Trouble>;
+    async fn time(&self) -> Result<DatabaseTime, BackendError>;
 
     /// The database's time, for decisions by age. Unavailable after a clock jump.
-    async fn now(&self) -> Result<UnixMillis, Trouble> {
+    async fn now(&self) -> Result<UnixMillis, BackendError> {
         let time = self.time().await?;
         match time.jump.filter(|_| !mutant(Mutant::IgnoresClockJumps)) {
-            Some(jump) => Err(Trouble::Unavailable(jump.to_string())),
+            Some(jump) => Err(BackendError::Unavailable(jump.to_string())),
             None => Ok(time.now),
         }
     }
 
     /// Propose commands: one answer each.
-    async fn propose(&self, plugin: &str, commands: Vec<Command>) -> Result<Vec<Answer>, Trouble>;
+    async fn propose(
+        &self,
+        plugin: &str,
+        commands: Vec<Command>,
+    ) -> Result<Vec<Answer>, BackendError>;
 
     /// Delete the bytes of objects that may go: one outcome each, in order.
-    async fn delete(&self, plugin: &str, objects: &[Doomed]) -> Vec<(ObjectId, DeleteOutcome)>;
+    async fn delete(
+        &self,
+        plugin: &str,
+        objects: &[DeleteCandidate],
+    ) -> Vec<(ObjectId, DeleteOutcome)>;
 
     /// Delete the bytes of orphans that may go: one outcome each, in order.
     async fn delete_orphans(

@@ -25,7 +25,7 @@ const MOST: usize = 1 << 20;
 
 /// Why an object is set aside.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Why {
+pub(crate) enum DeferReason {
     /// The store could not or would not.
     Failed(String),
     /// Its mark contradicts the catalog.
@@ -36,7 +36,7 @@ pub(crate) enum Why {
     Unreadable(String),
 }
 
-impl Why {
+impl DeferReason {
     /// The text for people.
     pub(crate) fn text(&self) -> &str {
         match self {
@@ -63,7 +63,7 @@ enum Next {
 
 #[derive(Clone, Debug)]
 struct Entry {
-    why: Why,
+    why: DeferReason,
     tries: u32,
     /// When it first failed.
     since: BootInstant,
@@ -81,14 +81,14 @@ pub(crate) enum Tries {
 
 /// The objects that are set aside.
 #[derive(Debug)]
-pub(crate) struct Aside {
+pub(crate) struct DeferredDeletes {
     tries: Tries,
     entries: Mutex<HashMap<u64, Entry>>,
     /// When the store last deleted something.
     worked: Mutex<Option<BootInstant>>,
 }
 
-impl Aside {
+impl DeferredDeletes {
     pub(crate) fn new(tries: Tries) -> Self {
         Self {
             tries,
@@ -102,7 +102,13 @@ impl Aside {
     }
 
     /// Set an object aside, longer than the last time; whether it is a new one.
-    pub(crate) fn put(&self, id: u64, why: Why, now: BootInstant, entropy: &Entropy) -> bool {
+    pub(crate) fn put(
+        &self,
+        id: u64,
+        why: DeferReason,
+        now: BootInstant,
+        entropy: &Entropy,
+    ) -> bool {
         let mut entries = self.entries();
         if entries.len() >= MOST && !entries.contains_key(&id) {
             return false;
@@ -112,11 +118,12 @@ impl Aside {
             .map_or((0, now), |entry| (entry.tries, entry.since));
         let tries = before.saturating_add(1);
         let worked = *self.worked.lock().unwrap_or_else(PoisonError::into_inner);
-        let store_fails = matches!(why, Why::Failed(_)) && worked.is_none_or(|at| at < since);
+        let store_fails =
+            matches!(why, DeferReason::Failed(_)) && worked.is_none_or(|at| at < since);
         let next = match (self.tries, &why) {
             (Tries::Once, _) => Next::NotAgain,
-            (Tries::OnTheCurve(_), Why::Held(_)) => Next::At(now + entropy.spread(HELD)),
-            (Tries::OnTheCurve(curve), Why::Unreadable(_)) if tries >= curve.unreadable => {
+            (Tries::OnTheCurve(_), DeferReason::Held(_)) => Next::At(now + entropy.spread(HELD)),
+            (Tries::OnTheCurve(curve), DeferReason::Unreadable(_)) if tries >= curve.unreadable => {
                 Next::Due(now)
             }
             (Tries::OnTheCurve(curve), _) => match curve.wait(before) {
@@ -153,7 +160,7 @@ impl Aside {
     /// Forget what was held back for a composite that is no longer in doubt.
     pub(super) fn release(&self, in_doubt: impl Fn(ObjectId) -> bool) {
         self.entries().retain(|_, entry| match &entry.why {
-            Why::Held(doubt) => in_doubt(doubt.composite),
+            DeferReason::Held(doubt) => in_doubt(doubt.composite),
             _ => true,
         });
     }
@@ -205,7 +212,7 @@ impl Aside {
     /// For a mutant: none of these is ever tried.
     pub(crate) fn give_up(&self, ids: impl Iterator<Item = u64>, now: BootInstant) {
         let entry = Entry {
-            why: Why::Failed("a mutant".to_owned()),
+            why: DeferReason::Failed("a mutant".to_owned()),
             tries: 1,
             since: now,
             next: Next::At(now + std::time::Duration::from_secs(86_400)),
@@ -224,12 +231,12 @@ impl Aside {
     }
 
     /// Why an object is set aside.
-    pub(crate) fn why(&self, id: u64) -> Option<Why> {
+    pub(crate) fn why(&self, id: u64) -> Option<DeferReason> {
         self.entries().get(&id).map(|entry| entry.why.clone())
     }
 
     /// What is set aside, by id.
-    pub(crate) fn list(&self) -> Vec<(u64, Why)> {
+    pub(crate) fn list(&self) -> Vec<(u64, DeferReason)> {
         let mut list: Vec<_> = self
             .entries()
             .iter()
@@ -244,19 +251,19 @@ impl Aside {
 mod tests {
     use super::*;
 
-    fn failed() -> Why {
-        Why::Failed("denied".to_owned())
+    fn failed() -> DeferReason {
+        DeferReason::Failed("denied".to_owned())
     }
 
-    fn held(composite: u64) -> Why {
-        Why::Held(Doubt {
+    fn held(composite: u64) -> DeferReason {
+        DeferReason::Held(Doubt {
             composite: ObjectId(composite),
             text: "a part".to_owned(),
         })
     }
 
-    fn curve() -> Aside {
-        Aside::new(Tries::OnTheCurve(Retries::default()))
+    fn curve() -> DeferredDeletes {
+        DeferredDeletes::new(Tries::OnTheCurve(Retries::default()))
     }
 
     #[test]
@@ -316,7 +323,7 @@ mod tests {
         let aside = curve();
         let now = BootInstant::from_boot(Duration::ZERO);
         let gather = Retries::default().gather;
-        let unreadable = || Why::Unreadable("bad magic".to_owned());
+        let unreadable = || DeferReason::Unreadable("bad magic".to_owned());
         aside.put(1, unreadable(), now, &entropy);
         aside.put(1, unreadable(), now, &entropy);
         assert_eq!(aside.due(now + gather), []);
@@ -332,14 +339,19 @@ mod tests {
     #[test]
     fn a_full_chunk_does_not_wait_and_what_finds_no_room_is_tried_on() {
         let entropy = Entropy::new(Some(3));
-        let aside = Aside::new(Tries::OnTheCurve(Retries {
+        let aside = DeferredDeletes::new(Tries::OnTheCurve(Retries {
             unreadable: 1,
             ..Retries::default()
         }));
         let now = BootInstant::from_boot(Duration::ZERO);
         for id in 0..CHUNK as u64 {
             assert_eq!(aside.due(now), []);
-            aside.put(id, Why::Unreadable("bad magic".to_owned()), now, &entropy);
+            aside.put(
+                id,
+                DeferReason::Unreadable("bad magic".to_owned()),
+                now,
+                &entropy,
+            );
         }
         assert_eq!(aside.due(now).len(), CHUNK);
         aside.tried_on(&[7], now);
@@ -350,7 +362,7 @@ mod tests {
     fn a_single_pass_tries_once() {
         let entropy = Entropy::new(Some(3));
         let start = BootInstant::from_boot(Duration::ZERO);
-        let once = Aside::new(Tries::Once);
+        let once = DeferredDeletes::new(Tries::Once);
         once.put(1, failed(), start, &entropy);
         assert!(once.holds(1, start + Duration::from_secs(1_000_000)));
     }

@@ -18,8 +18,8 @@ use aedile_storage::DeleteOutcome;
 use super::guards::{CHUNK, Deletion, NOT_SENT, Refusal, lock};
 use super::judge::{PartVerdict, judge_part};
 use super::links::{Doubt, Look};
-use super::{Guards, Why};
-use crate::backend::{Backend, Doomed, Trouble};
+use super::{DeferReason, Guards};
+use crate::backend::{Backend, BackendError, DeleteCandidate};
 
 /// Composites of one step.
 const WAVE: usize = 256;
@@ -66,7 +66,7 @@ impl<B: Backend> Guards<B> {
         plugin: &str,
         ids: &[ObjectId],
         answers: &mut HashMap<ObjectId, Deletion>,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), BackendError> {
         let Some(_turn) = Turn::take(&self.deep) else {
             let text =
                 "another call is deleting composites with their parts; the next tick goes on";
@@ -91,7 +91,7 @@ impl<B: Backend> Guards<B> {
         plugin: &str,
         ids: &[ObjectId],
         answers: &mut HashMap<ObjectId, Deletion>,
-    ) -> Result<usize, Trouble> {
+    ) -> Result<usize, BackendError> {
         let (mut wave, took) = self.gather(ids);
         let view = self.informed().await?;
         let candidates = self.sift(&view.state, &ids[..took], answers);
@@ -108,10 +108,10 @@ impl<B: Backend> Guards<B> {
             let view = self.informed().await?;
             let todo = self.settle_wave(&view.state, &mut wave, answers);
             if todo.is_empty() {
-                let doomed: Vec<Doomed> = wave
+                let doomed: Vec<DeleteCandidate> = wave
                     .composites
                     .keys()
-                    .map(|&id| Doomed::marked(&view.state, id))
+                    .map(|&id| DeleteCandidate::marked(&view.state, id))
                     .collect();
                 self.send(plugin, &doomed, &HashSet::new(), answers).await?;
                 return Ok(took);
@@ -182,12 +182,12 @@ impl<B: Backend> Guards<B> {
                 let deletion = match block {
                     Block::Held(doubt) => {
                         let text = doubt.text.clone();
-                        self.set_aside(id, Why::Held(doubt));
+                        self.set_aside(id, DeferReason::Held(doubt));
                         Deletion::Refused(Refusal::Parked(text))
                     }
                     Block::Stays(text) => Deletion::Refused(Refusal::Stays(text)),
                     Block::Failed(outcome) => {
-                        self.set_aside(id, Why::Failed(said(&outcome)));
+                        self.set_aside(id, DeferReason::Failed(said(&outcome)));
                         Deletion::Outcome(outcome)
                     }
                 };
@@ -243,7 +243,7 @@ impl<B: Backend> Guards<B> {
         todo: &[Part],
         wave: &mut Wave,
         answers: &mut HashMap<ObjectId, Deletion>,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), BackendError> {
         for chunk in todo.chunks(CHUNK) {
             let view = self.informed().await?;
             self.sift_wave(&view.state, wave, answers);
@@ -271,7 +271,7 @@ impl<B: Backend> Guards<B> {
     }
 
     /// Those of a chunk that may go by this view.
-    fn doomed_parts(&self, state: &State, wave: &Wave, chunk: &[Part]) -> Vec<Doomed> {
+    fn doomed_parts(&self, state: &State, wave: &Wave, chunk: &[Part]) -> Vec<DeleteCandidate> {
         let stays = self.stays(state);
         let links = lock(&self.links);
         let deleted = lock(&self.deleted);
@@ -283,7 +283,7 @@ impl<B: Backend> Guards<B> {
         chunk
             .iter()
             .filter(|(part, of)| wave.composites.contains_key(of) && takes(*part))
-            .map(|&(id, of)| Doomed {
+            .map(|&(id, of)| DeleteCandidate {
                 id,
                 operation: Operation::DeepDelete,
                 part_of: Some(of),

@@ -8,8 +8,8 @@ use aedile_storage::DeleteOutcome;
 use futures_util::{FutureExt as _, StreamExt as _};
 
 use super::guards::{CHUNK, lock};
-use super::{Conflict, Deletion, Guards, Refusal, Verdict, Why, judge};
-use crate::backend::{Backend, Doomed, Trouble};
+use super::{Conflict, DeferReason, Deletion, Guards, Refusal, Verdict, judge};
+use crate::backend::{Backend, BackendError, DeleteCandidate};
 
 /// Chunks of one call that are in flight.
 const CHUNKS: usize = 4;
@@ -22,7 +22,7 @@ impl<B: Backend> Guards<B> {
         &self,
         plugin: &str,
         ids: &[ObjectId],
-    ) -> Result<Vec<Deletion>, Trouble> {
+    ) -> Result<Vec<Deletion>, BackendError> {
         self.authority()?;
         // By the latest view: each chunk is judged by one of its own.
         let state = self.backend.latest();
@@ -60,7 +60,7 @@ impl<B: Backend> Guards<B> {
         ids.iter()
             .map(|id| {
                 answers.get(id).cloned().ok_or_else(|| {
-                    Trouble::Unavailable(format!("object {id} was left without an answer"))
+                    BackendError::Unavailable(format!("object {id} was left without an answer"))
                 })
             })
             .collect()
@@ -70,7 +70,7 @@ impl<B: Backend> Guards<B> {
         &self,
         plugin: &str,
         ids: &[ObjectId],
-    ) -> (HashMap<ObjectId, Deletion>, Result<(), Trouble>) {
+    ) -> (HashMap<ObjectId, Deletion>, Result<(), BackendError>) {
         let mut answers = HashMap::with_capacity(ids.len());
         let end = self.delete_chunk(plugin, ids, &mut answers).await;
         (answers, end)
@@ -81,7 +81,7 @@ impl<B: Backend> Guards<B> {
         plugin: &str,
         ids: &[ObjectId],
         answers: &mut HashMap<ObjectId, Deletion>,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), BackendError> {
         let mut view = self.informed().await?;
         let mut candidates = self.sift(&view.state, ids, answers);
         let mut absent = HashSet::new();
@@ -95,9 +95,9 @@ impl<B: Backend> Guards<B> {
             view = self.informed().await?;
             candidates = self.sift(&view.state, &candidates, answers);
         }
-        let (deep, plain): (Vec<Doomed>, Vec<Doomed>) = candidates
+        let (deep, plain): (Vec<DeleteCandidate>, Vec<DeleteCandidate>) = candidates
             .into_iter()
-            .map(|id| Doomed::marked(&view.state, id))
+            .map(|id| DeleteCandidate::marked(&view.state, id))
             .partition(|doomed| doomed.operation == Operation::DeepDelete);
         for doomed in deep {
             let text = "its mark has just changed to DeepDelete; the next tick goes on";
@@ -112,10 +112,10 @@ impl<B: Backend> Guards<B> {
     pub(super) async fn send(
         &self,
         plugin: &str,
-        doomed: &[Doomed],
+        doomed: &[DeleteCandidate],
         absent: &HashSet<ObjectId>,
         answers: &mut HashMap<ObjectId, Deletion>,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), BackendError> {
         if doomed.is_empty() {
             return Ok(());
         }
@@ -160,12 +160,12 @@ impl<B: Backend> Guards<B> {
             DeleteOutcome::Retry(text) | DeleteOutcome::Denied(text) => text.clone(),
             DeleteOutcome::NotSent => return outcome,
         };
-        self.set_aside(id, Why::Failed(failed));
+        self.set_aside(id, DeferReason::Failed(failed));
         outcome
     }
 
     /// Set an object aside; whether it was not before.
-    pub(super) fn set_aside(&self, id: ObjectId, why: Why) -> bool {
+    pub(super) fn set_aside(&self, id: ObjectId, why: DeferReason) -> bool {
         self.aside.put(id.0, why, self.boot(), &self.entropy)
     }
 
@@ -208,20 +208,20 @@ impl<B: Backend> Guards<B> {
                 }
                 Verdict::Held(doubt) => {
                     let text = doubt.text.clone();
-                    self.set_aside(id, Why::Held(doubt));
+                    self.set_aside(id, DeferReason::Held(doubt));
                     Refusal::Parked(text)
                 }
                 // Not parked for it: the store was busy, or away.
                 Verdict::Failed(reason) => {
                     let text = format!("its list of parts could not be read: {reason}");
-                    self.set_aside(id, Why::Failed(text.clone()));
+                    self.set_aside(id, DeferReason::Failed(text.clone()));
                     let outcome = Deletion::Outcome(DeleteOutcome::Retry(text));
                     answers.insert(id, outcome);
                     continue;
                 }
                 Verdict::Unreadable(reason) => {
                     let text = format!("what it links cannot be read: {reason}");
-                    self.set_aside(id, Why::Unreadable(text.clone()));
+                    self.set_aside(id, DeferReason::Unreadable(text.clone()));
                     Refusal::Parked(text)
                 }
             };
@@ -231,7 +231,7 @@ impl<B: Backend> Guards<B> {
     }
 
     fn conflict(&self, id: ObjectId, conflict: Conflict) {
-        if self.set_aside(id, Why::Conflict(conflict.to_string())) {
+        if self.set_aside(id, DeferReason::Conflict(conflict.to_string())) {
             tracing::warn!(object = id.0, %conflict, "a mark contradicts the catalog; nothing is deleted");
         }
     }

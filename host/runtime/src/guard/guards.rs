@@ -12,11 +12,11 @@ use tokio_util::task::TaskTracker;
 
 use super::stay::Belongings;
 use super::{
-    Aside, CleanVerdict, LinkIndex, OrphanOptions, Orphans, StoreTrust, WITHOUT_GUARD, Window,
-    judge_clean,
+    CleanVerdict, DeferredDeletes, LinkIndex, OrphanOptions, Orphans, StoreTrust, WITHOUT_GUARD,
+    Window, judge_clean,
 };
 use crate::backend::services::TrimRoute;
-use crate::backend::{Backend, Trouble};
+use crate::backend::{Backend, BackendError};
 use crate::control::parked::ParkedIndex;
 use crate::model::entropy::Entropy;
 
@@ -74,7 +74,7 @@ pub(crate) struct Counters {
 #[derive(Debug)]
 pub(crate) struct Guards<B> {
     pub(crate) backend: B,
-    pub(crate) aside: Arc<Aside>,
+    pub(crate) aside: Arc<DeferredDeletes>,
     /// What is parked, by the latest view.
     pub(crate) parked: ParkedIndex,
     pub(crate) trust: StoreTrust,
@@ -108,7 +108,7 @@ pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 impl<B: Backend> Guards<B> {
     pub(crate) fn new(
         backend: B,
-        aside: Arc<Aside>,
+        aside: Arc<DeferredDeletes>,
         trust: StoreTrust,
         entropy: Arc<Entropy>,
     ) -> Self {
@@ -160,19 +160,22 @@ impl<B: Backend> Guards<B> {
     }
 
     /// Refuse when the term is over.
-    pub(crate) fn authority(&self) -> Result<(), Trouble> {
+    pub(crate) fn authority(&self) -> Result<(), BackendError> {
         self.backend
             .authority()
             .map(|_| ())
-            .ok_or(Trouble::LeaseLost)
+            .ok_or(BackendError::LeaseLost)
     }
 
     /// What a look at the store finds. It is dropped when the term ends: a store that
     /// hangs keeps no lease from being handed over.
-    pub(crate) async fn look_at<T>(&self, look: impl Future<Output = T>) -> Result<T, Trouble> {
+    pub(crate) async fn look_at<T>(
+        &self,
+        look: impl Future<Output = T>,
+    ) -> Result<T, BackendError> {
         tokio::select! {
             biased;
-            () = self.backend.over() => Err(Trouble::LeaseLost),
+            () = self.backend.over() => Err(BackendError::LeaseLost),
             found = look => Ok(found),
         }
     }
@@ -209,7 +212,11 @@ impl<B: Backend> Guards<B> {
     }
 
     /// Take marks off the queue; one answer each, in order.
-    pub(crate) async fn clean(&self, plugin: &str, ids: &[ObjectId]) -> Result<Vec<Item>, Trouble> {
+    pub(crate) async fn clean(
+        &self,
+        plugin: &str,
+        ids: &[ObjectId],
+    ) -> Result<Vec<Item>, BackendError> {
         let mut answers: HashMap<ObjectId, Item> = HashMap::with_capacity(ids.len());
         let mut allowed = Vec::with_capacity(ids.len());
         let view = self.backend.latest();
@@ -281,7 +288,7 @@ impl<B: Backend> Guards<B> {
         &self,
         plugin: &str,
         commands: Vec<Command>,
-    ) -> Result<Vec<Answer>, Trouble> {
+    ) -> Result<Vec<Answer>, BackendError> {
         self.authority()?;
         self.backend.propose(plugin, commands).await
     }
@@ -291,7 +298,7 @@ impl<B: Backend> Guards<B> {
         &self,
         plugin: &str,
         commands: Vec<Command>,
-    ) -> Result<Vec<Answer>, Trouble> {
+    ) -> Result<Vec<Answer>, BackendError> {
         let answers = self.propose(plugin, commands).await?;
         let applied = answers
             .iter()
@@ -305,7 +312,7 @@ impl<B: Backend> Guards<B> {
 
     /// Expire what has lapsed by the database's clock; nothing is proposed when
     /// nothing has.
-    pub(crate) async fn expire(&self, plugin: &str) -> Result<Item, Trouble> {
+    pub(crate) async fn expire(&self, plugin: &str) -> Result<Item, BackendError> {
         self.authority()?;
         let now = self.backend.now().await?;
         let lapsed = self.backend.latest().state.lapsed(now.0).next().is_some();

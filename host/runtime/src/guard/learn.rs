@@ -10,7 +10,7 @@ use aedile_storage::Composite;
 use super::Guards;
 use super::guards::{LOOKS, lock};
 use super::links::Look;
-use crate::backend::{Backend, Trouble};
+use crate::backend::{Backend, BackendError};
 
 /// Rounds in which new composites may turn up before a call gives up.
 const ROUNDS: usize = 5;
@@ -28,7 +28,7 @@ const LINKS: usize = 2_000_000;
 impl<B: Backend> Guards<B> {
     /// A view that has caught up with the log's tail, all of whose live
     /// composites have been looked at.
-    pub(crate) async fn informed(&self) -> Result<Arc<View>, Trouble> {
+    pub(crate) async fn informed(&self) -> Result<Arc<View>, BackendError> {
         for _ in 0..ROUNDS {
             self.authority()?;
             let view = self.backend.fresh().await?;
@@ -49,7 +49,7 @@ impl<B: Backend> Guards<B> {
                 self.learn(&view.state, batch).await?;
             }
         }
-        Err(Trouble::Unavailable(
+        Err(BackendError::Unavailable(
             "composites appear faster than their links can be read".to_owned(),
         ))
     }
@@ -60,7 +60,7 @@ impl<B: Backend> Guards<B> {
         &self,
         state: &State,
         ids: &[ObjectId],
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), BackendError> {
         let ahead = state
             .marks_after(None)
             .filter(|&(_, id, operation)| operation == Operation::DeepDelete && !state.is_live(id))
@@ -90,7 +90,7 @@ impl<B: Backend> Guards<B> {
     /// because of them goes as soon as they can, or are live no more; also if
     /// nothing else is deleted. A refused store is inspected again too. Dropping
     /// it loses nothing.
-    pub(crate) async fn look_again(&self) -> Result<(), Trouble> {
+    pub(crate) async fn look_again(&self) -> Result<(), BackendError> {
         let view = self.backend.latest();
         let due = lock(&self.links).due(&view.state, self.boot());
         for batch in due.chunks(BATCH) {
@@ -104,7 +104,7 @@ impl<B: Backend> Guards<B> {
     }
 
     /// Read what these objects link; how many links that were.
-    async fn learn(&self, state: &State, ids: &[ObjectId]) -> Result<usize, Trouble> {
+    async fn learn(&self, state: &State, ids: &[ObjectId]) -> Result<usize, BackendError> {
         self.authority()?;
         let ids: Vec<u64> = ids.iter().map(|id| id.0).collect();
         let began = self.boot();
@@ -131,7 +131,9 @@ impl<B: Backend> Guards<B> {
         }
         match silent {
             // The next batch would take as long, and a tick has an end.
-            Some(error) if self.boot().since(began) >= SILENCE => Err(Trouble::Unavailable(error)),
+            Some(error) if self.boot().since(began) >= SILENCE => {
+                Err(BackendError::Unavailable(error))
+            }
             _ => Ok(count),
         }
     }

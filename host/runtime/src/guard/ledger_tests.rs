@@ -21,8 +21,8 @@ use tempfile::TempDir;
 
 use super::guards::{Deletion, lock};
 use super::testing::{World, composite_bytes};
-use super::{Aside, DatabaseTime, Guards, Orphan, StoreTrust, Tries};
-use crate::backend::{Backend, Catalog, Doomed, Trouble};
+use super::{DatabaseTime, DeferredDeletes, Guards, Orphan, StoreTrust, Tries};
+use crate::backend::{Backend, BackendError, Catalog, DeleteCandidate};
 use crate::model::entropy::Entropy;
 
 /// A log in memory over a real directory, with a store that stops at a crash.
@@ -79,21 +79,21 @@ impl Bench {
     fn guards(self: &Arc<Self>) -> Guards<Arc<Self>> {
         Guards::new(
             self.clone(),
-            Arc::new(Aside::new(Tries::Once)),
+            Arc::new(DeferredDeletes::new(Tries::Once)),
             StoreTrust::new(true),
             Arc::new(Entropy::new(Some(1))),
         )
     }
 
     /// What the cleaner does with the first page.
-    async fn page(&self, guards: &Guards<Arc<Self>>, chunk: usize) -> Result<usize, Trouble> {
+    async fn page(&self, guards: &Guards<Arc<Self>>, chunk: usize) -> Result<usize, BackendError> {
         let (done, _) = self.page_after(guards, None, chunk).await?;
         Ok(done)
     }
 
     /// What the cleaner does with the whole queue, in pages: it goes on past one
     /// of which nothing may go.
-    async fn pass(&self, guards: &Guards<Arc<Self>>, chunk: usize) -> Result<usize, Trouble> {
+    async fn pass(&self, guards: &Guards<Arc<Self>>, chunk: usize) -> Result<usize, BackendError> {
         let mut done = 0;
         let mut cursor = None;
         loop {
@@ -113,7 +113,7 @@ impl Bench {
         guards: &Guards<Arc<Self>>,
         after: Option<u64>,
         chunk: usize,
-    ) -> Result<(usize, Option<u64>), Trouble> {
+    ) -> Result<(usize, Option<u64>), BackendError> {
         let state = self.state();
         let left_out = guards.left_out(&state);
         let marks: Vec<(u64, ObjectId, Operation)> = state
@@ -159,11 +159,11 @@ impl Backend for Arc<Bench> {
         })
     }
 
-    async fn fresh(&self) -> Result<Arc<View>, Trouble> {
+    async fn fresh(&self) -> Result<Arc<View>, BackendError> {
         Ok(self.latest())
     }
 
-    async fn time(&self) -> Result<DatabaseTime, Trouble> {
+    async fn time(&self) -> Result<DatabaseTime, BackendError> {
         Ok(DatabaseTime {
             now: self.clock.unix(),
             jump: None,
@@ -174,7 +174,7 @@ impl Backend for Arc<Bench> {
         None
     }
 
-    async fn propose(&self, _: &str, commands: Vec<Command>) -> Result<Vec<Answer>, Trouble> {
+    async fn propose(&self, _: &str, commands: Vec<Command>) -> Result<Vec<Answer>, BackendError> {
         let mut state = lock(&self.state);
         Ok(commands
             .iter()
@@ -185,7 +185,7 @@ impl Backend for Arc<Bench> {
             .collect())
     }
 
-    async fn delete(&self, _: &str, objects: &[Doomed]) -> Vec<(ObjectId, DeleteOutcome)> {
+    async fn delete(&self, _: &str, objects: &[DeleteCandidate]) -> Vec<(ObjectId, DeleteOutcome)> {
         let mut outcomes = Vec::new();
         for doomed in objects {
             let outcome = if lock(&self.denied).contains(&doomed.id) {

@@ -42,7 +42,7 @@ pub use store::{
     verify_store_with_reader,
 };
 
-pub(crate) use aside::{Aside, Tries, Why};
+pub(crate) use aside::{DeferReason, DeferredDeletes, Tries};
 pub(crate) use guards::{Deletion, Guards, Item, NOT_SENT, Refusal, item};
 pub(crate) use keys::KeyRule;
 #[cfg(test)]

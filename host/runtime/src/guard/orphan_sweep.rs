@@ -18,7 +18,7 @@ use aedile_storage::{Composite, DeleteOutcome, Stored};
 use super::guards::{CHUNK, lock};
 use super::orphan_notes;
 use super::{Deletion, Guards, OrphanOptions, Refusal, known};
-use crate::backend::{Backend, Trouble};
+use crate::backend::{Backend, BackendError};
 use crate::model::orphan::{Age, Orphan};
 
 /// How much a sweep takes on.
@@ -154,10 +154,10 @@ impl Orphans {
         }
     }
 
-    fn take(&self, now: BootInstant) -> Result<AtWork<'_>, Trouble> {
+    fn take(&self, now: BootInstant) -> Result<AtWork<'_>, BackendError> {
         *lock(&self.taken) = Some(now);
         match std::mem::replace(&mut *lock(&self.desk), Desk::Taken) {
-            Desk::Taken => Err(Trouble::Unavailable(
+            Desk::Taken => Err(BackendError::Unavailable(
                 "another call is at work on the sweep for orphans".to_owned(),
             )),
             desk => Ok(AtWork {
@@ -203,7 +203,7 @@ impl Orphans {
 
 impl<B: Backend> Guards<B> {
     /// Do the next portion of the sweep.
-    pub(crate) async fn find_orphans(&self, plugin: &str) -> Result<Portion, Trouble> {
+    pub(crate) async fn find_orphans(&self, plugin: &str) -> Result<Portion, BackendError> {
         self.authority()?;
         let mut work = self.orphans.take(self.boot())?;
         if matches!(work.desk, Desk::Idle) {
@@ -233,7 +233,9 @@ impl<B: Backend> Guards<B> {
             work.desk = Desk::Ready(ready);
         }
         let Desk::Ready(ready) = &mut work.desk else {
-            return Err(Trouble::Unavailable("the sweep is not there".to_owned()));
+            return Err(BackendError::Unavailable(
+                "the sweep is not there".to_owned(),
+            ));
         };
         let rest = ready.waiting.len().saturating_sub(CHUNK);
         let give = ready.waiting.split_off(rest);
@@ -256,7 +258,7 @@ impl<B: Backend> Guards<B> {
     }
 
     /// The view that a sweep begins with; none unless the store is trusted.
-    async fn begin(&self) -> Result<Listing, Trouble> {
+    async fn begin(&self) -> Result<Listing, BackendError> {
         let before = self.known_composites().await?;
         self.verify_for_sweep(&before.state).await?;
         Ok(Listing {
@@ -270,7 +272,7 @@ impl<B: Backend> Guards<B> {
     }
 
     /// List one portion; whether that was all.
-    async fn list(&self, listing: &mut Listing) -> Result<bool, Trouble> {
+    async fn list(&self, listing: &mut Listing) -> Result<bool, BackendError> {
         let Bounds {
             page: size, pages, ..
         } = self.orphans.bounds;
@@ -279,14 +281,14 @@ impl<B: Backend> Guards<B> {
             let cursor = listing.cursor.as_deref();
             let look = self.backend.store().list("", cursor, size);
             let page = self.look_at(look).await?.map_err(|error| {
-                Trouble::Unavailable(format!("the store cannot be listed: {error}"))
+                BackendError::Unavailable(format!("the store cannot be listed: {error}"))
             })?;
             // A service that does not go on where it was told to would be listed
             // in part, or for ever.
             let mut last = listing.cursor.as_deref();
             for stored in &page {
                 if last.is_some_and(|last| last >= stored.key.as_str()) {
-                    return Err(Trouble::Unavailable(format!(
+                    return Err(BackendError::Unavailable(format!(
                         "the store lists its keys out of order: {} after {}",
                         stored.key.escape_debug(),
                         last.unwrap_or_default().escape_debug()
@@ -334,7 +336,7 @@ impl<B: Backend> Guards<B> {
 
     /// Judge what was listed by a view that has caught up after it, and by how
     /// long it has been so.
-    async fn conclude(&self, plugin: &str, listing: &mut Listing) -> Result<Ready, Trouble> {
+    async fn conclude(&self, plugin: &str, listing: &mut Listing) -> Result<Ready, BackendError> {
         let after = self.known_composites().await?;
         let now = self.backend.now().await?.0;
         let mut found = listing.found.clone();
@@ -406,7 +408,7 @@ impl<B: Backend> Guards<B> {
     }
 
     /// Write notes. One that is lost makes an orphan younger, never older.
-    async fn note(&self, plugin: &str, commands: Vec<Command>) -> Result<(), Trouble> {
+    async fn note(&self, plugin: &str, commands: Vec<Command>) -> Result<(), BackendError> {
         for chunk in commands.chunks(NOTES) {
             self.propose(plugin, chunk.to_vec()).await?;
         }
@@ -419,7 +421,7 @@ impl<B: Backend> Guards<B> {
         &self,
         plugin: &str,
         ids: &[ObjectId],
-    ) -> Result<Vec<Deletion>, Trouble> {
+    ) -> Result<Vec<Deletion>, BackendError> {
         self.authority()?;
         let mut work = self.orphans.take(self.boot())?;
         let Desk::Ready(ready) = &mut work.desk else {
@@ -465,7 +467,7 @@ impl<B: Backend> Guards<B> {
         ready: &mut Ready,
         chunk: &[ObjectId],
         answers: &mut HashMap<ObjectId, Deletion>,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), BackendError> {
         // First, as they ask the store.
         let holds = self.backend.fresh().await?;
         let held = self.held_orphans(&holds.state, chunk).await?;
@@ -513,10 +515,10 @@ impl<B: Backend> Guards<B> {
 
     /// A view that has caught up with the log's tail, of which every composite
     /// is known: the live ones, and those that are only marked.
-    async fn known_composites(&self) -> Result<Arc<View>, Trouble> {
+    async fn known_composites(&self) -> Result<Arc<View>, BackendError> {
         let view = self.informed().await?;
         if let Some(doubt) = lock(&self.links).doubt(&view.state) {
-            return Err(Trouble::Unavailable(doubt));
+            return Err(BackendError::Unavailable(doubt));
         }
         let mut ids: Vec<u64> = {
             let mut plain = lock(&self.orphans.plain);
@@ -537,7 +539,7 @@ impl<B: Backend> Guards<B> {
         for (id, found) in self.look_at(look).await? {
             let id = ObjectId(id);
             let unreadable = |reason: String| {
-                Trouble::Unavailable(format!(
+                BackendError::Unavailable(format!(
                     "what the marked object {id} links cannot be read: {reason}"
                 ))
             };
@@ -557,7 +559,7 @@ impl<B: Backend> Guards<B> {
             }
         }
         if later > 0 {
-            return Err(Trouble::Unavailable(format!(
+            return Err(BackendError::Unavailable(format!(
                 "{later} objects of the destroyed queue are yet to be looked at; no sweep for \
                  orphans before that"
             )));

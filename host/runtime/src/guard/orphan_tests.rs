@@ -13,8 +13,10 @@ use tempfile::TempDir;
 use super::orphan_notes::noted;
 use super::orphan_sweep::Bounds;
 use super::testing::{EPOCH, NODE, NOW, World};
-use super::{Aside, Deletion, Guards, OrphanOptions, Portion, Refusal, StoreTrust, Tries};
-use crate::backend::{Backend as _, Dry, Trouble};
+use super::{
+    DeferredDeletes, Deletion, Guards, OrphanOptions, Portion, Refusal, StoreTrust, Tries,
+};
+use crate::backend::{Backend as _, BackendError, Dry};
 use crate::model::entropy::Entropy;
 use crate::tests::cluster::composite;
 
@@ -82,7 +84,7 @@ impl Site {
         let store = Store::open(&uri, StoreOptions::default(), clock.clone()).expect("a store");
         Guards::new(
             Dry::new(View { index: 1, state }, UnixMillis(now), store, clock),
-            Arc::new(Aside::new(Tries::Once)),
+            Arc::new(DeferredDeletes::new(Tries::Once)),
             StoreTrust::new(confirmed),
             Arc::new(Entropy::new(Some(1))),
         )
@@ -111,7 +113,7 @@ async fn sweep(guards: &Guards<Dry>) -> Portion {
 
 async fn refused(guards: &Guards<Dry>) -> String {
     match guards.find_orphans("orphans").await {
-        Err(Trouble::Unavailable(text)) => text,
+        Err(BackendError::Unavailable(text)) => text,
         other => panic!("a refusal, not {other:?}"),
     }
 }

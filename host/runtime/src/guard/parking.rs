@@ -3,7 +3,7 @@
 use aedile_log::Answer;
 
 use super::Guards;
-use crate::backend::{Backend, Trouble};
+use crate::backend::{Backend, BackendError};
 use crate::control::parked::{Edit, ParkedObject, edit};
 
 /// Who proposes it, where a dry run would tell.
@@ -11,7 +11,7 @@ const SELF: &str = "aedile";
 
 /// Bring the parked objects up to date. Proposes nothing when nothing is to
 /// change, and then asks no database.
-pub(crate) async fn keep<B: Backend>(guards: &Guards<B>) -> Result<(), Trouble> {
+pub(crate) async fn keep<B: Backend>(guards: &Guards<B>) -> Result<(), BackendError> {
     let now = guards.backend.clock().boot();
     let due = guards.aside.due(now);
     let view = guards.backend.latest();
@@ -36,7 +36,7 @@ pub(crate) async fn keep<B: Backend>(guards: &Guards<B>) -> Result<(), Trouble> 
     }
     let answers = guards.propose(SELF, edit.commands.clone()).await?;
     if answers.contains(&Answer::Unknown) {
-        return Err(Trouble::Unavailable(
+        return Err(BackendError::Unavailable(
             "it is not known whether the parked objects were written; that is looked at again"
                 .to_owned(),
         ));

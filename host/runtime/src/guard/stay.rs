@@ -19,7 +19,7 @@ use aedile_storage::{Contents, StorageError};
 use super::guards::{LOOKS, lock};
 use super::links::Look;
 use super::{Guards, Item, LinkIndex, item};
-use crate::backend::{Backend, Trouble};
+use crate::backend::{Backend, BackendError};
 use crate::control::hold::{Hold, Holds, holds, release};
 
 /// How often holds that have an end are looked at.
@@ -178,7 +178,7 @@ impl<B: Backend> Guards<B> {
 
     /// Find out which marked objects hold parts of streams that are held. Asks
     /// nothing while none is.
-    pub(crate) async fn look_at_owners(&self, state: &State) -> Result<(), Trouble> {
+    pub(crate) async fn look_at_owners(&self, state: &State) -> Result<(), BackendError> {
         let streams: BTreeSet<StreamId> = Holds::of(state).streams.into_keys().collect();
         let unread: Vec<u64> = {
             let mut belongings = lock(&self.belongings);
@@ -235,7 +235,7 @@ impl<B: Backend> Guards<B> {
         &self,
         state: &State,
         ids: &[ObjectId],
-    ) -> Result<HashMap<ObjectId, String>, Trouble> {
+    ) -> Result<HashMap<ObjectId, String>, BackendError> {
         let held = Holds::of(state).streams;
         if held.is_empty() {
             return Ok(HashMap::new());
@@ -259,7 +259,7 @@ impl<B: Backend> Guards<B> {
     }
 
     /// Keep up the window, and end the holds whose time is over.
-    pub(crate) async fn keep_stays(&self) -> Result<(), Trouble> {
+    pub(crate) async fn keep_stays(&self) -> Result<(), BackendError> {
         self.keep_window().await?;
         let timed = |hold: &Hold| hold.until.is_some();
         let holds = holds(&self.backend.latest().state);

@@ -21,7 +21,7 @@ use aedile_state::{Command, State};
 use serde::{Deserialize, Serialize};
 
 use super::Guards;
-use crate::backend::{Backend, Trouble};
+use crate::backend::{Backend, BackendError};
 
 /// The key, in the control range, where no plugin writes.
 const KEY: &str = "aedile/marks/seen";
@@ -170,7 +170,7 @@ impl Window {
 impl<B: Backend> Guards<B> {
     /// Note which marks are there, and let those go that are old enough. Without a
     /// window, or without a mark that waits, it asks nobody anything.
-    pub(crate) async fn keep_window(&self) -> Result<(), Trouble> {
+    pub(crate) async fn keep_window(&self) -> Result<(), BackendError> {
         let ripe = self.window.ripe();
         if ripe == u64::MAX {
             return Ok(());

@@ -28,8 +28,8 @@ use aedile_log::View;
 use aedile_state::{Registry, State, StreamId};
 use async_trait::async_trait;
 
-pub(crate) use self::room::Room;
-use crate::backend::{Backend, Trouble};
+pub(crate) use self::room::KvQuota;
+use crate::backend::{Backend, BackendError};
 use crate::guard::{Guards, Item, KeyRule};
 use crate::host::notes::Notes;
 
@@ -45,7 +45,7 @@ pub(crate) struct PluginHost<B> {
     pub(crate) now: i64,
     pub(crate) keys: KeyRule,
     /// What its keys may still hold.
-    pub(crate) room: Room,
+    pub(crate) room: KvQuota,
     /// The virtual keys of stream names, built on first use.
     pub(crate) names: OnceLock<State>,
     /// When this tick stops sending trims to PicoMQ. Set by the first one.
@@ -71,12 +71,12 @@ impl<B: Backend> PluginHost<B> {
     /// Run a call as a task of the term.
     async fn tracked<T: Send + 'static>(
         &self,
-        call: impl Future<Output = Result<T, Trouble>> + Send + 'static,
+        call: impl Future<Output = Result<T, BackendError>> + Send + 'static,
     ) -> Call<T> {
         match self.guards.in_flight.spawn(call).await {
             Ok(Ok(answer)) => Ok(Ok(answer)),
-            Ok(Err(Trouble::LeaseLost)) => Err(Fatal::LeaseLost),
-            Ok(Err(Trouble::Unavailable(text))) => Ok(Err(HostError::Unavailable(text))),
+            Ok(Err(BackendError::LeaseLost)) => Err(Fatal::LeaseLost),
+            Ok(Err(BackendError::Unavailable(text))) => Ok(Err(HostError::Unavailable(text))),
             Err(error) => Err(Fatal::Failed(format!("a call's task died: {error}"))),
         }
     }

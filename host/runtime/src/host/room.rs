@@ -7,7 +7,7 @@ use aedile_state::State;
 /// The room that a plugin's keys have, as one tick sees it. Counts keys and values,
 /// in bytes.
 #[derive(Debug)]
-pub(crate) struct Room {
+pub(crate) struct KvQuota {
     limit: u64,
     /// What the keys hold; not counted before the first put.
     held: Option<u64>,
@@ -15,7 +15,7 @@ pub(crate) struct Room {
     put: HashMap<String, u64>,
 }
 
-impl Room {
+impl KvQuota {
     pub(crate) fn new(limit: u64) -> Self {
         Self {
             limit,
@@ -90,7 +90,7 @@ mod tests {
     fn only_what_grows_beyond_the_limit_is_refused() {
         // 5 + 45 bytes of its own; another's do not count.
         let state = state(&[("own/a", 45), ("other", 1000)]);
-        let mut room = Room::new(100);
+        let mut room = KvQuota::new(100);
         let mut take = |key: &str, length: usize| {
             let value = vec![0; length];
             let taken = room.take(&state, OWN, key, Some(&value));
@@ -111,7 +111,7 @@ mod tests {
     #[test]
     fn what_is_too_much_already_may_shrink() {
         let state = state(&[("own/a", 1000)]);
-        let mut room = Room::new(100);
+        let mut room = KvQuota::new(100);
         assert!(room.take(&state, OWN, "own/b", Some(b"")).is_err());
         assert_eq!(room.take(&state, OWN, "own/a", Some(&[0; 900])), Ok(()));
         assert!(room.take(&state, OWN, "own/a", Some(&[0; 901])).is_err());

@@ -16,7 +16,7 @@ use aedile_state::{Command, Registry, Stream, StreamId};
 use super::{PluginHost, destructive};
 use crate::backend::picomq::{PicomqApi, Refusal, Route};
 use crate::backend::services::{LOG_TRIM_WARNING, TrimRoute};
-use crate::backend::{Backend, Trouble};
+use crate::backend::{Backend, BackendError};
 use crate::control::compat::require_confirmed;
 use crate::guard::{Guards, Item};
 
@@ -100,11 +100,11 @@ fn check(view: &View, names: &Registry, trim: Trim) -> Result<(Command, Route), 
 /// Why an attempt ends early.
 enum Stop {
     Item(Item),
-    Call(Trouble),
+    Call(BackendError),
 }
 
-impl From<Trouble> for Stop {
-    fn from(trouble: Trouble) -> Self {
+impl From<BackendError> for Stop {
+    fn from(trouble: BackendError) -> Self {
         Self::Call(trouble)
     }
 }
@@ -113,7 +113,7 @@ impl From<Refusal> for Stop {
     fn from(refusal: Refusal) -> Self {
         match refusal {
             Refusal::Stream(reason) => Self::Item(Item::Rejected(reason)),
-            Refusal::Cluster(reason) => Self::Call(Trouble::Unavailable(reason)),
+            Refusal::Cluster(reason) => Self::Call(BackendError::Unavailable(reason)),
         }
     }
 }
@@ -127,7 +127,7 @@ struct Attempt<B> {
 }
 
 impl<B: Backend> Attempt<B> {
-    async fn run(self) -> Result<Item, Trouble> {
+    async fn run(self) -> Result<Item, BackendError> {
         match self.steps().await {
             Ok(()) => {
                 self.guards
@@ -221,9 +221,15 @@ impl<B: Backend> Attempt<B> {
     }
 
     /// Runs a request within the term's authority. `None` if it timed out.
-    async fn limited<T>(&self, request: impl Future<Output = T>) -> Result<Option<T>, Trouble> {
+    async fn limited<T>(
+        &self,
+        request: impl Future<Output = T>,
+    ) -> Result<Option<T>, BackendError> {
         let backend = &self.guards.backend;
-        let limit = backend.authority().ok_or(Trouble::LeaseLost)?.min(REQUEST);
+        let limit = backend
+            .authority()
+            .ok_or(BackendError::LeaseLost)?
+            .min(REQUEST);
         Ok(backend.clock().timeout(limit, request).await.ok())
     }
 }

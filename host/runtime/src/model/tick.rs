@@ -6,7 +6,7 @@ use crate::model::schedule::Failure;
 
 /// How a tick ended, as far as the runtime cares.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Described {
+pub(crate) struct TickOutcome {
     /// One word.
     pub(crate) outcome: &'static str,
     /// What it says about itself, or what went wrong.
@@ -18,7 +18,7 @@ pub(crate) struct Described {
 }
 
 /// Sort the ways in which a tick ends.
-pub(crate) fn describe(end: &TickEnd) -> Described {
+pub(crate) fn describe(end: &TickEnd) -> TickOutcome {
     let (outcome, text, failure) = match end {
         TickEnd::Done(report) => ("done", report.summary.clone(), None),
         TickEnd::More(report) => ("more", report.summary.clone(), None),
@@ -33,7 +33,7 @@ pub(crate) fn describe(end: &TickEnd) -> Described {
         TickEnd::LeaseLost => ("lease-lost", "the lease was lost".to_owned(), None),
         TickEnd::HostError(text) => ("host-error", text.clone(), Some(Failure::Fault)),
     };
-    Described {
+    TickOutcome {
         outcome,
         text,
         failure,

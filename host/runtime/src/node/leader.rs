@@ -14,7 +14,7 @@ use crate::control::SHARED_LEASE;
 use crate::control::lease_history::record;
 use crate::node::election::Election;
 use crate::node::shared::Shared;
-use crate::scheduler::{Identity, Lead, lead};
+use crate::scheduler::{Lead, LeaderIdentity, lead};
 
 /// How often fitness is looked at when nothing else happens.
 pub(crate) const LOOK: Duration = Duration::from_secs(1);
@@ -289,7 +289,7 @@ impl Leader {
             lease: self.lease.clone(),
             clock: shared.clock.clone(),
             guards,
-            identity: Arc::new(Identity {
+            identity: Arc::new(LeaderIdentity {
                 node: shared.options.node.clone(),
                 epoch: term.epoch,
             }),

@@ -8,14 +8,14 @@ use aedile_engine::Control;
 use aedile_lease::{Authority, Keeper, Leadership, Term};
 use tokio_util::sync::CancellationToken;
 
-use crate::backend::{Live, Trouble};
+use crate::backend::{BackendError, Live};
 use crate::control::lease_history::record;
 use crate::guard::{Guards, keep};
 use crate::model::error::RuntimeError;
 use crate::model::report::{Outcome, PassTotals};
 use crate::node::election::Election;
 use crate::node::shared::{Shared, frozen};
-use crate::scheduler::{Identity, Runs, drain, left_over};
+use crate::scheduler::{LeaderIdentity, Runs, drain, left_over};
 
 /// Acquire the lease, drain, release.
 pub(crate) async fn run(
@@ -184,7 +184,7 @@ async fn lead(
             );
         }
     }
-    let identity = Arc::new(Identity {
+    let identity = Arc::new(LeaderIdentity {
         node: shared.options.node.clone(),
         epoch: term.epoch,
     });
@@ -201,9 +201,9 @@ async fn lead(
     };
     if let Err(trouble) = keep(guards).await.and(guards.keep_stays().await) {
         match trouble {
-            Trouble::LeaseLost if stop.is_cancelled() => return Err(RuntimeError::Stopped),
-            Trouble::LeaseLost => return Err(RuntimeError::LeaseLost),
-            Trouble::Unavailable(reason) => {
+            BackendError::LeaseLost if stop.is_cancelled() => return Err(RuntimeError::Stopped),
+            BackendError::LeaseLost => return Err(RuntimeError::LeaseLost),
+            BackendError::Unavailable(reason) => {
                 tracing::warn!(%reason, "what operators ask of parked and held objects is not done");
             }
         }

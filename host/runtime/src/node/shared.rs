@@ -18,7 +18,7 @@ use crate::control::hold::{self, Holds, LostHolds};
 use crate::control::lease_history::Terms;
 use crate::control::parked::{ParkedIndex, is_conflict};
 use crate::control::stop_file::{self, Stops};
-use crate::guard::{Aside, Guards, StoreTrust, Why, Window, ripe};
+use crate::guard::{DeferReason, DeferredDeletes, Guards, StoreTrust, Window, ripe};
 use crate::model::entropy::Entropy;
 use crate::model::lock;
 use crate::model::options::RuntimeOptions;
@@ -41,7 +41,7 @@ pub(crate) struct Shared {
     pub(crate) store: Store,
     pub(crate) entropy: Arc<Entropy>,
     pub(crate) book: Arc<Book>,
-    pub(crate) aside: Arc<Aside>,
+    pub(crate) aside: Arc<DeferredDeletes>,
     pub(crate) set: Arc<watch::Sender<Arc<PluginSet>>>,
     pub(crate) stops: Arc<watch::Sender<Arc<Stops>>>,
     pub(crate) leadership: watch::Receiver<Leadership>,
@@ -73,7 +73,7 @@ pub(crate) struct SharedParts {
     pub(crate) store: Store,
     pub(crate) entropy: Arc<Entropy>,
     pub(crate) book: Arc<Book>,
-    pub(crate) aside: Arc<Aside>,
+    pub(crate) aside: Arc<DeferredDeletes>,
     pub(crate) set: PluginSet,
     pub(crate) leadership: watch::Receiver<Leadership>,
     pub(crate) holder: String,
@@ -392,12 +392,12 @@ impl Shared {
                 continue;
             }
             let (count, list) = match &why {
-                Why::Unreadable(text) => {
+                DeferReason::Unreadable(text) => {
                     *reasons.entry(text.clone()).or_default() += 1;
                     (&mut status.backlog.parked, &mut status.parked)
                 }
-                Why::Conflict(_) => (&mut status.backlog.conflicts, &mut status.conflicts),
-                Why::Failed(_) | Why::Held(_) => {
+                DeferReason::Conflict(_) => (&mut status.backlog.conflicts, &mut status.conflicts),
+                DeferReason::Failed(_) | DeferReason::Held(_) => {
                     (&mut status.backlog.backed_off, &mut status.failing)
                 }
             };

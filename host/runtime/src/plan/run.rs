@@ -12,11 +12,11 @@ use super::{Plan, PlanTotals, PlannedOrphan, PlannedOrphans, PlannedTicks};
 use crate::backend::services::Services;
 use crate::backend::{Backend as _, ClockGuard, DatabaseTime, Dry};
 use crate::control::stop_file;
-use crate::guard::{Aside, Guards, StoreTrust, Tries, Window};
+use crate::guard::{DeferredDeletes, Guards, StoreTrust, Tries, Window};
 use crate::model::entropy::Entropy;
 use crate::model::error::RuntimeError;
 use crate::model::options::RuntimeOptions;
-use crate::scheduler::{Identity, Went, drain, left_over};
+use crate::scheduler::{LeaderIdentity, Went, drain, left_over};
 use crate::source::{LOADING, Origin, Sources};
 
 /// The adapters of a dry run: none of them writes.
@@ -136,7 +136,7 @@ pub(super) fn control() -> Control {
 /// A dry run on the state of this moment.
 pub(super) struct DryRun {
     pub(super) guards: Arc<Guards<Dry>>,
-    pub(super) identity: Identity,
+    pub(super) identity: LeaderIdentity,
     index: u64,
     now: i64,
     /// The place in the queue that was next when it began.
@@ -166,7 +166,7 @@ impl DryRun {
                 Dry::new(view, now, store, clock)
                     .with_catalog(Some(reader.clone()))
                     .with_clock_jump(jump),
-                Arc::new(Aside::new(Tries::Once)),
+                Arc::new(DeferredDeletes::new(Tries::Once)),
                 StoreTrust::new(options.confirm_empty_store),
                 Arc::new(Entropy::new(options.seed)),
             )
@@ -174,7 +174,7 @@ impl DryRun {
             .with_trims(services.trim_route().simulated())
             .with_window(window),
         );
-        let identity = Identity {
+        let identity = LeaderIdentity {
             node: options.node.clone(),
             epoch: 0,
         };

@@ -8,7 +8,7 @@ use crate::model::error::RuntimeError;
 use crate::model::options::RuntimeOptions;
 use crate::model::settings::PluginSettings;
 use crate::scheduler::{Went, tick};
-use crate::source::{Granting, load};
+use crate::source::{GrantSource, load};
 
 /// A module and the settings that it is to run with.
 #[derive(Clone, Debug)]
@@ -64,7 +64,7 @@ pub async fn try_out(
             &engine,
             candidate.bytes,
             settings,
-            Granting::Builtin,
+            GrantSource::Builtin,
             origin,
         )
         .await

@@ -7,7 +7,7 @@ use std::time::Duration;
 use aedile_clock::{BootInstant, SharedClock, watch};
 use aedile_log::RunRecord;
 
-use super::Ticked;
+use super::TickResult;
 use super::canary::Progress;
 use super::probation::{Probation, Verdict};
 use crate::control::stop_file::Stops;
@@ -15,7 +15,7 @@ use crate::model::entropy::Entropy;
 use crate::model::schedule::{Policy, Record};
 use crate::model::status::{LastTick, PluginState, PluginStatus, WantedState};
 use crate::scheduler::metrics;
-use crate::source::{Loaded, PluginSet};
+use crate::source::{LoadedPlugin, PluginSet};
 
 /// Most figures that are kept of a plugin: it may name others in each tick.
 const METRICS: usize = 256;
@@ -32,7 +32,7 @@ struct Entry {
     not_before: Option<BootInstant>,
     next: Option<i64>,
     /// What ticks at the moment.
-    running: Option<Arc<Loaded>>,
+    running: Option<Arc<LoadedPlugin>>,
     last: Option<LastTick>,
     ticks: u64,
     failed: u64,
@@ -129,7 +129,7 @@ impl Book {
     }
 
     /// A tick begins.
-    pub(crate) fn began(&self, loaded: &Arc<Loaded>) {
+    pub(crate) fn began(&self, loaded: &Arc<LoadedPlugin>) {
         if let Some(entry) = self.entries().get_mut(loaded.name()) {
             entry.running = Some(loaded.clone());
             entry.next = None;
@@ -141,8 +141,8 @@ impl Book {
     /// an operator decides.
     pub(crate) fn ended(
         &self,
-        loaded: &Loaded,
-        ticked: &Ticked,
+        loaded: &LoadedPlugin,
+        ticked: &TickResult,
         entropy: &Entropy,
     ) -> Option<Duration> {
         metrics::tick(loaded, ticked);
@@ -181,7 +181,7 @@ impl Book {
                     entry.record.succeeded();
                 }
                 entry.not_before = None;
-                if ticked.goes_on() {
+                if ticked.should_continue() {
                     Some(Duration::ZERO)
                 } else {
                     loaded.timetable.wait(ticked.took, entropy)
@@ -213,7 +213,7 @@ impl Book {
     }
 
     /// What a tick says about the revision that it ran: its first ones decide.
-    pub(crate) fn judge(&self, loaded: &Loaded, ticked: &Ticked, after: u32) -> Verdict {
+    pub(crate) fn judge(&self, loaded: &LoadedPlugin, ticked: &TickResult, after: u32) -> Verdict {
         match self.entries().get_mut(loaded.name()) {
             Some(entry) if entry.revision == loaded.revision => {
                 entry.probation.judge(ticked, after)
@@ -356,7 +356,7 @@ impl Book {
 }
 
 impl Entry {
-    fn state(&self, loaded: &Loaded, leads: bool, stops: &Stops) -> PluginState {
+    fn state(&self, loaded: &LoadedPlugin, leads: bool, stops: &Stops) -> PluginState {
         if !loaded.settings.enabled {
             PluginState::Disabled
         } else if stops.stops(loaded.name()) && self.running.is_none() {
@@ -377,7 +377,7 @@ impl Entry {
 
 /// Say in the log when a plugin begins to fail, is tried less often for it, and works
 /// again; not each time that it fails, nor when it had to wait for something.
-fn tell(loaded: &Loaded, before: &Record, after: &Record) {
+fn tell(loaded: &LoadedPlugin, before: &Record, after: &Record) {
     let (plugin, version) = (loaded.name(), &loaded.plugin.manifest().version);
     let reason = after.error.as_deref().unwrap_or_default();
     if after.quarantined && !before.quarantined {

@@ -6,15 +6,15 @@ use std::time::Duration;
 use aedile_clock::SystemClock;
 
 use super::probation::Verdict;
-use super::{Book, Ticked};
+use super::{Book, TickResult};
 use crate::control::stop_file::Stops;
 use crate::model::entropy::Entropy;
 use crate::model::schedule::{Failure, Policy};
 use crate::model::status::PluginState;
-use crate::source::{Loaded, PluginSet};
+use crate::source::{LoadedPlugin, PluginSet};
 use crate::tests::cluster::kv_ttl;
 
-fn set(loaded: &Arc<Loaded>) -> PluginSet {
+fn set(loaded: &Arc<LoadedPlugin>) -> PluginSet {
     PluginSet {
         plugins: [(loaded.name().to_owned(), loaded.clone())].into(),
         ..PluginSet::default()
@@ -23,8 +23,8 @@ fn set(loaded: &Arc<Loaded>) -> PluginSet {
 
 /// Two revisions of a plugin, the second with another configuration, and a book
 /// in which the first ticks while the second is installed.
-async fn overtaken() -> (Book, [Arc<Loaded>; 2]) {
-    let mut loaded = Loaded::clone(&*kv_ttl().await);
+async fn overtaken() -> (Book, [Arc<LoadedPlugin>; 2]) {
+    let mut loaded = LoadedPlugin::clone(&*kv_ttl().await);
     loaded.revision = Some(1);
     let one = Arc::new(loaded.clone());
     loaded.revision = Some(2);
@@ -49,10 +49,10 @@ fn entropy() -> Entropy {
 #[tokio::test]
 async fn a_good_tick_of_the_last_revision_says_nothing_of_the_next() {
     let (book, [one, two]) = overtaken().await;
-    let good = Ticked::so("", None, false);
+    let good = TickResult::so("", None, false);
     book.ended(&one, &good, &entropy());
     assert_eq!(book.judge(&one, &good, 2), Verdict::Good);
-    let bad = Ticked::so("why", Some(Failure::Fault), false);
+    let bad = TickResult::so("why", Some(Failure::Fault), false);
     assert_eq!(book.judge(&two, &bad, 2), Verdict::Open);
     assert_eq!(
         book.judge(&two, &bad, 2),
@@ -64,7 +64,7 @@ async fn a_good_tick_of_the_last_revision_says_nothing_of_the_next() {
 #[tokio::test]
 async fn a_failed_tick_of_the_last_revision_costs_the_next_nothing() {
     let (book, [one, two]) = overtaken().await;
-    let bad = Ticked::so("why", Some(Failure::Fault), false);
+    let bad = TickResult::so("why", Some(Failure::Fault), false);
     book.ended(&one, &bad, &entropy());
     assert_eq!(book.judge(&one, &bad, 1), Verdict::Open, "it is gone");
     assert_eq!(book.not_before(two.name()), None);

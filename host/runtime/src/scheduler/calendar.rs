@@ -10,7 +10,7 @@ use aedile_clock::UnixMillis;
 use aedile_log::Answer;
 use aedile_state::{Command, State};
 
-use crate::backend::{Backend, Trouble};
+use crate::backend::{Backend, BackendError};
 use crate::control;
 use crate::guard::Guards;
 use crate::model::timetable::Cron;
@@ -77,12 +77,12 @@ pub(crate) async fn note<B: Backend>(guards: &Guards<B>, name: &str, done: UnixM
     };
     match guards.propose("aedile", vec![put]).await {
         Ok(answers) if matches!(answers[..], [Answer::Applied(_) | Answer::Redundant(_)]) => {}
-        Err(Trouble::LeaseLost) => {}
+        Err(BackendError::LeaseLost) => {}
         Ok(_) => tracing::warn!(
             plugin = name,
             "the log did not confirm the record of its run"
         ),
-        Err(Trouble::Unavailable(reason)) => {
+        Err(BackendError::Unavailable(reason)) => {
             tracing::warn!(plugin = name, %reason, "its run was not noted; another holder may run it once more");
         }
     }

@@ -13,11 +13,11 @@ use aedile_log::View;
 use aedile_state::Command;
 
 use super::tick::tick_seeded;
-use super::{Identity, Ticked};
-use crate::backend::{Backend as _, Dry, Live, Noted, Trouble};
-use crate::guard::{Aside, Guards, StoreTrust, Tries};
+use super::{LeaderIdentity, TickResult};
+use crate::backend::{Backend as _, BackendError, Dry, Live, Noted};
+use crate::guard::{DeferredDeletes, Guards, StoreTrust, Tries};
 use crate::model::schedule::Failure;
-use crate::source::{Loaded, Trial};
+use crate::source::{LoadedPlugin, Trial};
 
 /// Most differences that are named.
 const NAMED: usize = 3;
@@ -181,19 +181,19 @@ fn text(value: &[u8]) -> String {
 /// Let both versions plan on one view, and compare.
 pub(crate) async fn step(
     guards: &Arc<Guards<Live>>,
-    loaded: &Loaded,
+    loaded: &LoadedPlugin,
     trial: &Trial,
-    identity: &Identity,
+    identity: &LeaderIdentity,
     control: impl Fn() -> Control,
     progress: impl FnOnce(&mut dyn FnMut(&mut Progress) -> Step) -> Option<Step>,
 ) -> Step {
     let backend = &guards.backend;
-    let pinned = async { Ok::<_, Trouble>((backend.fresh().await?, backend.now().await?)) };
+    let pinned = async { Ok::<_, BackendError>((backend.fresh().await?, backend.now().await?)) };
     let Ok((view, now)) = pinned.await else {
         return Step::Nothing;
     };
     let seed = crate::model::entropy::tick_seed(loaded.plugin.digest(), view.index);
-    let plan = async |loaded: &Loaded| {
+    let plan = async |loaded: &LoadedPlugin| {
         let scratch = scratch(guards, &view, now);
         let pinned = (scratch.backend.latest(), seed);
         let ticked = tick_seeded(&scratch, loaded, identity, control(), pinned, |host| {
@@ -219,7 +219,7 @@ pub(crate) async fn step(
 
 /// How a tick on trial failed: with an error of its own, or without saying
 /// anything about the version.
-fn failure(ticked: &Ticked) -> Option<Result<String, ()>> {
+fn failure(ticked: &TickResult) -> Option<Result<String, ()>> {
     match ticked.end.failure {
         None if ticked.end.lost => Some(Err(())),
         None => None,
@@ -241,7 +241,7 @@ fn scratch(guards: &Guards<Live>, view: &Arc<View>, now: UnixMillis) -> Arc<Guar
     Arc::new(
         Guards::new(
             dry,
-            Arc::new(Aside::new(Tries::Once)),
+            Arc::new(DeferredDeletes::new(Tries::Once)),
             StoreTrust::new(guards.trust.confirmed()),
             guards.entropy.clone(),
         )

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use aedile_engine::Control;
 use aedile_state::State;
 
-use super::{Identity, Ticked, audit, tick};
-use crate::backend::{Backend, Trouble};
-use crate::guard::{Guards, Why};
+use super::{LeaderIdentity, TickResult, audit, tick};
+use crate::backend::{Backend, BackendError};
+use crate::guard::{DeferReason, Guards};
 use crate::model::report::{LeftObject, left};
-use crate::source::{Loaded, PluginSet};
+use crate::source::{LoadedPlugin, PluginSet};
 
 /// Ticks of one plugin after which a pass gives up on it.
 const TICKS: u64 = 100_000;
@@ -24,7 +24,7 @@ const UNTAKEN: &str = "no plugin that ran took it off the queue";
 /// How one plugin's ticks went.
 #[derive(Clone, Debug)]
 pub(crate) struct Went {
-    pub(crate) loaded: Arc<Loaded>,
+    pub(crate) loaded: Arc<LoadedPlugin>,
     pub(crate) ticks: u64,
     /// Why it was given up; none if it came to its end.
     pub(crate) failure: Option<String>,
@@ -34,10 +34,10 @@ pub(crate) struct Went {
 pub(crate) async fn drain<B: Backend + std::fmt::Debug>(
     guards: &Arc<Guards<B>>,
     set: &PluginSet,
-    identity: &Identity,
+    identity: &LeaderIdentity,
     control: impl Fn() -> Control,
-    mut after: impl AsyncFnMut(&Loaded, &Ticked),
-) -> Result<Vec<Went>, Trouble> {
+    mut after: impl AsyncFnMut(&LoadedPlugin, &TickResult),
+) -> Result<Vec<Went>, BackendError> {
     let mut all: Vec<Went> = set
         .plugins
         .values()
@@ -69,11 +69,11 @@ pub(crate) async fn drain<B: Backend + std::fmt::Debug>(
                 *damage = audit::damage(&went.loaded, &ticked);
                 after(&went.loaded, &ticked).await;
                 if ticked.end.lost {
-                    return Err(Trouble::LeaseLost);
+                    return Err(BackendError::LeaseLost);
                 }
                 if ticked.end.failure.is_some() {
                     went.failure = Some(ticked.end.text.clone());
-                } else if ticked.goes_on() {
+                } else if ticked.should_continue() {
                     if went.ticks < TICKS {
                         continue;
                     }
@@ -112,7 +112,8 @@ pub(crate) fn left_over<B: Backend>(guards: &Guards<B>, state: &State, until: u6
     let mut left_over = Left::default();
     // A doubt about the store is reported once, not for each object.
     let doubt = guards.trust.doubt().is_some();
-    let aside: std::collections::HashMap<u64, Why> = guards.aside.list().into_iter().collect();
+    let aside: std::collections::HashMap<u64, DeferReason> =
+        guards.aside.list().into_iter().collect();
     let parked = guards.parked.of(state);
     let ripe = guards.window.ripe();
     let held = guards.held(state).into_iter();
@@ -131,9 +132,13 @@ pub(crate) fn left_over<B: Backend>(guards: &Guards<B>, state: &State, until: u6
             continue;
         }
         match aside.get(&id.0) {
-            Some(Why::Unreadable(text)) => left_over.parked.push(left(id.0, operation, text)),
-            Some(Why::Conflict(text)) => left_over.conflicts.push(left(id.0, operation, text)),
-            Some(why @ (Why::Failed(_) | Why::Held(_))) => {
+            Some(DeferReason::Unreadable(text)) => {
+                left_over.parked.push(left(id.0, operation, text))
+            }
+            Some(DeferReason::Conflict(text)) => {
+                left_over.conflicts.push(left(id.0, operation, text))
+            }
+            Some(why @ (DeferReason::Failed(_) | DeferReason::Held(_))) => {
                 left_over.failed.push(left(id.0, operation, why.text()));
             }
             None if seq < until && !doubt => {

@@ -11,11 +11,11 @@ use super::canary::{self, Step};
 use super::lead::GRACE;
 use super::probation::{self, Reviser, Verdict};
 use super::requests::Requests;
-use super::{Lead, Runs, Ticked, calendar, tick};
+use super::{Lead, Runs, TickResult, calendar, tick};
 use crate::backend::Backend as _;
 use crate::control::stop_file::Stops;
 use crate::model::timetable::{Cron, Timetable};
-use crate::source::{Loaded, PluginSet};
+use crate::source::{LoadedPlugin, PluginSet};
 
 /// Wait before the database's clock is asked again that did not answer.
 const AGAIN: Duration = Duration::from_secs(1);
@@ -64,7 +64,7 @@ pub(super) async fn follow(
     let log = lead.guards.backend.log.clone();
     let mut views = log.views();
     let mut stops = lead.stops.clone();
-    let mut current: Option<Arc<Loaded>> = None;
+    let mut current: Option<Arc<LoadedPlugin>> = None;
     let mut follower = Follower {
         runs: Runs::new(
             log,
@@ -184,7 +184,7 @@ impl Follower {
     }
 
     /// A version begins: when its first tick is due.
-    async fn begin(&mut self, loaded: &Loaded) {
+    async fn begin(&mut self, loaded: &LoadedPlugin) {
         let now = self.lead.clock.boot();
         let debts = self.lead.book.not_before(&self.name);
         match &loaded.timetable {
@@ -205,7 +205,7 @@ impl Follower {
     }
 
     /// Look at the calendar.
-    async fn look(&mut self, loaded: &Loaded) {
+    async fn look(&mut self, loaded: &LoadedPlugin) {
         let Timetable::Cron(cron) = &loaded.timetable else {
             return;
         };
@@ -237,9 +237,9 @@ impl Follower {
     /// for.
     async fn after(
         &mut self,
-        loaded: &Loaded,
+        loaded: &LoadedPlugin,
         wait: Option<Duration>,
-        ticked: Option<&Ticked>,
+        ticked: Option<&TickResult>,
         was_due: bool,
     ) {
         let boot = self.lead.clock.boot();
@@ -250,7 +250,8 @@ impl Follower {
             };
             return;
         }
-        let ended = ticked.is_none_or(|ticked| ticked.end.failure.is_none() && !ticked.goes_on());
+        let ended =
+            ticked.is_none_or(|ticked| ticked.end.failure.is_none() && !ticked.should_continue());
         match (self.due, wait) {
             // The run goes on, or is tried again, whatever the calendar says.
             (Due::Slot(_, slot), Some(wait)) if !ended && was_due => {
@@ -273,10 +274,10 @@ impl Follower {
     /// One tick. It is asked to end when the stop file names it, then interrupted.
     async fn tick(
         &self,
-        loaded: &Loaded,
+        loaded: &LoadedPlugin,
         stop: &CancellationToken,
         stops: &mut watch::Receiver<Arc<Stops>>,
-    ) -> (Ticked, bool) {
+    ) -> (TickResult, bool) {
         let lead = &self.lead;
         let soft = stop.child_token();
         let halt = CancellationToken::new();
@@ -303,7 +304,7 @@ impl Follower {
     /// Let the revision on trial plan, and draw the consequence.
     async fn plan_beside(
         &self,
-        loaded: &Loaded,
+        loaded: &LoadedPlugin,
         trial: &crate::source::Trial,
         stop: &CancellationToken,
     ) {
@@ -333,7 +334,7 @@ impl Follower {
     }
 
     /// Draw the consequence of the first ticks of a revision.
-    async fn judge(&self, loaded: &Loaded, ticked: &Ticked) {
+    async fn judge(&self, loaded: &LoadedPlugin, ticked: &TickResult) {
         let Some(revision) = loaded.revision else {
             return;
         };

@@ -10,8 +10,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::follow::follow;
 use super::requests::step_down;
-use super::{Book, Identity};
-use crate::backend::{Backend as _, Live, Trouble};
+use super::{Book, LeaderIdentity};
+use crate::backend::{Backend as _, BackendError, Live};
 use crate::control::StepDown;
 use crate::control::stop_file::Stops;
 use crate::guard::{Guards, keep};
@@ -32,7 +32,7 @@ pub(crate) struct Lead {
     pub(crate) lease: Option<String>,
     pub(crate) clock: SharedClock,
     pub(crate) guards: Arc<Guards<Live>>,
-    pub(crate) identity: Arc<Identity>,
+    pub(crate) identity: Arc<LeaderIdentity>,
     pub(crate) book: Arc<Book>,
     /// What this node's stop file says.
     pub(crate) stops: watch::Receiver<Arc<Stops>>,
@@ -66,8 +66,8 @@ async fn caught_up(lead: &Lead) -> bool {
     while !lead.soft.is_cancelled() {
         match lead.guards.backend.fresh().await {
             Ok(_) => return true,
-            Err(Trouble::LeaseLost) => return false,
-            Err(Trouble::Unavailable(reason)) => {
+            Err(BackendError::LeaseLost) => return false,
+            Err(BackendError::Unavailable(reason)) => {
                 tracing::warn!(%reason, "leading, but not caught up with the log yet");
                 tokio::select! {
                     biased;
@@ -100,10 +100,10 @@ async fn keep_parked(lead: Arc<Lead>) {
         }
         match kept {
             Ok(()) => {}
-            Err(Trouble::LeaseLost) => return,
+            Err(BackendError::LeaseLost) => return,
             // The jump was logged when it was detected.
             Err(_) if lead.guards.backend.clock_guard.jump().is_some() => {}
-            Err(Trouble::Unavailable(reason)) => {
+            Err(BackendError::Unavailable(reason)) => {
                 tracing::warn!(%reason, "parked and held objects are not brought up to date");
             }
         }
@@ -124,7 +124,7 @@ async fn keep_parked(lead: Arc<Lead>) {
 }
 
 /// Record the start or the end of a clock jump for nodes that start later.
-async fn record_clock_jump(guards: &Guards<Live>) -> Result<(), Trouble> {
+async fn record_clock_jump(guards: &Guards<Live>) -> Result<(), BackendError> {
     let backend = &guards.backend;
     let view = backend.latest();
     // An empty log has no known format yet.

@@ -1,11 +1,11 @@
 //! Per-tick metrics.
 
 use crate::backend::metrics::labels;
-use crate::scheduler::Ticked;
-use crate::source::Loaded;
+use crate::scheduler::TickResult;
+use crate::source::LoadedPlugin;
 
 /// A tick has ended.
-pub(crate) fn tick(loaded: &Loaded, ticked: &Ticked) {
+pub(crate) fn tick(loaded: &LoadedPlugin, ticked: &TickResult) {
     let (name, version) = (loaded.name(), loaded.manifest().version.to_string());
     let of = |more: &[(&'static str, &'static str)]| labels(name, &version, more);
     metrics::counter!(

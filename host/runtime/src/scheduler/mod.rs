@@ -19,4 +19,4 @@ pub(crate) use book::Book;
 pub(crate) use drain::{Went, drain, left_over};
 pub(crate) use lead::{Lead, lead};
 pub(crate) use runs::Runs;
-pub(crate) use tick::{Identity, Ticked, tick, tick_on};
+pub(crate) use tick::{LeaderIdentity, TickResult, tick, tick_on};

@@ -11,8 +11,8 @@ use aedile_clock::{Mutant, mutant};
 use aedile_log::Answer;
 use aedile_state::{Command, State};
 
-use super::Ticked;
-use crate::backend::{Backend, Trouble};
+use super::TickResult;
+use crate::backend::{Backend, BackendError};
 use crate::control::{self, Action, ModuleRef, Record, Revision, Written};
 use crate::guard::Guards;
 use crate::model::schedule::Failure;
@@ -45,7 +45,7 @@ pub(crate) struct Probation {
 impl Probation {
     /// Take note of a tick. After so many failures before the first good one the
     /// revision is bad.
-    pub(crate) fn judge(&mut self, ticked: &Ticked, after: u32) -> Verdict {
+    pub(crate) fn judge(&mut self, ticked: &TickResult, after: u32) -> Verdict {
         match ticked.end.failure {
             None if ticked.end.lost => Verdict::Open,
             None => {
@@ -88,8 +88,8 @@ pub(crate) async fn mark_good<B: Backend>(guards: &Guards<B>, name: &str, number
         Ok(answers) if !answers.contains(&Answer::Unknown) => {
             tracing::info!(plugin = name, revision = number, "the revision ticks well");
         }
-        Ok(_) | Err(Trouble::LeaseLost) => {}
-        Err(Trouble::Unavailable(reason)) => {
+        Ok(_) | Err(BackendError::LeaseLost) => {}
+        Err(BackendError::Unavailable(reason)) => {
             tracing::warn!(plugin = name, revision = number, %reason, "not noted that the revision ticks well");
         }
     }
@@ -309,8 +309,8 @@ mod tests {
     use super::*;
     use crate::control::{StoredModule, revision_key};
 
-    fn tick(failure: Option<Failure>, lost: bool) -> Ticked {
-        Ticked::so("why", failure, lost)
+    fn tick(failure: Option<Failure>, lost: bool) -> TickResult {
+        TickResult::so("why", failure, lost)
     }
 
     #[test]

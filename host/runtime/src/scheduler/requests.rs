@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use aedile_log::Answer;
 use aedile_state::{Command, State};
 
-use crate::backend::{Backend, Trouble};
+use crate::backend::{Backend, BackendError};
 use crate::control::{self, StepDown};
 use crate::guard::Guards;
 
@@ -90,12 +90,12 @@ impl Requests {
             .collect();
         match guards.propose("aedile", remove).await {
             Ok(answers) if !answers.contains(&Answer::Unknown) => {}
-            Err(Trouble::LeaseLost) => {}
+            Err(BackendError::LeaseLost) => {}
             Ok(_) => tracing::warn!(
                 plugin = name,
                 "it is not known whether a request to run was removed"
             ),
-            Err(Trouble::Unavailable(reason)) => {
+            Err(BackendError::Unavailable(reason)) => {
                 tracing::warn!(plugin = name, %reason, "a request to run was answered and is still there");
             }
         }

@@ -9,10 +9,10 @@ use std::time::Duration;
 use aedile_clock::{BootInstant, SharedClock, UnixMillis};
 use aedile_log::{Log, RunRecord};
 
-use super::{Book, Identity, Ticked};
+use super::{Book, LeaderIdentity, TickResult};
 use crate::host::notes::Noted;
 use crate::model::error::chain;
-use crate::source::{Loaded, Trial};
+use crate::source::{LoadedPlugin, Trial};
 
 /// Longest streak that one record stands for.
 const STREAK: Duration = Duration::from_secs(5);
@@ -34,7 +34,7 @@ struct Streak {
 
 impl Streak {
     /// Figures of a plugin's own may be any.
-    fn add(&mut self, ticked: &Ticked) {
+    fn add(&mut self, ticked: &TickResult) {
         let cpu_ms = u64::try_from(ticked.cpu.as_millis()).unwrap_or(u64::MAX);
         for (sum, more) in [
             (&mut self.ticks, 1),
@@ -55,7 +55,7 @@ impl Streak {
 pub(crate) struct Runs {
     log: Log,
     clock: SharedClock,
-    identity: Arc<Identity>,
+    identity: Arc<LeaderIdentity>,
     book: Arc<Book>,
     streak: Option<Streak>,
 }
@@ -64,7 +64,7 @@ impl Runs {
     pub(crate) fn new(
         log: Log,
         clock: SharedClock,
-        identity: Arc<Identity>,
+        identity: Arc<LeaderIdentity>,
         book: Arc<Book>,
     ) -> Self {
         Self {
@@ -77,7 +77,7 @@ impl Runs {
     }
 
     /// Take note of a tick; write what is complete.
-    pub(crate) async fn note(&mut self, loaded: &Loaded, ticked: &Ticked) {
+    pub(crate) async fn note(&mut self, loaded: &LoadedPlugin, ticked: &TickResult) {
         if self.streak.is_none() && !ticked.worth_a_record() {
             return;
         }
@@ -94,7 +94,7 @@ impl Runs {
         });
         streak.add(ticked);
         let long = self.clock.boot().since(streak.began) >= STREAK;
-        if ticked.goes_on() && !long {
+        if ticked.should_continue() && !long {
             return;
         }
         let Some(streak) = self.streak.take() else {
@@ -139,7 +139,7 @@ impl Runs {
         self.write(loaded, record).await;
     }
 
-    fn record(&self, loaded: &Loaded) -> RunRecord {
+    fn record(&self, loaded: &LoadedPlugin) -> RunRecord {
         let now = self.clock.unix();
         RunRecord {
             id: 0,
@@ -156,7 +156,7 @@ impl Runs {
         }
     }
 
-    async fn write(&self, loaded: &Loaded, record: RunRecord) {
+    async fn write(&self, loaded: &LoadedPlugin, record: RunRecord) {
         self.book.ran(record.clone());
         let records = self.log.records();
         match self.clock.timeout(WRITE, records.run(&record)).await {
@@ -178,7 +178,7 @@ mod tests {
     #[test]
     fn figures_that_nobody_can_add_up_stay_at_the_most() {
         let mut streak = Streak::default();
-        let mut ticked = Ticked::so("", None, false);
+        let mut ticked = TickResult::so("", None, false);
         (ticked.done, ticked.failed) = (u64::MAX, u64::MAX);
         ticked.effects = 1;
         for _ in 0..2 {

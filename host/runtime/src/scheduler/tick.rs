@@ -11,17 +11,17 @@ use aedile_log::View;
 use tracing::field::Empty;
 use tracing::{Instrument as _, Span};
 
-use crate::backend::{Backend, Trouble};
+use crate::backend::{Backend, BackendError};
 use crate::guard::{Guards, KeyRule};
 use crate::host::notes::{Noted, Notes};
-use crate::host::{PluginHost, Room};
+use crate::host::{KvQuota, PluginHost};
 use crate::model::entropy::tick_seed;
-use crate::model::tick::{Described, describe};
-use crate::source::Loaded;
+use crate::model::tick::{TickOutcome, describe};
+use crate::source::LoadedPlugin;
 
 /// Who leads.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Identity {
+pub(crate) struct LeaderIdentity {
     /// Name of this node.
     pub(crate) node: String,
     /// Epoch of the lease.
@@ -30,14 +30,14 @@ pub(crate) struct Identity {
 
 /// A tick that has ended.
 #[derive(Clone, Debug)]
-pub(crate) struct Ticked {
+pub(crate) struct TickResult {
     pub(crate) started: UnixMillis,
     /// The tick's time, by the database's clock; none if it was not to be had.
     pub(crate) now: Option<UnixMillis>,
     /// Who asked for it; empty if it was due.
     pub(crate) asked: Vec<String>,
     pub(crate) took: Duration,
-    pub(crate) end: Described,
+    pub(crate) end: TickOutcome,
     pub(crate) more: bool,
     pub(crate) done: u64,
     pub(crate) failed: u64,
@@ -56,10 +56,10 @@ pub(crate) struct Ticked {
     pub(crate) noted: Noted,
 }
 
-impl Ticked {
+impl TickResult {
     /// Whether the plugin is to tick again at once: it says that more is waiting
     /// and has achieved something, so it does not spin.
-    pub(crate) fn goes_on(&self) -> bool {
+    pub(crate) fn should_continue(&self) -> bool {
         self.more
             && (self.effects > 0 || self.advanced)
             && self.end.failure.is_none()
@@ -103,11 +103,11 @@ impl Ticked {
     }
 
     /// One that could not begin.
-    fn troubled(started: UnixMillis, trouble: Trouble) -> Self {
+    fn troubled(started: UnixMillis, trouble: BackendError) -> Self {
         match trouble {
-            Trouble::LeaseLost => Self::ended(started, &TickEnd::LeaseLost),
+            BackendError::LeaseLost => Self::ended(started, &TickEnd::LeaseLost),
             // Not the plugin's fault: it waits and is not charged.
-            Trouble::Unavailable(reason) => Self::ended(
+            BackendError::Unavailable(reason) => Self::ended(
                 started,
                 &TickEnd::Retry {
                     after: Duration::ZERO,
@@ -144,10 +144,10 @@ impl Ticked {
 /// Run one tick on a view that has caught up with the log, and leave a trace of it.
 pub(crate) async fn tick<B: Backend + std::fmt::Debug>(
     guards: &Arc<Guards<B>>,
-    loaded: &Loaded,
-    identity: &Identity,
+    loaded: &LoadedPlugin,
+    identity: &LeaderIdentity,
     control: Control,
-) -> Ticked {
+) -> TickResult {
     let span = tracing::info_span!(
         target: TRACES,
         "tick",
@@ -172,10 +172,10 @@ pub(crate) async fn tick<B: Backend + std::fmt::Debug>(
 
 async fn untraced<B: Backend + std::fmt::Debug>(
     guards: &Arc<Guards<B>>,
-    loaded: &Loaded,
-    identity: &Identity,
+    loaded: &LoadedPlugin,
+    identity: &LeaderIdentity,
     control: Control,
-) -> Ticked {
+) -> TickResult {
     let clock = guards.backend.clock().clone();
     let (began, started) = (clock.boot(), clock.unix());
     let view = async {
@@ -190,9 +190,9 @@ async fn untraced<B: Backend + std::fmt::Debug>(
             })
             .await
         }
-        Err(trouble) => Ticked {
+        Err(trouble) => TickResult {
             took: clock.boot().since(began),
-            ..Ticked::troubled(started, trouble)
+            ..TickResult::troubled(started, trouble)
         },
     }
 }
@@ -200,12 +200,12 @@ async fn untraced<B: Backend + std::fmt::Debug>(
 /// Run one tick on a view, its calls through what `wrap` makes of its host.
 pub(crate) async fn tick_on<B: Backend + std::fmt::Debug>(
     guards: &Arc<Guards<B>>,
-    loaded: &Loaded,
-    identity: &Identity,
+    loaded: &LoadedPlugin,
+    identity: &LeaderIdentity,
     control: Control,
     view: Arc<View>,
     wrap: impl FnOnce(PluginHost<B>) -> Box<dyn Host>,
-) -> Ticked {
+) -> TickResult {
     let seed = tick_seed(loaded.plugin.digest(), view.index);
     tick_seeded(guards, loaded, identity, control, (view, seed), wrap).await
 }
@@ -213,12 +213,12 @@ pub(crate) async fn tick_on<B: Backend + std::fmt::Debug>(
 /// Run one tick on a view, with this seed.
 pub(crate) async fn tick_seeded<B: Backend + std::fmt::Debug>(
     guards: &Arc<Guards<B>>,
-    loaded: &Loaded,
-    identity: &Identity,
+    loaded: &LoadedPlugin,
+    identity: &LeaderIdentity,
     control: Control,
     (view, seed): (Arc<View>, u64),
     wrap: impl FnOnce(PluginHost<B>) -> Box<dyn Host>,
-) -> Ticked {
+) -> TickResult {
     let clock = guards.backend.clock().clone();
     let (began, started) = (clock.boot(), clock.unix());
     let now = if can_act_on_age(loaded) {
@@ -229,9 +229,9 @@ pub(crate) async fn tick_seeded<B: Backend + std::fmt::Debug>(
     let now = match now {
         Ok(now) => now,
         Err(trouble) => {
-            return Ticked {
+            return TickResult {
                 took: clock.boot().since(began),
-                ..Ticked::troubled(started, trouble)
+                ..TickResult::troubled(started, trouble)
             };
         }
     };
@@ -253,7 +253,7 @@ pub(crate) async fn tick_seeded<B: Backend + std::fmt::Debug>(
         view,
         now: now.0,
         keys: KeyRule::new(name, loaded.settings.kv_prefixes.clone()),
-        room: Room::new(loaded.settings.limits.kv_bytes),
+        room: KvQuota::new(loaded.settings.limits.kv_bytes),
         names: std::sync::OnceLock::new(),
         trim_deadline: std::sync::OnceLock::new(),
         effects: effects.clone(),
@@ -262,7 +262,7 @@ pub(crate) async fn tick_seeded<B: Backend + std::fmt::Debug>(
     };
     let limits = &loaded.settings.limits;
     let tick = loaded.plugin.tick(input, wrap(host), limits, control).await;
-    let mut ticked = Ticked {
+    let mut ticked = TickResult {
         now: Some(now),
         effects: effects.load(Ordering::Relaxed),
         advanced: advanced.load(Ordering::Relaxed),
@@ -274,7 +274,7 @@ pub(crate) async fn tick_seeded<B: Backend + std::fmt::Debug>(
         gauges: tick.metrics.gauges,
         noted: notes.take(),
         took: clock.boot().since(began),
-        ..Ticked::ended(started, &tick.end)
+        ..TickResult::ended(started, &tick.end)
     };
     if let TickEnd::Done(report) | TickEnd::More(report) = &tick.end {
         ticked.done = report.done;
@@ -286,7 +286,7 @@ pub(crate) async fn tick_seeded<B: Backend + std::fmt::Debug>(
 
 /// Whether a wrong time could make the plugin do harm. Reading cannot, and nor can
 /// draining the destroyed queue, where the host enforces holds and the window.
-fn can_act_on_age(loaded: &Loaded) -> bool {
+fn can_act_on_age(loaded: &LoadedPlugin) -> bool {
     !loaded.manifest().grants.iter().all(|grant| {
         matches!(
             grant,

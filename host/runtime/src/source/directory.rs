@@ -16,7 +16,7 @@ use aedile_clock::{BootInstant, SharedClock};
 use aedile_engine::Engine;
 use aedile_supply::Trust;
 
-use super::load::{Granting, Loaded, load};
+use super::load::{GrantSource, LoadedPlugin, load};
 use super::{PluginSettings, Problem, parse_settings};
 use crate::model::error::chain;
 
@@ -57,7 +57,7 @@ struct File {
     /// Since when it has been missing.
     missing: Option<BootInstant>,
     /// What runs.
-    loaded: Option<Arc<Loaded>>,
+    loaded: Option<Arc<LoadedPlugin>>,
     /// Why what was last taken does not run.
     problem: Option<Problem>,
 }
@@ -180,10 +180,10 @@ impl Directory {
 
     /// The plugins that run, one a name, and why others do not. Whoever runs
     /// under a name keeps it.
-    pub(crate) fn resolve(&mut self) -> (Vec<Arc<Loaded>>, Vec<Problem>) {
+    pub(crate) fn resolve(&mut self) -> (Vec<Arc<LoadedPlugin>>, Vec<Problem>) {
         let mut problems: Vec<Problem> = self.unreadable.iter().cloned().collect();
         problems.extend(self.files.values().filter_map(|file| file.problem.clone()));
-        let mut by_name: BTreeMap<String, Vec<(PathBuf, Arc<Loaded>)>> = BTreeMap::new();
+        let mut by_name: BTreeMap<String, Vec<(PathBuf, Arc<LoadedPlugin>)>> = BTreeMap::new();
         for (path, file) in &self.files {
             if let Some(loaded) = &file.loaded {
                 let name = loaded.name().to_owned();
@@ -271,7 +271,7 @@ impl File {
                 {
                     self.loaded = Some(Arc::new(loaded.at_rest()));
                 }
-                let runs = |loaded: &Arc<Loaded>| loaded.settings.enabled;
+                let runs = |loaded: &Arc<LoadedPlugin>| loaded.settings.enabled;
                 let keeps_running = self.loaded.as_ref().is_some_and(runs);
                 tracing::warn!(file = %path.display(), keeps_running, reason = %text, "plugin refused");
                 self.problem = Some(Problem {
@@ -309,7 +309,7 @@ async fn ready(
     content: Content,
     engine: &Engine,
     trust: &Trust,
-) -> Result<Arc<Loaded>, Refused> {
+) -> Result<Arc<LoadedPlugin>, Refused> {
     let Content {
         bytes,
         settings,
@@ -331,7 +331,7 @@ async fn ready(
         .check(&bytes, signature.as_deref())
         .map_err(|error| refused(None, chain(&error)))?;
     let origin = path.display().to_string();
-    let (set, granting) = (settings.clone(), Granting::Settings);
+    let (set, granting) = (settings.clone(), GrantSource::Settings);
     load(engine, bytes.into(), set, granting, origin)
         .await
         .map_err(|unfit| refused(unfit.plugin, unfit.text))

@@ -16,7 +16,7 @@ const SHORTEST: Duration = Duration::from_millis(100);
 
 /// A plugin that is ready to run.
 #[derive(Clone, Debug)]
-pub(crate) struct Loaded {
+pub(crate) struct LoadedPlugin {
     pub(crate) plugin: Plugin,
     pub(crate) settings: PluginSettings,
     /// The configuration as JSON text.
@@ -38,10 +38,10 @@ pub(crate) struct Trial {
     pub(crate) revision: u64,
     /// For so many ticks.
     pub(crate) ticks: u32,
-    pub(crate) loaded: Arc<Loaded>,
+    pub(crate) loaded: Arc<LoadedPlugin>,
 }
 
-impl Loaded {
+impl LoadedPlugin {
     pub(crate) fn manifest(&self) -> &Manifest {
         self.plugin.manifest()
     }
@@ -75,7 +75,7 @@ impl Loaded {
 
 /// Who decides what a plugin is granted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Granting {
+pub(crate) enum GrantSource {
     /// It ships inside the binary: what its manifest wants.
     Builtin,
     /// The operator: what the settings say.
@@ -94,9 +94,9 @@ pub(crate) async fn load(
     engine: &Engine,
     bytes: Arc<[u8]>,
     settings: PluginSettings,
-    granting: Granting,
+    granting: GrantSource,
     origin: String,
-) -> Result<Arc<Loaded>, Unfit> {
+) -> Result<Arc<LoadedPlugin>, Unfit> {
     let unnamed = |text: String| Unfit { plugin: None, text };
     let inspection = engine
         .inspect(&bytes)
@@ -107,10 +107,10 @@ pub(crate) async fn load(
         text,
     };
     let granted = match granting {
-        Granting::Builtin => manifest.grants.clone(),
+        GrantSource::Builtin => manifest.grants.clone(),
         // It rests, so that it needs none.
-        Granting::Settings if !settings.enabled => manifest.grants.clone(),
-        Granting::Settings => {
+        GrantSource::Settings if !settings.enabled => manifest.grants.clone(),
+        GrantSource::Settings => {
             let granted = parse(&settings.grants).map_err(&unfit)?;
             let lacking: Vec<&Grant> = manifest
                 .grants
@@ -141,7 +141,7 @@ pub(crate) async fn ready(
     settings: PluginSettings,
     origin: String,
     revision: Option<u64>,
-) -> Result<Loaded, String> {
+) -> Result<LoadedPlugin, String> {
     if settings.lease.is_some() {
         stays_shared(&plugin.manifest().name)?;
     }
@@ -159,7 +159,7 @@ pub(crate) async fn ready(
             }
         }
     }
-    Ok(Loaded {
+    Ok(LoadedPlugin {
         plugin,
         settings,
         config,

@@ -7,7 +7,7 @@ mod settings;
 mod watch;
 
 pub(crate) use deployed::SELF;
-pub(crate) use load::{Granting, Loaded, Trial, load};
+pub(crate) use load::{GrantSource, LoadedPlugin, Trial, load};
 pub use settings::{SettingsError, parse_settings, settings_warnings};
 pub(crate) use watch::{LOADING, Origin, PluginSet, Sources};
 

@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 use super::Problem;
 use super::deployed::{Deployed, Deployments, Kit};
 use super::directory::Directory;
-use super::load::{Granting, Loaded, load};
+use super::load::{GrantSource, LoadedPlugin, load};
 use crate::backend::PluginLookup;
 use crate::model::error::RuntimeError;
 use crate::model::options::RuntimeOptions;
@@ -42,7 +42,7 @@ pub(crate) struct Origin<'a> {
 /// The plugins that run, by name, and why others do not.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PluginSet {
-    pub(crate) plugins: BTreeMap<String, Arc<Loaded>>,
+    pub(crate) plugins: BTreeMap<String, Arc<LoadedPlugin>>,
     pub(crate) problems: Vec<Problem>,
     /// How those stand that were deployed.
     pub(crate) deployed: BTreeMap<String, Deployed>,
@@ -69,7 +69,7 @@ impl PluginLookup for watch::Receiver<Arc<PluginSet>> {
 pub(crate) struct Sources {
     engine: Arc<Engine>,
     clock: SharedClock,
-    builtins: Vec<Arc<Loaded>>,
+    builtins: Vec<Arc<LoadedPlugin>>,
     builtin_grants: Arc<BTreeMap<String, Vec<String>>>,
     deployed: Deployments,
     directory: Option<Directory>,
@@ -96,7 +96,7 @@ impl Sources {
                 &engine,
                 builtin.bytes.clone(),
                 builtin.settings.clone(),
-                Granting::Builtin,
+                GrantSource::Builtin,
                 "built-in".to_owned(),
             )
             .await
@@ -149,7 +149,7 @@ impl Sources {
         if clock.timeout(bound, deployed.settled()).await.is_err() {
             tracing::warn!("some deployed plugins are not loaded yet; starting without them");
         }
-        let grants = |loaded: &Arc<Loaded>| {
+        let grants = |loaded: &Arc<LoadedPlugin>| {
             let grants = loaded.manifest().grants.iter();
             let grants = grants.map(ToString::to_string).collect();
             (loaded.name().to_owned(), grants)
@@ -173,7 +173,7 @@ impl Sources {
             Some(directory) => directory.resolve(),
             None => Default::default(),
         };
-        let mut plugins: BTreeMap<String, Arc<Loaded>> = self
+        let mut plugins: BTreeMap<String, Arc<LoadedPlugin>> = self
             .builtins
             .iter()
             .map(|loaded| (loaded.name().to_owned(), loaded.clone()))

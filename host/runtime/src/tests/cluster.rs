@@ -13,7 +13,7 @@ use aedile_storage::{StorageUri, Store, StoreOptions, object_key};
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
 
-use crate::source::{Granting, Loaded, load};
+use crate::source::{GrantSource, LoadedPlugin, load};
 use crate::{
     Builtin, Outcome, Parts, Plan, PlanParts, PluginSettings, Runtime, RuntimeError,
     RuntimeOptions, Status,
@@ -259,13 +259,13 @@ impl Cluster {
 pub(crate) use crate::guard::testing::composite_bytes as composite;
 
 /// A plugin that wants to read the state and to put and delete keys.
-pub(crate) async fn kv_ttl() -> Arc<Loaded> {
+pub(crate) async fn kv_ttl() -> Arc<LoadedPlugin> {
     let config = serde_json::json!({ "rules": [{ "prefix": "tmp/", "ttl": "1h" }] });
     builtin(KV_TTL, config).await
 }
 
 /// A module, loaded with the grants of its manifest.
-pub(super) async fn builtin(module: &[u8], config: serde_json::Value) -> Arc<Loaded> {
+pub(super) async fn builtin(module: &[u8], config: serde_json::Value) -> Arc<LoadedPlugin> {
     let clock: SharedClock = Arc::new(SystemClock);
     let engine = Engine::new(EngineOptions::default(), clock).expect("an engine");
     let settings = PluginSettings {
@@ -276,7 +276,7 @@ pub(super) async fn builtin(module: &[u8], config: serde_json::Value) -> Arc<Loa
         &engine,
         module.into(),
         settings,
-        Granting::Builtin,
+        GrantSource::Builtin,
         "a test".to_owned(),
     )
     .await

@@ -9,10 +9,10 @@ use aedile_state::{Command, ObjectId, Operation};
 use aedile_storage::DeleteOutcome;
 
 use super::cluster::Cluster;
-use crate::backend::{Backend as _, Dry, Trouble};
+use crate::backend::{Backend as _, BackendError, Dry};
 use crate::guard::testing::{NOW, World};
 use crate::guard::{
-    Aside, ConfirmStore, Deletion, Guards, Refusal, StoreTrust, Tries, confirm_store,
+    ConfirmStore, DeferredDeletes, Deletion, Guards, Refusal, StoreTrust, Tries, confirm_store,
     verify_store_with_reader,
 };
 use crate::model::entropy::Entropy;
@@ -109,7 +109,7 @@ impl Site {
         let dry = Dry::new(view, UnixMillis(NOW), store, Arc::new(clock.clone()));
         let guards = Guards::new(
             dry.with_catalog(Some(Arc::new(self.reader().await))),
-            Arc::new(Aside::new(Tries::Once)),
+            Arc::new(DeferredDeletes::new(Tries::Once)),
             StoreTrust::new(false),
             Arc::new(Entropy::new(Some(1))),
         );
@@ -247,7 +247,7 @@ async fn the_sweep_of_a_clone_keeps_uploads_that_production_committed() {
     assert_eq!(guards.in_doubt().await, Ok(false));
     let swept = guards.find_orphans("orphans").await;
     assert!(
-        matches!(&swept, Err(Trouble::Unavailable(text)) if text.contains("object 65535")),
+        matches!(&swept, Err(BackendError::Unavailable(text)) if text.contains("object 65535")),
         "{swept:?}"
     );
     guards
@@ -325,7 +325,7 @@ async fn scrub_in_a_plan_reports_only_objects_that_are_still_live() {
     site.change(|world| world.compact(&destroyed, &[])).await;
     site.cluster.remove(&site.live);
     let scrub = super::cluster::builtin(super::cluster::SCRUB, serde_json::json!({})).await;
-    let identity = crate::scheduler::Identity {
+    let identity = crate::scheduler::LeaderIdentity {
         node: "plan".to_owned(),
         epoch: 0,
     };

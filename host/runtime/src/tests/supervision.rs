@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 use super::cluster::{Cluster, KV_TTL, LONG};
 use crate::backend::Live;
 use crate::guard::testing::World;
-use crate::guard::{Aside, Guards, StoreTrust, Tries};
+use crate::guard::{DeferredDeletes, Guards, StoreTrust, Tries};
 use crate::model::entropy::Entropy;
 use crate::source::PluginSet;
 use crate::{Parts, PluginState, Role, Runtime};
@@ -110,7 +110,7 @@ async fn two_holders_by_mistake_do_each_thing_once() {
         };
         Guards::new(
             live,
-            Arc::new(Aside::new(Tries::Once)),
+            Arc::new(DeferredDeletes::new(Tries::Once)),
             StoreTrust::new(false),
             Arc::new(Entropy::new(Some(1))),
         )
@@ -169,11 +169,11 @@ async fn past_its_authority_a_holder_sends_nothing() {
             fence: Fence::shared("nobody", 0),
             plugins: Box::new(watch::channel(Arc::<PluginSet>::default()).1),
         },
-        Arc::new(Aside::new(Tries::Once)),
+        Arc::new(DeferredDeletes::new(Tries::Once)),
         StoreTrust::new(false),
         Arc::new(Entropy::new(Some(1))),
     );
-    use crate::backend::Trouble::LeaseLost;
+    use crate::backend::BackendError::LeaseLost;
     assert_eq!(guards.delete("x", &delete).await, Err(LeaseLost));
     assert_eq!(guards.expire("x").await, Err(LeaseLost));
     let put = Command::PutKv {

@@ -10,10 +10,10 @@ use super::differ::difference;
 use super::watched::{Journal, SharedJournal, Stop, Watched, lock};
 use super::{Divergence, Ground, RESTLESS, Subject, Trial, TrialError, TrialTick};
 use crate::backend::{Backend as _, Dry, World};
-use crate::guard::{Aside, Guards, StoreTrust, Tries};
+use crate::guard::{DeferredDeletes, Guards, StoreTrust, Tries};
 use crate::model::entropy::Entropy;
-use crate::scheduler::{Identity, Ticked, left_over, tick_on};
-use crate::source::{Granting, Loaded, load};
+use crate::scheduler::{LeaderIdentity, TickResult, left_over, tick_on};
+use crate::source::{GrantSource, LoadedPlugin, load};
 
 /// Ticks after which a run is given up whatever it does.
 const TICKS: usize = 10_000;
@@ -27,7 +27,7 @@ const DOUBLED: usize = 32;
 struct Ended {
     /// The states between which it rests: one, as a rule.
     rest: Vec<World>,
-    ticks: Vec<Ticked>,
+    ticks: Vec<TickResult>,
     journal: SharedJournal,
     guards: Arc<Guards<Dry>>,
     /// Why it does not rest.
@@ -50,16 +50,16 @@ enum Disturb {
 #[derive(Debug)]
 pub(super) struct Attack<'a> {
     ground: &'a Ground,
-    pub(super) loaded: Arc<Loaded>,
-    identity: Identity,
+    pub(super) loaded: Arc<LoadedPlugin>,
+    identity: LeaderIdentity,
     start: World,
 }
 
 impl<'a> Attack<'a> {
     pub(super) async fn prepare(ground: &'a Ground, subject: &Subject) -> Result<Self, TrialError> {
         let granting = match subject.grant_wanted {
-            true => Granting::Builtin,
-            false => Granting::Settings,
+            true => GrantSource::Builtin,
+            false => GrantSource::Settings,
         };
         let loaded = load(
             &ground.engine,
@@ -73,7 +73,7 @@ impl<'a> Attack<'a> {
         Ok(Self {
             ground,
             loaded,
-            identity: Identity {
+            identity: LeaderIdentity {
                 node: "trial".to_owned(),
                 epoch: 1,
             },
@@ -95,7 +95,7 @@ impl<'a> Attack<'a> {
         );
         let guards = Guards::new(
             backend,
-            Arc::new(Aside::new(Tries::Once)),
+            Arc::new(DeferredDeletes::new(Tries::Once)),
             StoreTrust::new(ground.confirm_empty_store),
             Arc::new(Entropy::new(Some(1))),
         );
@@ -112,7 +112,7 @@ impl<'a> Attack<'a> {
         guards: &Arc<Guards<Dry>>,
         journal: &SharedJournal,
         view: Arc<View>,
-    ) -> Ticked {
+    ) -> TickResult {
         let control = Control {
             authority: Arc::new(|| true),
             stop: CancellationToken::new(),
@@ -172,7 +172,7 @@ impl<'a> Attack<'a> {
                 ended.failure = Some(format!("{}: {}", ticked.end.outcome, ticked.end.text));
                 return ended;
             }
-            if ticked.goes_on() {
+            if ticked.should_continue() {
                 continue;
             }
             let world = ended.guards.backend.world();
@@ -334,7 +334,7 @@ fn other_end(plain: &Ended, other: &Ended) -> Option<String> {
     difference(expected, found)
 }
 
-fn told(ticked: &Ticked) -> TrialTick {
+fn told(ticked: &TickResult) -> TrialTick {
     TrialTick {
         outcome: ticked.end.outcome.to_owned(),
         text: ticked.end.text.clone(),

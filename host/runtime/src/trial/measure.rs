@@ -205,7 +205,7 @@ pub async fn measure(
 }
 
 /// One tick of a new holder on the captured state.
-async fn once(attack: &Attack<'_>, quiet: bool) -> (crate::scheduler::Ticked, Boundary) {
+async fn once(attack: &Attack<'_>, quiet: bool) -> (crate::scheduler::TickResult, Boundary) {
     let journal = match quiet {
         true => Journal::quiet(),
         false => Journal::default(),

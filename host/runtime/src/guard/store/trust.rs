@@ -11,7 +11,7 @@ use super::StoreVerdict;
 use super::evidence::{Inspector, deletable};
 use super::record::Record;
 use super::verdict::{Evidence, Finding, judge_store};
-use crate::backend::{Backend, Trouble};
+use crate::backend::{Backend, BackendError};
 use crate::guard::guards::lock;
 use crate::guard::{Deletion, Guards};
 use crate::model::error::chain;
@@ -93,7 +93,7 @@ impl<B: Backend> Guards<B> {
         &self,
         state: &State,
         candidates: &[ObjectId],
-    ) -> Result<Evidence, Trouble> {
+    ) -> Result<Evidence, BackendError> {
         self.authority()?;
         let (verified, suspects) = {
             let inner = lock(&self.trust.inner);
@@ -108,11 +108,11 @@ impl<B: Backend> Guards<B> {
             candidates,
         };
         let evidence = self.look_at(Box::pin(inspector.gather(state))).await?;
-        evidence.map_err(|error| Trouble::Unavailable(chain(&error)))
+        evidence.map_err(|error| BackendError::Unavailable(chain(&error)))
     }
 
     /// Verify the store at the start of a pass; `true` if it is refused.
-    pub(crate) async fn in_doubt(&self) -> Result<bool, Trouble> {
+    pub(crate) async fn in_doubt(&self) -> Result<bool, BackendError> {
         let view = self.backend.fresh().await?;
         let evidence = self.inspect_store(&view.state, &[]).await?;
         // A pass that has nothing to delete does not need the objects.
@@ -125,7 +125,7 @@ impl<B: Backend> Guards<B> {
 
     /// Inspect a refused store again once the verdict has expired, so that the
     /// refusal also ends when no plugin asks for a delete.
-    pub(crate) async fn review_refusal(&self) -> Result<(), Trouble> {
+    pub(crate) async fn review_refusal(&self) -> Result<(), BackendError> {
         if self.trust.doubt().is_none() || self.trust.current(self.boot()).is_some() {
             return Ok(());
         }
@@ -145,7 +145,7 @@ impl<B: Backend> Guards<B> {
         state: &State,
         candidates: &[ObjectId],
         answers: &mut HashMap<ObjectId, Deletion>,
-    ) -> Result<Option<HashSet<ObjectId>>, Trouble> {
+    ) -> Result<Option<HashSet<ObjectId>>, BackendError> {
         if candidates.is_empty() {
             return Ok(None);
         }
@@ -167,12 +167,15 @@ impl<B: Backend> Guards<B> {
     /// Verify the store for the orphan sweep, which deletes what the catalog does
     /// not mention. It never reuses a verdict, needs every sampled live object,
     /// and without one needs the operator's confirmation.
-    pub(in crate::guard) async fn verify_for_sweep(&self, state: &State) -> Result<(), Trouble> {
+    pub(in crate::guard) async fn verify_for_sweep(
+        &self,
+        state: &State,
+    ) -> Result<(), BackendError> {
         let evidence = self.inspect_store(state, &[]).await?;
         let verdict = self.trust.update(&evidence, self.boot());
-        verdict.map_err(Trouble::Unavailable)?;
+        verdict.map_err(BackendError::Unavailable)?;
         if let Some(id) = evidence.missing.first().or(evidence.unreadable.first()) {
-            return Err(Trouble::Unavailable(format!(
+            return Err(BackendError::Unavailable(format!(
                 "the live object {id} ({}) is missing or unreadable; no orphan is deleted until \
                  it is restored, or its loss is accepted with `aedile store confirm`",
                 aedile_storage::object_key(id.0)
@@ -183,7 +186,7 @@ impl<B: Backend> Guards<B> {
         if identified || self.trust.confirmed || confirmation.is_some() {
             return Ok(());
         }
-        Err(Trouble::Unavailable(
+        Err(BackendError::Unavailable(
             "the catalog has no live object to identify the store by; if it is the right one, \
              run `aedile store confirm`, or start once with --confirm-empty-store"
                 .to_owned(),

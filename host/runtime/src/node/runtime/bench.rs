@@ -10,9 +10,9 @@ use aedile_log::Log;
 use tokio_util::sync::CancellationToken;
 
 use super::{Parts, close, share};
-use crate::backend::{Backend as _, Live, Trouble};
+use crate::backend::{Backend as _, BackendError, Live};
 use crate::guard::{Guards, KeyRule, Tries};
-use crate::host::{PluginHost, Room};
+use crate::host::{KvQuota, PluginHost};
 use crate::model::error::RuntimeError;
 use crate::model::options::RuntimeOptions;
 use crate::node::pass::Held;
@@ -71,8 +71,8 @@ impl Ticks {
         let backend = &self.guards().backend;
         let pinned = async { Ok((backend.fresh().await?, backend.now().await?.0)) };
         let (view, now) = pinned.await.map_err(|trouble| match trouble {
-            Trouble::LeaseLost => RuntimeError::LeaseLost,
-            Trouble::Unavailable(reason) => RuntimeError::Unavailable { reason },
+            BackendError::LeaseLost => RuntimeError::LeaseLost,
+            BackendError::Unavailable(reason) => RuntimeError::Unavailable { reason },
         })?;
         let host = PluginHost {
             guards: self.guards().clone(),
@@ -80,7 +80,7 @@ impl Ticks {
             view,
             now,
             keys: KeyRule::new(plugin, Vec::new()),
-            room: Room::new(aedile_engine::Limits::default().kv_bytes),
+            room: KvQuota::new(aedile_engine::Limits::default().kv_bytes),
             names: std::sync::OnceLock::new(),
             trim_deadline: std::sync::OnceLock::new(),
             effects: Arc::default(),

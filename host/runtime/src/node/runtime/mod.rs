@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 use crate::backend::services::Services;
 use crate::control::compat::LeasePolicy;
 use crate::control::stop_file;
-use crate::guard::{Aside, Tries};
+use crate::guard::{DeferredDeletes, Tries};
 use crate::model::entropy::Entropy;
 use crate::model::error::RuntimeError;
 use crate::model::options::RuntimeOptions;
@@ -217,7 +217,7 @@ fn share(
     let shared = Shared::new(SharedParts {
         entropy: Arc::new(Entropy::new(options.seed)),
         book: Arc::new(Book::new(parts.clock.clone(), policy)),
-        aside: Arc::new(Aside::new(tries)),
+        aside: Arc::new(DeferredDeletes::new(tries)),
         options,
         services,
         clock: parts.clock,

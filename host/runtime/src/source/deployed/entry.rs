@@ -7,7 +7,7 @@ use aedile_clock::BootInstant;
 use aedile_engine::Grant;
 
 use crate::control::{Action, Record};
-use crate::source::load::Loaded;
+use crate::source::load::LoadedPlugin;
 
 /// What this node has found out about a revision.
 #[derive(Clone, Debug)]
@@ -19,7 +19,7 @@ pub(super) enum Verdict {
     /// Its module is being compiled.
     Compiling,
     /// It can run.
-    Ready(Arc<Loaded>),
+    Ready(Arc<LoadedPlugin>),
     /// It wants more than it was granted.
     NeedsApproval(Vec<Grant>),
     /// It can never run here.

@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 use super::entry::Verdict;
 use crate::control::{ModuleRef, Record, StoredModule, lacking};
 use crate::model::error::chain;
-use crate::source::load::{Loaded, ready};
+use crate::source::load::{LoadedPlugin, ready};
 
 /// What loading needs.
 #[derive(Debug)]
@@ -23,7 +23,7 @@ pub(crate) struct Kit {
     /// Whose signatures count on this node.
     pub(crate) trust: Trust,
     /// What the binary has, as this node is configured.
-    pub(crate) builtins: BTreeMap<String, Arc<Loaded>>,
+    pub(crate) builtins: BTreeMap<String, Arc<LoadedPlugin>>,
 }
 
 /// A revision that is to be loaded.
@@ -37,21 +37,21 @@ pub(super) struct Job {
 }
 
 /// Why a revision does not run.
-pub(super) enum Trouble {
+pub(super) enum FetchError {
     /// It wants more than it was granted.
     Verdict(Verdict),
     /// It could not be had; passing if nobody has to do anything.
     Failed { reason: String, passing: bool },
 }
 
-impl From<Verdict> for Trouble {
+impl From<Verdict> for FetchError {
     fn from(verdict: Verdict) -> Self {
         Self::Verdict(verdict)
     }
 }
 
-fn refused(reason: impl std::fmt::Display) -> Trouble {
-    Trouble::Verdict(Verdict::Refused(reason.to_string()))
+fn refused(reason: impl std::fmt::Display) -> FetchError {
+    FetchError::Verdict(Verdict::Refused(reason.to_string()))
 }
 
 impl Kit {
@@ -60,7 +60,7 @@ impl Kit {
         &self,
         job: &Job,
         compiling: &mpsc::UnboundedSender<(String, u64)>,
-    ) -> Result<Arc<Loaded>, Trouble> {
+    ) -> Result<Arc<LoadedPlugin>, FetchError> {
         let Job {
             name,
             number,
@@ -109,7 +109,7 @@ impl Kit {
         Ok(Arc::new(loaded))
     }
 
-    async fn fetch(&self, stored: &StoredModule) -> Result<Bytes, Trouble> {
+    async fn fetch(&self, stored: &StoredModule) -> Result<Bytes, FetchError> {
         let digest: ModuleDigest = stored.digest.parse().map_err(refused)?;
         self.store
             .module(&digest, stored.size)
@@ -117,7 +117,7 @@ impl Kit {
             .map_err(|error| match error {
                 ModuleError::TooLarge { .. } | ModuleError::BadDigest { .. } => refused(error),
                 // Uploading it again mends it, and nothing else tells of that.
-                error => Trouble::Failed {
+                error => FetchError::Failed {
                     passing: error.transient(),
                     reason: chain(&error),
                 },
@@ -129,7 +129,7 @@ impl Kit {
         job: &Job,
         bytes: Bytes,
         compiling: &mpsc::UnboundedSender<(String, u64)>,
-    ) -> Result<Plugin, Trouble> {
+    ) -> Result<Plugin, FetchError> {
         let inspection = self
             .engine
             .inspect(&bytes)
@@ -149,7 +149,7 @@ impl Kit {
             .load(bytes, &grants)
             .await
             .map_err(|error| match error {
-                LoadError::CompileTimeout { .. } => Trouble::Failed {
+                LoadError::CompileTimeout { .. } => FetchError::Failed {
                     reason: chain(&error),
                     passing: true,
                 },
@@ -159,7 +159,7 @@ impl Kit {
 }
 
 /// Whether everything that a module wants was granted.
-fn approve(wants: &[aedile_engine::Grant], record: &Record) -> Result<(), Trouble> {
+fn approve(wants: &[aedile_engine::Grant], record: &Record) -> Result<(), FetchError> {
     let missing = lacking(wants, record);
     match missing.is_empty() {
         true => Ok(()),
@@ -173,7 +173,7 @@ impl Kit {
         engine: Arc<Engine>,
         store: Store,
         trust: Trust,
-        builtins: &[Arc<Loaded>],
+        builtins: &[Arc<LoadedPlugin>],
     ) -> Self {
         Self {
             engine,

@@ -26,10 +26,10 @@ pub(crate) use fetch::Kit;
 pub(crate) use one::SELF;
 
 use self::entry::{Failed, Verdict};
-use self::fetch::{Job, Trouble};
+use self::fetch::{FetchError, Job};
 use self::one::Deployment;
 use super::Problem;
-use super::load::Loaded;
+use super::load::LoadedPlugin;
 use crate::control::{self, ModuleRef, StoredModule};
 use crate::model::entropy::Entropy;
 use crate::model::status::{RolledBack, Wanted};
@@ -54,7 +54,7 @@ fn key(stored: &StoredModule) -> (String, Option<String>) {
 /// A revision that was loaded, or why not.
 struct Fetched {
     job: Job,
-    outcome: Result<Arc<Loaded>, Trouble>,
+    outcome: Result<Arc<LoadedPlugin>, FetchError>,
 }
 
 /// The deployed plugins of this node.
@@ -181,7 +181,7 @@ impl Deployments {
                 ..
             }) => Verdict::Ready(loaded),
             Ok(Fetched {
-                outcome: Err(Trouble::Verdict(verdict)),
+                outcome: Err(FetchError::Verdict(verdict)),
                 ..
             }) => {
                 match &verdict {
@@ -197,7 +197,7 @@ impl Deployments {
                 verdict
             }
             Ok(Fetched {
-                outcome: Err(Trouble::Failed { reason, passing }),
+                outcome: Err(FetchError::Failed { reason, passing }),
                 job,
             }) => {
                 if passing {
@@ -259,7 +259,7 @@ impl Deployments {
     }
 
     /// What runs under each name: none if nothing does.
-    pub(crate) fn chosen(&self) -> impl Iterator<Item = (&str, Option<&Arc<Loaded>>)> {
+    pub(crate) fn chosen(&self) -> impl Iterator<Item = (&str, Option<&Arc<LoadedPlugin>>)> {
         self.plugins
             .iter()
             .map(|(name, one)| (name.as_str(), one.chosen()))

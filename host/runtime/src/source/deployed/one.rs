@@ -12,7 +12,7 @@ use super::fetch::Job;
 use crate::control::{self, Action, ModuleRef, StoredModule, grant_command, revision_key};
 use crate::model::report::Problem;
 use crate::model::status::{RolledBack, Wanted, WantedState};
-use crate::source::load::{Loaded, Trial};
+use crate::source::load::{LoadedPlugin, Trial};
 
 /// Revisions that are looked at: a fallback lies further back only if as many
 /// newer ones cannot run.
@@ -25,10 +25,10 @@ pub(crate) const SELF: &str = "aedile@";
 #[derive(Clone, Debug)]
 struct Chosen {
     /// What runs by itself; none where a trial stands alone.
-    base: Option<Arc<Loaded>>,
+    base: Option<Arc<LoadedPlugin>>,
     trial: Option<u64>,
     enabled: bool,
-    loaded: Arc<Loaded>,
+    loaded: Arc<LoadedPlugin>,
 }
 
 /// One deployed plugin.
@@ -96,7 +96,7 @@ impl Deployment {
     pub(super) fn settle(
         &mut self,
         name: &str,
-        builtin: Option<&Arc<Loaded>>,
+        builtin: Option<&Arc<LoadedPlugin>>,
         now: BootInstant,
     ) -> Vec<Job> {
         let wants = builtin.map(|loaded| loaded.manifest().grants.as_slice());
@@ -139,7 +139,7 @@ impl Deployment {
             .collect()
     }
 
-    fn ready(&self, place: usize) -> Option<Arc<Loaded>> {
+    fn ready(&self, place: usize) -> Option<Arc<LoadedPlugin>> {
         match &self.entries.get(place)?.verdict {
             Verdict::Ready(loaded) => Some(loaded.clone()),
             _ => None,
@@ -155,7 +155,7 @@ impl Deployment {
         }
     }
 
-    fn run(&mut self, base: Option<Arc<Loaded>>, trial: Option<Arc<Loaded>>) {
+    fn run(&mut self, base: Option<Arc<LoadedPlugin>>, trial: Option<Arc<LoadedPlugin>>) {
         let enabled = self.enabled();
         let number = trial.as_ref().and_then(|trial| trial.revision);
         let same = |chosen: &Chosen| {
@@ -177,7 +177,7 @@ impl Deployment {
         let loaded = if trial.is_none() && !rests {
             stem
         } else {
-            let mut loaded = Loaded::clone(&stem);
+            let mut loaded = LoadedPlugin::clone(&stem);
             loaded.settings.enabled &= enabled;
             loaded.shadow = base.is_none();
             loaded.trial = trial.map(|trial| {
@@ -251,7 +251,7 @@ impl Deployment {
         })
     }
 
-    pub(super) fn chosen(&self) -> Option<&Arc<Loaded>> {
+    pub(super) fn chosen(&self) -> Option<&Arc<LoadedPlugin>> {
         self.chosen.as_ref().map(|chosen| &chosen.loaded)
     }
 

@@ -7,7 +7,7 @@ use aedile_engine::Grant;
 
 use super::entry::{Base, Choice, Entry, Failed, Verdict, choose};
 use crate::control::{Action, ModuleRef, Record, StoredModule};
-use crate::source::Loaded;
+use crate::source::LoadedPlugin;
 use crate::tests::cluster::kv_ttl;
 
 const NOW: BootInstant = BootInstant::from_boot(std::time::Duration::from_secs(100));
@@ -17,7 +17,7 @@ fn later(seconds: u64) -> BootInstant {
 }
 
 struct Rules {
-    loaded: Arc<Loaded>,
+    loaded: Arc<LoadedPlugin>,
     /// The newest first.
     entries: Vec<Entry>,
 }
