@@ -1,5 +1,5 @@
-//! What a change of a plugin begins with, and the changes that need nothing but
-//! the log: the command line and the admin API make them alike.
+//! Builds a plugin's next revision from the log alone: the current settings, enabling,
+//! disabling and rollback.
 
 use aedile_state::State;
 
@@ -9,7 +9,7 @@ use super::{
 };
 use crate::model::settings::PluginSettings;
 
-/// Longest name of who acts, in characters.
+/// Maximum length of an author's name, in characters.
 const WHO: usize = 128;
 /// Longest reason, in characters.
 const WHY: usize = 500;
@@ -21,44 +21,45 @@ pub enum ChangeError {
     /// There is no such plugin.
     #[error("{0}")]
     Unknown(String),
-    /// It does not fit what stands.
+    /// The change is not valid for the plugin's current revision.
     #[error("{0}")]
     Refused(String),
-    /// The newest revision cannot be read: what it wanted would be lost.
+    /// The latest revision is unreadable, so the change would discard its settings.
     #[error("{0}")]
     Unreadable(String),
 }
 
-/// Where the next revision begins.
+/// The starting point for a plugin's next revision.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Current {
-    /// The number that it follows; 0 if there is none.
+    /// The latest revision number; 0 if there is none.
     pub previous: u64,
-    /// What is wanted now; none if nothing is, or if it was removed.
+    /// The current settings. `None` if the plugin is unknown or removed, unless it is built
+    /// in.
     pub record: Option<Record>,
-    /// The removal, if that came last.
+    /// The latest revision, if it is a removal.
     pub removed: Option<Revision>,
 }
 
-/// The newest revision of a plugin. `by_itself` says what a built-in one runs with
-/// while nobody has set anything; it is asked only then.
+/// Reads a plugin's current settings. `defaults` supplies those of a built-in plugin, and
+/// is called only if the log has none.
 ///
 /// # Errors
-/// [`ChangeError::Unreadable`], and those of `by_itself`.
+/// [`ChangeError::Unreadable`], or the error from `defaults`.
 pub fn current<E: From<ChangeError>>(
     state: &State,
     name: &str,
-    by_itself: impl FnOnce() -> Result<Option<Record>, E>,
+    defaults: impl FnOnce() -> Result<Option<Record>, E>,
 ) -> Result<Current, E> {
     Ok(match latest(state, name) {
         None => Current {
             previous: 0,
-            record: by_itself()?,
+            record: defaults()?,
             removed: None,
         },
         Some(Ok(revision)) if revision.record.removed => Current {
             previous: revision.number,
-            record: by_itself()?,
+            record: defaults()?,
             removed: Some(revision),
         },
         Some(Ok(revision)) => Current {
@@ -70,42 +71,41 @@ pub fn current<E: From<ChangeError>>(
     })
 }
 
-/// A newest revision that cannot be read is not built upon: what it wanted would
-/// be lost without anybody's knowing.
+/// The error for an unreadable revision. A change based on one would silently discard its
+/// settings.
 pub fn unreadable(name: &str, damaged: &Damaged) -> ChangeError {
     let way = match damaged.damage {
         Damage::Version(_) => "use the version of Aedile that wrote it".to_owned(),
         _ => format!(
-            "go back to one that can be read with `aedile plugin rollback {name} --to REVISION`"
+            "roll back to a readable revision with `aedile plugin rollback {name} --to REVISION`"
         ),
     };
     ChangeError::Unreadable(format!("{damaged}; {way}"))
 }
 
 impl Current {
-    /// What is wanted of a plugin that a change needs to be there.
+    /// The current settings of a plugin that must exist.
     ///
     /// # Errors
-    /// [`ChangeError::Unknown`] if nothing is.
+    /// [`ChangeError::Unknown`] if it does not.
     pub fn wanted(&self, name: &str) -> Result<Record, ChangeError> {
         if let Some(record) = &self.record {
             return Ok(record.clone());
         }
         Err(ChangeError::Unknown(match &self.removed {
             Some(revision) => format!(
-                "`{name}` was removed by {}, with revision {}; deploy it again, or go back with \
-                 `aedile plugin rollback {name} --to REVISION`",
+                "`{name}` was removed by {} in revision {}; deploy it again, or restore it \
+                 with `aedile plugin rollback {name} --to REVISION`",
                 revision.record.who, revision.number
             ),
             None => format!(
-                "there is no plugin `{name}` in the metadata, and none is built in; `aedile plugin \
-                 list` shows which there are. A plugin of a node's plugin directory is set up by \
-                 the file beside it"
+                "there is no plugin `{name}`, deployed or built in; see `aedile plugin list`. \
+                 To change a plugin in a node's plugin directory, edit its settings file"
             ),
         }))
     }
 
-    /// The record that lets a plugin run, or rest.
+    /// The record that enables or disables the plugin.
     ///
     /// # Errors
     /// As [`Current::wanted`].
@@ -118,8 +118,8 @@ impl Current {
     }
 }
 
-/// What a built-in plugin runs with while nobody has set anything in the log: a
-/// node's own settings, and the grants of its manifest.
+/// The record of a built-in plugin that has no revision, built from a node's local settings
+/// and the grants in the manifest.
 pub fn by_itself(set: PluginSettings, grants: Vec<String>) -> Record {
     let mut record = Record::new(Action::Reset, ModuleRef::Embedded, String::new());
     record.enabled = set.enabled;
@@ -138,27 +138,27 @@ pub fn by_itself(set: PluginSettings, grants: Vec<String>) -> Record {
 /// A rollback that can be written.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Back {
-    /// The number that it follows.
+    /// The latest revision number.
     pub previous: u64,
-    /// What it says.
+    /// The record to write.
     pub record: Record,
-    /// What the operator should know, one sentence each.
+    /// Warnings for the operator, one sentence each.
     pub notes: Vec<String>,
 }
 
-/// The record of a rollback: to this revision, or to what ran before the newest.
+/// Prepares a rollback to revision `to`, or by default to the one that [`before`] selects.
 ///
 /// # Errors
-/// There is nothing to go back to, or it cannot be read.
+/// The target does not exist, is a removal or is unreadable.
 pub fn back(state: &State, name: &str, to: Option<u64>) -> Result<Back, ChangeError> {
     let refused = |text: String| Err(ChangeError::Refused(text));
     let newest = match latest(state, name) {
         None => {
             return refused(format!(
-                "`{name}` was never deployed, so there is no revision to go back to"
+                "`{name}` was never deployed, so there is no revision to roll back to"
             ));
         }
-        // What cannot be read is left behind, if the way out is named.
+        // An unreadable latest revision can be replaced only with an explicit target.
         Some(Err(damaged)) if to.is_none() => return Err(unreadable(name, &damaged)),
         Some(newest) => newest,
     };
@@ -171,8 +171,8 @@ pub fn back(state: &State, name: &str, to: Option<u64>) -> Result<Back, ChangeEr
             Some(target) => target.map_err(|damaged| unreadable(name, &damaged))?,
             None => {
                 return refused(format!(
-                    "`{name}` has no revision {to}; it has 1 to {number}, as `aedile plugin \
-                     history {name}` lists them"
+                    "`{name}` has no revision {to}; it has 1 to {number} (see `aedile plugin \
+                     history {name}`)"
                 ));
             }
         },
@@ -180,22 +180,22 @@ pub fn back(state: &State, name: &str, to: Option<u64>) -> Result<Back, ChangeEr
             Some(target) => target,
             None => {
                 return refused(format!(
-                    "nothing that ran before revision {number} of `{name}` wanted anything else; \
-                     name the revision to go back to with --to, as `aedile plugin history {name}` \
-                     lists them"
+                    "`{name}` has no different revision before revision {number} to roll back \
+                     to; choose one with --to (see `aedile plugin history {name}`)"
                 ));
             }
         },
     };
     if target.record.removed {
         return refused(format!(
-            "revision {} of `{name}` is its removal; `aedile plugin remove {name}` does that again",
+            "revision {} of `{name}` is its removal; to remove it again, run `aedile plugin \
+             remove {name}`",
             target.number
         ));
     }
     let record = match &newest {
         Ok(newest) if !newest.record.removed => newest.record.back_to(&target),
-        // Nothing stands that a rollback would have to respect.
+        // There are no current settings whose revocations must be preserved.
         _ => target.record.back_to(&target),
     };
     let kept_back: Vec<&str> = target
@@ -208,13 +208,13 @@ pub fn back(state: &State, name: &str, to: Option<u64>) -> Result<Back, ChangeEr
     let mut notes = Vec::new();
     if !kept_back.is_empty() {
         notes.push(format!(
-            "not given back, as they were taken since: {0}. To give them: aedile plugin grant \
-             {name} {0}",
+            "grants revoked since that revision are not restored: {0}. To restore them: aedile \
+             plugin grant {name} {0}",
             kept_back.join(" ")
         ));
     }
     if !record.enabled {
-        notes.push("it stays disabled".to_owned());
+        notes.push("the plugin stays disabled".to_owned());
     }
     Ok(Back {
         previous: number,
@@ -223,26 +223,26 @@ pub fn back(state: &State, name: &str, to: Option<u64>) -> Result<Back, ChangeEr
     })
 }
 
-/// Whether it can stand in the history as who did something.
+/// Validates the author of a change.
 ///
 /// # Errors
-/// What is wanted instead.
+/// The name is blank, too long or contains control characters.
 pub fn check_who(who: &str) -> Result<(), String> {
     if who.trim().is_empty() || who.chars().count() > WHO || !plain(who) {
         return Err(format!(
-            "a name of 1 to {WHO} characters is wanted, on one line"
+            "the name must be 1 to {WHO} characters on one line"
         ));
     }
     Ok(())
 }
 
-/// Whether it can stand in the history as a reason; it may be empty.
+/// Validates the reason for a change, which may be empty.
 ///
 /// # Errors
-/// What is wanted instead.
+/// The reason is too long or contains control characters.
 pub fn check_why(why: &str) -> Result<(), String> {
     if why.chars().count() > WHY || !plain(why) {
-        return Err(format!("at most {WHY} characters are kept, on one line"));
+        return Err(format!("the reason must be at most {WHY} characters on one line"));
     }
     Ok(())
 }

@@ -1,7 +1,7 @@
-//! Freezing every lease: no node leads, and so no maintenance is done anywhere.
+//! Freezes every lease, so that no node leads and no maintenance runs.
 //!
-//! It goes by the lease's row and not by the log, so that it also stops nodes that read
-//! the log no further, and PicoMQ's own where both elect on one row.
+//! A freeze is written to the lease row instead of the log. It therefore also stops nodes
+//! that can no longer read the log, and PicoMQ nodes that elect on the same row.
 
 use std::time::Duration;
 
@@ -15,8 +15,8 @@ use crate::control::hold;
 use crate::control::lease_history::{Change, record};
 use crate::model::status::LeaseStatus;
 
-/// The freezer for a cluster in this state: on the row that its dialect elects on, and
-/// keeping `meta_lease` from PicoMQ after an unfreeze while something is held.
+/// Adapts `freezer` to the cluster. The result uses the dialect's lease row and, while a
+/// hold exists, keeps PicoMQ from taking `meta_lease` after an unfreeze.
 pub fn freezer_for(freezer: &Freezer, state: &State) -> Freezer {
     let policy = LeasePolicy::of(state.dialect());
     freezer
@@ -34,7 +34,7 @@ pub fn freeze_scope(leases: &[LeaseStatus]) -> &'static str {
     }
 }
 
-/// Who, with the reason if one was given.
+/// The author, followed by the reason if there is one.
 fn named(who: &str, why: &str) -> String {
     match why {
         "" => who.to_owned(),
@@ -42,10 +42,11 @@ fn named(who: &str, why: &str) -> String {
     }
 }
 
-/// Freeze for so long, none: until somebody unfreezes; and what is to be kept of it.
+/// Freezes the leases for `length`, or indefinitely. Returns the freeze and a history
+/// record for the caller to store.
 ///
 /// # Errors
-/// The row is as it was.
+/// The lease row could not be updated.
 pub async fn freeze(
     freezer: &Freezer,
     clock: &SharedClock,
@@ -59,11 +60,11 @@ pub async fn freeze(
     Ok((frozen, kept))
 }
 
-/// Let the nodes contend again: what was frozen and what is to be kept of it; none if
-/// nothing was.
+/// Ends a freeze. Returns it with a history record for the caller to store, or `None` if
+/// the leases were not frozen.
 ///
 /// # Errors
-/// The row is as it was.
+/// The lease row could not be updated.
 pub async fn unfreeze(
     freezer: &Freezer,
     clock: &SharedClock,

@@ -1,8 +1,8 @@
-//! The history of terms: who led when, and why it ended.
+//! Lease history: which node led when, and why each term ended.
 //!
-//! A term leaves two small records, one when it begins and one when it ends. They lie
-//! among the runs under a name that no plugin has; while nothing changes hands, nothing
-//! is written.
+//! Each term writes one record when it begins and one when it ends. They are stored in the
+//! run history under a name that no plugin can have. Nothing is written while the leader
+//! stays the same.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -16,12 +16,12 @@ use crate::control::SHARED_LEASE;
 use crate::model::error::chain;
 use crate::model::status::LeaseStatus;
 
-/// Most records that wait for the database; the oldest go.
+/// Maximum number of queued records. The oldest are dropped first.
 const WAITING: usize = 100;
-/// How long one may take to be written.
+/// Timeout for writing one record.
 const WRITE: Duration = Duration::from_secs(2);
 
-/// What a record says of a term, in a word.
+/// Stored values of a lease record's `outcome`.
 pub(crate) struct Change;
 
 impl Change {
@@ -30,7 +30,7 @@ impl Change {
     pub(crate) const UNFROZEN: &str = "unfrozen";
 }
 
-/// A record about a term, that it began; no lease is the shared one.
+/// The record for the start of a term. `lease` is `None` for the shared lease.
 pub(crate) fn record(
     lease: Option<&str>,
     node: &str,
@@ -53,7 +53,7 @@ pub(crate) fn record(
     }
 }
 
-/// Records that are to be written. The term itself does not wait for them.
+/// Queues records so that a term never waits for them to be written.
 #[derive(Debug, Default)]
 pub(crate) struct Terms(Mutex<VecDeque<RunRecord>>);
 
@@ -70,8 +70,7 @@ impl Terms {
         waiting.push_back(record);
     }
 
-    /// Write what waits, up to the first that the database does not take: it is tried
-    /// again the next time.
+    /// Writes the queued records. Stops at the first failure, which the next call retries.
     pub(crate) async fn write(&self, log: &Log, clock: &SharedClock) {
         loop {
             let Some(next) = self.waiting().pop_front() else {
@@ -82,38 +81,39 @@ impl Terms {
                 Ok(Err(error)) => chain(&error),
                 Err(elapsed) => elapsed.to_string(),
             };
-            tracing::debug!(%error, "the history of terms was not written");
+            tracing::debug!(%error, "failed to write lease history");
             self.waiting().push_front(next);
             return;
         }
     }
 }
 
-/// One holding of a lease, or the time for which it was frozen.
+/// One term of a lease, or one period for which it was frozen.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct TermStatus {
-    /// The lease; `shared` is the one that PicoMQ nodes contend for too.
+    /// Lease name. `shared` is the row that PicoMQ nodes also contend for.
     pub lease: String,
     /// The fencing token.
     pub epoch: u64,
-    /// The node that led; empty while it was frozen.
+    /// The leader's node name. Empty for a freeze.
     pub node: String,
-    /// The holder's name in the row; of a frozen lease who froze it.
+    /// The holder name in the lease row, or who froze the lease.
     pub holder: String,
-    /// When it began, in Unix milliseconds by the clock of whoever wrote it down.
+    /// Start time, in Unix milliseconds by the clock of the record's writer.
     pub began: i64,
-    /// When it ended; none if it lasts, or if nobody told.
+    /// End time. Unset if the term is current or its end was not recorded.
     pub ended: Option<i64>,
-    /// `leads` and `frozen` while it lasts; then why it ended, in a word: `stopped`,
-    /// `stepped-down`, `unfit`, `lost`, `unreachable`, `wrong-role`, `unfrozen`,
-    /// `ran-out`; or `silent` if nobody told: the node was killed or cut off.
+    /// `leads` or `frozen` while current. Afterwards, why it ended: `stopped`,
+    /// `stepped-down`, `unfit`, `lost`, `unreachable`, `wrong-role`, `unfrozen` or
+    /// `ran-out`. `silent` means that no end was recorded because the node was killed or
+    /// disconnected.
     pub state: String,
-    /// More about the end.
+    /// Details of why the term ended.
     pub reason: String,
 }
 
-/// The terms that these records tell of, newest first, as both lists are. PicoMQ's own
-/// nodes leave no record.
+/// Reconstructs terms from history records. Both `records` and the result are ordered
+/// newest first. PicoMQ nodes do not record their terms.
 pub fn terms(records: &[RunRecord], leases: &[LeaseStatus]) -> Vec<TermStatus> {
     let mut ends: HashMap<(&str, u64), &RunRecord> = HashMap::new();
     let mut terms = Vec::new();

@@ -1,26 +1,23 @@
-//! The control range of the replicated key-value map: what operators want of
-//! each plugin, revision by revision.
+//! Operator controls: plugin revisions, holds, parked objects and lease requests.
 //!
-//! Every node learns of a deploy by applying the log. The log has no
-//! compare-and-set, so an entry is never overwritten: an operator's action is
-//! one `PutKvIfAbsent` of the plugin's next revision, and who comes second is
-//! told who won. Nothing is removed either: the revisions are the history.
+//! Plugin revisions are stored in the control range of the replicated key-value map, so
+//! every node learns of a deploy by applying the log. The log has no compare-and-set, so
+//! entries are never overwritten. Each change is one `PutKvIfAbsent` of the next revision,
+//! and the loser of a race is given the winning revision. Revisions are never deleted: they
+//! are the plugin's history.
 //!
-//! # Layout, below [`PREFIX`]
-//! - `<name>/rev/NNNNNNNNNN`: a [`Record`] as JSON, numbered from 1 without a
-//!   gap. It holds the whole setting as it is to be after the action.
-//! - `<name>/run/…`: a [`RunRequest`]: an operator wants one tick now. The
-//!   holder removes the key and runs the tick.
+//! # Keys below [`PREFIX`]
+//! - `<name>/rev/NNNNNNNNNN`: a [`Record`] as JSON, numbered consecutively from 1. It
+//!   contains the complete settings after the change.
+//! - `<name>/run/…`: a [`RunRequest`]. The leader deletes the key and runs a tick.
 //!
-//! Beside it, below `aedile/lease/`, lie the requests to give the lease up.
+//! [`StepDown`] requests are stored below `aedile/lease/`.
 //!
-//! No plugin may write there. An entry that cannot be read is named and left as
-//! it is; what ran before goes on.
+//! Plugins cannot write these keys. An unreadable entry is reported and left unchanged, and
+//! the previous revision keeps running.
 //!
-//! Read in this order: `record` (what a revision says), `read` (the revisions of
-//! a view), `settings` (from a record to what a plugin runs with), `change` (what
-//! an operator's change makes of the newest revision), `write` (the next
-//! revision), `run_now`, and `step_down` and `freeze`, which are about the leases.
+//! To make a change, read the settings with [`current`], edit the [`Record`], and call
+//! [`write()`].
 
 mod change;
 pub mod compat;
@@ -55,23 +52,23 @@ pub use write::{ControlError, Written, write};
 
 pub use crate::model::settings::HARMLESS;
 
-/// Where all of it is.
+/// Key prefix of plugin revisions and run requests.
 pub const PREFIX: &str = "aedile/plugin/";
 
-/// The form of a value.
+/// Format version of the stored values.
 const VERSION: u64 = 1;
 
-/// Largest record, in bytes: it lies in every snapshot.
+/// Maximum record size in bytes. Every snapshot contains every record.
 const LARGEST: usize = 256 << 10;
 
 /// Highest number of a revision: its key has ten digits.
 const LAST: u64 = 9_999_999_999;
 
-/// How people call the lease row that PicoMQ nodes contend for too.
+/// The display name of the lease row that PicoMQ nodes also contend for.
 pub const SHARED_LEASE: &str = "shared";
 
-/// Whether it can be a plugin's name: 1 to 64 of `a-z`, `0-9` and `-`, beginning
-/// with a letter, as manifests have it.
+/// Whether `name` is a valid plugin name: 1 to 64 characters of `a-z`, `0-9` and `-`, beginning
+/// with a letter.
 pub fn is_name(name: &str) -> bool {
     (1..=64).contains(&name.len())
         && name.starts_with(|first: char| first.is_ascii_lowercase())

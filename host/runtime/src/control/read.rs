@@ -1,15 +1,15 @@
-//! The revisions of a view.
+//! Reads plugin revisions from the replicated state.
 
 use aedile_state::State;
 
 use super::{PREFIX, Record, VERSION, is_name, revision_key};
 
-/// A revision.
+/// One numbered revision of a plugin.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Revision {
-    /// Its number, from 1.
+    /// Revision number, starting at 1.
     pub number: u64,
-    /// What it says.
+    /// The revision's contents.
     pub record: Record,
 }
 
@@ -19,39 +19,39 @@ pub struct Revision {
 pub enum Damage {
     /// A later version of Aedile wrote it.
     #[error(
-        "it has the form {0}, and this version of Aedile knows {VERSION}; upgrade this node to run it"
+        "the revision has format version {0}, but this version of Aedile supports {VERSION}; \
+         upgrade this node to run it"
     )]
     Version(u64),
-    /// It is not what it should be.
-    #[error("the value is no revision ({0})")]
+    /// The value is malformed.
+    #[error("the value is not a valid revision ({0})")]
     Unreadable(String),
-    /// The key is not one that Aedile makes.
-    #[error("it is no key of Aedile's")]
+    /// The key is malformed.
+    #[error("not a valid revision key")]
     Key,
 }
 
-/// An entry that cannot be read. It is left as it is, and what ran before it
-/// goes on.
+/// An unreadable revision. The entry is left unchanged, and the previous revision keeps
+/// running.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the key `{key}`: {damage}")]
 pub struct Damaged {
-    /// Its key.
+    /// The entry's key.
     pub key: String,
-    /// The number of the revision; none if the key has none.
+    /// The revision number, if the key contains one.
     pub number: Option<u64>,
-    /// What is wrong.
+    /// The cause.
     pub damage: Damage,
 }
 
-/// Names of the plugins that have revisions, in order; those that were removed
-/// are among them.
+/// The sorted names of all plugins that have revisions, including removed plugins.
 pub fn names(state: &State) -> Vec<String> {
     let mut names = Vec::new();
     let mut after: Option<String> = None;
     loop {
         let next = state.kv_scan(PREFIX, after.as_deref()).next();
         let Some((key, _)) = next else {
-            // Of keys `a-b/` comes before `a/`.
+            // Key order differs from name order: `a-b/` sorts before `a/`.
             names.sort();
             return names;
         };
@@ -63,7 +63,7 @@ pub fn names(state: &State) -> Vec<String> {
         if is_name(name) && state.kv_scan(&revisions, None).next().is_some() {
             names.push(name.to_owned());
         }
-        // `0` follows `/`: all keys of this name lie before it.
+        // `0` follows `/` in ASCII, so this skips the plugin's remaining keys.
         after = Some(format!("{PREFIX}{name}0"));
     }
 }
@@ -76,8 +76,8 @@ pub fn history(state: &State, name: &str) -> Vec<Result<Revision, Damaged>> {
         .collect()
 }
 
-/// The newest revision of a plugin; none if it has none. What an operator wants
-/// is unknown while it cannot be read.
+/// The latest revision of a plugin, if it has any. If that revision is unreadable, the
+/// desired settings are unknown.
 pub fn latest(state: &State, name: &str) -> Option<Result<Revision, Damaged>> {
     state
         .kv_scan(&format!("{PREFIX}{name}/rev/"), None)
@@ -86,16 +86,16 @@ pub fn latest(state: &State, name: &str) -> Option<Result<Revision, Damaged>> {
         .map(|(key, value)| read(name, key, value))
 }
 
-/// One revision of a plugin; none if there is none of this number.
+/// One revision of a plugin, if it exists.
 pub fn revision(state: &State, name: &str, number: u64) -> Option<Result<Revision, Damaged>> {
     let key = revision_key(name, number);
     let value = state.kv_get(&key)?;
     Some(read(name, &key, value))
 }
 
-/// What a rollback of a revision goes back to: the newest older one that wants
-/// something else. Left out are those that cannot be read, removals, canaries, and
-/// what lies between a rollback and the revision that it restored.
+/// The default rollback target for revision `number`: the latest earlier revision with
+/// different settings. Skips unreadable revisions, removals, canaries, and revisions
+/// between a rollback and its target.
 pub fn before(state: &State, name: &str, number: u64) -> Option<Revision> {
     let all: Vec<Revision> = history(state, name).into_iter().flatten().collect();
     let find = |number: u64| all.iter().find(|revision| revision.number == number);
@@ -133,7 +133,7 @@ pub(super) fn read(name: &str, key: &str, value: &[u8]) -> Result<Revision, Dama
     }
 }
 
-/// The number in a key; none if it is not spelled as Aedile spells it.
+/// The revision number in a key; `None` unless the key is in canonical form.
 fn number(name: &str, key: &str) -> Option<u64> {
     let (_, digits) = key.rsplit_once('/')?;
     let number = digits.parse().ok().filter(|&number| number > 0)?;

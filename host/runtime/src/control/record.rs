@@ -1,40 +1,40 @@
-//! What a revision says.
+//! The contents of a revision, and their stored format.
 
 use serde::{Deserialize, Serialize};
 
 use super::{LARGEST, VERSION};
 
-/// What an operator did.
+/// The action that created a revision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Action {
-    /// Another module.
+    /// Deployed a module.
     Deploy,
-    /// Another configuration, schedule, limit or fence.
+    /// Changed the configuration, schedule, limits or fencing.
     Set,
-    /// It is to run.
+    /// Enabled the plugin.
     Enable,
-    /// It is to rest.
+    /// Disabled the plugin.
     Disable,
-    /// More grants.
+    /// Added grants.
     Grant,
-    /// Fewer grants.
+    /// Revoked grants.
     Revoke,
-    /// The setting of an earlier revision again.
+    /// Restored an earlier revision.
     Rollback,
-    /// A canary takes over.
+    /// Promoted a canary.
     Promote,
-    /// The module that is built into the binary again.
+    /// Restored the built-in module.
     Reset,
-    /// It is to be gone.
+    /// Removed the plugin.
     Remove,
-    /// A module and its setting out of a bundle.
+    /// Imported a module and its settings from a bundle.
     Import,
 }
 
 impl Action {
-    /// The word for it, as in JSON.
+    /// The action's name in JSON.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Deploy => "deploy",
@@ -58,32 +58,32 @@ impl std::fmt::Display for Action {
     }
 }
 
-/// Which module is to run.
+/// The module that a revision runs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "RawModule", into = "RawModule")]
 pub enum ModuleRef {
-    /// The one of this name in each node's own binary.
+    /// The built-in module of the same name in each node's binary.
     Embedded,
-    /// One in object storage.
+    /// A module in object storage.
     Stored(StoredModule),
 }
 
-/// A module in object storage, named by its content.
+/// A content-addressed module in object storage.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredModule {
     /// SHA-256 of its bytes, in lower-case hexadecimal.
     pub digest: String,
-    /// How many bytes it has.
+    /// Size in bytes.
     pub size: u64,
     /// The text of its minisign signature.
     pub signature: Option<String>,
-    /// Where it came from, for people: `file:kv_ttl.wasm`, or
-    /// `oci://…@sha256:…`.
+    /// Where the module came from, for display: `file:kv_ttl.wasm` or `oci://…@sha256:…`.
     pub source: Option<String>,
 }
 
 impl ModuleRef {
-    /// The digest; none of the embedded one, which each binary has its own of.
+    /// The module's digest. `None` for a built-in module, which can differ between
+    /// binaries.
     pub fn digest(&self) -> Option<&str> {
         match self {
             Self::Embedded => None,
@@ -129,7 +129,7 @@ impl TryFrom<RawModule> for ModuleRef {
                 let hex = |byte: u8| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte);
                 if digest.len() != 64 || !digest.bytes().all(hex) {
                     return Err(format!(
-                        "`{}` is no SHA-256 in lower-case hexadecimal",
+                        "`{}` is not a SHA-256 digest in lower-case hexadecimal",
                         digest.escape_debug()
                     ));
                 }
@@ -163,20 +163,21 @@ impl From<ModuleRef> for RawModule {
     }
 }
 
-/// When ticks are due; what is not set is the manifest's.
+/// A revision's schedule. Unset values default to those in the manifest.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Schedule {
     /// From one tick's start to the next, in milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub interval_ms: Option<u64>,
-    /// Up to this much is added at random, in milliseconds.
+    /// Maximum random delay added to the interval, in milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub jitter_ms: Option<u64>,
-    /// A cron expression, in UTC by the database's clock, instead of an interval.
+    /// A cron expression to use instead of an interval. It follows the database clock, in
+    /// UTC unless it names a time zone.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cron: Option<String>,
-    /// Only when an operator asks for a tick.
+    /// Tick only when an operator requests it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub on_demand: bool,
 }
@@ -188,31 +189,31 @@ pub struct LimitChanges {
     /// Bytes of linear memory.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub memory: Option<u64>,
-    /// Time of its own code a tick, in milliseconds.
+    /// CPU time per tick, in milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cpu_ms: Option<u64>,
-    /// Time of a tick from start to end, in milliseconds.
+    /// Wall-clock time per tick, in milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub wall_ms: Option<u64>,
     /// Bytes that one host call may carry in each direction.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub host_call_bytes: Option<u64>,
-    /// Bytes of log lines a tick.
+    /// Bytes of log output per tick.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub log_bytes: Option<u64>,
-    /// Commands a tick.
+    /// Commands per tick.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub commands: Option<u64>,
-    /// Requests to the store a tick.
+    /// Object store requests per tick.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub storage_operations: Option<u64>,
-    /// Bytes that its keys may hold in the replicated state.
+    /// Bytes that the plugin's keys may occupy in the replicated state.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub kv_bytes: Option<u64>,
 }
 
 impl LimitChanges {
-    /// What operators call the limits, in flags and in settings files.
+    /// The names of the limits in flags and settings files.
     pub const NAMES: [&'static str; 8] = [
         "memory",
         "cpu",
@@ -225,53 +226,51 @@ impl LimitChanges {
     ];
 }
 
-/// One revision of a plugin: the whole setting as it is to be, and who wants it
-/// so and why.
+/// The contents of a revision: a plugin's complete settings, and who changed them and why.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Record {
-    /// What was done.
+    /// The action that created the revision.
     pub action: Action,
-    /// Who did it.
+    /// The author.
     pub who: String,
-    /// Why; may be empty.
+    /// The reason; may be empty.
     #[serde(default)]
     pub why: String,
-    /// When, in Unix milliseconds by the database's clock. [`super::write`] fills
-    /// it in.
+    /// Time of the change, in Unix milliseconds by the database clock. Set when the
+    /// revision is written.
     pub at_ms: i64,
-    /// The revision that this one takes its setting from: of a rollback the
-    /// earlier one, of a promotion the canary.
+    /// The revision whose settings were copied: the target of a rollback, or the promoted
+    /// canary.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub of: Option<u64>,
     /// The module.
     pub module: ModuleRef,
-    /// Version of the module, as its manifest has it; empty for an embedded one.
+    /// The version in the module's manifest. Empty for a built-in module.
     pub version: String,
-    /// Whether it runs.
+    /// Whether the plugin runs.
     pub enabled: bool,
-    /// Whether its commands land only while the term stands.
+    /// Whether all of the plugin's commands are rejected once the leader's term has ended.
     pub fenced: bool,
-    /// What it is granted, as text.
+    /// The plugin's grants.
     pub grants: Vec<String>,
-    /// Prefixes besides its own below which it may write keys.
+    /// Key prefixes that the plugin may write below, in addition to its own.
     pub kv_prefixes: Vec<String>,
-    /// When its ticks are due.
+    /// When the plugin ticks.
     pub schedule: Schedule,
-    /// Its configuration.
+    /// The plugin's configuration.
     pub config: serde_json::Map<String, serde_json::Value>,
-    /// Its limits.
+    /// Resource limits that differ from the defaults.
     pub limits: LimitChanges,
-    /// The lease whose holder runs it; none: the shared one.
+    /// The named lease whose holder runs the plugin. Unset for the shared lease.
     pub lease: Option<String>,
-    /// For how many ticks it plans beside the version before it, without effect.
+    /// Number of dry-run ticks before the revision is promoted; 0 if it is not a canary.
     pub canary: u32,
-    /// Whether it is gone.
+    /// Whether the plugin is removed.
     pub removed: bool,
 }
 
 impl Record {
-    /// A first revision: nothing is set, and nothing granted that could change
-    /// anything.
+    /// A record with default settings and only the default, read-only grants.
     pub fn new(action: Action, module: ModuleRef, version: String) -> Self {
         Self {
             action,
@@ -294,7 +293,7 @@ impl Record {
         }
     }
 
-    /// The same setting, made the wish of somebody.
+    /// Sets the action, author and reason.
     #[must_use]
     pub fn by(mut self, action: Action, who: &str, why: &str) -> Self {
         self.action = action;
@@ -303,9 +302,8 @@ impl Record {
         self
     }
 
-    /// The setting of an earlier revision in the place of this one: what a
-    /// rollback writes. Whether it runs stays as it is, and a grant or a prefix
-    /// that was taken away since is not given back.
+    /// The record for a rollback from this revision to `earlier`. It keeps the current
+    /// `enabled` flag and does not restore grants or prefixes that have since been revoked.
     #[must_use]
     pub fn back_to(&self, earlier: &super::Revision) -> Self {
         let still = |then: &[String], now: &[String]| {
@@ -327,7 +325,7 @@ impl Record {
         }
     }
 
-    /// The same setting without a canary: what a promotion writes.
+    /// The record that promotes this canary.
     #[must_use]
     pub fn promoted(&self) -> Self {
         Self {
@@ -337,8 +335,8 @@ impl Record {
         }
     }
 
-    /// Whether both want the same: who, why and when do not count, nor where the
-    /// module came from.
+    /// Whether both records have the same settings, ignoring action, author, reason, time
+    /// and module source.
     pub fn same_setting(&self, other: &Self) -> bool {
         let setting = |record: &Self| {
             let mut plain = record.clone().by(Action::Set, "", "");
@@ -356,7 +354,7 @@ impl Record {
         setting(self) == setting(other)
     }
 
-    /// As it lies in the map.
+    /// Serializes the record. Fails with its size if it is too large.
     pub(super) fn encode(&self) -> Result<Vec<u8>, usize> {
         let bytes = serde_json::to_vec(&Form {
             v: VERSION,
@@ -369,7 +367,7 @@ impl Record {
         Ok(bytes)
     }
 
-    /// Out of the map: the form if it is another one, or what is wrong.
+    /// Parses a stored record, checking the format version first.
     pub(super) fn decode(value: &[u8]) -> Result<Self, super::Damage> {
         #[derive(Deserialize)]
         struct Versioned {
@@ -384,9 +382,8 @@ impl Record {
     }
 }
 
-/// A record with the number of its form before it. Of the form 1 further keys
-/// may appear beside those known, as long as they change nothing of what a node
-/// does: whatever would, gets another number.
+/// A record with its format version. A field may be added to version 1 only if nodes can
+/// safely ignore it; any other change needs a new version.
 #[derive(Serialize)]
 struct Form {
     v: u64,

@@ -9,16 +9,16 @@ use serde::{Deserialize, Serialize};
 
 use super::{ControlError, Current, PREFIX, VERSION, is_name};
 
-/// An operator wants one tick of a plugin now.
+/// An operator's request for an immediate tick.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RunRequest {
-    /// Its key: to be removed when the tick begins.
+    /// The request's key, which the leader deletes when the tick begins.
     pub key: String,
     /// The plugin.
     pub plugin: String,
-    /// Who asks; empty if the value cannot be read.
+    /// The requester; empty if the value is unreadable.
     pub who: String,
-    /// When, in Unix milliseconds by the database's clock.
+    /// Time of the request, in Unix milliseconds by the database clock.
     pub at_ms: i64,
 }
 
@@ -29,8 +29,8 @@ struct Form {
     at_ms: i64,
 }
 
-/// The command that leaves a request for the holder. `nonce` tells two of the
-/// same millisecond apart.
+/// The command that queues a run request. `nonce` distinguishes requests made in the same
+/// millisecond.
 pub fn run_now(plugin: &str, who: &str, at_ms: i64, nonce: u64) -> Command {
     let form = Form {
         v: VERSION,
@@ -43,11 +43,11 @@ pub fn run_now(plugin: &str, who: &str, at_ms: i64, nonce: u64) -> Command {
     }
 }
 
-/// Ask for a tick of a plugin now, on whichever node leads; the time of the
-/// request, in Unix milliseconds by the database's clock.
+/// Asks the leader to tick a plugin immediately. Returns the time of the request, in Unix
+/// milliseconds by the database clock.
 ///
 /// # Errors
-/// There is no such plugin, it is disabled, or the log does not take the request.
+/// The plugin is unknown or disabled, or the log write fails.
 pub async fn ask_for_tick(
     log: &Log,
     clock: &SharedClock,
@@ -57,7 +57,7 @@ pub async fn ask_for_tick(
 ) -> Result<i64, ControlError> {
     if !current.wanted(name)?.enabled {
         return Err(ControlError::Change(super::ChangeError::Refused(format!(
-            "`{name}` is disabled, so nothing would run; `aedile plugin enable {name}` changes that"
+            "`{name}` is disabled; enable it first with `aedile plugin enable {name}`"
         ))));
     }
     let at = log.database_now().await?.0;
@@ -65,7 +65,7 @@ pub async fn ask_for_tick(
     Ok(at)
 }
 
-/// Tells two requests of the same millisecond apart.
+/// Distinguishes requests made in the same millisecond.
 pub(crate) fn nonce(clock: &SharedClock) -> u64 {
     static COUNT: AtomicU64 = AtomicU64::new(0);
     let count = COUNT.fetch_add(1, Ordering::Relaxed);
@@ -82,8 +82,8 @@ pub(super) async fn propose(log: &Log, request: Command) -> Result<(), ControlEr
     }
 }
 
-/// What is asked for and not yet done, by plugin and age. A value that cannot be
-/// read is a request too: nothing is lost by a tick.
+/// Pending requests, ordered by plugin and age. An unreadable value counts as a request,
+/// because an extra tick is harmless.
 pub fn run_requests(state: &State) -> Vec<RunRequest> {
     state
         .kv_scan(PREFIX, None)

@@ -1,4 +1,4 @@
-//! From a record to what a plugin runs with.
+//! Validates a record and converts it to plugin settings.
 
 use std::time::Duration;
 
@@ -8,13 +8,13 @@ use super::{LimitChanges, Record, SHARED_LEASE, Schedule, is_name};
 use crate::model::schedule::check_interval;
 use crate::model::settings::{PluginSettings, ScheduleSettings};
 
-/// A setting in a record that this version cannot carry out.
+/// A setting in a record that is invalid or unsupported.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("`{field}`: {reason}")]
 pub struct RecordError {
     /// The field.
     pub field: &'static str,
-    /// What is wrong with it and what would be right.
+    /// The problem and the accepted values.
     pub reason: String,
 }
 
@@ -26,11 +26,10 @@ fn wrong(field: &'static str, reason: impl ToString) -> RecordError {
 }
 
 impl Record {
-    /// What the plugin runs with.
+    /// Converts the record to plugin settings.
     ///
     /// # Errors
-    /// The first setting that is out of its range, or that a later version of
-    /// Aedile wrote.
+    /// Returns the first setting that is out of range or needs a later version of Aedile.
     pub fn settings(&self) -> Result<PluginSettings, RecordError> {
         for text in &self.grants {
             text.parse::<Grant>()
@@ -51,7 +50,7 @@ impl Record {
         if ways.into_iter().filter(|way| *way).count() > 1 {
             return Err(wrong(
                 "schedule",
-                "it is an interval, a cron expression, or on demand: one of the three",
+                "set only one of an interval, a cron expression and on demand",
             ));
         }
         let interval = schedule.interval_ms.map(Duration::from_millis);
@@ -82,7 +81,7 @@ fn millis(time: Duration) -> u64 {
 }
 
 impl Schedule {
-    /// A schedule out of a node's own settings.
+    /// Converts a node's local schedule settings.
     pub fn of(set: &ScheduleSettings) -> Self {
         Self {
             interval_ms: set.interval.map(millis),
@@ -94,7 +93,7 @@ impl Schedule {
 }
 
 impl LimitChanges {
-    /// What differs from the defaults in a node's own settings.
+    /// The limits in `set` that differ from the defaults.
     pub fn of(set: &Limits) -> Self {
         let plain = Limits::default();
         let size = |set: usize, plain: usize| (set != plain).then_some(set as u64);
@@ -112,10 +111,10 @@ impl LimitChanges {
         }
     }
 
-    /// The limits with these changes.
+    /// Applies these overrides to `limits`.
     ///
     /// # Errors
-    /// The first that is out of its range.
+    /// Returns the first limit that is out of range.
     pub fn over(&self, mut limits: Limits) -> Result<Limits, RecordError> {
         let size = |value: u64| usize::try_from(value).unwrap_or(usize::MAX);
         if let Some(bytes) = self.memory {
@@ -147,8 +146,8 @@ impl LimitChanges {
     }
 }
 
-/// What a module wants and its record does not grant. It runs when nothing is
-/// lacking.
+/// The grants in `wanted` that `record` does not give. A module runs only if there are
+/// none.
 pub fn lacking(wanted: &[Grant], record: &Record) -> Vec<Grant> {
     wanted
         .iter()
@@ -167,57 +166,56 @@ pub fn grant_command(name: &str, grants: &[Grant]) -> String {
     text
 }
 
-/// Plugins that do what PicoMQ's own nodes do while they hold the shared lease.
+/// Plugins whose work PicoMQ nodes also do while they hold the shared lease.
 const STAY: [&str; 2] = ["cleaner", "expiry"];
 
-/// Whether a plugin can name a lease so.
+/// Validates the name of a named lease.
 ///
 /// # Errors
-/// Why not.
+/// The name is malformed or reserved.
 pub fn check_lease(lease: &str) -> Result<(), String> {
     if lease == SHARED_LEASE {
         return Err(
-            "`shared` is the lease of every plugin that names none: leave it out".to_owned(),
+            "`shared` is the default lease; omit the setting to use it".to_owned(),
         );
     }
     if !is_name(lease) {
         return Err(format!(
-            "`{}` is no lease's name: 1 to 64 characters of a-z, 0-9 and `-`, beginning with a \
-             letter",
+            "`{}` is not a valid lease name: use 1 to 64 characters of a-z, 0-9 and `-`, \
+             beginning with a letter",
             lease.escape_debug()
         ));
     }
     Ok(())
 }
 
-/// Whether a plugin may have a lease of its own.
+/// Checks that a plugin may use a named lease.
 ///
 /// # Errors
-/// Why it stays with the shared one.
+/// The plugin must use the shared lease.
 pub fn stays_shared(plugin: &str) -> Result<(), String> {
     if STAY.contains(&plugin) {
         return Err(format!(
-            "`{plugin}` stays with the shared lease: PicoMQ's nodes do the same while they hold it, \
-             and only one is to do it; take `lease` out of its settings"
+            "`{plugin}` must use the shared lease, because PicoMQ nodes do the same work while \
+             they hold it; remove `lease` from its settings"
         ));
     }
     Ok(())
 }
 
-/// Whether keys below a prefix may be granted: never the control range, of which
-/// only the plugins' own part can be.
+/// Checks that a key prefix may be granted to a plugin.
 ///
 /// # Errors
-/// Why not.
+/// The prefix is empty, or overlaps the control range `aedile/` outside `aedile/kv/`.
 pub fn check_prefix(prefix: &str) -> Result<(), String> {
     if prefix.is_empty() {
-        return Err("an empty prefix would grant every key; name the keys".to_owned());
+        return Err("an empty prefix would grant every key; use a specific prefix".to_owned());
     }
     if "aedile/".starts_with(prefix)
         || (prefix.starts_with("aedile/") && !prefix.starts_with("aedile/kv/"))
     {
         return Err(format!(
-            "`{}` reaches into the control range `aedile/`, which no plugin may write",
+            "`{}` overlaps the control range `aedile/`, which no plugin may write",
             prefix.escape_debug()
         ));
     }

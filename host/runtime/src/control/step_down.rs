@@ -1,7 +1,7 @@
-//! Requests to the node that leads to give the lease up.
+//! Requests for the leader to release its lease.
 //!
-//! A request names the epoch that it is about: whoever leads later is not meant.
-//! The holder removes it before it goes, so that nobody heeds it twice.
+//! A request names an epoch, so it does not affect later leaders. The leader deletes the
+//! request before stepping down, so it is honoured only once.
 
 use std::time::Duration;
 
@@ -13,26 +13,26 @@ use serde::{Deserialize, Serialize};
 use super::run_now::{nonce, propose};
 use super::{ControlError, VERSION};
 
-/// Where the requests are.
+/// Key prefix of the requests.
 const PREFIX: &str = "aedile/lease/step-down/";
 
-/// How long a node leaves the lease to others if nobody says otherwise.
+/// Default time for which a node does not contend after stepping down.
 pub const COOL_DOWN: Duration = Duration::from_secs(60);
-/// Longest time that it can be asked for.
+/// Maximum cool-down.
 pub const LONGEST_COOL_DOWN: Duration = Duration::from_secs(3600);
 
-/// An operator wants the node that leads to step down.
+/// An operator's request for the leader to step down.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StepDown {
-    /// Its key.
+    /// The request's key.
     pub key: String,
-    /// The lease; none: the shared one.
+    /// The named lease; `None` for the shared lease.
     pub lease: Option<String>,
     /// The epoch that is to end; 0 if the value cannot be read.
     pub epoch: u64,
-    /// Who asks, and why.
+    /// The requester.
     pub who: String,
-    /// For how long the node is to leave the lease to others.
+    /// How long the node must wait before contending again.
     pub cool_down: Duration,
 }
 
@@ -48,11 +48,11 @@ struct Form {
     cool_down_ms: u64,
 }
 
-/// Ask the holder of a lease at this epoch to step down; none is the shared lease. The
-/// time of the request, in Unix milliseconds by the database's clock.
+/// Asks the holder of `lease` (`None` for the shared lease) at `epoch` to step down.
+/// Returns the time of the request, in Unix milliseconds by the database clock.
 ///
 /// # Errors
-/// The log does not take it.
+/// The log write fails.
 pub async fn ask_to_step_down(
     log: &Log,
     clock: &SharedClock,
@@ -79,7 +79,7 @@ pub async fn ask_to_step_down(
     Ok(at)
 }
 
-/// The requests that nobody has removed yet.
+/// The pending requests.
 pub(crate) fn step_downs(state: &State) -> Vec<StepDown> {
     state
         .kv_scan(PREFIX, None)

@@ -1,8 +1,8 @@
-//! The stop that needs no log: a file on this node that names plugins.
+//! The stop file: a local file that lists plugins to stop on this node.
 //!
-//! While the file is there, those that it names do not tick here; one that ticks
-//! is asked to end, and interrupted if it does not. It works when the log is
-//! poisoned or the database gone, so it says nothing to other nodes.
+//! While the file exists, the listed plugins do not tick. A running tick is asked to end,
+//! and interrupted if it does not. The file must work when the log is poisoned or the
+//! database is unreachable, so it has no effect on other nodes.
 
 use std::collections::BTreeSet;
 use std::io::{self, Read as _};
@@ -13,37 +13,36 @@ use std::time::Duration;
 use aedile_clock::{SharedClock, watch};
 use tokio_util::sync::CancellationToken;
 
-/// How often the file is looked at.
 const LOOK: Duration = Duration::from_millis(250);
 /// Largest file that is read, in bytes.
 const LARGEST: u64 = 64 << 10;
-/// Stands for every plugin.
+/// Matches every plugin.
 const ALL: &str = "*";
 
-/// What the stop file says.
+/// The parsed stop file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Stops {
     pub(crate) names: BTreeSet<String>,
-    /// Why the file is not heeded, or not wholly.
+    /// Why all or part of the file is ignored.
     pub(crate) problem: Option<String>,
-    /// Whether there is a file.
+    /// Whether the file exists.
     pub(crate) there: bool,
 }
 
 impl Stops {
-    /// Whether a plugin is not to tick on this node.
+    /// Whether the plugin is stopped on this node.
     pub(crate) fn stops(&self, name: &str) -> bool {
         self.names.contains(name) || self.names.contains(ALL)
     }
 
-    /// Read a file; none there is nothing that stops.
+    /// Reads the file. A missing file stops nothing.
     fn read(path: &Path) -> Self {
         match text(path) {
             Ok(None) => Self::default(),
             Ok(Some(text)) => Self::parse(&text),
             Err(error) => Self {
                 problem: Some(format!(
-                    "the stop file {} is not heeded: {error}",
+                    "the stop file {} is ignored: {error}",
                     path.display()
                 )),
                 there: true,
@@ -67,8 +66,8 @@ impl Stops {
                     stops.names.insert(name.to_owned());
                 } else {
                     stops.problem = Some(format!(
-                        "the stop file has `{}`, which is no plugin's name; write one name a line, \
-                         or * for all",
+                        "the stop file contains `{}`, which is not a valid plugin name; write \
+                         one name per line, or * for all",
                         name.chars().take(64).collect::<String>().escape_debug()
                     ));
                 }
@@ -78,23 +77,22 @@ impl Stops {
     }
 }
 
-/// The text of a file that only its owner can have written; none if there is no
-/// file.
+/// Reads a file that only its owner can have written. `None` if it does not exist.
 fn text(path: &Path) -> io::Result<Option<String>> {
     let mut file = match open(path) {
         Ok(file) => file,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(error),
     };
-    // Of the open file, not of what the path leads to by now.
+    // Check the open file, because the path may already point to another one.
     let metadata = file.metadata()?;
     if !metadata.is_file() {
-        return Err(io::Error::other("it is no file"));
+        return Err(io::Error::other("it is not a regular file"));
     }
     trusted(&metadata)?;
     if metadata.len() > LARGEST {
         return Err(io::Error::other(format!(
-            "it has {} bytes; at most {LARGEST} are read",
+            "it has {} bytes; the limit is {LARGEST}",
             metadata.len()
         )));
     }
@@ -106,7 +104,7 @@ fn text(path: &Path) -> io::Result<Option<String>> {
 #[cfg(unix)]
 fn open(path: &Path) -> io::Result<std::fs::File> {
     use rustix::fs::{Mode, OFlags};
-    // A pipe would be waited for.
+    // Without `NONBLOCK`, opening a FIFO would hang.
     let flags = OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NONBLOCK;
     Ok(rustix::fs::open(path, flags, Mode::empty())?.into())
 }
@@ -122,13 +120,14 @@ fn trusted(metadata: &std::fs::Metadata) -> io::Result<()> {
     let (owner, own) = (metadata.uid(), rustix::process::geteuid().as_raw());
     if owner != own && owner != 0 {
         return Err(io::Error::other(format!(
-            "it belongs to user {owner}; it must belong to user {own}, as whom Aedile runs, or to root"
+            "it is owned by user {owner}; it must be owned by root or by user {own}, who runs \
+             Aedile"
         )));
     }
     let mode = metadata.mode() & 0o777;
     if mode & 0o022 != 0 {
         return Err(io::Error::other(format!(
-            "its mode is {mode:o}, so others than its owner may write it; `chmod go-w` it"
+            "its mode is {mode:o}, so other users can write to it; run `chmod go-w` on it"
         )));
     }
     Ok(())
@@ -139,12 +138,12 @@ fn trusted(_: &std::fs::Metadata) -> io::Result<()> {
     Ok(())
 }
 
-/// What a stop file says now.
+/// Reads the stop file, if one is configured.
 pub(crate) fn look(path: Option<&Path>) -> Stops {
     path.map(Stops::read).unwrap_or_default()
 }
 
-/// Follow the file until `stop`.
+/// Polls the file and publishes changes until `stop` is cancelled.
 pub(crate) async fn follow(
     path: PathBuf,
     stops: Arc<watch::Sender<Arc<Stops>>>,
@@ -181,7 +180,7 @@ fn say(before: &Stops, now: &Stops) {
     if before.names != now.names {
         let names: Vec<&str> = now.names.iter().map(String::as_str).collect();
         match names.is_empty() {
-            true => tracing::warn!("the stop file stops nothing any more"),
+            true => tracing::warn!("the stop file no longer stops any plugin"),
             false => tracing::warn!(plugins = names.join(", "), "stopped by the stop file"),
         }
     }
@@ -224,7 +223,7 @@ mod tests {
     fn what_is_no_file_is_not_heeded() {
         let dir = tempfile::tempdir().expect("a directory");
         let stops = Stops::read(dir.path());
-        assert!(stops.problem.expect("named").contains("is not heeded"));
+        assert!(stops.problem.expect("named").contains("is ignored"));
         std::fs::write(dir.path().join("large"), vec![b'#'; 70_000]).expect("written");
         let stops = Stops::read(&dir.path().join("large"));
         assert!(stops.problem.expect("named").contains("70000 bytes"));

@@ -1,4 +1,4 @@
-//! The next revision.
+//! Writes a plugin's next revision.
 
 use aedile_log::{Answer, Log, LogError};
 use aedile_state::{Command, Value};
@@ -8,22 +8,22 @@ use super::{
     ChangeError, Damaged, LARGEST, LAST, Record, Revision, is_name, latest, revision, revision_key,
 };
 
-/// What became of a revision.
+/// The result of writing a revision.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Written {
-    /// It stands.
+    /// The revision was written.
     Written {
-        /// Its number.
+        /// The new revision number.
         number: u64,
     },
-    /// Somebody else wrote the revision of this number first.
+    /// A concurrent change took this revision number first.
     Lost {
-        /// What they wrote.
+        /// The conflicting revision.
         winner: Box<Result<Revision, Damaged>>,
     },
-    /// The newest revision says the same already: nothing was written.
+    /// The settings are already in effect, so nothing was written.
     Unchanged {
-        /// Its number; 0 if there is none.
+        /// The latest revision number; 0 if there is none.
         number: u64,
     },
 }
@@ -32,48 +32,51 @@ pub enum Written {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ControlError {
-    /// The log did not take it.
+    /// The log write failed.
     #[error(transparent)]
     Log(#[from] LogError),
-    /// It would not be a plugin's name.
+    /// The plugin name is invalid.
     #[error(
-        "`{0}` is no plugin's name: 1 to 64 characters of a-z, 0-9 and `-`, beginning with a letter"
+        "`{0}` is not a valid plugin name: use 1 to 64 characters of a-z, 0-9 and `-`, \
+         beginning with a letter"
     )]
     Name(String),
-    /// The setting is too large for the metadata.
+    /// The settings are too large to store in the metadata.
     #[error(
-        "the setting has {found} bytes as JSON; at most {LARGEST} are kept: shorten the configuration"
+        "the settings are {found} bytes as JSON and the limit is {LARGEST}; shorten the \
+         configuration"
     )]
     TooLarge {
-        /// How large it is.
+        /// The size in bytes.
         found: usize,
     },
-    /// There is no revision of the number that this one is to follow.
-    #[error("`{name}` has no revision {number} to follow")]
+    /// The revision that the change is based on does not exist.
+    #[error("`{name}` has no revision {number} to base the change on")]
     NoPrevious {
         /// The plugin.
         name: String,
-        /// The number.
+        /// The missing revision.
         number: u64,
     },
-    /// It does not fit what stands.
+    /// The change is not valid for the plugin's current revision.
     #[error(transparent)]
     Change(#[from] ChangeError),
-    /// A request's answer was lost.
-    #[error("it is not known whether the request was written; ask again")]
+    /// The write of a request was not acknowledged.
+    #[error("it is not known whether the request was written; try again")]
     Request,
-    /// The log refused the row, or did not tell what became of it.
+    /// The log rejected the revision or did not acknowledge it.
     #[error(
-        "it is not known whether the revision was written ({0}); `aedile plugin history` shows it if it was"
+        "it is not known whether the revision was written ({0}); check with `aedile plugin \
+         history`"
     )]
     Unknown(String),
 }
 
-/// Write the revision that follows `previous`, which is 0 if there is none. The
-/// time is the database's.
+/// Writes the revision after `previous` (0 for the first revision), stamped with the
+/// database time.
 ///
 /// # Errors
-/// The log does not take it; nothing was written then, unless it is
+/// The record is invalid or the log write fails. Nothing was written unless the error is
 /// [`ControlError::Unknown`].
 pub async fn write(
     log: &Log,
@@ -124,7 +127,7 @@ pub async fn write(
     let answer = log.propose(vec![put]).await?.into_iter().next();
     match answer {
         Some(Answer::Applied(_)) => Ok(Written::Written { number }),
-        // A reply that was lost: the row that stands is this one.
+        // An earlier attempt succeeded, but its reply was lost.
         Some(Answer::Redundant(Value::Bytes(Some(known)))) if known == value => {
             Ok(Written::Written { number })
         }
@@ -133,7 +136,7 @@ pub async fn write(
         }),
         other => Err(ControlError::Unknown(match other {
             Some(Answer::Rejected(rejection)) => rejection.to_string(),
-            _ => "the answer was lost".to_owned(),
+            _ => "the write was not acknowledged".to_owned(),
         })),
     }
 }

@@ -1,55 +1,54 @@
-//! What the metadata holds, counted: the same on the command line and in the admin
-//! API.
+//! Metadata counts, shared by the CLI and the admin API.
 
 use aedile_log::View;
 use aedile_state::Operation;
 use serde::Serialize;
 
-/// The counts of a view.
+/// Counts of the streams, objects and keys in a view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct Counted {
-    /// Index of the last row that it has applied.
+    /// Index of the last applied log row.
     pub index: u64,
     /// Streams.
     pub streams: usize,
-    /// Those that a node has open.
+    /// Streams that a node has open.
     pub opened_streams: usize,
-    /// Streams on their way from one node to another.
+    /// Streams being transferred between nodes.
     pub pending_transfers: usize,
-    /// Nodes that registered.
+    /// Registered PicoMQ nodes.
     pub nodes: usize,
     /// Live objects.
     pub objects: usize,
-    /// Those with data of one stream.
+    /// Live objects with data from one stream.
     pub stream_objects: usize,
-    /// Those with data of several.
+    /// Live objects with data from several streams.
     pub stream_set_objects: usize,
-    /// Those that link others instead of having data of their own.
+    /// Live objects that link to other objects instead of containing data.
     pub composites: usize,
-    /// Bytes of the live objects, as the catalog states them.
+    /// Total size of the live objects in bytes, according to the catalog.
     pub live_bytes: u128,
     /// Objects that were reserved and not yet committed.
     pub reservations: usize,
-    /// Those whose time is over.
+    /// Reservations that are past their deadline.
     pub lapsed_reservations: usize,
     /// Marks in the destroyed queue.
     pub destroyed: usize,
-    /// Those whose bytes are to be deleted.
+    /// Marks whose object is to be deleted.
     pub destroyed_delete: usize,
-    /// Those whose bytes stay.
+    /// Marks whose object stays in the store.
     pub destroyed_keep_data: usize,
-    /// Those whose bytes go with all that they link.
+    /// Marks whose object is to be deleted together with the objects it links to.
     pub destroyed_deep_delete: usize,
-    /// Keys of the key-value map.
+    /// Keys in the key-value map.
     pub keys: usize,
-    /// The id that the next object gets.
+    /// The next object id to be assigned.
     pub next_object_id: u64,
-    /// The id that the next stream gets.
+    /// The next stream id to be assigned.
     pub next_stream_id: u64,
 }
 
 impl Counted {
-    /// Count a view at a time of the database's clock, in Unix milliseconds.
+    /// Counts `view` at database time `now`, in Unix milliseconds.
     pub fn new(view: &View, now: i64) -> Self {
         let counts = view.state.counts();
         let of = |wanted: Operation| {
@@ -81,7 +80,7 @@ impl Counted {
         }
     }
 
-    /// Marks and reservations.
+    /// The backlog, as (marks, reservations).
     pub fn waits(&self) -> (u64, u64) {
         (self.destroyed as u64, self.reservations as u64)
     }

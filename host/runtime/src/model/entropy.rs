@@ -1,4 +1,4 @@
-//! Randomness for jitter and seeds: never for anything that must be secret.
+//! Non-cryptographic randomness for jitter and seeds.
 
 use std::hash::{BuildHasher, Hasher};
 use std::sync::Mutex;
@@ -12,7 +12,7 @@ pub(crate) struct Entropy {
 }
 
 impl Entropy {
-    /// Seeded, or from the process's own randomness.
+    /// Uses a random seed if none is given.
     pub(crate) fn new(seed: Option<u64>) -> Self {
         let seed = seed.unwrap_or_else(|| {
             // The standard library keys its hash maps at random per process.
@@ -41,7 +41,7 @@ impl Entropy {
         }
     }
 
-    /// `base` shortened by up to a quarter, so that many do not come at once.
+    /// Shortens `base` by up to a quarter, so that retries do not synchronize.
     pub(crate) fn spread(&self, base: Duration) -> Duration {
         base - self.up_to(base / 4)
     }
@@ -53,8 +53,8 @@ fn mix(mut z: u64) -> u64 {
     z ^ (z >> 31)
 }
 
-/// The seed of a tick: the same module on the same view gets the same one, so
-/// that a plan chooses as the pass after it does.
+/// The seed of a tick. It depends only on the module and the view, so a dry run makes the
+/// same choices as the live pass that follows it.
 pub(crate) fn tick_seed(digest: &str, index: u64) -> u64 {
     digest
         .bytes()

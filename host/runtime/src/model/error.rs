@@ -1,34 +1,34 @@
-//! What can go wrong with the runtime as a whole.
+//! Errors of the runtime as a whole.
 
 use std::path::PathBuf;
 
-/// A failure that keeps the runtime from starting or from going on. What goes
-/// wrong inside one plugin is never one of these: it is that plugin's status.
+/// A failure that prevents the runtime from starting or continuing. Failures of a single
+/// plugin are reported in that plugin's status instead.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RuntimeError {
-    /// An option is out of its range.
+    /// An option is invalid.
     #[error("option `{option}`: {reason}")]
     Option {
         /// Name of the option.
         option: &'static str,
-        /// What is wrong and what would be right.
+        /// The problem and the accepted values.
         reason: String,
     },
-    /// A plugin that ships inside the binary does not load: the build is broken.
-    #[error("the built-in plugin `{name}` does not load: {reason}")]
+    /// A built-in plugin failed to load.
+    #[error("failed to load built-in plugin `{name}`: {reason}")]
     Builtin {
-        /// Its name.
+        /// Plugin name.
         name: String,
-        /// Why it does not load.
+        /// The load error.
         reason: String,
     },
     /// The plugin directory cannot be read.
     #[error("the plugin directory {} cannot be read: {reason}", path.display())]
     Directory {
-        /// Its path.
+        /// Path of the directory.
         path: PathBuf,
-        /// Why.
+        /// The I/O error.
         reason: String,
     },
     /// The metadata log failed.
@@ -40,23 +40,23 @@ pub enum RuntimeError {
     /// An operator's decision could not be written to the log.
     #[error("the decision was not recorded: {0}")]
     NotRecorded(String),
-    /// The lease was not to be had in time.
+    /// The lease was not acquired in time.
     #[error("timed out waiting for the lease after {} s: {reason}", waited.as_secs())]
     NoLease {
-        /// How long it was waited for.
+        /// Time spent waiting.
         waited: std::time::Duration,
-        /// Who holds it, or why this node does not contend.
+        /// The current holder, or why this node does not contend.
         reason: String,
     },
-    /// Database or store did not answer in the middle of a pass.
-    #[error("the pass could not go on: {reason}")]
+    /// The database or the store became unavailable during a pass.
+    #[error("the pass could not continue: {reason}")]
     Unavailable {
-        /// What did not answer.
+        /// The underlying error.
         reason: String,
     },
-    /// The lease was lost in the middle of a pass. What was done stands; the
-    /// next pass goes on from there.
-    #[error("the lease was lost in the middle of the pass; run it again")]
+    /// The lease was lost during a pass. Completed work is kept, and the next pass resumes
+    /// from there.
+    #[error("the lease was lost during the pass; run it again")]
     LeaseLost,
     /// The runtime was asked to stop before it was done.
     #[error("stopped before the pass was done")]

@@ -1,4 +1,4 @@
-//! What an operator can set.
+//! Runtime options and their valid ranges.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -13,29 +13,29 @@ use crate::model::settings::PluginSettings;
 /// A plugin that ships inside the binary.
 #[derive(Clone, Debug)]
 pub struct Builtin {
-    /// Its name, as its manifest has it.
+    /// The name in the plugin's manifest.
     pub name: String,
     /// The module's bytes.
     pub bytes: Arc<[u8]>,
-    /// What the operator set for it. Its grants are those that its manifest
-    /// wants, whatever stands here.
+    /// The plugin's settings. `grants` is ignored: a built-in plugin receives the grants
+    /// that its manifest requests.
     pub settings: PluginSettings,
 }
 
-/// How an object that cannot be deleted is tried again, and when it is parked.
+/// The backoff schedule for failed deletions, which ends with parking the object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Retries {
-    /// Wait after the first failure; each further one doubles it. 1 ms to
-    /// `longest`; default 1 s.
+    /// Delay after the first failure, doubled by each further failure. 1 ms to `longest`;
+    /// default 1 s.
     pub first: Duration,
-    /// Longest wait, up to 24 h; default 1 h. An object that fails after it is
-    /// parked.
+    /// Maximum delay, up to 24 h; default 1 h. An object that still fails after this delay
+    /// is parked.
     pub longest: Duration,
-    /// Tries after which a composite whose links cannot be read is parked: no
-    /// waiting mends it. 1 to 1000; default 3.
+    /// Attempts before parking a composite whose links are unreadable, which waiting does
+    /// not fix. 1 to 1000; default 3.
     pub unreadable: u32,
-    /// How long an object that is to be parked waits for others, so that many
-    /// take one log row. Up to 1 h; default 15 s.
+    /// How long to batch objects before parking them, so that they share one log row. Up to
+    /// 1 h; default 15 s.
     pub gather: Duration,
 }
 
@@ -51,7 +51,7 @@ impl Default for Retries {
 }
 
 impl Retries {
-    /// The wait after so many earlier failures; none at the end of the curve.
+    /// The delay after `before` earlier failures; `None` once the schedule is exhausted.
     pub(crate) fn wait(&self, before: u32) -> Option<Duration> {
         let doubled = |times: u32| {
             let factor = 1_u32.checked_shl(times).unwrap_or(u32::MAX);
@@ -69,54 +69,53 @@ pub struct RuntimeOptions {
     pub node: String,
     /// Version of the program, for the heartbeat. Default: this crate's.
     pub version: String,
-    /// Whether it ever holds a lease. A node that does not follows the log, serves
-    /// status and metrics, and runs no plugin. Default: true.
+    /// Whether this node contends for leases. If not, it follows the log and serves status
+    /// and metrics, but runs no plugins. Default: true.
     pub contends: bool,
     /// Plugins that ship inside the binary.
     pub builtins: Vec<Builtin>,
-    /// Directory that is watched for plugins; none: only the built-in ones.
+    /// Directory to watch for plugin files. Default: none.
     pub plugin_dir: Option<PathBuf>,
-    /// Whose signatures of modules count, and whether one must be there. Default:
-    /// nobody's, and none. The built-in plugins are not asked for one.
+    /// The trusted signing keys, and whether modules must be signed. Built-in plugins are
+    /// exempt. Default: no keys, and no signature required.
     pub trust: Trust,
-    /// How often the plugin directory is looked at when no event came.
-    /// 100 ms to 1 h; default 2 s.
+    /// How often to poll the plugin directory when no file event arrives. 100 ms to 1 h;
+    /// default 2 s.
     pub rescan: Duration,
-    /// How long a file must stand still before it is taken. 10 ms to 1 min;
-    /// default 250 ms. Shorter risks taking a half-copied file.
+    /// How long a file must stay unchanged before it is loaded. 10 ms to 1 min; default 250
+    /// ms. A shorter time risks loading a partly copied file.
     pub settle: Duration,
-    /// The operator has confirmed that the store is the right one although no
-    /// object of the catalog is in it. Default: false.
+    /// Confirms that the store belongs to this cluster even though it contains none of the
+    /// catalog's objects. Default: false.
     pub confirm_empty_store: bool,
-    /// How long a mark waits before its object may be deleted, by the database's
-    /// clock, counted from when a node first saw it. 0, or 1 s to 365 d; default 0.
-    /// The same on every node: the one that leads goes by its own.
+    /// The undelete window: how long after a node first sees a mark its object may be
+    /// deleted, by the database clock. 0, or 1 s to 365 d; default 0. Use the same value on
+    /// every node, because the current leader's value applies.
     pub min_age: Duration,
-    /// The rules of the sweep for orphans, where the plugin `orphans` runs.
+    /// Options for the sweep that the `orphans` plugin runs.
     pub orphans: OrphanOptions,
     /// How often this node writes its heartbeat row. 1 s to 1 h; default 30 s.
     pub heartbeat: Duration,
-    /// How long a call waits until the view has caught up with the log's tail.
-    /// 100 ms to 1 min; default 5 s.
+    /// How long a call waits for the view to catch up with the log. 100 ms to 1 min;
+    /// default 5 s.
     pub catch_up: Duration,
-    /// Failures of one plugin in a row after which it is quarantined. 1 to
-    /// 1000; default 5.
+    /// Quarantine a plugin after this many consecutive failures. 1 to 1000; default 5.
     pub failures: u32,
     /// How long a quarantined plugin waits before it is tried again. 1 s to
     /// 24 h; default 5 min.
     pub quarantine: Duration,
-    /// How long a plugin that says that trying again is of no use waits.
-    /// 1 s to 24 h; default 10 min.
+    /// Delay before retrying a plugin that reported a permanent failure (`reject`). 1 s to
+    /// 24 h; default 10 min.
     pub reject_wait: Duration,
-    /// How objects that cannot be deleted are tried again.
+    /// The backoff schedule for failed deletions.
     pub retries: Retries,
-    /// Failures in a row of a deployed revision's first ticks after which it is
-    /// taken back by itself; 0 never takes one back. Up to 1000; default 3.
+    /// Roll back a new revision after this many failed ticks without a success; 0 disables
+    /// automatic rollback. Up to 1000; default 3.
     pub roll_back_after: u32,
-    /// File that names plugins which are not to tick on this node while it is
-    /// there; none: there is no such file.
+    /// Path of the stop file. While the file exists, the plugins it lists do not tick on
+    /// this node. Default: none.
     pub stop_file: Option<PathBuf>,
-    /// Seed of jitter and backoff; none: a random one.
+    /// Seed for jitter and backoff. Default: random.
     pub seed: Option<u64>,
 }
 
@@ -148,7 +147,7 @@ impl Default for RuntimeOptions {
 }
 
 impl RuntimeOptions {
-    /// Names of the plugins that the binary has.
+    /// Names of the built-in plugins.
     pub(crate) fn builtin_names(&self) -> std::collections::BTreeSet<String> {
         self.builtins
             .iter()
@@ -165,7 +164,7 @@ impl RuntimeOptions {
         let day = hour * 24;
         let millis = Duration::from_millis;
         let retries = &self.retries;
-        // None is in range too.
+        // Zero is valid too: it disables the window.
         let min_age = match self.min_age.is_zero() {
             true => millis(1_000),
             false => self.min_age,
@@ -216,7 +215,7 @@ impl RuntimeOptions {
         if self.node.is_empty() || self.node.len() > 128 {
             return Err(RuntimeError::Option {
                 option: "node",
-                reason: "a node's name has 1 to 128 bytes".to_owned(),
+                reason: "a node name must be 1 to 128 bytes long".to_owned(),
             });
         }
         Ok(())

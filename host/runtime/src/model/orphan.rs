@@ -6,20 +6,21 @@ use aedile_state::{Command, ObjectId};
 
 use crate::model::error::RuntimeError;
 
-/// Below it all of the notes are; in the control range, where no plugin writes.
+/// Key prefix of the sweep's records. Plugins cannot write below it.
 pub(crate) const PREFIX: &str = "aedile/orphans/";
 
-/// What the operator sets for the sweep for orphans.
+/// Options for the orphan sweep. The circuit breaker blocks deletion when both of its
+/// thresholds are exceeded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OrphanOptions {
-    /// For how long an object must have been seen as an orphan before its bytes
-    /// may go, by the database's clock. 0, or 1 min to 365 d; default 24 h. 0 is for
-    /// tests: an upload that commits late loses its data.
+    /// How long an object must be observed as an orphan before it is deleted, by the
+    /// database clock. 0, or 1 min to 365 d; default 24 h. Use 0 only in tests: an upload
+    /// that commits late would lose its data.
     pub grace: Duration,
-    /// Orphans up to which the breaker never trips. Default 1000.
+    /// Circuit breaker threshold as a number of orphans. Default 1000.
     pub breaker_count: u64,
-    /// Share of the data objects in the store, in percent, up to which the
-    /// breaker never trips. 0 to 100; default 10.
+    /// Circuit breaker threshold as a percentage of the data objects in the store. 0 to
+    /// 100; default 10.
     pub breaker_percent: u8,
 }
 
@@ -34,9 +35,9 @@ impl Default for OrphanOptions {
 }
 
 impl OrphanOptions {
-    /// Shortest grace besides 0.
+    /// Minimum non-zero grace period.
     pub const SHORTEST_GRACE: Duration = Duration::from_secs(60);
-    /// Longest grace.
+    /// Maximum grace period.
     pub const LONGEST_GRACE: Duration = Duration::from_secs(365 * 24 * 3600);
 
     pub(crate) fn validate(&self) -> Result<(), RuntimeError> {
@@ -62,17 +63,17 @@ impl OrphanOptions {
         Ok(())
     }
 
-    /// Why a sweep with these figures must not delete anything: so many orphans
-    /// at once look like a catalog that has lost something, or the wrong store.
+    /// The reason to block deletion, if these counts trip the circuit breaker. So many
+    /// orphans suggest an incomplete catalog or the wrong store.
     pub(crate) fn breaker(&self, candidates: u64, objects: u64) -> Option<String> {
         let share = u128::from(candidates) * 100;
         let most = u128::from(objects) * u128::from(self.breaker_percent);
         (candidates > self.breaker_count && share > most).then(|| {
             format!(
-                "{candidates} of the {objects} data objects in the store are known to no view: \
-                 more than {} and more than {} %. A catalog that was restored from an older copy, \
-                 or a store that another cluster uses, looks like this. If it is right, raise \
-                 --orphan-breaker-count above {candidates}",
+                "{candidates} of the {objects} data objects in the store are not in the \
+                 catalog: more than {} and more than {} %. The catalog may have been restored \
+                 from an older copy, or another cluster may use this store. If they are \
+                 orphans, raise --orphan-breaker-count above {candidates}",
                 self.breaker_count, self.breaker_percent
             )
         })
@@ -83,7 +84,7 @@ impl OrphanOptions {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Orphan {
     pub(crate) id: ObjectId,
-    /// Size of its bytes.
+    /// Size in bytes.
     pub(crate) size: u64,
     pub(crate) age: Age,
 }
@@ -93,11 +94,11 @@ pub(crate) struct Orphan {
 pub(crate) struct Age {
     /// The database's time when a complete sweep first saw it, in milliseconds.
     pub(crate) first_seen: i64,
-    /// What counts of the time since then.
+    /// The time since then that counts towards the grace period.
     pub(crate) counted: Duration,
 }
 
-/// Whether a command writes notes: a plan lists orphans, not notes.
+/// Whether `command` writes the sweep's own records, which plans omit.
 pub(crate) fn is_note(command: &Command) -> bool {
     match command {
         Command::PutKv { key, .. } | Command::DeleteKv { key } => key.starts_with(PREFIX),

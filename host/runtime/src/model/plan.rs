@@ -4,33 +4,34 @@ use serde::{Deserialize, Serialize};
 
 use super::report::{LeftObject, Problem};
 
-/// An object whose bytes a pass would delete.
+/// An object that a pass would delete from the store.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlannedDelete {
-    /// The object.
+    /// Object id.
     pub id: u64,
     /// Its key in the store.
     pub key: String,
-    /// Size of its bytes in the store; none if they are already gone.
+    /// Size in bytes. Unset if the object is already absent from the store.
     pub bytes: Option<u64>,
-    /// What its mark says: `delete` or `deep-delete`, of a part what its
-    /// composite's says; `orphan` for bytes that no mark names.
+    /// The mark's operation (`delete` or `deep-delete`), or `orphan` for an unmarked
+    /// object. A part has the operation of its composite.
     pub operation: String,
-    /// The composite with which it goes; none if its own mark names it.
+    /// The composite that the object is deleted with. Unset if it is deleted for its own
+    /// mark.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub part_of: Option<u64>,
-    /// Why it may go.
+    /// Why the object can be deleted.
     pub reason: String,
-    /// The plugin that asks for it.
+    /// The plugin that requests the deletion.
     pub plugin: String,
 }
 
-/// A mark that a pass would take off the destroyed queue.
+/// A mark that a pass would remove from the destroyed queue.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlannedClean {
-    /// The object.
+    /// Object id.
     pub id: u64,
-    /// What its mark says: `delete`, `keep-data` or `deep-delete`.
+    /// The mark's operation: `delete`, `keep-data` or `deep-delete`.
     pub operation: String,
 }
 
@@ -39,7 +40,7 @@ pub struct PlannedClean {
 pub struct PlannedExpiry {
     /// The reserved object.
     pub id: u64,
-    /// When it lapsed, in Unix milliseconds.
+    /// The reservation's deadline, in Unix milliseconds.
     pub deadline: i64,
 }
 
@@ -50,69 +51,68 @@ pub struct PlannedCommand {
     pub plugin: String,
     /// Name of the command.
     pub command: String,
-    /// What it is about.
+    /// A human-readable summary of the arguments.
     pub detail: String,
 }
 
-/// An orphan that a pass would leave for now.
+/// An orphan that a pass would not delete yet.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlannedOrphan {
-    /// The object.
+    /// Object id.
     pub id: u64,
     /// Its key in the store.
     pub key: String,
-    /// Size of its bytes.
+    /// Size in bytes.
     pub bytes: u64,
-    /// When a complete sweep first saw it, by the database's clock in Unix
-    /// milliseconds; the plan's own time if none has.
+    /// When a complete sweep first found the orphan, in Unix milliseconds by the database
+    /// clock. For a new orphan, the time of the plan.
     pub first_seen: i64,
-    /// What counts of the time since then, in milliseconds.
+    /// Milliseconds since then that count towards the grace period.
     pub age_ms: u64,
-    /// Why it is left.
+    /// Why the orphan is kept.
     pub reason: String,
 }
 
-/// What the sweep for orphans finds, where the plugin `orphans` runs.
+/// Results of the orphan sweep in a dry run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlannedOrphans {
     /// Keys of any kind in the store.
     pub listed: u64,
-    /// Data objects among them.
+    /// Data objects in the store.
     pub objects: u64,
-    /// Orphans among those that are left, and their bytes. Those that would go
-    /// are among [`Plan::deletes`].
+    /// Number of orphans that would be kept. The others are in the plan's `deletes`.
     pub left: u64,
-    /// Bytes of those that are left.
+    /// Total size of the kept orphans in bytes.
     pub bytes: u64,
-    /// How long an orphan must have been one, in milliseconds.
+    /// The grace period in milliseconds.
     pub grace_ms: u64,
-    /// Why none may go; none if nothing stands against it.
+    /// Why orphan deletion is blocked, if it is.
     pub held: Option<String>,
-    /// Those that are left, by id; at most 100 000.
+    /// Up to 100,000 of the kept orphans, sorted by id.
     pub orphans: Vec<PlannedOrphan>,
 }
 
 /// How a plugin's ticks ended in the dry run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlannedTicks {
-    /// The plugin.
+    /// Plugin name.
     pub plugin: String,
-    /// Its version.
+    /// Plugin version.
     pub version: String,
-    /// Digest of its module.
+    /// Module digest.
     pub digest: String,
-    /// Ticks that it took.
+    /// Number of ticks run.
     pub ticks: u64,
-    /// What went wrong; none if nothing did.
+    /// The error, if the plugin failed.
     pub failure: Option<String>,
 }
 
-/// Sums over a plan.
+/// The totals of a plan.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlanTotals {
-    /// Objects whose bytes would go.
+    /// Objects that would be deleted.
     pub deletes: u64,
-    /// Bytes that would go.
+    /// Bytes that would be deleted.
     pub bytes: u64,
     /// Marks that would leave the queue.
     pub cleans: u64,
@@ -122,26 +122,26 @@ pub struct PlanTotals {
     pub commands: u64,
     /// Parked objects.
     pub parked: u64,
-    /// Conflicts.
+    /// Marks that contradict the catalog.
     pub conflicts: u64,
     /// Other refusals.
     pub refused: u64,
-    /// Marks that an operator holds.
+    /// Marks that are protected by a hold.
     #[serde(default)]
     pub held: u64,
-    /// Marks that are too young for their objects to go.
+    /// Marks that are still inside the undelete window.
     #[serde(default)]
     pub waiting: u64,
 }
 
-/// What a pass would do now.
+/// The changes that a pass would make, as computed by a dry run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Plan {
-    /// Index of the view that it was computed from.
+    /// The log index that the plan is based on.
     pub index: u64,
     /// Time by the database's clock, in Unix milliseconds.
     pub now: i64,
-    /// Bytes that would go, in the order of the pass.
+    /// Objects that would be deleted, in order.
     pub deletes: Vec<PlannedDelete>,
     /// Marks that would leave the destroyed queue.
     pub cleans: Vec<PlannedClean>,
@@ -149,24 +149,23 @@ pub struct Plan {
     pub expires: Vec<PlannedExpiry>,
     /// Other commands.
     pub commands: Vec<PlannedCommand>,
-    /// Objects that stay until an operator does something: composites whose links
-    /// cannot be read.
+    /// Objects that need an operator, such as composites whose links are unreadable.
     pub parked: Vec<LeftObject>,
-    /// Marks that contradict the catalog: never acted on.
+    /// Marks that contradict the catalog. Aedile never acts on them.
     pub conflicts: Vec<LeftObject>,
     /// Objects that the host would refuse for another reason.
     pub refused: Vec<LeftObject>,
-    /// Marked objects that stay because an operator holds them.
+    /// Marked objects that are protected by a hold.
     #[serde(default)]
     pub held: Vec<LeftObject>,
-    /// A doubt about the store as a whole; nothing is deleted while it stands.
+    /// Why the store may not belong to this cluster. Nothing is deleted while this is set.
     pub store_suspect: Option<String>,
-    /// What the sweep for orphans finds; none unless the plugin `orphans` runs.
+    /// Results of the orphan sweep. Unset unless the `orphans` plugin runs.
     pub orphans: Option<PlannedOrphans>,
     /// The plugins' ticks.
     pub plugins: Vec<PlannedTicks>,
-    /// Plugin files that do not run, and why.
+    /// Plugins that failed to load.
     pub problems: Vec<Problem>,
-    /// Sums.
+    /// Totals.
     pub totals: PlanTotals,
 }

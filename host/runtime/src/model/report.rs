@@ -3,18 +3,18 @@
 use aedile_state::Operation;
 use serde::{Deserialize, Serialize};
 
-/// An object that a pass would leave, and why.
+/// An object that is not deleted, with the reason.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeftObject {
-    /// The object.
+    /// Object id.
     pub id: u64,
-    /// What its mark says.
+    /// The operation of the object's mark.
     pub operation: String,
-    /// Why it is left.
+    /// Why the object is not deleted.
     pub reason: String,
 }
 
-/// An object that is left, for a list.
+/// Builds the report entry for a marked object.
 pub(crate) fn left(id: u64, operation: Operation, reason: &str) -> LeftObject {
     LeftObject {
         id,
@@ -23,7 +23,7 @@ pub(crate) fn left(id: u64, operation: Operation, reason: &str) -> LeftObject {
     }
 }
 
-/// The name of an operation as the plugins' interface has it.
+/// The name of an operation in the plugin interface.
 pub(crate) fn operation_name(operation: Operation) -> &'static str {
     match operation {
         Operation::Delete => "delete",
@@ -32,36 +32,36 @@ pub(crate) fn operation_name(operation: Operation) -> &'static str {
     }
 }
 
-/// A plugin that does not run, or not as the file beside it says, and why.
+/// A plugin whose module or settings failed to load.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Problem {
     /// The file, or the name of a built-in plugin.
     pub origin: String,
     /// The plugin's name, if it is known.
     pub plugin: Option<String>,
-    /// What is wrong and what to do.
+    /// The cause and the remedy.
     pub text: String,
-    /// Whether an older version goes on running.
+    /// Whether an older version is still running.
     pub keeps_running: bool,
 }
 
-/// A value that cannot be read.
+/// An unreadable record of parked objects.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ParkedProblem {
-    /// Its key.
+    /// The record's key.
     pub key: String,
-    /// What is wrong, and what to do.
+    /// The cause and the remedy.
     pub text: String,
 }
 
-/// What a pass did.
+/// The totals of a pass.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PassTotals {
     /// Ticks that ran.
     pub ticks: u64,
-    /// Objects whose bytes are gone.
+    /// Objects deleted from the store.
     pub deleted: u64,
-    /// Those of `deleted` that went as parts of a composite.
+    /// How many of the deleted objects were parts of a composite.
     #[serde(default)]
     pub parts: u64,
     /// Marks that left the destroyed queue.
@@ -70,10 +70,10 @@ pub struct PassTotals {
     pub expired: u64,
     /// Other commands that changed the state.
     pub commands: u64,
-    /// Marks that stay because an operator holds what they name.
+    /// Marks that are protected by a hold.
     #[serde(default)]
     pub held: u64,
-    /// Marks that are too young for their objects to go.
+    /// Marks that are still inside the undelete window.
     #[serde(default)]
     pub waiting: u64,
 }
@@ -84,15 +84,14 @@ pub struct PassTotals {
 pub enum Outcome {
     /// Nothing is left to do.
     Idle {
-        /// What it did.
+        /// The work done.
         totals: PassTotals,
     },
-    /// Something was left.
+    /// Some work could not be completed.
     LeftOver {
-        /// What it did.
+        /// The work done.
         totals: PassTotals,
-        /// Marks that stay until an operator does something: of composites whose
-        /// links cannot be read.
+        /// Objects that need an operator, such as composites whose links are unreadable.
         parked: Vec<LeftObject>,
         /// Marks that contradict the catalog.
         conflicts: Vec<LeftObject>,
@@ -100,21 +99,21 @@ pub enum Outcome {
         failed: Vec<LeftObject>,
         /// Plugins whose tick failed: name and reason.
         plugins: Vec<(String, String)>,
-        /// A doubt about the store as a whole.
+        /// Why the store may not belong to this cluster.
         store_suspect: Option<String>,
     },
 }
 
 impl Outcome {
-    /// What the pass did.
+    /// The work that the pass did.
     pub fn totals(&self) -> PassTotals {
         match self {
             Self::Idle { totals } | Self::LeftOver { totals, .. } => *totals,
         }
     }
 
-    /// Whether what is left is only conflicts and parked objects: nothing that
-    /// another pass would change.
+    /// Whether only conflicts and parked objects remain, so that another pass would change
+    /// nothing.
     pub fn only_conflicts_and_parked(&self) -> bool {
         match self {
             Self::Idle { .. } => false,

@@ -1,38 +1,38 @@
-//! Runs as people see them: the same on the command line and in the admin API.
+//! Run history, shared by the CLI and the admin API.
 
 use aedile_log::RunRecord;
 use aedile_state::ObjectId;
 use serde::Serialize;
 
-/// A run.
+/// One entry in a plugin's run history.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Run {
-    /// Its name: see [`name`].
+    /// Run id, in the form `plugin.epoch.started.node`.
     pub run: String,
-    /// The plugin.
+    /// Plugin name.
     pub plugin: String,
-    /// Its version.
+    /// Plugin version.
     pub version: String,
-    /// Digest of its module.
+    /// Module digest.
     pub digest: String,
     /// The node that ran it.
     pub node: String,
     /// Epoch of the lease under which it ran.
     pub epoch: u64,
-    /// When it began, in Unix milliseconds by the node's clock.
+    /// Start time, in Unix milliseconds by the node's clock.
     pub started: i64,
-    /// When it ended.
+    /// End time, in Unix milliseconds by the node's clock.
     pub ended: i64,
-    /// How it ended, in a word.
+    /// How the run ended, such as `done` or `trap`.
     pub outcome: String,
-    /// Whether that is a failure.
+    /// Whether the outcome is a failure.
     pub failed: bool,
-    /// The plugin's own line.
+    /// The plugin's summary, or the error.
     pub summary: String,
 }
 
 impl Run {
-    /// Of its record.
+    /// Summarizes a stored record.
     pub fn new(run: &RunRecord) -> Self {
         Self {
             run: name(run),
@@ -50,7 +50,7 @@ impl Run {
     }
 }
 
-/// Names a run: the same whether a node ran it or read of it.
+/// The id of a run. It is the same before and after the record is stored.
 pub fn name(run: &RunRecord) -> String {
     format!(
         "{}.{}.{}.{}",
@@ -66,19 +66,19 @@ pub fn failed(run: &RunRecord) -> bool {
     )
 }
 
-/// Which runs are asked for.
+/// A filter over the run history.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Choice {
-    /// Those of this plugin; none: of all.
+    /// Only runs of this plugin.
     pub plugin: Option<String>,
-    /// Failed ones only.
+    /// Only failed runs.
     pub failed: bool,
-    /// Those that ended at this time or later, in Unix milliseconds.
+    /// Only runs that ended at or after this time, in Unix milliseconds.
     pub since: Option<i64>,
 }
 
 impl Choice {
-    /// Whether a run is among them.
+    /// Whether `run` matches the filter.
     pub fn takes(&self, run: &RunRecord) -> bool {
         self.plugin.as_ref().is_none_or(|of| *of == run.plugin)
             && (!self.failed || failed(run))
@@ -86,17 +86,17 @@ impl Choice {
     }
 }
 
-/// What the store answered to a request to delete an object.
+/// The result of one attempt to delete an object.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Deletion {
-    /// The answer in a word; `refused` if the host did not ask it.
+    /// The store's response, or `refused` if the host did not send the request.
     pub outcome: String,
-    /// The run in which it was asked.
+    /// The run that made the attempt.
     pub run: Run,
 }
 
-/// What runs tell of the deletion of an object, in the order of the runs. One that
-/// deleted very many does not list all of them.
+/// The recorded attempts to delete an object, in the order of `runs`. A run that deleted
+/// many objects may not list all of them.
 pub fn deletions<'a>(runs: impl IntoIterator<Item = &'a RunRecord>, id: ObjectId) -> Vec<Deletion> {
     let mut found = Vec::new();
     for run in runs {
@@ -174,7 +174,7 @@ mod tests {
         }
         assert_eq!(told(10), ["denied"]);
         assert!(told(11).is_empty() && told(2).is_empty());
-        // Whatever stands there.
+        // Malformed details are ignored.
         let mut odd = run("cleaner", "done", 10);
         for detail in [
             json!(null),

@@ -1,29 +1,29 @@
-//! When a plugin's next tick is due, and what its failures cost it.
+//! Tick intervals, failure backoff and quarantine.
 
 use std::time::Duration;
 
 use crate::model::entropy::Entropy;
 
-/// First wait after a failure; it doubles with each further one.
+/// Delay after the first failure. It doubles with each further failure.
 const FIRST_BACKOFF: Duration = Duration::from_secs(1);
-/// Longest wait between two tries outside quarantine.
+/// Maximum delay between attempts outside quarantine.
 const LONGEST_BACKOFF: Duration = Duration::from_secs(60);
 
 /// The longest interval and jitter that an operator may set.
 const LONGEST: Duration = Duration::from_secs(365 * 86_400);
 
-/// That an interval or a jitter is one that can be reckoned with.
+/// Checks that an interval or jitter is at most [`LONGEST`].
 pub(crate) fn check_interval(interval: Duration) -> Result<(), String> {
     if interval <= LONGEST {
         return Ok(());
     }
     Err(format!(
-        "`{}` is longer than 365 days; to run it only when asked, set `on-demand`",
+        "`{}` is longer than 365 days; to run the plugin only on request, set `on-demand`",
         humantime::format_duration(interval)
     ))
 }
 
-/// The regular rhythm of a plugin.
+/// A fixed interval with random jitter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Rhythm {
     pub(crate) interval: Duration,
@@ -31,57 +31,57 @@ pub(crate) struct Rhythm {
 }
 
 impl Rhythm {
-    /// What is left to wait after a tick that took `took`.
+    /// The remaining delay after a tick that lasted `took`.
     pub(crate) fn wait(&self, took: Duration, entropy: &Entropy) -> Duration {
         let jitter = entropy.up_to(self.jitter);
         self.interval.saturating_add(jitter).saturating_sub(took)
     }
 }
 
-/// What failures cost.
+/// Circuit breaker settings for a failing plugin.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Policy {
     /// Failures in a row after which the circuit opens.
     pub(crate) failures: u32,
     /// How long it stays open before one tick is tried.
     pub(crate) quarantine: Duration,
-    /// How long a plugin waits that says that trying again is of no use.
+    /// Delay after a plugin reports a permanent failure.
     pub(crate) reject_wait: Duration,
 }
 
-/// How a tick failed, as far as the policy cares.
+/// The kind of a tick failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Failure {
-    /// The plugin asks to be called again, not before this long.
+    /// The plugin asks to be retried after at least this long.
     Retry(Duration),
-    /// The plugin says that an operator must act.
+    /// The plugin reports that an operator must intervene.
     Reject,
-    /// It trapped, exceeded a limit, or the host failed it.
+    /// A trap, an exceeded limit or a host error.
     Fault,
 }
 
-/// How a plugin has been doing.
+/// A plugin's circuit breaker state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Record {
     /// Failures in a row.
     pub(crate) failures: u32,
-    /// Of those, the ones that count towards quarantine.
+    /// Consecutive failures that count towards quarantine.
     pub(crate) faults: u32,
     /// Whether the circuit is open.
     pub(crate) quarantined: bool,
-    /// Why the last failure happened; none after a success.
+    /// The last error; cleared by a success.
     pub(crate) error: Option<String>,
 }
 
 impl Record {
-    /// A tick went well: the circuit closes.
+    /// Records a successful tick, which closes the circuit.
     pub(crate) fn succeeded(&mut self) {
         *self = Self::default();
     }
 
-    /// A tick failed: how long to wait before the next. After `failures` faults
-    /// in a row the circuit opens; the one tick after `quarantine` is the trial
-    /// that closes it or opens it again.
+    /// Records a failed tick and returns the delay before the next one. The circuit opens
+    /// after `policy.failures` consecutive faults. The first tick after the quarantine
+    /// closes it or opens it again.
     pub(crate) fn failed(
         &mut self,
         failure: Failure,
@@ -93,8 +93,8 @@ impl Record {
         self.error = Some(error);
         let doublings = self.failures.saturating_sub(1).min(16);
         let backoff = entropy.spread((FIRST_BACKOFF * (1 << doublings)).min(LONGEST_BACKOFF));
-        // A plugin that asks for patience (a store that throttles) is not at
-        // fault; it is never quarantined for it.
+        // A requested retry, for example because the store is throttling, is not the
+        // plugin's fault and never leads to quarantine.
         if let Failure::Retry(after) = failure {
             return backoff.max(after.min(policy.quarantine));
         }
@@ -137,7 +137,7 @@ mod tests {
         assert!(!record.quarantined);
         assert!(between(fail(&mut record), 300));
         assert!(record.quarantined);
-        // The trial fails: open again. It succeeds: closed, and all is forgotten.
+        // A failure after the quarantine reopens the circuit; a success resets it.
         assert!(between(fail(&mut record), 300));
         record.succeeded();
         assert_eq!(record, Record::default());

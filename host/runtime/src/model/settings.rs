@@ -4,42 +4,43 @@ use std::time::Duration;
 
 use aedile_engine::Limits;
 
-/// What a plugin is granted unless an operator takes it back: neither changes
-/// anything.
+/// The grants that a plugin has unless an operator revokes them. Neither can modify the
+/// cluster.
 pub const HARMLESS: [&str; 2] = ["state", "metrics"];
 
-/// When a plugin's ticks are due; what is not set is the manifest's.
+/// A plugin's schedule. Unset values default to those in its manifest.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ScheduleSettings {
-    /// Time between the beginnings of two ticks.
+    /// Time from the start of one tick to the start of the next.
     pub interval: Option<Duration>,
-    /// Up to this much is added at random.
+    /// Maximum random delay added to the interval.
     pub jitter: Option<Duration>,
-    /// A cron expression, in UTC by the database's clock, instead of an interval.
+    /// A cron expression to use instead of an interval. It follows the database clock, in
+    /// UTC unless it names a time zone.
     pub cron: Option<String>,
-    /// Only when an operator asks for a tick.
+    /// Tick only when an operator requests it.
     pub on_demand: bool,
 }
 
-/// What an operator sets for one plugin.
+/// The operator's settings for one plugin.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PluginSettings {
-    /// Whether it runs.
+    /// Whether the plugin runs.
     pub enabled: bool,
-    /// Whether its commands land only while the term stands: decided by the
-    /// lease row, in the transaction that appends them.
+    /// Whether all of the plugin's commands are fenced: the transaction that appends them
+    /// checks the lease row and fails if the term has ended.
     pub fenced: bool,
-    /// The lease whose holder runs it; none: the shared one.
+    /// The named lease whose holder runs the plugin; `None` for the shared lease.
     pub lease: Option<String>,
-    /// What it is granted, as text: `state`, `commands.put-kv`, …
+    /// The plugin's grants, such as `state` or `commands.put-kv`.
     pub grants: Vec<String>,
-    /// Prefixes besides its own below which it may write keys.
+    /// Key prefixes that the plugin may write below, in addition to its own.
     pub kv_prefixes: Vec<String>,
-    /// Its schedule.
+    /// When the plugin ticks.
     pub schedule: ScheduleSettings,
-    /// Its configuration: a JSON object.
+    /// The plugin's configuration, as a JSON object.
     pub config: serde_json::Value,
-    /// Its limits.
+    /// Resource limits.
     pub limits: aedile_engine::Limits,
 }
 

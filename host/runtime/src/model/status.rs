@@ -1,5 +1,4 @@
-//! What the runtime knows about itself: what `aedile status` and the heartbeat
-//! row show.
+//! Node status, as shown by `aedile status` and stored in the heartbeat row.
 
 use aedile_lease::{Frozen, frozen_by, is_native};
 use aedile_log::{LeaseRecord, Log, LogError, NodeRecord};
@@ -7,104 +6,105 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::report::{LeftObject, ParkedProblem, Problem};
 
-/// What this node is at the moment.
+/// A node's role in the election for a lease.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Role {
-    /// It has not looked yet.
+    /// The node has not read the lease yet.
     #[default]
     Starting,
-    /// It does not contend; the detail says why.
+    /// The node does not contend for the lease; `detail` gives the reason.
     Ineligible,
-    /// Another holds the lease, or nobody does yet.
+    /// Another node holds the lease, or the lease is free.
     Follower,
-    /// It holds the lease.
+    /// The node holds the lease.
     Holder,
-    /// The lease's database does not answer.
+    /// The lease database is unreachable.
     Unreachable,
-    /// The lease's database refuses writes.
+    /// The lease database refuses writes.
     WrongRole,
-    /// It has stopped.
+    /// The node has stopped.
     Stopped,
 }
 
-/// How a plugin stands.
+/// A plugin's scheduling state on one node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum PluginState {
-    /// It waits for this node to lead.
+    /// Loaded, and waiting for this node to become the leader.
     #[default]
     Ready,
-    /// It waits for its next tick.
+    /// Waiting for the next tick.
     Waiting,
-    /// It runs a tick.
+    /// A tick is running.
     Running,
-    /// Its last tick failed; it waits longer before the next.
+    /// The last tick failed, so the next one is delayed.
     Backoff,
-    /// It failed too often in a row; it is tried again after a longer time.
+    /// Too many consecutive ticks failed. The plugin is retried after the quarantine
+    /// period.
     Quarantined,
-    /// The operator turned it off.
+    /// Disabled by an operator.
     Disabled,
-    /// The stop file of this node names it: it does not tick here.
+    /// Stopped on this node by its stop file.
     Stopped,
-    /// Nothing of it runs here: what is wanted says why.
+    /// No revision is loaded on this node; `wanted` gives the reason.
     Absent,
 }
 
-/// The newest revision of a deployed plugin, and how far this node is with it.
+/// The desired (latest) revision of a deployed plugin, and its rollout state on this node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Wanted {
-    /// Its number.
+    /// Revision number.
     pub number: u64,
-    /// Digest of its module; empty of the one that is built in, and of a
-    /// revision that cannot be read.
+    /// Module digest. Empty for a built-in module or an unreadable revision.
     pub digest: String,
-    /// Version of its module, as the revision has it.
+    /// Module version recorded in the revision.
     pub version: String,
-    /// How far this node is with it.
+    /// Rollout state on this node.
     #[serde(flatten)]
     pub state: WantedState,
 }
 
-/// How far a node is with a revision.
+/// The rollout state of a revision on one node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "state", rename_all = "kebab-case")]
 pub enum WantedState {
-    /// It is the one that runs, or that rests if it is disabled.
+    /// The revision is in effect. It does not tick if it disables the plugin.
     #[default]
     Running,
-    /// Its module is being fetched.
+    /// The module is being fetched.
     Fetching,
-    /// Its module is being compiled.
+    /// The module is being compiled.
     Compiling,
-    /// It is ready, and takes over when the tick of the version before it ends.
+    /// The revision is ready and takes over when the current tick ends.
     Swapping,
-    /// It wants more than it was granted.
+    /// The module requires grants that it has not been given.
     NeedsApproval {
         /// The grants that are missing.
         missing: Vec<String>,
-        /// The command that gives them.
+        /// The command that grants them.
         command: String,
     },
-    /// It cannot run on this node.
+    /// The revision cannot run on this node.
     Refused {
-        /// Why, and what to do.
+        /// The cause and the remedy.
         reason: String,
     },
-    /// It could not be had, and is tried again.
+    /// Fetching the module failed and will be retried.
     Retrying {
-        /// Why.
+        /// The latest error.
         reason: String,
-        /// How often it was tried.
+        /// Number of attempts so far.
         tries: u32,
     },
-    /// It plans beside the version before it, and nothing of it is applied.
+    /// The revision makes dry runs alongside the current version. Its changes are not
+    /// applied.
     Canary {
-        /// Ticks that it has planned on this node; a new holder begins again.
+        /// Canary ticks completed on this node. The count restarts with each new leader.
         done: u32,
-        /// How many there are to be.
+        /// Canary ticks required.
         of: u32,
-        /// In how many it would have done something else.
+        /// Canary ticks whose plan differed from the current version's.
         differing: u32,
         /// The last difference.
         last: Option<String>,
@@ -112,7 +112,7 @@ pub enum WantedState {
 }
 
 impl WantedState {
-    /// The word for it, as in JSON.
+    /// The state's name in JSON.
     pub fn as_str(&self) -> &'static str {
         match self {
             Self::Running => "running",
@@ -127,20 +127,20 @@ impl WantedState {
     }
 }
 
-/// That a version was taken back by itself.
+/// An automatic rollback.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RolledBack {
-    /// The revision that was taken back.
+    /// The revision that was rolled back.
     pub number: u64,
     /// Version of its module.
     pub version: String,
     /// Digest of its module.
     pub digest: String,
-    /// The node that did it.
+    /// The node that rolled it back.
     pub by: String,
-    /// Why.
+    /// The reason for the rollback.
     pub why: String,
-    /// When, by the database's clock in Unix milliseconds.
+    /// Time of the rollback, in Unix milliseconds by the database clock.
     pub at: i64,
 }
 
@@ -149,19 +149,19 @@ pub struct RolledBack {
 pub struct EffectiveLimits {
     /// Bytes of linear memory.
     pub memory: u64,
-    /// Time of its own code a tick, in milliseconds.
+    /// CPU time per tick, in milliseconds.
     pub cpu_ms: u64,
-    /// Time of a tick from start to end, in milliseconds.
+    /// Wall-clock time per tick, in milliseconds.
     pub wall_ms: u64,
     /// Bytes that one host call may carry in each direction.
     pub host_call_bytes: u64,
-    /// Bytes of log lines a tick.
+    /// Bytes of log output per tick.
     pub log_bytes: u64,
-    /// Commands a tick.
+    /// Commands per tick.
     pub commands: u64,
-    /// Requests to the store a tick.
+    /// Object store requests per tick.
     pub storage_operations: u64,
-    /// Bytes that its keys may hold in the replicated state; none from a node that
+    /// Bytes that the plugin's keys may occupy in the replicated state. Unset if the node
     /// has no such limit.
     #[serde(default)]
     pub kv_bytes: Option<u64>,
@@ -184,160 +184,160 @@ impl From<&aedile_engine::Limits> for EffectiveLimits {
     }
 }
 
-/// What this node's stop file says.
+/// The contents of this node's stop file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StopFile {
-    /// Its path.
+    /// Path of the file.
     pub path: String,
     /// The plugins that it stops; `*` stops all.
     pub plugins: Vec<String>,
-    /// Why it is not heeded, or a name in it that no plugin has.
+    /// Why the file cannot be used, or a name in it that matches no plugin.
     pub problem: Option<String>,
 }
 
 /// How the last tick of a plugin ended.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LastTick {
-    /// When it began, in Unix milliseconds by this node's clock.
+    /// Start time, in Unix milliseconds by this node's clock.
     pub started: i64,
-    /// How long it took, in milliseconds.
+    /// Duration in milliseconds.
     pub took_ms: u64,
-    /// How it ended: `done`, `more`, `retry`, `reject`, `trap`, `limit`,
-    /// `lease-lost`, `host-error`.
+    /// One of `done`, `more`, `retry`, `reject`, `trap`, `limit`, `lease-lost` or
+    /// `host-error`.
     pub outcome: String,
-    /// What it says about itself, or what went wrong.
+    /// The plugin's summary, or the error.
     pub summary: String,
-    /// Time of its own code, in milliseconds.
+    /// CPU time in milliseconds.
     #[serde(default)]
     pub cpu_ms: u64,
-    /// Most linear memory that it had, in bytes.
+    /// Peak linear memory in bytes.
     #[serde(default)]
     pub peak_memory: u64,
 }
 
-/// One plugin.
+/// The status of one plugin on one node.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct PluginStatus {
-    /// Its name.
+    /// Plugin name.
     pub name: String,
-    /// Its version.
+    /// Plugin version.
     pub version: String,
-    /// Digest of the module that really runs, in hexadecimal.
+    /// Digest of the running module, in hexadecimal.
     pub digest: String,
-    /// Where it comes from: `built-in`, the file's path, or the revision.
+    /// Source of the module: `built-in`, a file path or a revision.
     pub origin: String,
-    /// The lease whose holder runs it; none: the shared one.
+    /// The named lease whose holder runs the plugin. Unset for the shared lease.
     #[serde(default)]
     pub lease: Option<String>,
-    /// The revision that runs; none of a file or of what the binary has.
+    /// The running revision. Unset for a plugin file or an unchanged built-in plugin.
     #[serde(default)]
     pub revision: Option<u64>,
-    /// The revision that is to run; none if nothing was deployed.
+    /// The desired revision. Unset if nothing has been deployed.
     #[serde(default)]
     pub wanted: Option<Wanted>,
-    /// The version that was taken back by itself, until the next deploy.
+    /// The revision that was rolled back automatically. Cleared by the next deploy.
     #[serde(default)]
     pub rolled_back_from: Option<RolledBack>,
-    /// When its ticks are due, for people.
+    /// Human-readable schedule.
     #[serde(default)]
     pub schedule: String,
-    /// The limits that it runs with.
+    /// The limits in effect.
     #[serde(default)]
     pub limits: EffectiveLimits,
-    /// How it stands.
+    /// Scheduling state.
     pub state: PluginState,
-    /// Its last tick on this node.
+    /// The last tick on this node.
     pub last: Option<LastTick>,
-    /// When its next tick is due, in Unix milliseconds by this node's clock;
-    /// none while this node does not lead.
+    /// When the next tick is due, in Unix milliseconds by this node's clock. Unset while
+    /// this node is not the leader.
     pub next: Option<i64>,
-    /// Ticks since the process began.
+    /// Ticks since the process started.
     pub ticks: u64,
-    /// Failed ticks since the process began.
+    /// Failed ticks since the process started.
     pub failed: u64,
-    /// Time of its own code since the process began, in milliseconds.
+    /// CPU time since the process started, in milliseconds.
     #[serde(default)]
     pub cpu_ms: u64,
-    /// Failures in a row.
+    /// Consecutive failed ticks.
     pub failures: u32,
-    /// Modules swapped in since the process began, the first one included.
+    /// Modules loaded since the process started, including the first.
     pub loads: u64,
-    /// Why the last failure happened.
+    /// The error from the last failed tick.
     pub error: Option<String>,
     /// Counters and gauges of the plugin.
     pub metrics: std::collections::BTreeMap<String, f64>,
 }
 
-/// What waits.
+/// Counts of pending maintenance work.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Backlog {
     /// Marks in the destroyed queue.
     pub destroyed: u64,
-    /// Reservations.
+    /// Object ids that are reserved but not committed.
     pub reservations: u64,
     /// Objects in the catalog.
     pub objects: u64,
-    /// Objects that stay until an operator does something.
+    /// Objects that are not retried until an operator intervenes.
     pub parked: u64,
-    /// Marks that contradict the catalog, as far as they were met.
+    /// Marks found so far that contradict the catalog.
     pub conflicts: u64,
-    /// Objects that could not be deleted and wait to be tried again.
+    /// Objects whose deletion failed and will be retried.
     pub backed_off: u64,
-    /// Marks that stay because an operator holds what they name, as far as this node
-    /// knows.
+    /// Marks that this node knows to be protected by a hold.
     #[serde(default)]
     pub held: u64,
-    /// Marks that are too young for their objects to go.
+    /// Marks that are still inside the undelete window.
     #[serde(default)]
     pub waiting: u64,
 }
 
-/// How long marks wait before their objects may go.
+/// The delay between marking an object as destroyed and deleting it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UndeleteWindow {
-    /// So long, in milliseconds.
+    /// Length of the window in milliseconds.
     pub min_age_ms: u64,
-    /// The place in the destroyed queue before which marks are old enough.
+    /// Marks with a sequence number below this value are past the window.
     pub ripe: u64,
 }
 
-/// What the last complete sweep for orphans of this term found.
+/// Results of the last complete orphan sweep in this term.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OrphanStatus {
-    /// When it was complete, by the database's clock in Unix milliseconds.
+    /// Completion time, in Unix milliseconds by the database clock.
     pub at: i64,
     /// Keys of any kind in the store.
     pub listed: u64,
-    /// Data objects among them.
+    /// Data objects in the store.
     pub objects: u64,
-    /// Orphans among those.
+    /// Orphans found.
     pub orphans: u64,
-    /// Their bytes.
+    /// Total size of the orphans in bytes.
     pub bytes: u64,
-    /// Orphans that were old enough.
+    /// Orphans that were past the grace period.
     pub ripe: u64,
-    /// Why none of them may go; none if nothing stands against it.
+    /// Why orphan deletion is blocked, if it is.
     pub held: Option<String>,
 }
 
-/// Where this node stands to a lease that plugins name.
+/// This node's role for a named lease.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NamedLease {
-    /// Its name.
+    /// Lease name.
     pub name: String,
-    /// Name under which this node holds it.
+    /// The holder name that this node uses for the lease.
     pub holder: String,
-    /// What this node is to it.
+    /// This node's role.
     pub role: Role,
-    /// More about the role.
+    /// The current leader, or why this node does not contend.
     pub detail: String,
-    /// Its epoch: this node's if it leads, else the one last seen.
+    /// This node's epoch if it is the leader, otherwise the last epoch observed.
     pub epoch: u64,
-    /// What is left of the authority, in milliseconds; none unless this node leads.
+    /// Milliseconds for which this node may still act as leader. Unset unless it is the
+    /// leader.
     pub authority_ms: Option<u64>,
 }
 
-/// What the runtime knows about itself.
+/// The status of one node.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Status {
     /// Name of this node.
@@ -346,115 +346,113 @@ pub struct Status {
     pub holder: String,
     /// Version of the program.
     pub version: String,
-    /// When the process began, in Unix milliseconds by this node's clock.
+    /// Process start time, in Unix milliseconds by this node's clock.
     pub started: i64,
-    /// How often this node writes its row, in milliseconds.
+    /// Heartbeat interval in milliseconds.
     #[serde(default)]
     pub heartbeat_ms: u64,
-    /// What this node is.
+    /// This node's role for the shared lease.
     pub role: Role,
-    /// More about the role: who leads, or why this node does not contend.
+    /// The current leader, or why this node does not contend.
     pub detail: String,
-    /// Epoch of the lease: this node's if it leads, else the one last seen.
+    /// This node's epoch if it is the leader, otherwise the last epoch observed.
     pub epoch: u64,
-    /// What is left of the authority, in milliseconds; none unless this node leads.
+    /// Milliseconds for which this node may still act as leader. Unset unless it is the
+    /// leader.
     pub authority_ms: Option<u64>,
-    /// The leases that plugins name.
+    /// The named leases that plugins use.
     #[serde(default)]
     pub named_leases: Vec<NamedLease>,
     /// Terms that this process has held.
     pub terms: u64,
     /// Index of the last applied log row.
     pub applied_index: u64,
-    /// What is wrong with the log; none if nothing is.
+    /// The current problem with the metadata log, if any.
     pub log: Option<String>,
-    /// What is wrong with the store as a whole: it looks like another cluster's, and
-    /// nothing is deleted while it does; or it could not be used when it was last asked.
+    /// The current problem with the object store, if any: it appears to belong to another
+    /// cluster, which blocks all deletion, or its last health check failed.
     pub store_suspect: Option<String>,
-    /// What an operator should know of the store, such as that it keeps the bytes
-    /// of what is deleted.
+    /// Notes about the store's configuration, for example that it retains deleted objects.
     #[serde(default)]
     pub store_notes: Vec<String>,
-    /// The plugins by name.
+    /// Plugins, sorted by name.
     pub plugins: Vec<PluginStatus>,
-    /// Plugin files that do not run, and why.
+    /// Plugins that failed to load.
     pub problems: Vec<Problem>,
-    /// What this node's stop file says; none while there is none.
+    /// The contents of this node's stop file, if it exists.
     #[serde(default)]
     pub stop_file: Option<StopFile>,
-    /// What waits.
+    /// Pending maintenance work.
     pub backlog: Backlog,
-    /// What the sweep for orphans found; none before the first complete one of
-    /// this term.
+    /// Results of the orphan sweep. Unset until one completes in this term.
     #[serde(default)]
     pub orphans: Option<OrphanStatus>,
-    /// Marks by the reason for which they are parked (text, how many).
+    /// Counts of parked objects, as (reason, count) pairs.
     pub parked_reasons: Vec<(String, u64)>,
-    /// Some of the parked objects: at most [`Status::LISTED`].
+    /// Up to 100 parked objects.
     pub parked: Vec<LeftObject>,
-    /// What is kept of parked objects and cannot be read.
+    /// Unreadable records of parked objects.
     #[serde(default)]
     pub parked_problems: Vec<ParkedProblem>,
-    /// Some of the conflicts: at most [`Status::LISTED`].
+    /// Up to 100 marks that contradict the catalog.
     pub conflicts: Vec<LeftObject>,
-    /// Some of the objects that could not be deleted: at most [`Status::LISTED`].
+    /// Up to 100 objects whose deletion failed.
     pub failing: Vec<LeftObject>,
-    /// Some of the marks that an operator holds: at most [`Status::LISTED`].
+    /// Up to 100 marks that are protected by a hold.
     #[serde(default)]
     pub held: Vec<LeftObject>,
-    /// How long marks wait before their objects may go; none if they do not.
+    /// The undelete window, if enabled.
     #[serde(default)]
     pub undelete_window: Option<UndeleteWindow>,
 }
 
 impl Status {
-    /// Most entries of each list.
+    /// Maximum length of `parked`, `conflicts`, `failing` and `held`.
     pub const LISTED: usize = 100;
 }
 
-/// Heartbeat of a node whose row does not tell it, in milliseconds.
-const UNTOLD_HEARTBEAT: i64 = 30_000;
-/// Shortest silence that means something, in milliseconds: a busy machine pauses.
-const SHORTEST_SILENCE: i64 = 10_000;
+/// Heartbeat interval assumed for a node whose row omits it.
+const DEFAULT_HEARTBEAT_MS: i64 = 30_000;
+/// Lower bound on the heartbeat timeout, because a busy machine can pause.
+const MIN_SILENCE_MS: i64 = 10_000;
 
-/// Whether the node of this row is taken to be gone, by the database's clock in Unix
-/// milliseconds: three of its own heartbeats have passed without a new one.
+/// Whether a node has missed three heartbeats and is presumed dead. `now` is the database
+/// time in Unix milliseconds.
 pub fn is_gone(record: &NodeRecord, now: i64) -> bool {
-    // Read by itself: a node of another version may tell the rest in another form.
+    // Read only this field: another version may use a different format for the rest.
     let heartbeat = record.status["heartbeat_ms"].as_i64();
-    let silence = heartbeat.unwrap_or(UNTOLD_HEARTBEAT).saturating_mul(3);
-    now.saturating_sub(record.seen.0) > silence.max(SHORTEST_SILENCE)
+    let silence = heartbeat.unwrap_or(DEFAULT_HEARTBEAT_MS).saturating_mul(3);
+    now.saturating_sub(record.seen.0) > silence.max(MIN_SILENCE_MS)
 }
 
-/// A lease row as it is shown.
+/// The status of a lease row.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct LeaseStatus {
-    /// Its name; `shared` is the row that PicoMQ nodes contend for too.
+    /// Lease name. `shared` is the row that PicoMQ nodes also contend for.
     pub name: String,
-    /// Who holds it; none if it is free, or frozen.
+    /// The current holder. Unset if the lease is free or frozen.
     pub holder: Option<String>,
-    /// Who froze it, if nobody is to hold it.
+    /// Who froze the lease, if it is frozen.
     pub frozen: Option<String>,
-    /// Who held it last; empty if nobody ever did.
+    /// The most recent holder. Empty if the lease has never been held.
     pub last_holder: String,
     /// Whether the holder is a PicoMQ node.
     pub native: bool,
     /// The fencing token.
     pub epoch: u64,
-    /// When it expires, in Unix milliseconds; 0 after a release.
+    /// Expiry time in Unix milliseconds; 0 after a release.
     pub expires: i64,
-    /// What is left of it, in milliseconds by the database's clock.
+    /// Milliseconds until expiry, by the database clock.
     pub left_ms: u64,
 }
 
 impl LeaseStatus {
-    /// Until when it is frozen, in Unix milliseconds; none if until somebody unfreezes
-    /// it.
+    /// When the freeze ends, in Unix milliseconds. `None` for an indefinite freeze.
     pub fn frozen_until(&self, now: i64) -> Option<i64> {
         Frozen::until(self.expires, now)
     }
 
-    /// The row at a time of the database's clock.
+    /// Interprets `row` at database time `now`.
     pub fn new(row: LeaseRecord, now: i64) -> Self {
         let left_ms = u64::try_from(row.expires.0.saturating_sub(now)).unwrap_or(0);
         let held = left_ms > 0 && !row.holder.is_empty();
@@ -473,10 +471,10 @@ impl LeaseStatus {
     }
 }
 
-/// Every lease row, as of the database's current time.
+/// Reads every lease row, as of the current database time.
 ///
 /// # Errors
-/// Those of the database.
+/// A database query fails.
 pub async fn lease_statuses(log: &Log) -> Result<Vec<LeaseStatus>, LogError> {
     let now = log.database_now().await?.0;
     let rows = log.records().leases().await?.into_iter();
@@ -496,7 +494,7 @@ mod tests {
             (json!({"heartbeat_ms": 3_600_000}), 10_800_000),
             (json!({"heartbeat_ms": 5_000}), 15_000),
             (json!({"heartbeat_ms": 1_000}), 10_000),
-            // As older versions write it, and none at all.
+            // A row from an older version, and a row without a status.
             (json!({"node": "a"}), 90_000),
             (json!(null), 90_000),
         ] {

@@ -4,20 +4,20 @@ use aedile_engine::TickEnd;
 
 use crate::model::schedule::Failure;
 
-/// How a tick ended, as far as the runtime cares.
+/// How a tick ended.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct TickOutcome {
-    /// One word.
+    /// The outcome's name in metrics and the run history.
     pub(crate) outcome: &'static str,
-    /// What it says about itself, or what went wrong.
+    /// The plugin's summary, or the error.
     pub(crate) text: String,
-    /// What the failure policy makes of it; none if it is no failure.
+    /// The kind of failure, if the tick failed.
     pub(crate) failure: Option<Failure>,
-    /// The term is over.
+    /// Whether the lease was lost.
     pub(crate) lost: bool,
 }
 
-/// Sort the ways in which a tick ends.
+/// Classifies the engine's result.
 pub(crate) fn describe(end: &TickEnd) -> TickOutcome {
     let (outcome, text, failure) = match end {
         TickEnd::Done(report) => ("done", report.summary.clone(), None),

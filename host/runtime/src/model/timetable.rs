@@ -21,8 +21,8 @@ pub(crate) enum Timetable {
 }
 
 impl Timetable {
-    /// What is left to wait after a tick that took `took`; none where it is not
-    /// an interval that decides.
+    /// The remaining delay after a tick that lasted `took`. `None` unless the schedule is
+    /// an interval.
     pub(crate) fn wait(&self, took: Duration, entropy: &Entropy) -> Option<Duration> {
         match self {
             Self::Every(rhythm) => Some(rhythm.wait(took, entropy)),
@@ -30,7 +30,7 @@ impl Timetable {
         }
     }
 
-    /// For people.
+    /// A human-readable description.
     pub(crate) fn text(&self) -> String {
         match self {
             Self::Every(rhythm) => {
@@ -54,7 +54,7 @@ impl Timetable {
 pub(crate) struct Cron {
     text: String,
     zone: Tz,
-    /// Apart: it is ten times as large as an interval.
+    /// Boxed because it is ten times as large as an interval.
     parsed: Box<croner::Cron>,
 }
 
@@ -69,8 +69,8 @@ impl Cron {
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let wrong = |reason: String| {
             format!(
-                "`{}` is no cron expression ({reason}); write five fields, as `0 3 * * *` for each \
-                 day at 03:00 UTC",
+                "`{}` is not a valid cron expression ({reason}); use five fields, such as `0 3 \
+                 * * *` for every day at 03:00 UTC",
                 text.escape_debug()
             )
         };
@@ -84,7 +84,7 @@ impl Cron {
         // through every day up to the year 5000.
         let mut items = text.split_whitespace().flat_map(|field| field.split(','));
         if items.any(str::is_empty) {
-            return Err(wrong("an item of a list is empty".to_owned()));
+            return Err(wrong("a list has an empty item".to_owned()));
         }
         let parsed = croner::Cron::new(pattern)
             .with_seconds_optional()
@@ -95,10 +95,10 @@ impl Cron {
             zone,
             parsed: Box::new(parsed),
         };
-        // The 30th of February would be looked for at each tick.
+        // Otherwise every tick would search for a date such as 30 February.
         match cron.after(UnixMillis(0)) {
             Some(_) => Ok(cron),
-            None => Err(wrong("no such time ever comes".to_owned())),
+            None => Err(wrong("it never matches".to_owned())),
         }
     }
 
@@ -178,7 +178,7 @@ pub fn cron_warning(text: &str) -> Option<String> {
 /// `@daily`. It is in UTC unless it names a zone, as in `CRON_TZ=Europe/Berlin 0 3 * * *`.
 ///
 /// # Errors
-/// What is wrong with it.
+/// The expression is invalid or never matches.
 pub fn check_cron(text: &str) -> Result<(), String> {
     Cron::parse(text).map(|_| ())
 }
@@ -258,7 +258,7 @@ mod tests {
             "ä * * * *",
         ] {
             let error = Cron::parse(text).map(|_| ()).expect_err(text);
-            assert!(error.contains("is no cron expression") && error.contains("0 3 * * *"));
+            assert!(error.contains("is not a valid cron expression") && error.contains("0 3 * * *"));
         }
     }
 }
