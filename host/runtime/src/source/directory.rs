@@ -1,10 +1,10 @@
-//! The watched directory: each `NAME.wasm` with an optional `NAME.toml` beside
-//! it, and where signatures count, its `NAME.wasm.minisig`.
+//! The plugin directory: `NAME.wasm`, an optional `NAME.toml` and, if keys are trusted,
+//! `NAME.wasm.minisig`.
 //!
-//! A file is taken once it stood still between two looks, so that a half-copied
-//! one is not. One that does not load leaves the older one running, and is tried
-//! again when it changes; but where its settings allow less than the older one runs
-//! with, that one rests.
+//! A file is loaded only after it is unchanged across two scans, so a partial copy is never
+//! loaded. If loading fails, the previous version keeps running and the file is retried
+//! when it changes. If the new settings allow less than the previous version has, that
+//! version is disabled.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -20,12 +20,10 @@ use super::load::{GrantSource, LoadedPlugin, load};
 use super::{PluginSettings, Problem, parse_settings};
 use crate::model::error::chain;
 
-/// Largest module that is read, in bytes.
 const MODULE: u64 = 32 << 20;
-/// Largest settings file that is read, in bytes.
 const SETTINGS: u64 = 1 << 20;
 
-/// What a file looked like: if any of it differs, the file has changed.
+/// File metadata used to detect changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Look {
     length: u64,
@@ -33,7 +31,7 @@ struct Look {
     node: u64,
 }
 
-/// What a module, its settings and its signature looked like.
+/// Fingerprints of a module, its settings and its signature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Stamp {
     module: Look,
@@ -41,7 +39,7 @@ struct Stamp {
     signature: Option<Look>,
 }
 
-/// What stands there: a module, the text of its settings, its signature.
+/// The contents of a plugin's files.
 struct Content {
     bytes: Vec<u8>,
     settings: Option<String>,
@@ -50,38 +48,37 @@ struct Content {
 
 #[derive(Debug, Default)]
 struct File {
-    /// What was last taken, whether it loaded or not.
+    /// The files at the last load attempt, successful or not.
     taken: Option<Stamp>,
-    /// What was seen and has not stood still for long enough.
+    /// A change that has not settled yet, and when it was first seen.
     pending: Option<(Stamp, BootInstant)>,
-    /// Since when it has been missing.
+    /// When the module was first found missing.
     missing: Option<BootInstant>,
-    /// What runs.
+    /// The running version.
     loaded: Option<Arc<LoadedPlugin>>,
-    /// Why what was last taken does not run.
+    /// Why the last load attempt failed.
     problem: Option<Problem>,
 }
 
-/// A plugin directory as it was last looked at.
+/// A plugin directory as of its last scan.
 #[derive(Debug)]
 pub(crate) struct Directory {
     path: PathBuf,
     settle: Duration,
     trust: Trust,
     files: BTreeMap<PathBuf, File>,
-    /// Names that the built-in plugins have.
+    /// Names of the built-in plugins.
     reserved: BTreeSet<String>,
     /// The file that runs under each name.
     owners: BTreeMap<String, PathBuf>,
     unreadable: Option<Problem>,
 }
 
-/// What a look at the directory found.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Seen {
-    /// What runs, or why something does not, is different from before.
+    /// The loaded plugins or their problems changed.
     pub(crate) changed: bool,
-    /// Something has not stood still yet: look again after the settling time.
+    /// A file is still changing: scan again after the settle time.
     pub(crate) unsettled: bool,
 }
 
@@ -103,9 +100,9 @@ impl Directory {
         }
     }
 
-    /// Look until everything has stood still.
+    /// Scans until no file is changing.
     pub(crate) async fn look_until_settled(&mut self, engine: &Engine, clock: &SharedClock) {
-        // A file that is written without end must not keep the others waiting.
+        // Bounded, so that a file that keeps changing does not delay the others.
         for _ in 0..20 {
             if !self.look(engine, clock).await.unsettled {
                 return;
@@ -114,7 +111,6 @@ impl Directory {
         }
     }
 
-    /// Look once.
     pub(crate) async fn look(&mut self, engine: &Engine, clock: &SharedClock) -> Seen {
         let mut seen = Seen::default();
         let now = clock.boot();
@@ -141,7 +137,7 @@ impl Directory {
                 file.missing = None;
                 return true;
             }
-            // A replacement by renaming shows no file for a moment.
+            // A file that is being replaced can be missing for a moment.
             let since = *file.missing.get_or_insert(now);
             let gone = now.since(since) >= settle;
             seen.changed |= gone;
@@ -170,7 +166,7 @@ impl Directory {
             if file.take(&path, stamp, engine, &self.trust).await {
                 seen.changed = true;
             } else {
-                // It changed under the read.
+                // The file changed while it was being read.
                 file.pending = None;
                 seen.unsettled = true;
             }
@@ -178,8 +174,8 @@ impl Directory {
         seen
     }
 
-    /// The plugins that run, one a name, and why others do not. Whoever runs
-    /// under a name keeps it.
+    /// Picks one plugin per name and reports the rest as problems. The file that already
+    /// runs under a name keeps it.
     pub(crate) fn resolve(&mut self) -> (Vec<Arc<LoadedPlugin>>, Vec<Problem>) {
         let mut problems: Vec<Problem> = self.unreadable.iter().cloned().collect();
         problems.extend(self.files.values().filter_map(|file| file.problem.clone()));
@@ -206,8 +202,8 @@ impl Directory {
             for (path, loaded) in &candidates {
                 let text = if reserved {
                     format!(
-                        "it is named `{name}` as a built-in plugin is, which runs instead; give it \
-                         another name in its manifest"
+                        "the name `{name}` belongs to a built-in plugin, which runs instead; \
+                         change the name in the manifest"
                     )
                 } else if owner.as_ref() == Some(path) {
                     running.push(loaded.clone());
@@ -236,7 +232,7 @@ impl Directory {
 }
 
 impl File {
-    /// Take what stands there. False if it changed while it was read.
+    /// Loads the files. Returns false if they changed while being read.
     async fn take(&mut self, path: &Path, stamp: Stamp, engine: &Engine, trust: &Trust) -> bool {
         let module = path.to_owned();
         let signed = !trust.keys().is_empty();
@@ -286,11 +282,11 @@ impl File {
     }
 }
 
-/// Why what stands there does not run.
+/// Why a plugin's files were not loaded.
 struct Refused {
     plugin: Option<String>,
     text: String,
-    /// What its settings say, if they can be read.
+    /// The new settings, if they could be parsed.
     settings: Option<PluginSettings>,
 }
 
@@ -337,7 +333,7 @@ async fn ready(
         .map_err(|unfit| refused(unfit.plugin, unfit.text))
 }
 
-/// Every module of the directory with what it and its settings look like.
+/// Fingerprints every plugin in the directory.
 fn survey(path: &Path) -> io::Result<BTreeMap<PathBuf, Stamp>> {
     let mut found = BTreeMap::new();
     for entry in std::fs::read_dir(path)? {
@@ -348,7 +344,7 @@ fn survey(path: &Path) -> io::Result<BTreeMap<PathBuf, Stamp>> {
         if hidden || file.extension().is_none_or(|extension| extension != "wasm") {
             continue;
         }
-        // A file that goes away meanwhile is simply not there.
+        // Skip a file that was removed during the scan.
         if let Ok(stamp) = stamp(&file) {
             found.insert(file, stamp);
         }
@@ -389,13 +385,13 @@ fn signature_of(module: &Path) -> PathBuf {
     PathBuf::from(name)
 }
 
-/// What stands there, its signature if it is wanted, and what all of it looked
-/// like afterwards.
+/// Reads a plugin's files, including the signature if `signed`, and fingerprints them again
+/// afterwards.
 fn read(module: &Path, signed: bool) -> io::Result<(Content, Stamp)> {
     let before = stamp(module)?;
     if before.module.length > MODULE {
         return Err(io::Error::other(format!(
-            "the module has {} bytes; at most {MODULE} are taken",
+            "the module has {} bytes; the limit is {MODULE}",
             before.module.length
         )));
     }
@@ -403,7 +399,7 @@ fn read(module: &Path, signed: bool) -> io::Result<(Content, Stamp)> {
     let settings = match before.settings {
         Some(look) if look.length > SETTINGS => {
             return Err(io::Error::other(format!(
-                "the settings file has {} bytes; at most {SETTINGS} are taken",
+                "the settings file has {} bytes; the limit is {SETTINGS}",
                 look.length
             )));
         }

@@ -1,4 +1,4 @@
-//! From bytes and settings to a plugin that may run.
+//! Compiles a module and validates its grants and settings.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use crate::model::error::chain;
 use crate::model::schedule::Rhythm;
 use crate::model::timetable::{Cron, Timetable};
 
-/// Shortest interval: a plugin never spins.
+/// Keeps a plugin from ticking in a busy loop.
 const SHORTEST: Duration = Duration::from_millis(100);
 
 /// A plugin that is ready to run.
@@ -22,21 +22,21 @@ pub(crate) struct LoadedPlugin {
     /// The configuration as JSON text.
     pub(crate) config: String,
     pub(crate) timetable: Timetable,
-    /// Where it comes from, for people.
+    /// Where the module came from, for display.
     pub(crate) origin: String,
-    /// The revision that deployed it; none of a file or of what the binary has.
+    /// `None` for a plugin file or an unchanged built-in plugin.
     pub(crate) revision: Option<u64>,
-    /// A newer revision that plans beside it for a while.
+    /// A newer revision that makes dry runs alongside this one.
     pub(crate) trial: Option<Arc<Trial>>,
-    /// It stands for its trial alone: it never ticks itself.
+    /// No live version exists: this entry only carries the canary and never ticks.
     pub(crate) shadow: bool,
 }
 
-/// A revision on trial: it plans, and nothing of it is applied.
+/// A revision that makes dry runs before it is promoted.
 #[derive(Clone, Debug)]
 pub(crate) struct Trial {
     pub(crate) revision: u64,
-    /// For so many ticks.
+    /// Dry-run ticks required for promotion.
     pub(crate) ticks: u32,
     pub(crate) loaded: Arc<LoadedPlugin>,
 }
@@ -50,8 +50,7 @@ impl LoadedPlugin {
         &self.manifest().name
     }
 
-    /// Whether settings allow less than it runs with: it is not to run, or not with a
-    /// grant or a prefix that it has.
+    /// Whether `settings` would disable the plugin or remove one of its grants or prefixes.
     pub(crate) fn exceeds(&self, settings: &PluginSettings) -> bool {
         let (has, may) = (&self.settings, settings);
         let beyond = |has: &[String], may: &[String]| has.iter().any(|text| !may.contains(text));
@@ -60,36 +59,36 @@ impl LoadedPlugin {
             || beyond(&has.kv_prefixes, &may.kv_prefixes)
     }
 
-    /// The same, resting.
+    /// A disabled copy.
     pub(crate) fn at_rest(&self) -> Self {
         let mut loaded = self.clone();
         loaded.settings.enabled = false;
         loaded
     }
 
-    /// Whether it is to run where this lease is held; none is the shared one.
+    /// Whether the holder of `lease` (`None` for the shared lease) should run the plugin.
     pub(crate) fn is_led_by(&self, lease: Option<&str>) -> bool {
         self.settings.enabled && self.settings.lease.as_deref() == lease
     }
 }
 
-/// Who decides what a plugin is granted.
+/// Where a plugin's grants come from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum GrantSource {
-    /// It ships inside the binary: what its manifest wants.
+    /// A built-in plugin receives the grants that its manifest requests.
     Builtin,
-    /// The operator: what the settings say.
+    /// The operator's settings.
     Settings,
 }
 
-/// A plugin that does not load: its name, if that is known, and why.
+/// Why a plugin failed to load, with its name if known.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Unfit {
     pub(crate) plugin: Option<String>,
     pub(crate) text: String,
 }
 
-/// Check and build a plugin, and have it check its configuration.
+/// Checks the grants, compiles the module and validates the configuration.
 pub(crate) async fn load(
     engine: &Engine,
     bytes: Arc<[u8]>,
@@ -108,7 +107,7 @@ pub(crate) async fn load(
     };
     let granted = match granting {
         GrantSource::Builtin => manifest.grants.clone(),
-        // It rests, so that it needs none.
+        // A disabled plugin never ticks, so it needs no approval.
         GrantSource::Settings if !settings.enabled => manifest.grants.clone(),
         GrantSource::Settings => {
             let granted = parse(&settings.grants).map_err(&unfit)?;
@@ -134,8 +133,8 @@ pub(crate) async fn load(
         .map_err(unfit)
 }
 
-/// Have a plugin check its configuration, and read its schedule. One of a directory that
-/// rests is asked once it is to run.
+/// Parses the schedule and has the plugin validate its configuration. For a disabled plugin
+/// without a revision, validation waits until it is enabled.
 pub(crate) async fn ready(
     plugin: Plugin,
     settings: PluginSettings,
@@ -150,10 +149,10 @@ pub(crate) async fn ready(
     if settings.enabled || revision.is_some() {
         match plugin.validate_config(&config, &settings.limits).await {
             Ok(Ok(())) => {}
-            Ok(Err(text)) => return Err(format!("it refuses its configuration: {text}")),
+            Ok(Err(text)) => return Err(format!("the plugin rejected its configuration: {text}")),
             Err(end) => {
                 return Err(format!(
-                    "checking its configuration failed: {}",
+                    "the plugin failed while validating its configuration: {}",
                     crate::model::tick::describe(&end).text
                 ));
             }
@@ -198,7 +197,7 @@ fn parse(texts: &[String]) -> Result<Vec<Grant>, String> {
         .collect()
 }
 
-/// What the operator is to write, ready to be copied.
+/// The error for missing grants, including a settings line to copy.
 fn lacking_text(wanted: &[Grant], granted: &[Grant], lacking: &[&Grant]) -> String {
     let quoted = |grants: &mut dyn Iterator<Item = &Grant>| {
         grants
@@ -209,13 +208,13 @@ fn lacking_text(wanted: &[Grant], granted: &[Grant], lacking: &[&Grant]) -> Stri
     let mut all: Vec<&Grant> = granted.iter().collect();
     all.extend(wanted.iter().filter(|grant| !granted.contains(grant)));
     let destructive = if lacking.iter().any(|grant| grant.destructive()) {
-        "; a destructive grant is among them: it can take live data out of the catalog"
+        ", including a destructive grant that can remove live data from the catalog"
     } else {
         ""
     };
     format!(
-        "it wants grants that it was not given ({}){destructive}; to give them, let its settings \
-         file say: grants = [{}]",
+        "the plugin is missing grants ({}){destructive}; to grant them, put this in its \
+         settings file: grants = [{}]",
         quoted(&mut lacking.iter().copied()),
         quoted(&mut all.into_iter()),
     )

@@ -1,4 +1,4 @@
-//! The small TOML file beside a module: what the operator grants and sets.
+//! Parses the TOML settings file of a plugin in the plugin directory.
 
 use std::time::Duration;
 
@@ -10,17 +10,17 @@ use crate::control::{LimitChanges, check_lease, check_prefix};
 use crate::model::schedule::check_interval;
 use crate::model::timetable::{check_cron, cron_warning};
 
-/// A mistake in a settings file.
+/// An error in a settings file.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum SettingsError {
-    /// It is not TOML.
+    /// The file is not valid TOML.
     #[error("not valid TOML: {0}")]
     Syntax(String),
-    /// A key that nothing reads.
+    /// An unknown key.
     #[error("unknown key `{key}`{}", suggestion.as_ref().map(|known| format!("; did you mean `{known}`?")).unwrap_or_default())]
     UnknownKey {
-        /// The key with its table.
+        /// The key's dotted path.
         key: String,
         /// A known key that resembles it.
         suggestion: Option<String>,
@@ -28,9 +28,9 @@ pub enum SettingsError {
     /// A value of the wrong type or out of its range.
     #[error("`{key}`: {reason}")]
     Value {
-        /// The key with its table.
+        /// The key's dotted path.
         key: String,
-        /// What is wrong and what would be right.
+        /// The problem and the accepted values.
         reason: String,
     },
 }
@@ -47,10 +47,10 @@ const TOP: [&str; 8] = [
 ];
 const SCHEDULE: [&str; 4] = ["interval", "jitter", "cron", "on-demand"];
 
-/// Read a settings file.
+/// Parses a settings file.
 ///
 /// # Errors
-/// The first mistake, with the key that it is about.
+/// Returns the first error, with its key.
 pub fn parse_settings(text: &str) -> Result<PluginSettings, SettingsError> {
     let table: Table = text.parse().map_err(|error: toml::de::Error| {
         SettingsError::Syntax(error.to_string().trim_end().to_owned())
@@ -69,7 +69,7 @@ pub fn parse_settings(text: &str) -> Result<PluginSettings, SettingsError> {
     if let Some(value) = table.get("lease") {
         let name = value
             .as_str()
-            .ok_or_else(|| wrong("lease", "must be a text: \"reports\""))?;
+            .ok_or_else(|| wrong("lease", "must be a string: \"reports\""))?;
         check_lease(name).map_err(|reason| wrong("lease", &reason))?;
         settings.lease = Some(name.to_owned());
     }
@@ -96,7 +96,7 @@ pub fn parse_settings(text: &str) -> Result<PluginSettings, SettingsError> {
         if let Some(value) = table.get("cron") {
             let text = value
                 .as_str()
-                .ok_or_else(|| wrong("schedule.cron", "must be a text: \"0 3 * * *\""))?;
+                .ok_or_else(|| wrong("schedule.cron", "must be a string: \"0 3 * * *\""))?;
             check_cron(text).map_err(|error| wrong("schedule.cron", &error))?;
             settings.schedule.cron = Some(text.to_owned());
         }
@@ -111,7 +111,7 @@ pub fn parse_settings(text: &str) -> Result<PluginSettings, SettingsError> {
         if ways.into_iter().filter(|way| *way).count() > 1 {
             return Err(wrong(
                 "schedule",
-                "it is an interval, a cron expression, or on demand: one of the three",
+                "set only one of an interval, a cron expression and on demand",
             ));
         }
     }
@@ -210,7 +210,7 @@ fn subtable<'a>(key: &str, value: &'a Value) -> Result<&'a Table, SettingsError>
 }
 
 fn strings(key: &str, value: &Value) -> Result<Vec<String>, SettingsError> {
-    let list = || wrong(key, &format!("must be a list of texts: {key} = [\"…\"]"));
+    let list = || wrong(key, &format!("must be a list of strings: {key} = [\"…\"]"));
     value
         .as_array()
         .ok_or_else(list)?
@@ -225,13 +225,13 @@ fn duration(table: &Table, key: &str, name: &str) -> Result<Option<Duration>, Se
     };
     let text = value
         .as_str()
-        .ok_or_else(|| wrong(key, "must be a text with a unit: \"30s\", \"5m\""))?;
+        .ok_or_else(|| wrong(key, "must be a string with a unit: \"30s\", \"5m\""))?;
     value::duration(text)
         .map(Some)
         .map_err(|reason| wrong(key, &reason))
 }
 
-/// A number, or a text with a unit of bytes.
+/// A number, or a string with a unit of bytes.
 fn size<T: TryFrom<u64>>(table: &Table, key: &str, name: &str) -> Result<Option<T>, SettingsError> {
     let number = match table.get(name) {
         None => return Ok(None),
@@ -242,7 +242,7 @@ fn size<T: TryFrom<u64>>(table: &Table, key: &str, name: &str) -> Result<Option<
     number
         .and_then(|number| T::try_from(number).ok())
         .map(Some)
-        .ok_or_else(|| wrong(key, "must be a number, or a text such as \"64 MiB\""))
+        .ok_or_else(|| wrong(key, "must be a number, or a string such as \"64 MiB\""))
 }
 
 fn json(value: &Value) -> serde_json::Value {
@@ -326,9 +326,9 @@ mod tests {
                 "did you mean `schedule.interval`?",
             ),
             ("[limits]\nmem = 1", "unknown key `limits.mem`"),
-            ("[schedule]\ninterval = 30", "must be a text with a unit"),
-            ("[schedule]\ncron = \"often\"", "is no cron expression"),
-            ("[schedule]\ncron = 3", "must be a text"),
+            ("[schedule]\ninterval = 30", "must be a string with a unit"),
+("[schedule]\ncron = \"often\"", "not a valid cron expression"),
+            ("[schedule]\ncron = 3", "must be a string"),
             ("[schedule]\ninterval = \"366days\"", "longer than 365 days"),
             (
                 "[schedule]\njitter = \"18446744073709551615s\"",
@@ -337,15 +337,15 @@ mod tests {
             ("[schedule]\non-demand = 2", "must be true or false"),
             (
                 "[schedule]\non-demand = true\ncron = \"* * * * *\"",
-                "one of the three",
+                "only one of",
             ),
             ("[schedule]\ninterval = \"30 parsecs\"", "is no duration"),
-            ("grants = \"state\"", "must be a list of texts"),
+            ("grants = \"state\"", "must be a list of strings"),
             ("enabled = 2", "must be true or false"),
             ("fenced = \"maybe\"", "must be true or false"),
-            ("lease = 1", "must be a text"),
-            ("lease = \"Reports\"", "no lease's name"),
-            ("lease = \"shared\"", "leave it out"),
+            ("lease = 1", "must be a string"),
+            ("lease = \"Reports\"", "not a valid lease name"),
+            ("lease = \"shared\"", "omit the setting"),
             ("kv-prefixes = [\"\"]", "empty prefix"),
             ("kv-prefixes = [\"aed\"]", "control range"),
             ("kv-prefixes = [\"aedile/\"]", "control range"),

@@ -22,31 +22,31 @@ use crate::backend::PluginLookup;
 use crate::model::error::RuntimeError;
 use crate::model::options::RuntimeOptions;
 
-/// Least time between two looks at what the log wants: rows come in many views.
+/// Minimum time between checks for new revisions. A busy log publishes views much faster.
 const LOOK: Duration = Duration::from_millis(20);
 
-/// How long a single pass waits for what is deployed.
+/// How long a single pass waits for deployed plugins to load.
 pub(crate) const LOADING: Duration = Duration::from_secs(120);
 
 /// Where deployed plugins come from.
 #[derive(Debug)]
 pub(crate) struct Origin<'a> {
-    /// What is wanted.
+    /// Contains the revisions.
     pub(crate) state: &'a State,
-    /// Where their modules are.
+    /// Contains the modules.
     pub(crate) store: Store,
-    /// How long they are waited for at the start.
+    /// How long to wait for them at startup.
     pub(crate) bound: Duration,
 }
 
-/// The plugins that run, by name, and why others do not.
+/// The loaded plugins by name, and the load failures.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PluginSet {
     pub(crate) plugins: BTreeMap<String, Arc<LoadedPlugin>>,
     pub(crate) problems: Vec<Problem>,
-    /// How those stand that were deployed.
+    /// Rollout status of the deployed plugins.
     pub(crate) deployed: BTreeMap<String, Deployed>,
-    /// The plugins that the binary has, and the grants that they run with.
+    /// The built-in plugins and their grants.
     pub(crate) builtins: Arc<BTreeMap<String, Vec<String>>>,
 }
 
@@ -64,7 +64,7 @@ impl PluginLookup for watch::Receiver<Arc<PluginSet>> {
     }
 }
 
-/// Where the plugins come from.
+/// Merges built-in, deployed and directory plugins into one set.
 #[derive(Debug)]
 pub(crate) struct Sources {
     engine: Arc<Engine>,
@@ -78,8 +78,7 @@ pub(crate) struct Sources {
 }
 
 impl Sources {
-    /// Load the built-in plugins and those that the state wants, and look at the
-    /// directory until it has settled.
+    /// Loads the built-in plugins, the deployed plugins and the plugin directory.
     pub(crate) async fn open(
         options: &RuntimeOptions,
         engine: Arc<Engine>,
@@ -130,13 +129,13 @@ impl Sources {
         deployed.look(state);
         let directory = match &options.plugin_dir {
             Some(path) => {
-                // A directory that is not there at the start is a mistake; one
-                // that goes away later is a problem that is shown.
+                // A missing directory is fatal at startup. Later it is only reported in the
+                // status.
                 std::fs::read_dir(path).map_err(|error| RuntimeError::Directory {
                     path: path.clone(),
                     reason: error.to_string(),
                 })?;
-                let reserved = options.builtins.iter().map(|b| b.name.clone()).collect();
+let reserved = options.builtin_names();
                 let trust = options.trust.clone();
                 let mut directory = Directory::new(path.clone(), options.settle, reserved, trust);
                 directory.look_until_settled(&engine, &clock).await;
@@ -144,8 +143,8 @@ impl Sources {
             }
             None => None,
         };
-        // A node that begins with what the binary has would run an older version
-        // for a moment. A store that does not answer must not hold it up.
+        // Wait, or the node would briefly run a built-in module that a deploy has replaced.
+        // The wait is bounded so that an unreachable store cannot block startup.
         if clock.timeout(bound, deployed.settled()).await.is_err() {
             tracing::warn!("some deployed plugins are not loaded yet; starting without them");
         }
@@ -178,7 +177,7 @@ impl Sources {
             .iter()
             .map(|loaded| (loaded.name().to_owned(), loaded.clone()))
             .collect();
-        // What was deployed stands before what the binary has.
+        // Deployed plugins take precedence over built-in ones.
         for (name, loaded) in self.deployed.chosen() {
             match loaded {
                 Some(loaded) => plugins.insert(name.to_owned(), loaded.clone()),
@@ -213,7 +212,8 @@ impl Sources {
         }
     }
 
-    /// Follow the log and the directory until `stop`; publish each change.
+    /// Watches the log and the directory, and publishes each change until `stop` is
+    /// cancelled.
     pub(crate) async fn follow(
         mut self,
         set: Arc<watch::Sender<Arc<PluginSet>>>,
@@ -222,12 +222,12 @@ impl Sources {
         path: Option<std::path::PathBuf>,
     ) {
         let event = Arc::new(Notify::new());
-        // Without events the regular look still finds every change.
+        // Without file events, polling still finds every change.
         let _watcher = path
             .as_deref()
             .and_then(|path| watch_directory(path, event.clone()));
         let mut look = self.clock.boot() + self.rescan;
-        // What was applied since the start.
+        // Pick up rows applied since `open`.
         views.mark_changed();
         loop {
             tokio::select! {
@@ -235,7 +235,7 @@ impl Sources {
                 () = stop.cancelled() => return,
                 () = event.notified() => look = self.clock.boot(),
                 () = self.clock.sleep_until(look) => {}
-                // Under load there is always a newer view: it comes last.
+                // Under load a new view is always ready, so views are polled last.
                 () = self.deployed.progress() => self.publish(&set),
                 changed = views.changed() => {
                     if changed.is_err() {
@@ -272,7 +272,7 @@ impl Sources {
         }
     }
 
-    /// Publish the set if it is another one.
+    /// Publishes the set if it has changed.
     fn publish(&mut self, set: &watch::Sender<Arc<PluginSet>>) {
         let next = self.set();
         set.send_if_modified(|now| {
@@ -311,13 +311,13 @@ fn watch_directory(path: &Path, event: Arc<Notify>) -> Option<RecommendedWatcher
     match watcher {
         Ok(watcher) => Some(watcher),
         Err(error) => {
-            tracing::warn!(directory = %path.display(), %error, "no events from the plugin directory; it is looked at regularly instead");
+            tracing::warn!(directory = %path.display(), %error, "cannot watch plugin directory; falling back to polling");
             None
         }
     }
 }
 
-/// Whether an event says only that somebody read: our own look does.
+/// Whether an event reports only a read, such as those of our own scan.
 fn only_read(event: &notify::Event) -> bool {
     use notify::event::{AccessKind, AccessMode, EventKind};
     matches!(event.kind, EventKind::Access(kind) if kind != AccessKind::Close(AccessMode::Write))

@@ -1,4 +1,4 @@
-//! A revision as this node knows it, and which of them is to run.
+//! Selects the revision to run from the load states of a plugin's revisions.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,30 +9,27 @@ use aedile_engine::Grant;
 use crate::control::{Action, Record};
 use crate::source::load::LoadedPlugin;
 
-/// What this node has found out about a revision.
+/// The load state of a revision on this node.
 #[derive(Clone, Debug)]
 pub(super) enum Verdict {
-    /// Nothing yet.
+    /// Not loaded.
     Unknown,
-    /// Its module is being fetched.
     Fetching,
-    /// Its module is being compiled.
     Compiling,
-    /// It can run.
     Ready(Arc<LoadedPlugin>),
-    /// It wants more than it was granted.
+    /// The module requires these additional grants.
     NeedsApproval(Vec<Grant>),
-    /// It can never run here.
+    /// A permanent failure.
     Refused(String),
-    /// It could not be had.
+    /// A failure that will be retried.
     Failed(Failed),
 }
 
-/// Why a revision could not be had, and when it is tried again.
+/// A failed load and its retry schedule.
 #[derive(Clone, Debug)]
 pub(super) struct Failed {
     pub(super) reason: String,
-    /// Nobody has to do anything for it to succeed.
+    /// A retry can succeed without operator action.
     pub(super) passing: bool,
     pub(super) tries: u32,
     pub(super) again: BootInstant,
@@ -44,7 +41,7 @@ impl Verdict {
     }
 }
 
-/// A revision: what it says, or why that cannot be read.
+/// A revision's record, or the reason it is unreadable, and its load state.
 #[derive(Clone, Debug)]
 pub(super) struct Entry {
     pub(super) number: u64,
@@ -53,7 +50,7 @@ pub(super) struct Entry {
 }
 
 impl Entry {
-    /// For how many ticks it is on trial; 0 if it is not.
+    /// The number of canary ticks; 0 unless this is an active canary.
     pub(super) fn canary(&self) -> u32 {
         match &self.record {
             Ok(record) if record.enabled && !record.removed => record.canary,
@@ -62,38 +59,36 @@ impl Entry {
     }
 }
 
-/// What is to run.
+/// The version that runs live.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Base {
-    /// The entry at this place.
+    /// The entry at this index.
     Entry(usize),
-    /// What the binary has, as this node is configured.
+    /// The built-in module with this node's local settings.
     Embedded,
-    /// Nothing.
     Nothing,
-    /// That is not known yet: what runs goes on.
+    /// Undecided until a load finishes; the current version keeps running.
     Wait,
 }
 
-/// Which revisions are to run, and which are to be loaded to find that out.
+/// Which revisions to run and which to load.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Choice {
     pub(super) base: Base,
-    /// The newest, if it is on trial and ready.
+    /// Whether the latest revision is a canary that is ready.
     pub(super) trial: bool,
     pub(super) load: Vec<usize>,
-    /// When the next one that failed, and would still run, is due.
+    /// When to retry the next failed revision that is still a candidate.
     pub(super) again: Option<BootInstant>,
     /// Entries that an operator's revocation rules out.
     pub(super) ruled_out: Vec<(usize, Vec<Grant>)>,
 }
 
-/// The newest revision that can run. What an operator took back by a newer
-/// revision stays taken back, whichever older one is chosen; and nothing older
-/// than a removal comes back.
+/// Selects the latest revision that can run. A fallback to an older revision never restores
+/// a revoked grant and never goes back past a removal.
 ///
-/// `builtin` are the grants that the binary's own module of this name wants;
-/// `whole` says that the entries reach back to the first revision.
+/// `builtin` lists the grants of the built-in module of this name, if any. `complete` is
+/// true if `entries` reach back to the first revision.
 pub(super) fn choose(
     entries: &[Entry],
     now: BootInstant,
@@ -127,7 +122,7 @@ pub(super) fn choose(
         }
         let on_trial = entry.canary() > 0;
         if on_trial && place > 0 {
-            // A trial that nobody decided: never promoted.
+            // This canary was superseded without being promoted.
             continue;
         }
         match &entry.verdict {

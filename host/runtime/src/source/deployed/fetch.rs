@@ -1,5 +1,4 @@
-//! From a revision to a plugin that may run: fetched by digest, verified,
-//! compiled.
+//! Fetches, verifies and compiles the module of a revision.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,18 +14,18 @@ use crate::control::{ModuleRef, Record, StoredModule, lacking};
 use crate::model::error::chain;
 use crate::source::load::{LoadedPlugin, ready};
 
-/// What loading needs.
+/// Loads revisions.
 #[derive(Debug)]
 pub(crate) struct Kit {
     pub(crate) engine: Arc<Engine>,
     pub(crate) store: Store,
-    /// Whose signatures count on this node.
+    /// The signing keys that this node trusts.
     pub(crate) trust: Trust,
-    /// What the binary has, as this node is configured.
+    /// The built-in plugins with this node's local settings.
     pub(crate) builtins: BTreeMap<String, Arc<LoadedPlugin>>,
 }
 
-/// A revision that is to be loaded.
+/// A revision to load.
 #[derive(Clone, Debug)]
 pub(super) struct Job {
     pub(super) name: String,
@@ -36,11 +35,11 @@ pub(super) struct Job {
     pub(super) compiled: Option<Plugin>,
 }
 
-/// Why a revision does not run.
+/// Why a revision was not loaded.
 pub(super) enum FetchError {
-    /// It wants more than it was granted.
+    /// The revision is refused or needs approval, so a retry would not help.
     Verdict(Verdict),
-    /// It could not be had; passing if nobody has to do anything.
+    /// The load will be retried. It is `transient` if no operator action is needed.
     Failed { reason: String, passing: bool },
 }
 
@@ -55,7 +54,7 @@ fn refused(reason: impl std::fmt::Display) -> FetchError {
 }
 
 impl Kit {
-    /// Load a revision. `compiling` is told when its module has been fetched.
+    /// Loads a revision, and notifies `compiling` once the module is fetched.
     pub(super) async fn load(
         &self,
         job: &Job,
@@ -72,9 +71,8 @@ impl Kit {
             (ModuleRef::Embedded, _) => {
                 let Some(builtin) = self.builtins.get(name) else {
                     return Err(refused(
-                        "it wants the module of this name that is built in, and this node's binary \
-                         has none; upgrade this node, or deploy a file"
-                            .to_owned(),
+"the revision uses a built-in module that this node's binary does not \
+                         include; upgrade this node, or deploy a file",
                     ));
                 };
                 approve(&builtin.manifest().grants, record)?;
@@ -116,7 +114,7 @@ impl Kit {
             .await
             .map_err(|error| match error {
                 ModuleError::TooLarge { .. } | ModuleError::BadDigest { .. } => refused(error),
-                // Uploading it again mends it, and nothing else tells of that.
+                // Keep retrying: a new upload fixes this without any change to the log.
                 error => FetchError::Failed {
                     passing: error.transient(),
                     reason: chain(&error),
@@ -141,7 +139,7 @@ impl Kit {
             )));
         }
         approve(&inspection.manifest.grants, &job.record)?;
-        // Nobody listens once the node stops.
+        // The receiver is dropped when the node stops.
         let _ = compiling.send((job.name.clone(), job.number));
         let grants: Grants = inspection.manifest.grants.into_iter().collect();
         let bytes: Arc<[u8]> = bytes.as_ref().into();
@@ -158,7 +156,7 @@ impl Kit {
     }
 }
 
-/// Whether everything that a module wants was granted.
+/// Checks that `record` gives every grant that the module requests.
 fn approve(wants: &[aedile_engine::Grant], record: &Record) -> Result<(), FetchError> {
     let missing = lacking(wants, record);
     match missing.is_empty() {
@@ -168,7 +166,6 @@ fn approve(wants: &[aedile_engine::Grant], record: &Record) -> Result<(), FetchE
 }
 
 impl Kit {
-    /// What loading needs, of these parts.
     pub(crate) fn new(
         engine: Arc<Engine>,
         store: Store,

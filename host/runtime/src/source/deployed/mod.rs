@@ -1,10 +1,8 @@
-//! Plugins that were deployed: what the control range of the log wants, fetched
-//! by digest from the object store.
+//! Deployed plugins: revisions from the log, with modules from the object store.
 //!
-//! The newest revision of a name is wanted; the newest that can run runs. What
-//! runs goes on until a newer one is ready, so several deploys in between are
-//! one swap, to the last. A module is compiled once, whatever settings change
-//! around it, and forgotten with the last revision that has it.
+//! Each plugin runs its latest loadable revision. The current version keeps running until a
+//! newer one is ready, so several quick deploys cause a single swap. Revisions share a
+//! compiled module, which is dropped with the last revision that uses it.
 
 mod entry;
 mod fetch;
@@ -34,24 +32,23 @@ use crate::control::{self, ModuleRef, StoredModule};
 use crate::model::entropy::Entropy;
 use crate::model::status::{RolledBack, Wanted};
 
-/// First wait before a revision that could not be had is tried again.
+/// Bounds of the backoff between attempts to load a revision.
 const FIRST: Duration = Duration::from_secs(1);
-/// Longest such wait.
 const LONGEST: Duration = Duration::from_secs(60);
 
-/// How a deployed plugin stands on this node.
+/// The rollout status of a deployed plugin on this node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Deployed {
     pub(crate) wanted: Wanted,
     pub(crate) rolled_back: Option<RolledBack>,
 }
 
-/// What a module is known by.
+/// The cache key of a compiled module.
 fn key(stored: &StoredModule) -> (String, Option<String>) {
     (stored.digest.clone(), stored.signature.clone())
 }
 
-/// A revision that was loaded, or why not.
+/// The result of a load task.
 struct Fetched {
     job: Job,
     outcome: Result<Arc<LoadedPlugin>, FetchError>,
@@ -92,11 +89,10 @@ impl Deployments {
         }
     }
 
-    /// Take note of what a view wants, and begin to load what that needs. Costs
-    /// little when nothing was deployed since.
+    /// Reads new revisions and starts loading them. Cheap if there are none.
     pub(crate) fn look(&mut self, state: &State) {
         let names = control::names(state);
-        // A log that was restored may know less.
+        // A log restored from a backup may have fewer plugins.
         self.plugins
             .retain(|name, _| names.binary_search(name).is_ok());
         for name in names {
@@ -109,7 +105,7 @@ impl Deployments {
         self.advance();
     }
 
-    /// Decide what runs, and begin to load what is lacking.
+    /// Selects the revisions to run and starts the loads that they need.
     fn advance(&mut self) {
         let now = self.clock.boot();
         let compiled = self.compiled();
@@ -130,8 +126,8 @@ impl Deployments {
         }
     }
 
-    /// The modules that are compiled, each with the signature that it was taken
-    /// with: another one has to be judged anew.
+    /// The compiled modules by digest and signature. A different signature must be verified
+    /// again.
     fn compiled(&self) -> BTreeMap<(String, Option<String>), Plugin> {
         self.plugins
             .values()
@@ -140,8 +136,7 @@ impl Deployments {
             .collect()
     }
 
-    /// Wait until something has got further: a module is there, or a failed
-    /// revision is due to be tried again. Safe to drop.
+    /// Waits until a load makes progress or a retry is due. Cancel safe.
     pub(crate) async fn progress(&mut self) {
         let due = self.due();
         let clock = self.clock.clone();
@@ -153,7 +148,7 @@ impl Deployments {
         };
         tokio::select! {
             biased;
-            // Told before its task has ended.
+            // Polled first, because a task sends this before it ends.
             Some((name, number)) = self.stages.recv() => {
                 if let Some(deployment) = self.plugins.get_mut(&name) {
                     deployment.compiling(number);
@@ -191,7 +186,7 @@ impl Deployments {
                     _ => tracing::warn!(
                         plugin = name,
                         revision = number,
-                        "the revision wants more than it was granted; it needs approval"
+                        "revision is missing grants and needs approval"
                     ),
                 }
                 verdict
@@ -214,7 +209,7 @@ impl Deployments {
                 })
             }
             Err(reason) => {
-                tracing::error!(plugin = name, revision = number, %reason, "loading a revision died");
+                tracing::error!(plugin = name, revision = number, %reason, "revision load task failed");
                 Verdict::Failed(Failed {
                     reason,
                     passing: true,
@@ -228,7 +223,7 @@ impl Deployments {
         }
     }
 
-    /// When a revision that fails now is tried again, and how often it was tried.
+    /// The retry time and attempt count for a revision that has just failed.
     fn next_try(&self, name: &str, number: u64) -> (BootInstant, u32) {
         let before = self.plugins.get(name).map_or(0, |one| one.tries(number));
         let wait = (FIRST * (1 << before.min(16))).min(LONGEST);
@@ -243,14 +238,14 @@ impl Deployments {
         self.plugins.values().filter_map(|one| one.again).min()
     }
 
-    /// Wait until everything that is wanted was tried once.
+    /// Waits until every required load has been attempted once.
     pub(crate) async fn settled(&mut self) {
         while !self.tasks.is_empty() {
             self.progress().await;
         }
     }
 
-    /// Names that are taken: no file runs under them.
+    /// The deployed names, which plugin files cannot use, with their latest revisions.
     pub(crate) fn names(&self) -> impl Iterator<Item = (&str, u64)> {
         self.plugins
             .iter()
@@ -258,25 +253,25 @@ impl Deployments {
             .map(|(name, one)| (name.as_str(), one.head))
     }
 
-    /// What runs under each name: none if nothing does.
+    /// The version selected for each name, if any.
     pub(crate) fn chosen(&self) -> impl Iterator<Item = (&str, Option<&Arc<LoadedPlugin>>)> {
         self.plugins
             .iter()
             .map(|(name, one)| (name.as_str(), one.chosen()))
     }
 
-    /// How each stands.
     pub(crate) fn status(&self) -> BTreeMap<String, Deployed> {
         self.plugins
             .iter()
             .map(|(name, one)| (name, one.removed(), one.status(name)))
-            // One that was taken back to what the binary has says so.
+            // A rollback to the built-in module is stored as a removal, but must be
+            // reported.
             .filter(|(_, removed, status)| !removed || status.rolled_back.is_some())
             .map(|(name, _, status)| (name.clone(), status))
             .collect()
     }
 
-    /// Revisions that do not run although they are wanted, and why.
+    /// The latest revisions that cannot run, with the reasons.
     pub(crate) fn problems(&self) -> Vec<Problem> {
         self.plugins
             .iter()

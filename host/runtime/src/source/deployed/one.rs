@@ -1,4 +1,4 @@
-//! One deployed plugin: its newest revisions, and what of them runs.
+//! One deployed plugin: its recent revisions and the one that runs.
 
 use std::sync::Arc;
 
@@ -14,17 +14,16 @@ use crate::model::report::Problem;
 use crate::model::status::{RolledBack, Wanted, WantedState};
 use crate::source::load::{LoadedPlugin, Trial};
 
-/// Revisions that are looked at: a fallback lies further back only if as many
-/// newer ones cannot run.
+/// How many revisions to search for one that can run.
 const DEPTH: u64 = 64;
 
-/// Who rolls a revision back by itself: the name of the node follows.
+/// Prefix of the author of automatic revisions. The node name follows.
 pub(crate) const SELF: &str = "aedile@";
 
-/// What runs, and of what it was put together.
+/// The running plugin and the inputs it was built from.
 #[derive(Clone, Debug)]
 struct Chosen {
-    /// What runs by itself; none where a trial stands alone.
+    /// The live version; `None` if there is only a canary.
     base: Option<Arc<LoadedPlugin>>,
     trial: Option<u64>,
     enabled: bool,
@@ -47,7 +46,7 @@ pub(super) struct Deployment {
 pub(super) fn head(state: &State, name: &str, known: Option<u64>) -> u64 {
     let mut head = known.unwrap_or(0);
     let there = |number: u64| state.kv_get(&revision_key(name, number)).is_some();
-    // The log went back, or the first look: ask for the newest.
+    // On the first read, or after the log was restored, scan for the latest revision.
     if head == 0 || !there(head) {
         return match control::latest(state, name) {
             Some(Ok(revision)) => revision.number,
@@ -62,7 +61,7 @@ pub(super) fn head(state: &State, name: &str, known: Option<u64>) -> u64 {
 }
 
 impl Deployment {
-    /// Read the newest revisions; what is known of one is kept.
+    /// Reads the recent revisions, keeping the load state of those that are unchanged.
     pub(super) fn read(&mut self, state: &State, name: &str, head: u64) {
         let mut known = std::mem::take(&mut self.entries);
         self.head = head;
@@ -92,7 +91,7 @@ impl Deployment {
         self.entries.last().is_none_or(|entry| entry.number == 1)
     }
 
-    /// Decide what runs; what is to be loaded for it.
+    /// Selects the revision to run and returns the loads to start.
     pub(super) fn settle(
         &mut self,
         name: &str,
@@ -128,12 +127,11 @@ impl Deployment {
                     record: record.clone(),
                     compiled: None,
                 };
-                if !matches!(entry.verdict, Verdict::Failed(_)) {
-                    entry.verdict = Verdict::Fetching;
-                } else if let Verdict::Failed(failed) = &mut entry.verdict {
-                    // Shown as failed while it is tried again.
-                    failed.again = BootInstant::from_boot(std::time::Duration::MAX);
-                }
+match &mut entry.verdict {
+                // Keep reporting the failure during the retry.
+Verdict::Failed(failed) => { failed.again = BootInstant::from_boot(std::time::Duration::MAX); }
+verdict => *verdict = Verdict::Fetching,
+}
                 Some(job)
             })
             .collect()
@@ -146,8 +144,8 @@ impl Deployment {
         }
     }
 
-    /// Whether the newest revision lets it run at all: what rests, rests at once,
-    /// whichever version is there.
+    /// Whether the latest revision enables the plugin. Disabling takes effect at once,
+    /// whichever version is loaded.
     fn enabled(&self) -> bool {
         match self.entries.first().map(|entry| &entry.record) {
             Some(Ok(record)) => record.enabled,
@@ -197,7 +195,7 @@ impl Deployment {
         });
     }
 
-    /// Let go of what neither runs nor is on trial.
+    /// Drops the modules of older revisions that are neither live nor a canary.
     fn forget(&mut self) {
         let base = self.chosen.as_ref().and_then(|chosen| chosen.base.as_ref());
         let trial = self.chosen.as_ref().and_then(|chosen| chosen.trial);
@@ -238,7 +236,7 @@ impl Deployment {
         }
     }
 
-    /// Every module of it that is compiled.
+    /// The compiled modules.
     pub(super) fn compiled(&self) -> impl Iterator<Item = (&StoredModule, &Plugin)> {
         self.entries.iter().filter_map(|entry| {
             let module = entry.record.as_ref().ok().map(|record| &record.module);
@@ -255,7 +253,7 @@ impl Deployment {
         self.chosen.as_ref().map(|chosen| &chosen.loaded)
     }
 
-    /// Whether the newest revision says that it is gone.
+    /// Whether the latest revision is a removal.
     pub(super) fn removed(&self) -> bool {
         let newest = self.entries.first().map(|entry| &entry.record);
         matches!(newest, Some(Ok(record)) if record.removed)
@@ -306,7 +304,7 @@ impl Deployment {
         let text = match wanted(name, newest) {
             WantedState::Refused { reason } | WantedState::Retrying { reason, .. } => reason,
             WantedState::NeedsApproval { missing, command } => format!(
-                "it wants grants that it was not given ({}); `{command}` gives them",
+                "the plugin is missing grants ({}); grant them with `{command}`",
                 missing.join(", ")
             ),
             _ => return None,
