@@ -242,7 +242,9 @@ pub fn check_who(who: &str) -> Result<(), String> {
 /// The reason is too long or contains control characters.
 pub fn check_why(why: &str) -> Result<(), String> {
     if why.chars().count() > WHY || !plain(why) {
-        return Err(format!("the reason must be at most {WHY} characters on one line"));
+        return Err(format!(
+            "the reason must be at most {WHY} characters on one line"
+        ));
     }
     Ok(())
 }

@@ -175,9 +175,7 @@ const STAY: [&str; 2] = ["cleaner", "expiry"];
 /// The name is malformed or reserved.
 pub fn check_lease(lease: &str) -> Result<(), String> {
     if lease == SHARED_LEASE {
-        return Err(
-            "`shared` is the default lease; omit the setting to use it".to_owned(),
-        );
+        return Err("`shared` is the default lease; omit the setting to use it".to_owned());
     }
     if !is_name(lease) {
         return Err(format!(

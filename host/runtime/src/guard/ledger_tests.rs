@@ -21,9 +21,10 @@ use tempfile::TempDir;
 
 use super::guards::{Deletion, lock};
 use super::testing::{World, composite_bytes};
-use super::{DatabaseTime, DeferredDeletes, Guards, Orphan, StoreTrust, Tries};
-use crate::backend::{Backend, BackendError, Catalog, DeleteCandidate};
+use super::{DeferredDeletes, Guards, StoreTrust, Tries};
+use crate::backend::{Backend, BackendError, Catalog, DatabaseTime, DeleteCandidate};
 use crate::model::entropy::Entropy;
+use crate::model::orphan::Orphan;
 
 /// A log in memory over a real directory, with a store that stops at a crash.
 #[derive(Debug)]

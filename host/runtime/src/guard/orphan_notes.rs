@@ -12,7 +12,7 @@ use std::time::Duration;
 use aedile_state::{Command, ObjectId, State};
 use serde::{Deserialize, Serialize};
 
-use crate::model::orphan::{Age, PREFIX};
+use crate::model::orphan::Age;
 
 const CLOCK: &str = "aedile/orphans/clock";
 const SEEN: &str = "aedile/orphans/seen/";
@@ -192,7 +192,7 @@ fn millis(count: i64) -> Duration {
 #[cfg(test)]
 pub(crate) fn noted(state: &State) -> std::collections::BTreeMap<String, Vec<u8>> {
     state
-        .kv_scan(PREFIX, None)
+        .kv_scan(crate::model::orphan::PREFIX, None)
         .map(|(key, value)| (key.to_owned(), value.to_vec()))
         .collect()
 }

@@ -19,7 +19,7 @@ use super::guards::{CHUNK, lock};
 use super::orphan_notes;
 use super::{Deletion, Guards, OrphanOptions, Refusal, known};
 use crate::backend::{Backend, BackendError};
-use crate::model::orphan::{Age, Orphan};
+use crate::model::orphan::Orphan;
 
 /// How much a sweep takes on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

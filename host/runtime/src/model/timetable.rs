@@ -258,7 +258,9 @@ mod tests {
             "ä * * * *",
         ] {
             let error = Cron::parse(text).map(|_| ()).expect_err(text);
-            assert!(error.contains("is not a valid cron expression") && error.contains("0 3 * * *"));
+            assert!(
+                error.contains("is not a valid cron expression") && error.contains("0 3 * * *")
+            );
         }
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use aedile_engine::{Limits, value};
 use toml::{Table, Value};
 
-use super::{PluginSettings, ScheduleSettings};
+use super::PluginSettings;
 use crate::control::{LimitChanges, check_lease, check_prefix};
 use crate::model::schedule::check_interval;
 use crate::model::timetable::{check_cron, cron_warning};
@@ -327,7 +327,10 @@ mod tests {
             ),
             ("[limits]\nmem = 1", "unknown key `limits.mem`"),
             ("[schedule]\ninterval = 30", "must be a string with a unit"),
-("[schedule]\ncron = \"often\"", "not a valid cron expression"),
+            (
+                "[schedule]\ncron = \"often\"",
+                "not a valid cron expression",
+            ),
             ("[schedule]\ncron = 3", "must be a string"),
             ("[schedule]\ninterval = \"366days\"", "longer than 365 days"),
             (

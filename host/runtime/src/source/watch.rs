@@ -135,7 +135,7 @@ impl Sources {
                     path: path.clone(),
                     reason: error.to_string(),
                 })?;
-let reserved = options.builtin_names();
+                let reserved = options.builtin_names();
                 let trust = options.trust.clone();
                 let mut directory = Directory::new(path.clone(), options.settle, reserved, trust);
                 directory.look_until_settled(&engine, &clock).await;

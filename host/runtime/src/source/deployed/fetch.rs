@@ -71,7 +71,7 @@ impl Kit {
             (ModuleRef::Embedded, _) => {
                 let Some(builtin) = self.builtins.get(name) else {
                     return Err(refused(
-"the revision uses a built-in module that this node's binary does not \
+                        "the revision uses a built-in module that this node's binary does not \
                          include; upgrade this node, or deploy a file",
                     ));
                 };

@@ -127,11 +127,13 @@ impl Deployment {
                     record: record.clone(),
                     compiled: None,
                 };
-match &mut entry.verdict {
-                // Keep reporting the failure during the retry.
-Verdict::Failed(failed) => { failed.again = BootInstant::from_boot(std::time::Duration::MAX); }
-verdict => *verdict = Verdict::Fetching,
-}
+                match &mut entry.verdict {
+                    // Keep reporting the failure during the retry.
+                    Verdict::Failed(failed) => {
+                        failed.again = BootInstant::from_boot(std::time::Duration::MAX);
+                    }
+                    verdict => *verdict = Verdict::Fetching,
+                }
                 Some(job)
             })
             .collect()
