@@ -1,4 +1,4 @@
-//! The dashboard's files, as they lie in the binary.
+//! Dashboard files embedded in the binary.
 
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
@@ -14,7 +14,7 @@ const CSS: &str = "text/css; charset=utf-8";
 const SCRIPT: &str = "text/javascript; charset=utf-8";
 const SVG: &str = "image/svg+xml";
 
-/// Each file: its path, its kind, its text.
+/// URL path, content type and contents of each file.
 const FILES: &[(&str, &str, &str)] = files! {
     "/", HTML, "index.html";
     "/assets/style.css", CSS, "style.css";
@@ -27,12 +27,12 @@ const FILES: &[(&str, &str, &str)] = files! {
     "/assets/icon.svg", SVG, "icon.svg";
 };
 
-/// Paths of all of them.
+/// The URL paths of all files.
 pub(crate) fn paths() -> impl Iterator<Item = &'static str> {
     FILES.iter().map(|(path, ..)| *path)
 }
 
-/// One of them.
+/// Serves the file at `path`, if there is one.
 pub(crate) fn file(path: &str) -> Option<Response> {
     let (_, kind, text) = FILES.iter().find(|(known, ..)| *known == path)?;
     Some(([(header::CONTENT_TYPE, *kind)], *text).into_response())

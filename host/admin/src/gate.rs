@@ -1,4 +1,4 @@
-//! Who may ask what: every request passes here.
+//! Middleware for every request: authentication, origin checks and resource limits.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -15,21 +15,19 @@ use crate::metrics;
 use crate::program;
 use crate::site::Site;
 
-/// Largest body, in bytes.
+/// Maximum request body size in bytes.
 pub(crate) const BODY: usize = 16 << 10;
-/// Largest body with a module in it, in bytes: base64 makes four of three.
+/// Maximum size in bytes of a body that contains a module. Base64 adds a third.
 pub(crate) const MODULE: usize = 48 << 20;
-/// How long an answer may take.
+/// Time limit for requests that are handled in this process.
 const ANSWER: Duration = Duration::from_secs(10);
 
-/// What a browser may do with our pages: run our own scripts and ask us, nothing
-/// else.
+/// Content security policy: pages may load from and connect to this origin only.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
                       connect-src 'self'; manifest-src 'self'; base-uri 'none'; \
                       form-action 'none'; frame-ancestors 'none'";
 
-/// Let a request pass, or not; bound its time; say what browsers may do with the
-/// answer.
+/// Admits or rejects a request, limits its duration and adds security headers.
 pub(crate) async fn gate(State(site): State<Arc<Site>>, request: Request, next: Next) -> Response {
     let mut response = match admit(&site, &request) {
         Ok(()) => answer(&site, request, next).await,
@@ -39,7 +37,7 @@ pub(crate) async fn gate(State(site): State<Arc<Site>>, request: Request, next: 
     response
 }
 
-/// Count an answer, and say what browsers may do with it.
+/// Counts a response and adds security headers.
 pub(crate) fn finish(response: &mut Response) {
     metrics::answered(response.status().as_u16());
     let headers = response.headers_mut();
@@ -68,22 +66,22 @@ async fn answer(site: &Arc<Site>, request: Request, next: Next) -> Response {
     }
     let limit = if task { program::LIMIT } else { ANSWER };
     let answer = async {
-        // Waited for before a module is taken in: only some are held at a time.
+        // Acquired before the body is read, so queued requests do not buffer their modules.
         let _place = match task {
             true => site.program.acquire().await.ok(),
             false => None,
         };
         next.run(request).await
     };
-    // Streams begin at once and have a bound of their own.
+    // Event streams return their headers immediately and are limited separately.
     match site.clock.timeout(limit, answer).await {
         Ok(response) => response,
         Err(_) => Problem::new(
             504,
             "timeout",
             format!(
-                "no answer within {} s; what was asked for may still happen: look before you ask \
-                 again",
+                "timed out after {} s; the operation may still complete, so check its result \
+                 before retrying",
                 limit.as_secs()
             ),
         )
@@ -91,10 +89,10 @@ async fn answer(site: &Arc<Site>, request: Request, next: Next) -> Response {
     }
 }
 
-/// Why a request does not pass: a word to count it by, and what is said.
+/// A rejected request: the metric's `reason` label and the error response.
 type Refused = (&'static str, Problem);
 
-/// Count a request that does not pass, and say why.
+/// Counts a rejection and returns its error response.
 pub(crate) fn refuse((reason, problem): Refused) -> Response {
     metrics::refused(reason);
     problem.into_response()
@@ -102,7 +100,7 @@ pub(crate) fn refuse((reason, problem): Refused) -> Response {
 
 fn admit(site: &Site, request: &Request) -> Result<(), Refused> {
     let headers = request.headers();
-    // A flood without the token leaves those who have it what they need.
+    // Separate limiters keep unauthenticated traffic from starving authenticated clients.
     let rate = match given(&site.options, headers) {
         Some(true) => &site.trusted,
         _ => &site.others,
@@ -129,13 +127,13 @@ fn admit(site: &Site, request: &Request) -> Result<(), Refused> {
     Ok(())
 }
 
-/// What is answered however many ask. It costs nothing, and whoever gets no answer
-/// restarts the node: a flood of requests must not bring that about.
+/// Whether `path` is exempt from rate and concurrency limits. A failed liveness probe
+/// restarts the node, which a request flood must not be able to cause.
 fn is_unlimited(path: &str) -> bool {
     path == "/livez"
 }
 
-/// What a process of its own does: it may take longer, and some bodies hold a module.
+/// Whether the request runs in a child process, with higher time and size limits.
 fn is_task(request: &Request) -> bool {
     let path = request.uri().path().strip_prefix("/api/v1/");
     let Some(path) = path.filter(|_| *request.method() == Method::POST) else {
@@ -150,19 +148,18 @@ fn is_task(request: &Request) -> bool {
     }
 }
 
-/// What anybody may see who reaches the address: that the node is there, and the
-/// empty dashboard, which asks for the token.
+/// Whether `path` needs no token: the probes and the dashboard's static files.
 fn is_open(path: &str) -> bool {
     matches!(path, "/livez" | "/readyz" | "/") || path.starts_with("/assets/")
 }
 
-/// Whether whoever asks may know the reasons: those of a public address name the
-/// parts of the installation.
+/// Whether the client may see readiness failure reasons. They reveal deployment details, so
+/// a non-loopback listener requires the token.
 pub(crate) fn may_know(options: &AdminOptions, headers: &HeaderMap) -> bool {
     !options.is_public() || given(options, headers) == Some(true)
 }
 
-/// Whether a page that somebody else's browser shows may ask this.
+/// Rejects requests that a third-party page makes through a browser.
 pub(crate) fn check_page(
     options: &AdminOptions,
     headers: &HeaderMap,
@@ -174,8 +171,7 @@ pub(crate) fn check_page(
     check_origin(headers)
 }
 
-/// Another name for this machine could be a foreign page's, pointed here after it
-/// was loaded. An address cannot be pointed elsewhere.
+/// Prevents DNS rebinding by accepting only `localhost` and IP addresses as the host.
 fn check_host(headers: &HeaderMap, uri: &Uri) -> Result<(), Refused> {
     let host = headers
         .get(header::HOST)
@@ -192,14 +188,14 @@ fn check_host(headers: &HeaderMap, uri: &Uri) -> Result<(), Refused> {
         Problem::new(
             403,
             "host",
-            "this address answers to localhost and to IP addresses only; to be reached by a name, \
-             it has to listen on a public address, with a token"
+            "the Host header must be localhost or an IP address; to use a host name, listen on a \
+             non-loopback address and set an admin token"
                 .to_owned(),
         ),
     ))
 }
 
-/// A host without its port.
+/// Strips the port from a `Host` header value.
 fn name_of(host: &str) -> &str {
     match host.rsplit_once(':') {
         Some((name, port))
@@ -212,7 +208,7 @@ fn name_of(host: &str) -> &str {
     }
 }
 
-/// A browser names the page that asks: it must be ours.
+/// Requires the `Origin` header, if present, to match the `Host` header.
 fn check_origin(headers: &HeaderMap) -> Result<(), Refused> {
     let Some(origin) = headers.get(header::ORIGIN) else {
         return Ok(());
@@ -225,11 +221,11 @@ fn check_origin(headers: &HeaderMap) -> Result<(), Refused> {
     if ours {
         return Ok(());
     }
-    let text = "a page of another origin may not ask here".to_owned();
+    let text = "cross-origin requests are not allowed".to_owned();
     Err(("origin", Problem::new(403, "origin", text)))
 }
 
-/// Whether the right token was given; none if none was.
+/// Whether the request's token is valid; `None` if none was sent or configured.
 fn given(options: &AdminOptions, headers: &HeaderMap) -> Option<bool> {
     let given = headers.get(header::AUTHORIZATION)?;
     let token = options.token.as_ref()?;
@@ -245,17 +241,17 @@ fn check_token(site: &Site, headers: &HeaderMap, changes: bool) -> Result<(), Re
         if !changes {
             return Ok(());
         }
-        let text = "this node was started without a token, so nothing can be changed here: set \
+        let text = "the API is read-only because this node has no admin token: set \
                     --admin-token-file or AEDILE_ADMIN_TOKEN, or use the command line"
             .to_owned();
         return Err(("no-token", Problem::new(403, "no-token", text)));
     }
     match given(&site.options, headers) {
         Some(true) => Ok(()),
-        Some(false) => Err(("token", Problem::unauthorised("this is not the token"))),
+        Some(false) => Err(("token", Problem::unauthorised("invalid token"))),
         None => Err((
             "no-token",
-            Problem::unauthorised("a token is needed: `Authorization: Bearer TOKEN`"),
+            Problem::unauthorised("a token is required: send `Authorization: Bearer TOKEN`"),
         )),
     }
 }

@@ -1,5 +1,5 @@
-//! What only the database and the store can tell: asked for at a fixed pace,
-//! whoever looks or not.
+//! Cluster data cached from the database. Polling at a fixed interval keeps database load
+//! independent of the number of clients.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,63 +10,61 @@ use aedile_runtime::LeaseStatus;
 
 use crate::site::Site;
 
-/// Most runs that are read.
+/// Maximum number of runs, and of terms, read per poll.
 const RUNS: u32 = 200;
 /// The lease that PicoMQ nodes contend for too.
 const SHARED: &str = "shared";
-/// How long the database may take.
+/// Time limit for one poll.
 const LIMIT: Duration = Duration::from_secs(5);
 
-/// What the database told.
+/// The result of the last successful poll.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Known {
-    /// When it last answered; none if it never did.
+    /// When the poll finished; `None` before the first success.
     pub(crate) at: Option<BootInstant>,
-    /// Why it did not answer since; none if it did.
+    /// The error, if the most recent poll failed.
     pub(crate) error: Option<String>,
-    /// Its time then, in Unix milliseconds.
+    /// Database time at the poll, in Unix milliseconds.
     pub(crate) now: i64,
-    /// How far its clock is ahead of this node's, in milliseconds.
+    /// Milliseconds by which the database clock is ahead of this node's clock.
     pub(crate) offset_ms: Option<i64>,
     pub(crate) nodes: Vec<NodeRecord>,
     pub(crate) runs: Vec<Arc<RunRecord>>,
     pub(crate) leases: Vec<LeaseStatus>,
-    /// Records of terms.
+    /// Lease history records.
     pub(crate) terms: Vec<RunRecord>,
-    /// Index of the last row that the log had then.
+    /// Index of the last log row.
     pub(crate) tip: u64,
-    /// That of the look before: what this node has to have applied by now.
+    /// The previous poll's `tip`, which this node should have applied by now.
     due: u64,
 }
 
 impl Known {
-    /// What this look told, after the one before.
+    /// Sets `due` from the previous poll.
     fn after(self, before: &Self) -> Self {
-        // Rows that are no more are not waited for: somebody restored a backup.
+        // The log can shrink when a backup is restored; do not wait for removed rows.
         let due = before.tip.min(self.tip);
         Self { due, ..self }
     }
 
-    /// A look had no answer. What it told before still counts for as much as its age
-    /// lets it.
+    /// Records a failed poll. The cached data is kept, and all known rows become due.
     fn failed(&mut self, error: String) {
         self.error = Some(error);
         self.due = self.tip;
     }
 
-    /// Rows that the log had at the last look and that a node has not applied, whose
-    /// last one is this; none before the first answer.
+    /// Number of known log rows after `applied`; `None` before the first successful poll.
     pub(crate) fn lag(&self, applied: u64) -> Option<u64> {
         self.at.map(|_| self.tip.saturating_sub(applied))
     }
 
-    /// The row that such a node has left waiting from one look to the next.
+    /// The index of a row that has remained unapplied for a full poll interval, if any.
     pub(crate) fn overdue(&self, applied: u64) -> Option<u64> {
         (self.due > applied).then_some(self.due)
     }
 }
 
-/// Ask the database until the stop.
+/// Polls the database until shutdown.
 pub(crate) async fn follow(site: Arc<Site>) {
     let log = site.observer.log().clone();
     let work = async {
@@ -146,7 +144,7 @@ mod tests {
         assert_eq!((first.lag(40), first.overdue(40)), (Some(60), None));
         let second = look(150).after(&first);
         assert_eq!((second.lag(40), second.overdue(40)), (Some(110), Some(100)));
-        // It goes on; what came since is not overdue yet.
+        // Rows first seen by the latest poll are not overdue yet.
         assert_eq!((second.lag(100), second.overdue(100)), (Some(50), None));
         assert_eq!((second.lag(151), second.overdue(151)), (Some(0), None));
     }

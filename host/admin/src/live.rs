@@ -1,4 +1,4 @@
-//! What dashboards are told of changes: one text for all of them.
+//! Server-sent events for the dashboard. Each event is serialized once for all clients.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -14,17 +14,17 @@ use futures_util::stream;
 use crate::api::{Problem, overview};
 use crate::site::Site;
 
-/// Least time between two texts.
+/// Minimum interval between events.
 const LEAST: Duration = Duration::from_millis(500);
-/// Longest: whoever hears nothing for much longer knows that the node is gone.
+/// Interval between events when nothing changes, so clients can detect a dead node.
 const MOST: Duration = Duration::from_secs(2);
 
-/// Tell whoever listens, until the stop.
+/// Publishes events until shutdown.
 pub(crate) async fn follow(site: Arc<Site>) {
     let mut changes = site.observer.changes();
     loop {
         let changed = async {
-            // A node that has ended changes no more, and is still there to be seen.
+            // A stopped node reports no more changes; keep sending periodic events.
             if changes.changed().await.is_err() {
                 std::future::pending::<()>().await;
             }
@@ -51,7 +51,7 @@ fn event(site: &Site) -> Bytes {
     Bytes::from(format!("event: overview\ndata: {text}\n\n"))
 }
 
-/// The stream of one dashboard.
+/// `GET /api/v1/events`.
 pub(crate) async fn events(State(site): State<Arc<Site>>) -> Response {
     let Ok(place) = site.streams.clone().try_acquire_owned() else {
         return Problem::busy().into_response();

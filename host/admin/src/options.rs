@@ -1,4 +1,4 @@
-//! What an operator can set.
+//! Listener options and the admin token.
 
 use std::fmt;
 use std::io;
@@ -10,46 +10,46 @@ use subtle::ConstantTimeEq;
 
 use crate::program::Program;
 
-/// Shortest token, in characters.
+/// Minimum token length in characters.
 const SHORTEST: usize = 16;
-/// Longest token, in characters.
+/// Maximum token length in characters.
 const LONGEST: usize = 512;
 
-/// Why there is no admin listener.
+/// An error in configuring or starting the admin listener.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum AdminError {
-    /// The token would be easy to guess, or cannot be sent.
+    /// The token has an invalid length or cannot be sent in an HTTP header.
     #[error(
-        "a token has {SHORTEST} to {LONGEST} letters, digits and signs without spaces; \
-         `openssl rand -hex 16` makes one"
+        "the admin token must be {SHORTEST} to {LONGEST} printable ASCII characters without \
+         spaces; generate one with `openssl rand -hex 16`"
     )]
     Token,
-    /// Other machines could reach it, and nothing would stop them.
+    /// A non-loopback address was configured without a token.
     #[error(
-        "other machines reach {0}, so a token is needed: set --admin-token-file or \
+        "{0} is reachable from other machines, so a token is needed: set --admin-token-file or \
          AEDILE_ADMIN_TOKEN, or listen on 127.0.0.1"
     )]
     Public(SocketAddr),
-    /// The address cannot be had.
+    /// The address could not be bound.
     #[error("cannot listen on {address}: {source}")]
     Listen {
-        /// The address.
+        /// The requested address.
         address: SocketAddr,
-        /// Why not.
+        /// The underlying error.
         source: io::Error,
     },
 }
 
-/// What whoever changes something has to know.
+/// The bearer token that authorizes changes. Its `Debug` output is redacted.
 #[derive(Clone)]
 pub struct Token(Arc<str>);
 
 impl Token {
-    /// Take a text for the token.
+    /// Validates `text` as a token.
     ///
     /// # Errors
-    /// [`AdminError::Token`]; the text is not repeated.
+    /// [`AdminError::Token`] if it is invalid. The error does not include the text.
     pub fn new(text: &str) -> Result<Self, AdminError> {
         let sendable = text.bytes().all(|byte| byte.is_ascii_graphic());
         if !(SHORTEST..=LONGEST).contains(&text.len()) || !sendable {
@@ -58,12 +58,12 @@ impl Token {
         Ok(Self(text.into()))
     }
 
-    /// The text, for whoever sends it.
+    /// Returns the secret, for use in an `Authorization` header.
     pub fn expose(&self) -> &str {
         &self.0
     }
 
-    /// Whether this is it; takes as long whatever differs.
+    /// Compares `given` with the token in constant time.
     pub(crate) fn is(&self, given: &str) -> bool {
         self.0.as_bytes().ct_eq(given.as_bytes()).into()
     }
@@ -78,17 +78,16 @@ impl fmt::Debug for Token {
 /// Options of the listener. Every field has a default that suits production.
 #[derive(Clone, Debug)]
 pub struct AdminOptions {
-    /// Where it listens. Default: 127.0.0.1:7460.
+    /// The listen address. Default: 127.0.0.1:7460.
     pub listen: SocketAddr,
-    /// The token; none: nothing can be changed. Default: none.
+    /// The admin token. Without one (the default), the API is read-only.
     pub token: Option<Token>,
-    /// What does what the node's own process should not; none: that is refused.
-    /// Default: none.
+    /// The executable that runs expensive operations in a child process. Without one (the
+    /// default), those operations are rejected.
     pub program: Option<Program>,
-    /// How often the backlog is noted for its curve. Default 10 s.
+    /// Interval between backlog samples. Default: 10 s.
     pub note: Duration,
-    /// How often the database is asked for what only it has: other nodes, their
-    /// runs, the leases. Default 15 s.
+    /// Interval between database polls for nodes, runs and leases. Default: 15 s.
     pub ask: Duration,
 }
 
@@ -105,12 +104,12 @@ impl Default for AdminOptions {
 }
 
 impl AdminOptions {
-    /// Whether other machines reach it.
+    /// Whether the listen address is not a loopback address.
     pub(crate) fn is_public(&self) -> bool {
         !self.listen.ip().to_canonical().is_loopback()
     }
 
-    /// Check that nobody is let in by mistake.
+    /// Checks that a non-loopback listener has a token.
     ///
     /// # Errors
     /// [`AdminError::Public`].

@@ -1,5 +1,5 @@
-//! What is remembered over time: the backlog's curve, how long the oldest mark
-//! has waited, and since when nobody leads.
+//! In-memory history: backlog samples, the age of the oldest mark and time without a
+//! leader.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -13,15 +13,16 @@ use serde::Serialize;
 use crate::metrics;
 use crate::site::Site;
 
-/// Points of the fine curve.
+/// Number of samples in the one-hour series.
 const FINE: usize = 360;
-/// Points of the coarse one, and how many fine ones go by for each.
+/// Number of samples in the one-day series.
 const COARSE: usize = 720;
+/// The one-day series keeps one in this many samples.
 const EACH: u64 = 12;
-/// Most places of the queue that are remembered.
+/// Maximum number of queue positions that are kept.
 const PLACES: usize = 4096;
 
-/// What waited at a time.
+/// A sample of the backlog.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub(crate) struct Point {
     /// Unix milliseconds by this node's clock.
@@ -34,7 +35,7 @@ pub(crate) struct Point {
     pub(crate) objects: u64,
 }
 
-/// What is remembered.
+/// Observations collected since the listener started.
 #[derive(Debug, Default)]
 pub(crate) struct Past {
     fine: VecDeque<Point>,
@@ -42,17 +43,17 @@ pub(crate) struct Past {
     count: u64,
     places: Places,
     holder: Option<Sighting>,
-    /// Since when nobody has led.
+    /// When this node first observed that there is no leader.
     leaderless: Option<BootInstant>,
 }
 
-/// The lease's row as last seen, and when.
+/// The most recently observed lease row.
 #[derive(Clone, Debug)]
 struct Sighting {
     seen: Seen,
     at: BootInstant,
-    /// Whether the keeper reads the row itself, and so often that what is left of
-    /// the lease can be told. One that has stepped down does not.
+    /// Whether the lease keeper is polling the row, which makes the remaining lease time
+    /// accurate. It stops polling after stepping down.
     close: bool,
 }
 
@@ -65,19 +66,18 @@ impl Past {
         self.count += 1;
     }
 
-    /// The curve of the last hour, or of the last day.
+    /// Backlog samples for the last hour or the last day.
     pub(crate) fn curve(&self, day: bool) -> Vec<Point> {
         let curve = if day { &self.coarse } else { &self.fine };
         curve.iter().copied().collect()
     }
 
-    /// How long the oldest mark has waited at least; none if there is none.
+    /// A lower bound on the age of the mark at queue position `oldest`.
     pub(crate) fn oldest(&self, now: BootInstant, oldest: Option<u64>) -> Option<Duration> {
         self.places.age(now, oldest?)
     }
 
-    /// The lease's row as another holds it, and what is left of it, if that can be
-    /// told.
+    /// The lease row if another node holds it, with the remaining lease time if known.
     pub(crate) fn holder(&self, now: BootInstant) -> Option<(&Seen, Option<Duration>)> {
         let Sighting { seen, at, close } = self.holder.as_ref()?;
         let left = seen.expires_in.saturating_sub(now.since(*at));
@@ -85,17 +85,17 @@ impl Past {
         held.then_some((seen, close.then_some(left)))
     }
 
-    /// Who has frozen the leases; none if nobody has.
+    /// Who froze the leases; `None` if they are not frozen.
     pub(crate) fn frozen(&self, now: BootInstant) -> Option<&str> {
         let Sighting { seen, at, .. } = self.holder.as_ref()?;
         seen.frozen().filter(|_| seen.expires_in > now.since(*at))
     }
 
-    /// The database told this of the lease to the process that holds it by the name
-    /// `own`; the next word comes within `next`.
+    /// Records a lease row from the database poll. `own` is this node's holder name, and
+    /// the next poll is expected within `next`.
     pub(crate) fn told(&mut self, row: &LeaseStatus, own: &str, now: BootInstant, next: Duration) {
         if row.last_holder == own {
-            // Whether it still leads, this node knows better than its row.
+            // For this node, the lease keeper is more current than the polled row.
             self.holder = None;
             return;
         }
@@ -119,7 +119,7 @@ impl Past {
         }
     }
 
-    /// For how long nobody has led, as far as this node sees.
+    /// Time without a leader, as observed by this node.
     pub(crate) fn leaderless(&self, now: BootInstant) -> Option<Duration> {
         self.leaderless.map(|since| now.since(since))
     }
@@ -134,7 +134,7 @@ impl Past {
         } else if matches!(leadership, Leadership::Ineligible { .. })
             && let Some(last) = &mut self.holder
         {
-            // The keeper reads no more: what the database says next counts.
+            // The keeper has stopped reading the row, so the next poll takes precedence.
             last.close = false;
         }
         let led = leadership.holding().is_some() || self.holder(now).is_some();
@@ -153,14 +153,14 @@ fn push(curve: &mut VecDeque<Point>, point: Point, most: usize) {
     curve.push_back(point);
 }
 
-/// How far the destroyed queue had come at which time. A mark is as old as the
-/// first of these that lies behind it.
+/// The tail position of the destroyed queue over time. A mark is at least as old as the
+/// first sample whose tail is past it.
 #[derive(Debug, Default)]
 struct Places(VecDeque<(BootInstant, u64)>);
 
 impl Places {
-    /// At this time `next` was the place of the next mark, and `oldest` that of
-    /// the first that waits.
+    /// Records a sample: `next` is the position of the next mark to be added, and `oldest`
+    /// that of the first pending mark.
     fn note(&mut self, now: BootInstant, next: u64, oldest: Option<u64>) {
         let Some(oldest) = oldest else {
             self.0.clear();
@@ -173,7 +173,8 @@ impl Places {
             self.0.pop_front();
         }
         if self.0.len() > PLACES {
-            // Every other one: an age is then a little short, never too long.
+            // Dropping every other sample can underestimate an age but never overestimates
+            // it.
             let mut keep = false;
             self.0.retain(|_| {
                 keep = !keep;
@@ -188,7 +189,7 @@ impl Places {
     }
 }
 
-/// Note what waits now.
+/// Samples the backlog and the leadership state.
 pub(crate) fn note(site: &Site) {
     let status = site.observer.status();
     let view = site.observer.log().view();
@@ -210,7 +211,7 @@ pub(crate) fn note(site: &Site) {
     });
 }
 
-/// Note it at a fixed pace, and who leads whenever that changes, until the stop.
+/// Samples the backlog periodically and tracks leadership changes until shutdown.
 pub(crate) async fn follow(site: Arc<Site>) {
     let mut leadership = site.observer.leadership();
     let mut next = site.clock.boot() + site.options.note;
@@ -222,7 +223,7 @@ pub(crate) async fn follow(site: Arc<Site>) {
                 let now = leadership.borrow_and_update().clone();
                 site.past().see(&now, site.clock.boot());
                 if changed.is_err() {
-                    // The node has stopped: nothing changes any more.
+                    // The node has stopped.
                     return;
                 }
             }
@@ -250,9 +251,9 @@ mod tests {
         assert_eq!(places.age(at(15), 0), Some(Duration::from_secs(5)));
         places.note(at(20), 150, Some(0));
         places.note(at(30), 150, Some(100));
-        // The first hundred are gone; 100 came between the looks at 10 and 20.
+        // The first hundred marks are gone; mark 100 was added between 10 s and 20 s.
         assert_eq!(places.age(at(30), 100), Some(Duration::from_secs(10)));
-        // A mark that no look has seen yet.
+        // A mark that was added after the last sample.
         assert_eq!(places.age(at(30), 150), Some(Duration::ZERO));
         places.note(at(40), 150, None);
         assert!(places.0.is_empty());
@@ -325,7 +326,7 @@ mod tests {
         let (mut past, next) = (Past::default(), Duration::from_secs(30));
         past.see(&away, at(0));
         past.told(&row(10_000), "a-1", at(1), next);
-        // At once, not only when this node next looks.
+        // The poll takes effect immediately, without waiting for the next sample.
         assert_eq!(past.leaderless(at(1)), None);
         past.see(&away, at(25));
         let (seen, left) = past.holder(at(25)).expect("a holder");
@@ -358,7 +359,7 @@ mod tests {
         let (mut past, next) = (Past::default(), Duration::from_secs(35));
         past.see(&follower, at(0));
         past.told(&row(9_000), "a-1", at(1), next);
-        // Cut off, it still knows for how long the lease that it saw may last.
+        // Without the database, the node still knows when the observed lease expires.
         let cut_off = Leadership::Unreachable {
             since: at(1),
             error: "refused".to_owned(),

@@ -1,10 +1,10 @@
-//! Places for connections, shared out so that nobody can take them all.
+//! A connection limit that no single peer can exhaust.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// A bounded number of places for the connections of any number of peers.
+/// Counts open connections per peer against a shared capacity.
 #[derive(Debug)]
 pub(crate) struct Places {
     all: usize,
@@ -17,8 +17,8 @@ impl Places {
         Arc::new(Self { all, taken })
     }
 
-    /// A place for a peer; none if it has as many as are free. So a peer that has none gets
-    /// one, however many a few others would like: a probe is not kept out by a flood.
+    /// Grants a permit unless the peer already holds as many as remain free. A few flooding
+    /// peers therefore cannot lock out a health probe.
     pub(crate) fn take(self: &Arc<Self>, peer: IpAddr) -> Option<Place> {
         let peer = network(peer);
         let mut taken = self.taken();
@@ -38,7 +38,7 @@ impl Places {
     }
 }
 
-/// The place of one connection, free again once it is dropped.
+/// A permit for one connection, released on drop.
 #[derive(Debug)]
 pub(crate) struct Place {
     places: Arc<Places>,
@@ -57,7 +57,7 @@ impl Drop for Place {
     }
 }
 
-/// Who counts as one peer: an IPv6 host has 2⁶⁴ addresses of its own.
+/// Groups IPv6 addresses by /64, because one host can use the whole prefix.
 fn network(peer: IpAddr) -> IpAddr {
     match peer.to_canonical() {
         IpAddr::V6(peer) => Ipv6Addr::from_bits(peer.to_bits() >> 64 << 64).into(),
@@ -83,7 +83,7 @@ mod tests {
             .collect();
         assert_eq!(greedy[0].len(), 256);
         assert_eq!(all_for(&places, "127.0.0.1").len(), 1);
-        // What one gives back, another can have.
+        // Released permits become available to other peers.
         drop(greedy);
         assert!(places.taken().is_empty());
         assert_eq!(all_for(&places, "127.0.0.1").len(), 256);

@@ -1,4 +1,4 @@
-//! Whether the node could do its work now, and why not.
+//! Readiness checks.
 
 use aedile_lease::Leadership;
 use aedile_log::LogHealth;
@@ -7,23 +7,23 @@ use serde::Serialize;
 
 use crate::site::Site;
 
-/// One thing that must hold.
+/// The result of one readiness check.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct Check {
     pub(crate) name: &'static str,
     pub(crate) ok: bool,
-    /// Why not; none if it holds, or if whoever asks may not know.
+    /// Why the check failed; null if it passed or the client is not authorized to see it.
     pub(crate) reason: Option<String>,
 }
 
-/// All of it.
+/// Whether the node is ready to run maintenance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct Ready {
     pub(crate) ready: bool,
     pub(crate) checks: Vec<Check>,
 }
 
-/// Whether the node lags behind the log, in a sentence.
+/// Describes the lag if the node has fallen behind the log.
 fn behind(site: &Site) -> Option<String> {
     if !site.observer.has_caught_up() {
         return Some("not caught up with the log yet".to_owned());
@@ -31,20 +31,20 @@ fn behind(site: &Site) -> Option<String> {
     let applied = site.observer.log().view().index;
     let due = site.known().overdue(applied)?;
     Some(format!(
-        "this node has applied the log up to row {applied}, and row {due} has been there for {} s \
-         or longer",
+        "this node has applied the log up to row {applied}, but row {due} was written at least \
+         {} s ago",
         site.options.ask.as_secs()
     ))
 }
 
-/// Look, in memory.
+/// Evaluates all checks from in-memory state.
 pub(crate) fn ready(site: &Site, status: &Status) -> Ready {
     let leadership = site.observer.leadership().borrow().clone();
     let health = site.observer.log().health().borrow().clone();
     let database = match (&leadership, &health) {
         (Leadership::WrongRole { detail }, _) => Some(detail.clone()),
         (Leadership::Unreachable { error, .. }, _) if leadership.is_kept() => {
-            Some(format!("the lease's database does not answer: {error}"))
+            Some(format!("the lease database is unreachable: {error}"))
         }
         (_, LogHealth::Unreachable { .. }) => Some(health.to_string()),
         _ => None,
@@ -55,11 +55,11 @@ pub(crate) fn ready(site: &Site, status: &Status) -> Ready {
     };
     let storage = match (site.observer.store_said(), &status.store_suspect) {
         (Some(Err(error)), _) => Some(error),
-        (None, _) => Some("not looked at yet".to_owned()),
+        (None, _) => Some("not checked yet".to_owned()),
         (Some(Ok(())), doubt) => doubt.clone(),
     };
     let lease = if !leadership.is_kept() {
-        Some("the lease's thread has died; restart the node".to_owned())
+        Some("the lease thread has died; restart the node".to_owned())
     } else if !site.observer.is_running() || status.role == Role::Stopped {
         Some("the node is stopping".to_owned())
     } else {

@@ -1,4 +1,4 @@
-//! Connections: taken one by one, bounded in number and in patience, ended at the stop.
+//! The HTTP server: accept loop, connection limits, timeouts and graceful shutdown.
 
 use std::net::SocketAddr;
 use std::pin::pin;
@@ -24,22 +24,22 @@ use crate::waiting::{Part, Waiting};
 use crate::write_timeout::WriteTimeout;
 use crate::{AdminError, AdminOptions, api, known, live, metrics, past};
 
-/// Connections at a time; those of one peer are half of them at most.
+/// Maximum number of open connections. One peer can use at most half.
 const CONNECTIONS: usize = 512;
-/// How long a client may take to say what it wants.
+/// Time limit for a client to send its request headers.
 const HEADERS: Duration = Duration::from_secs(10);
-/// How long a client may leave an answer where it is.
+/// How long a write may stall because the client is not reading.
 const UNREAD: Duration = Duration::from_secs(10);
-/// Largest head of a request, in bytes.
+/// Maximum size of the request line and headers, in bytes.
 const HEAD: usize = 16 << 10;
-/// How long connections may take to end at the stop.
+/// How long connections have to finish during shutdown.
 const GRACE: Duration = Duration::from_secs(2);
-/// How long the question of a new connection may still be on its way at the stop.
+/// How long shutdown waits for the first request on a new connection.
 const UNDER_WAY: Duration = Duration::from_millis(250);
-/// Wait after a connection that could not be taken.
+/// Delay after a failed `accept`.
 const AGAIN: Duration = Duration::from_millis(100);
 
-/// An address that is ours; nobody is answered yet.
+/// A bound socket that is not serving requests yet.
 #[derive(Debug)]
 pub struct Listener {
     listener: Arc<TcpListener>,
@@ -48,11 +48,11 @@ pub struct Listener {
 }
 
 impl Listener {
-    /// Take the address. Whoever connects waits until [`Listener::serve`].
+    /// Binds the address. Connections queue until [`Listener::serve`] or
+    /// [`Listener::wait`].
     ///
     /// # Errors
-    /// The address is not to be had, or other machines reach it and there is no
-    /// token.
+    /// The address cannot be bound, or it is not a loopback address and no token is set.
     pub async fn bind(options: AdminOptions) -> Result<Self, AdminError> {
         options.validate()?;
         let address = options.listen;
@@ -65,23 +65,23 @@ impl Listener {
         })
     }
 
-    /// Say that the node cannot start yet, and why, until [`Waiting::end`].
+    /// Serves probes that report why the node cannot start yet, until [`Waiting::end`].
     pub fn wait(self, clock: SharedClock, part: Part, reason: String) -> Waiting {
         Waiting::new(self, clock, part, reason)
     }
 
-    /// Where it listens.
+    /// The bound address.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Answer for a node.
+    /// Starts serving the API, metrics and dashboard for the node behind `observer`.
     pub fn serve(self, observer: Observer) -> Admin {
         let clock = observer.clock().clone();
         let stop = CancellationToken::new();
         let tasks = TaskTracker::new();
         let site = Arc::new(Site::new(observer, self.options.clone(), stop.clone()));
-        // The first answers already know what waits.
+        // Sample now so that the first response already has backlog data.
         past::note(&site);
         tasks.spawn(past::follow(site.clone()));
         tasks.spawn(known::follow(site.clone()));
@@ -96,7 +96,7 @@ impl Listener {
         self.take(api::router(site), clock, stop, tasks)
     }
 
-    /// Answer with this alone.
+    /// Serves `app` without starting the background tasks.
     pub(crate) fn answer(&self, app: Router, clock: SharedClock) -> Admin {
         self.take(app, clock, CancellationToken::new(), TaskTracker::new())
     }
@@ -126,7 +126,7 @@ impl Listener {
     }
 }
 
-/// A running listener. Dropped, it ends by itself.
+/// A running admin server. Dropping it starts a shutdown without waiting for it.
 #[derive(Debug)]
 pub struct Admin {
     address: SocketAddr,
@@ -136,12 +136,12 @@ pub struct Admin {
 }
 
 impl Admin {
-    /// Where it listens.
+    /// The bound address.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// End: nobody is answered any more, and every task has ended.
+    /// Shuts down the server and waits a bounded time for its tasks to finish.
     pub async fn stop(self) {
         self.stop.cancel();
         if self
@@ -150,7 +150,7 @@ impl Admin {
             .await
             .is_err()
         {
-            tracing::warn!("a task of the admin listener did not end in time");
+            tracing::warn!("timed out waiting for the admin listener's tasks to stop");
         }
     }
 }
@@ -161,7 +161,7 @@ impl Drop for Admin {
     }
 }
 
-/// Takes connections.
+/// The accept loop.
 struct Taking {
     listener: Arc<TcpListener>,
     app: Router,
@@ -187,7 +187,7 @@ impl Taking {
                         self.tasks.spawn(connection);
                     }
                     Err(error) => {
-                        tracing::debug!(%error, "the admin listener could not take a connection");
+                        tracing::debug!(%error, "the admin listener failed to accept a connection");
                         self.clock.sleep(AGAIN).await;
                     }
                 }
@@ -228,10 +228,10 @@ async fn connection(
     tokio::select! {
         biased;
         () = stop.cancelled() => {}
-        // A client that goes away is no news.
+        // Client disconnects are routine and not logged.
         _ = connection.as_mut() => return,
     }
-    // Ended before it has read anything, a connection closes without an answer.
+    // A connection that is shut down before its first read closes without a response.
     let first = clock.timeout(UNDER_WAY, asked.cancelled());
     tokio::select! {
         biased;
@@ -253,21 +253,21 @@ mod tests {
 
     use super::*;
 
-    /// Ask from an address of this machine.
+    /// Sends a request from the loopback address `from`.
     async fn ask(from: &str, at: SocketAddr, path: &str) -> TcpStream {
         let socket = TcpSocket::new_v4().expect("a socket");
         let from = SocketAddr::new(from.parse().expect("an address"), 0);
         socket.bind(from).expect("it is this machine's");
         let mut stream = socket.connect(at).await.expect("connected");
         let request = format!("GET {path} HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n");
-        // One that has no place may be gone already.
+        // The server may already have closed a connection that is over the limit.
         let _ = stream.write_all(request.as_bytes()).await;
         stream
     }
 
     #[tokio::test]
     async fn who_has_just_connected_is_answered_at_the_stop() {
-        // Time stands still: nothing ends because it took long.
+        // The clock never advances, so no timeout can fire.
         let clock: SharedClock = Arc::new(ManualClock::new(UnixMillis(0)));
         let options = AdminOptions {
             listen: "127.0.0.1:0".parse().expect("an address"),
@@ -279,7 +279,7 @@ mod tests {
         let mut early = TcpStream::connect(admin.address())
             .await
             .expect("connected");
-        // They are taken in turn: whoever came before this one has been, too.
+        // Connections are accepted in order, so a response here means `early` was accepted.
         let mut answer = String::new();
         let mut other = ask("127.0.0.1", admin.address(), "/livez").await;
         other.read_to_string(&mut answer).await.expect("an answer");

@@ -1,4 +1,4 @@
-//! What the answers are made of.
+//! State shared by the HTTP handlers.
 
 use std::num::NonZeroU32;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -15,39 +15,39 @@ use crate::AdminOptions;
 use crate::known::Known;
 use crate::past::Past;
 
-/// Requests that are answered at a time.
+/// Maximum number of concurrent requests.
 const REQUESTS: usize = 64;
-/// Requests that have a process of their own: only one at a time runs, as each may hold
-/// the whole state; more than so many do not wait for it.
+/// Maximum number of running or queued child-process requests. Only one runs at a time,
+/// because each may load the whole metadata state.
 const TASKS: usize = 8;
-/// Dashboards that are told of changes at a time: fewer than one peer has connections, as
-/// all may come by one proxy.
+/// Maximum number of event streams. It is below the per-peer connection limit, because all
+/// clients may share one proxy.
 const STREAMS: usize = 128;
-/// Requests a second, and as many at once, of those with the token and of all others.
+/// Requests per second and burst size, for authenticated and other clients separately.
 const RATE: u32 = 1000;
 
-/// What every request sees.
+/// The node's observer, cached data and request limits.
 #[derive(Debug)]
 pub(crate) struct Site {
     pub(crate) observer: Observer,
     pub(crate) clock: SharedClock,
     pub(crate) options: AdminOptions,
-    /// What the database told the last time.
+    /// The result of the latest database poll.
     pub(crate) known: watch::Sender<Arc<Known>>,
-    /// What dashboards are told.
+    /// The latest server-sent event.
     pub(crate) live: watch::Sender<Bytes>,
     past: Mutex<Past>,
     pub(crate) requests: Semaphore,
     pub(crate) streams: Arc<Semaphore>,
-    /// Those that have a process of their own, or wait for it.
+    /// Permits for running and queued child-process requests.
     pub(crate) tasks: Semaphore,
-    /// The process that runs.
+    /// The single permit to run a child process.
     pub(crate) program: Semaphore,
-    /// What those with the token have asked for lately.
+    /// Rate limiter for authenticated requests.
     pub(crate) trusted: DefaultDirectRateLimiter,
-    /// What all others have.
+    /// Rate limiter for all other requests.
     pub(crate) others: DefaultDirectRateLimiter,
-    /// Cancelled when the listener ends.
+    /// Cancelled on shutdown.
     pub(crate) stop: CancellationToken,
 }
 
@@ -79,14 +79,12 @@ impl Site {
         self.known.borrow().clone()
     }
 
-    /// Rows that the log had when the database was last asked and that this node has not
-    /// applied by now; none before it answered.
+    /// Log rows seen by the last poll but not yet applied; `None` before the first poll.
     pub(crate) fn log_lag(&self) -> Option<u64> {
         self.known().lag(self.observer.log().view().index)
     }
 
-    /// How long the oldest mark has waited at least since its object may go; none if
-    /// none does.
+    /// A lower bound on how long the oldest mark has been deletable; `None` if none is.
     pub(crate) fn oldest(&self) -> Option<Duration> {
         let window = self.observer.undelete_window();
         let window = window.map_or(0, |window| window.min_age_ms);
@@ -95,7 +93,7 @@ impl Site {
         Some(age.saturating_sub(Duration::from_millis(window)))
     }
 
-    /// The database's time as this node reckons it, in Unix milliseconds.
+    /// The estimated database time, in Unix milliseconds.
     pub(crate) fn database_now(&self) -> i64 {
         let offset = self.known.borrow().offset_ms.unwrap_or(0);
         self.clock.unix().0.saturating_add(offset)

@@ -1,4 +1,4 @@
-//! What is answered while a node cannot start: that it lives, and what it waits for.
+//! A minimal server that answers probes while the node waits for a dependency at startup.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -15,7 +15,7 @@ use crate::ready::{Check, Ready};
 use crate::server::{Admin, Listener};
 use crate::{AdminOptions, assets, gate};
 
-/// A part without which a node does not start.
+/// A dependency that a node needs in order to start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Part {
     /// The metadata database.
@@ -24,7 +24,7 @@ pub enum Part {
     Storage,
 }
 
-/// What is waited for, and why it is not to be had.
+/// The unavailable dependency and its error.
 type Reason = (Part, String);
 
 #[derive(Debug)]
@@ -34,7 +34,7 @@ struct Room {
 }
 
 impl Room {
-    /// The reason, for whoever may know it.
+    /// Returns the dependency, with its error if the client is authorized to see it.
     fn reason(&self, headers: &HeaderMap) -> (Part, Option<String>) {
         let reason = self.reason.lock().unwrap_or_else(PoisonError::into_inner);
         let may = gate::may_know(&self.options, headers);
@@ -42,7 +42,7 @@ impl Room {
     }
 }
 
-/// A listener of a node that has not started.
+/// The admin server of a node that has not started yet.
 #[derive(Debug)]
 pub struct Waiting {
     room: Arc<Room>,
@@ -73,7 +73,7 @@ impl Waiting {
         }
     }
 
-    /// It is another reason now.
+    /// Updates the reported dependency and error.
     pub fn say(&self, part: Part, text: String) {
         let mut reason = self
             .room
@@ -83,15 +83,15 @@ impl Waiting {
         *reason = (part, text);
     }
 
-    /// Nothing is waited for any more. Whoever connects waits until
-    /// [`Listener::serve`]; what is being answered ends by itself.
+    /// Stops serving and returns the socket. Requests in progress finish in the background,
+    /// and new connections queue until [`Listener::serve`].
     pub fn end(self) -> Listener {
         drop(self.admin);
         self.listener
     }
 }
 
-/// Whoever may not ask a node that works may not ask one that waits either.
+/// Applies the same host and origin checks as the full server.
 async fn door(State(room): State<Arc<Room>>, request: Request, next: Next) -> Response {
     let allowed = gate::check_page(&room.options, request.headers(), request.uri());
     let mut response = match allowed {
@@ -131,7 +131,7 @@ async fn asset(uri: Uri) -> Response {
 async fn nothing(State(room): State<Arc<Room>>, headers: HeaderMap) -> Response {
     let text = match room.reason(&headers).1 {
         Some(reason) => format!("the node has not started yet: {reason}"),
-        None => "the node has not started yet; its log says why".to_owned(),
+        None => "the node has not started yet; see its log for the reason".to_owned(),
     };
     Problem::new(503, "starting", text).into_response()
 }

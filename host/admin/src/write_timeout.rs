@@ -1,4 +1,4 @@
-//! A connection that ends when its peer takes nothing any more.
+//! Closes connections whose peer has stopped reading.
 
 use std::io::{self, ErrorKind, IoSlice};
 use std::pin::Pin;
@@ -8,13 +8,13 @@ use std::time::Duration;
 use aedile_clock::{SharedClock, Sleep};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// A stream whose writes fail once they have not gone on for a while. Else whoever asks and
-/// never reads an answer keeps its connection for ever.
+/// A stream whose writes fail after stalling for `limit`. Without it, a client that never
+/// reads its responses would hold a connection forever.
 pub(crate) struct WriteTimeout<S> {
     stream: S,
     clock: SharedClock,
     limit: Duration,
-    /// The end of the present wait; none while writes go on.
+    /// The deadline of the current stall; `None` while writes make progress.
     due: Option<Sleep>,
 }
 
@@ -28,7 +28,7 @@ impl<S> WriteTimeout<S> {
         }
     }
 
-    /// What a write came to, or that it has waited for too long.
+    /// Passes a write result through, or fails if the write has stalled for too long.
     fn bounded(
         &mut self,
         cx: &mut Context<'_>,
@@ -110,7 +110,7 @@ mod tests {
         let mut stream = WriteTimeout::new(ours, Arc::new(manual.clone()), LIMIT);
         let mut write = pin!(stream.write_all(&[0; 80]));
         let mut cx = Context::from_waker(Waker::noop());
-        // A slow one takes far longer than the limit in all.
+        // A slow reader may exceed the limit in total as long as it makes progress.
         for _ in 0..8 {
             assert!(write.as_mut().poll(&mut cx).is_pending());
             manual.advance(LIMIT * 9 / 10);

@@ -43,7 +43,7 @@ async function shoot(name) {
 
 // Load: the other node leads, this one follows, and time goes by.
 await page.goto(process.env.DASHBOARD);
-await has('#leader', /anna-.* leads/);
+await has('#leader', /anna-.* is the leader/);
 await has('#link', 'live');
 await has('#plugin-cleaner', 'ready');
 await has('#run-list', 'cleaner');
@@ -58,7 +58,7 @@ await shoot('follower');
 // A takeover shows without a reload.
 const epoch = await page.locator('#epoch').textContent();
 await happen('crash the leader');
-await has('#leader', 'This node leads');
+await has('#leader', 'This node is the leader');
 check(await page.locator('#epoch').textContent() !== epoch, 'the epoch has changed');
 
 // A plugin that fails is named, and its run says why.
@@ -75,7 +75,7 @@ const expiry = page.locator('#plugin-expiry');
 await expiry.getByRole('button', { name: 'Disable' }).click();
 await page.locator('#token').fill('not-the-token-at-all');
 await page.locator('#confirm').click();
-await has('#error', 'this is not the token');
+await has('#error', 'invalid token');
 await shoot('refused');
 check(!(await expiry.textContent()).includes('disabled'), 'nothing has changed');
 
@@ -110,7 +110,7 @@ await page.locator('#who').waitFor();
 await confirm();
 const ran = page.locator('.run', { hasText: 'expiry' }).first();
 await ran.locator('button').click();
-await ran.locator('.more', { hasText: 'Asked for by' }).filter({ hasText: 'ann' }).waitFor();
+await ran.locator('.more', { hasText: 'Requested by' }).filter({ hasText: 'ann' }).waitFor();
 
 // A node that does not answer is not taken for one that does.
 await happen('stop the node');
@@ -131,7 +131,7 @@ await shoot('phone');
 // Nobody else is there to lead.
 await page.locator('#step-down').click();
 await confirm('OPS-10');
-await has('#leader', 'Nobody leads');
+await has('#leader', 'No leader');
 
 check(troubles.length === 0, troubles.join('\n'));
 check(asked.size === 1, `it asked others: ${[...asked]}`);

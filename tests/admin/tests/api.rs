@@ -240,7 +240,7 @@ async fn changes(client: &aedile_tests_admin::Client) {
         .post("/api/v1/lease/step-down", &json!({"epoch": 999_999}))
         .await;
     assert!(
-        wrong.status == 409 && wrong.body.contains("changed hands"),
+        wrong.status == 409 && wrong.body.contains("not 999999"),
         "{}",
         wrong.body
     );

@@ -1,4 +1,4 @@
-//! Nodes whose state contradicts the cluster's.
+//! Recovery of nodes whose replayed state diverged from a cluster snapshot.
 
 use std::sync::Arc;
 
@@ -30,8 +30,8 @@ pub(super) async fn clear(
     Ok(Done::so(
         "cleared",
         format!(
-            "{} reads the log anew within seconds; it contradicted the snapshot at index {} in \
-             its section \"{}\"",
+            "{} will replay the log within seconds; it diverged from the snapshot at index {} in \
+             section \"{}\"",
             noted.node, noted.index, noted.section
         ),
     ))

@@ -1,4 +1,4 @@
-//! What the state says of one object.
+//! The current state of one object.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ pub(super) async fn object(
 ) -> Result<Json<Explained>, Problem> {
     let id = text
         .parse::<u64>()
-        .map_err(|_| Problem::bad("an object's id is a whole number".to_owned()))?;
+        .map_err(|_| Problem::bad("the object ID must be a non-negative integer".to_owned()))?;
     let id = ObjectId(id);
     let aside = site.observer.set_aside(id);
     let runs = runs::all(&site);

@@ -1,4 +1,4 @@
-//! What operators keep from being deleted.
+//! Holds, which protect objects and streams from deletion.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use super::name::Name;
 use super::{Json, Problem};
 use crate::site::Site;
 
-/// Everything that is held.
+/// All holds, ordered by target.
 #[derive(Debug, Serialize)]
 pub(super) struct Holds {
     holds: Vec<Hold>,
@@ -29,14 +29,14 @@ pub(super) async fn list(State(site): State<Arc<Site>>) -> Json<Holds> {
     })
 }
 
-/// Who holds something, why and until when.
+/// A request to place a hold.
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Order {
     who: Option<String>,
     #[serde(default)]
     why: String,
-    /// Unix milliseconds by the database's clock; none: until it is released.
+    /// Expiry time in Unix milliseconds (database clock). Default: until released.
     until: Option<i64>,
 }
 
@@ -56,7 +56,7 @@ pub(super) async fn add(
         .until
         .is_some_and(|until| until <= site.database_now())
     {
-        return Err(Problem::bad("`until` is over already".to_owned()));
+        return Err(Problem::bad("`until` must be in the future".to_owned()));
     }
     let log = site.observer.log();
     let state = log.view().state.clone();
@@ -67,7 +67,7 @@ pub(super) async fn add(
         target.check(&state).map_err(Problem::conflict)?;
         hold::add(log, &site.clock, target, (&who, &order.why), order.until).await?;
         notes.push(format!(
-            "{} is not deleted by any Aedile node",
+            "{} will not be deleted by any Aedile node",
             target.label(&registry)
         ));
     }

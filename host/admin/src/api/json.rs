@@ -1,4 +1,4 @@
-//! JSON in and out.
+//! JSON request and response bodies.
 
 use axum::body::Bytes;
 use axum::extract::{FromRequest, Request};
@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 
 use super::Problem;
 
-/// A body of JSON.
+/// A JSON body. Invalid requests are rejected with a [`Problem`].
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Json<T>(pub(crate) T);
 
@@ -18,7 +18,7 @@ impl<T: Serialize> IntoResponse for Json<T> {
         match serde_json::to_vec(&self.0) {
             Ok(text) => ([(header::CONTENT_TYPE, "application/json")], text).into_response(),
             Err(error) => {
-                tracing::error!(%error, "an answer cannot be written as JSON");
+                tracing::error!(%error, "failed to serialize the response as JSON");
                 axum::http::StatusCode::INTERNAL_SERVER_ERROR.into_response()
             }
         }
@@ -31,9 +31,9 @@ impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for Json<T> {
     async fn from_request(request: Request, site: &S) -> Result<Self, Problem> {
         let kind = request.headers().get(header::CONTENT_TYPE);
         let kind = kind.and_then(|kind| kind.to_str().ok()).unwrap_or_default();
-        // What a form of a foreign page can send has another type.
+        // CSRF protection: an HTML form cannot send this content type.
         if !kind.to_lowercase().starts_with("application/json") {
-            let text = "the body is JSON: `Content-Type: application/json`";
+            let text = "unsupported content type; send `Content-Type: application/json`";
             return Err(Problem::new(415, "content-type", text.to_owned()));
         }
         let body = Bytes::from_request(request, site).await;
@@ -44,6 +44,6 @@ impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for Json<T> {
         let value = serde_json::from_slice(&body);
         value
             .map(Self)
-            .map_err(|error| Problem::bad(format!("the body: {error}")))
+            .map_err(|error| Problem::bad(format!("invalid request body: {error}")))
     }
 }

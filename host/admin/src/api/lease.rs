@@ -1,4 +1,4 @@
-//! The leases: their history, and what an operator does with them.
+//! Lease history and operator actions: step down, freeze and unfreeze.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use super::read::{Asked, asked};
 use super::{Json, Problem};
 use crate::site::Site;
 
-/// Who led when.
+/// Lease terms, newest first.
 #[derive(Debug, Serialize)]
 pub(super) struct History {
     database: Asked,
@@ -34,17 +34,18 @@ pub(super) async fn history(State(site): State<Arc<Site>>) -> Json<History> {
     })
 }
 
-/// How the node that leads is to step down.
+/// A request for a lease holder to step down.
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct StepDown {
     who: Option<String>,
     #[serde(default)]
     why: String,
-    /// The lease; `shared` if it is left out.
+    /// The lease name. Default: `shared`.
     lease: Option<String>,
-    /// The epoch that is to end: if another one stands, nothing is asked.
+    /// The expected epoch. The request fails with 409 if the current epoch differs.
     epoch: Option<u64>,
+    /// How long the node waits before competing for the lease again. Default: one minute.
     cool_down_ms: Option<u64>,
 }
 
@@ -57,7 +58,7 @@ pub(super) async fn step_down(
     let cool_down = order.cool_down_ms.map_or(COOL_DOWN, Duration::from_millis);
     if cool_down > LONGEST_COOL_DOWN {
         return Err(Problem::bad(format!(
-            "`cool_down_ms` is at most {}",
+            "`cool_down_ms` must be at most {}",
             LONGEST_COOL_DOWN.as_millis()
         )));
     }
@@ -65,19 +66,19 @@ pub(super) async fn step_down(
     let row = row(&site, name.unwrap_or(SHARED_LEASE)).await?;
     let Some(holder) = row.holder else {
         return Err(Problem::conflict(match row.frozen {
-            Some(by) => format!("the lease is frozen by {by}, so nobody can step down"),
-            None => "nobody holds the lease, so nobody can step down".to_owned(),
+            Some(by) => format!("cannot step down: the lease is frozen by {by}"),
+            None => "cannot step down: no node holds the lease".to_owned(),
         }));
     };
     if row.native {
         return Err(Problem::conflict(format!(
-            "{holder} holds the lease, a PicoMQ node: it takes no requests"
+            "the lease holder {holder} is a PicoMQ node, which does not accept step-down requests"
         )));
     }
     let epoch = row.epoch;
     if let Some(seen) = order.epoch.filter(|seen| *seen != epoch) {
         return Err(Problem::conflict(format!(
-            "the epoch is {epoch}, not {seen}: the lease has changed hands; look again"
+            "the lease is at epoch {epoch}, not {seen}; check the current holder and retry"
         )));
     }
     let by = (who.as_str(), order.why.as_str());
@@ -86,13 +87,13 @@ pub(super) async fn step_down(
     Ok(Done::so(
         "asked",
         format!(
-            "{holder} ends its ticks and leaves the lease to others for {} s",
+            "{holder} will finish its ticks, release the lease and not compete for it for {} s",
             cool_down.as_secs()
         ),
     ))
 }
 
-/// A lease's row as it is now.
+/// Reads a lease row from the database, bypassing the cache.
 async fn row(site: &Site, name: &str) -> Result<LeaseStatus, Problem> {
     let log = site.observer.log();
     let now = log.database_now().await?.0;
@@ -100,19 +101,19 @@ async fn row(site: &Site, name: &str) -> Result<LeaseStatus, Problem> {
     let names: Vec<String> = rows.iter().map(|row| row.name.clone()).collect();
     let row = rows.into_iter().find(|row| row.name == name);
     row.map(|row| LeaseStatus::new(row, now)).ok_or_else(|| {
-        let text = format!("there is no lease `{}`", name.escape_debug());
+        let text = format!("unknown lease `{}`", name.escape_debug());
         Problem::new(404, "unknown-lease", text).near(near(name, &names))
     })
 }
 
-/// For how long every lease is to be frozen.
+/// A request to freeze all leases.
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Freeze {
     who: Option<String>,
     #[serde(default)]
     why: String,
-    /// Until somebody unfreezes them if it is left out.
+    /// Duration of the freeze in milliseconds. Default: until unfrozen.
     for_ms: Option<u64>,
 }
 
@@ -121,7 +122,7 @@ pub(super) async fn freeze(State(site): State<Arc<Site>>, Json(order): Json<Free
     let who = who(order.who, &order.why)?;
     let length = order.for_ms.map(Duration::from_millis);
     if length.is_some_and(|length| length.is_zero()) {
-        return Err(Problem::bad("`for_ms` is at least 1".to_owned()));
+        return Err(Problem::bad("`for_ms` must be at least 1".to_owned()));
     }
     // A log that stopped before any node registered is in an unknown format.
     let log = site.observer.log();
@@ -133,8 +134,8 @@ pub(super) async fn freeze(State(site): State<Arc<Site>>, Json(order): Json<Free
     let (frozen, record) = control::freeze(freezer, &site.clock, by, length).await?;
     keep(&site, &record).await;
     let until = match &frozen {
-        Frozen { until_ms: None, .. } => "until they are unfrozen",
-        _ => "until the time that was set",
+        Frozen { until_ms: None, .. } => "until the leases are unfrozen",
+        _ => "until the freeze expires",
     };
     let scope = match aedile_runtime::status::lease_statuses(log).await {
         Ok(leases) => control::freeze_scope(&leases),
@@ -142,7 +143,7 @@ pub(super) async fn freeze(State(site): State<Arc<Site>>, Json(order): Json<Free
     };
     Ok(Done::so(
         "frozen",
-        format!("no Aedile node does any maintenance {until}; {scope}"),
+        format!("maintenance is stopped on all Aedile nodes {until}; {scope}"),
     ))
 }
 
@@ -150,7 +151,7 @@ fn freezer(site: &Site) -> Freezer {
     control::freezer_for(site.observer.freezer(), &site.observer.log().view().state)
 }
 
-/// Who unfreezes the leases.
+/// A request to unfreeze all leases.
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Unfreeze {
@@ -167,14 +168,18 @@ pub(super) async fn unfreeze(State(site): State<Arc<Site>>, Json(order): Json<Un
         return Ok(Done::so("unchanged", "nothing is frozen".to_owned()));
     };
     keep(&site, &record).await;
-    let text = format!("the nodes contend again; it was frozen by {}", frozen.by);
+    let text = format!(
+        "lifted the freeze by {}; maintenance will resume",
+        frozen.by
+    );
     Ok(Done::so("unfrozen", text))
 }
 
-/// What was done stands, also where it cannot be written down.
+/// Adds an action to the lease history. A failure is only logged, because the action has
+/// already taken effect.
 async fn keep(site: &Site, record: &RunRecord) {
     if let Err(error) = site.observer.log().records().run(record).await {
-        tracing::warn!(%error, "it is done, but the history of the lease lacks it");
+        tracing::warn!(%error, "action succeeded but could not be recorded in the lease history");
     }
 }
 

@@ -1,11 +1,11 @@
-//! What a path names.
+//! Path parameter extraction.
 
 use axum::extract::{FromRequestParts, Path};
 use axum::http::request::Parts;
 
 use super::Problem;
 
-/// The part of a path that names a plugin, a run, or an object.
+/// A route's single path parameter, such as a plugin name or an object ID.
 #[derive(Debug)]
 pub(super) struct Name(pub(super) String);
 

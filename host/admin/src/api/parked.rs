@@ -1,4 +1,4 @@
-//! What cannot be deleted, and what is to become of it.
+//! Listing, retrying and forgetting parked objects.
 
 use std::sync::Arc;
 
@@ -15,14 +15,15 @@ pub(super) async fn list(State(site): State<Arc<Site>>) -> Json<ParkedList> {
     Json(ParkedList::of(&site.observer.log().view().state))
 }
 
-/// What is to be tried again.
+/// A request to retry deletion. Set either `objects` or `all`.
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Retry {
     who: Option<String>,
+    /// IDs of the parked objects to retry.
     #[serde(default)]
     objects: Vec<u64>,
-    /// Everything that is parked.
+    /// Retry all parked objects.
     #[serde(default)]
     all: bool,
 }
@@ -35,21 +36,22 @@ pub(super) async fn retry(State(site): State<Arc<Site>>, Json(order): Json<Retry
             objects: order.objects,
         },
         _ => {
-            let text = "name the objects to try again in `objects`, or all of them with `all`";
+            let text = "either list the objects to retry in `objects` or set `all` to true";
             return Err(Problem::bad(text.to_owned()));
         }
     };
     ask(&site, asked, order.who).await
 }
 
-/// Whose marks are to be dropped.
+/// A request to drop deletion marks without deleting data.
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Forget {
     who: Option<String>,
+    /// IDs of parked objects, or of objects that are marked but still in use.
     #[serde(default)]
     objects: Vec<u64>,
-    /// That whoever asks knows what stays behind.
+    /// Must be true, to confirm that the data stays in storage.
     #[serde(default)]
     leave_bytes: bool,
 }
@@ -58,8 +60,8 @@ pub(super) struct Forget {
 pub(super) async fn forget(State(site): State<Arc<Site>>, Json(order): Json<Forget>) -> Answer {
     if order.objects.is_empty() || !order.leave_bytes {
         return Err(Problem::bad(
-            "name the objects in `objects`, and confirm with `leave_bytes` that their bytes stay \
-             in storage"
+            "list the objects in `objects`, and set `leave_bytes` to true to confirm that their \
+             data stays in storage"
                 .to_owned(),
         ));
     }
@@ -72,6 +74,6 @@ async fn ask(site: &Site, asked: Asked, by: Option<String>) -> Answer {
     let log = site.observer.log();
     asked.check(&log.view().state).map_err(Problem::conflict)?;
     parked::ask(log, &site.clock, asked, &who).await?;
-    let note = "the node that leads does it within seconds, or the next one that does";
+    let note = "the request is queued; the current or next leader will process it within seconds";
     Ok(Done::so("asked", note.to_owned()))
 }

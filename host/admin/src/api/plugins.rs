@@ -1,4 +1,4 @@
-//! The plugins: what is wanted of each, and what this node does of it.
+//! Plugin revisions and plugin status on this node.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,10 +12,10 @@ use super::name::Name;
 use super::{Json, Problem};
 use crate::site::Site;
 
-/// Most names that are offered for a wrong one.
+/// Maximum number of suggestions for an unknown name.
 const NEAR: usize = 3;
 
-/// A revision, or why it cannot be read.
+/// A revision. If it is unreadable, `damaged` gives the reason.
 #[derive(Debug, Serialize)]
 struct Revision {
     revision: Option<u64>,
@@ -40,13 +40,13 @@ impl From<Result<control::Revision, Damaged>> for Revision {
     }
 }
 
-/// One plugin.
+/// A plugin's desired revision and its status on this node.
 #[derive(Debug, Serialize)]
 pub(super) struct Plugin {
     plugin: String,
-    /// The newest revision; none if it was never deployed or set.
+    /// The newest revision; null if the plugin was never deployed or configured.
     newest: Option<Revision>,
-    /// What this node does of it; none if nothing.
+    /// The status on this node; null if the node does not have the plugin.
     here: Option<PluginStatus>,
 }
 
@@ -115,7 +115,7 @@ pub(super) async fn history(
     }))
 }
 
-/// Whether there is such a plugin, or what was probably meant.
+/// Fails with 404 and spelling suggestions if the plugin does not exist.
 pub(super) fn known(site: &Site, name: &str) -> Result<(), Problem> {
     let mut names = control::names(&site.observer.log().view().state);
     let here = site.observer.status().plugins;
@@ -128,15 +128,15 @@ pub(super) fn known(site: &Site, name: &str) -> Result<(), Problem> {
     let near = near(name, &names);
     let hint = match near.first() {
         Some(first) => format!("; did you mean `{first}`?"),
-        None => "; /api/v1/plugins lists them".to_owned(),
+        None => "; see /api/v1/plugins for the available plugins".to_owned(),
     };
     let name: String = name.chars().take(64).collect();
-    let text = format!("there is no plugin `{}`{hint}", name.escape_debug());
+    let text = format!("unknown plugin `{}`{hint}", name.escape_debug());
     Err(Problem::new(404, "unknown-plugin", text).near(near))
 }
 
 pub(super) fn near(name: &str, names: &[String]) -> Vec<String> {
-    // Nobody means a name that is much longer; comparing costs both lengths.
+    // Edit distance is quadratic, so truncate names that are too long to be typos.
     let name: String = name.chars().take(128).collect();
     let mut near: Vec<(usize, &String)> = names
         .iter()

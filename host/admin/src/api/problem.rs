@@ -1,4 +1,4 @@
-//! What is said when something cannot be answered.
+//! Error responses.
 
 use aedile_log::{LogError, LogErrorKind};
 use aedile_runtime::control::{ChangeError, ControlError};
@@ -10,16 +10,16 @@ use serde::Serialize;
 use super::Json;
 use crate::gate;
 
-/// A problem, in a word and in a sentence.
+/// An error response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct Problem {
     #[serde(skip)]
     status: u16,
-    /// A word for programs.
+    /// A machine-readable error code.
     error: &'static str,
-    /// A sentence for people.
+    /// A human-readable description.
     message: String,
-    /// Names that were probably meant.
+    /// Suggestions for a misspelled name.
     near: Vec<String>,
 }
 
@@ -39,18 +39,18 @@ impl Problem {
     }
 
     pub(crate) fn busy() -> Self {
-        let text = "too many ask at the same time; try again in a second";
+        let text = "too many concurrent requests; try again in a second";
         Self::new(503, "busy", text.to_owned())
     }
 
     pub(crate) fn too_often() -> Self {
-        let text = "too many requests a second; try again in a second";
+        let text = "rate limit exceeded; try again in a second";
         Self::new(429, "rate", text.to_owned())
     }
 
     pub(crate) fn too_large() -> Self {
         let text = format!(
-            "a body has at most {} bytes, or {} MiB where it may hold a module",
+            "request body too large: the limit is {} bytes, or {} MiB for deploy and import",
             gate::BODY,
             gate::MODULE >> 20
         );

@@ -1,4 +1,4 @@
-//! What the node knows: of itself, and what the database told it.
+//! Read-only node and cluster status, served from memory.
 
 use std::sync::Arc;
 
@@ -13,12 +13,12 @@ use crate::past::Point;
 use crate::ready::{Ready, ready};
 use crate::site::Site;
 
-/// How old what the database told is.
+/// Freshness of the cached database data, which is polled at a fixed interval.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Asked {
-    /// Milliseconds since it answered; none if it never did.
+    /// Milliseconds since the last successful poll; null if there was none.
     ago_ms: Option<u64>,
-    /// Why it does not answer; none if it does.
+    /// The error from the last poll; null if it succeeded.
     error: Option<String>,
 }
 
@@ -34,26 +34,27 @@ pub(crate) fn millis(time: std::time::Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Who leads.
+/// The holder of the shared lease.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Leader {
-    /// Its name in the lease row; none if nobody leads.
+    /// The holder name in the lease row; null if there is no leader.
     holder: Option<String>,
+    /// The fencing token.
     epoch: u64,
-    /// Whether it is a PicoMQ node.
+    /// Whether the leader is a PicoMQ node.
     native: bool,
-    /// Whether it is this node.
+    /// Whether the leader is this node.
     here: bool,
-    /// What is left of its lease, of this node: of its authority; none if this node
-    /// does not follow it.
+    /// Milliseconds until the lease expires or, if this node leads, until its authority
+    /// ends; null if this node is not tracking the lease.
     left_ms: Option<u64>,
-    /// For how long nobody has led, as far as this node sees.
+    /// Milliseconds without a leader, as observed by this node.
     leaderless_ms: Option<u64>,
-    /// Who has frozen the leases, so that nobody leads; none if nobody has.
+    /// Who froze the leases; null if they are not frozen.
     frozen: Option<String>,
 }
 
-/// The first page of the dashboard.
+/// A summary of this node and the cluster, as shown on the dashboard.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Overview {
     /// Unix milliseconds by this node's clock.
@@ -65,16 +66,16 @@ pub(crate) struct Overview {
     lost_holds: Vec<String>,
     ready: Ready,
     database: Asked,
-    /// How far the database's clock is ahead of this node's.
+    /// Milliseconds by which the database clock is ahead of this node's clock.
     clock_offset_ms: Option<i64>,
-    /// Rows that the log had when the database was last asked and that this node has not
-    /// applied yet; none before it answered.
+    /// Log rows seen by the last database poll that this node has not applied yet; null
+    /// before the first poll.
     log_lag: Option<u64>,
-    /// How long the oldest mark has waited at least.
+    /// A lower bound on how long the oldest deletable mark has waited, in milliseconds.
     oldest_ms: Option<u64>,
-    /// Whether something can be changed here, with the token.
+    /// Whether this node has an admin token and therefore accepts changes.
     writes: bool,
-    /// The newest run that this node knows of.
+    /// ID of the newest run known to this node.
     last_run: Option<String>,
 }
 
@@ -150,17 +151,18 @@ pub(super) async fn status(State(site): State<Arc<Site>>) -> Json<Overview> {
     Json(overview(&site))
 }
 
-/// A node's row.
+/// A node's last heartbeat.
 #[derive(Debug, Serialize)]
 struct Node {
     node: String,
     version: String,
+    /// Start time in Unix milliseconds (the node's clock).
     started: i64,
+    /// Time of the last heartbeat in Unix milliseconds (database clock).
     seen: i64,
     gone: bool,
     applied_index: u64,
-    /// What it told of itself; none if another version wrote it in a form that
-    /// this one does not know.
+    /// The reported status; null if another version wrote it in an unknown format.
     status: Option<Status>,
 }
 
@@ -168,7 +170,7 @@ struct Node {
 #[derive(Debug, Serialize)]
 pub(super) struct Nodes {
     database: Asked,
-    /// The database's time when it answered.
+    /// Database time at the last poll, in Unix milliseconds.
     now: i64,
     nodes: Vec<Node>,
 }
@@ -187,7 +189,7 @@ pub(super) async fn nodes(State(site): State<Arc<Site>>) -> Json<Nodes> {
     });
     let mut nodes: Vec<_> = nodes.collect();
     let own = site.observer.status();
-    // One that has just started had no row yet when the database was asked.
+    // A node that has just started may have had no row at the last poll.
     if nodes.iter().all(|row| row.node != own.node) {
         nodes.push(Node {
             node: own.node.clone(),
@@ -231,7 +233,7 @@ pub(super) async fn state(State(site): State<Arc<Site>>) -> Json<Counted> {
     Json(Counted::new(&view, site.database_now()))
 }
 
-/// How far back the curve goes.
+/// The time range of the backlog history.
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 enum Span {
@@ -240,15 +242,16 @@ enum Span {
     Day,
 }
 
-/// What `GET /api/v1/backlog` takes.
+/// Query parameters of `GET /api/v1/backlog`.
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct OfBacklog {
+    /// `hour` (default) has a sample every 10 seconds, `day` one every 2 minutes.
     #[serde(default)]
     span: Span,
 }
 
-/// The backlog over time.
+/// Backlog samples, oldest first.
 #[derive(Debug, Serialize)]
 pub(super) struct Backlog {
     points: Vec<Point>,

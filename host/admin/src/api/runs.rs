@@ -1,5 +1,4 @@
-//! The run history: this node's own runs at once, the others' as the database
-//! told them.
+//! Run history. Local runs appear immediately, other nodes' runs after the next poll.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -16,9 +15,9 @@ use super::read::{Asked, asked};
 use super::{Json, Problem};
 use crate::site::Site;
 
-/// Runs that are listed if nobody says how many.
+/// Default number of runs in a response.
 const LISTED: usize = 50;
-/// Most runs that are listed.
+/// Maximum number of runs in a response.
 const MOST: usize = 1000;
 
 /// Every run that this node knows of, newest first.
@@ -31,19 +30,22 @@ pub(super) fn all(site: &Site) -> Vec<Arc<RunRecord>> {
     runs
 }
 
-/// What `GET /api/v1/runs` takes.
+/// Query parameters of `GET /api/v1/runs`.
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct OfRuns {
+    /// Only runs of this plugin.
     plugin: Option<String>,
+    /// Only failed runs.
     #[serde(default)]
     failed: bool,
-    /// Unix milliseconds.
+    /// Only runs that ended at or after this time, in Unix milliseconds.
     since: Option<i64>,
+    /// Maximum number of runs. Default: 50.
     limit: Option<usize>,
 }
 
-/// Runs.
+/// Runs, newest first.
 #[derive(Debug, Serialize)]
 pub(super) struct Runs {
     database: Asked,
@@ -59,7 +61,7 @@ pub(super) async fn list(
     let limit = query.limit.unwrap_or(LISTED);
     if !(1..=MOST).contains(&limit) {
         return Err(Problem::bad(format!(
-            "`limit` is a number from 1 to {MOST}"
+            "`limit` must be between 1 and {MOST}"
         )));
     }
     let runs = all(&site);
@@ -80,7 +82,7 @@ pub(super) async fn list(
     }))
 }
 
-/// A run with its figures, answers and log lines.
+/// A run with its statistics, command results and log lines.
 #[derive(Debug, Serialize)]
 pub(super) struct Detailed {
     #[serde(flatten)]
@@ -98,7 +100,7 @@ pub(super) async fn one(
         Problem::new(
             404,
             "unknown-run",
-            "this node knows of no such run; the last ones are at /api/v1/runs".to_owned(),
+            "run not found on this node; see /api/v1/runs for recent runs".to_owned(),
         )
     })?;
     Ok(Json(Detailed {

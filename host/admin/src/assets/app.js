@@ -119,10 +119,10 @@ async function unlock() {
 }
 
 const QUESTIONS = {
-  run: (name) => [`Run ${name} now?`, 'Its next tick runs at once, on the node that leads.', 'Run now'],
-  enable: (name) => [`Enable ${name}?`, 'It runs again, on whichever node leads.', 'Enable'],
-  disable: (name) => [`Disable ${name}?`, 'It rests on every node until it is enabled again. A tick that runs ends first.', 'Disable'],
-  rollback: (name, to) => [`Go back to revision ${to} of ${name}?`, 'Its module, configuration, schedule and limits are as they were then. Grants that were taken since are not given back.', 'Go back'],
+  run: (name) => [`Run ${name} now?`, 'The leader will run the next tick immediately.', 'Run now'],
+  enable: (name) => [`Enable ${name}?`, 'The plugin will resume running on the leader.', 'Enable'],
+  disable: (name) => [`Disable ${name}?`, 'The plugin will stop on all nodes until you enable it again. A tick in progress finishes first.', 'Disable'],
+  rollback: (name, to) => [`Roll back ${name} to revision ${to}?`, 'This restores the module, configuration, schedule and limits of that revision. Grants revoked since then stay revoked.', 'Roll back'],
 };
 
 const act = {
@@ -139,15 +139,15 @@ const act = {
     const done = await confirm({ title, text, button, reason: what !== 'run' }, (by) =>
       change(`plugins/${name}/${what}`, { ...by, revision, ...(to && { to }) }));
     if (!done) return;
-    toast([done.outcome === 'unchanged' ? 'It was so already.' : `${button}: done.`, ...done.notes].join(' '));
+    toast([done.outcome === 'unchanged' ? 'No change was needed.' : `${button}: done.`, ...done.notes].join(' '));
     loadHistory(name);
   },
   async stepDown() {
     if (!state.token && !(await unlock())) return;
     const { holder, epoch } = state.overview.leader;
     const done = await confirm({
-      title: 'Have the leader step down?',
-      text: `${holder} ends its ticks and leaves the lease to others for a minute. Without another node, nobody leads until then.`,
+      title: 'Ask the leader to step down?',
+      text: `${holder} will finish its ticks, release the lease and not compete for it for one minute. If there is no other node, maintenance pauses until then.`,
       button: 'Step down',
     }, (by) => change('lease/step-down', { ...by, epoch }));
     if (done) toast(done.notes.join(' '));

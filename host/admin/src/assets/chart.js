@@ -9,7 +9,7 @@ const HEIGHT = 64;
 // A curve that fills its box; `over` is told which point the pointer is at.
 export function curve(points, value, label, at, over) {
   if (points.length < 2) {
-    return h('p', { class: 'curve empty' }, 'The curve begins in a few seconds.');
+    return h('p', { class: 'curve empty' }, 'Collecting data…');
   }
   const first = points[0].at;
   const spread = Math.max(1, points.at(-1).at - first);
@@ -31,7 +31,7 @@ export function curve(points, value, label, at, over) {
       viewBox: `0 0 ${WIDTH} ${HEIGHT}`,
       preserveAspectRatio: 'none',
       role: 'img',
-      'aria-label': `${label}: from ${value(points[0])} to ${value(points.at(-1))}, at most ${top}`,
+      'aria-label': `${label}: from ${value(points[0])} to ${value(points.at(-1))}, maximum ${top}`,
       onpointermove: find,
       onpointerleave: () => over(null),
     },

@@ -29,7 +29,7 @@ function ask(fields, { title, text, button }, work) {
     error && h('p', { class: 'error', role: 'alert', id: 'error' }, error),
     h('div', { class: 'buttons' },
       h('button', { type: 'button', onclick: () => at.close() }, 'Cancel'),
-      h('button', { class: 'main', type: 'submit', disabled: busy, id: 'confirm' }, busy ? 'A moment…' : button))));
+      h('button', { class: 'main', type: 'submit', disabled: busy, id: 'confirm' }, busy ? 'Working…' : button))));
     at.onclose = () => {
       draw(at, []);
       resolve(result);
@@ -44,7 +44,7 @@ export function token(check) {
     h('input', { name: 'token', type: 'password', autocomplete: 'off', required: true, id: 'token' }));
   const words = {
     title: 'Unlock',
-    text: 'The token is the text of the file that --admin-token-file names on the node. It is forgotten when this tab is closed.',
+    text: 'Enter the token that was set with --admin-token-file or AEDILE_ADMIN_TOKEN. It is stored until you close this tab.',
     button: 'Unlock',
   };
   return ask([field], words, async ({ token: text }) => {
@@ -58,7 +58,7 @@ export function confirm({ reason = true, ...words }, work) {
   const who = localStorage.getItem('who') ?? '';
   const fields = [
     h('label', null, 'Your name', h('input', { name: 'who', value: who, required: true, maxlength: 128, id: 'who' })),
-    reason && h('label', null, 'Why ', h('small', null, 'for the history'), h('input', { name: 'why', maxlength: 500, id: 'why' })),
+    reason && h('label', null, 'Reason ', h('small', null, 'recorded in the history'), h('input', { name: 'why', maxlength: 500, id: 'why' })),
   ];
   return ask(fields, words, (by) => {
     localStorage.setItem('who', by.who);

@@ -7,38 +7,38 @@ import { ago, bytes, clock, count, moment, number, span } from './text.js';
 const chip = (kind, text, title) => h('span', { class: `chip ${kind}`, title }, text);
 
 const ROLES = {
-  holder: ['good', 'leads'],
-  follower: ['calm', 'follows'],
-  starting: ['calm', 'is starting'],
-  ineligible: ['warn', 'does not contend'],
-  unreachable: ['bad', 'cannot reach the database'],
-  'wrong-role': ['bad', 'is on a read-only database'],
-  stopped: ['calm', 'has stopped'],
+  holder: ['good', 'leader'],
+  follower: ['calm', 'follower'],
+  starting: ['calm', 'starting'],
+  ineligible: ['warn', 'ineligible'],
+  unreachable: ['bad', 'database unreachable'],
+  'wrong-role': ['bad', 'database read-only'],
+  stopped: ['calm', 'stopped'],
 };
 
 const PLUGINS = {
-  ready: ['calm', 'ready', 'It runs on the node that leads.'],
-  waiting: ['good', 'waiting', 'It waits for its next tick.'],
-  running: ['good', 'running', 'It runs a tick now.'],
-  backoff: ['warn', 'failed', 'Its last tick failed; it is tried again.'],
-  quarantined: ['bad', 'quarantined', 'It failed too often in a row and rests.'],
-  disabled: ['calm', 'disabled', 'An operator turned it off.'],
-  stopped: ['warn', 'stopped here', 'The stop file of this node names it.'],
-  absent: ['warn', 'not running', 'What is wanted of it says why.'],
+  ready: ['calm', 'ready', 'Loaded; runs on the leader.'],
+  waiting: ['good', 'waiting', 'Waiting for the next tick.'],
+  running: ['good', 'running', 'A tick is in progress.'],
+  backoff: ['warn', 'failed', 'The last tick failed and will be retried.'],
+  quarantined: ['bad', 'quarantined', 'Paused after too many consecutive failures.'],
+  disabled: ['calm', 'disabled', 'Disabled by an operator.'],
+  stopped: ['warn', 'stopped here', 'Listed in the stop file of this node.'],
+  absent: ['warn', 'not running', 'The desired revision is not loaded on this node.'],
 };
 
 const OUTCOMES = {
   done: ['good', 'done'],
   more: ['good', 'more to do'],
-  retry: ['warn', 'to retry'],
+  retry: ['warn', 'will retry'],
   reject: ['bad', 'rejected'],
   trap: ['bad', 'trapped'],
-  limit: ['bad', 'over a limit'],
+  limit: ['bad', 'limit exceeded'],
   'lease-lost': ['calm', 'lease lost'],
   'host-error': ['bad', 'host error'],
-  canary: ['calm', 'on trial'],
+  canary: ['calm', 'canary'],
   promoted: ['good', 'promoted'],
-  'canary-failed': ['bad', 'trial failed'],
+  'canary-failed': ['bad', 'canary failed'],
 };
 
 const outcome = (word) => chip(...(OUTCOMES[word] ?? ['calm', word]));
@@ -67,13 +67,13 @@ export function top(s, act) {
 }
 
 // What the node says of itself, if it says anything.
-const lost = (s) => `${s.why ? `${s.why[0].toUpperCase()}${s.why.slice(1)}.` : 'The node does not answer.'} It is asked again every few seconds.`;
+const lost = (s) => `${s.why ? `${s.why[0].toUpperCase()}${s.why.slice(1)}.` : 'The node is not responding.'} Retrying every few seconds.`;
 
 function stale(s) {
   if (s.link !== 'lost') return null;
   return h('p', { class: 'banner', role: 'alert', id: 'stale' },
-    h('strong', null, 'The node does not answer. '),
-    `This is what it knew ${span(performance.now() - s.at)} ago; it is asked again every few seconds.`);
+    h('strong', null, 'The node is not responding. '),
+    `Showing data from ${span(performance.now() - s.at)} ago. Retrying every few seconds.`);
 }
 
 function lease(s) {
@@ -87,9 +87,9 @@ function lease(s) {
   return h('section', { class: 'panel lease', 'aria-labelledby': 'lease' },
     h('h2', { id: 'lease' }, 'Lease'),
     leader.holder
-      ? h('p', { class: 'who', id: 'leader' }, h('strong', null, name), ' leads')
-      : h('p', { class: 'who bad', id: 'leader' }, h('strong', null, 'Nobody'), ' leads',
-        leader.leaderless_ms !== null && ` since ${span(leader.leaderless_ms + gone)}`),
+      ? h('p', { class: 'who', id: 'leader' }, h('strong', null, name), ' is the leader')
+      : h('p', { class: 'who bad', id: 'leader' }, h('strong', null, 'No leader'),
+        leader.leaderless_ms !== null && ` for ${span(leader.leaderless_ms + gone)}`),
     h('div', { class: 'bar', role: 'presentation' },
       h('div', { class: share < 0.25 && leader.holder ? 'low' : '', style: { width: `${(share * 100).toFixed(1)}%` } })),
     h('dl', { class: 'facts' },
@@ -103,11 +103,11 @@ function lease(s) {
         ? ', not verified yet.'
         : `, verified ${span(Math.max(0, now(s) - dialect.verified_at))} ago.`),
     leader.frozen && h('p', { class: 'note bad', id: 'frozen' },
-      h('strong', null, 'All maintenance is frozen'), ` by ${leader.frozen}, until aedile lease unfreeze or the time that was set.`),
+      h('strong', null, 'All maintenance is frozen'), ` by ${leader.frozen} until the freeze expires or you run "aedile lease unfreeze".`),
     leader.native && h('p', { class: 'note' },
-      'A PicoMQ node holds it and does the maintenance; Aedile waits, unless it runs with --take-over.'),
+      'A PicoMQ node holds the lease and runs maintenance. Aedile stays on standby unless started with --take-over.'),
     node.role !== 'holder' && node.role !== 'follower' && node.detail && h('p', { class: 'note' }, node.detail),
-    h('ul', { class: 'checks', 'aria-label': 'This node is ready for work' },
+    h('ul', { class: 'checks', 'aria-label': 'Readiness checks' },
       ready.checks.map((check) => h('li', { class: check.ok ? 'good' : 'bad', title: check.reason },
         check.name, !check.ok && h('span', null, check.reason ?? 'not ready')))));
 }
@@ -127,10 +127,10 @@ function concerns(s) {
     }
     const wanted = plugin.wanted;
     if (wanted?.state === 'needs-approval') {
-      add('warn', plugin.name, `revision ${wanted.number} waits for grants: ${wanted.command}`);
-    } else if (wanted?.reason) add('warn', plugin.name, `revision ${wanted.number} does not run here: ${wanted.reason}`);
+      add('warn', plugin.name, `revision ${wanted.number} needs grants: ${wanted.command}`);
+    } else if (wanted?.reason) add('warn', plugin.name, `revision ${wanted.number} cannot run on this node: ${wanted.reason}`);
     const back = plugin.rolled_back_from;
-    if (back) add('warn', plugin.name, `revision ${back.number} was taken back by ${back.by}: ${back.why}`);
+    if (back) add('warn', plugin.name, `revision ${back.number} was rolled back by ${back.by}: ${back.why}`);
   }
   const told = new Set(node.plugins.filter(({ wanted }) => wanted?.state === 'needs-approval').map(({ name }) => name));
   for (const problem of node.problems.filter(({ plugin }) => !told.has(plugin))) {
@@ -140,7 +140,7 @@ function concerns(s) {
   if (node.stop_file) {
     add('warn', 'Stop file', node.stop_file.problem ?? `${node.stop_file.path} stops ${node.stop_file.plugins.join(', ')}`);
   }
-  if (node.orphans?.held) add('warn', 'Orphans', `none is deleted: ${node.orphans.held}`);
+  if (node.orphans?.held) add('warn', 'Orphans', `deletion suspended: ${node.orphans.held}`);
   for (const [reason, marks] of node.parked_reasons) add('warn', 'Parked', `${count(marks, 'object')}: ${reason}`);
   const conflict = node.conflicts[0];
   if (conflict) {
@@ -148,9 +148,9 @@ function concerns(s) {
   }
   for (const note of node.store_notes) add('calm', 'Storage', note);
   return h('section', { class: 'panel concerns', 'aria-labelledby': 'concerns' },
-    h('h2', { id: 'concerns' }, 'Needs a look'),
+    h('h2', { id: 'concerns' }, 'Needs attention'),
     lines.length === 0
-      ? h('p', { class: 'calm' }, 'Nothing on this node.')
+      ? h('p', { class: 'calm' }, 'No problems on this node.')
       : h('ul', null, lines.map(([kind, title, text], at) =>
         h('li', { key: `${at}`, class: kind }, h('strong', null, title), h('span', null, text)))));
 }
@@ -170,29 +170,29 @@ function backlog(s, act) {
   const aside = (point) => point.parked + point.conflicts + point.backed_off;
   return h('section', { 'aria-labelledby': 'backlog' },
     h('div', { class: 'head' }, h('h2', { id: 'backlog' }, 'Backlog'),
-      h('div', { class: 'choice', role: 'group', 'aria-label': 'How far back' },
+      h('div', { class: 'choice', role: 'group', 'aria-label': 'Time range' },
         ['hour', 'day'].map((of) => h('button', { 'aria-pressed': `${s.span === of}`, onclick: () => act.span(of) }, `Last ${of}`)))),
     h('div', { class: 'tiles' },
       tile(s, act, {
-        id: 'destroyed', title: 'To be deleted', value: (point) => point.destroyed, now: waits.destroyed,
+        id: 'destroyed', title: 'Pending deletion', value: (point) => point.destroyed, now: waits.destroyed,
         sub: [
-          oldest != null && `the oldest for ${span(oldest)} or longer`,
+          oldest != null && `oldest waiting at least ${span(oldest)}`,
           waits.held && `${number(waits.held)} held`,
-          waits.waiting && `${number(waits.waiting)} too young`,
-        ].filter(Boolean).join(', ') || (waits.destroyed ? 'none may go now' : 'the queue is empty'),
+          waits.waiting && `${number(waits.waiting)} in the undelete window`,
+        ].filter(Boolean).join(', ') || (waits.destroyed ? 'none can be deleted yet' : 'the queue is empty'),
       }),
       tile(s, act, {
-        id: 'aside', title: 'Set aside', value: aside, now: aside(waits),
-        sub: [[waits.parked, 'parked'], [waits.conflicts, 'in conflict'], [waits.backed_off, 'tried again']]
-          .filter(([some]) => some).map(([some, what]) => `${number(some)} ${what}`).join(', ') || 'everything can be deleted',
+        id: 'aside', title: 'Blocked deletions', value: aside, now: aside(waits),
+        sub: [[waits.parked, 'parked'], [waits.conflicts, 'in conflict'], [waits.backed_off, 'awaiting retry']]
+          .filter(([some]) => some).map(([some, what]) => `${number(some)} ${what}`).join(', ') || 'no failures or conflicts',
       }),
       tile(s, act, {
         id: 'reservations', title: 'Reservations', value: (point) => point.reservations, now: waits.reservations,
-        sub: 'uploads that nodes have begun',
+        sub: 'uploads not yet committed',
       }),
       tile(s, act, {
         id: 'objects', title: 'Live objects', value: (point) => point.objects, now: waits.objects,
-        sub: orphans ? `${count(orphans.orphans, 'orphan')} beside them (${bytes(orphans.bytes)})` : 'in the catalog',
+        sub: orphans ? `plus ${count(orphans.orphans, 'orphan')} (${bytes(orphans.bytes)})` : 'in the catalog',
       })));
 }
 
@@ -202,16 +202,16 @@ function history(s, act, plugin) {
   return h('div', { class: 'more', id: `more-${plugin.name}` },
     h('dl', { class: 'facts' },
       h('div', null, h('dt', null, 'Module'), h('dd', null, h('code', { title: plugin.digest }, plugin.digest.slice(0, 12) || '–'))),
-      h('div', null, h('dt', null, 'From'), h('dd', null, plugin.origin || '–')),
+      h('div', null, h('dt', null, 'Source'), h('dd', null, plugin.origin || '–')),
       h('div', null, h('dt', null, 'Ticks'), h('dd', null, `${number(plugin.ticks)}, ${number(plugin.failed)} failed`)),
       h('div', null, h('dt', null, 'Memory'), h('dd', null, `${bytes(plugin.last?.peak_memory ?? 0)} of ${bytes(limits.memory)}`)),
-      h('div', null, h('dt', null, 'Own time'), h('dd', null, `${span(plugin.last?.cpu_ms ?? 0)} of ${span(limits.cpu_ms)}`))),
+      h('div', null, h('dt', null, 'CPU time'), h('dd', null, `${span(plugin.last?.cpu_ms ?? 0)} of ${span(limits.cpu_ms)}`))),
     Object.keys(plugin.metrics).length > 0 && h('dl', { class: 'facts own' },
       Object.entries(plugin.metrics).map(([name, value]) =>
         h('div', null, h('dt', null, name.replaceAll('_', ' ')), h('dd', null, number(value))))),
     h('h4', null, 'Revisions'),
-    !revisions && h('p', { class: 'calm' }, 'Asking…'),
-    revisions?.length === 0 && h('p', { class: 'calm' }, 'None: it runs as each node\'s own configuration says.'),
+    !revisions && h('p', { class: 'calm' }, 'Loading…'),
+    revisions?.length === 0 && h('p', { class: 'calm' }, 'No revisions. Each node uses its local configuration.'),
     revisions?.length > 0 && h('ol', { class: 'revisions' }, revisions.map((entry, at) => {
       const record = entry.record;
       if (!record) return h('li', { key: `r${at}` }, h('span', null, entry.damaged));
@@ -223,7 +223,7 @@ function history(s, act, plugin) {
         at > 0 && !record.removed && s.overview.writes && h('button', {
           class: 'quiet',
           onclick: () => act.change(plugin.name, 'rollback', revisions[0].revision, entry.revision),
-        }, 'Go back to this'));
+        }, 'Roll back to this'));
     })));
 }
 
@@ -255,7 +255,7 @@ function plugin(s, act, of) {
 function plugins(s, act) {
   return h('section', { 'aria-labelledby': 'plugins' },
     h('div', { class: 'head' }, h('h2', { id: 'plugins' }, 'Plugins'),
-      h('span', { class: 'calm' }, `as ${s.overview.node.node} runs them`)),
+      h('span', { class: 'calm' }, `status on ${s.overview.node.node}`)),
     h('ul', { class: 'panel list' }, s.overview.node.plugins.map((of) => plugin(s, act, of))));
 }
 
@@ -275,24 +275,24 @@ function commands(of) {
 
 function detail(s, run) {
   const found = s.details.get(run.run);
-  if (!found) return h('div', { class: 'more' }, h('p', { class: 'calm' }, 'Asking…'));
+  if (!found) return h('div', { class: 'more' }, h('p', { class: 'calm' }, 'Loading…'));
   const of = found.detail;
   return h('div', { class: 'more' },
     h('dl', { class: 'facts' },
-      h('div', null, h('dt', null, 'Began'), h('dd', null, moment(run.started))),
-      h('div', null, h('dt', null, 'Took'), h('dd', null, span(run.ended - run.started))),
+      h('div', null, h('dt', null, 'Started'), h('dd', null, moment(run.started))),
+      h('div', null, h('dt', null, 'Duration'), h('dd', null, span(run.ended - run.started))),
       of.ticks !== undefined && h('div', null, h('dt', null, 'Ticks'), h('dd', null, number(of.ticks))),
-      of.cpu_ms !== undefined && h('div', null, h('dt', null, 'Own time'), h('dd', null, span(of.cpu_ms))),
+      of.cpu_ms !== undefined && h('div', null, h('dt', null, 'CPU time'), h('dd', null, span(of.cpu_ms))),
       of.peak_memory !== undefined && h('div', null, h('dt', null, 'Memory'), h('dd', null, bytes(of.peak_memory))),
       commands(of),
       tally('Deletes', of.deletions),
-      of.asked_by && h('div', null, h('dt', null, 'Asked for by'), h('dd', null, of.asked_by.join(', '))),
+      of.asked_by && h('div', null, h('dt', null, 'Requested by'), h('dd', null, of.asked_by.join(', '))),
       h('div', null, h('dt', null, 'Module'), h('dd', null, h('code', { title: run.digest }, run.digest.slice(0, 12))))),
     of.log?.length > 0
       ? h('ol', { class: 'log' },
-        of.log_left_out > 0 && h('li', { class: 'calm' }, `${count(of.log_left_out, 'earlier line')} not kept`),
+        of.log_left_out > 0 && h('li', { class: 'calm' }, `${count(of.log_left_out, 'earlier line')} omitted`),
         of.log.map((line) => h('li', { class: line.level }, h('time', null, clock(line.at)), h('span', null, line.text))))
-      : h('p', { class: 'calm' }, 'It logged nothing.'));
+      : h('p', { class: 'calm' }, 'No log output.'));
 }
 
 function runs(s, act) {
@@ -307,7 +307,7 @@ function runs(s, act) {
         h('input', { type: 'checkbox', checked: s.filter.failed, onchange: (event) => act.filter({ failed: event.target.checked }) }),
         'Failed only')),
     h('ul', { class: 'panel list', id: 'run-list' },
-      s.runs.length === 0 && h('li', { class: 'calm none' }, 'No tick did anything or failed.'),
+      s.runs.length === 0 && h('li', { class: 'calm none' }, 'No runs. Idle ticks are not recorded.'),
       s.runs.map((run) => h('li', { key: run.run, class: run.failed ? 'run failed' : 'run' },
         h('button', { class: 'row', 'aria-expanded': `${s.open.has(run.run)}`, onclick: () => act.openRun(run.run) },
           h('time', { title: moment(run.ended) }, ago(run.ended, now(s))),
@@ -321,17 +321,17 @@ function runs(s, act) {
 // What a node is, by its last word. One that has crashed cannot take it back.
 function role(s, { node, gone, status }) {
   if (node === s.overview.node.node) return ROLES[s.overview.node.role];
-  if (gone && status?.role !== 'stopped') return ['bad', 'is gone'];
-  if (status?.role === 'holder' && status.holder !== s.overview.leader.holder) return ['warn', 'led, leads no more'];
+  if (gone && status?.role !== 'stopped') return ['bad', 'offline'];
+  if (status?.role === 'holder' && status.holder !== s.overview.leader.holder) return ['warn', 'former leader'];
   return ROLES[status?.role] ?? ['calm', '?'];
 }
 
 // How old it is what the database told, as it was asked for at this time.
 function told(database, at) {
-  if (database.error) return h('span', { class: 'warn' }, `the database does not answer: ${database.error}`);
+  if (database.error) return h('span', { class: 'warn' }, `database unreachable: ${database.error}`);
   return h('span', { class: 'calm' }, database.ago_ms === null
-    ? 'the database was not asked yet'
-    : `as the database said ${span(database.ago_ms + performance.now() - at)} ago`);
+    ? 'not loaded yet'
+    : `updated ${span(database.ago_ms + performance.now() - at)} ago`);
 }
 
 function nodes(s, act) {
@@ -345,7 +345,7 @@ function nodes(s, act) {
         h('span', { class: 'last' }, node.status?.detail || `${count(node.status?.plugins.length ?? 0, 'plugin')}, log row ${number(node.applied_index)}`),
         h('span', { class: 'next' }, `${node.version}, seen ${ago(node.seen, at)}`)))),
     s.overview.writes && s.overview.leader.holder && !s.overview.leader.native && h('p', { class: 'under' },
-      h('button', { onclick: act.stepDown, id: 'step-down' }, 'Have the leader step down…')));
+      h('button', { onclick: act.stepDown, id: 'step-down' }, 'Ask the leader to step down…')));
 }
 
 // This node's own by its clock, the others' as the database told them.
@@ -361,8 +361,8 @@ function named(s) {
       const holder = own?.holder ?? of.holder;
       return h('li', { key: of.name, class: 'row' },
         h('strong', null, of.name),
-        holder ? chip('good', 'held') : chip('bad', of.frozen ? 'frozen' : 'nobody holds it'),
-        h('span', { class: 'last' }, holder ?? (of.frozen ? `by ${of.frozen}` : 'Its plugins do not run.')),
+        holder ? chip('good', 'held') : chip('bad', of.frozen ? 'frozen' : 'no holder'),
+        h('span', { class: 'last' }, holder ?? (of.frozen ? `by ${of.frozen}` : 'Its plugins are not running.')),
         h('span', { class: 'next' }, holder && `${span(own?.authority_ms ?? of.left_ms)} left`));
     })));
 }
@@ -370,12 +370,12 @@ function named(s) {
 export function page(s, act) {
   if (s.link === 'locked') {
     return h('section', { class: 'panel locked' },
-      h('h2', null, 'This address needs the token'),
-      h('p', null, 'It is the text of the file that --admin-token-file names on the node.'),
+      h('h2', null, 'Admin token required'),
+      h('p', null, 'Enter the token that was set with --admin-token-file or AEDILE_ADMIN_TOKEN.'),
       h('button', { class: 'main', onclick: act.unlock }, 'Unlock'));
   }
   if (!s.overview) {
-    return h('p', { class: 'loading' }, s.link === 'lost' ? lost(s) : 'Asking the node…');
+    return h('p', { class: 'loading' }, s.link === 'lost' ? lost(s) : 'Connecting…');
   }
   return h('div', { class: s.link === 'lost' ? 'page old' : 'page' },
     stale(s),

@@ -1,9 +1,8 @@
-//! What `/metrics` says.
+//! The Prometheus endpoint, `/metrics`.
 //!
-//! What *happens* is counted where it happens, through the facade of the crate
-//! `metrics`: [`record`] takes it up. What *is* (who leads, what waits, how a
-//! plugin stands) is read when somebody asks, so that nothing is shown of a plugin
-//! that is gone. [`TABLE`] names both.
+//! Events are counted where they occur, through the `metrics` crate; [`record`] installs
+//! the recorder. Current state (leadership, backlog, plugin status) is read at scrape time,
+//! so a removed plugin leaves no stale gauges. [`TABLE`] lists both kinds.
 
 mod page;
 mod process;
@@ -20,9 +19,11 @@ use crate::site::Site;
 
 static RECORDER: OnceLock<Option<PrometheusHandle>> = OnceLock::new();
 
-/// Begin to count. What happens before is not counted, so it is called first
-/// thing; a second call does nothing. In a program that records the figures of the
-/// facade itself, `/metrics` shows only what is.
+/// Installs the global metrics recorder. Call it at startup, because earlier events are not
+/// counted. Further calls do nothing.
+///
+/// If the program has already installed a recorder, `/metrics` shows only the values that
+/// are read at scrape time.
 pub fn record() {
     RECORDER.get_or_init(|| {
         let mut builder = PrometheusBuilder::new();
@@ -31,7 +32,7 @@ pub fn record() {
             match builder.set_buckets_for_metric(name, metric.buckets) {
                 Ok(with) => builder = with,
                 Err(error) => {
-                    tracing::warn!(%error, metric = metric.name, "its buckets are not taken");
+                    tracing::warn!(%error, metric = metric.name, "invalid histogram buckets");
                     return None;
                 }
             }
@@ -43,7 +44,7 @@ pub fn record() {
                 Some(handle)
             }
             Err(error) => {
-                tracing::debug!(%error, "the figures of events are recorded elsewhere");
+                tracing::debug!(%error, "another metrics recorder is already installed");
                 None
             }
         }
@@ -61,8 +62,8 @@ fn describe() {
     }
 }
 
-/// Alarms ask by how much these grow. One that came only with its first event would
-/// hide that event, and a burst of them.
+/// Exports the counters that alerts depend on as zero. `increase()` would miss the first
+/// events of a series that did not exist before them.
 fn begin() {
     metrics::counter!("aedile_admin_refused_total", "reason" => "token").increment(0);
     metrics::counter!("aedile_lease_missed_renewals_total").increment(0);
@@ -72,25 +73,25 @@ fn recorder() -> Option<&'static PrometheusHandle> {
     RECORDER.get().and_then(Option::as_ref)
 }
 
-/// Keep what is counted from growing while nobody asks.
+/// Drains buffered samples, which would otherwise accumulate between scrapes.
 pub(crate) fn keep() {
     if let Some(recorder) = recorder() {
         recorder.run_upkeep();
     }
 }
 
-/// A request was answered.
+/// Counts a response.
 pub(crate) fn answered(status: u16) {
     let labels = [("status", status.to_string())];
     metrics::counter!("aedile_admin_requests_total", &labels).increment(1);
 }
 
-/// A request was refused.
+/// Counts a rejected request.
 pub(crate) fn refused(reason: &'static str) {
     metrics::counter!("aedile_admin_refused_total", "reason" => reason).increment(1);
 }
 
-/// All of it, as Prometheus reads it.
+/// Renders all metrics in the Prometheus text format.
 pub(crate) fn render(site: &Site) -> String {
     let counted = recorder().map(PrometheusHandle::render);
     state::render(site, counted.unwrap_or_default())

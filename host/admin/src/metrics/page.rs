@@ -1,28 +1,28 @@
-//! The text form of figures.
+//! A writer for the Prometheus text format.
 
 use std::fmt::Write as _;
 
 use super::TABLE;
 
-/// Figures as text.
+/// The response body being built.
 #[derive(Debug, Default)]
 pub(super) struct Page(String);
 
-/// The labels of one figure.
+/// The label names and values of one sample.
 pub(super) type Labels<'a> = &'a [(&'a str, &'a str)];
 
 impl Page {
-    /// Go on after this text.
+    /// Creates a writer that appends to `text`.
     pub(super) fn after(text: String) -> Self {
         Self(text)
     }
 
-    /// The text.
+    /// Returns the finished body.
     pub(super) fn text(self) -> String {
         self.0
     }
 
-    /// Begin a metric: what follows are its values.
+    /// Writes a metric's `HELP` and `TYPE` lines and returns a writer for its samples.
     pub(super) fn metric(&mut self, name: &'static str) -> Values<'_> {
         if let Some(metric) = TABLE.iter().find(|metric| metric.name == name) {
             let _ = write!(
@@ -35,13 +35,13 @@ impl Page {
         Values { page: self, name }
     }
 
-    /// A metric with one value and no labels.
+    /// Writes a metric with one sample and no labels.
     pub(super) fn one(&mut self, name: &'static str, value: f64) {
         self.metric(name).value(&[], value);
     }
 }
 
-/// The values of a metric.
+/// Writes the samples of one metric.
 #[derive(Debug)]
 pub(super) struct Values<'a> {
     page: &'a mut Page,
@@ -49,7 +49,7 @@ pub(super) struct Values<'a> {
 }
 
 impl Values<'_> {
-    /// Add one.
+    /// Writes a sample, escaping its label values.
     pub(super) fn value(&mut self, labels: Labels<'_>, value: f64) {
         let text = &mut self.page.0;
         text.push_str(self.name);

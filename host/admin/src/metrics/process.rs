@@ -1,10 +1,10 @@
-//! What the process takes of its machine. What a system does not tell is left out.
+//! Process resource metrics. Values that the platform does not provide are omitted.
 
 use rustix::time::{ClockId, clock_gettime};
 
 use super::page::Page;
 
-/// Write it.
+/// Appends the `process_*` metrics.
 pub(super) fn write(page: &mut Page, started_ms: i64) {
     let cpu = clock_gettime(ClockId::ProcessCPUTime);
     let cpu = cpu.tv_sec as f64 + cpu.tv_nsec as f64 / 1e9;
@@ -14,7 +14,7 @@ pub(super) fn write(page: &mut Page, started_ms: i64) {
         page.one("process_resident_memory_bytes", bytes as f64);
     }
     if let Ok(files) = std::fs::read_dir("/proc/self/fd") {
-        // One of them is the directory itself.
+        // Exclude the descriptor used to read the directory.
         let count = files.count().saturating_sub(1);
         page.one("process_open_fds", count as f64);
     }

@@ -1,4 +1,4 @@
-//! What is: read from memory when somebody asks.
+//! Metrics that are read from memory at scrape time.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use super::process;
 use crate::ready::ready;
 use crate::site::Site;
 
-/// The names of the log's states.
+/// Values of the `state` label of `aedile_log_state`.
 const HEALTH: [&str; 5] = [
     "healthy",
     "unreachable",
@@ -19,7 +19,7 @@ const HEALTH: [&str; 5] = [
     "diverged",
 ];
 
-/// Write it behind what was counted.
+/// Appends the scrape-time metrics to the recorder's output.
 pub(super) fn render(site: &Site, counted: String) -> String {
     let mut page = Page::after(counted);
     let status = site.observer.status();
@@ -44,7 +44,7 @@ fn lease(site: &Site, status: &aedile_runtime::Status, page: &mut Page) {
     page.one("aedile_lease_epoch", status.epoch as f64);
     let left = status.authority_ms.unwrap_or(0);
     page.one("aedile_lease_authority_seconds", left as f64 / 1000.0);
-    // One look: who leads and since when nobody does must not contradict each other.
+    // Read under one lock so that the three values are consistent.
     let (leaderless, frozen, native) = {
         let (past, now) = (site.past(), site.clock.boot());
         let native = past.holder(now).is_some_and(|(seen, _)| seen.native);

@@ -1,21 +1,21 @@
-//! Every metric: its name, what it is, and what it means.
+//! The name, type, labels and help text of every metric.
 //!
-//! `docs/metrics.md` and the help texts come from here; tests compare what is
-//! rendered, the page, the alarms and the Grafana dashboard with it.
+//! `docs/metrics.md` is generated from this table. Tests check the exported metrics, the
+//! alerting rules and the Grafana dashboard against it.
 
-/// What kind of figure it is.
+/// A Prometheus metric type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// It only grows.
+    /// A value that only increases.
     Counter,
-    /// It goes up and down.
+    /// A value that can increase and decrease.
     Gauge,
-    /// How often which values came.
+    /// A distribution of observations in buckets.
     Histogram,
 }
 
 impl Kind {
-    /// The word for it.
+    /// The name used in `# TYPE` lines.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Counter => "counter",
@@ -25,29 +25,28 @@ impl Kind {
     }
 }
 
-/// A metric.
+/// The definition of a metric.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Metric {
-    /// Its name; the unit is its last word.
+    /// The metric name, with the unit as a suffix.
     pub name: &'static str,
-    /// What it is.
+    /// The metric type.
     pub kind: Kind,
-    /// Names of its labels.
+    /// The label names.
     pub labels: &'static [&'static str],
-    /// What it means.
+    /// The help text.
     pub help: &'static str,
-    /// Upper bounds of a histogram.
+    /// Upper bounds of the histogram buckets; empty for other types.
     pub buckets: &'static [f64],
-    /// Whether it is counted when something happens; else it is read when
-    /// somebody asks.
+    /// True if recorded when an event occurs, false if read at scrape time.
     pub counted: bool,
 }
 
-/// Seconds that a request to a database takes.
+/// Buckets for database request latency, in seconds.
 const ANSWER: &[f64] = &[0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1.0, 5.0];
-/// Seconds that a tick takes.
+/// Buckets for tick duration, in seconds.
 const TICK: &[f64] = &[0.001, 0.01, 0.1, 1.0, 10.0, 60.0];
-/// Commands in a row of the log.
+/// Buckets for commands per log row.
 const ROW: &[f64] = &[1.0, 4.0, 16.0, 64.0, 256.0];
 
 const fn gauge(name: &'static str, labels: &'static [&'static str], help: &'static str) -> Metric {
@@ -92,7 +91,7 @@ const fn histogram(
     }
 }
 
-/// A counter that is read, not counted.
+/// A counter that is read at scrape time.
 const fn total(name: &'static str, labels: &'static [&'static str], help: &'static str) -> Metric {
     Metric {
         counted: false,
@@ -102,17 +101,17 @@ const fn total(name: &'static str, labels: &'static [&'static str], help: &'stat
 
 const PLUGIN: &[&str] = &["plugin", "version"];
 
-/// All of them, by subject.
+/// All metrics, grouped by subject.
 pub const TABLE: &[Metric] = &[
     gauge(
         "aedile_build_info",
         &["version"],
-        "1; the label says which version runs.",
+        "Always 1; the label gives the running version.",
     ),
     gauge(
         "aedile_ready",
         &["check"],
-        "Whether what the check looks at holds: database, log, storage, lease.",
+        "1 if the readiness check passes: database, log, storage or lease.",
     ),
     gauge(
         "aedile_lease_held",
@@ -122,48 +121,48 @@ pub const TABLE: &[Metric] = &[
     gauge(
         "aedile_lease_epoch",
         &[],
-        "Epoch of the lease as this node last saw it; it grows with every change of hands.",
+        "Lease epoch last seen by this node; increases whenever the holder changes.",
     ),
     gauge(
         "aedile_lease_authority_seconds",
         &[],
-        "How long this node may still act without another renewal; 0 unless it leads.",
+        "How long this node may act without renewing the lease; 0 unless it is the leader.",
     ),
     gauge(
         "aedile_lease_leaderless_seconds",
         &[],
-        "For how long nobody has led, as far as this node sees; 0 while somebody does.",
+        "Time without a leader, as observed by this node; 0 while there is a leader.",
     ),
     gauge(
         "aedile_lease_frozen",
         &[],
-        "1 while an operator has frozen all leases: no node does any maintenance.",
+        "1 while an operator has frozen all leases, which stops maintenance.",
     ),
     gauge(
         "aedile_lease_native_holder",
         &[],
-        "1 while a PicoMQ node holds the lease and does the maintenance, as far as this node sees.",
+        "1 while this node sees a PicoMQ node holding the lease and running maintenance.",
     ),
     gauge(
         "aedile_named_lease_held",
         &["lease"],
-        "1 while this node holds the lease that plugins name so; the sum over all nodes is 1.",
+        "1 while this node holds the named lease; the sum over all nodes is 1.",
     ),
     histogram(
         "aedile_lease_attempt_duration_seconds",
         &["request", "outcome"],
         ANSWER,
-        "How long the lease's requests to the database take.",
+        "Latency of lease requests to the database.",
     ),
     counter(
         "aedile_lease_missed_renewals_total",
         &[],
-        "Renewals that were refused, failed, or were given up.",
+        "Lease renewals that were rejected, failed or were abandoned.",
     ),
     counter(
         "aedile_lease_transitions_total",
         &["lease", "to", "cause"],
-        "Terms that began or ended on this node, and why.",
+        "Lease terms that began or ended on this node, by cause.",
     ),
     gauge(
         "aedile_database_clock_offset_seconds",
@@ -183,7 +182,7 @@ pub const TABLE: &[Metric] = &[
     gauge(
         "aedile_log_lag_rows",
         &[],
-        "Rows that the metadata log had when the database was last asked, every 15 s, and that this node has not applied yet.",
+        "Metadata log rows that this node has not applied yet, as of the last database poll (every 15 s).",
     ),
     gauge(
         "aedile_dialect_info",
@@ -208,50 +207,50 @@ pub const TABLE: &[Metric] = &[
     gauge(
         "aedile_log_state",
         &["state"],
-        "1 for the state that the log is in here: healthy, unreachable, poisoned, went-back, diverged.",
+        "1 for the current state of the metadata log on this node: healthy, unreachable, poisoned, went-back or diverged.",
     ),
     histogram(
         "aedile_log_append_duration_seconds",
         &["outcome"],
         ANSWER,
-        "How long appends to the log take; those with the outcome conflict are sent again.",
+        "Latency of metadata log appends; appends with outcome `conflict` are retried.",
     ),
     histogram(
         "aedile_log_row_commands",
         &[],
         ROW,
-        "How many commands this node packs into a row of the log.",
+        "Commands per log row written by this node.",
     ),
     counter(
         "aedile_plugin_ticks_total",
         &["plugin", "version", "outcome"],
-        "Ticks that ended on this node.",
+        "Ticks finished on this node, by outcome.",
     ),
     histogram(
         "aedile_plugin_tick_duration_seconds",
         PLUGIN,
         TICK,
-        "How long ticks take from start to end.",
+        "Wall-clock duration of ticks.",
     ),
     total(
         "aedile_plugin_cpu_seconds_total",
         PLUGIN,
-        "Time that the plugin's own code has run.",
+        "CPU time used by the plugin.",
     ),
     gauge(
         "aedile_plugin_peak_memory_bytes",
         PLUGIN,
-        "Most linear memory that the last tick had.",
+        "Peak linear memory during the last tick.",
     ),
     counter(
         "aedile_plugin_commands_total",
         &["plugin", "version", "command", "answer"],
-        "Commands that went into the log for the plugin, and what came of them; the plugin aedile is the runtime itself.",
+        "Commands written to the log for the plugin, by result; plugin `aedile` is the runtime itself.",
     ),
     counter(
         "aedile_plugin_deletions_total",
         &["plugin", "version", "outcome"],
-        "Objects whose bytes the store was asked to delete, and what it said.",
+        "Object deletions sent to the store, by outcome.",
     ),
     counter(
         "aedile_plugin_storage_requests_total",
@@ -261,7 +260,7 @@ pub const TABLE: &[Metric] = &[
     counter(
         "aedile_plugin_storage_looks_total",
         &["plugin", "version", "call", "outcome"],
-        "Calls of the plugin that list, head or read, and whether something was found, was absent, or the store failed.",
+        "List, head and read calls by the plugin, by outcome: found, absent or failed.",
     ),
     counter(
         "aedile_plugin_log_lines_dropped_total",
@@ -276,12 +275,12 @@ pub const TABLE: &[Metric] = &[
     gauge(
         "aedile_plugin_quarantined",
         PLUGIN,
-        "1 while the plugin rests because it failed too often in a row.",
+        "1 while the plugin is quarantined after too many consecutive failures.",
     ),
     gauge(
         "aedile_plugin_failures_in_a_row",
         PLUGIN,
-        "Failed ticks since the last good one.",
+        "Failed ticks since the last successful tick.",
     ),
     gauge(
         "aedile_plugin_last_tick_timestamp_seconds",
@@ -296,12 +295,12 @@ pub const TABLE: &[Metric] = &[
     gauge(
         "aedile_plugins_refused",
         &[],
-        "Plugin files and revisions that do not run on this node; `aedile status` says why.",
+        "Plugin files and revisions that this node cannot run; `aedile status` shows why.",
     ),
     gauge(
         "aedile_plugin_figure",
         &["plugin", "name"],
-        "Counters and gauges that the plugin sets itself.",
+        "Custom counters and gauges set by the plugin.",
     ),
     gauge(
         "aedile_destroyed_objects",
@@ -311,37 +310,37 @@ pub const TABLE: &[Metric] = &[
     gauge(
         "aedile_destroyed_oldest_seconds",
         &[],
-        "How long the oldest mark that may go has waited at least, since this node first saw it; the undelete window, held and parked ones not counted.",
+        "How long the oldest deletable mark has waited since this node first saw it (a lower bound). Excludes the undelete window and held or parked marks.",
     ),
     gauge(
         "aedile_reservations",
         &[],
-        "Reserved objects, lapsed ones included.",
+        "Reserved objects, including those past their deadline.",
     ),
     gauge(
         "aedile_reservation_overdue_seconds",
         &[],
-        "How long ago the first reservation lapsed that has not expired yet.",
+        "How far past its deadline the oldest remaining reservation is.",
     ),
     gauge(
         "aedile_parked_objects",
         &[],
-        "Objects that could not be deleted and wait for an operator.",
+        "Objects that could not be deleted and need operator action.",
     ),
     gauge(
         "aedile_conflict_objects",
         &[],
-        "Marks that contradict the catalog, as far as this node met them.",
+        "Marks that this node found to conflict with the catalog.",
     ),
     gauge(
         "aedile_backed_off_objects",
         &[],
-        "Objects that could not be deleted and are tried again.",
+        "Objects whose deletion failed and will be retried.",
     ),
     gauge(
         "aedile_held_objects",
         &[],
-        "Marks that stay because an operator holds what they name.",
+        "Marks retained because of an operator hold.",
     ),
     gauge(
         "aedile_holds_lost",
@@ -357,14 +356,18 @@ pub const TABLE: &[Metric] = &[
     gauge(
         "aedile_live_bytes",
         &[],
-        "Bytes of these objects, as the catalog states them.",
+        "Total size of live objects according to the catalog.",
     ),
     gauge(
         "aedile_orphan_objects",
         &[],
-        "Orphans that the last complete sweep of this term found; absent without one.",
+        "Orphans found by the last complete sweep of this term; absent until a sweep completes.",
     ),
-    gauge("aedile_orphan_bytes", &[], "Bytes of these orphans."),
+    gauge(
+        "aedile_orphan_bytes",
+        &[],
+        "Total size of the orphans found by the last complete sweep.",
+    ),
     gauge(
         "aedile_orphan_breaker_tripped",
         &[],
@@ -373,27 +376,27 @@ pub const TABLE: &[Metric] = &[
     counter(
         "aedile_admin_requests_total",
         &["status"],
-        "Requests to the admin listener, by the status of the answer.",
+        "Requests to the admin listener, by HTTP status.",
     ),
     counter(
         "aedile_admin_refused_total",
         &["reason"],
-        "Requests that were refused at the door: token (a wrong one), no-token, origin, host, size, rate, busy.",
+        "Rejected admin requests, by reason: token (invalid), no-token, origin, host, size, rate or busy.",
     ),
     total(
         "process_cpu_seconds_total",
         &[],
-        "Processor time that the process has taken.",
+        "CPU time used by the process.",
     ),
     gauge(
         "process_start_time_seconds",
         &[],
-        "When the process began, in seconds since 1970.",
+        "Process start time in Unix seconds.",
     ),
     gauge(
         "process_resident_memory_bytes",
         &[],
-        "Memory that the process has.",
+        "Resident memory of the process.",
     ),
-    gauge("process_open_fds", &[], "Files that the process has open."),
+    gauge("process_open_fds", &[], "Open file descriptors."),
 ];
