@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn only_names_that_nobody_can_point_here_are_answered() {
+    fn only_localhost_and_ip_addresses_are_accepted_as_host() {
         let uri = Uri::from_static("/");
         for (host, good) in [
             ("127.0.0.1:7460", true),
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn only_our_own_pages_may_ask() {
+    fn the_origin_must_match_the_host() {
         for (origin, good) in [
             ("http://127.0.0.1:7460", true),
             ("https://127.0.0.1:7460", true),

@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_may_wait_for_one_look_and_not_for_two() {
+    fn a_row_is_overdue_after_two_polls() {
         assert_eq!(Known::default().lag(7), None);
         let first = look(100).after(&Known::default());
         assert_eq!((first.lag(40), first.overdue(40)), (Some(60), None));
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn a_look_without_an_answer_is_one_and_rows_that_are_gone_are_not_waited_for() {
+    fn failed_polls_count_and_removed_rows_are_not_overdue() {
         let mut known = look(100).after(&Known::default());
         known.failed("no route".to_owned());
         assert_eq!(known.overdue(99), Some(100));

@@ -9,13 +9,13 @@
 //! 1. **Looking costs the database nothing.** Answers come from memory; what only
 //!    the database has is asked for by one task at its own pace, whoever looks or
 //!    not, and each answer says how old that is
-//!    (`a_hundred_dashboards_cost_the_database_no_statement`).
+//!    (`dashboards_cause_no_database_queries`).
 //! 2. **No token, no change**, and no address that other machines reach
 //!    (`nothing_changes_without_the_token`).
 //! 3. **A page of somebody else's cannot ask through a browser**
-//!    (`a_foreign_page_is_refused`).
+//!    (`cross_origin_requests_are_rejected`).
 //! 4. **Everything is bounded**: bytes, time, requests at once and a second
-//!    (`what_is_too_large_or_wrong_is_refused`), and nobody can use up what others need
+//!    (`oversized_and_malformed_requests_are_rejected`), and nobody can use up what others need
 //!    (`nobody_keeps_the_others_out`).
 //! 5. **The API is what its document says** (every answer in `tests/admin` is
 //!    validated against `openapi.json`).

@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn only_this_machine_is_let_in_without_a_token() {
+    fn non_loopback_addresses_require_a_token() {
         let token = Token::new("0123456789abcdef").expect("a token");
         for (listen, public) in [
             ("127.0.0.1:1", false),

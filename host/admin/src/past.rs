@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mark_is_as_old_as_the_first_look_that_saw_it() {
+    fn mark_age_starts_at_its_first_sample() {
         let mut places = Places::default();
         places.note(at(10), 100, Some(0));
         assert_eq!(places.age(at(15), 0), Some(Duration::from_secs(5)));
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_remembered_is_bounded_and_never_makes_a_mark_older() {
+    fn samples_are_bounded_and_never_overestimate_age() {
         let mut places = Places::default();
         for second in 0..20_000 {
             places.note(at(second), second + 1, Some(0));
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_leads_from_the_moment_the_last_lease_is_over() {
+    fn leaderless_time_starts_when_the_lease_expires() {
         let mut past = Past::default();
         let follower = |holder: &str, left: u64| Leadership::Follower {
             seen: Some(Seen {
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn while_it_is_frozen_nobody_leads_and_it_is_known_why() {
+    fn a_frozen_lease_has_no_holder_and_names_the_operator() {
         let row = LeaseStatus {
             frozen: Some("ann".to_owned()),
             last_holder: "frozen by ann".to_owned(),
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_keeps_away_still_knows_who_leads() {
+    fn an_ineligible_node_still_knows_the_leader() {
         let row = |left_ms| LeaseStatus {
             name: "shared".to_owned(),
             holder: (left_ms > 0).then(|| "b-1".to_owned()),
@@ -338,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_follower_saw_yields_to_the_database_once_it_keeps_away() {
+    fn polls_take_precedence_once_a_follower_is_ineligible() {
         let row = |left_ms| LeaseStatus {
             holder: Some("b-1".to_owned()),
             last_holder: "b-1".to_owned(),
@@ -377,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_lost_its_database_does_not_take_itself_for_another_that_leads() {
+    fn a_disconnected_node_ignores_its_own_lease_row() {
         let row = LeaseStatus {
             name: "shared".to_owned(),
             holder: Some("a-1".to_owned()),

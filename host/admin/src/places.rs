@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_takes_all_it_gets_leaves_places_for_others() {
+    fn greedy_peers_leave_permits_for_others() {
         let places = Places::new(512);
         // Each takes half of what is left.
         let greedy: Vec<_> = (1..=9)

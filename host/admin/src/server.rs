@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_has_just_connected_is_answered_at_the_stop() {
+    async fn a_new_connection_is_served_during_shutdown() {
         // The clock never advances, so no timeout can fire.
         let clock: SharedClock = Arc::new(ManualClock::new(UnixMillis(0)));
         let options = AdminOptions {
@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn one_peer_leaves_places_for_others() {
+    async fn one_peer_cannot_use_all_connections() {
         let clock: SharedClock = Arc::new(SystemClock);
         let options = AdminOptions {
             listen: "127.0.0.1:0".parse().expect("an address"),

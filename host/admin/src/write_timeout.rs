@@ -104,7 +104,7 @@ mod tests {
     const LIMIT: Duration = Duration::from_secs(10);
 
     #[tokio::test]
-    async fn only_a_peer_that_takes_nothing_is_given_up() {
+    async fn only_stalled_writes_time_out() {
         let manual = ManualClock::new(UnixMillis(0));
         let (ours, mut theirs) = duplex(8);
         let mut stream = WriteTimeout::new(ours, Arc::new(manual.clone()), LIMIT);

@@ -1,4 +1,4 @@
-//! Asks a node: one request on one connection, with every byte as it is wanted.
+//! A minimal HTTP client that gives tests control over every byte of a request.
 
 use std::fmt::Write as _;
 use std::net::SocketAddr;
@@ -12,17 +12,17 @@ use tokio::net::TcpStream;
 
 use crate::Contract;
 
-/// The token of the nodes in tests.
+/// The admin token of test nodes.
 pub const TOKEN: &str = "the-token-of-the-tests";
 
-/// An answer.
+/// An HTTP response.
 #[derive(Clone, Debug)]
 pub struct Reply {
-    /// Its status.
+    /// The status code.
     pub status: u16,
-    /// Its head, in lower case.
+    /// The status line and headers, in lower case.
     pub head: String,
-    /// Its body.
+    /// The body.
     pub body: String,
 }
 
@@ -39,25 +39,24 @@ impl Reply {
     /// The body as JSON.
     ///
     /// # Panics
-    /// If it is none.
+    /// If the body is not JSON.
     pub fn json(&self) -> Value {
         serde_json::from_str(&self.body)
             .unwrap_or_else(|error| panic!("{error}: {} {}", self.status, self.body))
     }
 }
 
-/// Asks one node.
+/// A client for one node. Each request uses a new connection.
 #[derive(Clone, Debug)]
 pub struct Client {
-    /// Where it listens.
+    /// The node's admin address.
     pub address: SocketAddr,
     /// The token that is sent.
     pub token: Option<String>,
 }
 
 impl Client {
-    /// One for a node that was started with `--admin 127.0.0.1:0`: its log names
-    /// the port.
+    /// Creates a client for `node`, reading the admin address from its log.
     pub async fn of(node: &Node) -> Self {
         let (address, _) = until("the admin listener", BOUND, async || {
             let log = node.log();
@@ -71,7 +70,7 @@ impl Client {
         }
     }
 
-    /// The same with this token.
+    /// Returns a copy that sends `token`.
     #[must_use]
     pub fn with(&self, token: &str) -> Self {
         Self {
@@ -80,14 +79,14 @@ impl Client {
         }
     }
 
-    /// Send exactly this and read until the end.
+    /// Sends `request` verbatim and reads until the connection closes.
     ///
     /// # Panics
     /// If the node does not answer in time.
     pub async fn raw(&self, request: &str) -> Reply {
         let exchange = async {
             let mut stream = TcpStream::connect(self.address).await?;
-            // A node that refuses early need not read all of it.
+            // The node may reject the request before reading all of it.
             let _ = stream.write_all(request.as_bytes()).await;
             let mut answer = Vec::new();
             let read = stream.read_to_end(&mut answer).await;
@@ -104,7 +103,7 @@ impl Client {
         let answer = String::from_utf8(answer).expect("text");
         let (head, body) = answer
             .split_once("\r\n\r\n")
-            .unwrap_or_else(|| panic!("no answer but {answer:?}"));
+            .unwrap_or_else(|| panic!("malformed response: {answer:?}"));
         let status = head.split(' ').nth(1).and_then(|code| code.parse().ok());
         Reply {
             status: status.expect("a status"),
@@ -113,8 +112,7 @@ impl Client {
         }
     }
 
-    /// Ask something, with further headers; the answer is held against the API's
-    /// document.
+    /// Sends a request and validates the response against the OpenAPI document.
     pub async fn ask(
         &self,
         method: &str,
@@ -142,11 +140,10 @@ impl Client {
         reply
     }
 
-    /// Open the stream of events, as a dashboard does, and wait for its first word. It
-    /// ends when the connection is dropped.
+    /// Opens the event stream and waits for the first event.
     ///
     /// # Panics
-    /// If the node does not tell anything in time.
+    /// If no event arrives in time.
     pub async fn listen(&self) -> TcpStream {
         let request = format!(
             "GET /api/v1/events HTTP/1.1\r\nHost: {}\r\n\r\n",
@@ -171,20 +168,20 @@ impl Client {
             .expect("a stream of events")
     }
 
-    /// Ask for something that is there; its JSON.
+    /// Sends a GET request, asserts status 200 and returns the JSON body.
     pub async fn get(&self, path: &str) -> Value {
         let reply = self.ask("GET", path, &[], None).await;
         assert_eq!(reply.status, 200, "{path}: {}", reply.body);
         reply.json()
     }
 
-    /// Have something done.
+    /// Sends a POST request with a JSON body.
     pub async fn post(&self, path: &str, body: &Value) -> Reply {
         let json = [("Content-Type", "application/json")];
         self.ask("POST", path, &json, Some(&body.to_string())).await
     }
 
-    /// The same of a node that does not answer well yet.
+    /// Like [`Client::until`], but tolerates error responses from a starting node.
     pub async fn until_answered(&self, what: &str, path: &str, good: impl Fn(&Value) -> bool) {
         let look = async || {
             let reply = self.ask("GET", path, &[], None).await;
@@ -193,7 +190,15 @@ impl Client {
         until(what, BOUND, look).await;
     }
 
-    /// Ask until the answer is good.
+    /// Waits until the node is ready and holds the shared lease.
+    pub async fn until_leader(&self) {
+        self.until("a ready leader", "/api/v1/status", |status| {
+            status["leader"]["here"] == true && status["ready"]["ready"] == true
+        })
+        .await;
+    }
+
+    /// Polls `path` until the response satisfies `good`.
     pub async fn until(&self, what: &str, path: &str, good: impl Fn(&Value) -> bool) -> Value {
         let look = async || Some(self.get(path).await).filter(|value| good(value));
         until(what, BOUND, look).await.0

@@ -1,4 +1,4 @@
-//! The API's own document, and whether an answer is what it says.
+//! Validates responses against the OpenAPI document.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -8,16 +8,16 @@ use aedile_admin::OPENAPI;
 use boon::{Compiler, SchemaIndex, Schemas};
 use serde_json::Value;
 
-/// Where the document is taken to be.
+/// Base URI for resolving schema references. It is never fetched.
 const PLACE: &str = "http://aedile.example/openapi.json";
 
-/// The document.
+/// The OpenAPI document with its compiled schemas.
 pub struct Contract {
     document: Value,
-    /// Its schemas by their references, built once.
+    /// Compiled once; `indices` looks them up by reference.
     schemas: Schemas,
     indices: BTreeMap<String, SchemaIndex>,
-    /// Operations that were answered, as `get /path 200`.
+    /// Responses validated so far, as `get /path 200`.
     seen: Mutex<BTreeSet<String>>,
 }
 
@@ -28,10 +28,10 @@ impl fmt::Debug for Contract {
 }
 
 impl Contract {
-    /// The one that the listener serves.
+    /// The contract for the document that the listener serves.
     ///
     /// # Panics
-    /// If it is no JSON.
+    /// If the document is invalid.
     pub fn get() -> &'static Self {
         static CONTRACT: OnceLock<Contract> = OnceLock::new();
         CONTRACT.get_or_init(|| Self::new(serde_json::from_str(OPENAPI).expect("JSON")))
@@ -62,18 +62,18 @@ impl Contract {
         }
     }
 
-    /// The document.
+    /// The parsed document.
     pub fn document(&self) -> &Value {
         &self.document
     }
 
-    /// What was answered so far.
+    /// Responses validated so far, as `get /path 200`.
     pub fn seen(&self) -> BTreeSet<String> {
         let seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
         seen.clone()
     }
 
-    /// The path of the document that a request's path is an example of.
+    /// Finds the path template that matches a request path.
     fn template(&self, path: &str) -> Option<&str> {
         let path = path.split('?').next().unwrap_or_default();
         let fits = |template: &str| {
@@ -94,7 +94,7 @@ impl Contract {
             .map(String::as_str)
     }
 
-    /// Hold an answer against the document.
+    /// Validates a response.
     ///
     /// # Panics
     /// If the document does not describe it.
@@ -102,7 +102,7 @@ impl Contract {
         let method = method.to_lowercase();
         let what = format!("{method} {path}: {status}");
         let Some(template) = self.template(path) else {
-            // The dashboard's files, and what is not there.
+            // Dashboard files and unknown paths are not in the document.
             return;
         };
         let operation = &self.document["paths"][template][&method];
@@ -118,7 +118,7 @@ impl Contract {
         let schema = &answer["content"][kind]["schema"];
         assert!(
             schema.is_object(),
-            "{what}: the document knows no answer of the kind {kind}: {body}"
+            "{what}: undocumented response of type {kind}: {body}"
         );
         if let Some(schema) = schema["$ref"].as_str() {
             let value = serde_json::from_str(body);
@@ -130,7 +130,7 @@ impl Contract {
         seen.insert(format!("{method} {template} {status}"));
     }
 
-    /// What a reference inside the document names.
+    /// Resolves a `$ref`.
     fn at(&self, reference: &str) -> &Value {
         let pointer = reference.strip_prefix('#').unwrap_or_default();
         let found = self.document.pointer(pointer);
@@ -140,7 +140,7 @@ impl Contract {
     /// Validate a value against a schema of the document.
     ///
     /// # Errors
-    /// What does not fit.
+    /// A description of the mismatch.
     ///
     /// # Panics
     /// If there is no such schema.

@@ -1,32 +1,20 @@
-//! The admin listener of a real node, asked over HTTP.
+//! Support for testing a real node's admin listener over HTTP.
 //!
-//! Every answer is held against the document that the listener serves: a test
-//! cannot get one that `openapi.json` does not describe.
+//! [`Client`] validates responses against the OpenAPI document, so an undocumented response
+//! fails the test that receives it.
 
 mod client;
 mod contract;
-mod tape;
-
-use std::path::{Path, PathBuf};
+mod recording;
 
 use aedile_admin::metrics::{Kind, TABLE};
 
+pub use aedile_tests_e2e::tools::root;
 pub use client::{Client, Reply, TOKEN};
 pub use contract::Contract;
-pub use tape::Tape;
+pub use recording::Recording;
 
-/// Folder of this repository.
-///
-/// # Panics
-/// Never: the crate lies below it.
-pub fn root() -> PathBuf {
-    let here = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let root = here.ancestors().nth(2);
-    root.expect("the crate lies two folders below the top")
-        .to_path_buf()
-}
-
-/// The metric that a series belongs to; none if the table has none.
+/// The metric that a series belongs to; `None` if it is not in the table.
 pub fn metric_of(series: &str) -> Option<&'static str> {
     TABLE
         .iter()

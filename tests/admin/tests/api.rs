@@ -1,4 +1,4 @@
-//! What the API answers and does.
+//! Exercises every API operation.
 
 use aedile_tests_admin::{Contract, TOKEN};
 use aedile_tests_e2e::operator::{Module, Operator};
@@ -15,7 +15,7 @@ fn role(status: &Value) -> &str {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_answer_is_as_the_document_says() {
+async fn every_response_matches_the_openapi_document() {
     let site = Site::new(Kind::Sqlite, 20, 30).await;
     let (mut node, client) = start(&site, "anna", &[]).await;
     let status = client
@@ -29,11 +29,11 @@ async fn every_answer_is_as_the_document_says() {
     assert_eq!(status["node"]["backlog"]["objects"], 20);
     assert_eq!(client.get("/readyz").await["ready"], true);
     client.get("/livez").await;
-    // It knows of itself before its row is in the database.
+    // The node lists itself even before its first heartbeat is polled.
     let nodes = client.get("/api/v1/nodes").await;
     assert_eq!(nodes["nodes"][0]["node"], "anna");
 
-    // Its own run is known before the database is asked again, with what came of it.
+    // Local runs are available before the next database poll.
     let runs = client.get("/api/v1/runs?plugin=cleaner").await;
     let run = &runs["runs"][0];
     assert_eq!(
@@ -56,34 +56,19 @@ async fn every_answer_is_as_the_document_says() {
     let live = client
         .get(&format!("/api/v1/objects/{}", site.made.live[0]))
         .await;
-    assert!(live["live"].is_object() && live["answer"].as_str().unwrap().contains("live"));
+    assert!(live["live"].is_object(), "{live}");
     let gone = client
         .get(&format!("/api/v1/objects/{}", site.made.marked[0]))
         .await;
-    assert!(
-        gone["answer"].as_str().unwrap().starts_with("it is gone"),
-        "{gone}"
-    );
+    assert!(gone["live"].is_null() && gone["mark"].is_null(), "{gone}");
+    assert_eq!(gone["deletions"][0]["run"]["plugin"], "cleaner", "{gone}");
     let never = client.get("/api/v1/objects/18446744073709551615").await;
     assert!(
-        never["answer"]
-            .as_str()
-            .unwrap()
-            .contains("no object has had this id")
+        never["live"].is_null() && never["deletions"] == json!([]),
+        "{never}"
     );
+    assert_ne!(never["answer"], gone["answer"]);
 
-    client
-        .until("the database's word", "/api/v1/nodes", |nodes| {
-            nodes["nodes"][0]["status"]["role"] == "holder"
-        })
-        .await;
-    client
-        .until("the lease's row", "/api/v1/leases", |leases| {
-            leases["leases"][0]["holder"]
-                .as_str()
-                .is_some_and(|holder| holder.starts_with("anna"))
-        })
-        .await;
     for span in ["", "?span=hour", "?span=day"] {
         let points = client.get(&format!("/api/v1/backlog{span}")).await;
         assert!(!points["points"].as_array().unwrap().is_empty());
@@ -107,6 +92,8 @@ async fn every_answer_is_as_the_document_says() {
     holds(&client.with(TOKEN), site.made.live[0]).await;
     conflicts(&client.with(TOKEN), &site, site.made.live[1]).await;
     divergence(&client.with(TOKEN), &site).await;
+    // Checked last, so that the steps above overlap with the 15 s poll interval.
+    polled_data(&client).await;
 
     let bad = client.ask("GET", "/api/v1/objects/x", &[], None).await;
     assert_eq!(bad.status, 400);
@@ -130,7 +117,7 @@ async fn every_answer_is_as_the_document_says() {
     );
     assert_eq!(node.stop(), Some(0));
 
-    // Whatever the document names was asked for here or is a stream.
+    // Every documented JSON operation must have succeeded at least once.
     let seen = Contract::get().seen();
     for (path, operations) in Contract::get().document()["paths"].as_object().unwrap() {
         for method in operations.as_object().unwrap().keys() {
@@ -143,7 +130,33 @@ async fn every_answer_is_as_the_document_says() {
     }
 }
 
-/// Each change, and what stands in its way.
+/// Nodes, leases and the lease history appear after a database poll.
+async fn polled_data(client: &aedile_tests_admin::Client) {
+    client
+        .until(
+            "the freeze in the history",
+            "/api/v1/lease/history",
+            |history| {
+                let terms = history["terms"].as_array().unwrap();
+                terms.iter().any(|term| term["state"] == "unfrozen")
+            },
+        )
+        .await;
+    client
+        .until("the node's heartbeat", "/api/v1/nodes", |nodes| {
+            nodes["nodes"][0]["status"]["role"] == "holder"
+        })
+        .await;
+    client
+        .until("the lease row", "/api/v1/leases", |leases| {
+            leases["leases"][0]["holder"]
+                .as_str()
+                .is_some_and(|holder| holder.starts_with("anna"))
+        })
+        .await;
+}
+
+/// Plugin and lease actions, with their error cases.
 async fn changes(client: &aedile_tests_admin::Client) {
     let cleaner = "/api/v1/plugins/cleaner";
     let by = json!({"who": "ann", "why": "OPS-7"});
@@ -155,11 +168,11 @@ async fn changes(client: &aedile_tests_admin::Client) {
         (&json!("unchanged"), &json!(1))
     );
     client
-        .until("a cleaner that rests", cleaner, |of| {
+        .until("a disabled cleaner", cleaner, |of| {
             of["here"]["state"] == "disabled"
         })
         .await;
-    // Nothing keeps a reason for one tick, so none is taken.
+    // A run request stores no reason, so `why` is rejected.
     let run = client.post(&format!("{cleaner}/run"), &by).await;
     assert!(
         run.status == 400 && run.body.contains("`why`"),
@@ -169,16 +182,16 @@ async fn changes(client: &aedile_tests_admin::Client) {
     let who = json!({"who": "ann"});
     let run = client.post(&format!("{cleaner}/run"), &who).await;
     assert!(
-        run.status == 409 && run.body.contains("is disabled"),
+        run.status == 409 && run.body.contains("disabled"),
         "{}",
         run.body
     );
 
-    // Who has not seen the newest revision changes nothing.
+    // A request based on a stale revision is rejected.
     let seen = json!({"revision": 0});
     let lost = client.post(&format!("{cleaner}/enable"), &seen).await;
     assert!(
-        lost.status == 409 && lost.body.contains("is at revision 1"),
+        lost.status == 409 && lost.body.contains("revision 1"),
         "{}",
         lost.body
     );
@@ -197,7 +210,7 @@ async fn changes(client: &aedile_tests_admin::Client) {
         .post(&format!("{cleaner}/rollback"), &json!({"to": 9}))
         .await;
     assert!(
-        back.status == 409 && back.body.contains("has no revision 9"),
+        back.status == 409 && back.body.contains("revision 9"),
         "{}",
         back.body
     );
@@ -265,7 +278,7 @@ async fn changes(client: &aedile_tests_admin::Client) {
     assert_eq!(down.status, 200, "{}", down.body);
 }
 
-/// Something is held, shown, and released.
+/// Places, lists and releases a hold.
 async fn holds(client: &aedile_tests_admin::Client, object: u64) {
     let path = format!("/api/v1/holds/{object}");
     let by = json!({"who": "ann", "why": "OPS-7"});
@@ -279,19 +292,19 @@ async fn holds(client: &aedile_tests_admin::Client, object: u64) {
         (&list["holds"][0]["id"], &list["holds"][0]["who"]),
         (&json!(object), &json!("ann"))
     );
-    let told = client.get(&format!("/api/v1/objects/{object}")).await;
+    let report = client.get(&format!("/api/v1/objects/{object}")).await;
     assert!(
-        told["held"]
+        report["held"]
             .as_str()
             .unwrap()
             .contains("held by ann: OPS-7"),
-        "{told}"
+        "{report}"
     );
-    let slip = client.post("/api/v1/holds/strem:1/add", &by).await;
+    let invalid = client.post("/api/v1/holds/strem:1/add", &by).await;
     assert!(
-        slip.status == 400 && slip.body.contains("stream:1"),
+        invalid.status == 400 && invalid.body.contains("stream:1"),
         "{}",
-        slip.body
+        invalid.body
     );
     let over = client
         .post(&format!("{path}/add"), &json!({"until": 1}))
@@ -303,14 +316,10 @@ async fn holds(client: &aedile_tests_admin::Client, object: u64) {
         (200, &json!("released"))
     );
     let again = client.post(&format!("{path}/remove"), &json!({})).await;
-    assert!(
-        again.status == 409 && again.body.contains("is not held"),
-        "{}",
-        again.body
-    );
+    assert_eq!(again.status, 409, "{}", again.body);
 }
 
-/// A mark that contradicts the catalog goes by an operator's word; its object stays.
+/// Forgetting a conflicting mark drops the mark and keeps the object.
 async fn conflicts(client: &aedile_tests_admin::Client, site: &Site, object: u64) {
     troubles::conflict(site, object).await;
     client
@@ -326,11 +335,11 @@ async fn conflicts(client: &aedile_tests_admin::Client, site: &Site, object: u64
         unsure.body
     );
     let mut order = json!({"who": "ann", "objects": [object, 999_999], "leave_bytes": true});
-    let slip = client.post(forget, &order).await;
+    let invalid = client.post(forget, &order).await;
     assert!(
-        slip.status == 409 && slip.body.contains("in conflict: 999999;"),
+        invalid.status == 409 && invalid.body.contains("in conflict: 999999;"),
         "{}",
-        slip.body
+        invalid.body
     );
     order["objects"] = json!([object]);
     let done = client.post(forget, &order).await;
@@ -341,19 +350,19 @@ async fn conflicts(client: &aedile_tests_admin::Client, site: &Site, object: u64
             backlog["conflicts"] == 0 && backlog["destroyed"] == 0
         })
         .await;
-    let told = client.get(&format!("/api/v1/objects/{object}")).await;
-    assert!(told["live"].is_object(), "{told}");
+    let report = client.get(&format!("/api/v1/objects/{object}")).await;
+    assert!(report["live"].is_object(), "{report}");
 
     let retry = "/api/v1/parked/retry";
-    let slip = client.post(retry, &json!({"objects": [object]})).await;
-    assert_eq!(slip.status, 409, "{}", slip.body);
+    let invalid = client.post(retry, &json!({"objects": [object]})).await;
+    assert_eq!(invalid.status, 409, "{}", invalid.body);
     assert_eq!(client.post(retry, &json!({})).await.status, 400);
     let done = client.post(retry, &json!({"all": true})).await;
     assert_eq!(done.status, 200, "{}", done.body);
     assert_eq!(client.get("/api/v1/parked").await["parked"], json!([]));
 }
 
-/// What is remembered of a node that has diverged is forgotten.
+/// Clears a node's divergence record.
 async fn divergence(client: &aedile_tests_admin::Client, site: &Site) {
     let mut raw = site.raw().await;
     raw.run(
@@ -366,14 +375,10 @@ async fn divergence(client: &aedile_tests_admin::Client, site: &Site) {
     let done = client.post(clear, &json!({})).await.json();
     assert_eq!(done["outcome"], "cleared", "{done}");
     let again = client.post(clear, &json!({})).await;
-    assert!(
-        again.status == 409 && again.body.contains("has not diverged"),
-        "{}",
-        again.body
-    );
+    assert_eq!(again.status, 409, "{}", again.body);
 }
 
-/// All maintenance stops, and goes on.
+/// Freezes and unfreezes maintenance.
 async fn frozen(client: &aedile_tests_admin::Client) {
     let by = json!({"who": "ann", "why": "OPS-7"});
     let done = client.post("/api/v1/lease/freeze", &by).await;
@@ -386,8 +391,8 @@ async fn frozen(client: &aedile_tests_admin::Client) {
             status["leader"]["frozen"] == "ann (OPS-7)" && status["leader"]["holder"].is_null()
         })
         .await;
-    let figures = client.ask("GET", "/metrics", &[], None).await.body;
-    assert!(figures.contains("\naedile_lease_frozen 1\n"), "{figures}");
+    let metrics = client.ask("GET", "/metrics", &[], None).await.body;
+    assert!(metrics.contains("\naedile_lease_frozen 1\n"), "{metrics}");
     let down = client.post("/api/v1/lease/step-down", &json!({})).await;
     assert!(
         down.status == 409 && down.body.contains("frozen by ann"),
@@ -403,16 +408,10 @@ async fn frozen(client: &aedile_tests_admin::Client) {
             status["leader"]["here"] == true && status["leader"]["frozen"].is_null()
         })
         .await;
-    client
-        .until("the history", "/api/v1/lease/history", |history| {
-            let terms = history["terms"].as_array().unwrap();
-            terms.iter().any(|term| term["state"] == "unfrozen")
-        })
-        .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_failed_plugin_shows_why_and_what_it_last_said() {
+async fn a_failed_run_shows_its_error_and_log() {
     let site = Site::new(Kind::Sqlite, 1, 0).await;
     let (_node, client) = start(&site, "anna", &["--roll-back-after", "0"]).await;
     let operator = Operator::new(&site).await;

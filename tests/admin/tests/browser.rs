@@ -12,8 +12,10 @@ use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 
 use crate::start;
 
-/// Names a browser other than Debian's chromium.
+/// Overrides the browser executable.
 const VARIABLE: &str = "AEDILE_TEST_CHROMIUM";
+/// Overrides the screenshot directory, `target/screenshots`.
+const SCREENSHOTS: &str = "AEDILE_TEST_SCREENSHOTS";
 
 fn chromium() -> PathBuf {
     if let Some(path) = std::env::var_os(VARIABLE) {
@@ -48,15 +50,12 @@ async fn the_dashboard_shows_what_happens_and_acts_with_the_token() {
     let config = config.to_str().unwrap();
     let args = ["--roll-back-after", "0", "--config", config];
     let (mut anna, first) = start(&site, "anna", &args).await;
-    first
-        .until("anna leads", "/api/v1/status", |status| {
-            status["leader"]["here"] == true
-        })
-        .await;
+    first.until_leader().await;
     let (bert, second) = start(&site, "bert", &args).await;
     let operator = Operator::new(&site).await;
 
-    let shots = root().join("target/screenshots");
+    let shots = std::env::var_os(SCREENSHOTS)
+        .map_or_else(|| root().join("target/screenshots"), PathBuf::from);
     std::fs::create_dir_all(&shots).unwrap();
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("browser/dashboard.mjs");
     let mut browser = tokio::process::Command::new("node")
@@ -73,7 +72,7 @@ async fn the_dashboard_shows_what_happens_and_acts_with_the_token() {
         .expect("node on PATH: run `.ci/setup test`");
     let mut orders = browser.stdin.take().unwrap();
     let mut lines = BufReader::new(browser.stdout.take().unwrap()).lines();
-    // The script says when something is to happen here.
+    // The script prints a line for each cluster event that it needs.
     while let Some(line) = lines.next_line().await.unwrap() {
         println!("browser: {line}");
         match line.as_str() {
@@ -94,7 +93,7 @@ async fn the_dashboard_shows_what_happens_and_acts_with_the_token() {
     operator.close().await;
 }
 
-/// What the page did stands in the histories.
+/// Asserts that the dashboard's actions appear in the revision history.
 async fn done_by_the_page(client: &Client) {
     let history = client.get("/api/v1/plugins/expiry/history").await;
     let revisions = history["revisions"].as_array().unwrap();

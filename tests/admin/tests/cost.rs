@@ -1,4 +1,4 @@
-//! What looking costs.
+//! Read requests must not load the database or depend on it.
 
 use aedile_tests_admin::Client;
 use aedile_tests_e2e::site::{BOUND, Site};
@@ -7,10 +7,10 @@ use aedile_tests_support::databases::{Cluster, Kind};
 
 use crate::start;
 
-/// How many look at once.
+/// Number of concurrent dashboards.
 const DASHBOARDS: usize = 100;
 
-/// So many dashboards, each with its stream of events, ask all that a page asks.
+/// Simulates dashboards that each open the event stream and load all their data.
 async fn dashboards(client: &Client) {
     let mut dashboards = tokio::task::JoinSet::new();
     for _ in 0..DASHBOARDS {
@@ -38,7 +38,7 @@ async fn dashboards(client: &Client) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_hundred_dashboards_cost_the_database_no_statement() {
+async fn dashboards_cause_no_database_queries() {
     let server = Cluster::start().await.unwrap();
     let site = Site::at(server.maintenance_url(), 5, 5).await;
     let (_node, client) = start(&site, "anna", &[]).await;
@@ -48,7 +48,7 @@ async fn a_hundred_dashboards_cost_the_database_no_statement() {
         })
         .await;
     server.log_statements().await.unwrap();
-    // What the node asks for by itself, and how long that takes.
+    // Measure the node's baseline statement rate.
     let before = server.statements().unwrap();
     let own = async || {
         let own = server.statements().unwrap() - before;
@@ -60,8 +60,8 @@ async fn a_hundred_dashboards_cost_the_database_no_statement() {
     let took = clock().boot().since(began);
     let asked = server.statements().unwrap() - before;
     let own = own as f64 * took.as_secs_f64() / pace.as_secs_f64();
-    println!("{DASHBOARDS} dashboards in {took:?}: {asked} statements, {own:.0} of them anyhow");
-    // One for each dashboard would be as many more.
+    println!("{DASHBOARDS} dashboards in {took:?}: {asked} statements, baseline {own:.0}");
+    // Even one statement per dashboard would exceed this bound.
     assert!((asked as f64) < 2.0 * own + DASHBOARDS as f64 / 2.0);
 }
 
@@ -75,11 +75,11 @@ async fn a_hundred_dashboards_get_answers_while_the_database_is_locked() {
         })
         .await;
     client
-        .until("the database's word", "/api/v1/nodes", |nodes| {
+        .until("the first poll", "/api/v1/nodes", |nodes| {
             !nodes["database"]["ago_ms"].is_null()
         })
         .await;
-    // Whatever asks the database for anything now, waits.
+    // Block every query on these tables.
     let mut raw = site.raw().await;
     raw.run("BEGIN").await.unwrap();
     raw.run(
@@ -92,7 +92,7 @@ async fn a_hundred_dashboards_get_answers_while_the_database_is_locked() {
     dashboards(&client).await;
     let took = clock().boot().since(began);
     println!("{DASHBOARDS} dashboards, the database locked: {took:?}");
-    // It says so itself, soon.
+    // The node must report the outage.
     client
         .until("the lease's loss", "/api/v1/status", |status| {
             status["ready"]["ready"] == false && status["node"]["role"] != "holder"

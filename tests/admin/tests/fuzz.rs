@@ -1,5 +1,5 @@
-//! Requests made from the API's own document, with values that nobody means:
-//! each is answered as the document says, and none brings anything down.
+//! Sends boundary and malformed values for every documented parameter and field. Each
+//! response must match the document, and the node must stay up.
 
 use aedile_tests_admin::{Client, Contract, TOKEN};
 use aedile_tests_e2e::site::Site;
@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use crate::start;
 
-/// Parts of a path or a query, as they are sent.
+/// Percent-encoded values for path and query parameters.
 const WORDS: [&str; 16] = [
     "0",
     "-1",
@@ -44,11 +44,10 @@ fn values() -> Vec<Value> {
     ]
 }
 
-/// One request; what it must not come to.
+/// Sends a request and asserts that it causes no server error or header injection.
 async fn ask(client: &Client, method: &str, path: &str, body: Option<&str>) {
     let json = [("Content-Type", "application/json")];
     let reply = client.ask(method, path, &json, body).await;
-    // What was not meant is said to be so; nothing of it fails inside.
     assert!(
         reply.status < 500,
         "{method} {path} {body:?}: {} {}",
@@ -59,14 +58,10 @@ async fn ask(client: &Client, method: &str, path: &str, body: Option<&str>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_request_out_of_the_document_fails_inside() {
+async fn malformed_values_cause_no_server_errors() {
     let site = Site::new(Kind::Sqlite, 3, 3).await;
     let (mut node, client) = start(&site, "anna", &[]).await;
-    client
-        .until("a node that is ready", "/api/v1/status", |status| {
-            status["ready"]["ready"] == true && status["leader"]["here"] == true
-        })
-        .await;
+    client.until_leader().await;
     let client = client.with(TOKEN);
     let contract = Contract::get();
     let mut asked = 0;

@@ -1,13 +1,13 @@
-//! Tests of the admin listener, as one binary: their waits overlap.
+//! Admin listener tests, in one binary so that their waits overlap.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on ends there")]
 
-mod alarms;
+mod access;
+mod alerts;
 mod api;
 mod browser;
 mod cost;
-mod doors;
-mod full;
+mod disk_full;
 mod fuzz;
 mod monitoring;
 mod schema;
@@ -19,7 +19,7 @@ use aedile_tests_admin::{Client, TOKEN};
 use aedile_tests_e2e::binary::Node;
 use aedile_tests_e2e::site::Site;
 
-/// Start a node that can be asked, and changed with the token.
+/// Starts a node with an admin listener and token. The client sends no token.
 async fn start(site: &Site, name: &str, more: &[&str]) -> (Node, Client) {
     let admin = ["--admin", "127.0.0.1:0", "--admin-token", TOKEN];
     let node = site.node(name, "2s", &[&admin[..], more].concat());

@@ -1,4 +1,4 @@
-//! Requests that schemathesis makes of the API's own document.
+//! Property-based API testing with schemathesis, driven by the OpenAPI document.
 
 use aedile_tests_admin::TOKEN;
 use aedile_tests_e2e::site::Site;
@@ -7,21 +7,17 @@ use aedile_tests_support::databases::Kind;
 
 use crate::start;
 
-/// How many requests each operation gets, at most.
+/// Maximum number of requests per operation.
 const EACH: &str = "40";
-/// What must hold of each answer.
+/// The checks applied to each response.
 const CHECKS: &str = "not_a_server_error,status_code_conformance,content_type_conformance,\
                       response_schema_conformance,unsupported_method";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_request_that_the_document_gives_rise_to_fails_inside() {
+async fn generated_requests_cause_no_server_errors() {
     let site = Site::new(Kind::Sqlite, 3, 3).await;
     let (mut node, client) = start(&site, "anna", &[]).await;
-    client
-        .until("a node that is ready", "/api/v1/status", |status| {
-            status["ready"]["ready"] == true && status["leader"]["here"] == true
-        })
-        .await;
+    client.until_leader().await;
     let mut tool = packaged("admin", "schemathesis");
     tool.current_dir(site.dir())
         .arg("run")

@@ -1,4 +1,4 @@
-//! A node whose database is away when it starts.
+//! A node whose database is unreachable at startup.
 
 use aedile_tests_admin::{Client, TOKEN};
 use aedile_tests_e2e::binary::{self, Node};
@@ -36,7 +36,7 @@ async fn a_node_waits_for_its_database_and_says_so() {
         assert_eq!(client.ask("GET", "/", &[], None).await.status, 200);
         let status = client.ask("GET", "/api/v1/status", &[], None).await;
         assert!(
-            status.status == 503 && status.body.contains("has not started yet"),
+            status.status == 503 && status.json()["error"] == "starting",
             "{}",
             status.body
         );
@@ -53,7 +53,7 @@ async fn a_node_waits_for_its_database_and_says_so() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_waits_ends_when_it_is_asked_to() {
+async fn a_waiting_node_shuts_down_cleanly() {
     let site = Site::new(Kind::Sqlite, 1, 0).await;
     let port = closed_port();
     let url = format!("postgres://pico:secret@127.0.0.1:{port}/pico");
@@ -75,7 +75,7 @@ async fn a_node_that_waits_ends_when_it_is_asked_to() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_waits_is_as_careful_as_one_that_works() {
+async fn a_waiting_node_enforces_access_checks() {
     let site = Site::new(Kind::Sqlite, 1, 0).await;
     let url = format!("postgres://pico@127.0.0.1:{}/pico", closed_port());
     let storage = site.storage();
@@ -84,7 +84,7 @@ async fn a_node_that_waits_is_as_careful_as_one_that_works() {
         let admin = ["--admin", listen, "--admin-token", TOKEN];
         Node::start(name, site.dir(), &[place, admin].concat())
     };
-    // Pages of others learn nothing.
+    // Host and origin checks apply.
     let anna = wait("anna", "127.0.0.1:0");
     let client = Client::of(&anna).await;
     client.ask("GET", "/readyz", &[], None).await;
@@ -96,7 +96,7 @@ async fn a_node_that_waits_is_as_careful_as_one_that_works() {
     let policy = page.header("content-security-policy");
     assert!(policy.contains("default-src 'none'"), "{}", page.head);
 
-    // Where other machines reach it, the reason is for those with the token.
+    // On a non-loopback address, the failure reason requires the token.
     let bert = wait("bert", "0.0.0.0:0");
     let address = Client::of(&bert).await.address.to_string();
     for (token, tells) in [
@@ -115,7 +115,7 @@ async fn a_node_that_waits_is_as_careful_as_one_that_works() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_database_that_the_server_does_not_have_is_not_waited_for() {
+async fn a_nonexistent_database_fails_startup() {
     for kind in [Kind::Postgres, Kind::Mariadb] {
         let database = Database::create(kind).await.unwrap();
         let url = database.url();

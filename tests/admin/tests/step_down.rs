@@ -1,4 +1,4 @@
-//! A leader gives the lease up when it is asked to.
+//! The leader releases the lease on request.
 
 use aedile_tests_admin::TOKEN;
 use aedile_tests_e2e::binary;
@@ -20,7 +20,7 @@ async fn a_leader_steps_down_and_another_leads(kind: Kind) {
     })
     .await;
 
-    // Asked of the one that follows; the log tells the other.
+    // The request goes to the follower and reaches the leader through the log.
     let order = json!({"cool_down_ms": 600_000, "who": "ann", "why": "kernel update"});
     let asked = bert
         .with(TOKEN)
@@ -30,15 +30,15 @@ async fn a_leader_steps_down_and_another_leads(kind: Kind) {
     bert.until("bert leads", "/api/v1/status", leads).await;
     let status = anna.get("/api/v1/status").await;
     assert_eq!(status["node"]["detail"], "it has stepped down");
-    // Though it reads the lease no more, it knows who leads.
+    // The former leader still learns the new holder from the database poll.
     anna.until("anna knows of bert", "/api/v1/status", |status| {
         let holder = status["leader"]["holder"].as_str();
         holder.is_some_and(|holder| holder.starts_with("bert"))
     })
     .await;
 
-    // From the command line; the request is about bert's term alone, and nobody is
-    // left to follow while anna keeps away.
+    // Step down from the CLI. The request applies to bert's current term only, and anna is
+    // still cooling down, so bert acquires the lease again.
     let args = [
         "lease",
         "step-down",
@@ -48,18 +48,18 @@ async fn a_leader_steps_down_and_another_leads(kind: Kind) {
         "--cool-down",
         "0s",
     ];
-    let told = binary::json_for(0, &args);
+    let report = binary::json_for(0, &args);
     assert!(
-        told["holder"].as_str().unwrap().starts_with("bert"),
-        "{told}"
+        report["holder"].as_str().unwrap().starts_with("bert"),
+        "{report}"
     );
-    let epoch = told["epoch"].as_u64().unwrap();
+    let epoch = report["epoch"].as_u64().unwrap();
     let status = bert
         .until("bert leads anew", "/api/v1/status", |status| {
             status["leader"]["here"] == true && status["leader"]["epoch"].as_u64() > Some(epoch)
         })
         .await;
-    // Nothing of the request is left for whoever leads next.
+    // The request is removed, so it cannot affect the next leader.
     let mut raw = site.raw().await;
     let state = aedile_tests_e2e::outside::state(&mut raw).await;
     assert_eq!(state.kv_scan("aedile/lease/", None).count(), 0);

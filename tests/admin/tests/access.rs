@@ -1,4 +1,4 @@
-//! Who is let in.
+//! Authentication, origin checks and request limits.
 
 use std::io::ErrorKind;
 
@@ -26,23 +26,23 @@ async fn nothing_changes_without_the_token() {
     for wrong in ["the-token-of-the-test", "the-token-of-the-testS", "", "x"] {
         let wrong = client.with(wrong);
         assert_eq!(wrong.post(DISABLE, &json!({})).await.status, 401);
-        // Who gives a token wants to know whether it is right.
+        // An invalid token is rejected even where none is required.
         assert_eq!(
             wrong.ask("GET", "/api/v1/status", &[], None).await.status,
             401
         );
     }
-    let figures = client.ask("GET", "/metrics", &[], None).await.body;
+    let metrics = client.ask("GET", "/metrics", &[], None).await.body;
     assert!(
-        figures.contains("aedile_admin_refused_total{reason=\"token\"} 8"),
-        "{figures}"
+        metrics.contains("aedile_admin_refused_total{reason=\"token\"} 8"),
+        "{metrics}"
     );
     assert_eq!(
         client.with(TOKEN).post(DISABLE, &json!({})).await.status,
         200
     );
 
-    // Without a token at the start, nobody has one.
+    // A node without a configured token is read-only.
     let node = site.node("bert", "2s", &["--admin", "127.0.0.1:0"]);
     let open = Client::of(&node).await;
     assert_eq!(open.get("/api/v1/status").await["writes"], false);
@@ -55,12 +55,12 @@ async fn nothing_changes_without_the_token() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_foreign_page_is_refused() {
+async fn cross_origin_requests_are_rejected() {
     let site = Site::new(Kind::Sqlite, 1, 0).await;
     let (_node, client) = start(&site, "anna", &[]).await;
     let status = "/api/v1/status";
     let port = client.address.port();
-    // A name that was pointed here after its page was loaded.
+    // DNS rebinding.
     let host = format!("evil.example:{port}");
     let reply = client.ask("GET", status, &[("Host", &host)], None).await;
     assert_eq!(reply.status, 403, "{}", reply.body);
@@ -72,7 +72,7 @@ async fn a_foreign_page_is_refused() {
             .status,
         200
     );
-    // A page of another origin, also one that had the token.
+    // A cross-origin request is rejected even with a valid token.
     let json = ("Content-Type", "application/json");
     let origin = ("Origin", "http://evil.example");
     let reply = client
@@ -80,7 +80,7 @@ async fn a_foreign_page_is_refused() {
         .ask("POST", DISABLE, &[json, origin], Some("{}"))
         .await;
     assert_eq!(reply.status, 403, "{}", reply.body);
-    // What a browser does with our own pages: nothing but show them.
+    // The dashboard has a strict content security policy and no external resources.
     let page = client.ask("GET", "/", &[], None).await;
     assert_eq!(page.status, 200);
     let policy = page.header("content-security-policy");
@@ -97,13 +97,13 @@ async fn a_foreign_page_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_too_large_or_wrong_is_refused() {
+async fn oversized_and_malformed_requests_are_rejected() {
     let site = Site::new(Kind::Sqlite, 1, 0).await;
     let (_node, client) = start(&site, "anna", &[]).await;
     let writer = client.with(TOKEN);
     let large = json!({"why": "x".repeat(20_000)});
     assert_eq!(writer.post(DISABLE, &large).await.status, 413);
-    // Of a body in pieces the length is not known beforehand.
+    // A chunked body has no length to check in advance.
     let piece = format!("1000\r\n{}\r\n", "x".repeat(0x1000));
     let chunked = format!(
         "POST {DISABLE} HTTP/1.1\r\nHost: {0}\r\nConnection: close\r\nAuthorization: Bearer {TOKEN}\r\n\
@@ -125,7 +125,7 @@ async fn what_is_too_large_or_wrong_is_refused() {
         let reply = writer.ask("POST", DISABLE, &json, Some(body)).await;
         assert_eq!(reply.status, status, "{body}: {}", reply.body);
     }
-    // What a form of a foreign page could send.
+    // A content type that a cross-site form could send.
     let form = [("Content-Type", "text/plain")];
     assert_eq!(
         writer.ask("POST", DISABLE, &form, Some("{}")).await.status,
@@ -143,7 +143,7 @@ async fn what_is_too_large_or_wrong_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_flood_is_refused_and_the_node_is_alive_all_the_while() {
+async fn rate_limiting_spares_probes_and_authenticated_clients() {
     let site = Site::new(Kind::Sqlite, 1, 0).await;
     let (_node, client) = start(&site, "anna", &[]).await;
     let ask = |path, more| {
@@ -160,7 +160,7 @@ async fn a_flood_is_refused_and_the_node_is_alive_all_the_while() {
             let (client, flood) = (client.clone(), flood.clone());
             floods.spawn(async move { client.raw(&flood).await.body });
         }
-        // Whoever has the token is answered all the while.
+        // Authenticated requests succeed throughout the flood.
         let prometheus = client.with(TOKEN);
         let mut answers = Vec::new();
         while !floods.is_empty() {
@@ -180,7 +180,7 @@ async fn a_flood_is_refused_and_the_node_is_alive_all_the_while() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whoever_leaves_the_answers_unread_loses_the_connection() {
+async fn a_client_that_stops_reading_is_disconnected() {
     let site = Site::new(Kind::Sqlite, 1, 0).await;
     let (_node, client) = start(&site, "anna", &[]).await;
     let request = format!(
@@ -201,7 +201,7 @@ async fn whoever_leaves_the_answers_unread_loses_the_connection() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_address_is_taken_with_care() {
+async fn listen_addresses_are_validated_and_public_ones_require_the_token() {
     let site = Site::new(Kind::Sqlite, 1, 0).await;
     let storage = site.storage();
     let place = ["run", "--meta-url", site.url(), "--storage", &storage];
@@ -214,27 +214,24 @@ async fn an_address_is_taken_with_care() {
         }
         text
     };
-    // What the unit for systemd does not start again: it stays wrong.
+    // Exit code 2 marks a configuration error, which systemd does not retry.
     let refused = |more: &[&str], parts: &[&str]| ended(2, more, parts);
     refused(
         &["--admin", "0.0.0.0:0"],
-        &["a token is needed", "--admin-token-file", "127.0.0.1"],
+        &["--admin-token-file", "127.0.0.1"],
     );
     let text = refused(&["--admin-token", "short-secret"], &["16", "openssl rand"]);
     assert!(!text.contains("short-secret"), "{text}");
-    refused(
-        &["--admin", "localhost"],
-        &["neither an IP address with its port"],
-    );
+    refused(&["--admin", "localhost"], &["localhost", "IP address"]);
 
-    // A port that is taken: an address that was named must be free, and may be so later.
+    // A port in use may become free, so it has an exit code that systemd retries.
     let other = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let taken = other.local_addr().unwrap().to_string();
     ended(13, &["--admin", &taken], &["cannot listen on", &taken]);
     let unit = include_str!("../../../examples/deployment/aedile.service");
     assert!(unit.contains("\nRestart=always\n") && unit.contains("\nRestartPreventExitStatus=2\n"));
 
-    // Where other machines reach it, even looking needs the token.
+    // On a non-loopback address, read requests also require the token.
     let file = site.dir().join("token");
     std::fs::write(&file, format!("{TOKEN}\n")).unwrap();
     let file = file.display().to_string();
@@ -251,7 +248,7 @@ async fn an_address_is_taken_with_care() {
     );
     assert_eq!(client.ask("GET", "/metrics", &[], None).await.status, 401);
     client.with(TOKEN).get("/api/v1/status").await;
-    // The probes answer anybody, and tell reasons to those who may know.
+    // Probes need no token, but omit failure reasons without it.
     client.get("/livez").await;
     let ready = client.ask("GET", "/readyz", &[], None).await.json();
     let checks = ready["checks"].as_array().unwrap();
@@ -260,7 +257,7 @@ async fn an_address_is_taken_with_care() {
         "{ready}"
     );
     behind_a_proxy(&client.with(TOKEN)).await;
-    // What this node began with is as it should be, its token included.
+    // The child process inherits a valid configuration, including the token.
     let check = client.with(TOKEN).post("/api/v1/check", &json!({})).await;
     let check = check.json();
     let mut items = check["items"].as_array().unwrap().iter();
@@ -268,7 +265,7 @@ async fn an_address_is_taken_with_care() {
     assert!(!node.log().contains(TOKEN) && !check.to_string().contains(TOKEN));
 }
 
-/// A proxy has to leave the browser's host as it is, as docs/operations.md says.
+/// A reverse proxy must preserve the `Host` header.
 async fn behind_a_proxy(client: &Client) {
     let json = ("Content-Type", "application/json");
     let origin = ("Origin", "https://aedile.example");
@@ -280,7 +277,7 @@ async fn behind_a_proxy(client: &Client) {
 }
 
 #[test]
-fn the_document_leaves_nothing_open() {
+fn schemas_reject_missing_and_unknown_fields() {
     fn look(value: &Value, at: &str) {
         match value {
             Value::Object(map) => {

@@ -1,29 +1,25 @@
-//! Every alarm that is shipped goes off when what it is for happens to a real node,
-//! and no other does.
+//! Reproduces the cause of each alert on a real node and checks that exactly the expected
+//! alerts fire.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
-use aedile_tests_admin::{Client, TOKEN, Tape};
+use aedile_tests_admin::{Client, Recording, TOKEN};
 use aedile_tests_e2e::binary::Node;
 use aedile_tests_e2e::chaos::nodes::offset_by;
 use aedile_tests_e2e::picomq::Picomq;
 use aedile_tests_e2e::site::{BOUND, Site, closed_port};
 use aedile_tests_e2e::tools::{passes, program, text};
 use aedile_tests_e2e::troubles;
-use aedile_tests_e2e::wait::{clock, until};
+use aedile_tests_e2e::wait::until;
 use aedile_tests_support::databases::{Database, Kind, Proxy};
 use aedile_tests_support::leases::Native;
 use serde_json::json;
 
 use crate::start;
 
-/// Samples are taken so often, and told 15 s apart.
-const PAUSE: Duration = Duration::from_millis(250);
-
 const GONE: &[&str] = &["AedileNoNode"];
 const ONE_GONE: &[&str] = &["AedileNodeGone"];
-const SICK: &[&str] = &[
+const UNHEALTHY: &[&str] = &[
     "AedileConflicts",
     "AedileObjectsParked",
     "AedilePluginFails",
@@ -49,32 +45,87 @@ const UNHELD: &[&str] = &["AedileNamedLeaseUnheld"];
 const LOST: &[&str] = &["AedileHeldDataLost"];
 const JUMPED: &[&str] = &["AedileClockJumped", "AedileClockOff"];
 const BREAKER: &[&str] = &["AedileOrphanBreaker"];
-const TWICE: &[&str] = &["AedileTwoLead"];
+const TWO_LEADERS: &[&str] = &["AedileTwoLead"];
 
-/// Take samples until they are as a test wants them.
-async fn tape(tape: &mut Tape, client: &Client, good: impl Fn(&Tape) -> bool) {
-    let start = clock().boot();
-    loop {
-        tape.take(client).await;
-        if good(tape) {
-            return;
+/// A running node and its recorded metrics.
+struct Monitored {
+    _node: Node,
+    client: Client,
+    samples: Recording,
+}
+
+impl Monitored {
+    async fn new(node: Node) -> Self {
+        Self {
+            client: Client::of(&node).await,
+            _node: node,
+            samples: Recording::every(15),
         }
-        let waited = clock().boot().since(start);
-        assert!(waited < BOUND, "not within {BOUND:?}: {}", tape.end());
-        clock().sleep(PAUSE).await;
+    }
+
+    async fn start(site: &Site, args: &[&str]) -> Self {
+        Self::new(start(site, "anna", args).await.0).await
+    }
+
+    /// Starts a node whose wall clock is shifted by `seconds`.
+    async fn with_clock_offset(site: &Site, seconds: &str, args: &[&str]) -> Self {
+        let storage = site.storage();
+        let common = [
+            ["--meta-url", site.url()],
+            ["--storage", &storage],
+            ["--admin", "127.0.0.1:0"],
+        ];
+        let args = [common.as_flattened(), args].concat();
+        let env = offset_by(seconds);
+        let env = env
+            .each_ref()
+            .map(|(name, value)| (name.as_str(), value.as_str()));
+        Self::new(Node::start_with("anna", site.dir(), &args, &env)).await
+    }
+
+    async fn until(&mut self, done: impl Fn(&Recording) -> bool) {
+        self.samples.scrape_until(&self.client, done).await;
+    }
+
+    /// Sends an authenticated request that must succeed, and returns the response body.
+    async fn post(&self, path: &str, body: &serde_json::Value) -> String {
+        let reply = self.client.with(TOKEN).post(path, body).await;
+        assert_eq!(reply.status, 200, "{}", reply.body);
+        reply.body
     }
 }
 
-fn leads(tape: &Tape) -> bool {
-    let is = |series, value| tape.last(series) == Some(value);
-    tape.ready() && is("aedile_lease_held", 1.0) && is("aedile_destroyed_objects", 0.0)
+/// Sends enough requests with an invalid token to trigger `AedileTokenGuessed`.
+async fn send_invalid_tokens(client: &Client) {
+    let client = client.with("not-the-token-of-the-tests");
+    for _ in 0..30 {
+        let reply = client.ask("GET", "/api/v1/status", &[], None).await;
+        assert_eq!(reply.status, 401, "{}", reply.body);
+    }
+}
+
+fn leads(recording: &Recording) -> bool {
+    let is = |series, value| recording.last(series) == Some(value);
+    recording.ready() && is("aedile_lease_held", 1.0) && is("aedile_destroyed_objects", 0.0)
 }
 
 #[test]
-fn each_alarm_has_its_cause_here() {
+fn every_alert_has_a_test() {
     let caused = [
-        GONE, ONE_GONE, SICK, STOPPED, NATIVE, CUT_OFF, POISONED, RESTARTING, FROZEN, UNHELD, LOST,
-        TWICE, JUMPED, BREAKER,
+        GONE,
+        ONE_GONE,
+        UNHEALTHY,
+        STOPPED,
+        NATIVE,
+        CUT_OFF,
+        POISONED,
+        RESTARTING,
+        FROZEN,
+        UNHELD,
+        LOST,
+        TWO_LEADERS,
+        JUMPED,
+        BREAKER,
     ]
     .concat();
     let caused: BTreeSet<String> = caused.into_iter().map(str::to_owned).collect();
@@ -86,43 +137,37 @@ fn each_alarm_has_its_cause_here() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_is_well_raises_none_until_it_is_gone() {
+async fn a_healthy_node_raises_no_alert_until_it_goes_down() {
     let site = Site::new(Kind::Sqlite, 5, 5).await;
-    let (_node, client) = start(&site, "anna", &[]).await;
-    let mut samples = Tape::every(15);
-    tape(&mut samples, &client, leads).await;
-    samples.raises(&[]);
-    samples.raises_after_the_end(GONE);
-    samples.raises_beside_another(ONE_GONE);
+    let mut node = Monitored::start(&site, &[]).await;
+    node.until(leads).await;
+    node.samples.raises(&[]);
+    node.samples.raises_when_down(GONE);
+    node.samples.raises_when_one_of_two_is_down(ONE_GONE);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn held_data_that_picomq_deletes_raises_an_alarm() {
+async fn held_data_that_picomq_deletes_raises_an_alert() {
     let mut pico = Picomq::new(Kind::Sqlite, "retention".parse().unwrap(), 3).await;
     let node = pico.node("anna", &["--admin", "127.0.0.1:0", "--admin-token", TOKEN]);
-    let client = Client::of(&node).await;
-    let mut samples = Tape::every(15);
-    tape(&mut samples, &client, leads).await;
-    let reply = client
-        .with(TOKEN)
-        .post("/api/v1/holds/2/add", &json!({}))
-        .await;
-    assert!(reply.body.contains("ignores holds"), "{}", reply.body);
+    let mut node = Monitored::new(node).await;
+    node.until(leads).await;
+    let reply = node.post("/api/v1/holds/2/add", &json!({})).await;
+    assert!(reply.contains("ignores holds"), "{reply}");
     pico.destroy(&[2]).await;
     pico.clean().await;
-    tape(&mut samples, &client, |samples| {
-        samples.last("aedile_holds_lost") == Some(1.0)
-    })
-    .await;
+    node.until(|samples| samples.last("aedile_holds_lost") == Some(1.0))
+        .await;
     assert_eq!(
-        samples.last(r#"aedile_dialect_info{instance="anna",dialect="retention""#),
+        node.samples
+            .last(r#"aedile_dialect_info{instance="anna",dialect="retention""#),
         Some(1.0)
     );
-    samples.raises(LOST);
+    node.samples.raises(LOST);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_node_cannot_do_raises_alarms() {
+async fn failing_plugins_blocked_deletes_and_invalid_tokens_raise_alerts() {
     let site = Site::new(Kind::Sqlite, 8, 0).await;
     troubles::unreadable(&site, |bytes| &bytes[1..]).await;
     troubles::conflict(&site, site.made.live[5]).await;
@@ -132,7 +177,7 @@ async fn what_a_node_cannot_do_raises_alarms() {
     let traps =
         r#"(func (export "aedile:maintenance/maintenance@0.1.0#tick") (result i32) (unreachable))"#;
     std::fs::write(plugins.join("broken.wasm"), module("broken", traps)).unwrap();
-    // In one second of three: hardly ever so often in a row that it rests.
+    // Traps during one second in three, which is rarely enough to be quarantined.
     let flaky = r#"(import "aedile:maintenance/job@0.1.0" "now" (func $now (result i64)))
 (func (export "aedile:maintenance/maintenance@0.1.0#tick") (result i32)
     (if (i64.lt_u (i64.rem_u (call $now) (i64.const 3000)) (i64.const 1000)) (then (unreachable)))
@@ -141,15 +186,10 @@ async fn what_a_node_cannot_do_raises_alarms() {
     let half = module("half", traps);
     std::fs::write(plugins.join("half.wasm"), &half[..half.len() / 2]).unwrap();
     let plugins = plugins.display().to_string();
-    let (_node, client) = start(&site, "anna", &["--plugin-dir", &plugins]).await;
-    let mut samples = Tape::every(15);
-    samples.take(&client).await;
-    let guess = client.with("not-the-token-of-the-tests");
-    for _ in 0..30 {
-        let reply = guess.ask("GET", "/api/v1/status", &[], None).await;
-        assert_eq!(reply.status, 401, "{}", reply.body);
-    }
-    tape(&mut samples, &client, |samples| {
+    let mut node = Monitored::start(&site, &["--plugin-dir", &plugins]).await;
+    node.samples.scrape(&node.client).await;
+    send_invalid_tokens(&node.client).await;
+    node.until(|samples| {
         let is = |series| samples.last(series) == Some(1.0);
         let fails = r#"aedile_plugin_ticks_total{instance="anna",plugin="flaky",version="0.1.0",outcome="trap""#;
         samples.ready()
@@ -160,80 +200,54 @@ async fn what_a_node_cannot_do_raises_alarms() {
             && samples.last(fails) > Some(5.0)
     })
     .await;
-    samples.raises(SICK);
+    node.samples.raises(UNHEALTHY);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_picomq_node_that_leads_and_deletes_nothing_raises_an_alarm() {
+async fn a_picomq_node_that_leads_and_deletes_nothing_raises_an_alert() {
     let site = Site::new(Kind::Sqlite, 5, 5).await;
     let mut native = Native::new(site.raw().await, "node-1-1796191747112");
     assert!(native.acquire(BOUND).await);
-    let (_node, client) = start(&site, "anna", &[]).await;
-    let mut samples = Tape::every(15);
-    tape(&mut samples, &client, |samples| {
+    let mut node = Monitored::start(&site, &[]).await;
+    node.until(|samples| {
         samples.ready()
             && samples.last("aedile_lease_native_holder") == Some(1.0)
             && samples.last("aedile_destroyed_oldest_seconds") > Some(0.0)
     })
     .await;
-    samples.raises(NATIVE);
+    node.samples.raises(NATIVE);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn stopped_plugins_and_a_wrong_clock_raise_alarms() {
+async fn stopped_plugins_and_a_wrong_clock_raise_alerts() {
     let site = Site::new(Kind::Postgres, 5, 5).await;
     troubles::lapsed(&site).await;
     let stop = site.dir().join("stop");
-    // With another to run, it still leads.
+    // The node still leads because scrub remains enabled.
     std::fs::write(&stop, "cleaner\nexpiry\n").unwrap();
-    let (stop, storage) = (stop.display().to_string(), site.storage());
-    let args = [
-        ["--meta-url", site.url()],
-        ["--storage", &storage],
-        ["--stop-file", &stop],
-        ["--enable", "scrub"],
-        ["--admin", "127.0.0.1:0"],
-    ];
-    let offset = offset_by("+60");
-    let offset = offset
-        .each_ref()
-        .map(|(name, value)| (name.as_str(), value.as_str()));
-    let node = Node::start_with("anna", site.dir(), args.as_flattened(), &offset);
-    let client = Client::of(&node).await;
-    let mut samples = Tape::every(15);
-    tape(&mut samples, &client, |samples| {
+    let args = ["--stop-file", stop.to_str().unwrap(), "--enable", "scrub"];
+    let mut node = Monitored::with_clock_offset(&site, "+60", &args).await;
+    node.until(|samples| {
         samples.ready()
             && samples.last("aedile_lease_held") == Some(1.0)
             && samples.last("aedile_destroyed_oldest_seconds") > Some(0.0)
             && samples.last("aedile_database_clock_offset_seconds") < Some(-50.0)
     })
     .await;
-    samples.raises(STOPPED);
+    node.samples.raises(STOPPED);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_database_clock_far_ahead_raises_alerts() {
     let site = Site::new(Kind::Postgres, 5, 5).await;
-    let storage = site.storage();
-    let args = [
-        ["--meta-url", site.url()],
-        ["--storage", &storage],
-        ["--admin", "127.0.0.1:0"],
-    ];
-    let offset = offset_by("-3600");
-    let offset = offset
-        .each_ref()
-        .map(|(name, value)| (name.as_str(), value.as_str()));
-    let node = Node::start_with("anna", site.dir(), args.as_flattened(), &offset);
-    let client = Client::of(&node).await;
-    let mut samples = Tape::every(15);
-    tape(&mut samples, &client, |samples| {
+    let mut node = Monitored::with_clock_offset(&site, "-3600", &[]).await;
+    node.until(|samples| {
         leads(samples)
             && samples.last("aedile_database_clock_jumped") == Some(1.0)
             && samples.last("aedile_database_clock_offset_seconds") > Some(50.0)
     })
     .await;
-    samples.raises(JUMPED);
+    node.samples.raises(JUMPED);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -252,17 +266,16 @@ async fn a_tripped_orphan_breaker_raises_an_alert() {
     // The deleted objects come back, as orphans.
     site.put_all();
     let args = ["--enable", "orphans", "--orphan-breaker-count", "1"];
-    let (_node, client) = start(&site, "anna", &args).await;
-    let mut samples = Tape::every(15);
-    tape(&mut samples, &client, |samples| {
+    let mut node = Monitored::start(&site, &args).await;
+    node.until(|samples| {
         leads(samples) && samples.last("aedile_orphan_breaker_tripped") == Some(1.0)
     })
     .await;
-    samples.raises(BREAKER);
+    node.samples.raises(BREAKER);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_database_that_is_slow_and_then_away_raises_alarms() {
+async fn a_flaky_then_unreachable_database_raises_alerts() {
     let database = Database::create(Kind::Postgres).await.unwrap();
     let (host, port) = database.address().unwrap();
     let proxy = Proxy::start(host, port).await.unwrap();
@@ -276,39 +289,35 @@ async fn a_database_that_is_slow_and_then_away_raises_alarms() {
         ["--admin", "127.0.0.1:0"],
     ];
     let node = Node::start("anna", site.dir(), args.as_flattened());
-    let client = Client::of(&node).await;
-    let mut samples = Tape::every(15);
-    tape(&mut samples, &client, leads).await;
-    // One renewal after another fails; the next is in time to go on leading.
-    while samples.last("aedile_lease_missed_renewals_total") < Some(7.0) {
-        let before = samples.last("aedile_lease_missed_renewals_total");
+    let mut node = Monitored::new(node).await;
+    node.until(leads).await;
+    // Fail renewals one at a time, reconnecting before the lease expires.
+    while node.samples.last("aedile_lease_missed_renewals_total") < Some(7.0) {
+        let before = node.samples.last("aedile_lease_missed_renewals_total");
         proxy.shut();
-        tape(&mut samples, &client, |samples| {
-            samples.last("aedile_lease_missed_renewals_total") > before
-        })
-        .await;
+        node.until(|samples| samples.last("aedile_lease_missed_renewals_total") > before)
+            .await;
         proxy.open();
-        let left = samples.last("aedile_lease_authority_seconds");
-        tape(&mut samples, &client, |samples| {
+        let left = node.samples.last("aedile_lease_authority_seconds");
+        node.until(|samples| {
             leads(samples) && samples.last("aedile_lease_authority_seconds") > left
         })
         .await;
     }
     proxy.shut();
-    tape(&mut samples, &client, |samples| {
+    node.until(|samples| {
         samples.last(r#"aedile_ready{instance="anna",check="database""#) == Some(0.0)
             && samples.last("aedile_lease_leaderless_seconds") > Some(0.0)
     })
     .await;
-    samples.raises(CUT_OFF);
+    node.samples.raises(CUT_OFF);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_row_that_cannot_be_read_raises_alarms() {
+async fn a_row_that_cannot_be_read_raises_alerts() {
     let site = Site::new(Kind::Sqlite, 5, 5).await;
-    let (_node, client) = start(&site, "anna", &[]).await;
-    let mut samples = Tape::every(15);
-    tape(&mut samples, &client, leads).await;
+    let mut node = Monitored::start(&site, &[]).await;
+    node.until(leads).await;
     let mut raw = site.raw().await;
     let next = raw.last().await.unwrap() + 1;
     assert!(
@@ -316,94 +325,77 @@ async fn a_row_that_cannot_be_read_raises_alarms() {
             .await
             .unwrap()
     );
-    tape(&mut samples, &client, |samples| {
+    node.until(|samples| {
         samples.last(r#"aedile_log_state{instance="anna",state="poisoned""#) == Some(1.0)
             && samples.last("aedile_lease_leaderless_seconds") > Some(0.0)
     })
     .await;
-    samples.raises(POISONED);
+    node.samples.raises(POISONED);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_restarts_again_and_again_raises_an_alarm() {
+async fn a_node_that_restarts_again_and_again_raises_an_alert() {
     let site = Site::new(Kind::Sqlite, 5, 0).await;
     // A minute from one start to the next.
-    let mut samples = Tape::every(60);
+    let mut samples = Recording::every(60);
     for turn in 0..9 {
         let (mut node, client) = start(&site, &format!("anna-{turn}"), &[]).await;
-        client
-            .until("it leads", "/api/v1/status", |status| {
-                status["leader"]["here"] == true && status["ready"]["ready"] == true
-            })
-            .await;
-        samples.take(&client).await;
+        client.until_leader().await;
+        samples.scrape(&client).await;
         assert_eq!(node.stop(), Some(0));
     }
     samples.raises(RESTARTING);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn maintenance_that_stays_frozen_raises_its_own_alarm_only() {
+async fn maintenance_that_stays_frozen_raises_its_own_alert_only() {
     let site = Site::new(Kind::Sqlite, 5, 0).await;
-    let (_node, client) = start(&site, "anna", &[]).await;
-    let mut samples = Tape::every(15);
-    tape(&mut samples, &client, leads).await;
+    let mut node = Monitored::start(&site, &[]).await;
+    node.until(leads).await;
     let by = json!({"who": "ann", "why": "OPS-7"});
-    let done = client.with(TOKEN).post("/api/v1/lease/freeze", &by).await;
-    assert_eq!(done.status, 200, "{}", done.body);
-    tape(&mut samples, &client, |samples| {
+    node.post("/api/v1/lease/freeze", &by).await;
+    node.until(|samples| {
         samples.ready()
             && samples.last("aedile_lease_frozen") == Some(1.0)
             && samples.last("aedile_lease_leaderless_seconds") > Some(0.0)
     })
     .await;
-    samples.raises(FROZEN);
+    node.samples.raises(FROZEN);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_named_lease_that_nobody_holds_raises_an_alarm() {
+async fn a_named_lease_that_nobody_holds_raises_an_alert() {
     let site = Site::new(Kind::Sqlite, 5, 0).await;
     let config = site.dir().join("aedile.toml");
     let orphans = "[plugins.orphans]\nenabled = true\nlease = \"sweeps\"\n";
     std::fs::write(&config, orphans).unwrap();
-    let (_node, client) = start(&site, "anna", &["--config", config.to_str().unwrap()]).await;
-    let mut samples = Tape::every(15);
+    let mut node = Monitored::start(&site, &["--config", config.to_str().unwrap()]).await;
     let held = r#"aedile_named_lease_held{instance="anna",lease="sweeps""#;
-    tape(&mut samples, &client, |samples| {
-        leads(samples) && samples.last(held) == Some(1.0)
-    })
-    .await;
-    // For an hour, and there is no other node.
+    node.until(|samples| leads(samples) && samples.last(held) == Some(1.0))
+        .await;
+    // The only node gives up the lease for an hour.
     let order = json!({"lease": "sweeps", "cool_down_ms": 3_600_000});
-    let client = client.with(TOKEN);
-    let down = client.post("/api/v1/lease/step-down", &order).await;
-    assert_eq!(down.status, 200, "{}", down.body);
-    tape(&mut samples, &client, |samples| {
-        samples.ready() && samples.last(held) == Some(0.0)
-    })
-    .await;
-    samples.raises(UNHELD);
+    node.post("/api/v1/lease/step-down", &order).await;
+    node.until(|samples| samples.ready() && samples.last(held) == Some(0.0))
+        .await;
+    node.samples.raises(UNHELD);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nodes_of_two_databases_both_lead_and_raise_an_alarm() {
+async fn nodes_of_two_databases_both_lead_and_raise_an_alert() {
     let one = Site::new(Kind::Sqlite, 5, 5).await;
     let two = Site::new(Kind::Sqlite, 5, 5).await;
-    let nodes = [
-        start(&one, "anna", &[]).await,
-        start(&two, "bert", &[]).await,
-    ];
-    let mut tapes = [Tape::every(15), Tape::every(15)];
-    for (samples, (_, client)) in tapes.iter_mut().zip(&nodes) {
-        tape(samples, client, leads).await;
-    }
-    // Both say the same of themselves.
-    tapes[0].raises_with_another(TWICE);
+    let mut first = Monitored::start(&one, &[]).await;
+    let mut second = Monitored::new(start(&two, "bert", &[]).await.0).await;
+    first.until(leads).await;
+    second.until(leads).await;
+    // Both nodes report the same state, so one recording stands for both.
+    first.samples.raises_with_two_nodes(TWO_LEADERS);
 }
 
-/// The whole way: a real Prometheus with the configuration that is shipped.
+/// End to end: a real Prometheus server with the example configuration.
 #[tokio::test(flavor = "multi_thread")]
-async fn prometheus_scrapes_a_node_as_configured_and_raises_an_alarm() {
+async fn prometheus_scrapes_a_node_as_configured_and_raises_an_alert() {
     let site = Site::new(Kind::Sqlite, 5, 5).await;
     let (_node, client) = start(&site, "anna", &[]).await;
     let dir = site.dir().join("prometheus");
@@ -419,7 +411,7 @@ async fn prometheus_scrapes_a_node_as_configured_and_raises_an_alarm() {
     let (head, _) = shipped.split_once("\n      - targets:").unwrap();
     let head = head.replace("/etc/prometheus/aedile-token", token.to_str().unwrap());
     let config = dir.join("prometheus.yml");
-    // It asks each second and not each minute.
+    // Scrape every second instead of every minute.
     let quick = "global: {scrape_interval: 1s, evaluation_interval: 1s}";
     let targets = format!("      - targets: [\"{}\"]", client.address);
     std::fs::write(&config, format!("{quick}\n{head}\n{targets}\n")).unwrap();
@@ -448,11 +440,8 @@ async fn prometheus_scrapes_a_node_as_configured_and_raises_an_alarm() {
     };
     let refused = r#"aedile_admin_refused_total{reason="token"} == 0"#;
     until("a scrape", BOUND, async || found(refused).await).await;
-    let guess = client.with("not-the-token-of-the-tests");
-    for _ in 0..30 {
-        guess.ask("GET", "/api/v1/status", &[], None).await;
-    }
-    let alarm = r#"ALERTS{alertname="AedileTokenGuessed",alertstate="firing"}"#;
-    until("the alarm", BOUND, async || found(alarm).await).await;
+    send_invalid_tokens(&client).await;
+    let alert = r#"ALERTS{alertname="AedileTokenGuessed",alertstate="firing"}"#;
+    until("the alert", BOUND, async || found(alert).await).await;
     server.kill().await.unwrap();
 }

@@ -1,39 +1,43 @@
-//! What `/metrics` said over time, told to the rule engine of Prometheus.
+//! Records a node's metrics and replays them through the Prometheus rule engine.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
+use aedile_tests_e2e::site::BOUND;
 use aedile_tests_e2e::tools::{passes, program, root, text};
+use aedile_tests_e2e::wait::clock;
 use serde_json::{Value, json};
 
 use crate::Client;
 
-/// The alarms, as they are shipped.
+/// Real time between scrapes.
+const PAUSE: Duration = Duration::from_millis(250);
+/// The alerting rules under test.
 const RULES: &str = "examples/monitoring/alerts.yaml";
-/// Figures that count the seconds for which something has lasted.
+/// Gauges that measure how long a condition has lasted, and so grow while it persists.
 const LASTING: [&str; 3] = [
     "aedile_lease_leaderless_seconds",
     "aedile_destroyed_oldest_seconds",
     "aedile_reservation_overdue_seconds",
 ];
-/// For how long Prometheus is told that all stays as it was at the end, in seconds.
+/// Seconds for which the replay extends the final state.
 const AFTER: u32 = 4 * 3600;
 
-/// Samples of the figures of a node.
+/// Recorded scrapes of one node.
 ///
-/// A test takes them as quickly as things happen and tells them as slowly as a
-/// scrape would: so the rules, their times and their bounds are those that are
-/// shipped.
+/// Samples are taken in quick succession but replayed at a realistic scrape interval, so
+/// the rules are tested with their real durations and thresholds.
 #[derive(Debug)]
-pub struct Tape {
+pub struct Recording {
     rules: String,
-    /// Seconds from one sample to the next, as they are told.
+    /// Seconds between samples in the replay.
     every: u32,
     taken: usize,
     series: BTreeMap<String, Vec<Option<f64>>>,
 }
 
-impl Tape {
-    /// An empty one; samples are told so many seconds apart.
+impl Recording {
+    /// Creates an empty recording that is replayed with `seconds` between samples.
     pub fn every(seconds: u32) -> Self {
         Self {
             rules: text(RULES),
@@ -43,11 +47,32 @@ impl Tape {
         }
     }
 
-    /// Take a sample of a node.
+    /// Scrapes the node until the recording satisfies `done`.
     ///
     /// # Panics
-    /// If the node does not answer with figures.
-    pub async fn take(&mut self, client: &Client) {
+    /// If that does not happen in time.
+    pub async fn scrape_until(&mut self, client: &Client, done: impl Fn(&Self) -> bool) {
+        let start = clock().boot();
+        loop {
+            self.scrape(client).await;
+            if done(self) {
+                return;
+            }
+            let waited = clock().boot().since(start);
+            assert!(
+                waited < BOUND,
+                "timed out after {BOUND:?}: {}",
+                self.summary()
+            );
+            clock().sleep(PAUSE).await;
+        }
+    }
+
+    /// Scrapes the node once.
+    ///
+    /// # Panics
+    /// If the node does not return valid metrics.
+    pub async fn scrape(&mut self, client: &Client) {
         let page = client.ask("GET", "/metrics", &[], None).await;
         assert_eq!(page.status, 200, "{}", page.body);
         for line in page.body.lines().filter(|line| !line.starts_with('#')) {
@@ -58,12 +83,12 @@ impl Tape {
             let key = format!("{name}{{instance=\"anna\",{labels}").replace(",}", "}");
             let values = self.series.entry(key).or_default();
             values.resize(self.taken, None);
-            values.push(Some(value.parse().expect("a figure")));
+            values.push(Some(value.parse().expect("a number")));
         }
         self.taken += 1;
     }
 
-    /// The last value of the first series that begins so.
+    /// The last value of the first series with the prefix `series`.
     pub fn last(&self, series: &str) -> Option<f64> {
         let (_, values) = self
             .series
@@ -72,8 +97,8 @@ impl Tape {
         values.last().copied().flatten()
     }
 
-    /// Whether the node was ready at the last sample. One that has just started is not,
-    /// and a tape that ends there tells that it never will be.
+    /// Whether the node was ready at the last sample. A recording that ends before then
+    /// replays as a node that never becomes ready.
     pub fn ready(&self) -> bool {
         let mut checks = self
             .series
@@ -82,48 +107,36 @@ impl Tape {
         self.taken > 0 && checks.all(|key| self.last(key) == Some(1.0))
     }
 
-    /// The last values, for people.
-    pub fn end(&self) -> String {
+    /// The last value of each series, for failure messages.
+    fn summary(&self) -> String {
         let all = self.series.keys().filter(|key| !key.contains("_bucket"));
         all.map(|key| format!("\n{key} {:?}", self.last(key)))
             .collect()
     }
 
-    /// Demand that exactly these alarms go off while this is told and all then stays
-    /// as it was at the end.
-    ///
-    /// # Panics
+    /// Asserts that exactly these alerts fire if the final state persists.
     /// If others do, or one does not.
-    pub fn raises(&self, alarms: &[&str]) {
-        self.tell(alarms, &[("anna", true)]);
+    pub fn raises(&self, alerts: &[&str]) {
+        self.replay(alerts, &[("anna", true)]);
     }
 
-    /// The same when the node is gone after the last sample.
-    ///
-    /// # Panics
-    /// If other alarms go off, or one does not.
-    pub fn raises_after_the_end(&self, alarms: &[&str]) {
-        self.tell(alarms, &[("anna", false)]);
+    /// Asserts that exactly these alerts fire if the node goes down after the last sample.
+    pub fn raises_when_down(&self, alerts: &[&str]) {
+        self.replay(alerts, &[("anna", false)]);
     }
 
-    /// The same when another node, of which the same is told, goes on.
-    ///
-    /// # Panics
-    /// If other alarms go off, or one does not.
-    pub fn raises_beside_another(&self, alarms: &[&str]) {
-        self.tell(alarms, &[("anna", false), ("bert", true)]);
+    /// Asserts that exactly these alerts fire if one of two identical nodes goes down.
+    pub fn raises_when_one_of_two_is_down(&self, alerts: &[&str]) {
+        self.replay(alerts, &[("anna", false), ("bert", true)]);
     }
 
-    /// The same when another node, of which the same is told, stays too.
-    ///
-    /// # Panics
-    /// If other alarms go off, or one does not.
-    pub fn raises_with_another(&self, alarms: &[&str]) {
-        self.tell(alarms, &[("anna", true), ("bert", true)]);
+    /// Asserts that exactly these alerts fire with two identical nodes.
+    pub fn raises_with_two_nodes(&self, alerts: &[&str]) {
+        self.replay(alerts, &[("anna", true), ("bert", true)]);
     }
 
-    /// What is told of one node: Prometheus's own word on whether it answers, and its
-    /// figures. One that stays goes on as it was at the end.
+    /// The input series of one node, including `up`. If it `stays`, its final state
+    /// persists.
     fn series(&self, node: &str, stays: bool) -> Vec<Value> {
         let after = AFTER / self.every;
         let up = format!("1x{} {}x{after}", self.taken - 1, u8::from(stays));
@@ -135,31 +148,31 @@ impl Tape {
             let name = key.split('{').next().unwrap_or_default();
             self.rules.contains(name)
         });
-        let figures = asked.map(|(key, values)| {
-            let mut told: Vec<String> = values
+        let metrics = asked.map(|(key, values)| {
+            let mut replayed: Vec<String> = values
                 .iter()
                 .map(|value| value.map_or_else(|| "_".to_owned(), |value| value.to_string()))
                 .collect();
-            // A series that was not there any more does not come back.
+            // Do not extend a series that was missing from the last scrape.
             let last = values.last().copied().flatten();
             if let Some(last) = last.filter(|_| stays && values.len() == self.taken) {
                 let lasts = last > 0.0 && LASTING.iter().any(|name| key.starts_with(name));
                 let step = if lasts { self.every } else { 0 };
-                told.pop();
-                told.push(format!("{last}+{step}x{after}"));
+                replayed.pop();
+                replayed.push(format!("{last}+{step}x{after}"));
             }
             let key = key.replace("instance=\"anna\"", &format!("instance=\"{node}\""));
-            json!({"series": key, "values": told.join(" ")})
+            json!({"series": key, "values": replayed.join(" ")})
         });
-        std::iter::once(up).chain(figures).collect()
+        std::iter::once(up).chain(metrics).collect()
     }
 
-    fn tell(&self, alarms: &[&str], nodes: &[(&str, bool)]) {
+    fn replay(&self, alerts: &[&str], nodes: &[(&str, bool)]) {
         let series = nodes
             .iter()
             .flat_map(|&(node, stays)| self.series(node, stays));
         let fired = r#"group by (alertname) (max_over_time(ALERTS{alertstate="firing"}[1d]))"#;
-        let expected = alarms
+        let expected = alerts
             .iter()
             .map(|name| json!({"labels": format!("{{alertname=\"{name}\"}}"), "value": 1}));
         let end = u64::from(AFTER) + self.taken as u64 * u64::from(self.every);

@@ -1,5 +1,4 @@
-//! A node whose disk has no room left: a small one of its own, in a namespace that
-//! nobody else sees.
+//! Disk exhaustion, on a small tmpfs in a private mount namespace.
 
 use std::fs::{self, File};
 use std::io::Write as _;
@@ -8,7 +7,7 @@ use std::path::Path;
 use aedile_tests_admin::Client;
 use aedile_tests_e2e::binary::{self, Node, unconfigured};
 
-/// Mount a small disk, then become the node.
+/// Mounts the tmpfs, then executes the node.
 const ON_SMALL_DISK: &str = r#"mount -t tmpfs -o size=3m small "$1" && shift && exec "$@""#;
 
 /// Write until nothing more fits.
@@ -18,11 +17,11 @@ fn fill(path: &Path) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_disk_is_named_and_work_goes_on_when_there_is_room() {
+async fn a_node_reports_a_full_disk_and_recovers() {
     let dir = tempfile::tempdir().unwrap();
     let disk = dir.path().join("disk");
     fs::create_dir(&disk).unwrap();
-    // Namespaces let anybody mount, not only root.
+    // A user namespace allows mounting without root.
     let mut command = unconfigured("unshare");
     command
         .args(["--user", "--map-root-user", "--mount", "sh", "-c"])
@@ -35,10 +34,7 @@ async fn a_full_disk_is_named_and_work_goes_on_when_there_is_room() {
         .arg(format!("--storage=-2@file://{}", dir.path().display()));
     let mut node = Node::of(command, "anna", dir.path());
     let client = Client::of(&node).await;
-    let leads = |status: &serde_json::Value| {
-        status["leader"]["here"] == true && status["ready"]["ready"] == true
-    };
-    client.until("it leads", "/api/v1/status", leads).await;
+    client.until_leader().await;
 
     let seen = Path::new("/proc").join(node.id().to_string()).join("root");
     let filler = seen.join(disk.strip_prefix("/").unwrap()).join("filler");
@@ -51,8 +47,6 @@ async fn a_full_disk_is_named_and_work_goes_on_when_there_is_room() {
         })
         .await;
     fs::remove_file(&filler).unwrap();
-    client
-        .until("it leads again", "/api/v1/status", leads)
-        .await;
+    client.until_leader().await;
     assert_eq!(node.stop(), Some(0), "{}", node.log());
 }
