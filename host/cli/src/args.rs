@@ -1,11 +1,11 @@
-//! The command line: commands, their flags, and what `--help` says.
+//! Definitions of the commands, their flags and their help text.
 
 mod author;
 mod bench;
 mod confirm;
 mod control;
+mod inspect;
 mod install;
-mod look;
 mod supply;
 
 use clap::{Arg, ArgAction, Command, builder::ValueParser};
@@ -19,7 +19,7 @@ const LOGGING: [Setting; 3] = [s::CONFIG, s::LOG_FORMAT, s::LOG_LEVEL];
 /// Taken by every command that reads a log.
 const DIALECT: [Setting; 3] = [s::DIALECT, s::TRUST_DIALECT, s::SENDER_ID];
 
-/// What a node is set up with: `check` looks at all that `run` takes.
+/// Node settings, shared by `run` and `check`.
 pub(crate) const OF_A_NODE: [Setting; 25] = [
     s::META_URL,
     s::STORAGE,
@@ -121,12 +121,12 @@ pub(crate) fn public() -> Command {
         .subcommand(plan())
         .subcommand(check())
         .subcommand(status())
-        .subcommand(look::runs())
-        .subcommand(look::explain())
+        .subcommand(inspect::runs())
+        .subcommand(inspect::explain())
         .subcommand(lease())
         .subcommand(log())
         .subcommand(parked())
-        .subcommand(look::hold())
+        .subcommand(inspect::hold())
         .subcommands(confirm::commands())
         .subcommand(plugin())
         .subcommand(state())
@@ -135,20 +135,20 @@ pub(crate) fn public() -> Command {
         .subcommands(install::commands())
 }
 
-/// The whole command line, with the parts of the demo.
+/// All commands, including the demo's hidden subprocesses.
 pub(crate) fn command() -> Command {
     public()
         .subcommand(hidden(
             "demo-writer",
-            "The demo's PicoMQ-like node; takes orders on standard input",
+            "Simulate a PicoMQ node for the demo; reads commands from standard input",
         ))
         .subcommand(hidden(
             "demo-observer",
-            "Notes every change of the lease row and of the nodes' rows",
+            "Record every change to the lease and heartbeat rows",
         ))
         .subcommand(hidden(
             "demo-verdict",
-            "Judges a demo from its database and directory alone",
+            "Verify a demo from its database and directory",
         ))
 }
 
@@ -169,8 +169,8 @@ fn named(name: &'static str, settings: &[Setting]) -> Command {
 }
 
 fn run() -> Command {
-    let of_this_start = [s::CONFIRM_EMPTY_STORE, s::UNTIL_IDLE, s::WAIT, s::JSON];
-    named("run", &[&OF_A_NODE[..], &of_this_start].concat())
+    let run_only = [s::CONFIRM_EMPTY_STORE, s::UNTIL_IDLE, s::WAIT, s::JSON];
+    named("run", &[&OF_A_NODE[..], &run_only].concat())
         .about("Start a node that runs maintenance while it holds the lease")
         .long_about(
             "Start a node that runs maintenance while it holds the lease. Run it on two or more \
@@ -471,7 +471,7 @@ fn demo() -> Command {
         )
 }
 
-/// A process of the demo. Its arguments are not configuration.
+/// A demo subprocess, which takes a directory and no settings.
 fn hidden(name: &'static str, about: &'static str) -> Command {
     Command::new(name).about(about).hide(true).arg(
         Arg::new("demo")
@@ -493,7 +493,7 @@ mod tests {
             any = true;
             leaves(child, format!("{path} {}", child.get_name()), found);
         }
-        // Some run by themselves and have more below them.
+        // Some commands run on their own and also have subcommands.
         if (!any || !command.is_subcommand_required_set()) && !command.is_hide_set() {
             found.push((path, command));
         }
@@ -511,10 +511,7 @@ mod tests {
         leaves(&root, "aedile".to_owned(), &mut found);
         assert!(found.len() >= 30, "commands are missing from this test");
         for (path, command) in found {
-            assert!(
-                command.get_about().is_some(),
-                "{path} says nothing about itself"
-            );
+            assert!(command.get_about().is_some(), "{path} has no description");
             for arg in command.get_arguments() {
                 if ["help", "version"].contains(&arg.get_id().as_str()) {
                     continue;

@@ -1,4 +1,4 @@
-//! Exit codes, by class of what happened.
+//! Exit codes, and the mapping from errors to them.
 
 use std::fmt::Write;
 
@@ -19,39 +19,39 @@ use crate::config::ConfigError;
 /// How a command ended. The numbers are part of the command line's contract.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Exit {
-    /// Done; for `--until-idle`: nothing is left.
+    /// Success. With `--until-idle`, no work remains.
     Ok = 0,
-    /// A failure that has no class of its own.
+    /// An unclassified failure.
     Internal = 1,
-    /// The command line or the configuration.
+    /// Invalid command line or configuration.
     Usage = 2,
     /// The database cannot be reached or refuses writes.
     Database = 3,
-    /// What the database holds.
+    /// The database contents are corrupt or unsupported.
     Content = 4,
-    /// The object storage.
+    /// The object store failed or is the wrong one.
     Storage = 5,
-    /// A plugin.
+    /// A plugin was refused or failed.
     Plugin = 6,
     /// `--until-idle`: only conflicts and parked objects are left.
     LeftOver = 7,
-    /// The demo's verdict.
+    /// A demo check failed.
     Verdict = 8,
-    /// The lease.
+    /// The lease was not acquired in time, or was lost.
     Lease = 9,
-    /// A signal came before the work was done.
+    /// A signal interrupted the work.
     Stopped = 10,
-    /// Somebody else changed it first.
+    /// A concurrent change to the plugin won.
     Lost = 11,
-    /// `probe`: the node does not answer, or says that it is not well.
+    /// `probe`: the node is unreachable or unhealthy.
     Unwell = 12,
-    /// The address of the admin listener cannot be had now. Not [`Exit::Usage`], after which
-    /// a service is not started again: whoever holds the port may give it up.
+    /// The admin address cannot be bound. The port may become free, so this is distinct
+    /// from [`Exit::Usage`], after which the service is not restarted.
     Address = 13,
 }
 
 impl Exit {
-    /// All of them, in order.
+    /// All exit codes, in numeric order.
     pub(crate) const ALL: [Self; 14] = [
         Self::Ok,
         Self::Internal,
@@ -69,12 +69,12 @@ impl Exit {
         Self::Address,
     ];
 
-    /// The number.
+    /// The process exit status.
     pub(crate) fn code(self) -> u8 {
         self as u8
     }
 
-    /// What it means.
+    /// The description shown in `--help`.
     pub(crate) fn about(self) -> &'static str {
         match self {
             Self::Ok => "success; with --until-idle, no work remains",
@@ -108,7 +108,7 @@ pub(crate) fn help() -> String {
     text
 }
 
-/// The class of a failure: the first error of the chain that has one.
+/// Returns the exit code of the first recognised error in the chain.
 pub(crate) fn class(error: &anyhow::Error) -> Exit {
     error.chain().find_map(class_of).unwrap_or(Exit::Internal)
 }
@@ -183,7 +183,7 @@ fn class_of_change(error: &ChangeError) -> Exit {
     }
 }
 
-/// The class of a failure of the log.
+/// Returns the exit code for a metadata log error.
 pub(crate) fn class_of_log(error: &LogError) -> Exit {
     match error.kind() {
         LogErrorKind::Configuration => Exit::Usage,
@@ -195,7 +195,7 @@ pub(crate) fn class_of_log(error: &LogError) -> Exit {
 
 fn runtime(error: &RuntimeError) -> Option<Exit> {
     Some(match error {
-        // The modules of the binary are sound: what one refuses is what it was told.
+        // Built-in modules are valid, so a refusal is caused by their configuration.
         RuntimeError::Builtin { .. }
         | RuntimeError::Option { .. }
         | RuntimeError::Directory { .. } => Exit::Usage,
@@ -203,7 +203,7 @@ fn runtime(error: &RuntimeError) -> Option<Exit> {
         RuntimeError::NoLease { .. } | RuntimeError::LeaseLost => Exit::Lease,
         RuntimeError::NotRecorded(_) => Exit::Database,
         RuntimeError::Stopped => Exit::Stopped,
-        // Its source has the class.
+        // Classified by its source, which is next in the chain.
         RuntimeError::Log(_) => return None,
         _ => Exit::Internal,
     })

@@ -1,26 +1,25 @@
-//! Every setting in one table: its flag, its environment variable, its key in
-//! `aedile.toml`, and what it means. Flags, `--help` and the file's keys are
-//! all made from it, so none of them can lack one.
+//! The table of all settings. Flags, environment variables, `--help` and the keys of
+//! `aedile.toml` are generated from it, which keeps them consistent.
 
 use clap::{Arg, ArgAction};
 
 /// One setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Setting {
+pub struct Setting {
     /// Name of the flag and of the key in the file.
-    pub(crate) name: &'static str,
+    pub name: &'static str,
     /// Name of the environment variable.
-    pub(crate) env: &'static str,
-    /// What `--help` calls its value; none for a switch.
-    pub(crate) value: Option<&'static str>,
+    pub env: &'static str,
+    /// Placeholder for the value in `--help`, or `None` for a switch.
+    pub value: Option<&'static str>,
     /// Whether `aedile.toml` may set it.
-    pub(crate) in_file: bool,
-    /// Whether its value may hold a secret and is never repeated.
-    pub(crate) secret: bool,
+    pub in_file: bool,
+    /// Whether the value may contain a secret that must be masked.
+    pub secret: bool,
     /// The first paragraph of its help.
-    pub(crate) help: &'static str,
-    /// More, in `--help` only.
-    pub(crate) more: &'static str,
+    pub help: &'static str,
+    /// Further help, shown by `--help` but not by `-h`.
+    pub more: &'static str,
 }
 
 macro_rules! settings {
@@ -28,8 +27,8 @@ macro_rules! settings {
         $(pub(crate) const $id: Setting = Setting {
             name: $name, env: $env, value: $value, in_file: $file, secret: $secret, help: $help, more: $more,
         };)*
-        /// All of them.
-        pub(crate) const ALL: &[Setting] = &[$($id),*];
+        /// All settings.
+        pub const ALL: &[Setting] = &[$($id),*];
     };
 }
 
@@ -321,14 +320,13 @@ settings! {
          verdict is computed from.";
 }
 
-/// The flags of a set of settings.
+/// Builds the flags for `settings`.
 pub(crate) fn args(settings: &[Setting]) -> impl Iterator<Item = Arg> + '_ {
     settings.iter().map(arg)
 }
 
-/// The flag of one setting. Values are taken as they are: parsing them is the
-/// configuration's, so that one mistake reads the same from a flag, the
-/// environment and the file, and a secret is not repeated.
+/// Builds the flag for a setting. Parsing is left to `Config`, so that flags, variables and
+/// file keys produce the same errors and clap never prints a secret.
 pub(crate) fn arg(setting: &Setting) -> Arg {
     let arg = Arg::new(setting.name)
         .long(setting.name)

@@ -7,14 +7,8 @@
 //!
 //! An input that failed is added to `corpus/`, where every run begins with it.
 
-mod builtins;
-#[allow(dead_code, reason = "the command line uses more of it")]
-mod config;
 pub mod corpus;
 pub mod mutate;
-#[allow(dead_code, reason = "the command line uses more of it")]
-#[path = "../../../host/cli/src/settings.rs"]
-mod settings;
 mod targets;
 
 /// A decoder with what must hold of it.

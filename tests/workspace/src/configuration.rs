@@ -2,14 +2,9 @@
 
 use std::fmt::Write as _;
 
+use aedile::settings::{self, Setting};
+
 use crate::text;
-
-// The table alone, as with the metrics.
-#[allow(dead_code, reason = "the command line makes its flags from it")]
-#[path = "../../../host/cli/src/settings.rs"]
-mod settings;
-
-use settings::Setting;
 
 /// Where the page lies.
 pub const PAGE: &str = "docs/configuration.md";

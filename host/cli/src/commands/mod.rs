@@ -34,7 +34,7 @@ use crate::config::Config;
 /// Name of the lease that elects Aedile's leader.
 pub(crate) const SHARED_LEASE: &str = "shared";
 
-/// How many of each kind a list shows without `--all`.
+/// Number of entries per list without `--all`.
 const LISTED: usize = 20;
 
 /// The machine's clock.
@@ -42,7 +42,7 @@ pub(crate) fn clock() -> SharedClock {
     Arc::new(SystemClock)
 }
 
-/// The configured database, read only.
+/// Opens the configured database read-only.
 async fn reader(config: &Config, clock: &SharedClock) -> anyhow::Result<Reader> {
     let dialect = dialect::options(config)?;
     Ok(Reader::open(&config.meta_url()?, clock)
@@ -50,8 +50,8 @@ async fn reader(config: &Config, clock: &SharedClock) -> anyhow::Result<Reader> 
         .with_dialect(dialect))
 }
 
-/// The log of the configured database, to change something. Where there is none, none is
-/// made: with a mistyped URL the change would be said to be done, and no node would see it.
+/// Opens the log for writing, but never creates it. Otherwise a change sent to a mistyped
+/// URL would succeed without any node seeing it.
 async fn existing_log(config: &Config, clock: &SharedClock) -> anyhow::Result<Log> {
     let reader = reader(config, clock).await?;
     let tables = reader.tables().await;
@@ -76,8 +76,8 @@ async fn existing_log(config: &Config, clock: &SharedClock) -> anyhow::Result<Lo
     Ok(log)
 }
 
-/// What a node told of itself in its row; none if another version wrote it in
-/// a form that this one does not know.
+/// Parses the status in a node's heartbeat row. Returns `None` if another version wrote it
+/// in an unknown format.
 pub(crate) fn told(record: &NodeRecord) -> Option<aedile_runtime::Status> {
     serde_json::from_value(record.status.clone()).ok()
 }

@@ -1,19 +1,19 @@
-//! What can be wrong with the configuration.
+//! Configuration errors.
 
 use std::path::PathBuf;
 
 use crate::settings::Setting;
 
-/// A mistake in the configuration: what, where, and what to do.
+/// A configuration error, with its location.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ConfigError {
     /// A setting that the command needs is not set.
-    #[error("`{0}` is not set: give --{0} {1}, set {2}, or write {0} = \"…\" in aedile.toml", setting.name, setting.value.unwrap_or("true"), setting.env)]
+    #[error("`{0}` is not set: pass --{0} {1}, set {2}, or add {0} = \"…\" to aedile.toml", setting.name, setting.value.unwrap_or("true"), setting.env)]
     Missing { setting: Setting },
-    /// A value that is none.
+    /// An invalid value.
     #[error("{place}: {reason}")]
     Value { place: String, reason: String },
-    /// A key that nothing reads.
+    /// An unknown key in the file.
     #[error("{}:{line}: unknown key `{key}`{}", path.display(), hint.as_ref().map(|hint| format!("; {hint}")).unwrap_or_default())]
     UnknownKey {
         path: PathBuf,
@@ -21,14 +21,14 @@ pub(crate) enum ConfigError {
         key: String,
         hint: Option<String>,
     },
-    /// A key that is no setting of the file.
-    #[error("{}:{line}: `{}` cannot be set in a file; give --{} or set {}", path.display(), setting.name, setting.name, setting.env)]
+    /// A setting that is not allowed in the file.
+    #[error("{}:{line}: `{}` cannot be set in a file; pass --{} or set {}", path.display(), setting.name, setting.name, setting.env)]
     NotInFile {
         path: PathBuf,
         line: usize,
         setting: Setting,
     },
-    /// Something else about a line of the file.
+    /// Any other error on a line of the file.
     #[error("{}:{line}: {reason}", path.display())]
     Line {
         path: PathBuf,
@@ -38,7 +38,7 @@ pub(crate) enum ConfigError {
     /// The file cannot be read.
     #[error("the configuration file {} cannot be read: {reason}", path.display())]
     Unreadable { path: PathBuf, reason: String },
-    /// An argument of a command.
+    /// An invalid command argument.
     #[error("{what}: {reason}")]
     Argument { what: String, reason: String },
 }

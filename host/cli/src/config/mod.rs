@@ -1,8 +1,7 @@
-//! Configuration: flag over environment over file over default.
+//! Configuration. The order of precedence is flags, environment, file, defaults.
 //!
-//! Values are collected as text with the place that they came from, and parsed
-//! here alone. A mistake therefore reads the same wherever it was made, and
-//! names the flag, the variable, or the file and line.
+//! Values are collected as text with their source and parsed only here, so errors are
+//! worded the same for every source and name the flag, variable, or file and line.
 
 mod admin;
 mod error;
@@ -39,7 +38,17 @@ use machine::{Machine, Variables};
 use crate::settings::{self, Setting};
 use crate::{builtins, secrets};
 
-/// What was configured, not yet parsed.
+/// Checks the syntax, keys and plugin tables of an `aedile.toml`. Other values are validated by
+/// the command that uses them.
+///
+/// # Errors
+/// Returns the first error, prefixed with `path` and the line number.
+pub fn check_file(path: &Path, text: &str) -> anyhow::Result<()> {
+    file::parse(path, text)?;
+    Ok(())
+}
+
+/// Unparsed setting values and their sources.
 #[derive(Debug, Default)]
 pub(crate) struct Config {
     values: BTreeMap<&'static str, (String, Source)>,

@@ -6,8 +6,6 @@ use std::path::Path;
 use aedile_engine::Manifest;
 use aedile_runtime::source::parse_settings;
 
-use crate::config::file;
-
 pub(crate) fn run(input: &[u8]) {
     match Manifest::parse(input) {
         Ok(manifest) => assert!(!manifest.schedule.interval.is_zero()),
@@ -16,7 +14,7 @@ pub(crate) fn run(input: &[u8]) {
     let Ok(text) = std::str::from_utf8(input) else {
         return;
     };
-    if let Err(error) = file::parse(Path::new("aedile.toml"), text) {
+    if let Err(error) = aedile::config::check_file(Path::new("aedile.toml"), text) {
         let told = error.to_string();
         assert!(told.starts_with("aedile.toml:"), "{told}");
     }

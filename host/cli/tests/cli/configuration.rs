@@ -1,10 +1,6 @@
 //! Where a setting comes from, as the real binary sees it.
 
-#![allow(clippy::unwrap_used)]
-
-mod cluster;
-
-use cluster::{Cluster, Ran};
+use crate::cluster::{self, Cluster, Ran};
 
 #[test]
 fn a_flag_wins_over_the_environment_and_that_over_the_file() {

@@ -1,11 +1,7 @@
 //! The commands that only look: what they say about captured clusters, and that
 //! they change no byte of database or storage.
 
-#![allow(clippy::unwrap_used)]
-
-mod cluster;
-
-use cluster::Cluster;
+use crate::cluster::{self, Cluster};
 
 const LOOKING: [&[&str]; 8] = [
     &["plan"],

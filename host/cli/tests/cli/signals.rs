@@ -1,16 +1,12 @@
 //! A running node stops when it is told to, and says who leads meanwhile.
 
-#![allow(clippy::unwrap_used)]
-
-mod cluster;
-
 use std::io::Read;
 use std::process::{Child, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::cluster::{self, Cluster};
 use aedile_clock::{SharedClock, SystemClock};
-use cluster::Cluster;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 

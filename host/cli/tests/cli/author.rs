@@ -1,12 +1,8 @@
 //! What the author of a plugin uses, from the command line.
 
-#![allow(clippy::unwrap_used)]
-
-mod cluster;
-
 use std::path::Path;
 
-use cluster::Cluster;
+use crate::cluster::{self, Cluster};
 
 fn files(folder: &Path) -> Vec<String> {
     let mut found: Vec<String> = std::fs::read_dir(folder)

@@ -1,8 +1,6 @@
 //! What the command tests share: the binary, a captured cluster in a directory
 //! of its own, and a snapshot of every byte in it.
 
-#![allow(dead_code, clippy::unwrap_used)]
-
 use std::collections::BTreeMap;
 use std::io::Read;
 use std::path::{Path, PathBuf};

@@ -1,13 +1,9 @@
 //! Each kind of bad input: its own message that says what, where and what to
 //! do; its exit code; and nothing changed.
 
-#![allow(clippy::unwrap_used)]
-
-mod cluster;
-
 use std::path::Path;
 
-use cluster::{Cluster, Ran};
+use crate::cluster::{self, Cluster, Ran};
 
 fn bare(arguments: &[&str]) -> Ran {
     let directory = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! The commands that look at what ran, and at one object.
+//! The `runs`, `explain` and `hold` commands.
 
 use clap::{Arg, Command};
 

@@ -1,12 +1,10 @@
 //! The demo holds, and its verdict notices what should not be.
 
-#![allow(clippy::unwrap_used)]
-
-mod cluster;
-
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
+
+use crate::cluster;
 
 fn check<'a>(verdict: &'a Value, name: &str) -> &'a Value {
     let checks = verdict["checks"].as_array().unwrap();

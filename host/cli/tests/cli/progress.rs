@@ -1,14 +1,10 @@
 //! Signs of life on a terminal, while a command takes long.
 
-#![allow(clippy::unwrap_used)]
-
-mod cluster;
-
 use std::io::Read as _;
 use std::net::TcpListener;
 use std::process::{Command, Stdio};
 
-use cluster::Cluster;
+use crate::cluster::Cluster;
 
 /// Run a command on a terminal without colours until it shows this.
 fn shows(cluster: &Cluster, arguments: &str, what: &str) {

@@ -1,0 +1,228 @@
+//! The Aedile command line: configuration, commands, signal handling and the demo.
+//!
+//! This library backs the `aedile` executable. It exposes the [`settings`] table and the
+//! [`config`] file parser to tools such as the documentation generator. To embed Aedile in
+//! a program, use `aedile-runtime` instead.
+//!
+//! `args` defines the commands and flags, `config` resolves their values, `commands`
+//! implements them, and `exit` maps errors to exit codes.
+
+mod args;
+mod builtins;
+mod commands;
+pub mod config;
+mod demo;
+mod exit;
+mod logging;
+mod output;
+mod secrets;
+pub mod settings;
+mod signals;
+mod templates;
+mod traces;
+mod version;
+
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use clap::ArgMatches;
+use clap::error::ErrorKind;
+
+use crate::config::Config;
+use crate::exit::Exit;
+use crate::output::style::Style;
+
+/// Runs the command given by the process arguments and returns its exit code.
+pub fn main() -> ExitCode {
+    let ended = match args::command().try_get_matches() {
+        Ok(matches) => execute(&matches),
+        Err(error) => Ok(usage(&error)),
+    };
+    let mut exit = ended.unwrap_or_else(|error| {
+        report(&error);
+        exit::class(&error)
+    });
+    if let Some(error) = output::lost() {
+        report(&error);
+        if exit == Exit::Ok {
+            exit = Exit::Internal;
+        }
+    }
+    ExitCode::from(exit.code())
+}
+
+/// Prints help, the version or a usage error.
+fn usage(error: &clap::Error) -> Exit {
+    let asked_for = matches!(
+        error.kind(),
+        ErrorKind::DisplayHelp | ErrorKind::DisplayVersion
+    );
+    let printed = secrets::print_usage_error(error);
+    if !asked_for {
+        return Exit::Usage;
+    }
+    output::written(printed);
+    Exit::Ok
+}
+
+/// Prints an error and its causes, one per line, skipping causes that were already quoted.
+fn report(error: &anyhow::Error) {
+    let style = Style::stderr();
+    let mut printed = String::new();
+    for (depth, cause) in error.chain().enumerate() {
+        let text = secrets::mask(&cause.to_string()).into_owned();
+        if depth > 0 && printed.contains(&text) {
+            continue;
+        }
+        // If standard error is unwritable, the exit code still reports the failure.
+        let _ = if depth == 0 {
+            writeln!(io::stderr(), "{} {text}", style.bad("error:"))
+        } else {
+            writeln!(io::stderr(), "  because: {text}")
+        };
+        printed.push_str(&text);
+    }
+}
+
+fn execute(matches: &ArgMatches) -> anyhow::Result<Exit> {
+    let (path, leaf) = leaf(matches);
+    if let Some(role) = demo_role(&path) {
+        logging::start(&Config::default(), "info", None)?;
+        let root = leaf.get_one::<PathBuf>("demo").cloned().unwrap_or_default();
+        return block_on(demo::part(role, &root));
+    }
+    if let Some(exit) = commands::install::unconfigured(&path, leaf)? {
+        return Ok(exit);
+    }
+    let config = Config::load(leaf)?;
+    let traces = if path == ["run"] {
+        logging::start(&config, "info", config.collector()?.as_ref())?
+    } else {
+        logging::start(&config, "warn", None)?
+    };
+    // `check` lists them in its report.
+    for warning in config.warnings().iter().filter(|_| path != ["check"]) {
+        tracing::warn!("{warning}");
+    }
+    let exit = block_on(run(&path, leaf, &config));
+    if exit.is_err() {
+        for unread in config.unread() {
+            tracing::warn!("{unread}; if this command needs its settings, use sudo");
+        }
+    }
+    if let Some(traces) = traces {
+        traces.finish();
+    }
+    exit
+}
+
+async fn run(path: &[&str], leaf: &ArgMatches, config: &Config) -> anyhow::Result<Exit> {
+    match path {
+        ["run"] => commands::run::run(config).await,
+        ["plan"] => commands::plan::run(config).await,
+        ["check"] => commands::check::run(config).await,
+        ["status"] => commands::status::run(config).await,
+        ["runs"] => commands::runs::list(config).await,
+        ["runs", "show"] => commands::runs::show(config, text(leaf, "run")).await,
+        ["explain"] => commands::explain::run(config, text(leaf, "object")).await,
+        ["log", "clear-divergence"] => commands::log::clear(config).await,
+        ["log", "convert"] => commands::dialect::convert(config).await,
+        ["lease", "ls"] => commands::lease::ls(config).await,
+        ["lease", "show"] => commands::lease::show(config, leaf).await,
+        ["lease", "history"] => commands::lease::history(config, leaf).await,
+        ["lease", "freeze"] => commands::lease::freeze(config).await,
+        ["lease", "unfreeze"] => commands::lease::unfreeze(config).await,
+        ["lease", "step-down"] => commands::lease::step_down(config, leaf).await,
+        ["parked", "list"] => commands::parked::list(config).await,
+        ["parked", "retry"] => commands::parked::retry(config, leaf).await,
+        ["parked", "forget"] => commands::parked::forget(config, leaf).await,
+        ["hold", "list"] => commands::hold::list(config).await,
+        ["hold", "add"] => commands::hold::add(config, text(leaf, "target")).await,
+        ["hold", "rm"] => commands::hold::remove(config, text(leaf, "target")).await,
+        ["store", "confirm"] => commands::confirm::store(config).await,
+        ["clock", "accept"] => commands::confirm::clock(config).await,
+        ["plugin", "list"] => commands::plugin::list(config).await,
+        ["plugin", "inspect"] => {
+            let file = leaf.get_one::<PathBuf>("file").cloned().unwrap_or_default();
+            commands::plugin::inspect(config, &file).await
+        }
+        ["plugin", "new"] => commands::author::new(config, text(leaf, "name")),
+        ["plugin", "check"] => commands::author::check(config, leaf, path_of(leaf)).await,
+        ["plugin", "test"] => commands::author::test(config, leaf, path_of(leaf)).await,
+        ["plugin", "bench"] => commands::author::bench(config, leaf, path_of(leaf)).await,
+        ["state", "export"] => commands::author::export(config, path_of(leaf)).await,
+        ["plugin", "export"] => commands::control::export(config, leaf).await,
+        ["plugin", "import"] => commands::control::import(config, leaf).await,
+        ["plugin", "verify"] => commands::supply::verify(config, leaf).await,
+        ["plugin", "push"] => commands::supply::push(config, leaf).await,
+        ["plugin", "pull"] => commands::supply::pull(config, leaf).await,
+        ["plugin", action] => match *action {
+            "deploy" => commands::control::deploy(config, leaf).await,
+            "show" => commands::control::show(config, leaf).await,
+            "history" => commands::control::history(config, leaf).await,
+            "diff" => commands::control::diff(config, leaf).await,
+            "set" => commands::control::set(config, leaf).await,
+            "enable" => commands::control::enable(config, leaf).await,
+            "disable" => commands::control::disable(config, leaf).await,
+            "grant" => commands::control::grant(config, leaf).await,
+            "revoke" => commands::control::revoke(config, leaf).await,
+            "rollback" => commands::control::rollback(config, leaf).await,
+            "run" => commands::control::run(config, leaf).await,
+            "reset" => commands::control::reset(config, leaf).await,
+            "remove" => commands::control::remove(config, leaf).await,
+            _ => anyhow::bail!(
+                "internal error: no handler for command `{}`",
+                path.join(" ")
+            ),
+        },
+        ["state"] => commands::state::run(config).await,
+        ["bench", "log"] => commands::bench::log(config).await,
+        ["bench", "lease"] => commands::bench::lease(config).await,
+        ["bench", "storage"] => commands::bench::storage(config).await,
+        ["demo"] => demo::run(config).await,
+        ["probe"] => commands::probe::run(config, leaf).await,
+        _ => anyhow::bail!(
+            "internal error: no handler for command `{}`",
+            path.join(" ")
+        ),
+    }
+}
+
+fn demo_role(path: &[&str]) -> Option<demo::Role> {
+    match path {
+        ["demo-writer"] => Some(demo::Role::Writer),
+        ["demo-observer"] => Some(demo::Role::Observer),
+        ["demo-verdict"] => Some(demo::Role::Verdict),
+        _ => None,
+    }
+}
+
+/// Returns a required positional argument.
+fn text<'a>(leaf: &'a ArgMatches, id: &str) -> &'a str {
+    leaf.get_one::<String>(id).map_or("", String::as_str)
+}
+
+/// Returns the required file argument.
+fn path_of(leaf: &ArgMatches) -> &Path {
+    leaf.get_one::<PathBuf>("file")
+        .map_or(Path::new(""), PathBuf::as_path)
+}
+
+/// Returns the path and arguments of the innermost subcommand.
+fn leaf(matches: &ArgMatches) -> (Vec<&str>, &ArgMatches) {
+    let mut path = Vec::new();
+    let mut at = matches;
+    while let Some((name, next)) = at.subcommand() {
+        path.push(name);
+        at = next;
+    }
+    (path, at)
+}
+
+fn block_on<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
+    tokio::runtime::Builder::new_multi_thread()
+        .enable_all()
+        .build()?
+        .block_on(work)
+}

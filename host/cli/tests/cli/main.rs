@@ -1,0 +1,12 @@
+//! Tests that run the `aedile` executable.
+
+#![allow(clippy::unwrap_used)]
+
+mod author;
+mod bad_input;
+mod cluster;
+mod configuration;
+mod demo;
+mod progress;
+mod read_only;
+mod signals;
