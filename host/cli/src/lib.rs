@@ -43,7 +43,7 @@ pub fn main() -> ExitCode {
         report(&error);
         exit::class(&error)
     });
-    if let Some(error) = output::lost() {
+    if let Some(error) = output::write_error() {
         report(&error);
         if exit == Exit::Ok {
             exit = Exit::Internal;

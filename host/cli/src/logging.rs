@@ -1,7 +1,5 @@
 //! Log lines: on standard error, as text or as JSON, without secrets.
 
-use std::io::IsTerminal;
-
 use aedile_engine::TRACES;
 use tracing::Level;
 use tracing_subscriber::filter::{LevelFilter, Targets};
@@ -11,13 +9,13 @@ use tracing_subscriber::{EnvFilter, fmt};
 use url::Url;
 
 use crate::config::{Config, ConfigError};
-use crate::output::style;
+use crate::output::style::Style;
 use crate::secrets::{self, MaskedStderr};
 use crate::settings;
 use crate::traces::Traces;
 
-/// The first word of a filter that stands alone and is no level. The filter would take it
-/// for the name of a module, and a slip would silence all others.
+/// Finds a bare word that is not a log level. `EnvFilter` would read it as a module name,
+/// so a typo would silence every other module.
 fn no_level(filter: &str) -> Option<&str> {
     filter
         .split(',')
@@ -34,20 +32,20 @@ pub(crate) fn start(
 ) -> Result<Option<Traces>, ConfigError> {
     secrets::register_environment();
     let level = config.text(settings::LOG_LEVEL).unwrap_or(default_level);
-    // A level alone is about Aedile: its libraries would drown it.
+    // A bare level applies only to Aedile, because its dependencies are too verbose.
     let directives = match level {
         "error" | "warn" => level.to_owned(),
         "info" | "debug" | "trace" => format!("warn,aedile={level}"),
         other => other.to_owned(),
     };
-    // Spans are for a collector, not for the lines within them.
+    // Trace spans go to the collector and stay out of log lines.
     let filter = format!("{directives},{TRACES}=off");
     let unknown = |word: &str| {
         config.wrong(
             settings::LOG_LEVEL,
             format!(
-                "`{}` is no level; known are error, warn, info, debug, trace, and lists such as \
-                 info,aedile_lease=debug",
+                "`{}` is not a log level; use error, warn, info, debug, trace, or a list such \
+                 as info,aedile_lease=debug",
                 word.escape_debug()
             ),
         )
@@ -60,9 +58,7 @@ pub(crate) fn start(
         .map_err(|_| unknown(level))?;
     let lines = fmt::layer().with_writer(|| MaskedStderr);
     let lines = match config.text(settings::LOG_FORMAT).unwrap_or("text") {
-        "text" => lines
-            .with_ansi(std::io::stderr().is_terminal() && style::wanted())
-            .boxed(),
+        "text" => lines.with_ansi(Style::stderr().enabled()).boxed(),
         "json" => lines.json().flatten_event(true).with_ansi(false).boxed(),
         other => {
             return Err(config.wrong(
@@ -79,13 +75,13 @@ pub(crate) fn start(
         let only = Targets::new().with_target(TRACES, Level::INFO);
         Some(traces.as_ref().ok()?.layer().with_filter(only))
     });
-    // A second start in one process (tests) keeps the first.
+    // If logging is initialised twice, as in tests, the first subscriber stays.
     let _ = tracing_subscriber::registry()
         .with(lines.with_filter(filter))
         .with(spans)
         .try_init();
     Ok(traces.transpose().unwrap_or_else(|error| {
-        tracing::warn!(%error, "no traces are sent");
+        tracing::warn!(%error, "failed to start the trace exporter; traces are disabled");
         None
     }))
 }

@@ -1,22 +1,21 @@
-//! Keeps secrets out of whatever is printed.
+//! Masks secrets in output.
 //!
-//! The parts mask what they know to be secret. This is the second line: every
-//! line that leaves the process through the log or as an error is searched for
-//! the secrets that this process was given.
+//! Each crate masks the secrets it knows about. As a second line of defence, every log line
+//! and error is searched for the secrets that this process was given.
 
 use std::borrow::Cow;
 use std::io::{self, Write};
 use std::sync::{PoisonError, RwLock};
 
-/// A text shorter than this would mask innocent words.
+/// Minimum length of a secret. Shorter ones would mask ordinary words.
 const SHORTEST: usize = 4;
 
-/// What stands in a secret's place.
+/// The replacement for a secret.
 const MASK: &str = "***";
 
 static SECRETS: RwLock<Vec<String>> = RwLock::new(Vec::new());
 
-/// Remember a secret.
+/// Registers a secret to be masked.
 pub(crate) fn register(secret: &str) {
     if secret.len() < SHORTEST {
         return;
@@ -27,9 +26,9 @@ pub(crate) fn register(secret: &str) {
     }
 }
 
-/// Remember the password in a URL or a `key=value` string, as written and as meant.
+/// Registers the password of a URL or `key=value` string, in encoded and decoded form.
 pub(crate) fn register_url(text: &str) {
-    // Not by a URL parser alone: what it refuses may hold a password too.
+    // A string that the URL parser rejects may still contain a password.
     if let Some((_, rest)) = text.split_once("://")
         && let Some((user, _)) = rest.rsplit_once('@')
         && let Some((_, password)) = user.split_once(':')
@@ -47,7 +46,7 @@ pub(crate) fn register_url(text: &str) {
     }
 }
 
-/// Remember the value of a variable if it is a credential.
+/// Registers a variable's value if it is a credential.
 pub(crate) fn register_variable(name: &str, value: &str) {
     match name {
         "AWS_SECRET_ACCESS_KEY" | "AWS_SESSION_TOKEN" | "PGPASSWORD" => register(value),
@@ -68,7 +67,7 @@ pub(crate) fn print_usage_error(error: &clap::Error) -> io::Result<()> {
     }
 }
 
-/// Remember the credentials that the environment holds.
+/// Registers the credentials in the environment.
 pub(crate) fn register_environment() {
     for (name, value) in std::env::vars_os() {
         register_variable(&name.to_string_lossy(), &value.to_string_lossy());
@@ -90,7 +89,7 @@ pub(crate) fn register_environment() {
     }
 }
 
-/// Whether what goes by this name is likely a secret.
+/// Whether a parameter or header with this name is likely to hold a secret.
 fn secret(name: &str) -> bool {
     let name = name.to_lowercase();
     let words = [
@@ -104,7 +103,7 @@ fn secret(name: &str) -> bool {
     words.iter().any(|word| name.contains(word))
 }
 
-/// The text without any secret.
+/// Replaces every registered secret in `text`.
 pub(crate) fn mask(text: &str) -> Cow<'_, str> {
     let secrets = SECRETS.read().unwrap_or_else(PoisonError::into_inner);
     let mut masked = Cow::Borrowed(text);
@@ -117,7 +116,7 @@ pub(crate) fn mask(text: &str) -> Cow<'_, str> {
 }
 
 fn percent_decoded(text: &str) -> String {
-    // A form's plus would be a space; in a URL's password it is a plus.
+    // Form decoding turns `+` into a space, but in a URL password it is literal.
     let pair = format!("p={}", text.replace('+', "%2B"));
     url::form_urlencoded::parse(pair.as_bytes())
         .map(|(_, value)| value.into_owned())
@@ -125,10 +124,10 @@ fn percent_decoded(text: &str) -> String {
         .unwrap_or_default()
 }
 
-/// Standard error, with secrets masked. The log writes a line at a time.
+/// Standard error with secrets masked. The logger writes whole lines, so no secret is
+/// split.
 ///
-/// It takes everything: a line that cannot be written, as on a full disk or to a
-/// pipe that nobody reads any more, is lost and ends nothing.
+/// Write errors are ignored: a full disk or a closed pipe must not stop the node.
 #[derive(Debug)]
 pub(crate) struct MaskedStderr;
 

@@ -1,13 +1,13 @@
-//! SIGTERM and SIGINT: the first asks for a clean stop, the second ends at once.
+//! SIGTERM and SIGINT: the first starts a graceful shutdown, and the second exits
+//! immediately.
 
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
-/// Cancel the token at the first signal; at the second, end the process with
-/// 128 and the signal's number, as a shell reports it.
+/// Returns a token that the first signal cancels. The second signal exits with 128 plus its
+/// number, following the shell convention.
 ///
-/// The task lives as long as the runtime: the second signal must work while
-/// everything else is being stopped.
+/// The task lives as long as the Tokio runtime, so that it still works during shutdown.
 pub(crate) fn stop_token() -> std::io::Result<CancellationToken> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
@@ -23,10 +23,10 @@ pub(crate) fn stop_token() -> std::io::Result<CancellationToken> {
             };
             received += 1;
             if received > 1 {
-                tracing::warn!("second signal: ending at once");
+                tracing::warn!("second signal: exiting immediately");
                 std::process::exit(128 + number);
             }
-            tracing::info!("stopping; a second signal ends at once");
+            tracing::info!("stopping; a second signal exits immediately");
             stop.cancel();
         }
     });

@@ -1,8 +1,8 @@
-//! Traces of ticks, sent to an OpenTelemetry collector: OTLP over HTTP.
+//! Exports tick traces to an OpenTelemetry collector over OTLP/HTTP.
 //!
-//! A thread of the library's own collects the spans and sends them every few
-//! seconds. It is kept away from everything else: it has its own small runtime,
-//! and what a collector does not take is lost.
+//! The SDK's background thread batches spans and sends them every few seconds on its own
+//! small runtime, isolated from maintenance work. Spans that cannot be delivered are
+//! dropped.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -28,20 +28,20 @@ use url::Url;
 use crate::config::{Config, ConfigError};
 use crate::{secrets, settings, version};
 
-/// Longest wait for the collector's answer.
+/// Timeout of one export request.
 const ANSWER: Duration = Duration::from_secs(5);
 
-/// Longest wait at the end for what is not sent yet.
+/// Timeout for flushing spans at shutdown.
 const LAST: Duration = Duration::from_secs(2);
 
-/// Where traces go, until it is finished.
+/// A running trace exporter.
 #[derive(Debug)]
 pub(crate) struct Traces {
     provider: SdkTracerProvider,
 }
 
 impl Traces {
-    /// Begin to collect them, for a node of this name.
+    /// Starts exporting traces under the node's name.
     pub(crate) fn start(collector: &Url, node: String) -> anyhow::Result<Self> {
         let exporter = SpanExporter::builder()
             .with_http()
@@ -66,7 +66,7 @@ impl Traces {
         Ok(Self { provider })
     }
 
-    /// What hands the process's spans over.
+    /// The `tracing` layer that feeds this exporter.
     pub(crate) fn layer<S>(&self) -> OpenTelemetryLayer<S, SdkTracer>
     where
         S: Subscriber + for<'span> LookupSpan<'span>,
@@ -78,15 +78,15 @@ impl Traces {
             .with_tracked_inactivity(false)
     }
 
-    /// Send the rest, as far as that goes quickly.
+    /// Flushes the remaining spans, with a short timeout.
     pub(crate) fn finish(self) {
-        // What the collector does not take has been told already.
+        // Export failures have already been logged.
         let _ = self.provider.shutdown_with_timeout(LAST);
     }
 }
 
 impl Config {
-    /// Where traces go, with its path.
+    /// The collector's URL, with the default path filled in.
     pub(crate) fn collector(&self) -> Result<Option<Url>, ConfigError> {
         let Some(text) = self.text(settings::OTLP) else {
             return Ok(None);
@@ -94,7 +94,8 @@ impl Config {
         let mut url = match Url::parse(text) {
             Ok(url) if matches!(url.scheme(), "http" | "https") && url.has_host() => url,
             _ => {
-                let reason = "it is no URL such as http://127.0.0.1:4318".to_owned();
+                let reason =
+                    "expected an HTTP or HTTPS URL, such as http://127.0.0.1:4318".to_owned();
                 return Err(self.wrong(settings::OTLP, reason));
             }
         };
@@ -105,7 +106,7 @@ impl Config {
     }
 }
 
-/// Takes secrets out of what a span says.
+/// An exporter wrapper that masks secrets in spans.
 #[derive(Debug)]
 struct Masked(SpanExporter);
 
@@ -130,24 +131,24 @@ impl opentelemetry_sdk::trace::SpanExporter for Masked {
     }
 }
 
-/// The way to a collector. It is used by one thread that is no runtime's.
+/// HTTP client for the collector. Its only caller is a thread outside any Tokio runtime.
 #[derive(Debug)]
 struct Collector {
     client: reqwest::Client,
     runtime: Runtime,
-    /// For messages: what else its URL has may be a secret.
+    /// The address for log messages. The rest of the URL may contain secrets.
     shown: String,
-    /// Whether it took the last ones; it is told when that changes.
+    /// The result of the last export, kept so that only changes are logged.
     takes: AtomicBool,
 }
 
 impl Collector {
     fn new(url: &Url) -> anyhow::Result<Self> {
-        // A second installation is refused, which is as well.
+        // Fails harmlessly if a provider is already installed.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let client = reqwest::Client::builder()
             .timeout(ANSWER)
-            // Nobody would notice that one is closed while it lies idle.
+            // Nothing polls idle connections, so a closed one would go unnoticed.
             .pool_max_idle_per_host(0)
             .build()?;
         Ok(Self {
@@ -160,7 +161,7 @@ impl Collector {
 
     async fn send(&self, request: Request<Bytes>) -> reqwest::Result<Response<Bytes>> {
         let (head, body) = request.into_parts();
-        // By way of its URL, so that a user and a password in it are heeded.
+        // Rebuild the request from its URL so that credentials in the URL are used.
         let request = self.client.request(head.method, head.uri.to_string());
         let answer = request.headers(head.headers).body(body).send().await?;
         let mut response = Response::new(Bytes::new());
@@ -170,18 +171,18 @@ impl Collector {
         Ok(response)
     }
 
-    /// Tell once that it takes none, and once that it does again.
+    /// Logs once when exports start failing and once when they recover.
     fn note(&self, trouble: Option<String>) {
         match trouble {
             Some(reason) if self.takes.swap(false, Ordering::Relaxed) => {
                 tracing::warn!(
                     %reason,
-                    "the collector at {} takes no traces; they are lost until it does",
+                    "cannot send traces to the collector at {}; dropping them until it recovers",
                     self.shown
                 );
             }
             None if !self.takes.swap(true, Ordering::Relaxed) => {
-                tracing::info!("the collector at {} takes traces again", self.shown);
+                tracing::info!("the collector at {} accepts traces again", self.shown);
             }
             _ => {}
         }
@@ -195,7 +196,7 @@ impl HttpClient for Collector {
         let answer = answer.map_err(anyhow::Error::from);
         self.note(match &answer {
             Ok(answer) if answer.status().is_success() => None,
-            Ok(answer) => Some(format!("it answers {}", answer.status())),
+            Ok(answer) => Some(format!("HTTP {}", answer.status())),
             Err(error) => Some(error.root_cause().to_string()),
         });
         Ok(answer?)

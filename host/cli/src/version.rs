@@ -1,13 +1,12 @@
-//! What this build is.
+//! Version information.
 
-/// Whether the guard that protects live data was left out: a build that exists
-/// to show that the demo's verdict notices.
+/// Whether the delete guard is disabled, to test that the demo detects data loss.
 pub(crate) const WITHOUT_GUARD: bool = aedile_runtime::guard::WITHOUT_GUARD;
 
-/// The version alone.
+/// The version number.
 pub(crate) const NUMBER: &str = env!("CARGO_PKG_VERSION");
 
-/// What `--version` says after the name.
+/// The text that `--version` prints after the program name.
 pub(crate) const TEXT: &str = if WITHOUT_GUARD {
     concat!(
         env!("CARGO_PKG_VERSION"),
@@ -17,7 +16,7 @@ pub(crate) const TEXT: &str = if WITHOUT_GUARD {
     NUMBER
 };
 
-/// Say loudly what a build without the guard is.
+/// Logs an error if the delete guard is disabled.
 pub(crate) fn warn_if_unguarded() {
     if WITHOUT_GUARD {
         tracing::error!(

@@ -1,4 +1,4 @@
-//! The commands of a plugin's author.
+//! Commands for plugin authors.
 
 use clap::{Arg, Command, builder::ValueParser};
 
@@ -6,7 +6,7 @@ use super::control::several;
 use super::named;
 use crate::settings as s;
 
-/// Below `aedile plugin`.
+/// Subcommands of `aedile plugin`.
 pub(super) fn commands() -> [Command; 4] {
     [new(), check(), test(), bench()]
 }
@@ -108,7 +108,7 @@ fn bench() -> Command {
     )
 }
 
-/// Below `aedile state`.
+/// `aedile state export`.
 pub(super) fn export() -> Command {
     named("export", &[s::META_URL, s::JSON])
         .about("Export the state for `aedile plugin test --state`")

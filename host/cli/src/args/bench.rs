@@ -5,7 +5,7 @@ use clap::Command;
 use super::named;
 use crate::settings::{self as s, Setting};
 
-/// `aedile bench` and what is below it.
+/// `aedile bench` and its subcommands.
 pub(super) fn command() -> Command {
     Command::new("bench")
         .about("Benchmark your database and store against a baseline")

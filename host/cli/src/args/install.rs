@@ -1,4 +1,4 @@
-//! What an installation asks for: a health check, completions, man pages.
+//! The `probe`, `completions` and `man` commands.
 
 use clap::builder::ValueParser;
 use clap::{Arg, Command};

@@ -1,4 +1,4 @@
-//! `aedile explain`: what is known of one object, and what became of it.
+//! `aedile explain`: an object's current state and history.
 
 use aedile_log::{Change, Reader, Trace};
 use aedile_runtime::explain::{Aside, Explained, Told, explain};
@@ -19,7 +19,7 @@ use crate::output::style::Style;
 use crate::output::{self, figures, progress};
 use crate::settings;
 
-/// What the state has of an object.
+/// An object's state in the metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Stands {
     reserved: bool,
@@ -37,14 +37,14 @@ impl Stands {
     }
 }
 
-/// Something that happened to the object.
+/// An event in the object's history.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 struct Step {
-    /// Index of the row of the log.
+    /// Index of the log row.
     index: u64,
-    /// When, in Unix milliseconds; none if no command says it.
+    /// Time in Unix milliseconds, if any command up to this row has a timestamp.
     time: Option<i64>,
-    /// Whether the command itself says it: else it was then or later.
+    /// Whether `time` comes from this command. Otherwise it is a lower bound.
     exact: bool,
     what: String,
 }
@@ -75,7 +75,7 @@ pub(crate) async fn run(config: &Config, wanted: &str) -> anyhow::Result<Exit> {
     Ok(Exit::Ok)
 }
 
-/// An object by its id, or by its key in the storage.
+/// Parses an object id or storage key.
 fn object(wanted: &str) -> Result<ObjectId, Refused> {
     if let Ok(id) = wanted.parse() {
         return Ok(ObjectId(id));
@@ -88,11 +88,11 @@ fn object(wanted: &str) -> Result<ObjectId, Refused> {
     let last = key.rsplit('/').next().and_then(|last| last.parse().ok());
     Err(Refused(match last {
         Some(id) => format!(
-            "`{shown}` is no object's key: that of object {id} is `{}`",
+            "`{shown}` is not an object key: the key of object {id} is `{}`",
             object_key(id)
         ),
         None => format!(
-            "`{shown}` is no object: give its id, as 46, or its key in the storage, as `{}`",
+            "`{shown}` is not an object: pass an id such as 46, or a storage key such as `{}`",
             object_key(46)
         ),
     }))
@@ -119,7 +119,7 @@ async fn look(reader: &Reader, id: ObjectId) -> anyhow::Result<(Explained, Trace
     Ok((explained, trace, now))
 }
 
-/// What the nodes that are up say of an object in their rows.
+/// Collects what the running nodes report about an object.
 fn by_nodes(nodes: &[Status], id: ObjectId) -> Told {
     let reason = |objects: &[LeftObject]| {
         let object = objects.iter().find(|object| object.id == id.0)?;
@@ -136,7 +136,7 @@ fn by_nodes(nodes: &[Status], id: ObjectId) -> Told {
             Some(Aside { reason, waits })
         })
     };
-    // The window is that of the node that leads.
+    // The leader's undelete window is the one in effect.
     let leader = nodes.iter().find(|node| node.role == Role::Holder);
     Told {
         aside: nodes.iter().find_map(aside),
@@ -161,7 +161,7 @@ fn steps(trace: &Trace<Stands>) -> Vec<Step> {
     steps
 }
 
-/// What a command did to the object.
+/// Describes a command's effect on the object.
 fn what(before: Stands, change: &Change<Stands>) -> String {
     let now = change.now;
     let by = by(change);
@@ -169,35 +169,35 @@ fn what(before: Stands, change: &Change<Stands>) -> String {
         return match (now.mark, before.mark) {
             (Some(operation), _) => format!("marked {}{by}", operation.name()),
             (None, Some(Operation::KeepData)) => {
-                format!("its mark left the queue, its bytes stay{by}")
+                format!("removed from the destroyed queue, data kept{by}")
             }
-            (None, _) => format!("its mark left the queue, as its bytes were gone{by}"),
+            (None, _) => format!("removed from the destroyed queue after deletion{by}"),
         };
     }
     if now.live != before.live {
         let state = if now.live {
             "committed"
         } else {
-            "left the catalog without a mark"
+            "removed from the catalog without a mark"
         };
         return format!("{state}{by}");
     }
     let state = if now.reserved {
         "reserved"
     } else {
-        "its reservation ended"
+        "reservation ended"
     };
     format!("{state}{by}")
 }
 
-/// Who appended a command, and what it is about, to follow what it did.
+/// A suffix that names the command's sender and purpose.
 fn by(change: &Change<Stands>) -> String {
     let text = match &change.command {
         Command::PrepareObject { node, .. } => return format!(" by node {node}"),
         Command::CommitStreamSetObject { node, request, .. } if request.compacted.is_empty() => {
             return format!(" by node {node}");
         }
-        Command::ExpirePreparedObjects { .. } => return ", as its time was over".to_owned(),
+        Command::ExpirePreparedObjects { .. } => return ": expired".to_owned(),
         Command::CommitStreamSetObject { node, request, .. } => format!(
             "node {node} compacted {}{}",
             figures::count(request.compacted.len() as u64, "object"),
@@ -218,7 +218,7 @@ fn by(change: &Change<Stands>) -> String {
         }
         other => other.name().to_owned(),
     };
-    // Its commands go in the name of a stream's node: the log wants one.
+    // The log requires a node id, so Aedile's commands carry that of the stream's node.
     let whose = if change.ours { "by Aedile, " } else { "" };
     format!(": {whose}{text}")
 }
@@ -265,24 +265,20 @@ fn print(found: &Explained, registry: &Registry, steps: &[Step], since: u64, now
         output::line(&format!("  {held}"));
     }
     if let Some(until) = found.reserved_until {
-        output::line(&format!(
-            "  reserved; that ends {}",
-            figures::ago(until, now)
-        ));
+        output::line(&format!("  reserved; expiry {}", figures::ago(until, now)));
     }
     if let Some(mark) = &found.mark {
         output::line(&format!(
-            "  marked {}, at place {} of the destroyed queue",
+            "  marked {}, at position {} in the destroyed queue",
             mark.operation, mark.place
         ));
     }
-    output::line("");
-    output::line(&style.bold(&match since {
-        0 => "what became of it, by the log".to_owned(),
-        since => format!("what became of it, by the log, which begins behind row {since}"),
+    output::heading(&style.bold(&match since {
+        0 => "history from the log".to_owned(),
+        since => format!("history from the log (available after row {since})"),
     }));
     if steps.is_empty() {
-        output::line("  nothing: no command in the log is about it");
+        output::line("  no command in the log affects this object");
     }
     for step in steps {
         let time = match step.time.map(figures::time) {
@@ -292,10 +288,9 @@ fn print(found: &Explained, registry: &Registry, steps: &[Step], since: u64, now
         };
         output::line(&format!("  row {}, {time}: {}", step.index, step.what));
     }
-    output::line("");
-    output::line(&style.bold("what the store answered, by the run history"));
+    output::heading(&style.bold("delete results from the run history"));
     if found.deletions.is_empty() {
-        output::line("  nothing: no run that is kept lists it among its deletes");
+        output::line("  no retained run lists a delete of this object");
     }
     for deletion in &found.deletions {
         let run = &deletion.run;
@@ -325,7 +320,7 @@ mod tests {
         assert!(near.to_string().contains("e2000000/DEFAULT/46"), "{near}");
         for text in ["", "-1", "x", "18446744073709551616"] {
             let error = object(text).expect_err(text).to_string();
-            assert!(error.contains("is no object"), "{error}");
+            assert!(error.contains("is not an object"), "{error}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! `aedile hold`: what no node deletes.
+//! `aedile hold`: protects objects and streams from deletion.
 
 use aedile_runtime::compat::unenforced_holds;
 use aedile_runtime::hold::{self, Hold, Target, holds};
@@ -15,7 +15,7 @@ use crate::output::table::{Align, Table};
 use crate::output::{self, figures};
 use crate::settings;
 
-/// Hold something.
+/// `aedile hold add`.
 pub(crate) async fn add(config: &Config, text: &str) -> anyhow::Result<Exit> {
     let By { who, why } = By::giving(config, settings::REASON)?;
     let session = Session::open(config).await?;
@@ -60,7 +60,7 @@ pub(crate) async fn add(config: &Config, text: &str) -> anyhow::Result<Exit> {
     Ok(Exit::Ok)
 }
 
-/// How a target is given on the command line.
+/// Formats a target as a command-line argument.
 fn spelled(target: Target) -> String {
     match target {
         Target::Object(id) => id.to_string(),
@@ -68,20 +68,20 @@ fn spelled(target: Target) -> String {
     }
 }
 
-/// What the state has of it, where that matters.
+/// A note for a target that is already destroyed or deleted.
 fn stands(state: &State, target: Target) -> &'static str {
     match target {
         Target::Object(id) if state.mark(id).is_some() => {
-            ": it is marked as destroyed, and its bytes stay"
+            ": it is marked as destroyed, but stays in the store"
         }
         Target::Stream(id) if state.stream(id).is_none() => {
-            ": the stream is deleted, and what is left of it in the destroyed queue stays"
+            ": the stream is deleted, but its objects still in the destroyed queue are kept"
         }
         _ => "",
     }
 }
 
-/// Release something.
+/// `aedile hold rm`.
 pub(crate) async fn remove(config: &Config, text: &str) -> anyhow::Result<Exit> {
     let session = Session::open(config).await?;
     let holds = async {
@@ -104,7 +104,7 @@ pub(crate) async fn remove(config: &Config, text: &str) -> anyhow::Result<Exit> 
     Ok(Exit::Ok)
 }
 
-/// List what is held.
+/// `aedile hold list`.
 pub(crate) async fn list(config: &Config) -> anyhow::Result<Exit> {
     let json = config.switch(settings::JSON)?;
     let reader = commands::reader(config, &commands::clock()).await?;
@@ -134,16 +134,16 @@ fn print(holds: &[Hold], state: &State, registry: &Registry, now: i64) {
         return;
     }
     let mut table = Table::new(&[
-        ("held", Align::Left),
-        ("it is", Align::Left),
+        ("target", Align::Left),
+        ("state", Align::Left),
         ("by", Align::Left),
         ("since", Align::Left),
         ("until", Align::Left),
         ("reason", Align::Left),
     ]);
     for hold in holds {
-        let until = hold.until.map_or("no end".to_owned(), |until| {
-            let over = if until <= now { " (over)" } else { "" };
+        let until = hold.until.map_or("no expiry".to_owned(), |until| {
+            let over = if until <= now { " (expired)" } else { "" };
             format!("{}{over}", figures::time(until))
         });
         table.row([
@@ -155,12 +155,10 @@ fn print(holds: &[Hold], state: &State, registry: &Registry, now: i64) {
             hold.why.clone(),
         ]);
     }
-    for line in table.lines() {
-        output::line(&line);
-    }
+    table.print(0);
 }
 
-/// What the state has of it, in a word.
+/// The target's state in the metadata, in one word.
 fn is(state: &State, target: Target) -> &'static str {
     let object = |id: ObjectId| match () {
         () if state.is_live(id) => "live",
@@ -170,7 +168,7 @@ fn is(state: &State, target: Target) -> &'static str {
     };
     match target {
         Target::Object(id) => object(id),
-        Target::Stream(id) if state.stream(id).is_some() => "there",
+        Target::Stream(id) if state.stream(id).is_some() => "exists",
         Target::Stream(_) => "deleted",
     }
 }

@@ -1,4 +1,4 @@
-//! `aedile completions` and `man`: what an installation has beside the binary.
+//! `aedile completions` and `aedile man`.
 
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
@@ -12,8 +12,8 @@ use clap_mangen::Man;
 use crate::exit::Exit;
 use crate::{args, commands, output, version};
 
-/// Run the command if it is one of these. They heed no configuration: none may be
-/// there yet.
+/// Runs `completions` or `man`, or returns `None` for any other command. These two ignore
+/// the configuration, which may not exist at install time.
 pub(crate) fn unconfigured(path: &[&str], leaf: &ArgMatches) -> anyhow::Result<Option<Exit>> {
     match path {
         ["completions"] => {
@@ -23,7 +23,8 @@ pub(crate) fn unconfigured(path: &[&str], leaf: &ArgMatches) -> anyhow::Result<O
         }
         ["man"] => {
             let dir = leaf.get_one::<PathBuf>("dir").cloned().unwrap_or_default();
-            man(&dir).with_context(|| format!("the man pages cannot go to {}", dir.display()))?;
+            man(&dir)
+                .with_context(|| format!("cannot write the man pages to {}", dir.display()))?;
         }
         _ => return Ok(None),
     }
@@ -46,7 +47,7 @@ fn man(dir: &Path) -> io::Result<()> {
     pages(&command, date, dir)
 }
 
-/// The page of a command and those of the commands below it.
+/// Writes the pages of a command and its subcommands.
 fn pages(command: &Command, date: &str, dir: &Path) -> io::Result<()> {
     for below in command.get_subcommands() {
         pages(below, date, dir)?;

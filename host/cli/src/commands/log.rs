@@ -8,7 +8,7 @@ use crate::exit::Exit;
 use crate::output::{self, figures};
 use crate::settings;
 
-/// Forget that a node has diverged.
+/// Clears a node's divergence record.
 pub(crate) async fn clear(config: &Config) -> anyhow::Result<Exit> {
     let json = config.switch(settings::JSON)?;
     let (url, node, clock) = (config.meta_url()?, config.node()?, commands::clock());
@@ -34,7 +34,7 @@ pub(crate) async fn clear(config: &Config) -> anyhow::Result<Exit> {
             output::line(&line);
         }
     }
-    // A name that nobody diverged under, while others did, is a misspelt one.
+    // If only other nodes have diverged, the name is probably misspelt.
     Ok(if cleared.is_none() && !left.is_empty() {
         Exit::Usage
     } else {
@@ -51,13 +51,14 @@ fn lines(
     let mut lines = match cleared {
         Some(record) => vec![
             format!(
-                "cleared for {node}: the snapshot at index {} and its section \"{}\", found {}",
+                "cleared for {node}: divergence from the snapshot at index {} in section \
+                 \"{}\", found {}",
                 record.index,
                 record.section,
                 figures::ago(record.found.0, now)
             ),
-            "a node that is running reads the log anew within seconds and contends again; \
-             nothing has to be restarted"
+            "a running node reloads the log and rejoins the election within seconds; no \
+             restart is needed"
                 .to_owned(),
         ],
         None => vec![format!("{node} has not diverged: nothing was cleared")],
@@ -96,7 +97,7 @@ mod tests {
             "index 1024",
             "\"streams\"",
             "1.0 s ago",
-            "nothing has to be restarted",
+            "no restart is needed",
             "b has diverged",
             "--node b",
         ] {

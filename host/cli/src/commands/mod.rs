@@ -28,6 +28,7 @@ use std::sync::Arc;
 
 use aedile_clock::{SharedClock, SystemClock};
 use aedile_log::{Log, LogError, LogOptions, NodeRecord, Reader};
+use aedile_state::State;
 
 use crate::config::Config;
 
@@ -48,6 +49,14 @@ async fn reader(config: &Config, clock: &SharedClock) -> anyhow::Result<Reader> 
     Ok(Reader::open(&config.meta_url()?, clock)
         .await?
         .with_dialect(dialect))
+}
+
+/// Reads the current metadata state.
+async fn read_state(config: &Config) -> anyhow::Result<State> {
+    let reader = reader(config, &clock()).await?;
+    let view = reader.view().await;
+    reader.close().await;
+    Ok(view?.state)
 }
 
 /// Opens the log for writing, but never creates it. Otherwise a change sent to a mistyped

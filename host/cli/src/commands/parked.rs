@@ -1,7 +1,7 @@
-//! `aedile parked`: what cannot be deleted, and what is to become of it.
+//! `aedile parked`: manages objects that could not be deleted.
 //!
-//! Listing reads. The other two leave a request in the metadata; the node that
-//! leads carries it out, or the next one that does.
+//! `list` only reads. `retry` and `forget` store a request in the metadata for the current
+//! or next leader to carry out.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +18,7 @@ use crate::output::table::{Align, Table};
 use crate::output::{self, figures};
 use crate::settings;
 
-/// A mistake on the command line, told with what to do.
+/// A usage error whose message says what to do.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct Refused(pub(crate) String);
@@ -48,14 +48,14 @@ fn print(parked: &ParkedList, now: i64, limit: Option<usize>) {
     let style = Style::stdout();
     let objects = &parked.parked;
     output::line(&format!(
-        "{} parked: not deleted, and not tried again until you ask for it",
+        "{} parked: not deleted, and not retried until `aedile parked retry`",
         figures::count(objects.len() as u64, "object")
     ));
     let mut table = Table::new(&[
         ("object", Align::Right),
         ("mark", Align::Left),
         ("since", Align::Left),
-        ("tries", Align::Right),
+        ("attempts", Align::Right),
         ("reason", Align::Left),
     ]);
     let (shown, more) = output::cut(objects, limit);
@@ -70,9 +70,7 @@ fn print(parked: &ParkedList, now: i64, limit: Option<usize>) {
         ]);
     }
     if !objects.is_empty() {
-        for line in table.lines() {
-            output::line(&format!("  {line}"));
-        }
+        table.print(2);
     }
     if let Some(more) = more {
         output::line(&format!("  {more}"));
@@ -80,11 +78,11 @@ fn print(parked: &ParkedList, now: i64, limit: Option<usize>) {
     for request in &parked.requests {
         let what = match &request.asked {
             Asked::Retry { objects } => format!("retry {}", named(objects)),
-            Asked::RetryAll => "retry all of them".to_owned(),
+            Asked::RetryAll => "retry all".to_owned(),
             Asked::Forget { objects } => format!("forget {}", named(objects)),
         };
         output::line(&format!(
-            "asked by {} {}, and waiting for a node that leads: {what}",
+            "requested by {} {}, waiting for a leader: {what}",
             request.by,
             figures::ago(request.at, now)
         ));
@@ -113,15 +111,15 @@ fn ids(leaf: &ArgMatches) -> Vec<u64> {
     ids.into_iter().collect()
 }
 
-/// Have objects tried again.
+/// Requests another attempt to delete parked objects.
 pub(crate) async fn retry(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Exit> {
     let ids = ids(leaf);
     let all = config.switch(settings::EVERY)?;
     if all != ids.is_empty() {
-        let text = "name the objects to try again, or all of them with --all";
+        let text = "pass either the ids of the objects to retry, or --all";
         return Err(Refused(text.to_owned()).into());
     }
-    let state = look(config).await?;
+    let state = commands::read_state(config).await?;
     if all {
         let count = ParkedList::of(&state).parked.len();
         if count == 0 {
@@ -140,10 +138,10 @@ pub(crate) async fn retry(config: &Config, leaf: &ArgMatches) -> anyhow::Result<
     leave(config, asked, count).await
 }
 
-/// Have the marks of objects dropped although their bytes stay.
+/// Requests that the objects' marks be removed without deleting their data.
 pub(crate) async fn forget(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Exit> {
     let objects = ids(leaf);
-    let state = look(config).await?;
+    let state = commands::read_state(config).await?;
     let count = objects.len();
     let asked = Asked::Forget {
         objects: objects.clone(),
@@ -151,18 +149,21 @@ pub(crate) async fn forget(config: &Config, leaf: &ArgMatches) -> anyhow::Result
     asked.check(&state).map_err(Refused)?;
     if !config.switch(settings::LEAVE_BYTES)? {
         return Err(Refused(format!(
-            "{}\nIf that is what you want, say so with --leave-bytes",
+            "{}\nTo confirm, pass --leave-bytes",
             consequences(&state, &objects)
         ))
         .into());
     }
     if !config.switch(settings::JSON)? {
-        output::line(&format!("these stay in storage:\n{}", keys(&objects)));
+        output::line(&format!(
+            "these objects stay in the store:\n{}",
+            keys(&objects)
+        ));
     }
     leave(config, asked, count).await
 }
 
-/// What it means to forget these, for whoever has to confirm it.
+/// Explains the effect of forgetting these objects, so that the operator can confirm it.
 fn consequences(state: &State, ids: &[u64]) -> String {
     let (used, gone): (Vec<u64>, Vec<u64>) = ids
         .iter()
@@ -170,23 +171,22 @@ fn consequences(state: &State, ids: &[u64]) -> String {
     let mut text = Vec::new();
     if !gone.is_empty() {
         text.push(format!(
-            "the catalog would forget these objects, and their bytes would stay in storage for \
-             good unless the orphan sweep or you remove them, with all that a composite among \
-             them links:\n{}",
+            "the catalog would forget these objects; they and any objects they link would \
+             stay in the store until you or the orphan sweep delete them:\n{}",
             keys(&gone)
         ));
     }
     if !used.is_empty() {
         text.push(format!(
-            "these objects are in use and stay so; only their marks, which contradict the \
-             catalog, would go:\n{}",
+            "these objects would remain in use; only their marks, which contradict the \
+             catalog, would be removed:\n{}",
             keys(&used)
         ));
     }
     text.join("\n")
 }
 
-/// Where objects are in the store, a line each.
+/// The objects' storage keys, one per line.
 fn keys(ids: &[u64]) -> String {
     let (shown, _) = output::cut(ids, Some(LISTED));
     let mut keys: Vec<String> = shown
@@ -199,14 +199,7 @@ fn keys(ids: &[u64]) -> String {
     keys.join("\n")
 }
 
-async fn look(config: &Config) -> anyhow::Result<State> {
-    let reader = commands::reader(config, &commands::clock()).await?;
-    let view = reader.view().await?;
-    reader.close().await;
-    Ok(view.state)
-}
-
-/// Leave a request for the node that leads.
+/// Stores a request for the leader.
 async fn leave(config: &Config, asked: Asked, count: usize) -> anyhow::Result<Exit> {
     let (clock, node) = (commands::clock(), config.node()?);
     let log = commands::existing_log(config, &clock).await?;
@@ -218,7 +211,7 @@ async fn leave(config: &Config, asked: Asked, count: usize) -> anyhow::Result<Ex
         return Ok(Exit::Ok);
     }
     output::line(&format!(
-        "asked for {}: the node that leads does it within seconds, or the next one that does",
+        "request stored for {}: the current or next leader handles it within seconds",
         figures::count(count as u64, "object")
     ));
     Ok(Exit::Ok)

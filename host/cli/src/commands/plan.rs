@@ -71,8 +71,8 @@ async fn reviewed_view(
     Ok(view)
 }
 
-/// A plan that could be computed is a success, whatever it says; one that a
-/// plugin or the storage kept from being whole is not.
+/// A complete plan is a success, whatever it contains. It is a failure if a plugin or the
+/// store left it incomplete.
 fn exit_of(plan: &Plan) -> Exit {
     if plan.store_suspect.is_some() {
         Exit::Storage
@@ -87,7 +87,7 @@ fn exit_of(plan: &Plan) -> Exit {
 fn print(plan: &Plan, limit: Option<usize>) {
     let style = Style::stdout();
     output::line(&format!(
-        "log index {}, time {} by the database",
+        "log index {}, database time {}",
         plan.index,
         figures::time(plan.now)
     ));
@@ -100,46 +100,39 @@ fn print(plan: &Plan, limit: Option<usize>) {
     expires(plan, limit, style);
     others(plan, limit, style);
     left(
-        style.warn("conflicts: marks that contradict the catalog, never acted on"),
+        style.warn("conflicts: marks that contradict the catalog and are skipped"),
         &plan.conflicts,
         limit,
     );
     left(
-        style.warn("parked: what cannot be deleted; `aedile parked list` tells more"),
+        style.warn("parked: objects that cannot be deleted; see `aedile parked list`"),
         &plan.parked,
         limit,
     );
     left(style.warn("refused"), &plan.refused, limit);
     left(
-        style.bold("held: operators keep them; `aedile hold list` tells more"),
+        style.bold("held: objects protected by a hold; see `aedile hold list`"),
         &plan.held,
         limit,
     );
     for ticks in plan.plugins.iter().filter(|ticks| ticks.failure.is_some()) {
         let failure = ticks.failure.as_deref().unwrap_or_default();
         output::line(&style.bad(&format!(
-            "\nplugin {} {} fails: {failure}",
+            "\nplugin {} {} failed: {failure}",
             ticks.plugin, ticks.version
         )));
     }
     for problem in &plan.problems {
         output::line(&style.bad(&format!(
-            "\n{} does not run: {}",
+            "\n{} cannot run: {}",
             problem.origin, problem.text
         )));
     }
     totals(plan, style);
 }
 
-fn title(text: &str) {
-    output::line("");
-    output::line(text);
-}
-
 fn show(table: &Table, more: Option<String>) {
-    for line in table.lines() {
-        output::line(&format!("  {line}"));
-    }
+    table.print(2);
     if let Some(more) = more {
         output::line(&format!("  {more}"));
     }
@@ -149,8 +142,8 @@ fn deletes(plan: &Plan, limit: Option<usize>, style: Style) {
     if plan.deletes.is_empty() {
         return;
     }
-    title(&style.bold(&format!(
-        "would delete the bytes of {}",
+    output::heading(&style.bold(&format!(
+        "would delete {}",
         figures::count(plan.totals.deletes, "object")
     )));
     let mut table = Table::new(&[
@@ -174,7 +167,7 @@ fn deletes(plan: &Plan, limit: Option<usize>, style: Style) {
 }
 
 fn cleans(plan: &Plan, limit: Option<usize>, style: Style) {
-    // A mark whose bytes are listed above needs no line of its own.
+    // Marks of deleted objects are already listed above.
     let kept: Vec<_> = plan
         .cleans
         .iter()
@@ -183,19 +176,19 @@ fn cleans(plan: &Plan, limit: Option<usize>, style: Style) {
     if plan.cleans.is_empty() {
         return;
     }
-    title(&style.bold(&format!(
-        "would take {} off the destroyed queue: those above{}",
+    output::heading(&style.bold(&format!(
+        "would remove {} from the destroyed queue: those above{}",
         figures::count(plan.totals.cleans, "mark"),
         if kept.is_empty() {
             String::new()
         } else {
-            format!(", and {} whose bytes stay", kept.len())
+            format!(", and {} whose data is kept", kept.len())
         }
     )));
     let (shown, more) = output::cut(&kept, limit);
     let ids: Vec<String> = shown.iter().map(|clean| clean.id.to_string()).collect();
     if !ids.is_empty() {
-        output::line(&format!("  bytes stay: {}", ids.join(" ")));
+        output::line(&format!("  data kept: {}", ids.join(" ")));
     }
     if let Some(more) = more {
         output::line(&format!("  {more}"));
@@ -212,8 +205,8 @@ fn orphans(plan: &Plan, limit: Option<usize>, style: Style) {
     if found.orphans.is_empty() {
         return;
     }
-    title(&style.bold(&format!(
-        "would leave {} ({}) for now",
+    output::heading(&style.bold(&format!(
+        "would keep {} ({}) for now",
         figures::count(found.left, "orphan"),
         figures::bytes(found.bytes)
     )));
@@ -241,13 +234,13 @@ fn expires(plan: &Plan, limit: Option<usize>, style: Style) {
     if plan.expires.is_empty() {
         return;
     }
-    title(&style.bold(&format!(
+    output::heading(&style.bold(&format!(
         "would expire {}",
         figures::count(plan.totals.expires, "reservation")
     )));
     let mut table = Table::new(&[
         ("object", Align::Right),
-        ("lapsed", Align::Left),
+        ("expired", Align::Left),
         ("ago", Align::Left),
     ]);
     let (shown, more) = output::cut(&plan.expires, limit);
@@ -265,14 +258,14 @@ fn others(plan: &Plan, limit: Option<usize>, style: Style) {
     if plan.commands.is_empty() {
         return;
     }
-    title(&style.bold(&format!(
+    output::heading(&style.bold(&format!(
         "would propose {}",
         figures::count(plan.totals.commands, "other command")
     )));
     let mut table = Table::new(&[
         ("plugin", Align::Left),
         ("command", Align::Left),
-        ("about", Align::Left),
+        ("details", Align::Left),
     ]);
     let (shown, more) = output::cut(&plan.commands, limit);
     for command in shown {
@@ -289,7 +282,7 @@ fn left(heading: String, objects: &[LeftObject], limit: Option<usize>) {
     if objects.is_empty() {
         return;
     }
-    title(&format!("{heading} ({})", objects.len()));
+    output::heading(&format!("{heading} ({})", objects.len()));
     let mut table = Table::new(&[
         ("object", Align::Right),
         ("mark", Align::Left),
@@ -308,9 +301,8 @@ fn left(heading: String, objects: &[LeftObject], limit: Option<usize>) {
 
 fn totals(plan: &Plan, style: Style) {
     let totals = plan.totals;
-    output::line("");
-    output::line(&style.bold(&format!(
-        "in all: {} and {} deleted, {} cleaned, {} expired, {}",
+    output::heading(&style.bold(&format!(
+        "total: {} ({}) deleted, {} cleaned, {} expired, {}",
         figures::count(totals.deletes, "object"),
         figures::bytes(totals.bytes),
         figures::count(totals.cleans, "mark"),
@@ -318,7 +310,7 @@ fn totals(plan: &Plan, style: Style) {
         figures::count(totals.commands, "other command"),
     )));
     output::line(&format!(
-        "left: {}, {} parked, {} refused, {} held",
+        "remaining: {}, {} parked, {} refused, {} held",
         figures::count(totals.conflicts, "conflict"),
         totals.parked,
         totals.refused,
@@ -326,7 +318,7 @@ fn totals(plan: &Plan, style: Style) {
     ));
     if totals.waiting > 0 {
         output::line(&format!(
-            "too young to go (--min-age): {}",
+            "within the undelete window (--min-age): {}",
             figures::count(totals.waiting, "mark")
         ));
     }

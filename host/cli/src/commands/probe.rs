@@ -1,4 +1,4 @@
-//! `aedile probe`: ask the node on this machine whether it is well.
+//! `aedile probe`: checks the liveness or readiness of the local node.
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -14,23 +14,23 @@ use crate::config::Config;
 use crate::exit::Exit;
 use crate::{commands, output, settings};
 
-/// How long an answer may take.
+/// Timeout of one request.
 const ANSWER: Duration = Duration::from_secs(5);
-/// Longest answer that is read.
+/// Maximum response size, in bytes.
 const LONGEST: u64 = 64 << 10;
 
-/// The node does not answer, or says that it is not well.
+/// The node is unreachable or unhealthy.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct Unwell(String);
 
-/// Ask, and say what came of it.
+/// Probes the node and prints the result.
 pub(crate) async fn run(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Exit> {
     let what = leaf
         .get_one::<String>("what")
         .map_or("live", String::as_str);
     let Some(listens) = config.admin_address()? else {
-        let reason = "the admin listener is off, so nobody can be asked".to_owned();
+        let reason = "cannot probe a node whose admin listener is off".to_owned();
         return Err(config.wrong(settings::ADMIN, reason).into());
     };
     let address = reachable(listens);
@@ -38,7 +38,7 @@ pub(crate) async fn run(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Ex
         output::line(what);
         return Ok(Exit::Ok);
     };
-    // Asked for only now: whoever may not read the token learns whether the node is ready.
+    // Read the token only after a failure, so that probing works without access to it.
     let told = match config.admin_token() {
         Ok(Some(token)) if what == "ready" => told(address, what, &token).await,
         _ => None,
@@ -47,14 +47,14 @@ pub(crate) async fn run(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Ex
     Err(Unwell(format!("not {what}: {reason}")).into())
 }
 
-/// What a node says to those with its token; none if this is not the one.
+/// Fetches the detailed reason, which requires the token. `None` if the token is rejected.
 async fn told(address: SocketAddr, what: &str, token: &Token) -> Option<String> {
     let answer = ask(address, what, Some(token)).await.ok()?;
     let refused = answer.starts_with("HTTP/1.1 401");
     judge(&answer).err().filter(|_| !refused)
 }
 
-/// Where a node that listens there is reached from this machine.
+/// Maps a wildcard listen address to loopback.
 fn reachable(mut listens: SocketAddr) -> SocketAddr {
     if listens.ip().is_unspecified() {
         listens.set_ip(match listens {
@@ -65,7 +65,7 @@ fn reachable(mut listens: SocketAddr) -> SocketAddr {
     listens
 }
 
-/// Ask whether it is live or ready, for so long.
+/// Requests `/livez` or `/readyz`, with a timeout.
 async fn ask(address: SocketAddr, what: &str, token: Option<&Token>) -> Result<String, Unwell> {
     let mut request = format!("GET /{what}z HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n");
     if let Some(token) = token {
@@ -74,11 +74,10 @@ async fn ask(address: SocketAddr, what: &str, token: Option<&Token>) -> Result<S
     request += "\r\n";
     let asked = exchange(address, &request);
     match commands::clock().timeout(ANSWER, asked).await {
-        Ok(answer) => {
-            answer.map_err(|error| Unwell(format!("no node answers at http://{address}: {error}")))
-        }
+        Ok(answer) => answer
+            .map_err(|error| Unwell(format!("cannot reach a node at http://{address}: {error}"))),
         Err(_) => Err(Unwell(format!(
-            "the node at http://{address} did not answer within {} s",
+            "the node at http://{address} did not respond within {} s",
             ANSWER.as_secs()
         ))),
     }
@@ -92,12 +91,12 @@ async fn exchange(address: SocketAddr, request: &str) -> io::Result<String> {
     Ok(String::from_utf8_lossy(&answer).into_owned())
 }
 
-/// Whether an answer is a good one; else why not.
+/// Returns the reason if a response reports a failure.
 fn judge(answer: &str) -> Result<(), String> {
     let (head, body) = answer.split_once("\r\n\r\n").unwrap_or((answer, ""));
     let status = head.lines().next().unwrap_or_default();
     let Some(("HTTP/1.1", status)) = status.split_once(' ') else {
-        return Err("what answers there is no node".to_owned());
+        return Err("the response is not from an Aedile node".to_owned());
     };
     if status.starts_with("200") {
         return Ok(());
@@ -117,9 +116,9 @@ fn judge(answer: &str) -> Result<(), String> {
         })
         .collect();
     Err(match failed.join("; ") {
-        none if none.is_empty() => format!("it answers {status}"),
+        none if none.is_empty() => format!("HTTP {status}"),
         names if untold => format!(
-            "{names}; it says why to those with its token: give --admin-token-file or set {}",
+            "{names}; details require the admin token: pass --admin-token-file or set {}",
             settings::ADMIN_TOKEN.env
         ),
         reasons => reasons,
@@ -153,11 +152,14 @@ mod tests {
         assert_eq!(judge(answer), Err(text));
         let silent = answer.replace("\"dead\"", "null");
         let text = judge(&silent).expect_err("it is not ready");
-        assert!(text.contains("lease; it says why to those"), "{text}");
-        let text = "it answers 404 Not Found".to_owned();
+        assert!(
+            text.contains("lease; details require the admin token"),
+            "{text}"
+        );
+        let text = "HTTP 404 Not Found".to_owned();
         assert_eq!(judge("HTTP/1.1 404 Not Found\r\n\r\nx"), Err(text));
         for foreign in ["", "SSH-2.0-OpenSSH_9.2\r\n", "HTTP/1.1"] {
-            let text = "what answers there is no node".to_owned();
+            let text = "the response is not from an Aedile node".to_owned();
             assert_eq!(judge(foreign), Err(text));
         }
     }

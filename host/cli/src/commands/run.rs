@@ -23,8 +23,8 @@ use crate::exit::Exit;
 use crate::output::{self, figures, progress};
 use crate::{builtins, commands, settings, signals, version};
 
-/// Everything that was configured, parsed: a mistake is found before anything
-/// is opened.
+/// A node's parsed configuration. Building it first reports errors before anything is
+/// opened.
 #[derive(Debug)]
 pub(crate) struct Setup {
     pub(crate) url: MetaUrl,
@@ -99,17 +99,18 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
     let stop = signals::stop_token()?;
     version::warn_if_unguarded();
     for (name, meant) in misspelt_variables() {
-        tracing::warn!("the environment variable {name} is not read; did you mean {meant}?");
+        tracing::warn!("unknown environment variable {name} is ignored; did you mean {meant}?");
     }
     let until_idle = config.switch(settings::UNTIL_IDLE)?;
     let wait = config.wait()?;
     let json = config.switch(settings::JSON)?;
     let setup = Setup::new(config)?;
     if until_idle && !setup.runtime.contends {
-        let reason = "a pass needs the lease: leave out --until-idle, or this".to_owned();
+        let reason =
+            "cannot be combined with --until-idle, because a pass needs the lease".to_owned();
         return Err(config.wrong(settings::NO_LEASE, reason).into());
     }
-    // A pass is over before anybody could look.
+    // A single pass is too short to need a listener.
     let listener = match config.admin()?.filter(|_| !until_idle) {
         Some(admin) => listen(admin).await?,
         None => None,
@@ -140,12 +141,12 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
     let namesake = namesake::watch(&observer, &node, heartbeat);
     let admin = listener.map(|listener| listener.serve(observer.clone()));
     let mut status = handle.watch();
-    // A runtime that ends by itself drops its status.
+    // The status channel closes if the runtime stops unexpectedly.
     let gone = tokio::select! {
         () = stop.cancelled() => false,
         () = async { while status.changed().await.is_ok() {} } => true,
         never = namesake => match never {},
-        // Else the listener does.
+        // When there is an admin listener, it monitors the store.
         never = observer.follow_store(), if admin.is_none() => match never {},
     };
     handle.stop().await;
@@ -153,14 +154,13 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
         admin.stop().await;
     }
     if gone {
-        anyhow::bail!("the runtime ended by itself; the log says why");
+        anyhow::bail!("the runtime stopped unexpectedly; see the log for the cause");
     }
     tracing::info!("stopped");
     Ok(Exit::Ok)
 }
 
-/// Take the address of the admin listener. One that nobody named is no reason not
-/// to work.
+/// Binds the admin listener. Failure is fatal only if the address was set explicitly.
 async fn listen(admin: Admin) -> anyhow::Result<Option<Listener>> {
     aedile_admin::metrics::record();
     let address = admin.options.listen;
@@ -176,16 +176,16 @@ async fn listen(admin: Admin) -> anyhow::Result<Option<Listener>> {
         Err(error) => {
             tracing::warn!(
                 %error,
-                "there is no dashboard at http://{address}: give this node an address of its own \
-                 with --admin, or --admin off"
+                "cannot serve the dashboard at http://{address}; choose another address with \
+                 --admin, or pass --admin off"
             );
             Ok(None)
         }
     }
 }
 
-/// Open the adapters. The storage comes first, as looking at it changes
-/// nothing: opening the log may create tables.
+/// Opens the adapters. The store comes first because checking it changes nothing, whereas
+/// opening the log may create tables.
 pub(super) async fn open(setup: &Setup, clock: SharedClock) -> anyhow::Result<Parts> {
     let engine = Arc::new(Engine::new(EngineOptions::default(), clock.clone())?);
     let store = Store::open(&setup.storage, setup.store.clone(), clock.clone())?;
@@ -229,11 +229,11 @@ fn review(setup: &Setup, log: &Log) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Read what is there before anything is written: opening the log makes tables
-/// and switches a SQLite file to write-ahead logging, also a foreign one.
+/// Checks the tables read-only. Opening the log creates tables and switches SQLite to
+/// write-ahead logging, which must not happen to another application's database.
 async fn look(url: &MetaUrl, clock: &SharedClock) -> anyhow::Result<()> {
     if url.path().is_some_and(|path| !path.exists()) {
-        // It is to be made.
+        // The database will be created.
         return Ok(());
     }
     let reader = Reader::open(url, clock).await?;
@@ -243,7 +243,7 @@ async fn look(url: &MetaUrl, clock: &SharedClock) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// One pass, and what it left.
+/// Runs one pass and reports the remaining work.
 async fn pass(
     setup: Setup,
     parts: Parts,
@@ -253,7 +253,7 @@ async fn pass(
 ) -> anyhow::Result<Exit> {
     let (log, clock) = (parts.log.clone(), parts.clock.clone());
     let marks = move || log.view().state.counts().marks as u64;
-    // The queue is read when the pass has begun; it may grow meanwhile.
+    // The queue can grow during the pass, so the total is its largest size so far.
     let most = AtomicU64::new(0);
     let far = || {
         let left = marks();
@@ -295,13 +295,13 @@ fn print(outcome: &Outcome) {
     ));
     if totals.held > 0 {
         output::line(&format!(
-            "kept, as operators hold them: {}; see `aedile hold list`",
+            "kept by holds: {}; see `aedile hold list`",
             figures::count(totals.held, "marked object")
         ));
     }
     if totals.waiting > 0 {
         output::line(&format!(
-            "kept, as they are too young (--min-age): {}",
+            "kept by the undelete window (--min-age): {}",
             figures::count(totals.waiting, "mark")
         ));
     }
@@ -315,21 +315,22 @@ fn print(outcome: &Outcome) {
     } = outcome
     else {
         if totals.held + totals.waiting == 0 {
-            output::line("nothing is left");
+            output::line("no work remains");
         }
         return;
     };
     if let Some(doubt) = store_suspect {
         output::line(&format!(
-            "the storage is in doubt, so nothing was deleted: {doubt}"
+            "nothing was deleted because this may be the wrong store: {doubt}"
         ));
     }
     left(
-        "conflicts: marks that contradict the catalog, never acted on",
+        "conflicts: marks that contradict the catalog and are skipped",
         conflicts,
     );
     left(
-        "parked: kept until what is wrong is mended; a node that keeps running puts them on `aedile parked list`",
+        "parked: kept until the cause is fixed; a long-running node adds them to `aedile \
+         parked list`",
         parked,
     );
     left("could not be deleted", failed);

@@ -1,4 +1,4 @@
-//! `aedile runs`: what ran, and one run whole.
+//! `aedile runs`: lists plugin runs and shows their details.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,10 +15,10 @@ use crate::output::table::{Align, Table};
 use crate::output::{self, figures};
 use crate::{builtins, settings};
 
-/// Runs that are read at once.
+/// Number of runs per query.
 const PAGE: u32 = 500;
 
-/// Go through the runs, the newest first, until one is enough.
+/// Visits the runs, newest first, until `enough` returns `true`.
 pub(super) async fn each(
     reader: &Reader,
     mut enough: impl FnMut(RunRecord) -> bool,
@@ -39,7 +39,7 @@ pub(super) async fn each(
     }
 }
 
-/// A run with the number of its record.
+/// A run as JSON, including its record id.
 fn as_json(run: &RunRecord) -> Value {
     let mut value = json!(Run::new(run));
     value["id"] = run.id.into();
@@ -55,7 +55,7 @@ pub(crate) async fn list(config: &Config) -> anyhow::Result<Exit> {
         failed: config.switch(settings::FAILED)?,
         since: None,
     };
-    // A mistake is told before the database is asked.
+    // Validate the flag before connecting.
     config.since(settings::SINCE, 0)?;
     let reader = commands::reader(config, &commands::clock()).await?;
     let now = reader.database_now().await?.0;
@@ -67,7 +67,7 @@ pub(crate) async fn list(config: &Config) -> anyhow::Result<Exit> {
         if choice.takes(&run) {
             found.push(run);
         }
-        // One more than is shown says that there are more.
+        // Read one extra run to detect truncation.
         limit.is_some_and(|limit| found.len() > limit)
     });
     let read = read.await;
@@ -87,7 +87,7 @@ pub(crate) async fn list(config: &Config) -> anyhow::Result<Exit> {
     Ok(Exit::Ok)
 }
 
-/// A plugin that never ran is no mistake; one that is nearly named like another is.
+/// Rejects a likely misspelling. Any other name may be a plugin that has not run yet.
 fn check_name(plugin: &str, names: &BTreeSet<String>) -> Result<(), Refused> {
     let mut known: Vec<&str> = builtins::names().collect();
     known.extend(names.iter().map(String::as_str));
@@ -105,7 +105,7 @@ fn check_name(plugin: &str, names: &BTreeSet<String>) -> Result<(), Refused> {
 
 fn print(runs: &[RunRecord], now: i64, more: bool) {
     if runs.is_empty() {
-        output::line("no such run; ticks that had nothing to do are not recorded");
+        output::line("no matching runs; idle ticks are not recorded");
         return;
     }
     let style = Style::stdout();
@@ -138,7 +138,7 @@ fn print(runs: &[RunRecord], now: i64, more: bool) {
         output::line(&if failed { style.bad(&line) } else { line });
     }
     if more {
-        output::line("… there are more; --all lists them");
+        output::line("… more runs exist; --all lists them");
     }
 }
 
@@ -156,8 +156,7 @@ pub(crate) async fn show(config: &Config, wanted: &str) -> anyhow::Result<Exit> 
     reader.close().await;
     let Some(run) = found? else {
         return Err(Refused(format!(
-            "there is no run `{}`; `aedile runs` lists them, and the last 1000 of each plugin are \
-             kept",
+            "there is no run `{}`; `aedile runs` lists the last 1000 runs of each plugin",
             wanted.escape_debug()
         ))
         .into());
@@ -172,7 +171,7 @@ pub(crate) async fn show(config: &Config, wanted: &str) -> anyhow::Result<Exit> 
     Ok(Exit::Ok)
 }
 
-/// A run by its number, or by its name.
+/// Finds a run by number or name.
 async fn find(reader: &Reader, wanted: &str) -> Result<Option<RunRecord>, LogError> {
     if let Ok(id) = wanted.parse::<i64>() {
         let page = reader.runs_before(id.saturating_add(1), 1).await?;
@@ -235,14 +234,9 @@ fn print_one(run: &RunRecord, now: i64) {
     log_of(detail, style);
 }
 
-fn heading(text: &str, style: Style) {
-    output::line("");
-    output::line(&style.bold(text));
-}
-
 fn commands_of(detail: &Value, style: Style) {
     const ANSWERS: [&str; 4] = ["applied", "redundant", "rejected", "unknown"];
-    heading("commands, by what the log answered", style);
+    output::heading(&style.bold("command results"));
     let commands = detail["commands"].as_object();
     let Some(commands) = commands.filter(|commands| !commands.is_empty()) else {
         output::line("  none");
@@ -258,13 +252,11 @@ fn commands_of(detail: &Value, style: Style) {
         });
         table.row([command.clone()].into_iter().chain(counts));
     }
-    for line in table.lines() {
-        output::line(&format!("  {line}"));
-    }
+    table.print(2);
 }
 
 fn storage_of(detail: &Value, style: Style) {
-    heading("storage, by what the store answered", style);
+    output::heading(&style.bold("storage results"));
     let deletions = detail["deletions"].as_object();
     for (outcome, count) in deletions.into_iter().flatten() {
         let ranges = detail["objects"][outcome].as_array().into_iter().flatten();
@@ -279,7 +271,7 @@ fn storage_of(detail: &Value, style: Style) {
     }
     let requests = detail["storage_requests"].as_u64().unwrap_or(0);
     output::line(&format!(
-        "  {} in all",
+        "  {} in total",
         figures::count(requests, "operation")
     ));
 }
@@ -293,14 +285,14 @@ fn range(range: &Value) -> String {
 }
 
 fn log_of(detail: &Value, style: Style) {
-    heading("its last log lines", style);
+    output::heading(&style.bold("last log lines"));
     let lines = detail["log"].as_array();
     let Some(lines) = lines.filter(|lines| !lines.is_empty()) else {
         output::line("  none");
         return;
     };
     if let Some(left_out) = detail["log_left_out"].as_u64().filter(|&count| count > 0) {
-        output::line(&format!("  … {} before", figures::count(left_out, "line")));
+        output::line(&format!("  … {} omitted", figures::count(left_out, "line")));
     }
     for line in lines {
         let text = |name: &str| line[name].as_str().unwrap_or_default();

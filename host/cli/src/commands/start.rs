@@ -1,5 +1,5 @@
-//! The start of a node whose database or storage is away: it waits, and its dashboard
-//! and its log say for what.
+//! Retries startup while the database or store is unreachable, and reports the reason in
+//! the log and on the dashboard.
 
 use std::time::Duration;
 
@@ -12,20 +12,20 @@ use aedile_storage::StorageError;
 use crate::commands::run::{Setup, open};
 use crate::secrets;
 
-/// Between two tries: the first time, and the longest.
+/// The initial and maximum retry delays.
 const FIRST: Duration = Duration::from_secs(1);
 const LONGEST: Duration = Duration::from_secs(10);
 
-/// The listener of a node that has not started: it waits from the first failure on.
+/// The admin listener during startup. It starts serving after the first failure.
 enum Door {
     Shut(Option<Listener>),
     Waiting(Waiting),
 }
 
-/// Open the adapters, for as long as it takes until database and storage answer.
+/// Opens the adapters, retrying until the database and the store respond.
 ///
 /// # Errors
-/// What no waiting mends.
+/// Any failure that a retry cannot fix.
 pub(super) async fn patiently(
     setup: &Setup,
     clock: SharedClock,
@@ -50,7 +50,7 @@ pub(super) async fn patiently(
         };
         let reason = secrets::mask(&error.to_string()).into_owned();
         if reason != told {
-            tracing::warn!("{reason}; it is tried again until it answers");
+            tracing::warn!("{reason}; retrying until it is reachable");
             told.clone_from(&reason);
         }
         door = match door {
@@ -66,8 +66,8 @@ pub(super) async fn patiently(
     }
 }
 
-/// What is away and may come back by itself; none if the failure is another. The file of
-/// a SQLite database does not.
+/// The dependency that is temporarily unavailable, or `None` for a permanent failure.
+/// Failing to open a SQLite file is always permanent.
 fn away(error: &anyhow::Error, served: bool) -> Option<Part> {
     error.chain().find_map(|error| {
         if let Some(error) = error.downcast_ref::<LogError>() {

@@ -1,4 +1,4 @@
-//! `aedile state`: what the metadata holds, counted.
+//! `aedile state`: a summary of the metadata.
 
 use aedile_runtime::Counted;
 
@@ -9,7 +9,7 @@ use crate::output::table::{Align, Table};
 use crate::output::{self, figures};
 use crate::settings;
 
-/// Count and show.
+/// Prints the counts.
 pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
     let json = config.switch(settings::JSON)?;
     let reader = commands::reader(config, &commands::clock()).await?;
@@ -27,9 +27,9 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
 
 fn print(counted: &Counted) {
     let mut table = Table::new(&[
-        ("what", Align::Left),
+        ("item", Align::Left),
         ("count", Align::Right),
-        ("of which", Align::Left),
+        ("details", Align::Left),
     ]);
     let number = |count: usize| figures::grouped(count as u64);
     let mut row = |what: &str, count: String, of: String| table.row([what.to_owned(), count, of]);
@@ -38,7 +38,7 @@ fn print(counted: &Counted) {
         "streams",
         number(counted.streams),
         format!(
-            "{} open, {} moving",
+            "{} open, {} being transferred",
             counted.opened_streams, counted.pending_transfers
         ),
     );
@@ -47,7 +47,7 @@ fn print(counted: &Counted) {
         "live objects",
         number(counted.objects),
         format!(
-            "{} of one stream, {} of several; {} composite; {}",
+            "{} single-stream, {} stream-set; {} composite; {}",
             counted.stream_objects,
             counted.stream_set_objects,
             counted.composites,
@@ -57,7 +57,7 @@ fn print(counted: &Counted) {
     row(
         "reservations",
         number(counted.reservations),
-        format!("{} lapsed", counted.lapsed_reservations),
+        format!("{} expired", counted.lapsed_reservations),
     );
     row(
         "destroyed queue",
@@ -73,7 +73,5 @@ fn print(counted: &Counted) {
         counted.next_object_id.to_string(),
         String::new(),
     );
-    for line in table.lines() {
-        output::line(&line);
-    }
+    table.print(0);
 }

@@ -1,4 +1,4 @@
-//! `aedile status`: who leads, what waits, what runs where, the last ticks.
+//! `aedile status`: the leader, the backlog, each node's plugins and recent runs.
 
 use aedile_log::{DivergenceRecord, LogError, NodeRecord, Reader, RunRecord};
 use aedile_runtime::compat::DialectStatus;
@@ -14,13 +14,20 @@ use crate::config::Config;
 use crate::exit::Exit;
 use crate::output::style::Style;
 use crate::output::table::{Align, Table};
+use crate::output::wrap::wrap;
 use crate::output::{self, figures, progress};
 use crate::settings;
 
-/// Most runs that `--all` lists.
+/// Maximum width of the report, in columns. Longer text is wrapped, never truncated.
+const WIDTH: usize = 100;
+/// Width of the labels in the summary.
+const LABEL_WIDTH: usize = 9;
+/// Indentation of a section's contents.
+const INDENT: usize = 2;
+/// Maximum number of runs listed by `--all`.
 const MOST_RUNS: u32 = 1000;
 
-/// Everything that the database tells.
+/// The cluster's status, as read from the database.
 pub(super) struct Found {
     pub(super) now: i64,
     pub(super) leases: Vec<LeaseStatus>,
@@ -32,8 +39,8 @@ pub(super) struct Found {
 }
 
 impl Found {
-    /// What the nodes say that are up. One that is gone says for ever what it said last, also
-    /// that it leads.
+    /// The statuses of running nodes. A dead node's row is stale and may still claim
+    /// leadership.
     fn up(&self) -> impl Iterator<Item = &Status> {
         let up = self
             .nodes
@@ -42,7 +49,7 @@ impl Found {
         up.filter_map(|(_, told)| told.as_ref())
     }
 
-    /// What waits, in a few words.
+    /// A short description of the backlog.
     pub(super) fn waits(&self) -> String {
         let (marks, reservations) = self.counted.waits();
         format!(
@@ -67,7 +74,7 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
     let clock = commands::clock();
     let looks = async {
         let reader = commands::reader(config, &clock).await?;
-        let found = look(&reader, limit).await;
+        let found = read(&reader, limit).await;
         reader.close().await;
         anyhow::Ok(found?)
     };
@@ -80,8 +87,8 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
     Ok(Exit::Ok)
 }
 
-/// Ask the database for all of it.
-pub(super) async fn look(reader: &Reader, limit: u32) -> Result<Found, LogError> {
+/// Reads the status, with at most `limit` recent runs.
+pub(super) async fn read(reader: &Reader, limit: u32) -> Result<Found, LogError> {
     let now = reader.database_now().await?.0;
     let leases = reader.lease_rows().await?;
     let (view, verification) = reader.verified_view().await?;
@@ -98,8 +105,10 @@ pub(super) async fn look(reader: &Reader, limit: u32) -> Result<Found, LogError>
         counted: Counted::new(&view, now),
         nodes: nodes
             .into_iter()
-            .map(|record| (told(&record), record))
-            .map(|(told, record)| (record, told))
+            .map(|record| {
+                let status = told(&record);
+                (record, status)
+            })
             .collect(),
         runs,
         divergences,
@@ -163,100 +172,112 @@ pub(super) fn as_json(found: &Found) -> Value {
     })
 }
 
+/// Wraps `text` with a hanging indent, and puts `label` in the first line's margin.
+fn hanging(label: &str, indent: usize, text: &str) -> String {
+    let separator = format!("\n{:indent$}", "");
+    format!(
+        "{label:indent$}{}",
+        wrap(text, WIDTH - indent).join(&separator)
+    )
+}
+
+fn field(label: &str, text: &str) {
+    output::line(&hanging(label, LABEL_WIDTH, text));
+}
+
+fn alert(label: &str, text: &str) {
+    for line in hanging(label, LABEL_WIDTH, text).lines() {
+        output::line(&Style::stdout().bad(line));
+    }
+}
+
 pub(super) fn print(found: &Found) {
     let style = Style::stdout();
-    let shared = found.leases.iter().find(|row| row.name == SHARED_LEASE);
-    let lease = shared.map_or("there is no row yet".to_owned(), |row| {
-        lease::line(row, found.now)
-    });
-    let frozen = shared.is_some_and(|row| row.frozen.is_some());
-    let lease = if frozen { style.bad(&lease) } else { lease };
-    output::line(&format!("lease    {lease}"));
+    match found.leases.iter().find(|row| row.name == SHARED_LEASE) {
+        Some(row) if row.frozen.is_some() => alert("lease", &lease::line(row, found.now)),
+        Some(row) => field("lease", &lease::line(row, found.now)),
+        None => field("lease", "not created yet"),
+    }
     for row in found.leases.iter().filter(|row| row.name != SHARED_LEASE) {
-        output::line(&format!(
-            "lease    {}: {}",
-            row.name,
-            lease::line(row, found.now)
-        ));
+        field(
+            "lease",
+            &format!("{}: {}", row.name, lease::line(row, found.now)),
+        );
     }
-    let state = serde_json::to_value(found.counted).unwrap_or_default();
-    let figure = |name: &str| state.get(name).and_then(Value::as_u64).unwrap_or(0);
-    output::line(&format!(
-        "log      index {}",
-        figures::grouped(figure("index"))
-    ));
-    output::line(&format!(
-        "dialect  {}",
-        commands::dialect::line(&found.dialect, found.now)
-    ));
+    let counts = &found.counted;
+    field("log", &format!("index {}", figures::grouped(counts.index)));
+    field(
+        "dialect",
+        &commands::dialect::line(&found.dialect, found.now),
+    );
     if found.dialect.restriction.is_some() {
-        output::line("         orphan deletion and destructive commands wait; see `aedile check`");
+        field(
+            "",
+            "orphan deletion and destructive commands are paused; see `aedile check`",
+        );
     }
-    output::line(&format!(
-        "backlog  {} in the destroyed queue, {} ({} lapsed)",
-        figures::count(figure("destroyed"), "mark"),
-        figures::count(figure("reservations"), "reservation"),
-        figures::grouped(figure("lapsed_reservations")),
-    ));
-    kept(found);
+    let backlog = format!(
+        "{} in the destroyed queue, {} ({} expired)",
+        figures::count(counts.destroyed as u64, "mark"),
+        figures::count(counts.reservations as u64, "reservation"),
+        figures::grouped(counts.lapsed_reservations as u64),
+    );
+    field("backlog", &backlog);
+    retained(found);
     for record in &found.divergences {
-        output::line(&format!(
-            "{} {} since {}: {}",
-            style.bad("diverged"),
-            record.node,
-            figures::ago(record.found.0, found.now),
-            record.reason
-        ));
+        let ago = figures::ago(record.found.0, found.now);
+        alert(
+            "diverged",
+            &format!("{}, detected {ago}: {}", record.node, record.reason),
+        );
     }
     nodes(found, style);
     for told in found.up() {
         concerns(told, style);
     }
-    // The last sweep counts, also that of a node which has ended since.
-    let told = found.nodes.iter().filter_map(|(_, told)| told.as_ref());
-    let swept = told.filter_map(|told| Some((told, told.orphans.as_ref()?)));
-    if let Some((told, swept)) = swept.max_by_key(|(_, swept)| swept.at) {
+    // Show the latest sweep, even if its node has since stopped.
+    let statuses = found.nodes.iter().filter_map(|(_, told)| told.as_ref());
+    let sweeps = statuses.filter_map(|told| Some((told, told.orphans.as_ref()?)));
+    if let Some((told, sweep)) = sweeps.max_by_key(|(_, sweep)| sweep.at) {
         output::line("");
-        output::line(&format!(
-            "orphans  {} ({}) of {}, {} old enough; swept {} by {}",
-            figures::grouped(swept.orphans),
-            figures::bytes(swept.bytes),
-            figures::count(swept.objects, "object"),
-            figures::grouped(swept.ripe),
-            figures::ago(swept.at, found.now),
-            told.node
-        ));
+        let totals = format!(
+            "{} ({}) of {}, {} past the grace period",
+            figures::grouped(sweep.orphans),
+            figures::bytes(sweep.bytes),
+            figures::count(sweep.objects, "object"),
+            figures::grouped(sweep.ripe),
+        );
+        field("orphans", &totals);
+        let ago = figures::ago(sweep.at, found.now);
+        field("", &format!("swept {ago} by {}", told.node));
     }
     runs(found, style);
 }
 
-/// What stays in the queue on purpose, by the node that leads.
-fn kept(found: &Found) {
+/// Prints the marks that the leader retains because of holds or the undelete window.
+fn retained(found: &Found) {
     let Some(leader) = found.up().find(|told| told.role == Role::Holder) else {
         return;
     };
     let backlog = leader.backlog;
     if backlog.held > 0 {
-        output::line(&format!(
-            "held     {}; `aedile hold list` tells by whom",
-            figures::count(backlog.held, "mark")
-        ));
+        let held = figures::count(backlog.held, "mark");
+        field("held", &format!("{held}; see `aedile hold list`"));
     }
     if let Some(window) = leader.undelete_window {
         let age = std::time::Duration::from_millis(window.min_age_ms);
-        output::line(&format!(
-            "window   {} younger than {}, so their bytes stay",
-            figures::count(backlog.waiting, "mark"),
-            figures::span(age)
-        ));
+        let (marks, age) = (figures::count(backlog.waiting, "mark"), figures::span(age));
+        field(
+            "window",
+            &format!("{marks} within the undelete window of {age}"),
+        );
     }
 }
 
 fn nodes(found: &Found, style: Style) {
-    output::line("");
-    output::line(&style.bold("nodes"));
+    output::heading(&style.bold("nodes"));
     if found.nodes.is_empty() {
-        output::line("  none has ever written its row; `aedile run` does");
+        output::line("  no node has reported yet; start one with `aedile run`");
         return;
     }
     let mut table = Table::new(&[
@@ -266,35 +287,33 @@ fn nodes(found: &Found, style: Style) {
         ("version", Align::Left),
         ("index", Align::Right),
         ("plugins", Align::Left),
-    ]);
+    ])
+    .max_width(WIDTH - INDENT);
     for (record, told) in &found.nodes {
         let role = told.as_ref().map_or("?".to_owned(), role);
         let gone = is_gone(record, found.now) && role != "stopped";
-        let plugins: Vec<String> = told
-            .iter()
-            .flat_map(|told| &told.plugins)
-            .map(plugin)
-            .collect();
+        let mut plugins = told.iter().flat_map(|told| &told.plugins).map(plugin);
         table.row([
             record.node.clone(),
             if gone { "gone".to_owned() } else { role },
             figures::ago(record.seen.0, found.now),
             record.version.clone(),
             record.applied_index.to_string(),
-            plugins.join(", "),
+            plugins.next().unwrap_or_default(),
         ]);
+        for plugin in plugins {
+            table.row(["", "", "", "", "", &plugin].map(str::to_owned));
+        }
     }
-    for line in table.lines() {
-        output::line(&format!("  {line}"));
-    }
+    table.print(INDENT);
 }
 
-/// The role's word, as JSON has it.
+/// The node's role, spelled as in JSON.
 pub(crate) fn role(told: &Status) -> String {
     word(&told.role)
 }
 
-/// The word of a unit variant.
+/// The serialized name of a unit variant.
 pub(crate) fn word(value: &impl serde::Serialize) -> String {
     serde_json::to_value(value)
         .ok()
@@ -334,12 +353,12 @@ fn plugin(plugin: &PluginStatus) -> String {
     format!("{}{version} ({})", plugin.name, notes.join(", "))
 }
 
-/// What was deployed and is not what runs.
+/// Describes rollbacks, canaries and the stop file.
 fn deployed(told: &Status, lines: &mut Vec<String>) {
     for plugin in &told.plugins {
         if let Some(back) = &plugin.rolled_back_from {
             lines.push(format!(
-                "plugin {}: revision {} ({}) was taken back by {}: {}",
+                "plugin {}: revision {} ({}) was rolled back by {}: {}",
                 plugin.name, back.number, back.version, back.by, back.why
             ));
         }
@@ -355,9 +374,10 @@ fn deployed(told: &Status, lines: &mut Vec<String>) {
             ..
         }) = &plugin.wanted
         {
-            let last = last.as_deref().unwrap_or("nothing differs");
+            let last = last.as_deref().unwrap_or("no differences");
             lines.push(format!(
-                "plugin {}: revision {number} is on trial, {done} of {of} ticks, {differing} differ: {last}",
+                "plugin {}: revision {number} is a canary, {done} of {of} ticks, {differing} \
+                 differ: {last}",
                 plugin.name
             ));
         }
@@ -374,7 +394,7 @@ fn deployed(told: &Status, lines: &mut Vec<String>) {
     }
 }
 
-/// What an operator should look at.
+/// Prints the problems that a node reports.
 fn concerns(told: &Status, style: Style) {
     let mut lines = Vec::new();
     if let Some(log) = &told.log {
@@ -416,7 +436,7 @@ fn concerns(told: &Status, style: Style) {
         ));
     }
     if let Some(held) = told.orphans.as_ref().and_then(|found| found.held.as_ref()) {
-        lines.push(format!("no orphan is deleted: {held}"));
+        lines.push(format!("orphan deletion is blocked: {held}"));
     }
     for (what, objects) in [
         ("conflict", &told.conflicts),
@@ -444,16 +464,15 @@ fn concerns(told: &Status, style: Style) {
     if lines.is_empty() {
         return;
     }
-    output::line("");
-    output::line(&style.warn(&format!("{} says", told.node)));
+    let heading = hanging("", 0, &format!("warnings from {}", told.node));
+    output::heading(&style.warn(&heading));
     for line in lines {
-        output::line(&format!("  {line}"));
+        output::line(&hanging("  -", INDENT + 2, &line));
     }
 }
 
 fn runs(found: &Found, style: Style) {
-    output::line("");
-    output::line(&style.bold("last ticks that did something or failed"));
+    output::heading(&style.bold("recent runs (idle ticks are not recorded)"));
     if found.runs.is_empty() {
         output::line("  none");
         return;
@@ -465,7 +484,8 @@ fn runs(found: &Found, style: Style) {
         ("epoch", Align::Right),
         ("outcome", Align::Left),
         ("summary", Align::Left),
-    ]);
+    ])
+    .max_width(WIDTH - INDENT);
     for run in &found.runs {
         table.row([
             figures::ago(run.started.0, found.now),
@@ -476,7 +496,5 @@ fn runs(found: &Found, style: Style) {
             run.summary.clone(),
         ]);
     }
-    for line in table.lines() {
-        output::line(&format!("  {line}"));
-    }
+    table.print(INDENT);
 }

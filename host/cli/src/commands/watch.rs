@@ -1,7 +1,7 @@
-//! `aedile status --watch`: the status as it changes, until a signal.
+//! `aedile status --watch`: follows the status until a signal arrives.
 //!
-//! On a terminal it is redrawn in place; elsewhere each change is a line. While the
-//! database does not answer, that is what it says, with the age of what it shows.
+//! A terminal is redrawn in place; otherwise each change prints one line. While the
+//! database is unreachable, the display says so and gives the age of the data.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use aedile_log::{LogError, LogErrorKind, Reader};
 use aedile_runtime::status::is_gone;
 use serde_json::{Value, json};
 
-use crate::commands::status::{self, Found, as_json, look};
+use crate::commands::status::{self, Found, as_json};
 use crate::commands::{self, SHARED_LEASE};
 use crate::config::Config;
 use crate::exit::Exit;
@@ -19,14 +19,14 @@ use crate::output::style::Style;
 use crate::output::{self, figures};
 use crate::signals;
 
-/// Least time between two looks.
+/// Minimum interval between polls.
 const EVERY: Duration = Duration::from_secs(1);
-/// A look reads the whole metadata: the pause after it is so much longer.
+/// A poll reads all metadata, so the pause after it is this many times its duration.
 const PAUSE: u32 = 10;
-/// How long a look may take before the database counts as one that does not answer.
+/// Timeout after which the database counts as unreachable.
 const LIMIT: Duration = Duration::from_secs(10);
 
-/// The connection, made anew after it has failed.
+/// Polls the database, reconnecting after a failure.
 struct Watch<'a> {
     config: &'a Config,
     clock: SharedClock,
@@ -40,15 +40,15 @@ impl Watch<'_> {
             Some(reader) => reader,
             None => commands::reader(self.config, &self.clock).await?,
         };
-        let found = look(&reader, self.limit).await?;
+        let found = status::read(&reader, self.limit).await?;
         self.reader = Some(reader);
         Ok(found)
     }
 
-    /// What the database tells, or why it does not answer.
+    /// Returns the status, or the reason why the database is unreachable.
     ///
     /// # Errors
-    /// What no waiting mends.
+    /// Any failure that a retry cannot fix.
     async fn look(&mut self) -> anyhow::Result<Result<Found, String>> {
         let clock = self.clock.clone();
         match clock.timeout(LIMIT, self.ask()).await {
@@ -57,15 +57,14 @@ impl Watch<'_> {
                 Some(log) if log.kind() == LogErrorKind::Unavailable => Ok(Err(log.to_string())),
                 _ => Err(error),
             },
-            Err(_) => Ok(Err(format!("no answer within {} s", LIMIT.as_secs()))),
+            Err(_) => Ok(Err(format!("no response within {} s", LIMIT.as_secs()))),
         }
     }
 }
 
-/// Show the status until a signal. The exit code tells whether the database
-/// answered last.
+/// Shows the status until a signal arrives. The exit code reflects the last poll.
 pub(super) async fn run(config: &Config, limit: u32, json: bool) -> anyhow::Result<Exit> {
-    // A mistake is told before anything is shown.
+    // Report configuration errors before taking over the screen.
     config.meta_url()?;
     let stop = signals::stop_token()?;
     let clock = commands::clock();
@@ -103,7 +102,7 @@ pub(super) async fn run(config: &Config, limit: u32, json: bool) -> anyhow::Resu
     if let Some(reader) = watch.reader {
         let _ = clock.timeout(EVERY, reader.close()).await;
     }
-    // What was seen last stays on the terminal.
+    // Leave the last status on the normal screen.
     if let Some(screen) = view.screen.take() {
         drop(screen);
         view.last.iter().for_each(|(found, _)| status::print(found));
@@ -111,18 +110,18 @@ pub(super) async fn run(config: &Config, limit: u32, json: bool) -> anyhow::Resu
     Ok(if answers { Exit::Ok } else { Exit::Database })
 }
 
-/// What is shown.
+/// The state of the display.
 struct View {
     screen: Option<Screen>,
     json: bool,
-    /// What the database told last, and when.
+    /// The last status read, and when.
     last: Option<(Found, BootInstant)>,
-    /// The last line.
+    /// The last summary printed.
     said: String,
 }
 
 impl View {
-    /// Show what a look brought; whether anybody still watches.
+    /// Shows a poll's result. Returns `false` once the output is closed.
     fn show(&mut self, looked: Result<Found, String>, now: BootInstant, unix: i64) -> bool {
         let error = match looked {
             Ok(found) => {
@@ -136,7 +135,7 @@ impl View {
             return true;
         }
         let line = match (&error, &self.last) {
-            (Some(error), _) => format!("the database does not answer: {error}"),
+            (Some(error), _) => format!("the database is unreachable: {error}"),
             (None, Some((found, _))) => summary(found),
             (None, None) => return true,
         };
@@ -158,13 +157,13 @@ impl View {
         let style = Style::stdout();
         let mut lines = Vec::new();
         if let Some(error) = error {
-            lines.push(style.bad(&format!("the database does not answer: {error}")));
+            lines.push(style.bad(&format!("the database is unreachable: {error}")));
             lines.push(match &self.last {
                 Some((_, at)) => style.bad(&format!(
-                    "what follows is {} old, and may have changed",
+                    "the status below is {} old and may have changed",
                     figures::span(now.since(*at))
                 )),
-                None => "it has not answered yet; it is asked again".to_owned(),
+                None => "no status is available yet; retrying".to_owned(),
             });
             lines.push(String::new());
         }
@@ -175,12 +174,12 @@ impl View {
     }
 }
 
-/// What counts as a change, in a line.
+/// A one-line summary, printed whenever it changes.
 fn summary(found: &Found) -> String {
     let lease = found.leases.iter().find(|row| row.name == SHARED_LEASE);
     let lease = match lease.and_then(|row| Some((row.holder.as_ref()?, row.epoch))) {
         Some((holder, epoch)) => format!("{holder} leads, epoch {epoch}"),
-        None => "nobody leads".to_owned(),
+        None => "no leader".to_owned(),
     };
     let mut parts = vec![lease, found.waits()];
     let nodes = found.nodes.iter().map(|(record, told)| {

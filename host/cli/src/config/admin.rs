@@ -13,7 +13,8 @@ use crate::{secrets, settings};
 #[derive(Debug)]
 pub(crate) struct Admin {
     pub(crate) options: AdminOptions,
-    /// Whether the address was named: then it must be free.
+    /// Whether the address was set explicitly, in which case failing to bind it is an
+    /// error.
     pub(crate) named: bool,
 }
 
@@ -38,15 +39,16 @@ impl Config {
         }))
     }
 
-    /// This very program with the settings of this node, whatever the file says by then.
+    /// This executable with the node's current settings, unaffected by later edits to the
+    /// file.
     fn program(&self) -> Option<Program> {
-        // That of the running build, also where the file has been replaced since.
+        // Refers to the running build even if the file on disk has been replaced.
         let own = Path::new("/proc/self/exe");
         let path = match own.exists() {
             true => own.to_owned(),
             false => std::env::current_exe().ok()?,
         };
-        // These are about this command alone.
+        // These apply only to the current command.
         let own = [
             settings::JSON,
             settings::LOG_LEVEL,
@@ -64,7 +66,7 @@ impl Config {
         Some(Program::new(path, variables.chain([warnings]).collect()))
     }
 
-    /// Where it listens; none if it is off.
+    /// The listen address, or `None` if the listener is disabled.
     pub(crate) fn admin_address(&self) -> Result<Option<SocketAddr>, ConfigError> {
         match self.text(settings::ADMIN) {
             None => Ok(Some(AdminOptions::default().listen)),
@@ -72,13 +74,16 @@ impl Config {
             Some(text) => text.parse().map(Some).map_err(|_| {
                 self.wrong(
                     settings::ADMIN,
-                    format!("`{text}` is neither an IP address with its port, such as 127.0.0.1:7460, nor off"),
+                    format!(
+                        "`{text}` is not an address: use an IP address and port, such as \
+                     127.0.0.1:7460, or off"
+                    ),
                 )
             }),
         }
     }
 
-    /// The token of the admin API; none if none is set.
+    /// The admin API token, if configured.
     pub(crate) fn admin_token(&self) -> Result<Option<Token>, ConfigError> {
         if let Some(text) = self.text(settings::ADMIN_TOKEN) {
             let token = Token::new(text);
@@ -95,9 +100,10 @@ impl Config {
         };
         let text = std::fs::read_to_string(path).map_err(|error| {
             wrong(match error.kind() {
-                // As that of the unit, which has no file of its own.
+                // Common under the systemd unit, whose user owns no files.
                 ErrorKind::PermissionDenied => format!(
-                    "{error}: the user that runs this must be able to read it; or set {} instead",
+                    "{error}: make the file readable by the user that runs Aedile, or set {} \
+                     instead",
                     settings::ADMIN_TOKEN.env
                 ),
                 _ => error.to_string(),

@@ -1,7 +1,4 @@
-//! Reading `aedile.toml`.
-//!
-//! The file is read with the place of every key, so that a mistake is named by
-//! file and line.
+//! Parses `aedile.toml`, keeping each key's position so that errors name the file and line.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -15,10 +12,10 @@ use crate::builtins;
 use crate::config::{ConfigError, Source};
 use crate::settings::{self, Setting};
 
-/// The file that is read if none is named and it is there.
+/// The default file name.
 pub(crate) const DEFAULT: &str = "aedile.toml";
 
-/// What a configuration file sets.
+/// The contents of a configuration file.
 #[derive(Debug, Default)]
 pub(crate) struct File {
     /// Values by the name of the setting.
@@ -43,7 +40,7 @@ pub(crate) fn parse(path: &Path, text: &str) -> Result<File, ConfigError> {
     let at = Place { path, text };
     let table = DeTable::parse(text).map_err(|error| {
         let start = error.span().map_or(0, |span| span.start);
-        // The whole line may hold a secret: only the parser's sentence is shown.
+        // Do not quote the source line, which may contain a secret.
         at.error(start..start, format!("not valid TOML: {}", error.message()))
     })?;
     let mut file = File::default();
@@ -82,7 +79,7 @@ fn known(at: Place<'_>, span: Range<usize>, name: &str) -> Result<Setting, Confi
     let hint = match nearest(name, names.clone().chain(["plugins"])) {
         Some(known) => format!("did you mean `{known}`?"),
         None => format!(
-            "known are {}, and [plugins.NAME]",
+            "valid keys are {}, and [plugins.NAME]",
             names.collect::<Vec<_>>().join(", ")
         ),
     };
@@ -100,7 +97,7 @@ fn scalar(
         DeValue::Boolean(truth) => truth.to_string(),
         _ => {
             let what = if setting.value.is_some() {
-                "a text"
+                "a string"
             } else {
                 "true or false"
             };
@@ -117,7 +114,7 @@ fn plugins(
     let DeValue::Table(tables) = value.get_ref() else {
         return Err(at.error(
             value.span(),
-            "`plugins` must be tables, as [plugins.cleaner]".to_owned(),
+            "`plugins` must contain tables, such as [plugins.cleaner]".to_owned(),
         ));
     };
     for (key, value) in tables {
@@ -126,7 +123,9 @@ fn plugins(
             let near = nearest(name, builtins::names())
                 .map(|known| format!("did you mean `plugins.{known}`?"));
             let hint = near.unwrap_or_else(|| {
-                "only the built-in plugins are set up here; a plugin of --plugin-dir has its own file beside it".to_owned()
+                "only built-in plugins are configured here; a plugin in --plugin-dir has its \
+                 own NAME.toml"
+                    .to_owned()
             });
             return Err(at.unknown(&key.span(), &format!("plugins.{name}"), Some(hint)));
         };
@@ -167,7 +166,7 @@ fn plugins(
     Ok(())
 }
 
-/// The same table without the places.
+/// Copies a table without its source positions.
 fn plain(table: &DeTable<'_>) -> toml::Table {
     table
         .iter()
@@ -178,7 +177,7 @@ fn plain(table: &DeTable<'_>) -> toml::Table {
 fn plain_value(value: &DeValue<'_>) -> toml::Value {
     match value {
         DeValue::String(text) => toml::Value::String(text.to_string()),
-        // A number out of range stays a text and is refused where it is read.
+        // An out-of-range number becomes a string, which the settings parser rejects.
         DeValue::Integer(number) => i64::from_str_radix(number.as_str(), number.radix())
             .map_or_else(
                 |_| toml::Value::String(number.to_string()),
@@ -285,12 +284,13 @@ mod tests {
                 "\n\nstorag = \"x\"",
                 ":3: unknown key `storag`; did you mean `storage`?",
             ),
-            ("colour = 1", "known are meta-url, storage"),
+            ("colour = 1", "valid keys are meta-url, storage"),
             (
                 "until-idle = true",
-                "`until-idle` cannot be set in a file; give --until-idle or set AEDILE_UNTIL_IDLE",
+                "`until-idle` cannot be set in a file; pass --until-idle or set \
+                 AEDILE_UNTIL_IDLE",
             ),
-            ("ttl = 3.5", ":1: `ttl` must be a text"),
+            ("ttl = 3.5", ":1: `ttl` must be a string"),
             ("take-over = []", "`take-over` must be true or false"),
             ("ttl = \"1s\"\nttl = \"2s\"", ":2: not valid TOML"),
             ("ttl = ", ":1: not valid TOML"),
@@ -298,7 +298,7 @@ mod tests {
                 "[plugins.claener]",
                 ":1: unknown key `plugins.claener`; did you mean `plugins.cleaner`?",
             ),
-            ("[plugins.custom]", "has its own file beside it"),
+            ("[plugins.custom]", "has its own NAME.toml"),
             (
                 "[plugins.cleaner]\ngrants = []",
                 ":2: a built-in plugin has the grants",
@@ -307,7 +307,7 @@ mod tests {
                 "ttl = \"1s\"\n[plugins.cleaner.schedule]\nintervall = \"1s\"",
                 "did you mean `schedule.interval`?",
             ),
-            ("plugins = 1", "must be tables"),
+            ("plugins = 1", "must contain tables"),
         ] {
             let error = refused(text);
             assert!(error.contains(expect), "{text}: {error}");
@@ -359,7 +359,7 @@ mod tests {
             commented.values.is_empty(),
             "every line of the reference is a comment"
         );
-        // Each `# key = value` line, taken live, must be a known key.
+        // Each `#: key = value` line must be valid when uncommented.
         let live: String = text
             .lines()
             .filter_map(|line| line.strip_prefix("#: "))

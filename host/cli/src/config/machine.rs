@@ -1,5 +1,5 @@
-//! The files that the machine's service has. Commands beside it need the same, so
-//! they read them where no other file is named.
+//! The system service's configuration and credentials. Other commands on the same machine
+//! use them when no other configuration file applies.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,23 +10,23 @@ use std::path::{Path, PathBuf};
 use super::{Source, file};
 use crate::{secrets, settings};
 
-/// Where they are, unless the variable below says otherwise.
+/// The default directory, overridden by [`FOLDER_VARIABLE`].
 const FOLDER: &str = "/etc/aedile";
-/// The variable with which systemd tells a unit of its `ConfigurationDirectory=`.
+/// The variable that systemd sets from `ConfigurationDirectory=`.
 pub(crate) const FOLDER_VARIABLE: &str = "CONFIGURATION_DIRECTORY";
-/// The variables of the service that hold secrets, one a line.
+/// The environment file that holds the service's secrets.
 const CREDENTIALS: &str = "credentials";
 
-/// What the machine's files say.
+/// The settings found in the service's files.
 #[derive(Debug, Default)]
 pub(super) struct Machine {
-    /// Its configuration file, if it has one.
+    /// The configuration file, if it exists and is readable.
     pub(super) file: Option<PathBuf>,
-    /// What the variables set, by the name of the setting.
+    /// Values from the credentials file, by setting name.
     pub(super) values: BTreeMap<&'static str, (String, Source)>,
     /// The other variables, such as `AWS_*` and `PICO_*`.
     pub(super) variables: Variables,
-    /// Files that are there and cannot be read, and why.
+    /// A message for each file that exists but cannot be read.
     pub(super) unread: Vec<String>,
 }
 
@@ -41,7 +41,7 @@ impl fmt::Debug for Variables {
 }
 
 impl Machine {
-    /// Read what is there.
+    /// Reads whichever of the files exist.
     pub(super) fn read() -> Self {
         let folder = std::env::var_os(FOLDER_VARIABLE)
             .and_then(|folders| std::env::split_paths(&folders).next())
@@ -60,7 +60,8 @@ impl Machine {
         machine
     }
 
-    /// What came of a file that need not be there.
+    /// Unwraps the result of reading an optional file, recording any error except "not
+    /// found".
     fn there<T>(&mut self, path: &Path, read: io::Result<T>) -> Option<T> {
         match read {
             Ok(read) => Some(read),

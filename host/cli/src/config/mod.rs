@@ -14,8 +14,10 @@ mod warnings;
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
+use std::fmt::Display;
 use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
+use std::str::FromStr;
 use std::time::Duration;
 
 use aedile_engine::value;
@@ -61,8 +63,8 @@ pub(crate) struct Config {
 }
 
 impl Config {
-    /// Collect flags, environment and file: the one that is named, else that of the
-    /// working directory, else those of the machine's service.
+    /// Collects the flags, the environment and one configuration file: `--config`,
+    /// otherwise `./aedile.toml`, otherwise the system service's files.
     pub(crate) fn load(matches: &ArgMatches) -> Result<Self, ConfigError> {
         let mut values = BTreeMap::new();
         for setting in settings::ALL {
@@ -100,7 +102,7 @@ impl Config {
             file_warnings: file.warnings,
             unread: machine.unread,
         };
-        // They are the service's environment, which wins over its file.
+        // As for the service itself, its environment overrides its file.
         config.values.extend(machine.values);
         config.values.extend(values);
         config.fall_back_to_picomq();
@@ -136,18 +138,17 @@ impl Config {
         }
     }
 
-    /// The file that was read, if one was.
+    /// The configuration file in use, if any.
     pub(crate) fn file(&self) -> Option<&Path> {
         self.file.as_deref()
     }
 
-    /// Files of the machine's service that would have been read as well, and why they
-    /// were not.
+    /// A message for each of the system service's files that could not be read.
     pub(crate) fn unread(&self) -> &[String] {
         &self.unread
     }
 
-    /// Where a setting came from; none if it has its default.
+    /// The source of a setting, or `None` if it has its default.
     pub(crate) fn source(&self, setting: Setting) -> Option<&Source> {
         self.values.get(setting.name).map(|(_, source)| source)
     }
@@ -177,7 +178,7 @@ impl Config {
         let value = value::duration(text).map_err(|reason| self.wrong(setting, reason))?;
         if value < least || value > most {
             let reason = format!(
-                "`{text}` is out of the range {} to {}",
+                "`{text}` is outside the range {} to {}",
                 humantime::format_duration(least),
                 humantime::format_duration(most)
             );
@@ -186,26 +187,29 @@ impl Config {
         Ok(Some(value))
     }
 
-    /// A whole number within bounds.
-    pub(crate) fn count(
+    /// An integer from `min` to `max` inclusive.
+    pub(crate) fn count<T>(
         &self,
         setting: Setting,
-        least: usize,
-        most: usize,
-    ) -> Result<Option<usize>, ConfigError> {
+        min: T,
+        max: T,
+    ) -> Result<Option<T>, ConfigError>
+    where
+        T: FromStr + PartialOrd + Display,
+    {
         let Some(text) = self.text(setting) else {
             return Ok(None);
         };
-        match text.trim().parse() {
-            Ok(value) if (least..=most).contains(&value) => Ok(Some(value)),
+        match text.trim().parse::<T>() {
+            Ok(value) if min <= value && value <= max => Ok(Some(value)),
             _ => Err(self.wrong(
                 setting,
-                format!("`{text}` is no whole number from {least} to {most}"),
+                format!("`{text}` is not an integer from {min} to {max}"),
             )),
         }
     }
 
-    /// That a setting is needed and not set.
+    /// The error for a required setting that is not set.
     pub(crate) fn missing(&self, setting: Setting) -> ConfigError {
         ConfigError::Missing { setting }
     }
@@ -227,7 +231,7 @@ impl Config {
         Ok(uri.with_variables(self.variables.0.clone()))
     }
 
-    /// How the storage is used, as far as no command says more.
+    /// The store options that commands start from.
     pub(crate) fn store(&self) -> StoreOptions {
         StoreOptions::default()
     }
@@ -263,7 +267,7 @@ impl Config {
             return Err(self.wrong(
                 settings::NODE,
                 format!(
-                    "`{}` is no name of 1 to 128 letters, digits, `-`, `_` and `.`",
+                    "`{}` is not a valid name: use 1 to 128 letters, digits, `-`, `_` or `.`",
                     name.escape_debug()
                 ),
             ));
@@ -271,23 +275,14 @@ impl Config {
         Ok(name)
     }
 
-    /// The stop file, which need not be there.
+    /// The path of the stop file, which need not exist.
     pub(crate) fn stop_file(&self) -> Option<PathBuf> {
         self.text(settings::STOP_FILE).map(PathBuf::from)
     }
 
-    /// Failures of first ticks that take a deployed plugin back.
+    /// Number of failed ticks after which a new revision is rolled back.
     pub(crate) fn roll_back_after(&self) -> Result<Option<u32>, ConfigError> {
-        let Some(text) = self.text(settings::ROLL_BACK_AFTER) else {
-            return Ok(None);
-        };
-        match text.trim().parse() {
-            Ok(failures @ 0..=1000) => Ok(Some(failures)),
-            _ => Err(self.wrong(
-                settings::ROLL_BACK_AFTER,
-                "it must be a whole number from 0 to 1000".to_owned(),
-            )),
-        }
+        self.count(settings::ROLL_BACK_AFTER, 0, 1000)
     }
 
     /// The plugin directory, which must exist.
@@ -330,7 +325,7 @@ impl Config {
         )
     }
 
-    /// How long the lease is waited for.
+    /// How long to wait for the lease.
     pub(crate) fn wait(&self) -> Result<Option<Duration>, ConfigError> {
         self.duration(
             settings::WAIT,
@@ -339,7 +334,7 @@ impl Config {
         )
     }
 
-    /// Every how many rows a snapshot is written.
+    /// Number of log rows between snapshots.
     pub(crate) fn snapshot_every(&self) -> Result<Option<u64>, ConfigError> {
         let Some(text) = self.text(settings::SNAPSHOT_EVERY) else {
             return Ok(None);
@@ -349,13 +344,14 @@ impl Config {
             _ => Err(self.wrong(
                 settings::SNAPSHOT_EVERY,
                 format!(
-                    "`{text}` is no number of rows from 16 to 10000000; leave it out to write none"
+                    "`{text}` is not a row count from 16 to 10000000; leave it unset to write \
+                     no snapshots"
                 ),
             )),
         }
     }
 
-    /// How many objects are deleted in a second, at most.
+    /// Maximum number of objects to delete per second.
     pub(crate) fn delete_rate(&self) -> Result<Option<NonZeroU32>, ConfigError> {
         let Some(text) = self.text(settings::DELETE_RATE) else {
             return Ok(None);
@@ -365,13 +361,14 @@ impl Config {
             _ => Err(self.wrong(
                 settings::DELETE_RATE,
                 format!(
-                    "`{text}` is no number of objects a second from 1 to 1000000; leave it out to set no limit"
+                    "`{text}` is not a rate from 1 to 1000000 objects per second; leave it \
+                     unset for no limit"
                 ),
             )),
         }
     }
 
-    /// What was set for a built-in plugin.
+    /// The settings of a built-in plugin.
     pub(crate) fn plugin(&self, name: &str) -> PluginSettings {
         self.plugins
             .get(name)
@@ -382,8 +379,7 @@ impl Config {
             })
     }
 
-    /// Built-in plugins that are off by themselves and were enabled for this
-    /// start.
+    /// The optional built-in plugins named by `--enable`.
     pub(crate) fn enabled(&self) -> Result<Vec<&'static str>, ConfigError> {
         let text = self.text(settings::ENABLE).unwrap_or_default();
         text.split(',')
@@ -395,7 +391,7 @@ impl Config {
                     self.wrong(
                         settings::ENABLE,
                         format!(
-                            "`{}` is no built-in plugin that is off by itself; those are {}",
+                            "`{}` is not an optional built-in plugin; choose from {}",
                             name.escape_debug(),
                             known.join(", ")
                         ),
@@ -405,19 +401,19 @@ impl Config {
             .collect()
     }
 
-    /// How long marks wait before their objects may go.
+    /// The undelete window: how long a destroyed object is kept.
     pub(crate) fn min_age(&self) -> Result<Duration, ConfigError> {
         let longest = Duration::from_secs(365 * 24 * 3600);
         let age = self.duration(settings::MIN_AGE, Duration::ZERO, longest)?;
         let age = age.unwrap_or_default();
         if !age.is_zero() && age < Duration::from_secs(1) {
-            let reason = "it is neither 0s nor at least 1s".to_owned();
+            let reason = "must be 0s or at least 1s".to_owned();
             return Err(self.wrong(settings::MIN_AGE, reason));
         }
         Ok(age)
     }
 
-    /// The rules of the sweep for orphans.
+    /// Options of the orphan sweep.
     pub(crate) fn orphans(&self) -> Result<OrphanOptions, ConfigError> {
         let defaults = OrphanOptions::default();
         let grace = self.duration(
@@ -431,7 +427,7 @@ impl Config {
             return Err(self.wrong(
                 settings::ORPHAN_GRACE,
                 format!(
-                    "`{}` is neither 0s nor at least {}",
+                    "`{}` is too short: use 0s or at least {}",
                     humantime::format_duration(grace),
                     humantime::format_duration(OrphanOptions::SHORTEST_GRACE)
                 ),
@@ -440,27 +436,15 @@ impl Config {
         Ok(OrphanOptions {
             grace: grace.unwrap_or(defaults.grace),
             breaker_count: self
-                .number(settings::ORPHAN_BREAKER_COUNT, u64::MAX)?
+                .count(settings::ORPHAN_BREAKER_COUNT, 0, u64::MAX)?
                 .unwrap_or(defaults.breaker_count),
             breaker_percent: self
-                .number(settings::ORPHAN_BREAKER_PERCENT, 100)?
-                .and_then(|percent| u8::try_from(percent).ok())
+                .count(settings::ORPHAN_BREAKER_PERCENT, 0, 100)?
                 .unwrap_or(defaults.breaker_percent),
         })
     }
 
-    /// A whole number up to a bound.
-    fn number(&self, setting: Setting, most: u64) -> Result<Option<u64>, ConfigError> {
-        let Some(text) = self.text(setting) else {
-            return Ok(None);
-        };
-        match text.trim().parse::<u64>() {
-            Ok(number) if number <= most => Ok(Some(number)),
-            _ => Err(self.wrong(setting, format!("`{text}` is no number from 0 to {most}"))),
-        }
-    }
-
-    /// A mistake in a setting's value.
+    /// The error for an invalid value, naming its source and masking secrets.
     pub(crate) fn wrong(&self, setting: Setting, reason: String) -> ConfigError {
         ConfigError::Value {
             place: source::place(setting, self.source(setting)),
@@ -471,18 +455,18 @@ impl Config {
     fn required(&self, setting: Setting) -> Result<&str, ConfigError> {
         let text = self.text(setting).ok_or(ConfigError::Missing { setting })?;
         if text.starts_with("--") {
-            // The value was left out and the next flag was taken for it.
+            // The value was omitted, so clap consumed the next flag.
             return Err(self.wrong(
                 setting,
-                "its value is missing: the next flag follows it at once".to_owned(),
+                "the value is missing: another flag follows it".to_owned(),
             ));
         }
         Ok(text)
     }
 }
 
-/// What flags or the environment give for a setting. An empty variable counts
-/// as one that is not set, as compose files leave them.
+/// A setting's value from the flags or the environment. An empty variable counts as unset,
+/// because Compose files pass unset variables that way.
 fn given(matches: &ArgMatches, setting: &Setting) -> Result<Option<(String, Source)>, ConfigError> {
     if !matches!(matches.try_contains_id(setting.name), Ok(true)) {
         return Ok(None);
@@ -525,8 +509,8 @@ fn text(
     }
 }
 
-/// Variables that look like ours and are none, with what was probably meant.
-/// They are not refused: an environment may hold `AEDILE_…` of others.
+/// Likely misspellings of Aedile's variables, each with its correction. They are not
+/// errors, because other tools may also set `AEDILE_*` variables.
 pub(crate) fn misspelt_variables() -> Vec<(String, &'static str)> {
     let known = || settings::ALL.iter().map(|setting| setting.env);
     std::env::vars_os()

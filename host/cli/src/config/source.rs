@@ -12,7 +12,7 @@ pub(crate) enum Source {
     Flag,
     /// An environment variable.
     Env,
-    /// This variable of PicoMQ's.
+    /// The named PicoMQ environment variable.
     Picomq(&'static str),
     /// A line of the configuration file.
     File {
@@ -34,7 +34,7 @@ impl fmt::Display for Source {
     }
 }
 
-/// How a message names the place of a setting's value.
+/// The flag, variable or file position to name in a message about a setting.
 pub(super) fn place(setting: Setting, source: Option<&Source>) -> String {
     match source {
         Some(Source::Flag) => format!("--{}", setting.name),

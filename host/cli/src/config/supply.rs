@@ -8,7 +8,7 @@ use super::{Config, ConfigError};
 use crate::settings;
 
 impl Config {
-    /// Whose signatures count, and whether one must be there.
+    /// The trusted signing keys, and whether a signature is required.
     pub(crate) fn trust(&self) -> Result<Trust, ConfigError> {
         let text = self.text(settings::TRUSTED_KEYS).unwrap_or_default();
         let keys = TrustedKeys::parse(text)
@@ -18,7 +18,7 @@ impl Config {
             .map_err(|error| self.wrong(settings::REQUIRE_SIGNATURE, error.to_string()))
     }
 
-    /// How a registry is reached.
+    /// Options for connecting to an OCI registry.
     pub(crate) fn registry(&self) -> Result<RegistryOptions, ConfigError> {
         let user = self.text(settings::REGISTRY_USER);
         let password = self.text(settings::REGISTRY_PASSWORD);
@@ -48,7 +48,7 @@ impl Config {
     }
 }
 
-/// Where `docker login` notes what it was told.
+/// The file in which `docker login` saves credentials.
 fn docker_config() -> Option<PathBuf> {
     let folder = match std::env::var_os("DOCKER_CONFIG").filter(|path| !path.is_empty()) {
         Some(path) => PathBuf::from(path),
@@ -57,7 +57,7 @@ fn docker_config() -> Option<PathBuf> {
     Some(folder.join("config.json"))
 }
 
-/// An error with what caused it, on one line.
+/// Formats an error and its cause on one line.
 fn with_cause(error: &dyn std::error::Error) -> String {
     match error.source() {
         Some(cause) => format!("{error}: {cause}"),

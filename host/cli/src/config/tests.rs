@@ -5,8 +5,8 @@
 use super::*;
 use crate::args;
 
-/// A configuration from arguments and a file's text. The environment is the
-/// test's own, in which no variable of ours is set; `tests/` sets some.
+/// Builds a configuration from arguments and file contents. Environment variables are
+/// covered by the integration tests.
 fn load(arguments: &[&str], file: Option<&str>) -> Result<Config, ConfigError> {
     let matches = args::command()
         .try_get_matches_from(["aedile", "run"].iter().chain(arguments))
@@ -83,7 +83,7 @@ fn a_storage_that_begins_with_a_dash_is_taken_in_both_forms() {
 fn a_missing_value_is_not_the_next_flag() {
     let config = load(&["--storage", "--take-over"], None).unwrap();
     let error = config.storage().unwrap_err().to_string();
-    assert!(error.contains("its value is missing"), "{error}");
+    assert!(error.contains("the value is missing"), "{error}");
 }
 
 #[test]
@@ -97,12 +97,12 @@ fn a_wrong_value_names_its_place_and_what_would_be_right() {
         (
             &["--ttl", "1s"],
             None,
-            "--ttl: `1s` is out of the range 2s to 5m",
+            "--ttl: `1s` is outside the range 2s to 5m",
         ),
         (
             &[],
             Some("\nttl = \"1h\""),
-            "aedile.toml:2: `ttl`: `1h` is out of the range",
+            "aedile.toml:2: `ttl`: `1h` is outside the range",
         ),
     ] {
         let error = load(arguments, file)
@@ -118,7 +118,7 @@ fn a_wrong_value_names_its_place_and_what_would_be_right() {
     let config = load(&["--delete-rate", "0"], None).unwrap();
     let error = config.delete_rate().unwrap_err().to_string();
     assert!(
-        error.contains("--delete-rate: `0` is no number of objects a second from 1 to"),
+        error.contains("--delete-rate: `0` is not a rate from 1 to"),
         "{error}"
     );
     let error = load(&[], Some("delete-rats = 300"))
@@ -131,7 +131,7 @@ fn a_wrong_value_names_its_place_and_what_would_be_right() {
             .node()
             .unwrap_err()
             .to_string()
-            .contains("--node: `a b` is no name")
+            .contains("--node: `a b` is not a valid name")
     );
     let config = load(&["--take-over=maybe"], None).unwrap();
     let error = config.switch(settings::TAKE_OVER).unwrap_err().to_string();

@@ -1,9 +1,9 @@
-//! Times, written out or as a distance from now.
+//! Absolute and relative times.
 
 use super::{Config, ConfigError};
 use crate::settings::Setting;
 
-/// A time that is written out: by RFC 3339, or as Unix milliseconds.
+/// Parses an RFC 3339 timestamp or Unix milliseconds.
 pub(crate) fn written(text: &str) -> Option<i64> {
     if let Ok(millis) = text.parse() {
         return Some(millis);
@@ -14,16 +14,16 @@ pub(crate) fn written(text: &str) -> Option<i64> {
 }
 
 impl Config {
-    /// A time that has been: written out, or how long ago it was.
+    /// A past time, given as a timestamp or as a duration before `now`.
     pub(crate) fn since(&self, setting: Setting, now: i64) -> Result<Option<i64>, ConfigError> {
         self.time(setting, |distance| now.saturating_sub(distance))
     }
 
-    /// A time that is to come: written out, or how far ahead it is.
+    /// A future time, given as a timestamp or as a duration after `now`.
     pub(crate) fn until(&self, setting: Setting, now: i64) -> Result<Option<i64>, ConfigError> {
         let time = self.time(setting, |distance| now.saturating_add(distance))?;
         if time.is_some_and(|time| time <= now) {
-            return Err(self.wrong(setting, "that time is over already".to_owned()));
+            return Err(self.wrong(setting, "the time is in the past".to_owned()));
         }
         Ok(time)
     }
@@ -40,7 +40,7 @@ impl Config {
         let distance = distance.and_then(|distance| i64::try_from(distance.as_millis()).ok());
         let time = distance.map(away).or_else(|| written(text));
         time.map(Some).ok_or_else(|| {
-            let reason = format!("`{text}` is no time: write 2h, 90d, or 2026-12-31T23:59:59Z");
+            let reason = format!("`{text}` is not a time: write 2h, 90d, or 2026-12-31T23:59:59Z");
             self.wrong(setting, reason)
         })
     }

@@ -1,4 +1,4 @@
-//! What lies where in the demo's directory.
+//! Paths in the demo's directory.
 
 use std::path::{Path, PathBuf};
 
@@ -59,17 +59,17 @@ impl Layout {
         self.root.join("logs")
     }
 
-    /// What the writer did.
+    /// The writer's record of the data it created.
     pub(crate) fn ledger(&self) -> PathBuf {
         self.root.join("ledger.jsonl")
     }
 
-    /// What the observer saw.
+    /// The observer's record of database changes.
     pub(crate) fn observed(&self) -> PathBuf {
         self.root.join("observed.jsonl")
     }
 
-    /// What was done to the nodes.
+    /// The driver's record of the signals it sent.
     pub(crate) fn deeds(&self) -> PathBuf {
         self.root.join("deeds.jsonl")
     }

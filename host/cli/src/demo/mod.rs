@@ -1,9 +1,9 @@
-//! `aedile demo`: the main job in a minute, with a verdict.
+//! `aedile demo`: a one-minute cluster scenario with an independent verification.
 //!
-//! The command itself is only the driver: it starts the processes, does things
-//! to them, and shows what happens. The nodes are `aedile run`; `writer` acts as
-//! a PicoMQ node; `observer` notes what the database shows; `verdict` judges
-//! afterwards. `records` are the files between them.
+//! The command is the driver: it starts the processes, injects failures and shows progress.
+//! The nodes are `aedile run` processes, `writer` simulates a PicoMQ node, `observer`
+//! records database changes, and `verdict` verifies the result. `records` defines the files
+//! they share.
 
 mod layout;
 mod observer;
@@ -33,23 +33,23 @@ use verdict::{Bound, Check, Verdict};
 
 /// Prefix of the keys that the demo's plugin deletes when they are old.
 const SESSIONS: &str = "demo/session/";
-/// Prefix of keys that no rule is about.
+/// Prefix of keys that no expiry rule matches.
 const KEPT_KEYS: &str = "demo/settings/";
 /// How long the demo's abandoned uploads are reserved.
 const LAPSE: Duration = Duration::from_secs(3);
 
-/// One of the demo's own processes.
+/// A demo subprocess.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Role {
-    /// Makes things.
+    /// Generates the workload.
     Writer,
-    /// Notes what the database shows.
+    /// Records database changes.
     Observer,
-    /// Judges.
+    /// Verifies the result.
     Verdict,
 }
 
-/// Run one of the demo's own processes.
+/// Runs a demo subprocess.
 pub(crate) async fn part(role: Role, root: &Path) -> anyhow::Result<Exit> {
     let clock: SharedClock = Arc::new(SystemClock);
     match role {
@@ -68,11 +68,11 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
     let layout = Layout::new(&place.root);
     layout
         .create()
-        .with_context(|| format!("cannot work in {}", place.root.display()))?;
+        .with_context(|| format!("cannot set up the demo in {}", place.root.display()))?;
     let progress = Progress::new(clock.clone(), json);
     let played = tokio::select! {
         played = script::play(&layout, clock, progress) => played,
-        // What runs is ended when its handle is dropped.
+        // Dropping the future kills the child processes.
         () = stop.cancelled() => return Ok(Exit::Stopped),
     };
     if let Err(error) = played {
@@ -80,7 +80,8 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
         return Err(error);
     }
     let judged = process::verdict(&layout, &place.root).await?;
-    let verdict: Verdict = serde_json::from_slice(&judged).context("the verdict is no verdict")?;
+    let verdict: Verdict =
+        serde_json::from_slice(&judged).context("the verifier printed invalid JSON")?;
     if json {
         output::json(&verdict)?;
     } else {
@@ -96,13 +97,14 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
 
 fn print(verdict: &Verdict) {
     let style = Style::stdout();
-    output::line("");
-    output::line(&style.bold("Verdict, by a separate process, from database and directory alone"));
+    output::heading(
+        &style.bold("Verification by a separate process, using only the database and the files"),
+    );
     for check in &verdict.checks {
         let mark = if check.held {
-            style.good("holds")
+            style.good("pass")
         } else {
-            style.bad("FAILS")
+            style.bad("FAIL")
         };
         output::line(&format!(
             "  {mark}  {:<26} {:>9}  {:<13}  {}",
@@ -113,11 +115,11 @@ fn print(verdict: &Verdict) {
         ));
     }
     if verdict.held {
-        output::line(&style.good("Every bound holds."));
+        output::line(&style.good("All checks passed."));
     } else {
-        output::line(&style.bad("A bound does not hold."));
+        output::line(&style.bad("At least one check failed."));
         if !verdict.guard {
-            output::line(&style.bad("This build has no guard; that is what the verdict shows."));
+            output::line(&style.bad("This build has no delete guard, so the failure is expected."));
         }
     }
 }
@@ -139,7 +141,7 @@ fn bound(check: &Check) -> String {
     }
 }
 
-/// Where the demo works.
+/// The demo's working directory.
 #[derive(Debug)]
 struct Place {
     root: PathBuf,
@@ -166,7 +168,7 @@ impl Place {
             reason,
         };
         std::fs::create_dir_all(named)
-            .map_err(|error| wrong(format!("cannot be made: {error}")))?;
+            .map_err(|error| wrong(format!("cannot be created: {error}")))?;
         let root = std::fs::canonicalize(named).map_err(|error| wrong(error.to_string()))?;
         let mut entries = std::fs::read_dir(&root).map_err(|error| wrong(error.to_string()))?;
         if entries.next().is_some() {
@@ -178,19 +180,19 @@ impl Place {
         })
     }
 
-    /// After a failure: keep everything and say where.
+    /// Keeps the directory after a failure, and returns a message with its path.
     fn keep(self) -> anyhow::Result<String> {
         if let Some(temporary) = self.temporary {
             let _ = temporary.keep();
         }
-        Ok(format!("everything is kept in {}", self.root.display()))
+        Ok(format!("the demo's files are in {}", self.root.display()))
     }
 
-    /// After success: remove what is temporary, say where the rest is.
+    /// Removes a temporary directory, or prints the path of one that is kept.
     fn end(self) -> anyhow::Result<()> {
         match self.temporary {
             Some(temporary) => temporary.close()?,
-            None => eprintln!("everything is kept in {}", self.root.display()),
+            None => eprintln!("the demo's files are in {}", self.root.display()),
         }
         Ok(())
     }

@@ -1,5 +1,5 @@
-//! The demo's observer: notes every change of the lease row and of the nodes'
-//! rows, with the database's time. It only reads.
+//! The demo's read-only observer. It records every change to the lease and heartbeat rows,
+//! with the database time.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -16,7 +16,7 @@ use crate::exit::Exit;
 
 /// How often the lease row is read: the precision of the measured takeovers.
 const LOOK: Duration = Duration::from_millis(15);
-/// The nodes' rows are read every so many looks.
+/// Number of polls between reads of the heartbeat rows.
 const NODES_EVERY: u32 = 16;
 
 /// Run until standard input ends.
@@ -30,7 +30,7 @@ pub(crate) async fn run(root: &Path, clock: SharedClock) -> anyhow::Result<Exit>
     let mut nodes = BTreeMap::new();
     for turn in 0_u32.. {
         tokio::select! {
-            // Any end of the pipe, also that of a killed driver.
+            // The pipe also closes if the driver is killed.
             _ = stdin.read(&mut byte) => break,
             () = clock.sleep(LOOK) => {}
         }
@@ -54,7 +54,7 @@ struct LeaseWatch {
 
 impl LeaseWatch {
     async fn look(&mut self, reader: &Reader) -> anyhow::Result<Vec<Observed>> {
-        // The time is read first: the row is at least as new as it says.
+        // Read the time first, so that the row is at least as recent as its timestamp.
         let at = reader.database_now().await?.0;
         let rows = reader.lease_rows().await?;
         let Some(row) = rows.into_iter().find(|row| row.name == SHARED_LEASE) else {

@@ -15,10 +15,9 @@ use crate::demo::layout::Layout;
 use crate::demo::writer::{Done, Order};
 use crate::settings;
 
-/// This binary with a clean environment: what configures the user's own Aedile
-/// must not reach into the demo. Its directory holds no `aedile.toml`.
+/// This executable, isolated from the user's Aedile variables and configuration files.
 fn command(layout: &Layout) -> anyhow::Result<Command> {
-    let binary = std::env::current_exe().context("this program's own path")?;
+    let binary = std::env::current_exe().context("cannot locate the aedile executable")?;
     let mut command = Command::new(binary);
     for setting in settings::ALL {
         command.env_remove(setting.env);
@@ -48,7 +47,7 @@ pub(crate) struct Node {
 }
 
 impl Node {
-    /// Start it.
+    /// Starts the node.
     pub(crate) fn start(layout: &Layout, name: &'static str) -> anyhow::Result<Self> {
         let child = command(layout)?
             .args(["run", "--node", name])
@@ -57,7 +56,7 @@ impl Node {
             .arg("--plugin-dir")
             .arg(layout.plugins())
             .args(["--heartbeat", "2s", "--log-level", "info"])
-            // Each has a dashboard, at the address that its log names.
+            // Each node logs the address of its dashboard.
             .args(["--admin", "127.0.0.1:0"])
             .stdin(Stdio::null())
             .stdout(Stdio::null())
@@ -69,17 +68,17 @@ impl Node {
 
     /// Send a signal.
     pub(crate) fn signal(&self, signal: Signal) -> anyhow::Result<()> {
-        let pid = self.child.id().context("the node has ended already")?;
+        let pid = self.child.id().context("the node has already exited")?;
         kill(Pid::from_raw(i32::try_from(pid)?), signal)
             .with_context(|| format!("cannot signal node {}", self.name))
     }
 
-    /// Wait for its end.
+    /// Waits for the process to exit.
     pub(crate) async fn ended(&mut self) -> anyhow::Result<ExitStatus> {
         Ok(self.child.wait().await?)
     }
 
-    /// Whether it has ended.
+    /// Whether the process has exited.
     pub(crate) fn is_over(&mut self) -> anyhow::Result<bool> {
         Ok(self.child.try_wait()?.is_some())
     }
@@ -94,7 +93,7 @@ pub(crate) struct Writer {
 }
 
 impl Writer {
-    /// Start it.
+    /// Starts the writer.
     pub(crate) fn start(layout: &Layout) -> anyhow::Result<Self> {
         let mut child = command(layout)?
             .arg("demo-writer")
@@ -116,7 +115,7 @@ impl Writer {
         })
     }
 
-    /// Give an order and wait until it is done.
+    /// Sends a request and waits for the response.
     pub(crate) async fn order(&mut self, order: Order) -> anyhow::Result<Done> {
         let mut line = serde_json::to_vec(&order)?;
         line.push(b'\n');
@@ -127,11 +126,11 @@ impl Writer {
         };
         match told.await {
             Ok(Some(answer)) => Ok(serde_json::from_str(&answer)?),
-            Ok(None) | Err(_) => bail!("the writer ended before it was done; its log says why"),
+            Ok(None) | Err(_) => bail!("the writer exited unexpectedly; see its log"),
         }
     }
 
-    /// Let it end.
+    /// Closes the writer's input and waits for it to exit.
     pub(crate) async fn end(mut self) -> anyhow::Result<()> {
         drop(self.orders);
         self.child.wait().await?;
@@ -146,7 +145,7 @@ pub(crate) struct Observer {
 }
 
 impl Observer {
-    /// Start it.
+    /// Starts the observer.
     pub(crate) fn start(layout: &Layout) -> anyhow::Result<Self> {
         let child = command(layout)?
             .arg("demo-observer")
@@ -159,18 +158,18 @@ impl Observer {
         Ok(Self { child })
     }
 
-    /// Let it end.
+    /// Closes the observer's input and waits for it to exit.
     pub(crate) async fn end(mut self) -> anyhow::Result<()> {
         drop(self.child.stdin.take());
         let status = self.child.wait().await?;
         if !status.success() {
-            bail!("the observer failed; its log says why");
+            bail!("the observer failed; see its log");
         }
         Ok(())
     }
 }
 
-/// Let a separate process judge; its standard output.
+/// Runs the verifier and returns its standard output.
 pub(crate) async fn verdict(layout: &Layout, root: &Path) -> anyhow::Result<Vec<u8>> {
     let output = command(layout)?
         .arg("demo-verdict")
@@ -179,10 +178,10 @@ pub(crate) async fn verdict(layout: &Layout, root: &Path) -> anyhow::Result<Vec<
         .stderr(log_file(layout, "verdict")?)
         .output()
         .await
-        .context("cannot start the judging process")?;
+        .context("cannot start the verifier")?;
     if output.stdout.is_empty() {
         bail!(
-            "the judging process failed; {} says why",
+            "the verifier failed; see {}",
             layout.logs().join("verdict.log").display()
         );
     }

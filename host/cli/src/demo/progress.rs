@@ -1,5 +1,4 @@
-//! What the user sees while the demo runs: events as lines, and below them, on
-//! a terminal, one line that lives.
+//! The demo's output: one line per event and, on a terminal, a live status line below them.
 
 use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
@@ -11,17 +10,17 @@ use crate::output::style::{self, Style};
 
 /// Width of the lease's bar, in cells.
 const BAR: usize = 20;
-/// How often the figures are printed where no line can live.
+/// Interval between status lines when the output cannot be redrawn.
 const PLAIN: Duration = Duration::from_secs(5);
 
-/// The figures of the line that lives.
+/// The values in the status line.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Figures {
     /// Holder of the lease; empty if nobody holds it.
     pub(crate) holder: String,
     /// Its epoch.
     pub(crate) epoch: u64,
-    /// What is left of the lease.
+    /// Time until the lease expires.
     pub(crate) left: Duration,
     /// How long the lease lasts.
     pub(crate) ttl: Duration,
@@ -40,7 +39,7 @@ pub(crate) struct Progress {
     began: BootInstant,
     /// Whether it goes to standard error, because standard output is for JSON.
     to_stderr: bool,
-    /// Whether a line can be drawn over.
+    /// Whether the status line can be redrawn in place.
     alive: bool,
     style: Style,
     drawn: bool,
@@ -48,7 +47,7 @@ pub(crate) struct Progress {
 }
 
 impl Progress {
-    /// Start the count of time.
+    /// Starts the elapsed-time counter.
     pub(crate) fn new(clock: SharedClock, to_stderr: bool) -> Self {
         let terminal = if to_stderr {
             io::stderr().is_terminal()
@@ -71,22 +70,22 @@ impl Progress {
         }
     }
 
-    /// Something happened.
+    /// Prints a neutral event.
     pub(crate) fn event(&mut self, text: &str) {
         self.print(text, |_, text| text.to_owned());
     }
 
-    /// Something that was hoped for.
+    /// Prints a success.
     pub(crate) fn good(&mut self, text: &str) {
         self.print(text, Style::good);
     }
 
-    /// Something is done to the cluster.
+    /// Prints an action taken by the driver.
     pub(crate) fn deed(&mut self, text: &str) {
         self.print(text, Style::warn);
     }
 
-    /// Something did not happen.
+    /// Prints a failure.
     pub(crate) fn bad(&mut self, text: &str) {
         self.print(text, Style::bad);
     }
@@ -98,7 +97,7 @@ impl Progress {
         self.put(&format!("{time}  {}\n", paint(self.style, text)));
     }
 
-    /// Show the figures.
+    /// Updates the status line.
     pub(crate) fn figures(&mut self, figures: &Figures) {
         if self.alive {
             let line = self.lively(figures);
@@ -142,7 +141,7 @@ impl Progress {
         )
     }
 
-    /// Take the line that lives away.
+    /// Erases the status line.
     pub(crate) fn clear(&mut self) {
         if self.drawn {
             self.put("\r\x1b[2K");
@@ -151,7 +150,7 @@ impl Progress {
     }
 
     fn put(&self, text: &str) {
-        // A reader that went away is no failure of the demo.
+        // A closed output does not fail the demo.
         let _ = if self.to_stderr {
             io::stderr()
                 .write_all(text.as_bytes())
@@ -166,7 +165,7 @@ impl Progress {
 
 fn plain(figures: &Figures) -> String {
     let lease = if figures.holder.is_empty() {
-        "nobody holds the lease".to_owned()
+        "no leader".to_owned()
     } else if figures.left.is_zero() {
         format!(
             "lease of {} (epoch {}) has expired",

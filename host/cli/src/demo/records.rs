@@ -1,5 +1,4 @@
-//! The files from which the verdict is computed: one JSON object a line,
-//! appended as things happen.
+//! The append-only JSON Lines files that the verifier reads.
 
 use std::fs::{File, OpenOptions};
 use std::io::{BufRead, BufReader, Write};
@@ -10,25 +9,25 @@ use anyhow::Context;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-/// What the writer says about what it made. A later line about the same thing
-/// replaces an earlier one.
+/// A record of data that the writer created. A later entry for the same item replaces an
+/// earlier one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "what", rename_all = "kebab-case")]
 pub(crate) enum Ledger {
     /// A data object.
     Object {
-        /// Its id, as the log gave it out.
+        /// The id assigned by the log.
         id: u64,
         /// SHA-256 of its bytes, in hexadecimal.
         sha256: String,
-        /// How many bytes.
+        /// Size in bytes.
         bytes: u64,
-        /// What became of it.
+        /// The expected final state.
         fate: Fate,
-        /// What was done to it.
+        /// The operation that led to this state.
         why: String,
     },
-    /// A file of another kind, which nobody may touch.
+    /// A file that is not a data object and must not be touched.
     Foreign {
         /// Its key.
         key: String,
@@ -39,7 +38,7 @@ pub(crate) enum Ledger {
     Key {
         /// The key.
         key: String,
-        /// Whether the time-to-live rule is about it.
+        /// Whether the expiry rule matches the key.
         expires: bool,
     },
     /// A stream id that was acknowledged.
@@ -49,7 +48,7 @@ pub(crate) enum Ledger {
     },
 }
 
-/// What became of an object.
+/// An object's expected final state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Fate {
@@ -57,13 +56,13 @@ pub(crate) enum Fate {
     Live,
     /// In the catalog, although a mark names it.
     Conflict,
-    /// Destroyed: its bytes must go.
+    /// Destroyed: its data must be deleted.
     Destroyed,
     /// Destroyed, but its bytes belong to another object now.
     Kept,
-    /// Uploaded under a reservation that lapses.
+    /// Uploaded under a reservation that expires during the demo.
     Abandoned,
-    /// Uploaded under a reservation that stands.
+    /// Uploaded under a reservation that outlasts the demo.
     Reserved,
 }
 
@@ -75,7 +74,7 @@ pub(crate) enum Observed {
     Lease {
         /// When it was read, in Unix milliseconds.
         at: i64,
-        /// When the row before it was read for the last time.
+        /// When the previous value was last seen.
         before: i64,
         /// Its holder.
         holder: String,
@@ -97,22 +96,22 @@ pub(crate) enum Observed {
     },
 }
 
-/// What was done to a node.
+/// A signal that the driver sent to a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Deed {
     /// When, by the database's clock, in Unix milliseconds.
     pub(crate) at: i64,
-    /// What.
+    /// How the node was stopped.
     pub(crate) deed: DeedKind,
-    /// To which node.
+    /// The node's name.
     pub(crate) node: String,
     /// Epoch of the lease at that moment.
     pub(crate) epoch: u64,
-    /// Destroyed objects whose bytes were still there.
+    /// Number of destroyed objects not yet deleted.
     pub(crate) left: u64,
 }
 
-/// Kinds of deeds.
+/// How a node was stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum DeedKind {
@@ -130,7 +129,7 @@ pub(crate) struct Appender<T> {
 }
 
 impl<T: Serialize> Appender<T> {
-    /// Open a file, making it if need be.
+    /// Opens or creates a file.
     pub(crate) fn open(path: &Path) -> anyhow::Result<Self> {
         let file = OpenOptions::new()
             .create(true)
@@ -168,7 +167,7 @@ pub(crate) fn read<T: DeserializeOwned>(path: &Path) -> anyhow::Result<Vec<T>> {
     for (number, line) in BufReader::new(file).lines().enumerate() {
         let line = line.with_context(|| format!("cannot read {}", path.display()))?;
         let value = serde_json::from_str(&line)
-            .with_context(|| format!("{}:{} is no record of a demo", path.display(), number + 1))?;
+            .with_context(|| format!("{}:{}: invalid demo record", path.display(), number + 1))?;
         lines.push(value);
     }
     Ok(lines)

@@ -1,4 +1,4 @@
-//! What the driver can see and wait for.
+//! The driver's view of the cluster.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::commands::{SHARED_LEASE, told};
 use crate::demo::layout::Layout;
 use crate::demo::progress::{Figures, Progress};
 
-/// How often the driver looks while it waits.
+/// Polling interval while the driver waits.
 pub(crate) const LOOK: Duration = Duration::from_millis(100);
 
 /// The lease row at one moment.
@@ -20,7 +20,7 @@ pub(crate) struct Lease {
     pub(crate) holder: String,
     /// Its epoch.
     pub(crate) epoch: u64,
-    /// What is left of it.
+    /// Time until it expires.
     pub(crate) left: Duration,
 }
 
@@ -39,12 +39,12 @@ impl Lease {
     }
 }
 
-/// The driver's eyes: the log as any client sees it, and the rows beside it.
+/// Reads the log, the lease and the heartbeat rows, as any client would.
 #[derive(Debug)]
 pub(crate) struct Scene {
     /// Progress on the screen.
     pub(crate) progress: Progress,
-    /// Time.
+    /// The clock for polling and timeouts.
     pub(crate) clock: SharedClock,
     log: Log,
     reader: Reader,
@@ -52,7 +52,7 @@ pub(crate) struct Scene {
 }
 
 impl Scene {
-    /// Open the database, making it.
+    /// Creates and opens the database.
     pub(crate) async fn open(
         layout: &Layout,
         clock: SharedClock,
@@ -77,12 +77,12 @@ impl Scene {
         self.log.close().await;
     }
 
-    /// The state as it stands.
+    /// The current metadata state.
     pub(crate) fn state(&self) -> State {
         self.log.view().state.clone()
     }
 
-    /// The lease row as it stands.
+    /// The current lease row.
     pub(crate) async fn lease(&self) -> anyhow::Result<Lease> {
         let now = self.now().await?;
         let rows = self.reader.lease_rows().await?;
@@ -124,12 +124,12 @@ impl Scene {
         Ok(None)
     }
 
-    /// Show the figures of the moment.
+    /// Refreshes the status line.
     pub(crate) async fn show(&mut self) -> anyhow::Result<()> {
         let lease = self.lease().await?;
         let counts = self.log.view().state.counts();
         let figures = Figures {
-            // The node's name, without what makes the holder's unique.
+            // Strip the holder id's random suffix.
             holder: lease
                 .holder
                 .rsplit_once('-')
@@ -146,7 +146,7 @@ impl Scene {
         Ok(())
     }
 
-    /// Show the figures for a while.
+    /// Keeps refreshing the status line for `time`.
     pub(crate) async fn linger(&mut self, time: Duration) -> anyhow::Result<()> {
         let end = self.clock.boot() + time;
         while self.clock.boot() < end {
@@ -156,8 +156,8 @@ impl Scene {
         Ok(())
     }
 
-    /// Look until there is a value. What does not come in time is said, and the
-    /// demo goes on: the verdict will tell what it means.
+    /// Polls until a value is available. A timeout is reported and returns `None`, so that
+    /// the demo continues to verification.
     pub(crate) async fn wait<T>(
         &mut self,
         what: &str,
@@ -170,7 +170,7 @@ impl Scene {
                 return Ok(Some(value));
             }
             if self.clock.boot() >= end {
-                self.progress.bad(&format!("waited in vain: {what}"));
+                self.progress.bad(&format!("timed out waiting for {what}"));
                 return Ok(None);
             }
             self.show().await?;

@@ -1,4 +1,4 @@
-//! What happens in the demo, in order.
+//! The steps of the demo scenario.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -20,15 +20,15 @@ use crate::demo::{LAPSE, SESSIONS};
 use crate::output::figures::{grouped, short, span};
 use crate::version;
 
-const NODES: [&str; 3] = ["anna", "bruno", "clara"];
-/// Objects of the stream that is deleted just before the kill: enough that the
-/// killer comes before the drain is over.
+const NODES: [&str; 3] = ["alpha", "beta", "gamma"];
+/// Size of the stream that is deleted before the kill, in objects. It must be large enough
+/// for the leader to be killed before it finishes.
 const BACKLOG: u32 = 3_000;
-/// How long anything may take before the demo goes on without it.
+/// Timeout of one step, after which the demo continues.
 const PATIENCE: Duration = Duration::from_secs(20);
-/// How often the killer looks whether the drain has begun.
+/// Interval for polling whether deletion has started.
 const HUNT: Duration = Duration::from_millis(1);
-/// The plugin as a file, and its settings beside it.
+/// The file stem of the plugin's module and settings.
 const PLUGIN: &str = "kv_ttl";
 const SETTINGS: &str =
     "grants = [\"state\", \"metrics\", \"commands.put-kv\", \"commands.delete-kv\"]
@@ -38,7 +38,8 @@ kv-prefixes = [\"demo/session/\"]
 rules = [{ prefix = \"demo/session/\", ttl = \"2s\" }]
 ";
 
-/// Play it. Whatever does not come is said and left to the verdict.
+/// Runs the scenario. A step that times out is reported and left for the verifier to
+/// assess.
 pub(crate) async fn play(
     layout: &Layout,
     clock: SharedClock,
@@ -60,7 +61,8 @@ pub(crate) async fn play(
         format!("database {}", layout.database().display()),
         format!("objects  {}", layout.objects().display()),
         format!(
-            "{} nodes contend for one lease of {}; one leads and works, a writer makes work",
+            "{} nodes compete for a {} lease; the leader cleans up after a simulated PicoMQ \
+             writer",
             NODES.len(),
             span(ttl)
         ),
@@ -91,12 +93,13 @@ struct Play<'a> {
     writer: Writer,
     nodes: Vec<Node>,
     ttl: Duration,
-    /// The leader that was last told of: name and epoch.
+    /// The name and epoch of the last leader announced.
     told: Option<(&'static str, u64)>,
 }
 
 impl Play<'_> {
-    /// Give the writer an order and tell what it did; the figures go on.
+    /// Sends a request to the writer and prints the result, updating the status line
+    /// meanwhile.
     async fn order(&mut self, order: Order) -> anyhow::Result<Done> {
         let done = {
             let mut work = std::pin::pin!(self.writer.order(order));
@@ -122,7 +125,7 @@ impl Play<'_> {
         Ok(())
     }
 
-    /// Wait for a leader among the nodes that are up and say who it is.
+    /// Waits for a running node to lead, and announces it.
     async fn leader(
         &mut self,
         what: &str,
@@ -149,28 +152,26 @@ impl Play<'_> {
         }
         for node in &mut self.nodes {
             if node.is_over()? {
-                bail!("node {} ended by itself; its log says why", node.name);
+                bail!("node {} exited unexpectedly; see its log", node.name);
             }
         }
         Ok(leader)
     }
 
-    /// The seed's leftovers: marks, abandoned uploads.
+    /// Waits for the initial marks to be cleaned.
     async fn first_drain(&mut self) -> anyhow::Result<()> {
         self.scene
-            .wait(
-                "the destroyed queue is drained but for the conflict",
-                PATIENCE,
-                async |scene| Ok((scene.state().counts().marks <= 1).then_some(())),
-            )
+            .wait("the destroyed queue to drain", PATIENCE, async |scene| {
+                Ok((scene.state().counts().marks <= 1).then_some(()))
+            })
             .await?;
         self.scene
             .progress
-            .event("destroyed objects have left storage; the mark that names a live object stays");
+            .event("destroyed objects are deleted; the wrongly marked live object is kept");
         Ok(())
     }
 
-    /// Delete a large stream and kill the leader once bytes begin to go.
+    /// Deletes a large stream and kills the leader once it starts deleting the objects.
     async fn kill_in_mid_drain(&mut self) -> anyhow::Result<()> {
         let filled = self.order(Order::Fill { objects: BACKLOG }).await?;
         let paths: Vec<PathBuf> = filled
@@ -182,7 +183,7 @@ impl Play<'_> {
             return Ok(());
         };
         self.order(Order::Destroy).await?;
-        // A few of them, spread over the whole: looking at all would take too long.
+        // Poll an evenly spaced sample, because checking every file is too slow.
         let sample: Vec<&PathBuf> = paths
             .iter()
             .step_by(paths.len().div_ceil(64).max(1))
@@ -196,8 +197,8 @@ impl Play<'_> {
             .nodes
             .iter_mut()
             .find(|node| node.name == leader)
-            .context("the leader is one of ours")?;
-        // Read before the kill: the takeover is measured a little too long.
+            .context("the leader is not a demo node")?;
+        // Read before the kill, so that the failover time is never underestimated.
         let at = self.scene.now().await?;
         node.signal(Signal::SIGKILL)?;
         node.ended().await?;
@@ -205,12 +206,13 @@ impl Play<'_> {
         let left = paths.iter().filter(|path| path.exists()).count() as u64;
         self.note(at, DeedKind::Kill, leader, epoch, left)?;
         self.scene.progress.deed(&format!(
-            "SIGKILL {leader} in mid-drain: {} of {} destroyed objects still in storage; it is not restarted",
+            "SIGKILL {leader} with {} of {} destroyed objects still to delete; it is not \
+             restarted",
             grouped(left),
             grouped(paths.len() as u64)
         ));
         self.scene.progress.event(&format!(
-            "its lease has to run out first: a successor within {} at the latest",
+            "its lease must expire first: another node takes over within {}",
             span(self.ttl + self.ttl / 4)
         ));
         Ok(())
@@ -234,25 +236,25 @@ impl Play<'_> {
         }])
     }
 
-    /// A plugin of the user's own, dropped in while the nodes run.
+    /// Adds a plugin to the plugin directory while the nodes run.
     async fn drop_plugin(&mut self) -> anyhow::Result<()> {
         self.put(&format!("{PLUGIN}.toml"), SETTINGS.as_bytes())?;
         self.put(&format!("{PLUGIN}.wasm"), builtins::KV_TTL)?;
         self.scene.progress.deed(&format!(
-            "{PLUGIN}.wasm dropped into {} (keys below {SESSIONS} live 2 s)",
+            "{PLUGIN}.wasm copied to {} (keys under {SESSIONS} expire after 2 s)",
             self.layout.plugins().display()
         ));
         self.await_plugin(None).await
     }
 
-    /// Wait until every node that is up shows the plugin, other than `before`.
+    /// Waits until every running node reports the plugin with a digest other than `before`.
     async fn await_plugin(&mut self, before: Option<&str>) -> anyhow::Result<()> {
         let names: Vec<&'static str> = self.nodes.iter().map(|node| node.name).collect();
         for name in names {
             let shown = self
                 .scene
                 .wait(
-                    &format!("{name} runs the plugin"),
+                    &format!("{name} to load the plugin"),
                     PATIENCE,
                     async |scene| {
                         let plugin = scene.plugin(name, "kv-ttl").await?;
@@ -262,7 +264,7 @@ impl Play<'_> {
                 .await?;
             if let Some((version, digest)) = shown {
                 let text = format!(
-                    "{name} has kv-ttl {version} ({}), without a restart",
+                    "{name} loaded kv-ttl {version} ({}) without a restart",
                     short(&digest)
                 );
                 self.scene.progress.good(&text);
@@ -271,7 +273,7 @@ impl Play<'_> {
         Ok(())
     }
 
-    /// Copy a file as one should: whole, then renamed into place.
+    /// Writes a file atomically, by renaming it into place.
     fn put(&self, name: &str, bytes: &[u8]) -> anyhow::Result<()> {
         let target = self.layout.plugins().join(name);
         let part = self.layout.root().join(format!("{name}.part"));
@@ -286,14 +288,18 @@ impl Play<'_> {
         self.leader("a successor of the killed leader", self.ttl * 2)
             .await?;
         self.scene
-            .wait("the successor drains the rest", PATIENCE, async |scene| {
-                // The writer goes on all the while: some marks are always new.
-                Ok((scene.state().counts().marks <= 16).then_some(()))
-            })
+            .wait(
+                "the new leader to drain the queue",
+                PATIENCE,
+                async |scene| {
+                    // The writer keeps adding marks, so the queue is never empty.
+                    Ok((scene.state().counts().marks <= 16).then_some(()))
+                },
+            )
             .await?;
         self.scene
             .progress
-            .event("the successor has drained what the killed leader left");
+            .event("the new leader has finished the interrupted work");
         self.sessions_gone().await
     }
 
@@ -301,14 +307,18 @@ impl Play<'_> {
         let seeded = format!("{SESSIONS}0");
         let gone = self
             .scene
-            .wait("the plugin deletes old keys", PATIENCE, async |scene| {
-                Ok(scene
-                    .state()
-                    .kv_scan(&seeded, None)
-                    .next()
-                    .is_none()
-                    .then_some(()))
-            })
+            .wait(
+                "the plugin to delete expired keys",
+                PATIENCE,
+                async |scene| {
+                    Ok(scene
+                        .state()
+                        .kv_scan(&seeded, None)
+                        .next()
+                        .is_none()
+                        .then_some(()))
+                },
+            )
             .await?;
         if gone.is_some() {
             self.scene
@@ -318,7 +328,7 @@ impl Play<'_> {
         Ok(())
     }
 
-    /// Stop the leader as an operator does.
+    /// Stops the leader gracefully.
     async fn clean_stop(&mut self) -> anyhow::Result<()> {
         let Some((leader, epoch)) = self.leader("a leader to stop", PATIENCE).await? else {
             return Ok(());
@@ -328,7 +338,7 @@ impl Play<'_> {
             .nodes
             .iter_mut()
             .find(|node| node.name == leader)
-            .context("the leader is one of ours")?;
+            .context("the leader is not a demo node")?;
         node.signal(Signal::SIGTERM)?;
         self.note(at, DeedKind::Stop, leader, epoch, 0)?;
         self.scene
@@ -339,16 +349,16 @@ impl Play<'_> {
             .nodes
             .iter_mut()
             .find(|node| node.name == leader)
-            .context("the leader is one of ours")?;
+            .context("the leader is not a demo node")?;
         let status = self.scene.clock.timeout(PATIENCE, node.ended()).await;
         match status {
             Ok(status) => {
                 let took = span(self.scene.clock.boot().since(began));
                 self.scene
                     .progress
-                    .event(&format!("{leader} ended after {took}: {}", status?));
+                    .event(&format!("{leader} exited after {took}: {}", status?));
             }
-            Err(_) => self.scene.progress.bad(&format!("{leader} did not end")),
+            Err(_) => self.scene.progress.bad(&format!("{leader} did not exit")),
         }
         self.nodes.retain(|node| node.name != leader);
         self.leader("a successor of the stopped leader", self.ttl)
@@ -369,16 +379,16 @@ impl Play<'_> {
         self.put(&format!("{PLUGIN}.wasm"), builtins::KV_TTL_NEXT)?;
         self.scene
             .progress
-            .deed(&format!("a newer build of {PLUGIN}.wasm dropped in"));
+            .deed(&format!("{PLUGIN}.wasm replaced with a newer build"));
         self.await_plugin(before.as_deref()).await
     }
 
-    /// Let the writer rest and the last node finish.
+    /// Stops the workload and waits for the last node to finish.
     async fn settle(&mut self) -> anyhow::Result<()> {
         self.order(Order::Rest).await?;
         self.scene.linger(LAPSE).await?;
         self.scene
-            .wait("everything is drained", PATIENCE, async |scene| {
+            .wait("the remaining work to finish", PATIENCE, async |scene| {
                 let now = scene.now().await?;
                 let state = scene.state();
                 let drained = state.counts().marks <= 1 && state.lapsed(now).next().is_none();
@@ -387,7 +397,7 @@ impl Play<'_> {
             .await?;
         self.scene
             .progress
-            .event("nothing is left to do but the conflict, which an operator has to settle");
+            .event("only the conflicting mark remains, which an operator must resolve");
         Ok(())
     }
 
@@ -402,11 +412,11 @@ impl Play<'_> {
         for mut node in nodes {
             node.signal(Signal::SIGTERM)?;
             if scene.clock.timeout(PATIENCE, node.ended()).await.is_err() {
-                scene.progress.bad(&format!("{} did not end", node.name));
+                scene.progress.bad(&format!("{} did not exit", node.name));
             }
         }
         observer.end().await?;
-        scene.progress.event("all processes have ended");
+        scene.progress.event("all processes have exited");
         scene.close().await;
         Ok(())
     }

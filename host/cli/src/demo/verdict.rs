@@ -1,7 +1,7 @@
-//! The verdict: a process of its own, from database and directory alone.
+//! Verifies a demo in a separate process.
 //!
-//! It reads the database, the object directory, and what writer, observer and
-//! driver noted while the demo ran. It asks no node and trusts none.
+//! It reads the database, the object directory and the records of the writer, observer and
+//! driver. It neither contacts nor trusts any node.
 
 mod judge;
 mod takeover;
@@ -24,34 +24,34 @@ use crate::version;
 /// The verdict on a demo.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Verdict {
-    /// Whether every bound holds.
+    /// Whether every check passed.
     pub(crate) held: bool,
-    /// Version of the binary that judged.
+    /// Version of the verifying binary.
     pub(crate) version: String,
     /// Whether the nodes' build has the guard that protects live data.
     pub(crate) guard: bool,
-    /// The checks, in the order in which they are told.
+    /// The checks, in display order.
     pub(crate) checks: Vec<Check>,
 }
 
-/// One thing that must hold.
+/// The result of one check.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Check {
     /// Stable name.
     pub(crate) name: String,
-    /// What was found.
+    /// The measured value.
     pub(crate) value: i64,
-    /// What it must be.
+    /// The required range.
     pub(crate) bound: Bound,
     /// Unit of both: `""` for a count, else `ms`.
     pub(crate) unit: String,
-    /// Whether it holds.
+    /// Whether the check passed.
     pub(crate) held: bool,
-    /// What it means, or what is wrong.
+    /// An explanation of the result.
     pub(crate) detail: String,
 }
 
-/// What a value must be.
+/// The required range of a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Bound {
@@ -64,7 +64,7 @@ pub(crate) enum Bound {
 }
 
 impl Bound {
-    /// Whether a value is within.
+    /// Whether `value` is in range.
     pub(crate) fn holds(self, value: i64) -> bool {
         match self {
             Self::Exactly(bound) => value == bound,
@@ -105,7 +105,7 @@ struct Evidence {
     interval_ms: i64,
 }
 
-/// Judge and print the verdict as JSON.
+/// Runs the checks and prints the verdict as JSON.
 pub(crate) async fn run(root: &Path, clock: SharedClock) -> anyhow::Result<Exit> {
     let layout = Layout::new(root);
     let reader = Reader::open(&layout.meta_url().parse()?, &clock).await?;

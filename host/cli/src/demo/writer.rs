@@ -1,8 +1,8 @@
-//! The demo's writer: acts as a PicoMQ node would.
+//! The demo's writer process, which simulates a PicoMQ node.
 //!
-//! A process of its own. It takes one order a line on standard input, answers
-//! each with one line, and between orders keeps the cluster busy. Everything
-//! that it makes is noted in the ledger once the log has acknowledged it.
+//! It reads one request per line from standard input and replies with one line. Between
+//! requests it generates background load. Every change is recorded in the ledger once the
+//! log has acknowledged it.
 
 mod cluster;
 
@@ -18,32 +18,32 @@ use crate::demo::layout::Layout;
 use crate::exit::Exit;
 use cluster::Cluster;
 
-/// Time between two small pieces of work that nobody ordered.
+/// Interval between rounds of background load.
 const TRICKLE: Duration = Duration::from_millis(400);
 
-/// What the writer is told to do.
+/// A request from the driver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Order {
-    /// Register, make streams, upload, abandon, compact, make the hostile mark.
+    /// Create the initial data, including abandoned uploads and a mark on a live object.
     Seed,
     /// Upload this many objects into one stream.
     Fill {
-        /// How many.
+        /// Number of objects.
         objects: u32,
     },
     /// Delete the stream that was filled.
     Destroy,
-    /// Stop making things: what is there is to be drained.
+    /// Stop the background load so that the queue can drain.
     Rest,
 }
 
-/// What the writer answers.
+/// The writer's response.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Done {
-    /// One line for people.
+    /// A one-line summary for display.
     pub(crate) text: String,
-    /// Ids of the objects that the order was about, if the driver needs them.
+    /// Ids of the affected objects, if the driver needs them.
     pub(crate) ids: Vec<u64>,
 }
 
@@ -57,7 +57,7 @@ pub(crate) async fn run(root: &Path, clock: SharedClock) -> anyhow::Result<Exit>
     loop {
         let order = tokio::select! {
             line = orders.next_line() => match line? {
-                Some(line) => serde_json::from_str(&line).context("an order that is none")?,
+                Some(line) => serde_json::from_str(&line).context("invalid request")?,
                 None => break,
             },
             () = clock.sleep(TRICKLE), if busy => {

@@ -1,4 +1,4 @@
-//! Sizes, durations and times as people read them.
+//! Human-readable sizes, durations and times.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ pub(crate) fn bytes(count: u64) -> String {
     format!("{value:.1} {unit}")
 }
 
-/// A length of time with the precision that matters at its size.
+/// A duration, with a precision that suits its magnitude.
 pub(crate) fn span(duration: Duration) -> String {
     let millis = duration.as_millis();
     match millis {

@@ -1,10 +1,11 @@
-//! What people read: tables, sizes, durations, colour.
+//! Terminal output: tables, formatting, wrapping and colour.
 
 pub(crate) mod figures;
 pub(crate) mod progress;
 pub(crate) mod screen;
 pub(crate) mod style;
 pub(crate) mod table;
+pub(crate) mod wrap;
 
 use std::cell::RefCell;
 use std::io::{self, Write};
@@ -13,39 +14,38 @@ use std::sync::OnceLock;
 use serde::Serialize;
 
 thread_local! {
-    /// Where lines go instead of standard output.
-    static KEPT: RefCell<Option<Vec<String>>> = const { RefCell::new(None) };
+    /// Collects lines in place of standard output while [`lines`] runs.
+    static CAPTURED: RefCell<Option<Vec<String>>> = const { RefCell::new(None) };
 }
 
-/// Why something did not get to standard output.
-static LOST: OnceLock<io::Error> = OnceLock::new();
+/// The first error from writing to standard output.
+static WRITE_ERROR: OnceLock<io::Error> = OnceLock::new();
 
-/// Whether it was written; if not, [`lost`] tells why. A reader that went away (`| head`)
-/// is no failure: there is nobody left to tell.
+/// Returns whether a write succeeded, and saves any error for [`write_error`]. A closed
+/// pipe (`| head`) is not reported as an error.
 pub(crate) fn written(result: io::Result<()>) -> bool {
     match result {
         Ok(()) => true,
         Err(error) => {
             if error.kind() != io::ErrorKind::BrokenPipe {
-                // The first says it.
-                let _ = LOST.set(error);
+                let _ = WRITE_ERROR.set(error);
             }
             false
         }
     }
 }
 
-/// What keeps the output from being whole.
-pub(crate) fn lost() -> Option<anyhow::Error> {
-    let error = LOST.get()?;
+/// The error that made the output incomplete, if any.
+pub(crate) fn write_error() -> Option<anyhow::Error> {
+    let error = WRITE_ERROR.get()?;
     Some(anyhow::anyhow!(
-        "standard output cannot be written, so part of the answer is missing: {error}"
+        "standard output cannot be written, so the output is incomplete: {error}"
     ))
 }
 
 /// Print a line on standard output.
 pub(crate) fn line(text: &str) {
-    let printed = KEPT.with_borrow_mut(|kept| match kept {
+    let printed = CAPTURED.with_borrow_mut(|kept| match kept {
         Some(lines) => {
             lines.extend(text.split('\n').map(str::to_owned));
             false
@@ -57,16 +57,22 @@ pub(crate) fn line(text: &str) {
     }
 }
 
-/// Print a line for whoever follows them; whether anybody still does.
+/// Prints a line of streaming output. Returns `false` once the output is closed.
 pub(crate) fn follow(text: &str) -> bool {
     written(writeln!(io::stdout(), "{text}"))
 }
 
-/// The lines that `print` would print.
+/// Runs `print` and captures its lines.
 pub(crate) fn lines(print: impl FnOnce()) -> Vec<String> {
-    KEPT.set(Some(Vec::new()));
+    CAPTURED.set(Some(Vec::new()));
     print();
-    KEPT.take().unwrap_or_default()
+    CAPTURED.take().unwrap_or_default()
+}
+
+/// Prints a blank line and a section heading.
+pub(crate) fn heading(text: &str) {
+    line("");
+    line(text);
 }
 
 /// Print a value as JSON.

@@ -1,4 +1,4 @@
-//! How far something has come that takes long: on a terminal alone.
+//! A progress indicator for slow operations, shown only on a terminal.
 
 use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
@@ -7,15 +7,14 @@ use aedile_clock::SharedClock;
 
 use super::{figures, style};
 
-/// What is done sooner needs no bar.
+/// Delay before the indicator appears.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// How often it is drawn.
+/// Redraw interval.
 const EVERY: Duration = Duration::from_millis(200);
-/// Its width, in characters.
+/// Width of the bar, in columns.
 const WIDTH: u64 = 24;
 
-/// Await `work`, and draw meanwhile how `far` it is: so many of so many, if that is
-/// known.
+/// Awaits `work` while showing progress. `position` returns `(done, total)` if known.
 pub(crate) async fn during<T>(
     clock: &SharedClock,
     what: &str,
@@ -47,7 +46,7 @@ pub(crate) async fn during<T>(
     }
 }
 
-/// The cursor stays at the beginning: a log line writes over it.
+/// Leaves the cursor at the start of the line, so that a log line overwrites the indicator.
 fn draw(text: &str) {
     let _ = write!(io::stderr(), "\r{text}\x1b[K\r");
 }

@@ -2,23 +2,24 @@
 
 use std::io::{self, IsTerminal, Write};
 
-/// The whole terminal, until it is dropped: then it is as it was before.
+/// The terminal's alternate screen. Dropping it restores the normal screen.
 #[derive(Debug)]
 pub(crate) struct Screen(());
 
 impl Screen {
-    /// Take the terminal; none if standard output is none that can be redrawn.
+    /// Enters the alternate screen, or returns `None` if standard output does not support
+    /// it.
     pub(crate) fn take() -> Option<Self> {
         let dumb = std::env::var_os("TERM").is_none_or(|term| term == "dumb");
         if dumb || !io::stdout().is_terminal() {
             return None;
         }
-        // A page of its own, no cursor, and long lines are cut.
+        // Switch screens, hide the cursor and disable line wrapping.
         write("\x1b[?1049h\x1b[?25l\x1b[?7l");
         Some(Self(()))
     }
 
-    /// Show these lines in place of what is there.
+    /// Replaces the screen's contents.
     pub(crate) fn draw(&self, lines: &[String]) {
         let height = terminal_size::terminal_size().map_or(24, |(_, height)| height.0.into());
         write(&frame(lines, height));
@@ -31,8 +32,7 @@ impl Drop for Screen {
     }
 }
 
-/// In one piece, so that no half of a picture is seen. Nobody is left to be told
-/// of a terminal that went away.
+/// Uses a single write to avoid flicker. Errors are ignored, because the terminal is gone.
 fn write(text: &str) {
     let mut out = io::stdout().lock();
     let _ = out.write_all(text.as_bytes()).and_then(|()| out.flush());
@@ -51,7 +51,7 @@ fn frame(lines: &[String], height: usize) -> String {
     if !fits {
         rows.push(&rest);
     }
-    // What stood there longer is wiped behind each line, and below the last.
+    // Erase the previous frame after each line and below the last one.
     text.push_str(&rows.join("\x1b[K\r\n"));
     text.push_str("\x1b[K\x1b[J");
     text

@@ -1,18 +1,15 @@
-//! Colour, where it is wanted and can be seen.
+//! Text styles. `anstream` decides whether to use colour, based on the terminal and on
+//! `NO_COLOR`, `CLICOLOR` and `CLICOLOR_FORCE`.
 
-use std::io::IsTerminal;
+use anstream::{AutoStream, ColorChoice};
+use clap::builder::styling::{self, AnsiColor};
 
-/// Whether the user leaves colour on (<https://no-color.org>).
-pub(crate) fn wanted() -> bool {
-    std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty()) && !dumb()
-}
-
-/// Whether the terminal takes nothing but plain lines.
+/// Whether the terminal lacks cursor control.
 pub(crate) fn dumb() -> bool {
     std::env::var_os("TERM").is_some_and(|term| term == "dumb")
 }
 
-/// Paints text, or leaves it as it is.
+/// Styles text for one output stream, if that stream uses colour.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Style {
     on: bool,
@@ -22,47 +19,52 @@ impl Style {
     /// For standard output.
     pub(crate) fn stdout() -> Self {
         Self {
-            on: std::io::stdout().is_terminal() && wanted(),
+            on: AutoStream::choice(&std::io::stdout()) != ColorChoice::Never,
         }
     }
 
     /// For standard error.
     pub(crate) fn stderr() -> Self {
         Self {
-            on: std::io::stderr().is_terminal() && wanted(),
+            on: AutoStream::choice(&std::io::stderr()) != ColorChoice::Never,
         }
     }
 
-    fn paint(self, code: &str, text: &str) -> String {
+    /// Whether the stream uses colour.
+    pub(crate) fn enabled(self) -> bool {
+        self.on
+    }
+
+    fn paint(self, style: styling::Style, text: &str) -> String {
         if self.on {
-            format!("\x1b[{code}m{text}\x1b[0m")
+            format!("{style}{text}{style:#}")
         } else {
             text.to_owned()
         }
     }
 
-    /// It holds.
+    /// A success.
     pub(crate) fn good(self, text: &str) -> String {
-        self.paint("32", text)
+        self.paint(AnsiColor::Green.on_default(), text)
     }
 
-    /// It should be looked at.
+    /// A warning.
     pub(crate) fn warn(self, text: &str) -> String {
-        self.paint("33", text)
+        self.paint(AnsiColor::Yellow.on_default(), text)
     }
 
-    /// It is wrong.
+    /// An error.
     pub(crate) fn bad(self, text: &str) -> String {
-        self.paint("31", text)
+        self.paint(AnsiColor::Red.on_default(), text)
     }
 
     /// A heading.
     pub(crate) fn bold(self, text: &str) -> String {
-        self.paint("1", text)
+        self.paint(styling::Style::new().bold(), text)
     }
 
-    /// By the way.
+    /// Secondary information.
     pub(crate) fn dim(self, text: &str) -> String {
-        self.paint("2", text)
+        self.paint(styling::Style::new().dimmed(), text)
     }
 }

@@ -1,4 +1,4 @@
-//! `aedile plugin bench`: what a tick costs, beside its limits.
+//! `aedile plugin bench`: a tick's resource use compared with its limits.
 
 use std::path::Path;
 
@@ -14,9 +14,9 @@ use crate::output::table::{Align, Table};
 use crate::output::{self, figures};
 use crate::settings;
 
-/// Ticks that are timed.
+/// Default number of timed ticks.
 const RUNS: usize = 100;
-/// Most ticks that can be asked for.
+/// Maximum value of `--runs`.
 const MOST: usize = 1_000_000;
 
 /// Measure a plugin.
@@ -52,17 +52,17 @@ fn print(measured: &Measured) {
     output::line(&style.bold(&format!("{} {}", measured.plugin, measured.version)));
     let ended = format!("{}: {}", measured.outcome, measured.text);
     output::line(&match measured.failed() {
-        true => style.bad(&format!("its tick ends with {ended}")),
-        false => format!("its tick ends with {}", ended.trim_end_matches([':', ' '])),
+        true => style.bad(&format!("tick result: {ended}")),
+        false => format!("tick result: {}", ended.trim_end_matches([':', ' '])),
     });
     output::line(&format!(
-        "compiled in {:.1} ms; a tick takes {:.0} µs, of them {:.0} µs its own ({} ticks)",
+        "compiled in {:.1} ms; a tick takes {:.0} µs, including {:.0} µs of CPU time ({} ticks)",
         measured.load_ms, measured.wall_us, measured.cpu_us, measured.runs
     ));
     let boundary = &measured.boundary;
     output::line(&format!(
-        "{} of the host{}",
-        figures::count(boundary.calls, "call"),
+        "{}{}",
+        figures::count(boundary.calls, "host call"),
         match boundary.largest {
             0 => String::new(),
             bytes => format!(
@@ -94,11 +94,9 @@ fn print(measured: &Measured) {
                 .map_or(String::new(), |percent| format!("{percent:.2} %")),
         ]);
     }
-    for line in table.lines() {
-        output::line(&line);
-    }
+    table.print(0);
     output::line("");
     output::line(
-        "fuel counts instructions: the same on every machine, so a good figure to watch in CI",
+        "fuel counts instructions and is the same on every machine, so it is useful in CI",
     );
 }

@@ -1,16 +1,15 @@
-//! A captured state in a file: one line of JSON that says what it is, then the
-//! snapshot's bytes as PicoMQ writes them.
+//! The state export format: a one-line JSON header, followed by a PicoMQ snapshot.
 
 use aedile_log::View;
 use aedile_state::{Dialect, State};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-/// The form that this version writes, and the only one that it reads.
+/// The only supported format version.
 const FORM: u32 = 1;
-/// How the file begins, whatever its form.
+/// The prefix shared by all format versions.
 pub(super) const MAGIC: &[u8] = b"{\"aedile-state\":";
-/// Longest first line.
+/// Maximum length of the header line.
 const LINE: usize = 4096;
 
 /// A state, and the database's time when it was read.
@@ -34,28 +33,29 @@ struct Header {
     dialect: Option<String>,
 }
 
-/// What is wrong with a file.
+/// The reason why a state file cannot be decoded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum CaptureError {
-    #[error("it is no state that `aedile state export` wrote")]
+    #[error("not a file written by `aedile state export`")]
     Foreign,
     #[error(
-        "it is a state of form {0}, and this version reads form {FORM}; export it again with \
-         this version, or use the newer one"
+        "the file has format version {0}, but this release reads version {FORM}; export it \
+         again with this release, or upgrade"
     )]
     Form(u64),
     #[error(
-        "it is cut off or has grown: {found} bytes follow its first line instead of {expected}"
+        "the file is truncated or has extra data: expected {expected} bytes after the header, \
+         found {found}"
     )]
     Length { expected: u64, found: u64 },
-    #[error("its bytes are not those that were exported (their sha256 differs); export it again")]
+    #[error("the file is corrupt (sha256 mismatch); export it again")]
     Damaged,
-    #[error("its snapshot cannot be read: {0}")]
+    #[error("the snapshot cannot be read: {0}")]
     Snapshot(String),
 }
 
 impl Capture {
-    /// The bytes of its file.
+    /// Encodes the capture as a state file.
     pub(super) fn encode(&self) -> serde_json::Result<Vec<u8>> {
         let payload = self.view.state.encode_snapshot();
         let dialect = self.view.state.dialect();
@@ -74,7 +74,7 @@ impl Capture {
         Ok(file)
     }
 
-    /// The state of a file's bytes.
+    /// Decodes and verifies a state file.
     pub(super) fn decode(file: &[u8]) -> Result<Self, CaptureError> {
         let head = &file[..file.len().min(LINE)];
         let end = head
@@ -83,7 +83,7 @@ impl Capture {
             .filter(|_| file.starts_with(MAGIC))
             .ok_or(CaptureError::Foreign)?;
         let (line, payload) = (&file[..end], &file[end + 1..]);
-        // The form decides what the rest of the line means.
+        // Check the version first, because it determines the other fields.
         let any: serde_json::Value =
             serde_json::from_slice(line).map_err(|_| CaptureError::Foreign)?;
         match any["aedile-state"].as_u64() {
@@ -159,7 +159,7 @@ mod tests {
             bytes[at] ^= 1;
             let harmless = at < file.len() - 2
                 && Capture::decode(&bytes).is_ok_and(|read| {
-                    // The words about who wrote it, when and at which index.
+                    // The checksum does not cover the header's writer, time and index.
                     read.view
                         .state
                         .first_difference(&capture().view.state)

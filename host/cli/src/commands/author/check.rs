@@ -1,4 +1,4 @@
-//! `aedile plugin check`: all that a deploy checks and that needs no cluster.
+//! `aedile plugin check`: the deployment checks that need no cluster.
 
 use std::path::Path;
 
@@ -17,7 +17,7 @@ use crate::output::style::Style;
 use crate::output::{self, figures};
 use crate::settings;
 
-/// One thing that was checked.
+/// The result of one check.
 #[derive(Clone, Debug, Serialize)]
 struct Checked {
     what: &'static str,
@@ -37,7 +37,7 @@ pub(crate) async fn check(config: &Config, leaf: &ArgMatches, file: &Path) -> an
         what: "module",
         ok: true,
         text: format!(
-            "{}, of the world aedile:maintenance@{}",
+            "{}, targets aedile:maintenance@{}",
             figures::bytes(inspection.size as u64),
             inspection.world
         ),
@@ -48,7 +48,7 @@ pub(crate) async fn check(config: &Config, leaf: &ArgMatches, file: &Path) -> an
         what: "memory",
         ok: inspection.minimum_memory <= limit,
         text: format!(
-            "{} at its start, of {} that it may have",
+            "{} at startup, limit {}",
             figures::bytes(inspection.minimum_memory),
             figures::bytes(limit)
         ),
@@ -61,7 +61,7 @@ pub(crate) async fn check(config: &Config, leaf: &ArgMatches, file: &Path) -> an
             what: "schema",
             ok: fits.is_ok(),
             text: match fits {
-                Ok(()) => "the configuration fits it".to_owned(),
+                Ok(()) => "the configuration matches the schema".to_owned(),
                 Err(error) => error.to_string(),
             },
         });
@@ -69,8 +69,8 @@ pub(crate) async fn check(config: &Config, leaf: &ArgMatches, file: &Path) -> an
     let prepared = ground::without_a_cluster(&clock, engine)?;
     let tried = trial::trial(&prepared.ground, subject, 0).await;
     let place = match &plugin.settings_file {
-        Some(path) => format!("of {}", path.display()),
-        None => "that is empty: {}".to_owned(),
+        Some(path) => format!("the configuration in {}", path.display()),
+        None => "an empty configuration".to_owned(),
     };
     match tried {
         Err(error) => all.push(Checked {
@@ -82,7 +82,7 @@ pub(crate) async fn check(config: &Config, leaf: &ArgMatches, file: &Path) -> an
             all.push(Checked {
                 what: "configuration",
                 ok: true,
-                text: format!("it accepts the one {place}"),
+                text: format!("accepts {place}"),
             });
             let first = trial.ticks.first();
             all.push(Checked {
@@ -91,7 +91,7 @@ pub(crate) async fn check(config: &Config, leaf: &ArgMatches, file: &Path) -> an
                 text: match (&trial.failure, first) {
                     (Some(failure), _) => format!("on an empty state: {failure}"),
                     (None, Some(tick)) => format!("on an empty state: {}", tick.outcome),
-                    (None, None) => "on an empty state: none was taken".to_owned(),
+                    (None, None) => "on an empty state: no tick ran".to_owned(),
                 },
             });
         }
@@ -130,13 +130,13 @@ fn grants(wanted: &[Grant]) -> Checked {
             .join(", ")
     };
     let mut text = match wanted {
-        [] => "it wants none".to_owned(),
-        wanted => format!("it wants {}", list(&mut wanted.iter())),
+        [] => "none required".to_owned(),
+        wanted => format!("requires {}", list(&mut wanted.iter())),
     };
     let destructive = list(&mut wanted.iter().filter(|grant| grant.destructive()));
     if !destructive.is_empty() {
         text.push_str(&format!(
-            "; destructive, to be granted by name: {destructive}"
+            "; destructive, must be granted by name: {destructive}"
         ));
     }
     Checked {

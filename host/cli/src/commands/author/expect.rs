@@ -1,12 +1,11 @@
-//! What an author expects of a trial: a part of what it tells as JSON.
+//! Compares a plugin test's JSON report with the `--expect` file.
 
 use serde_json::Value;
 
-/// Most mistakes that are told.
+/// Maximum number of mismatches to report.
 const TOLD: usize = 20;
 
-/// In what `found` differs from what is expected of it: an object may hold more
-/// than is expected, a list may not.
+/// Lists the mismatches. An object may have extra keys, but array lengths must match.
 pub(super) fn unmet(expected: &Value, found: &Value) -> Vec<String> {
     let mut unmet = Vec::new();
     compare("", expected, found, &mut unmet);
@@ -15,7 +14,11 @@ pub(super) fn unmet(expected: &Value, found: &Value) -> Vec<String> {
 }
 
 fn compare(place: &str, expected: &Value, found: &Value, unmet: &mut Vec<String>) {
-    let here = if place.is_empty() { "the trial" } else { place };
+    let here = if place.is_empty() {
+        "the report"
+    } else {
+        place
+    };
     match (expected, found) {
         (Value::Object(expected), Value::Object(found)) => {
             for (key, value) in expected {
@@ -26,7 +29,7 @@ fn compare(place: &str, expected: &Value, found: &Value, unmet: &mut Vec<String>
                 match found.get(key) {
                     Some(found) => compare(&place, value, found, unmet),
                     None => unmet.push(format!(
-                        "{place}: there is nothing of this name; there are: {}",
+                        "{place}: no such field; available: {}",
                         found.keys().cloned().collect::<Vec<_>>().join(", ")
                     )),
                 }
@@ -45,7 +48,7 @@ fn compare(place: &str, expected: &Value, found: &Value, unmet: &mut Vec<String>
                 compare(&format!("{place}[{at}]"), expected, found, unmet);
             }
         }
-        // 1 and 1.0 are one number.
+        // 1 and 1.0 are equal.
         (Value::Number(a), Value::Number(b)) if a.as_f64() == b.as_f64() => {}
         (expected, found) if expected == found => {}
         (expected, found) => unmet.push(format!(
@@ -95,9 +98,9 @@ mod tests {
             ),
             (
                 json!({"delets": []}),
-                "delets: there is nothing of this name; there are: deletes",
+                "delets: no such field; available: deletes",
             ),
-            (json!([]), "the trial: [] expected"),
+            (json!([]), "the report: [] expected"),
         ] {
             let told = unmet(&expected, &found).join("\n");
             assert!(told.starts_with(text), "{told}");

@@ -1,4 +1,4 @@
-//! `aedile state export`: the state in a file, for trials.
+//! `aedile state export`: saves the metadata to a file for plugin tests.
 
 use std::io::Write as _;
 use std::path::Path;
@@ -12,7 +12,7 @@ use crate::exit::Exit;
 use crate::output::{self, figures};
 use crate::settings;
 
-/// Read the state and write the file, which must not be there yet.
+/// Writes the state to a new file.
 pub(crate) async fn export(config: &Config, file: &Path) -> anyhow::Result<Exit> {
     let json = config.switch(settings::JSON)?;
     let reader = commands::reader(config, &commands::clock()).await?;
@@ -27,14 +27,14 @@ pub(crate) async fn export(config: &Config, file: &Path) -> anyhow::Result<Exit>
     };
     let mut options = std::fs::OpenOptions::new();
     options.write(true).create_new(true);
-    // A state is the cluster's own business: names of streams, keys and values.
+    // Stream names, keys and values may be confidential.
     std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
     options
         .open(file)
         .and_then(|mut file| file.write_all(&bytes).and_then(|()| file.sync_all()))
         .map_err(|error| match error.kind() {
             std::io::ErrorKind::AlreadyExists => {
-                problem("the file is there already, and nothing is overwritten".to_owned())
+                problem("the file already exists; remove it or choose another path".to_owned())
             }
             _ => problem(format!("cannot be written: {error}")),
         })?;

@@ -1,4 +1,4 @@
-//! What a plugin is tried on, from the command line.
+//! Builds the environment for plugin tests and benchmarks from the command line.
 
 use std::path::{Path, PathBuf};
 use std::str::FromStr as _;
@@ -21,7 +21,7 @@ use crate::commands::control::changes;
 use crate::config::{Config, ConfigError, written};
 use crate::settings;
 
-/// How a SQLite file begins.
+/// The magic bytes of a SQLite file.
 const SQLITE: &[u8] = b"SQLite format 3\0";
 
 /// A module with its settings.
@@ -32,13 +32,13 @@ pub(super) struct Plugin {
     pub(super) settings_file: Option<PathBuf>,
 }
 
-/// A ground, and the empty store below it where none was given.
+/// A test environment, which owns a temporary store if none was configured.
 pub(super) struct Prepared {
     pub(super) ground: Ground,
     _empty: Option<TempDir>,
 }
 
-/// Read a module, and the settings beside it or those that were named.
+/// Reads a module and its settings, from `--settings` or the adjacent TOML file.
 pub(super) fn plugin(
     config: &Config,
     leaf: &ArgMatches,
@@ -62,7 +62,7 @@ pub(super) fn plugin(
     Ok(Plugin {
         subject: Subject {
             bytes,
-            // Without a file nobody has said what it may do.
+            // Without explicit grants, the plugin gets those that it requests.
             grant_wanted: settings_file.is_none() && !granted,
             settings,
         },
@@ -71,7 +71,7 @@ pub(super) fn plugin(
     })
 }
 
-/// What the flags of a deploy say besides; whether they grant anything.
+/// Applies the configuration, limit and grant flags. Returns whether they added a grant.
 fn flags(
     config: &Config,
     leaf: &ArgMatches,
@@ -103,7 +103,7 @@ fn read_settings(path: &Path) -> anyhow::Result<PluginSettings> {
     Ok(source::parse_settings(&text).map_err(|error| problem(error.to_string()))?)
 }
 
-/// The engine that production runs.
+/// Creates an engine with production options.
 pub(super) fn engine(clock: &SharedClock) -> anyhow::Result<Arc<Engine>> {
     Ok(Arc::new(Engine::new(
         EngineOptions::default(),
@@ -111,7 +111,7 @@ pub(super) fn engine(clock: &SharedClock) -> anyhow::Result<Arc<Engine>> {
     )?))
 }
 
-/// The captured state, the time and the storage.
+/// Loads the state, time and store to test against.
 pub(super) async fn ground(
     config: &Config,
     clock: &SharedClock,
@@ -179,8 +179,8 @@ async fn read(config: &Config, clock: &SharedClock, text: &str) -> anyhow::Resul
     }
     let file = std::fs::read(path).map_err(|error| {
         wrong(format!(
-            "`{text}` cannot be read: {error}; give a file that `aedile state export` wrote, or a \
-             database as --meta-url takes it"
+            "`{text}` cannot be read: {error}; pass a file written by `aedile state export`, \
+             or a database URL"
         ))
     })?;
     if file.starts_with(SQLITE) {
@@ -190,7 +190,7 @@ async fn read(config: &Config, clock: &SharedClock, text: &str) -> anyhow::Resul
     }
     Ok(Capture::decode(&file).map_err(|error| {
         let hint = match error {
-            capture::CaptureError::Foreign => ", and no SQLite database either",
+            capture::CaptureError::Foreign => ", nor a SQLite database",
             _ => "",
         };
         wrong(format!("`{text}`: {error}{hint}"))
@@ -215,12 +215,12 @@ async fn of_database(
     Ok(captured?)
 }
 
-/// A time: of RFC 3339, in Unix milliseconds, or so much after this one.
+/// Parses an RFC 3339 timestamp, Unix milliseconds, or `+DURATION` relative to `from`.
 fn time_of(text: &str, from: i64) -> Result<i64, String> {
     let wrong = || {
         format!(
-            "`{text}` is no time: write 2026-12-31T23:59:59Z, Unix milliseconds, or +90m for so \
-             much later"
+            "`{text}` is not a time: write 2026-12-31T23:59:59Z, Unix milliseconds, or an \
+             offset such as +90m"
         )
     };
     if let Some(later) = text.strip_prefix('+') {
@@ -231,8 +231,8 @@ fn time_of(text: &str, from: i64) -> Result<i64, String> {
     written(text).ok_or_else(wrong)
 }
 
-/// The storage: as everywhere, or a directory. A plugin that never asks for
-/// storage needs none.
+/// Opens the store from a URI or a directory path. It is optional for a plugin without
+/// storage imports.
 fn store(
     config: &Config,
     clock: &SharedClock,

@@ -1,4 +1,4 @@
-//! What the author of a plugin uses, one file a command.
+//! Commands for plugin authors.
 
 mod bench;
 mod capture;
@@ -15,12 +15,12 @@ pub(crate) use export::export;
 pub(crate) use new::new;
 pub(crate) use test::test;
 
-/// A plugin that does not load.
+/// A plugin failed to load.
 #[derive(Debug, thiserror::Error)]
 #[error("{what} is refused: {reason}")]
 pub(crate) struct Refused {
-    /// Its file.
+    /// The module's path.
     what: String,
-    /// Why, and what to do.
+    /// The cause and a suggested fix.
     reason: String,
 }

@@ -1,4 +1,4 @@
-//! `aedile plugin new`: a project to start from.
+//! `aedile plugin new`: creates a plugin project from a template.
 
 use std::fs;
 use std::io::Write;
@@ -12,7 +12,7 @@ use crate::output::{self, style::Style};
 use crate::templates::{self, Project};
 use crate::{builtins, settings};
 
-/// Names that a compiler or a linker takes for its own.
+/// Names that conflict with a compiler, linker or dependency.
 const TAKEN: [&str; 14] = [
     "aedile",
     "aedile-plugin",
@@ -30,7 +30,7 @@ const TAKEN: [&str; 14] = [
     "wit-bindgen",
 ];
 
-/// Write the project of a new plugin and say what comes next.
+/// Writes the project and prints the next steps.
 pub(crate) fn new(config: &Config, name: &str) -> anyhow::Result<Exit> {
     let json = config.switch(settings::JSON)?;
     check(name).map_err(|reason| argument(&name, reason))?;
@@ -55,7 +55,7 @@ pub(crate) fn new(config: &Config, name: &str) -> anyhow::Result<Exit> {
     }
     let style = Style::stdout();
     output::line(&style.good(&format!(
-        "{}: {} files, a plugin that builds and passes its tests",
+        "created a plugin project in {} ({} files)",
         folder.display(),
         project.files.len()
     )));
@@ -68,7 +68,7 @@ pub(crate) fn new(config: &Config, name: &str) -> anyhow::Result<Exit> {
     Ok(Exit::Ok)
 }
 
-/// A manifest's rule for a name, and what would be in the way of building it.
+/// Checks that the name is valid in a manifest and will not break the build.
 fn check(name: &str) -> Result<(), String> {
     let letters = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
     if !name.starts_with(|first: char| first.is_ascii_lowercase())
@@ -76,20 +76,23 @@ fn check(name: &str) -> Result<(), String> {
         || !name.chars().all(letters)
     {
         return Err(
-            "a plugin's name has 1 to 64 of a-z, 0-9 and -, and begins with a letter".to_owned(),
+            "a plugin name has 1 to 64 characters from a-z, 0-9 and -, and starts with a letter"
+                .to_owned(),
         );
     }
     if name.ends_with('-') || name.contains("--") {
-        return Err("a hyphen stands between two letters or digits".to_owned());
+        return Err("a hyphen must be between two letters or digits".to_owned());
     }
     if builtins::names().any(|built_in| built_in == name) {
         return Err(
-            "a built-in plugin has this name, and a module of it would replace it; choose another"
+            "this would replace the built-in plugin of the same name; choose another name"
                 .to_owned(),
         );
     }
     if TAKEN.contains(&name) {
-        return Err("compilers take this name for their own; choose another".to_owned());
+        return Err(
+            "this name is reserved by compilers or dependencies; choose another".to_owned(),
+        );
     }
     Ok(())
 }
@@ -98,11 +101,12 @@ fn unknown(language: &str) -> String {
     let known = templates::languages();
     match language {
         "go" => format!(
-            "Go is not supported yet: its compiler makes no such component; there are: {}",
+            "Go is not supported yet: its compiler cannot build a compatible component; \
+             available: {}",
             known.join(", ")
         ),
         _ => format!(
-            "there is no template for `{}`; there are: {}",
+            "there is no template for `{}`; available: {}",
             language.escape_debug(),
             known.join(", ")
         ),
@@ -117,8 +121,7 @@ fn write(folder: &Path, project: &Project) -> anyhow::Result<()> {
         Ok(true) => {
             return Err(problem(
                 folder,
-                "the folder is not empty, and nothing is overwritten; name another with --dir"
-                    .to_owned(),
+                "the directory is not empty; choose another with --dir".to_owned(),
             ));
         }
         Ok(false) => {}
@@ -126,7 +129,7 @@ fn write(folder: &Path, project: &Project) -> anyhow::Result<()> {
         Err(error) => {
             return Err(problem(
                 folder,
-                format!("a project cannot be written there: {error}; name another with --dir"),
+                format!("cannot create the project: {error}; choose another directory with --dir"),
             ));
         }
     }

@@ -1,4 +1,4 @@
-//! `aedile plugin test`: a trial on a captured state.
+//! `aedile plugin test`: runs a plugin against a captured state and injects faults.
 
 use std::path::Path;
 
@@ -14,12 +14,12 @@ use crate::output::style::Style;
 use crate::output::{self, figures};
 use crate::settings;
 
-/// Attacks that are made where there could be more.
+/// Default limit on the number of fault scenarios.
 const ATTACKS: usize = 400;
-/// Most attacks that can be asked for.
+/// Maximum value of `--attacks`.
 const MOST: usize = 1_000_000;
 
-/// Try a plugin and tell what came of it.
+/// Tests a plugin and prints the report.
 pub(crate) async fn test(config: &Config, leaf: &ArgMatches, file: &Path) -> anyhow::Result<Exit> {
     let json = config.switch(settings::JSON)?;
     let expected = expected(config)?;
@@ -58,9 +58,11 @@ fn expected(config: &Config) -> anyhow::Result<Option<Value>> {
     let text = std::fs::read_to_string(path)
         .map_err(|error| wrong(format!("the file cannot be read: {error}")))?;
     let value: Value =
-        serde_json::from_str(&text).map_err(|error| wrong(format!("it is no JSON: {error}")))?;
+        serde_json::from_str(&text).map_err(|error| wrong(format!("invalid JSON: {error}")))?;
     if !value.is_object() {
-        return Err(wrong("it must be an object, a part of what --json prints".to_owned()).into());
+        return Err(
+            wrong("expected a JSON object with a subset of the --json output".to_owned()).into(),
+        );
     }
     Ok(Some(value))
 }
@@ -70,7 +72,7 @@ fn print(config: &Config, trial: &Trial, unmet: &[String]) -> anyhow::Result<()>
     let style = Style::stdout();
     output::line(&style.bold(&format!("{} {}", trial.plugin, trial.version)));
     output::line(&format!(
-        "on the state at log index {}, at {}",
+        "state at log index {}, time {}",
         trial.index,
         figures::time(trial.now)
     ));
@@ -120,16 +122,16 @@ fn print(config: &Config, trial: &Trial, unmet: &[String]) -> anyhow::Result<()>
         output::line(&format!("  {}", divergence.difference));
     }
     for text in unmet {
-        output::line(&style.bad(&format!("not as expected: {text}")));
+        output::line(&style.bad(&format!("expectation failed: {text}")));
     }
     if trial.failure.is_none() {
         let made = match trial.tried == trial.attacks {
-            true => format!("{} attacks", trial.tried),
-            false => format!("{} of {} attacks", trial.tried, trial.attacks),
+            true => format!("{} fault scenarios", trial.tried),
+            false => format!("{} of {} fault scenarios", trial.tried, trial.attacks),
         };
         output::line(&match trial.divergences.len() {
-            0 => style.good(&format!("{made}: the same end after each")),
-            count => style.bad(&format!("{made}: another end after {count}")),
+            0 => style.good(&format!("{made}: all reached the same final state")),
+            count => style.bad(&format!("{made}: {count} reached a different final state")),
         });
     }
     output::line("nothing was written");
@@ -146,8 +148,7 @@ fn section<T>(
     if items.is_empty() {
         return;
     }
-    output::line("");
-    output::line(&style.bold(title));
+    output::heading(&style.bold(title));
     let (shown, more) = output::cut(items, limit);
     for item in shown {
         output::line(&format!("  {}", text(item)));

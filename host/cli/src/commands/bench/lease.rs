@@ -1,4 +1,4 @@
-//! How long nobody leads after a clean stop, on this database.
+//! Measures the time without a leader after a clean stop.
 
 use std::time::Duration;
 
@@ -7,19 +7,19 @@ use aedile_lease::{Keeper, Leadership, LeaseName, LeaseOptions, Term};
 use aedile_log::trial::{Place, Raw};
 use anyhow::Context as _;
 
-use super::{Figure, Order, apart};
+use super::{Figure, Order, apart, label};
 use crate::config::Config;
 use crate::exit::Exit;
 
 const TTL: Duration = Duration::from_secs(5);
-/// Longest wait for a term.
+/// Timeout for acquiring the lease.
 const LIMIT: Duration = Duration::from_secs(60);
 /// Rows that the baseline inserts in a run.
 const ROWS: u32 = 20;
 
-/// Measure it.
+/// `aedile bench lease`.
 pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
-    apart(config, "a lease", measure).await
+    apart(config, "a temporary lease", measure).await
 }
 
 async fn measure(order: &Order, place: &Place, clock: &SharedClock) -> anyhow::Result<Vec<Figure>> {
@@ -48,9 +48,12 @@ async fn measure(order: &Order, place: &Place, clock: &SharedClock) -> anyhow::R
     }
     raw.close().await?;
     Ok(vec![Figure::new(
-        "without a leader after a clean stop",
-        "ms",
-        "an inserted row",
+        label(
+            "without a leader after a clean stop",
+            "handover after a clean stop",
+        ),
+        label("ms", "ms"),
+        label("an inserted row", "one row insert"),
         &runs,
     )])
 }
@@ -59,7 +62,7 @@ fn millis(duration: Duration) -> f64 {
     duration.as_secs_f64() * 1000.0
 }
 
-/// From one's release to the other's term.
+/// Times the gap between `first` releasing the lease and `second` acquiring it.
 async fn handover(
     clock: &SharedClock,
     first: &Keeper,
@@ -72,8 +75,8 @@ async fn handover(
     let follows = seen.wait_for(|now| matches!(now, Leadership::Follower { seen: Some(_) }));
     let follows = clock.timeout(LIMIT, follows).await;
     follows.context("the second node does not see the lease")??;
-    // It contends again, and must not win.
-    first.set_eligible(Err("it hands over".to_owned()));
+    // Keep the first node from reacquiring the lease.
+    first.set_eligible(Err("handing over".to_owned()));
     let began = clock.boot();
     let (taken, ()) = tokio::join!(term(clock, second.leadership()), first.release(&held));
     taken?;
@@ -87,6 +90,8 @@ async fn term(
     let held = leadership.wait_for(|now| now.holding().is_some());
     let held = clock.timeout(LIMIT, held).await;
     let held = held.context("timed out waiting for the lease")??;
-    let (term, _) = held.holding().context("the term is over")?;
+    let (term, _) = held
+        .holding()
+        .context("lost the lease during the benchmark")?;
     Ok(term.clone())
 }

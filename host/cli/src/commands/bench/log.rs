@@ -1,4 +1,4 @@
-//! How fast commands get into a log on this database.
+//! Measures log append throughput.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -8,26 +8,34 @@ use aedile_log::{Answer, Log, LogOptions};
 use aedile_state::Command;
 use tokio::task::JoinSet;
 
-use super::{Figure, Order, apart};
+use super::{Figure, Label, Order, apart, label};
 use crate::config::Config;
 use crate::exit::Exit;
 
-/// What proposes at once, commands of each in a run, and what that is called.
-const SIZES: [(usize, usize, &str); 2] = [
-    (1, 100, "commands, one after another"),
-    (16, 50, "commands of 16 at once"),
+/// The workloads: concurrent proposers, commands per proposer and run, and name.
+const SIZES: [(usize, usize, Label); 2] = [
+    (
+        1,
+        100,
+        label("commands, one after another", "commands, sequential"),
+    ),
+    (
+        16,
+        50,
+        label("commands of 16 at once", "commands, 16 concurrent"),
+    ),
 ];
 
-/// Measure it.
+/// `aedile bench log`.
 pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
-    apart(config, "a log", measure).await
+    apart(config, "a temporary log", measure).await
 }
 
 async fn measure(order: &Order, place: &Place, clock: &SharedClock) -> anyhow::Result<Vec<Figure>> {
     let log = Log::open(&place.url, LogOptions::default(), clock.clone()).await?;
     let mut raw = Raw::connect(&place.url).await?;
     raw.prepare().await?;
-    // The first of each prepares its statements.
+    // Warm up: the first call prepares the statements.
     append(&log, 1, 1).await?;
     raw.insert(&[0; 64]).await?;
     let mut measured = Vec::new();
@@ -45,18 +53,22 @@ async fn measure(order: &Order, place: &Place, clock: &SharedClock) -> anyhow::R
             let theirs = clock.boot().since(began).as_secs_f64() / SIZES[0].1 as f64;
             runs.push((ours.recip(), theirs.recip()));
         }
-        measured.push(Figure::new(what, "a second", "inserted rows", &runs));
+        measured.push(Figure::new(
+            what,
+            label("a second", "per second"),
+            label("inserted rows", "row inserts"),
+            &runs,
+        ));
     }
     log.close().await;
     raw.close().await?;
     Ok(measured)
 }
 
-/// Tells each value from the one before: a command that changes nothing is not
-/// what is measured.
+/// Makes every value unique, so that no command is a no-op.
 static VALUE: AtomicU64 = AtomicU64::new(0);
 
-/// Each proposes a command and waits for its answer before the next.
+/// Runs concurrent proposers, each with one command in flight.
 async fn append(log: &Log, proposers: usize, each: usize) -> anyhow::Result<()> {
     let mut tasks = JoinSet::new();
     for proposer in 0..proposers {
@@ -70,7 +82,7 @@ async fn append(log: &Log, proposers: usize, each: usize) -> anyhow::Result<()> 
                 };
                 let answers = log.propose(vec![command]).await?;
                 let [Answer::Applied(_)] = &answers[..] else {
-                    anyhow::bail!("a command was answered with {answers:?}");
+                    anyhow::bail!("a benchmark command was not applied: {answers:?}");
                 };
             }
             anyhow::Ok(())

@@ -1,9 +1,9 @@
-//! `aedile bench`: the operator's own database and storage, each figure beside a
-//! baseline of the same run.
+//! `aedile bench`: measures the operator's database and store against a baseline taken in
+//! the same run.
 //!
-//! What it writes is in a place of its own, which it removes again: tables in a
-//! schema or a file beside the database's, objects at ids that no catalog gives
-//! out. Developers have `tests/bench`, which measures against bars.
+//! It writes only temporary data and removes it afterwards: tables in a separate schema or
+//! file, and objects with ids that no catalog issues. The project's own benchmarks are in
+//! `tests/bench`.
 
 mod lease;
 mod log;
@@ -27,34 +27,42 @@ pub(crate) use lease::run as lease;
 pub(crate) use log::run as log;
 pub(crate) use storage::run as storage;
 
-/// Runs of each figure.
+/// Default number of runs per measurement.
 const RUNS: usize = 5;
-/// Most runs that can be asked for.
+/// Maximum value of `--runs`.
 const MOST: usize = 100;
 
-/// One line of what was measured.
+/// A name with a stable JSON value and separate display text.
+#[derive(Clone, Copy, Debug, Serialize)]
+#[serde(transparent)]
+struct Label {
+    json: &'static str,
+    #[serde(skip)]
+    text: &'static str,
+}
+
+const fn label(json: &'static str, text: &'static str) -> Label {
+    Label { json, text }
+}
+
+/// One row of the results.
 #[derive(Debug, Serialize)]
 struct Figure {
-    what: &'static str,
-    unit: &'static str,
+    what: Label,
+    unit: Label,
     median: f64,
     lowest: f64,
     highest: f64,
-    baseline: &'static str,
+    baseline: Label,
     baseline_median: f64,
-    /// The median of the runs' own ratios to the baseline right beside them.
+    /// The median of the per-run ratios to the baseline.
     ratio: f64,
     runs: usize,
 }
 
 impl Figure {
-    /// Of runs of both in turn.
-    fn new(
-        what: &'static str,
-        unit: &'static str,
-        baseline: &'static str,
-        runs: &[(f64, f64)],
-    ) -> Self {
+    /// Summarises `(measured, baseline)` pairs.
+    fn new(what: Label, unit: Label, baseline: Label, runs: &[(f64, f64)]) -> Self {
         let of = |value: fn(&(f64, f64)) -> f64| {
             let mut all: Vec<f64> = runs.iter().map(value).collect();
             all.sort_by(f64::total_cmp);
@@ -76,7 +84,7 @@ impl Figure {
     }
 }
 
-/// What a measurement is told.
+/// The options of a confirmed benchmark.
 struct Order {
     runs: usize,
     stop: CancellationToken,
@@ -84,7 +92,7 @@ struct Order {
 }
 
 impl Order {
-    /// Between two runs: whether to go on.
+    /// Fails if a signal has arrived. Called between runs.
     fn goes_on(&self) -> Result<(), RuntimeError> {
         match self.stop.is_cancelled() {
             true => Err(RuntimeError::Stopped),
@@ -102,14 +110,15 @@ impl Order {
     }
 }
 
-/// What to do; none if the operator has yet to agree to what would be written,
-/// which is then said.
+/// Reads the options. Without `--yes`, describes what would be written and returns `None`.
 fn order(config: &Config, writes: &str) -> anyhow::Result<Option<Order>> {
     let runs = config.count(settings::RUNS, 1, MOST)?.unwrap_or(RUNS);
     let json = config.switch(settings::JSON)?;
     if !config.switch(settings::YES)? {
-        output::line(&format!("This writes {writes}, and removes it at the end."));
-        output::line("Nothing is written yet: run it again with --yes.");
+        output::line(&format!(
+            "This benchmark writes {writes}, and cleans up afterwards."
+        ));
+        output::line("Nothing was written. To proceed, run it again with --yes.");
         return Ok(None);
     }
     Ok(Some(Order {
@@ -119,15 +128,15 @@ fn order(config: &Config, writes: &str) -> anyhow::Result<Option<Order>> {
     }))
 }
 
-/// Measure something in a place of its own on the configured database, and remove that
-/// again. Where both fail, it is told why there are no figures.
+/// Runs `measure` in a temporary schema or file, then removes that. If both steps fail, the
+/// measurement's error is returned.
 async fn apart(
     config: &Config,
     what: &str,
     measure: impl AsyncFnOnce(&Order, &Place, &SharedClock) -> anyhow::Result<Vec<Figure>>,
 ) -> anyhow::Result<Exit> {
     let place = Place::choose(&config.meta_url()?)?;
-    let Some(order) = order(config, &format!("{what} of its own into {place}"))? else {
+    let Some(order) = order(config, &format!("{what} to {place}"))? else {
         return Ok(Exit::Usage);
     };
     let measured = match place.make().await {
@@ -142,30 +151,28 @@ async fn apart(
 
 fn print(measured: &[Figure]) {
     let mut table = Table::new(&[
-        ("figure", Align::Left),
+        ("measurement", Align::Left),
         ("median", Align::Right),
         ("lowest", Align::Right),
         ("highest", Align::Right),
         ("unit", Align::Left),
         ("baseline", Align::Right),
         ("ratio", Align::Right),
-        ("of", Align::Left),
+        ("baseline operation", Align::Left),
     ]);
     for figure in measured {
         table.row([
-            figure.what.to_owned(),
+            figure.what.text.to_owned(),
             number(figure.median),
             number(figure.lowest),
             number(figure.highest),
-            figure.unit.to_owned(),
+            figure.unit.text.to_owned(),
             number(figure.baseline_median),
             format!("{:.2}", figure.ratio),
-            figure.baseline.to_owned(),
+            figure.baseline.text.to_owned(),
         ]);
     }
-    for line in table.lines() {
-        output::line(&line);
-    }
+    table.print(0);
 }
 
 fn number(value: f64) -> String {
@@ -183,7 +190,9 @@ mod tests {
     #[test]
     fn a_ratio_is_that_of_a_run() {
         let runs = [(10.0, 1.0), (20.0, 10.0), (300.0, 100.0)];
-        let figure = Figure::new("a", "ms", "b", &runs);
+        let name = label("stable", "displayed");
+        let figure = Figure::new(name, name, name, &runs);
+        assert_eq!(serde_json::json!(figure)["what"], "stable");
         assert_eq!((figure.median, figure.baseline_median), (20.0, 10.0));
         assert_eq!((figure.lowest, figure.highest), (10.0, 300.0));
         assert_eq!(figure.ratio, 3.0);

@@ -1,28 +1,28 @@
-//! How fast objects leave this storage.
+//! Measures delete throughput.
 
 use std::time::Duration;
 
 use aedile_clock::SharedClock;
 use aedile_storage::{DeleteOutcome, StorageError, Store, StoreOptions, TRIAL_IDS};
 
-use super::{Figure, Order, order};
+use super::{Figure, Order, label, order};
 use crate::commands;
 use crate::config::Config;
 use crate::exit::Exit;
 
-/// Objects that go together in a run.
+/// Number of objects deleted as a batch in each run.
 const TOGETHER: usize = 200;
-/// Objects that go one after another.
+/// Number of objects deleted sequentially for the baseline.
 const SINGLE: usize = 20;
-/// Longest time of one request.
+/// Timeout of one request.
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// Measure it.
+/// `aedile bench storage`.
 pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
     let uri = config.storage()?;
     let writes = format!(
-        "up to {TOGETHER} small objects at a time into {uri}, with ids from {} on, which no \
-         catalog gives out",
+        "up to {TOGETHER} small objects at a time to {uri}, with ids starting at {}, which no \
+         catalog issues",
         TRIAL_IDS.start()
     );
     let Some(order) = order(config, &writes)? else {
@@ -61,9 +61,9 @@ async fn measure(order: &Order, store: &Store, clock: &SharedClock) -> anyhow::R
         runs.push((together.recip(), single.recip()));
     }
     Ok(vec![Figure::new(
-        "deletes as Aedile sends them",
-        "objects a second",
-        "one after another",
+        label("deletes as Aedile sends them", "batched deletes"),
+        label("objects a second", "objects per second"),
+        label("one after another", "sequential deletes"),
         &runs,
     )])
 }
@@ -72,8 +72,8 @@ async fn delete(store: &Store, ids: &[u64]) -> anyhow::Result<()> {
     for (id, outcome) in store.delete(ids, &|| Some(LIMIT)).await {
         if !matches!(outcome, DeleteOutcome::Deleted | DeleteOutcome::Absent) {
             return Err(StorageError::Failed {
-                place: format!("object {id}, which this measurement wrote"),
-                reason: format!("it was not deleted: {outcome:?}"),
+                place: format!("benchmark object {id}"),
+                reason: format!("delete failed: {outcome:?}"),
             }
             .into());
         }

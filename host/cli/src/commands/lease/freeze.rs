@@ -1,4 +1,4 @@
-//! `aedile lease freeze` and `unfreeze`: stop all maintenance, and let it go on.
+//! `aedile lease freeze` and `unfreeze`: pause and resume all maintenance.
 
 use std::time::Duration;
 
@@ -6,7 +6,6 @@ use aedile_lease::Freezer;
 use aedile_log::{PICOMQ_LEASE, RunRecord, add_record};
 use aedile_runtime::compat::picomq_lease;
 use aedile_runtime::control;
-use aedile_state::State;
 use serde_json::json;
 
 use super::rows;
@@ -18,20 +17,20 @@ use crate::output::style::Style;
 use crate::output::{self, figures};
 use crate::settings;
 
-/// Let no node hold a lease.
+/// Blocks all leases.
 pub(crate) async fn freeze(config: &Config) -> anyhow::Result<Exit> {
     let by = By::new(config)?;
     let (now, rows) = rows(config).await?;
     if !rows.iter().any(|row| row.name == SHARED_LEASE) {
         return Err(refused(
-            "there is no lease row yet, so there is nothing to freeze; `aedile run` makes it",
+            "no lease exists yet, so there is nothing to freeze; `aedile run` creates it",
         ));
     }
     let until = config.until(settings::UNTIL, now)?;
     let length = until.map(|until| Duration::from_millis(until.abs_diff(now)));
     let clock = commands::clock();
     let freezer = Freezer::new(config.meta_url()?.expose(), clock.clone());
-    let freezer = match read_state(config).await {
+    let freezer = match commands::read_state(config).await {
         Ok(state) => control::freezer_for(&freezer, &state),
         // Aedile's own row can be frozen whatever the log holds.
         Err(_) if rows.iter().any(|row| row.name == PICOMQ_LEASE) => freezer,
@@ -42,7 +41,7 @@ pub(crate) async fn freeze(config: &Config) -> anyhow::Result<Exit> {
     let who = (by.who.as_str(), by.why.as_str());
     let (frozen, record) = control::freeze(&freezer, &clock, who, length).await?;
     keep(config, &record).await?;
-    // Whoever leads is refused from now on; at last its authority runs out.
+    // Renewals fail from here on, so each leader stops by the time its lease expires.
     let (_, after) = super::rows(config).await?;
     let stops_picomq = picomq_lease(&after).is_some_and(|row| row.frozen.is_some());
     let held = rows
@@ -67,7 +66,7 @@ pub(crate) async fn freeze(config: &Config) -> anyhow::Result<Exit> {
     )));
     for row in held {
         output::line(&format!(
-            "  {} led {} and stops at its next renewal, in {} at the latest",
+            "  {} held lease {} and stops at its next renewal, within {}",
             row.holder.as_deref().unwrap_or_default(),
             row.name,
             figures::span(Duration::from_millis(row.left_ms))
@@ -79,12 +78,12 @@ pub(crate) async fn freeze(config: &Config) -> anyhow::Result<Exit> {
 /// Let the nodes contend again.
 pub(crate) async fn unfreeze(config: &Config) -> anyhow::Result<Exit> {
     let by = By::new(config)?;
-    // A file that is not there is not made.
+    // Fail on a missing SQLite file instead of creating it.
     rows(config).await?;
     let clock = commands::clock();
     let freezer = Freezer::new(config.meta_url()?.expose(), clock.clone());
     // A freeze can be lifted even if the log is unreadable.
-    let freezer = match read_state(config).await {
+    let freezer = match commands::read_state(config).await {
         Ok(state) => control::freezer_for(&freezer, &state),
         Err(_) => freezer,
     };
@@ -106,7 +105,7 @@ pub(crate) async fn unfreeze(config: &Config) -> anyhow::Result<Exit> {
     }
     output::line(&match frozen {
         Some(frozen) => format!(
-            "unfrozen: the nodes contend again, and one leads within seconds; it was frozen by {}",
+            "unfrozen: a leader will be elected within seconds; the lease was frozen by {}",
             frozen.by
         ),
         None => "unchanged: nothing is frozen".to_owned(),
@@ -114,18 +113,12 @@ pub(crate) async fn unfreeze(config: &Config) -> anyhow::Result<Exit> {
     Ok(Exit::Ok)
 }
 
-async fn read_state(config: &Config) -> anyhow::Result<State> {
-    let reader = commands::reader(config, &commands::clock()).await?;
-    let view = reader.view().await;
-    reader.close().await;
-    Ok(view?.state)
-}
-
-/// What was done stands, also where it cannot be written down.
+/// Adds the change to the lease history. It has already taken effect, so a failure only
+/// warns.
 async fn keep(config: &Config, record: &RunRecord) -> anyhow::Result<()> {
     let added = add_record(&config.meta_url()?, record, &commands::clock()).await;
     if let Err(error) = added {
-        tracing::warn!(%error, "it is done, but the history of the lease lacks it");
+        tracing::warn!(%error, "the change took effect but was not recorded in the lease history");
     }
     Ok(())
 }

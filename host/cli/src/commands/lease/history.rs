@@ -1,4 +1,4 @@
-//! `aedile lease history`: who led when, and why it ended.
+//! `aedile lease history`: leadership terms and why they ended.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use crate::settings;
 pub(crate) async fn history(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Exit> {
     let (now, rows, mut terms) = with_terms(config).await?;
     if let Some(name) = leaf.get_one::<String>("row") {
-        // One that nobody names any more may still have a history.
+        // A lease that is no longer used may still have a history.
         if !terms.iter().any(|term| term.lease == *name) {
             find(&rows, name)?;
         }
@@ -28,7 +28,7 @@ pub(crate) async fn history(config: &Config, leaf: &ArgMatches) -> anyhow::Resul
         return Ok(Exit::Ok);
     }
     if terms.is_empty() {
-        output::line("no node has written down a term yet; PicoMQ's own never do");
+        output::line("no terms are recorded yet; PicoMQ nodes do not record theirs");
         return Ok(Exit::Ok);
     }
     let limit = (!config.switch(settings::EVERY)?).then_some(LISTED);
@@ -43,12 +43,12 @@ pub(crate) async fn history(config: &Config, leaf: &ArgMatches) -> anyhow::Resul
 /// Print terms as a table.
 pub(super) fn print(terms: &[TermStatus], now: i64) {
     let mut table = Table::new(&[
-        ("began", Align::Left),
+        ("started", Align::Left),
         ("lease", Align::Left),
         ("epoch", Align::Right),
-        ("who", Align::Left),
-        ("for", Align::Left),
-        ("end", Align::Left),
+        ("holder", Align::Left),
+        ("duration", Align::Left),
+        ("outcome", Align::Left),
     ]);
     for term in terms {
         let who = match term.node.as_str() {
@@ -71,16 +71,14 @@ pub(super) fn print(terms: &[TermStatus], now: i64) {
             end(term),
         ]);
     }
-    for line in table.lines() {
-        output::line(&line);
-    }
+    table.print(0);
 }
 
 fn end(term: &TermStatus) -> String {
     match (term.state.as_str(), term.reason.as_str()) {
-        ("leads", _) => "leads".to_owned(),
+        ("leads", _) => "still leading".to_owned(),
         ("frozen", _) => "still frozen".to_owned(),
-        ("silent", _) => "nobody told: it was killed, or cut off".to_owned(),
+        ("silent", _) => "end not recorded: killed or disconnected".to_owned(),
         (state, "") => state.to_owned(),
         (state, reason) => format!("{state}: {reason}"),
     }

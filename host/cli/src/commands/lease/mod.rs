@@ -1,4 +1,4 @@
-//! `aedile lease`: the rows here, the other commands in a file each.
+//! `aedile lease`. This module implements `ls` and `show`.
 
 mod freeze;
 mod history;
@@ -24,12 +24,12 @@ use crate::output::table::{Align, Table};
 use crate::output::{self, figures};
 use crate::settings;
 
-/// Records of terms that are read.
+/// Maximum number of term records to read.
 const MOST_TERMS: u32 = 2000;
 /// Terms that `show` lists.
 const SHOWN_TERMS: usize = 5;
 
-/// One line about who holds it.
+/// Describes a lease's holder in one line.
 pub(crate) fn line(row: &LeaseStatus, now: i64) -> String {
     if let Some(by) = &row.frozen {
         let until = match row.frozen_until(now) {
@@ -55,7 +55,7 @@ pub(crate) fn line(row: &LeaseStatus, now: i64) -> String {
             "{RESERVED}; PicoMQ can take it {}",
             figures::ago(row.expires, now)
         ),
-        None if row.last_holder.is_empty() => "free; nobody ever held it".to_owned(),
+        None if row.last_holder.is_empty() => "free; never held".to_owned(),
         None if row.expires == 0 => {
             format!(
                 "free; released by {}{native} at epoch {}",
@@ -79,7 +79,7 @@ async fn rows(config: &Config) -> anyhow::Result<(i64, Vec<LeaseStatus>)> {
     Ok(found)
 }
 
-/// The same with the terms that are on record, newest first.
+/// Like [`rows`], plus the recorded terms, newest first.
 async fn with_terms(config: &Config) -> anyhow::Result<(i64, Vec<LeaseStatus>, Vec<TermStatus>)> {
     let reader = commands::reader(config, &commands::clock()).await?;
     let (now, rows) = look(&reader).await?;
@@ -95,30 +95,30 @@ pub(super) async fn look(reader: &Reader) -> anyhow::Result<(i64, Vec<LeaseStatu
     Ok((now, rows.map(|row| LeaseStatus::new(row, now)).collect()))
 }
 
-/// The lease that the command names; the shared one if it names none.
+/// The lease named on the command line, or the shared lease.
 fn name(leaf: &ArgMatches) -> &str {
     let name = leaf.get_one::<String>("row");
     name.map_or(SHARED_LEASE, String::as_str)
 }
 
-/// The row of this name.
+/// Finds a lease by name, suggesting alternatives if it does not exist.
 fn find<'a>(rows: &'a [LeaseStatus], name: &str) -> anyhow::Result<&'a LeaseStatus> {
     if let Some(row) = rows.iter().find(|row| row.name == name) {
         return Ok(row);
     }
     if rows.is_empty() {
-        return Err(refused("there is no lease row yet; `aedile run` makes it"));
+        return Err(refused("no lease exists yet; `aedile run` creates it"));
     }
     let known = || rows.iter().map(|row| row.name.as_str());
     let hint = match nearest(name, known()) {
         Some(near) => format!("did you mean `{near}`?"),
-        None => format!("there are {}", known().collect::<Vec<_>>().join(", ")),
+        None => format!("known leases: {}", known().collect::<Vec<_>>().join(", ")),
     };
     let name = name.escape_debug();
     Err(refused(format!("there is no lease `{name}`; {hint}")))
 }
 
-/// Say it first, and loudly, that every lease is frozen.
+/// Prints a prominent notice if the leases are frozen.
 fn say_frozen(rows: &[LeaseStatus], now: i64) {
     if let Some(row) = rows.iter().find(|row| row.frozen.is_some()) {
         output::line(&Style::stdout().bad(&line(row, now)));
@@ -134,7 +134,7 @@ pub(crate) async fn ls(config: &Config) -> anyhow::Result<Exit> {
         return Ok(Exit::Ok);
     }
     if rows.is_empty() {
-        output::line("there is no lease row; `aedile run` makes it");
+        output::line("no lease exists yet; `aedile run` creates it");
         return Ok(Exit::Ok);
     }
     say_frozen(&rows, now);
@@ -156,9 +156,7 @@ pub(crate) async fn ls(config: &Config) -> anyhow::Result<Exit> {
             expires,
         ]);
     }
-    for line in table.lines() {
-        output::line(&line);
-    }
+    table.print(0);
     Ok(Exit::Ok)
 }
 
@@ -210,7 +208,7 @@ mod tests {
             line(&row("node-1-17", 14_500), 10_000),
             "node-1-17 (a PicoMQ node), epoch 7, 4.5 s left"
         );
-        assert_eq!(line(&row("", 0), 10_000), "free; nobody ever held it");
+        assert_eq!(line(&row("", 0), 10_000), "free; never held");
         assert_eq!(
             line(&row("anna-1f", 0), 10_000),
             "free; released by anna-1f at epoch 7"
@@ -248,6 +246,6 @@ mod tests {
             .to_string();
         assert!(near.contains("did you mean `reports`?"), "{near}");
         let far = find(&rows, "x").expect_err("no such lease").to_string();
-        assert!(far.contains("there are shared, reports"), "{far}");
+        assert!(far.contains("known leases: shared, reports"), "{far}");
     }
 }

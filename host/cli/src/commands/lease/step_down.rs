@@ -1,4 +1,4 @@
-//! `aedile lease step-down`: have a holder give its lease up.
+//! `aedile lease step-down`.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::config::Config;
 use crate::exit::Exit;
 use crate::{output, settings};
 
-/// Ask the node that holds a lease to give it up.
+/// Asks the holder to release a lease.
 pub(crate) async fn step_down(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Exit> {
     let lease = name(leaf);
     let by = By::new(config)?;
@@ -25,14 +25,14 @@ pub(crate) async fn step_down(config: &Config, leaf: &ArgMatches) -> anyhow::Res
         let row = find(&rows, lease)?;
         let Some(holder) = row.holder.clone() else {
             return Err(refused(match &row.frozen {
-                Some(by) => format!("the lease is frozen by {by}, so nobody can step down"),
-                None => "nobody holds the lease, so nobody can step down".to_owned(),
+                Some(by) => format!("cannot step down: the lease is frozen by {by}"),
+                None => "cannot step down: no node holds the lease".to_owned(),
             }));
         };
         if row.native {
             return Err(refused(format!(
-                "{holder} holds the lease, a PicoMQ node: it takes no requests. `aedile run \
-                 --take-over` takes the lease from it, up to PicoMQ 0.1.1"
+                "the holder {holder} is a PicoMQ node, which ignores step-down requests; up \
+                 to PicoMQ 0.1.1, `aedile run --take-over` takes the lease from it"
             )));
         }
         let (who, why) = (by.who.as_str(), by.why.as_str());
@@ -51,8 +51,8 @@ pub(crate) async fn step_down(config: &Config, leaf: &ArgMatches) -> anyhow::Res
         }))?;
     } else {
         output::line(&format!(
-            "asked {holder} to step down: its ticks end first, then another node leads; it leaves \
-             the lease alone for {}",
+            "asked {holder} to step down: it stops its ticks, releases the lease and does not \
+             contend for {}",
             humantime::format_duration(cool_down)
         ));
     }

@@ -39,8 +39,8 @@ pub(super) async fn watch(observer: &Observer, name: &str, heartbeat: Duration) 
         }
     }
     tracing::warn!(
-        "another process runs as the node {name} too, and they overwrite each other's status: \
-         give each a name of its own with --node"
+        "another process is also running as node {name}, and they overwrite each other's \
+         status: give each a unique name with --node"
     );
     std::future::pending().await
 }

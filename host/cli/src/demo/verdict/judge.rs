@@ -1,4 +1,4 @@
-//! What became of objects, marks, reservations and keys.
+//! Checks the final state of objects, marks, reservations and keys.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use aedile_storage::object_key;
 use super::{Bound, Check, Evidence};
 use crate::demo::records::{Fate, Ledger};
 
-/// An object as the ledger last has it.
+/// An object's latest ledger entry.
 #[derive(Clone, Debug)]
 struct Made {
     sha256: String,
@@ -34,7 +34,7 @@ fn made(evidence: &Evidence) -> BTreeMap<u64, Made> {
     made
 }
 
-/// Up to ten ids, for people.
+/// Formats up to ten ids.
 fn some(ids: &[u64]) -> String {
     let shown: Vec<String> = ids.iter().take(10).map(u64::to_string).collect();
     let more = if ids.len() > shown.len() { ", …" } else { "" };
@@ -51,7 +51,7 @@ fn none(name: &str, found: &[u64], fine: String, wrong: &str) -> Check {
     Check::new(name, found.len() as i64, Bound::Exactly(0), detail)
 }
 
-/// The bytes of every object against its fate.
+/// Checks each object's stored data against its expected state.
 pub(super) fn objects(evidence: &Evidence) -> Vec<Check> {
     let made = made(evidence);
     let of = |fates: &[Fate]| -> Vec<(u64, &Made)> {
@@ -74,7 +74,7 @@ pub(super) fn objects(evidence: &Evidence) -> Vec<Check> {
             .collect()
     };
     let live = of(&[Fate::Live, Fate::Conflict]);
-    // Bytes that no catalog entry names and that must stay all the same.
+    // Data that must be kept although the catalog does not list it.
     let beside = of(&[Fate::Kept, Fate::Abandoned, Fate::Reserved]);
     let destroyed = of(&[Fate::Destroyed]);
     let left: Vec<u64> = destroyed
@@ -102,25 +102,22 @@ pub(super) fn objects(evidence: &Evidence) -> Vec<Check> {
             "live-objects-lost",
             &broken(&live),
             format!("{} live objects, each byte for byte as written", live.len()),
-            "gone or changed",
+            "missing or changed",
         ),
         none(
             "destroyed-bytes-left",
             &left,
-            format!(
-                "{} objects were destroyed, the bytes of all are gone",
-                destroyed.len()
-            ),
+            format!("all {} destroyed objects were deleted", destroyed.len()),
             "still in storage",
         ),
         none(
             "other-bytes-lost",
             &broken(&beside),
             format!(
-                "{} kept, reserved and abandoned uploads are as written",
+                "{} kept, reserved and abandoned uploads are intact",
                 beside.len()
             ),
-            "gone or changed",
+            "missing or changed",
         ),
         Check::new(
             "foreign-files-lost",
@@ -129,13 +126,13 @@ pub(super) fn objects(evidence: &Evidence) -> Vec<Check> {
             if foreign.is_empty() {
                 "index, WAL and other files were not touched".to_owned()
             } else {
-                format!("gone or changed: {}", foreign.join(", "))
+                format!("missing or changed: {}", foreign.join(", "))
             },
         ),
     ]
 }
 
-/// The catalog against the ledger.
+/// Checks the catalog against the ledger.
 pub(super) fn catalog(evidence: &Evidence) -> Vec<Check> {
     let made = made(evidence);
     let state = &evidence.state;
@@ -176,13 +173,13 @@ pub(super) fn catalog(evidence: &Evidence) -> Vec<Check> {
         none(
             "reservations-left",
             &lapsed,
-            "no lapsed reservation is left".to_owned(),
-            "lapsed and still there",
+            "no expired reservation remains".to_owned(),
+            "expired but not removed",
         ),
         none(
             "reservations-lost",
             &standing,
-            "those that stand were left alone".to_owned(),
+            "unexpired reservations were kept".to_owned(),
             "expired too early",
         ),
         none(
@@ -194,7 +191,7 @@ pub(super) fn catalog(evidence: &Evidence) -> Vec<Check> {
         none(
             "conflicts-resolved",
             &conflicts,
-            "the mark that names a live object is still there, for an operator to see".to_owned(),
+            "the mark on the live object remains for an operator to review".to_owned(),
             "the mark is gone",
         ),
         none(
@@ -213,14 +210,13 @@ pub(super) fn catalog(evidence: &Evidence) -> Vec<Check> {
             "keys-lost",
             lost.len() as i64,
             Bound::Exactly(0),
-            format!("{} keys are no rule's", keys(false).count()),
+            format!("{} keys match no rule", keys(false).count()),
         ),
     ]
 }
 
-/// Whether any of the writer's commands was applied twice, or one that was
-/// acknowledged not at all: each reservation, stream and mark moves a counter of
-/// the state by one, and the ledger says how many there were.
+/// Checks that each acknowledged command was applied exactly once. Every reservation,
+/// stream and mark increments a counter in the state, which must match the ledger.
 pub(super) fn applied_once(evidence: &Evidence) -> Check {
     let made = made(evidence);
     let streams = evidence

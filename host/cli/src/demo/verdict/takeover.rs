@@ -1,4 +1,4 @@
-//! How long takeovers took, and what was swapped or restarted.
+//! Checks failover times, plugin swaps and restarts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,8 +36,8 @@ fn rows(evidence: &Evidence) -> Vec<Row<'_>> {
         .collect()
 }
 
-/// When the lease was acquired after the epoch `epoch` ended: the first row of
-/// a later one tells, as its expiry is its acquisition and the TTL.
+/// When the lease was next acquired after `epoch`: the first later row's expiry minus the
+/// TTL.
 fn acquired_after(rows: &[Row<'_>], epoch: u64, ttl_ms: i64) -> Option<i64> {
     let first = rows
         .iter()
@@ -53,7 +53,7 @@ fn last_held(rows: &[Row<'_>], epoch: u64) -> Option<i64> {
     rows.get(end).map(|row| row.before)
 }
 
-/// The takeovers against their bounds.
+/// Checks the failover times.
 pub(super) fn checks(evidence: &Evidence) -> Vec<Check> {
     let rows = rows(evidence);
     let deed = |kind| evidence.deeds.iter().find(|deed: &&Deed| deed.deed == kind);
@@ -79,7 +79,7 @@ pub(super) fn checks(evidence: &Evidence) -> Vec<Check> {
             Bound::AtMost(evidence.ttl_ms + evidence.interval_ms),
             describe(
                 crash,
-                "from the kill to the next acquisition; TTL and one attempt",
+                "from the kill to the next leader; limit: TTL plus one retry",
             ),
         )
         .in_ms(),
@@ -94,7 +94,7 @@ pub(super) fn checks(evidence: &Evidence) -> Vec<Check> {
             Bound::AtMost(evidence.interval_ms),
             describe(
                 clean,
-                "from the release to the next acquisition; one attempt",
+                "from the release to the next leader; limit: one retry",
             ),
         )
         .in_ms(),
@@ -106,7 +106,7 @@ fn describe(took: Option<i64>, how: &str) -> String {
     if took.is_some() {
         how.to_owned()
     } else {
-        format!("nobody took over; measured {how}")
+        format!("no node took over; measured {how}")
     }
 }
 
@@ -150,7 +150,7 @@ pub(super) fn swaps(evidence: &Evidence) -> Vec<Check> {
             "restarts",
             restarts as i64,
             Bound::Exactly(0),
-            format!("{} processes, none began twice", starts.len()),
+            format!("across {} nodes", starts.len()),
         ),
     ]
 }

@@ -1,5 +1,5 @@
-//! What the writer does to the cluster, each step as PicoMQ's node does it:
-//! reserve ids, upload bytes under their keys, commit; close, delete, compact.
+//! The writer's workload. Each operation follows PicoMQ's sequence of commands: reserve,
+//! upload and commit; close and delete; compact.
 
 mod steps;
 
@@ -23,15 +23,15 @@ use crate::demo::{KEPT_KEYS, LAPSE, SESSIONS};
 const SPAN: u64 = 10;
 /// The writer's node.
 const NODE: NodeId = NodeId(1);
-/// Its epoch: when it started, as a PicoMQ node has it.
+/// The node epoch, for which PicoMQ uses the start time.
 const NODE_EPOCH: i64 = 1;
 /// The epoch at which it opens its streams.
 const STREAM_EPOCH: i64 = 0;
-/// How long a reservation for an upload stands in PicoMQ, in milliseconds.
+/// PicoMQ's reservation TTL, in milliseconds.
 const HOUR_MS: i64 = 3_600_000;
 /// Stream objects in one commit.
 const COMMIT: usize = 200;
-/// Keys that are no data object's, as PicoMQ lays them out.
+/// Keys of files other than data objects, in PicoMQ's layout.
 const FOREIGN: [&str; 3] = [
     "52674dec/DEFAULT/node-1",
     "C4CA4238A0B923820DCC509A6F75849B/_kafka_picomq/1/1/wal/0-4096",
@@ -46,7 +46,7 @@ struct Open {
     objects: Vec<u64>,
 }
 
-/// The writer's view of what it made.
+/// The writer's connection and the data it has created.
 #[derive(Debug)]
 pub(super) struct Cluster {
     log: Log,
@@ -83,7 +83,7 @@ impl Cluster {
         self.log.close().await;
     }
 
-    /// A small cluster with something of everything.
+    /// Creates a small cluster with objects in every state.
     pub(super) async fn seed(&mut self) -> anyhow::Result<Done> {
         self.propose(Command::RegisterNode {
             node: NODE,
@@ -104,7 +104,7 @@ impl Cluster {
             self.delete(stream).await?;
         }
         let [first, second, third, fourth] = &mut streams[..] else {
-            bail!("four streams are left of six");
+            bail!("expected four remaining streams");
         };
         self.stream_sets(first, second).await?;
         self.compact(third).await?;
@@ -127,8 +127,8 @@ impl Cluster {
         }
         Ok(Done {
             text: format!(
-                "6 streams, {} objects; 2 streams deleted, 4 stream-set objects compacted, \
-                 8 uploads abandoned, 1 mark that names a live object ({victim})",
+                "6 streams, {} objects; 2 streams deleted, 4 stream-set objects compacted, 8 \
+                 uploads abandoned, live object {victim} wrongly marked",
                 self.made.len()
             ),
             ids: vec![victim],
@@ -162,7 +162,7 @@ impl Cluster {
         })
     }
 
-    /// A small piece of work: some uploads, a deletion, an abandoned upload.
+    /// One round of background load: uploads, a stream deletion and an abandoned upload.
     pub(super) async fn trickle(&mut self) -> anyhow::Result<()> {
         self.turn += 1;
         let mut stream = self.stream().await?;
@@ -187,7 +187,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Delete what the small pieces of work left over, all but one stream.
+    /// Deletes all but one of the background streams.
     pub(super) async fn rest(&mut self) -> anyhow::Result<Done> {
         while self.trickle.len() > 1
             && let Some(stream) = self.trickle.pop_front()
@@ -195,7 +195,7 @@ impl Cluster {
             self.delete(stream).await?;
         }
         Ok(Done {
-            text: format!("rests; it made {} objects", self.made.len()),
+            text: format!("finished after creating {} objects", self.made.len()),
             ids: Vec::new(),
         })
     }
@@ -264,7 +264,7 @@ impl Cluster {
         let (start_a, start_b) = (a.end, b.end);
         let ids = self.upload(4, HOUR_MS, 4096).await?;
         let Some((&merged, parts)) = ids.split_last() else {
-            bail!("four ids were reserved");
+            bail!("expected four reserved ids");
         };
         for &id in parts {
             let ranges = vec![
@@ -311,7 +311,7 @@ impl Cluster {
         self.note(&sources[1..], Fate::Kept, "compacted, its bytes are kept")
     }
 
-    /// A mark that names a live object of another stream: `apply` accepts it.
+    /// Marks a live object of another stream, which `State::apply` does not prevent.
     async fn hostile(&mut self, stream: &Open, victim: u64) -> anyhow::Result<()> {
         let now_ms = self.now().await?;
         self.propose(Command::CompactStreamObject {

@@ -34,7 +34,7 @@ impl Cluster {
             let hash = hex::encode(Sha256::digest(&bytes));
             self.write(&object_key(id), &bytes)?;
             if self.made.insert(id, (hash, size as u64)).is_some() {
-                bail!("object id {id} was given out twice");
+                bail!("object id {id} was issued twice");
             }
         }
         Ok(ids)
