@@ -90,7 +90,7 @@ fn execute(matches: &ArgMatches) -> anyhow::Result<Exit> {
     if let Some(role) = demo_role(&path) {
         logging::start(&Config::default(), "info", None)?;
         let root = leaf.get_one::<PathBuf>("demo").cloned().unwrap_or_default();
-        return block_on(demo::part(role, &root));
+        return block_on(demo::run_subprocess(role, &root));
     }
     if let Some(exit) = commands::install::unconfigured(&path, leaf)? {
         return Ok(exit);

@@ -16,7 +16,7 @@ use crate::traces::Traces;
 
 /// Finds a bare word that is not a log level. `EnvFilter` would read it as a module name,
 /// so a typo would silence every other module.
-fn no_level(filter: &str) -> Option<&str> {
+fn invalid_level(filter: &str) -> Option<&str> {
     filter
         .split(',')
         .map(str::trim)
@@ -50,7 +50,7 @@ pub(crate) fn start(
             ),
         )
     };
-    if let Some(word) = no_level(level) {
+    if let Some(word) = invalid_level(level) {
         return Err(unknown(word));
     }
     let filter = EnvFilter::builder()
@@ -97,7 +97,7 @@ mod tests {
             ("info,inof", "inof"),
             ("aedile_log=debug,loud", "loud"),
         ] {
-            assert_eq!(no_level(filter), Some(word), "{filter:?}");
+            assert_eq!(invalid_level(filter), Some(word), "{filter:?}");
         }
         for filter in [
             "error",
@@ -106,7 +106,7 @@ mod tests {
             "warn, aedile::demo=trace",
             "warn,aedile[tick{plugin=cleaner}]=info",
         ] {
-            assert_eq!(no_level(filter), None, "{filter:?}");
+            assert_eq!(invalid_level(filter), None, "{filter:?}");
         }
     }
 }

@@ -172,8 +172,8 @@ impl Collector {
     }
 
     /// Logs once when exports start failing and once when they recover.
-    fn note(&self, trouble: Option<String>) {
-        match trouble {
+    fn note(&self, error: Option<String>) {
+        match error {
             Some(reason) if self.takes.swap(false, Ordering::Relaxed) => {
                 tracing::warn!(
                     %reason,

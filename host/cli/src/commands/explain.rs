@@ -21,13 +21,13 @@ use crate::settings;
 
 /// An object's state in the metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Stands {
+struct ObjectState {
     reserved: bool,
     live: bool,
     mark: Option<Operation>,
 }
 
-impl Stands {
+impl ObjectState {
     fn of(state: &State, id: ObjectId) -> Self {
         Self {
             reserved: state.is_reserved(id),
@@ -54,13 +54,13 @@ pub(crate) async fn run(config: &Config, wanted: &str) -> anyhow::Result<Exit> {
     let json = config.switch(settings::JSON)?;
     let id = object(wanted)?;
     let clock = commands::clock();
-    let looks = async {
+    let reading = async {
         let reader = commands::reader(config, &clock).await?;
-        let found = look(&reader, id).await;
+        let found = read(&reader, id).await;
         reader.close().await;
         found
     };
-    let found = progress::during(&clock, "reading the log", looks, || None).await;
+    let found = progress::during(&clock, "reading the log", reading, || None).await;
     let (explained, trace, now) = found?;
     let steps = steps(&trace);
     let registry = Registry::of(&trace.view.state);
@@ -98,12 +98,15 @@ fn object(wanted: &str) -> Result<ObjectId, Refused> {
     }))
 }
 
-async fn look(reader: &Reader, id: ObjectId) -> anyhow::Result<(Explained, Trace<Stands>, i64)> {
+async fn read(
+    reader: &Reader,
+    id: ObjectId,
+) -> anyhow::Result<(Explained, Trace<ObjectState>, i64)> {
     let now = reader.database_now().await?.0;
-    let trace = reader.trace(|state| Stands::of(state, id)).await?;
+    let trace = reader.trace(|state| ObjectState::of(state, id)).await?;
     let nodes = reader.nodes().await?;
     let up = nodes.iter().filter(|node| !is_gone(node, now));
-    let mut of = by_nodes(&up.filter_map(told).collect::<Vec<_>>(), id);
+    let mut of = node_reports(&up.filter_map(told).collect::<Vec<_>>(), id);
     runs::each(reader, |run| {
         of.deletions.extend(deletions([&run], id));
         false
@@ -120,7 +123,7 @@ async fn look(reader: &Reader, id: ObjectId) -> anyhow::Result<(Explained, Trace
 }
 
 /// Collects what the running nodes report about an object.
-fn by_nodes(nodes: &[Status], id: ObjectId) -> Told {
+fn node_reports(nodes: &[Status], id: ObjectId) -> Told {
     let reason = |objects: &[LeftObject]| {
         let object = objects.iter().find(|object| object.id == id.0)?;
         Some(object.reason.clone())
@@ -146,7 +149,7 @@ fn by_nodes(nodes: &[Status], id: ObjectId) -> Told {
     }
 }
 
-fn steps(trace: &Trace<Stands>) -> Vec<Step> {
+fn steps(trace: &Trace<ObjectState>) -> Vec<Step> {
     let mut before = trace.first;
     let mut steps = Vec::new();
     for change in &trace.changes {
@@ -162,7 +165,7 @@ fn steps(trace: &Trace<Stands>) -> Vec<Step> {
 }
 
 /// Describes a command's effect on the object.
-fn what(before: Stands, change: &Change<Stands>) -> String {
+fn what(before: ObjectState, change: &Change<ObjectState>) -> String {
     let now = change.now;
     let by = by(change);
     if before.mark != now.mark {
@@ -191,7 +194,7 @@ fn what(before: Stands, change: &Change<Stands>) -> String {
 }
 
 /// A suffix that names the command's sender and purpose.
-fn by(change: &Change<Stands>) -> String {
+fn by(change: &Change<ObjectState>) -> String {
     let text = match &change.command {
         Command::PrepareObject { node, .. } => return format!(" by node {node}"),
         Command::CommitStreamSetObject { node, request, .. } if request.compacted.is_empty() => {

@@ -46,12 +46,12 @@ pub(crate) async fn add(config: &Config, text: &str) -> anyhow::Result<Exit> {
     for target in targets {
         let end = match until {
             Some(until) => format!("until {}", figures::time(until)),
-            None => format!("until `aedile hold rm {}`", spelled(target)),
+            None => format!("until `aedile hold rm {}`", argument(target)),
         };
         output::line(&format!(
             "{} is held {end}{}",
             target.label(&registry),
-            stands(state, target)
+            note(state, target)
         ));
     }
     if let Some(warning) = warning {
@@ -61,7 +61,7 @@ pub(crate) async fn add(config: &Config, text: &str) -> anyhow::Result<Exit> {
 }
 
 /// Formats a target as a command-line argument.
-fn spelled(target: Target) -> String {
+fn argument(target: Target) -> String {
     match target {
         Target::Object(id) => id.to_string(),
         Target::Stream(id) => format!("stream:{id}"),
@@ -69,7 +69,7 @@ fn spelled(target: Target) -> String {
 }
 
 /// A note for a target that is already destroyed or deleted.
-fn stands(state: &State, target: Target) -> &'static str {
+fn note(state: &State, target: Target) -> &'static str {
     match target {
         Target::Object(id) if state.mark(id).is_some() => {
             ": it is marked as destroyed, but stays in the store"
@@ -148,7 +148,7 @@ fn print(holds: &[Hold], state: &State, registry: &Registry, now: i64) {
         });
         table.row([
             hold.target.label(registry),
-            is(state, hold.target).to_owned(),
+            state_name(state, hold.target).to_owned(),
             hold.who.clone(),
             figures::ago(hold.since, now),
             until,
@@ -159,7 +159,7 @@ fn print(holds: &[Hold], state: &State, registry: &Registry, now: i64) {
 }
 
 /// The target's state in the metadata, in one word.
-fn is(state: &State, target: Target) -> &'static str {
+fn state_name(state: &State, target: Target) -> &'static str {
     let object = |id: ObjectId| match () {
         () if state.is_live(id) => "live",
         () if state.mark(id).is_some() => "destroyed",

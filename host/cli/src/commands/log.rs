@@ -91,7 +91,7 @@ mod tests {
 
     #[test]
     fn what_was_cleared_is_told_and_who_else_has_diverged() {
-        let told = lines("a", Some(&record("a")), &[record("b")], 10_000).join("\n");
+        let text = lines("a", Some(&record("a")), &[record("b")], 10_000).join("\n");
         for part in [
             "cleared for a",
             "index 1024",
@@ -101,9 +101,9 @@ mod tests {
             "b has diverged",
             "--node b",
         ] {
-            assert!(told.contains(part), "{part} is not in: {told}");
+            assert!(text.contains(part), "{part} is not in: {text}");
         }
-        let told = lines("c", None, &[], 10_000).join("\n");
-        assert_eq!(told, "c has not diverged: nothing was cleared");
+        let text = lines("c", None, &[], 10_000).join("\n");
+        assert_eq!(text, "c has not diverged: nothing was cleared");
     }
 }

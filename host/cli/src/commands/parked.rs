@@ -77,9 +77,9 @@ fn print(parked: &ParkedList, now: i64, limit: Option<usize>) {
     }
     for request in &parked.requests {
         let what = match &request.asked {
-            Asked::Retry { objects } => format!("retry {}", named(objects)),
+            Asked::Retry { objects } => format!("retry {}", id_list(objects)),
             Asked::RetryAll => "retry all".to_owned(),
-            Asked::Forget { objects } => format!("forget {}", named(objects)),
+            Asked::Forget { objects } => format!("forget {}", id_list(objects)),
         };
         output::line(&format!(
             "requested by {} {}, waiting for a leader: {what}",
@@ -92,7 +92,7 @@ fn print(parked: &ParkedList, now: i64, limit: Option<usize>) {
     }
 }
 
-fn named(ids: &[u64]) -> String {
+fn id_list(ids: &[u64]) -> String {
     let (shown, _) = output::cut(ids, Some(LISTED));
     let mut text = shown
         .iter()
@@ -130,12 +130,12 @@ pub(crate) async fn retry(config: &Config, leaf: &ArgMatches) -> anyhow::Result<
             }
             return Ok(Exit::Ok);
         }
-        return leave(config, Asked::RetryAll, count).await;
+        return submit(config, Asked::RetryAll, count).await;
     }
     let count = ids.len();
     let asked = Asked::Retry { objects: ids };
     asked.check(&state).map_err(Refused)?;
-    leave(config, asked, count).await
+    submit(config, asked, count).await
 }
 
 /// Requests that the objects' marks be removed without deleting their data.
@@ -160,7 +160,7 @@ pub(crate) async fn forget(config: &Config, leaf: &ArgMatches) -> anyhow::Result
             keys(&objects)
         ));
     }
-    leave(config, asked, count).await
+    submit(config, asked, count).await
 }
 
 /// Explains the effect of forgetting these objects, so that the operator can confirm it.
@@ -200,7 +200,7 @@ fn keys(ids: &[u64]) -> String {
 }
 
 /// Stores a request for the leader.
-async fn leave(config: &Config, asked: Asked, count: usize) -> anyhow::Result<Exit> {
+async fn submit(config: &Config, asked: Asked, count: usize) -> anyhow::Result<Exit> {
     let (clock, node) = (commands::clock(), config.node()?);
     let log = commands::existing_log(config, &clock).await?;
     let left = parked::ask(&log, &clock, asked, &node).await;

@@ -15,9 +15,9 @@ use crate::exit::Exit;
 use crate::{commands, output, settings};
 
 /// Timeout of one request.
-const ANSWER: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum response size, in bytes.
-const LONGEST: u64 = 64 << 10;
+const MAX_RESPONSE: u64 = 64 << 10;
 
 /// The node is unreachable or unhealthy.
 #[derive(Debug, thiserror::Error)]
@@ -34,24 +34,24 @@ pub(crate) async fn run(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Ex
         return Err(config.wrong(settings::ADMIN, reason).into());
     };
     let address = reachable(listens);
-    let Err(reason) = judge(&ask(address, what, None).await?) else {
+    let Err(reason) = check_response(&fetch(address, what, None).await?) else {
         output::line(what);
         return Ok(Exit::Ok);
     };
     // Read the token only after a failure, so that probing works without access to it.
-    let told = match config.admin_token() {
-        Ok(Some(token)) if what == "ready" => told(address, what, &token).await,
+    let detailed_reason = match config.admin_token() {
+        Ok(Some(token)) if what == "ready" => detailed_reason(address, what, &token).await,
         _ => None,
     };
-    let reason = told.unwrap_or(reason);
+    let reason = detailed_reason.unwrap_or(reason);
     Err(Unwell(format!("not {what}: {reason}")).into())
 }
 
 /// Fetches the detailed reason, which requires the token. `None` if the token is rejected.
-async fn told(address: SocketAddr, what: &str, token: &Token) -> Option<String> {
-    let answer = ask(address, what, Some(token)).await.ok()?;
-    let refused = answer.starts_with("HTTP/1.1 401");
-    judge(&answer).err().filter(|_| !refused)
+async fn detailed_reason(address: SocketAddr, what: &str, token: &Token) -> Option<String> {
+    let response = fetch(address, what, Some(token)).await.ok()?;
+    let refused = response.starts_with("HTTP/1.1 401");
+    check_response(&response).err().filter(|_| !refused)
 }
 
 /// Maps a wildcard listen address to loopback.
@@ -66,19 +66,19 @@ fn reachable(mut listens: SocketAddr) -> SocketAddr {
 }
 
 /// Requests `/livez` or `/readyz`, with a timeout.
-async fn ask(address: SocketAddr, what: &str, token: Option<&Token>) -> Result<String, Unwell> {
+async fn fetch(address: SocketAddr, what: &str, token: Option<&Token>) -> Result<String, Unwell> {
     let mut request = format!("GET /{what}z HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n");
     if let Some(token) = token {
         request += &format!("Authorization: Bearer {}\r\n", token.expose());
     }
     request += "\r\n";
     let asked = exchange(address, &request);
-    match commands::clock().timeout(ANSWER, asked).await {
-        Ok(answer) => answer
+    match commands::clock().timeout(TIMEOUT, asked).await {
+        Ok(response) => response
             .map_err(|error| Unwell(format!("cannot reach a node at http://{address}: {error}"))),
         Err(_) => Err(Unwell(format!(
             "the node at http://{address} did not respond within {} s",
-            ANSWER.as_secs()
+            TIMEOUT.as_secs()
         ))),
     }
 }
@@ -86,14 +86,14 @@ async fn ask(address: SocketAddr, what: &str, token: Option<&Token>) -> Result<S
 async fn exchange(address: SocketAddr, request: &str) -> io::Result<String> {
     let mut stream = TcpStream::connect(address).await?;
     stream.write_all(request.as_bytes()).await?;
-    let mut answer = Vec::new();
-    stream.take(LONGEST).read_to_end(&mut answer).await?;
-    Ok(String::from_utf8_lossy(&answer).into_owned())
+    let mut response = Vec::new();
+    stream.take(MAX_RESPONSE).read_to_end(&mut response).await?;
+    Ok(String::from_utf8_lossy(&response).into_owned())
 }
 
 /// Returns the reason if a response reports a failure.
-fn judge(answer: &str) -> Result<(), String> {
-    let (head, body) = answer.split_once("\r\n\r\n").unwrap_or((answer, ""));
+fn check_response(response: &str) -> Result<(), String> {
+    let (head, body) = response.split_once("\r\n\r\n").unwrap_or((response, ""));
     let status = head.lines().next().unwrap_or_default();
     let Some(("HTTP/1.1", status)) = status.split_once(' ') else {
         return Err("the response is not from an Aedile node".to_owned());
@@ -104,7 +104,7 @@ fn judge(answer: &str) -> Result<(), String> {
     let body: Value = serde_json::from_str(body).unwrap_or_default();
     let checks = body["checks"].as_array().into_iter().flatten();
     let failed: Vec<&Value> = checks.filter(|check| check["ok"] == false).collect();
-    let untold = failed.iter().any(|check| check["reason"].is_null());
+    let redacted = failed.iter().any(|check| check["reason"].is_null());
     let failed: Vec<String> = failed
         .into_iter()
         .map(|check| {
@@ -117,7 +117,7 @@ fn judge(answer: &str) -> Result<(), String> {
         .collect();
     Err(match failed.join("; ") {
         none if none.is_empty() => format!("HTTP {status}"),
-        names if untold => format!(
+        names if redacted => format!(
             "{names}; details require the admin token: pass --admin-token-file or set {}",
             settings::ADMIN_TOKEN.env
         ),
@@ -143,24 +143,24 @@ mod tests {
 
     #[test]
     fn an_answer_says_what_is_not_in_order() {
-        assert_eq!(judge("HTTP/1.1 200 OK\r\n\r\n{}"), Ok(()));
-        let answer = "HTTP/1.1 503 Service Unavailable\r\na: b\r\n\r\n{\"checks\": [\
+        assert_eq!(check_response("HTTP/1.1 200 OK\r\n\r\n{}"), Ok(()));
+        let response = "HTTP/1.1 503 Service Unavailable\r\na: b\r\n\r\n{\"checks\": [\
                       {\"name\": \"log\", \"ok\": true}, \
                       {\"name\": \"storage\", \"ok\": false, \"reason\": \"denied\"}, \
                       {\"name\": \"lease\", \"ok\": false, \"reason\": \"dead\"}]}";
         let text = "storage: denied; lease: dead".to_owned();
-        assert_eq!(judge(answer), Err(text));
-        let silent = answer.replace("\"dead\"", "null");
-        let text = judge(&silent).expect_err("it is not ready");
+        assert_eq!(check_response(response), Err(text));
+        let silent = response.replace("\"dead\"", "null");
+        let text = check_response(&silent).expect_err("it is not ready");
         assert!(
             text.contains("lease; details require the admin token"),
             "{text}"
         );
         let text = "HTTP 404 Not Found".to_owned();
-        assert_eq!(judge("HTTP/1.1 404 Not Found\r\n\r\nx"), Err(text));
+        assert_eq!(check_response("HTTP/1.1 404 Not Found\r\n\r\nx"), Err(text));
         for foreign in ["", "SSH-2.0-OpenSSH_9.2\r\n", "HTTP/1.1"] {
             let text = "the response is not from an Aedile node".to_owned();
-            assert_eq!(judge(foreign), Err(text));
+            assert_eq!(check_response(foreign), Err(text));
         }
     }
 }

@@ -1,6 +1,6 @@
 //! `aedile run`: contend for the lease and work while holding it.
 
-mod namesake;
+mod duplicate_name;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -132,20 +132,20 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
         return pass(setup, opened, wait, stop, json).await;
     }
     let (opened, listener) = tokio::select! {
-        opened = start::patiently(&setup, clock, listener) => opened?,
+        opened = start::open_with_retry(&setup, clock, listener) => opened?,
         () = stop.cancelled() => return Ok(Exit::Ok),
     };
     let (node, heartbeat) = (setup.runtime.node.clone(), setup.runtime.heartbeat);
     let handle = Runtime::start_with(setup.runtime, opened, setup.services).await?;
     let observer = handle.observer();
-    let namesake = namesake::watch(&observer, &node, heartbeat);
+    let duplicate_name = duplicate_name::watch(&observer, &node, heartbeat);
     let admin = listener.map(|listener| listener.serve(observer.clone()));
     let mut status = handle.watch();
     // The status channel closes if the runtime stops unexpectedly.
     let gone = tokio::select! {
         () = stop.cancelled() => false,
         () = async { while status.changed().await.is_ok() {} } => true,
-        never = namesake => match never {},
+        never = duplicate_name => match never {},
         // When there is an admin listener, it monitors the store.
         never = observer.follow_store(), if admin.is_none() => match never {},
     };
@@ -190,7 +190,7 @@ pub(super) async fn open(setup: &Setup, clock: SharedClock) -> anyhow::Result<Pa
     let engine = Arc::new(Engine::new(EngineOptions::default(), clock.clone())?);
     let store = Store::open(&setup.storage, setup.store.clone(), clock.clone())?;
     store_facts::say(&store).await?;
-    look(&setup.url, &clock).await?;
+    check_tables(&setup.url, &clock).await?;
     let log = Log::open_with(&setup.url, setup.log.clone(), setup.dialect, clock.clone()).await?;
     let started =
         review(setup, &log).and_then(|()| Ok(Keeper::start(setup.lease.clone(), clock.clone())?));
@@ -231,7 +231,7 @@ fn review(setup: &Setup, log: &Log) -> anyhow::Result<()> {
 
 /// Checks the tables read-only. Opening the log creates tables and switches SQLite to
 /// write-ahead logging, which must not happen to another application's database.
-async fn look(url: &MetaUrl, clock: &SharedClock) -> anyhow::Result<()> {
+async fn check_tables(url: &MetaUrl, clock: &SharedClock) -> anyhow::Result<()> {
     if url.path().is_some_and(|path| !path.exists()) {
         // The database will be created.
         return Ok(());
@@ -255,13 +255,13 @@ async fn pass(
     let marks = move || log.view().state.counts().marks as u64;
     // The queue can grow during the pass, so the total is its largest size so far.
     let most = AtomicU64::new(0);
-    let far = || {
+    let position = || {
         let left = marks();
         let all = most.fetch_max(left, Ordering::Relaxed).max(left);
         (all > 0).then(|| (all - left, all))
     };
     let ran = Runtime::run_until_idle_with(setup.runtime, parts, setup.services, wait, stop);
-    let outcome = progress::during(&clock, "marks cleaned", ran, far).await?;
+    let outcome = progress::during(&clock, "marks cleaned", ran, position).await?;
     if json {
         output::json(&outcome)?;
     } else {
@@ -319,9 +319,9 @@ fn print(outcome: &Outcome) {
         }
         return;
     };
-    if let Some(doubt) = store_suspect {
+    if let Some(suspect) = store_suspect {
         output::line(&format!(
-            "nothing was deleted because this may be the wrong store: {doubt}"
+            "nothing was deleted because this may be the wrong store: {suspect}"
         ));
     }
     left(
@@ -376,7 +376,7 @@ mod tests {
     #[test]
     fn what_is_left_decides_the_exit_code() {
         let totals = PassTotals::default();
-        let left = |conflict: bool, failed: bool, plugin: bool, doubt: bool| Outcome::LeftOver {
+        let left = |conflict: bool, failed: bool, plugin: bool, suspect: bool| Outcome::LeftOver {
             totals,
             parked: Vec::new(),
             conflicts: conflict.then(object).into_iter().collect(),
@@ -385,7 +385,7 @@ mod tests {
                 .then(|| ("a".to_owned(), "b".to_owned()))
                 .into_iter()
                 .collect(),
-            store_suspect: doubt.then(|| "wrong bucket".to_owned()),
+            store_suspect: suspect.then(|| "wrong bucket".to_owned()),
         };
         for (outcome, exit) in [
             (Outcome::Idle { totals }, Exit::Ok),

@@ -18,10 +18,10 @@ use crate::{builtins, settings};
 /// Number of runs per query.
 const PAGE: u32 = 500;
 
-/// Visits the runs, newest first, until `enough` returns `true`.
+/// Visits the runs, newest first, until `visit` returns `true`.
 pub(super) async fn each(
     reader: &Reader,
-    mut enough: impl FnMut(RunRecord) -> bool,
+    mut visit: impl FnMut(RunRecord) -> bool,
 ) -> Result<(), LogError> {
     let mut before = i64::MAX;
     loop {
@@ -29,7 +29,7 @@ pub(super) async fn each(
         let last = page.len() < PAGE as usize;
         for run in page {
             before = run.id;
-            if enough(run) {
+            if visit(run) {
                 return Ok(());
             }
         }
@@ -179,11 +179,11 @@ async fn find(reader: &Reader, wanted: &str) -> Result<Option<RunRecord>, LogErr
     }
     let mut found = None;
     each(reader, |run| {
-        let is_it = aedile_runtime::runs::name(&run) == wanted;
-        if is_it {
+        let matches = aedile_runtime::runs::name(&run) == wanted;
+        if matches {
             found = Some(run);
         }
-        is_it
+        matches
     })
     .await?;
     Ok(found)
@@ -192,7 +192,7 @@ async fn find(reader: &Reader, wanted: &str) -> Result<Option<RunRecord>, LogErr
 fn print_one(run: &RunRecord, now: i64) {
     let style = Style::stdout();
     let detail = &run.detail;
-    let figure = |name: &str| detail[name].as_u64();
+    let number = |name: &str| detail[name].as_u64();
     output::line(&style.bold(&format!(
         "run {}: {} {} on {}, epoch {}",
         run.id, run.plugin, run.version, run.node, run.epoch
@@ -208,18 +208,18 @@ fn print_one(run: &RunRecord, now: i64) {
         figures::time(run.started.0),
         figures::ago(run.started.0, now),
         took(run),
-        match figure("ticks") {
+        match number("ticks") {
             Some(ticks) => format!(" in {}", figures::count(ticks, "tick")),
             None => String::new(),
         }
     ));
     let revision =
-        figure("revision").map_or(String::new(), |number| format!(", revision {number}"));
+        number("revision").map_or(String::new(), |number| format!(", revision {number}"));
     output::line(&format!(
         "module    {}{revision}",
         figures::short(&run.digest)
     ));
-    if let (Some(cpu), Some(memory)) = (figure("cpu_ms"), figure("peak_memory")) {
+    if let (Some(cpu), Some(memory)) = (number("cpu_ms"), number("peak_memory")) {
         let cpu = figures::span(Duration::from_millis(cpu));
         output::line(&format!(
             "used      {cpu} of CPU, {}",
@@ -229,12 +229,12 @@ fn print_one(run: &RunRecord, now: i64) {
     for who in detail["asked_by"].as_array().into_iter().flatten() {
         output::line(&format!("asked by  {}", who.as_str().unwrap_or_default()));
     }
-    commands_of(detail, style);
-    storage_of(detail, style);
-    log_of(detail, style);
+    print_commands(detail, style);
+    print_storage(detail, style);
+    print_log(detail, style);
 }
 
-fn commands_of(detail: &Value, style: Style) {
+fn print_commands(detail: &Value, style: Style) {
     const ANSWERS: [&str; 4] = ["applied", "redundant", "rejected", "unknown"];
     output::heading(&style.bold("command results"));
     let commands = detail["commands"].as_object();
@@ -255,7 +255,7 @@ fn commands_of(detail: &Value, style: Style) {
     table.print(2);
 }
 
-fn storage_of(detail: &Value, style: Style) {
+fn print_storage(detail: &Value, style: Style) {
     output::heading(&style.bold("storage results"));
     let deletions = detail["deletions"].as_object();
     for (outcome, count) in deletions.into_iter().flatten() {
@@ -284,7 +284,7 @@ fn range(range: &Value) -> String {
     }
 }
 
-fn log_of(detail: &Value, style: Style) {
+fn print_log(detail: &Value, style: Style) {
     output::heading(&style.bold("last log lines"));
     let lines = detail["log"].as_array();
     let Some(lines) = lines.filter(|lines| !lines.is_empty()) else {

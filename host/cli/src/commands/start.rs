@@ -13,12 +13,12 @@ use crate::commands::run::{Setup, open};
 use crate::secrets;
 
 /// The initial and maximum retry delays.
-const FIRST: Duration = Duration::from_secs(1);
-const LONGEST: Duration = Duration::from_secs(10);
+const MIN_DELAY: Duration = Duration::from_secs(1);
+const MAX_DELAY: Duration = Duration::from_secs(10);
 
 /// The admin listener during startup. It starts serving after the first failure.
-enum Door {
-    Shut(Option<Listener>),
+enum StartupListener {
+    Idle(Option<Listener>),
     Waiting(Waiting),
 }
 
@@ -26,63 +26,65 @@ enum Door {
 ///
 /// # Errors
 /// Any failure that a retry cannot fix.
-pub(super) async fn patiently(
+pub(super) async fn open_with_retry(
     setup: &Setup,
     clock: SharedClock,
     listener: Option<Listener>,
 ) -> anyhow::Result<(Parts, Option<Listener>)> {
-    let mut door = Door::Shut(listener);
-    let mut pause = FIRST;
-    let mut told = String::new();
+    let mut startup = StartupListener::Idle(listener);
+    let mut pause = MIN_DELAY;
+    let mut last_reason = String::new();
     loop {
         let error = match open(setup, clock.clone()).await {
             Ok(parts) => {
-                let listener = match door {
-                    Door::Shut(listener) => listener,
-                    Door::Waiting(waiting) => Some(waiting.end()),
+                let listener = match startup {
+                    StartupListener::Idle(listener) => listener,
+                    StartupListener::Waiting(waiting) => Some(waiting.end()),
                 };
                 return Ok((parts, listener));
             }
             Err(error) => error,
         };
-        let Some(part) = away(&error, setup.url.path().is_none()) else {
+        let Some(part) = unavailable(&error, setup.url.path().is_none()) else {
             return Err(error);
         };
         let reason = secrets::mask(&error.to_string()).into_owned();
-        if reason != told {
+        if reason != last_reason {
             tracing::warn!("{reason}; retrying until it is reachable");
-            told.clone_from(&reason);
+            last_reason.clone_from(&reason);
         }
-        door = match door {
-            Door::Shut(Some(listener)) => Door::Waiting(listener.wait(clock.clone(), part, reason)),
-            Door::Waiting(waiting) => {
-                waiting.say(part, reason);
-                Door::Waiting(waiting)
+        startup = match startup {
+            StartupListener::Idle(Some(listener)) => {
+                StartupListener::Waiting(listener.wait(clock.clone(), part, reason))
             }
-            shut => shut,
+            StartupListener::Waiting(waiting) => {
+                waiting.say(part, reason);
+                StartupListener::Waiting(waiting)
+            }
+            idle => idle,
         };
         clock.sleep(pause).await;
-        pause = (pause * 2).min(LONGEST);
+        pause = (pause * 2).min(MAX_DELAY);
     }
 }
 
 /// The dependency that is temporarily unavailable, or `None` for a permanent failure.
 /// Failing to open a SQLite file is always permanent.
-fn away(error: &anyhow::Error, served: bool) -> Option<Part> {
+fn unavailable(error: &anyhow::Error, is_server: bool) -> Option<Part> {
     error.chain().find_map(|error| {
         if let Some(error) = error.downcast_ref::<LogError>() {
-            let away = matches!(
+            let unavailable = matches!(
                 error,
                 LogError::Unreachable { .. } | LogError::Timeout { .. }
             );
-            return (away && served).then_some(Part::Database);
+            return (unavailable && is_server).then_some(Part::Database);
         }
         let error = error.downcast_ref::<StorageError>()?;
-        let away = matches!(
+        let unavailable = matches!(
             error,
             StorageError::Unreachable { .. } | StorageError::Throttled { .. }
         );
-        away.then_some(Part::Storage)
+        unavailable.then_some(Part::Storage)
     })
 }
 
@@ -98,14 +100,17 @@ mod tests {
             url: url.clone(),
             reason: reason.clone(),
         };
-        assert_eq!(away(&unreachable().into(), true), Some(Part::Database));
-        assert_eq!(away(&unreachable().into(), false), None);
+        assert_eq!(
+            unavailable(&unreachable().into(), true),
+            Some(Part::Database)
+        );
+        assert_eq!(unavailable(&unreachable().into(), false), None);
         let login = LogError::Login {
             url: url.clone(),
             reason: reason.clone(),
         };
-        assert_eq!(away(&login.into(), true), None);
-        let away_store = StorageError::Unreachable { place, reason };
-        assert_eq!(away(&away_store.into(), false), Some(Part::Storage));
+        assert_eq!(unavailable(&login.into(), true), None);
+        let store_error = StorageError::Unreachable { place, reason };
+        assert_eq!(unavailable(&store_error.into(), false), Some(Part::Storage));
     }
 }

@@ -9,7 +9,7 @@ use aedile_runtime::{
 use serde_json::{Value, json};
 
 use crate::commands::lease;
-use crate::commands::{self, LISTED, SHARED_LEASE, told, watch};
+use crate::commands::{self, LISTED, SHARED_LEASE, watch};
 use crate::config::Config;
 use crate::exit::Exit;
 use crate::output::style::Style;
@@ -25,10 +25,10 @@ const LABEL_WIDTH: usize = 9;
 /// Indentation of a section's contents.
 const INDENT: usize = 2;
 /// Maximum number of runs listed by `--all`.
-const MOST_RUNS: u32 = 1000;
+const MAX_RUNS: u32 = 1000;
 
 /// The cluster's status, as read from the database.
-pub(super) struct Found {
+pub(super) struct Report {
     pub(super) now: i64,
     pub(super) leases: Vec<LeaseStatus>,
     counted: Counted,
@@ -38,15 +38,15 @@ pub(super) struct Found {
     pub(super) divergences: Vec<DivergenceRecord>,
 }
 
-impl Found {
+impl Report {
     /// The statuses of running nodes. A dead node's row is stale and may still claim
     /// leadership.
-    fn up(&self) -> impl Iterator<Item = &Status> {
-        let up = self
+    fn running(&self) -> impl Iterator<Item = &Status> {
+        let running = self
             .nodes
             .iter()
             .filter(|(record, _)| !is_gone(record, self.now));
-        up.filter_map(|(_, told)| told.as_ref())
+        running.filter_map(|(_, status)| status.as_ref())
     }
 
     /// A short description of the backlog.
@@ -64,7 +64,7 @@ impl Found {
 pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
     let json = config.switch(settings::JSON)?;
     let limit = if config.switch(settings::EVERY)? {
-        MOST_RUNS
+        MAX_RUNS
     } else {
         LISTED as u32
     };
@@ -72,13 +72,13 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
         return watch::run(config, limit, json).await;
     }
     let clock = commands::clock();
-    let looks = async {
+    let reading = async {
         let reader = commands::reader(config, &clock).await?;
         let found = read(&reader, limit).await;
         reader.close().await;
         anyhow::Ok(found?)
     };
-    let found = progress::during(&clock, "reading the database", looks, || None).await?;
+    let found = progress::during(&clock, "reading the database", reading, || None).await?;
     if json {
         output::json(&as_json(&found))?;
     } else {
@@ -88,14 +88,14 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
 }
 
 /// Reads the status, with at most `limit` recent runs.
-pub(super) async fn read(reader: &Reader, limit: u32) -> Result<Found, LogError> {
+pub(super) async fn read(reader: &Reader, limit: u32) -> Result<Report, LogError> {
     let now = reader.database_now().await?.0;
     let leases = reader.lease_rows().await?;
     let (view, verification) = reader.verified_view().await?;
     let nodes = reader.nodes().await?;
     let runs = reader.runs(limit).await?;
     let divergences = reader.divergences().await?;
-    Ok(Found {
+    Ok(Report {
         now,
         leases: leases
             .into_iter()
@@ -106,7 +106,7 @@ pub(super) async fn read(reader: &Reader, limit: u32) -> Result<Found, LogError>
         nodes: nodes
             .into_iter()
             .map(|record| {
-                let status = told(&record);
+                let status = commands::told(&record);
                 (record, status)
             })
             .collect(),
@@ -115,11 +115,11 @@ pub(super) async fn read(reader: &Reader, limit: u32) -> Result<Found, LogError>
     })
 }
 
-pub(super) fn as_json(found: &Found) -> Value {
+pub(super) fn as_json(found: &Report) -> Value {
     let nodes: Vec<Value> = found
         .nodes
         .iter()
-        .map(|(record, told)| {
+        .map(|(record, status)| {
             json!({
                 "node": record.node,
                 "version": record.version,
@@ -127,7 +127,7 @@ pub(super) fn as_json(found: &Found) -> Value {
                 "seen": record.seen.0,
                 "gone": is_gone(record, found.now),
                 "applied_index": record.applied_index,
-                "status": told,
+                "status": status,
             })
         })
         .collect();
@@ -191,7 +191,7 @@ fn alert(label: &str, text: &str) {
     }
 }
 
-pub(super) fn print(found: &Found) {
+pub(super) fn print(found: &Report) {
     let style = Style::stdout();
     match found.leases.iter().find(|row| row.name == SHARED_LEASE) {
         Some(row) if row.frozen.is_some() => alert("lease", &lease::line(row, found.now)),
@@ -232,13 +232,13 @@ pub(super) fn print(found: &Found) {
         );
     }
     nodes(found, style);
-    for told in found.up() {
-        concerns(told, style);
+    for status in found.running() {
+        warnings(status, style);
     }
     // Show the latest sweep, even if its node has since stopped.
-    let statuses = found.nodes.iter().filter_map(|(_, told)| told.as_ref());
-    let sweeps = statuses.filter_map(|told| Some((told, told.orphans.as_ref()?)));
-    if let Some((told, sweep)) = sweeps.max_by_key(|(_, sweep)| sweep.at) {
+    let statuses = found.nodes.iter().filter_map(|(_, status)| status.as_ref());
+    let sweeps = statuses.filter_map(|status| Some((status, status.orphans.as_ref()?)));
+    if let Some((status, sweep)) = sweeps.max_by_key(|(_, sweep)| sweep.at) {
         output::line("");
         let totals = format!(
             "{} ({}) of {}, {} past the grace period",
@@ -249,14 +249,14 @@ pub(super) fn print(found: &Found) {
         );
         field("orphans", &totals);
         let ago = figures::ago(sweep.at, found.now);
-        field("", &format!("swept {ago} by {}", told.node));
+        field("", &format!("swept {ago} by {}", status.node));
     }
     runs(found, style);
 }
 
 /// Prints the marks that the leader retains because of holds or the undelete window.
-fn retained(found: &Found) {
-    let Some(leader) = found.up().find(|told| told.role == Role::Holder) else {
+fn retained(found: &Report) {
+    let Some(leader) = found.running().find(|status| status.role == Role::Holder) else {
         return;
     };
     let backlog = leader.backlog;
@@ -274,7 +274,7 @@ fn retained(found: &Found) {
     }
 }
 
-fn nodes(found: &Found, style: Style) {
+fn nodes(found: &Report, style: Style) {
     output::heading(&style.bold("nodes"));
     if found.nodes.is_empty() {
         output::line("  no node has reported yet; start one with `aedile run`");
@@ -289,10 +289,10 @@ fn nodes(found: &Found, style: Style) {
         ("plugins", Align::Left),
     ])
     .max_width(WIDTH - INDENT);
-    for (record, told) in &found.nodes {
-        let role = told.as_ref().map_or("?".to_owned(), role);
+    for (record, status) in &found.nodes {
+        let role = status.as_ref().map_or("?".to_owned(), role);
         let gone = is_gone(record, found.now) && role != "stopped";
-        let mut plugins = told.iter().flat_map(|told| &told.plugins).map(plugin);
+        let mut plugins = status.iter().flat_map(|status| &status.plugins).map(plugin);
         table.row([
             record.node.clone(),
             if gone { "gone".to_owned() } else { role },
@@ -309,8 +309,8 @@ fn nodes(found: &Found, style: Style) {
 }
 
 /// The node's role, spelled as in JSON.
-pub(crate) fn role(told: &Status) -> String {
-    word(&told.role)
+pub(crate) fn role(status: &Status) -> String {
+    word(&status.role)
 }
 
 /// The serialized name of a unit variant.
@@ -354,8 +354,8 @@ fn plugin(plugin: &PluginStatus) -> String {
 }
 
 /// Describes rollbacks, canaries and the stop file.
-fn deployed(told: &Status, lines: &mut Vec<String>) {
-    for plugin in &told.plugins {
+fn deployed(status: &Status, lines: &mut Vec<String>) {
+    for plugin in &status.plugins {
         if let Some(back) = &plugin.rolled_back_from {
             lines.push(format!(
                 "plugin {}: revision {} ({}) was rolled back by {}: {}",
@@ -382,7 +382,7 @@ fn deployed(told: &Status, lines: &mut Vec<String>) {
             ));
         }
     }
-    if let Some(stop) = &told.stop_file {
+    if let Some(stop) = &status.stop_file {
         lines.push(match &stop.problem {
             Some(problem) => problem.clone(),
             None => format!(
@@ -395,29 +395,32 @@ fn deployed(told: &Status, lines: &mut Vec<String>) {
 }
 
 /// Prints the problems that a node reports.
-fn concerns(told: &Status, style: Style) {
+fn warnings(status: &Status, style: Style) {
     let mut lines = Vec::new();
-    if let Some(log) = &told.log {
+    if let Some(log) = &status.log {
         lines.push(format!("log: {log}"));
     }
-    if let Some(doubt) = &told.store_suspect {
-        lines.push(format!("storage: {doubt}"));
+    if let Some(reason) = &status.store_suspect {
+        lines.push(format!("storage: {reason}"));
     }
-    for note in &told.store_notes {
+    for note in &status.store_notes {
         lines.push(format!("storage: {note}"));
     }
-    if !told.detail.is_empty()
-        && !matches!(word(&told.role).as_str(), "holder" | "follower" | "stopped")
+    if !status.detail.is_empty()
+        && !matches!(
+            word(&status.role).as_str(),
+            "holder" | "follower" | "stopped"
+        )
     {
-        lines.push(format!("{}: {}", word(&told.role), told.detail));
+        lines.push(format!("{}: {}", word(&status.role), status.detail));
     }
-    for problem in &told.parked_problems {
+    for problem in &status.parked_problems {
         lines.push(format!(
             "parked: the key `{}`: {}",
             problem.key, problem.text
         ));
     }
-    for problem in &told.problems {
+    for problem in &status.problems {
         let what = match &problem.plugin {
             Some(plugin) if problem.origin.starts_with("revision ") => {
                 format!("plugin {plugin}, {}", problem.origin)
@@ -426,8 +429,8 @@ fn concerns(told: &Status, style: Style) {
         };
         lines.push(format!("{what}: {}", problem.text));
     }
-    deployed(told, &mut lines);
-    for plugin in told.plugins.iter().filter(|plugin| plugin.failures > 0) {
+    deployed(status, &mut lines);
+    for plugin in status.plugins.iter().filter(|plugin| plugin.failures > 0) {
         let error = plugin.error.as_deref().unwrap_or("no reason given");
         lines.push(format!(
             "plugin {} ({}): {error}",
@@ -435,13 +438,17 @@ fn concerns(told: &Status, style: Style) {
             word(&plugin.state)
         ));
     }
-    if let Some(held) = told.orphans.as_ref().and_then(|found| found.held.as_ref()) {
+    if let Some(held) = status
+        .orphans
+        .as_ref()
+        .and_then(|found| found.held.as_ref())
+    {
         lines.push(format!("orphan deletion is blocked: {held}"));
     }
     for (what, objects) in [
-        ("conflict", &told.conflicts),
-        ("parked", &told.parked),
-        ("not deleted", &told.failing),
+        ("conflict", &status.conflicts),
+        ("parked", &status.parked),
+        ("not deleted", &status.failing),
     ] {
         let (shown, more) = output::cut(objects, Some(5));
         lines.extend(
@@ -464,14 +471,14 @@ fn concerns(told: &Status, style: Style) {
     if lines.is_empty() {
         return;
     }
-    let heading = hanging("", 0, &format!("warnings from {}", told.node));
+    let heading = hanging("", 0, &format!("warnings from {}", status.node));
     output::heading(&style.warn(&heading));
     for line in lines {
         output::line(&hanging("  -", INDENT + 2, &line));
     }
 }
 
-fn runs(found: &Found, style: Style) {
+fn runs(found: &Report, style: Style) {
     output::heading(&style.bold("recent runs (idle ticks are not recorded)"));
     if found.runs.is_empty() {
         output::line("  none");

@@ -10,7 +10,7 @@ use aedile_log::{LogError, LogErrorKind, Reader};
 use aedile_runtime::status::is_gone;
 use serde_json::{Value, json};
 
-use crate::commands::status::{self, Found, as_json};
+use crate::commands::status::{self, Report, as_json};
 use crate::commands::{self, SHARED_LEASE};
 use crate::config::Config;
 use crate::exit::Exit;
@@ -20,11 +20,11 @@ use crate::output::{self, figures};
 use crate::signals;
 
 /// Minimum interval between polls.
-const EVERY: Duration = Duration::from_secs(1);
+const MIN_INTERVAL: Duration = Duration::from_secs(1);
 /// A poll reads all metadata, so the pause after it is this many times its duration.
-const PAUSE: u32 = 10;
+const PAUSE_FACTOR: u32 = 10;
 /// Timeout after which the database counts as unreachable.
-const LIMIT: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Polls the database, reconnecting after a failure.
 struct Watch<'a> {
@@ -35,29 +35,29 @@ struct Watch<'a> {
 }
 
 impl Watch<'_> {
-    async fn ask(&mut self) -> anyhow::Result<Found> {
+    async fn read(&mut self) -> anyhow::Result<Report> {
         let reader = match self.reader.take() {
             Some(reader) => reader,
             None => commands::reader(self.config, &self.clock).await?,
         };
-        let found = status::read(&reader, self.limit).await?;
+        let report = status::read(&reader, self.limit).await?;
         self.reader = Some(reader);
-        Ok(found)
+        Ok(report)
     }
 
     /// Returns the status, or the reason why the database is unreachable.
     ///
     /// # Errors
     /// Any failure that a retry cannot fix.
-    async fn look(&mut self) -> anyhow::Result<Result<Found, String>> {
+    async fn poll(&mut self) -> anyhow::Result<Result<Report, String>> {
         let clock = self.clock.clone();
-        match clock.timeout(LIMIT, self.ask()).await {
-            Ok(Ok(found)) => Ok(Ok(found)),
+        match clock.timeout(TIMEOUT, self.read()).await {
+            Ok(Ok(report)) => Ok(Ok(report)),
             Ok(Err(error)) => match error.downcast_ref::<LogError>() {
                 Some(log) if log.kind() == LogErrorKind::Unavailable => Ok(Err(log.to_string())),
                 _ => Err(error),
             },
-            Err(_) => Ok(Err(format!("no response within {} s", LIMIT.as_secs()))),
+            Err(_) => Ok(Err(format!("no response within {} s", TIMEOUT.as_secs()))),
         }
     }
 }
@@ -78,21 +78,21 @@ pub(super) async fn run(config: &Config, limit: u32, json: bool) -> anyhow::Resu
         screen: if json { None } else { Screen::take() },
         json,
         last: None,
-        said: String::new(),
+        last_summary: String::new(),
     };
-    let mut answers = true;
+    let mut reachable = true;
     loop {
         let began = clock.boot();
-        let looked = tokio::select! {
+        let result = tokio::select! {
             biased;
             () = stop.cancelled() => break,
-            looked = watch.look() => looked?,
+            result = watch.poll() => result?,
         };
-        answers = looked.is_ok();
-        if !view.show(looked, clock.boot(), clock.unix().0) {
+        reachable = result.is_ok();
+        if !view.show(result, clock.boot(), clock.unix().0) {
             break;
         }
-        let pause = (clock.boot().since(began) * PAUSE).max(EVERY);
+        let pause = (clock.boot().since(began) * PAUSE_FACTOR).max(MIN_INTERVAL);
         tokio::select! {
             biased;
             () = stop.cancelled() => break,
@@ -100,14 +100,16 @@ pub(super) async fn run(config: &Config, limit: u32, json: bool) -> anyhow::Resu
         }
     }
     if let Some(reader) = watch.reader {
-        let _ = clock.timeout(EVERY, reader.close()).await;
+        let _ = clock.timeout(MIN_INTERVAL, reader.close()).await;
     }
     // Leave the last status on the normal screen.
     if let Some(screen) = view.screen.take() {
         drop(screen);
-        view.last.iter().for_each(|(found, _)| status::print(found));
+        view.last
+            .iter()
+            .for_each(|(report, _)| status::print(report));
     }
-    Ok(if answers { Exit::Ok } else { Exit::Database })
+    Ok(if reachable { Exit::Ok } else { Exit::Database })
 }
 
 /// The state of the display.
@@ -115,45 +117,45 @@ struct View {
     screen: Option<Screen>,
     json: bool,
     /// The last status read, and when.
-    last: Option<(Found, BootInstant)>,
+    last: Option<(Report, BootInstant)>,
     /// The last summary printed.
-    said: String,
+    last_summary: String,
 }
 
 impl View {
     /// Shows a poll's result. Returns `false` once the output is closed.
-    fn show(&mut self, looked: Result<Found, String>, now: BootInstant, unix: i64) -> bool {
-        let error = match looked {
-            Ok(found) => {
-                self.last = Some((found, now));
+    fn show(&mut self, result: Result<Report, String>, now: BootInstant, unix: i64) -> bool {
+        let error = match result {
+            Ok(report) => {
+                self.last = Some((report, now));
                 None
             }
             Err(error) => Some(error),
         };
         if let Some(screen) = &self.screen {
-            screen.draw(&self.picture(error.as_deref(), now));
+            screen.draw(&self.frame(error.as_deref(), now));
             return true;
         }
         let line = match (&error, &self.last) {
             (Some(error), _) => format!("the database is unreachable: {error}"),
-            (None, Some((found, _))) => summary(found),
+            (None, Some((report, _))) => summary(report),
             (None, None) => return true,
         };
-        if line == self.said {
+        if line == self.last_summary {
             return true;
         }
-        self.said = line;
+        self.last_summary = line;
         if !self.json {
-            return output::follow(&format!("{}  {}", figures::time(unix), self.said));
+            return output::follow(&format!("{}  {}", figures::time(unix), self.last_summary));
         }
         let value: Value = match (&error, &self.last) {
-            (None, Some((found, _))) => as_json(found),
+            (None, Some((report, _))) => as_json(report),
             _ => json!({ "at": unix, "unreachable": error }),
         };
         output::follow(&value.to_string())
     }
 
-    fn picture(&self, error: Option<&str>, now: BootInstant) -> Vec<String> {
+    fn frame(&self, error: Option<&str>, now: BootInstant) -> Vec<String> {
         let style = Style::stdout();
         let mut lines = Vec::new();
         if let Some(error) = error {
@@ -167,34 +169,34 @@ impl View {
             });
             lines.push(String::new());
         }
-        if let Some((found, _)) = &self.last {
-            lines.extend(output::lines(|| status::print(found)));
+        if let Some((report, _)) = &self.last {
+            lines.extend(output::lines(|| status::print(report)));
         }
         lines
     }
 }
 
 /// A one-line summary, printed whenever it changes.
-fn summary(found: &Found) -> String {
-    let lease = found.leases.iter().find(|row| row.name == SHARED_LEASE);
+fn summary(report: &Report) -> String {
+    let lease = report.leases.iter().find(|row| row.name == SHARED_LEASE);
     let lease = match lease.and_then(|row| Some((row.holder.as_ref()?, row.epoch))) {
         Some((holder, epoch)) => format!("{holder} leads, epoch {epoch}"),
         None => "no leader".to_owned(),
     };
-    let mut parts = vec![lease, found.waits()];
-    let nodes = found.nodes.iter().map(|(record, told)| {
-        let role = told.as_ref().map_or("?".to_owned(), status::role);
-        let gone = is_gone(record, found.now) && role != "stopped";
+    let mut parts = vec![lease, report.waits()];
+    let nodes = report.nodes.iter().map(|(record, status)| {
+        let role = status.as_ref().map_or("?".to_owned(), status::role);
+        let gone = is_gone(record, report.now) && role != "stopped";
         format!("{} {}", record.node, if gone { "gone" } else { &role })
     });
     let nodes: Vec<String> = nodes.collect();
     if !nodes.is_empty() {
         parts.push(nodes.join(", "));
     }
-    for record in &found.divergences {
+    for record in &report.divergences {
         parts.push(format!("{} has diverged", record.node));
     }
-    if let Some(run) = found.runs.first() {
+    if let Some(run) = report.runs.first() {
         parts.push(format!(
             "run {}: {} {}: {}",
             run.id, run.plugin, run.outcome, run.summary

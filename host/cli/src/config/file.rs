@@ -37,7 +37,7 @@ pub(crate) fn read(path: &Path) -> Result<File, ConfigError> {
 
 /// Check a file's text; `path` is for messages.
 pub(crate) fn parse(path: &Path, text: &str) -> Result<File, ConfigError> {
-    let at = Place { path, text };
+    let at = Document { path, text };
     let table = DeTable::parse(text).map_err(|error| {
         let start = error.span().map_or(0, |span| span.start);
         // Do not quote the source line, which may contain a secret.
@@ -61,7 +61,7 @@ pub(crate) fn parse(path: &Path, text: &str) -> Result<File, ConfigError> {
     Ok(file)
 }
 
-fn known(at: Place<'_>, span: Range<usize>, name: &str) -> Result<Setting, ConfigError> {
+fn known(at: Document<'_>, span: Range<usize>, name: &str) -> Result<Setting, ConfigError> {
     if let Some(setting) = settings::ALL.iter().find(|setting| setting.name == name) {
         if setting.in_file {
             return Ok(*setting);
@@ -87,7 +87,7 @@ fn known(at: Place<'_>, span: Range<usize>, name: &str) -> Result<Setting, Confi
 }
 
 fn scalar(
-    at: Place<'_>,
+    at: Document<'_>,
     setting: Setting,
     value: &Spanned<DeValue<'_>>,
 ) -> Result<String, ConfigError> {
@@ -107,7 +107,7 @@ fn scalar(
 }
 
 fn plugins(
-    at: Place<'_>,
+    at: Document<'_>,
     value: &Spanned<DeValue<'_>>,
     file: &mut File,
 ) -> Result<(), ConfigError> {
@@ -216,12 +216,12 @@ pub(crate) fn nearest<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> O
 
 /// A file's text and where it came from.
 #[derive(Clone, Copy)]
-struct Place<'a> {
+struct Document<'a> {
     path: &'a Path,
     text: &'a str,
 }
 
-impl Place<'_> {
+impl Document<'_> {
     fn line(&self, span: &Range<usize>) -> usize {
         let before = self.text.as_bytes().get(..span.start).unwrap_or_default();
         before.iter().filter(|byte| **byte == b'\n').count() + 1

@@ -19,7 +19,7 @@ const CREDENTIALS: &str = "credentials";
 
 /// The settings found in the service's files.
 #[derive(Debug, Default)]
-pub(super) struct Machine {
+pub(super) struct ServiceFiles {
     /// The configuration file, if it exists and is readable.
     pub(super) file: Option<PathBuf>,
     /// Values from the credentials file, by setting name.
@@ -40,7 +40,7 @@ impl fmt::Debug for Variables {
     }
 }
 
-impl Machine {
+impl ServiceFiles {
     /// Reads whichever of the files exist.
     pub(super) fn read() -> Self {
         let folder = std::env::var_os(FOLDER_VARIABLE)
@@ -52,17 +52,17 @@ impl Machine {
     fn of(folder: &Path) -> Self {
         let mut machine = Self::default();
         let path = folder.join(file::DEFAULT);
-        machine.file = machine.there(&path, File::open(&path)).map(|_| path);
+        machine.file = machine.optional(&path, File::open(&path)).map(|_| path);
         let path = folder.join(CREDENTIALS);
-        if let Some(text) = machine.there(&path, std::fs::read_to_string(&path)) {
-            machine.take(&path, &text);
+        if let Some(text) = machine.optional(&path, std::fs::read_to_string(&path)) {
+            machine.read_credentials(&path, &text);
         }
         machine
     }
 
     /// Unwraps the result of reading an optional file, recording any error except "not
     /// found".
-    fn there<T>(&mut self, path: &Path, read: io::Result<T>) -> Option<T> {
+    fn optional<T>(&mut self, path: &Path, read: io::Result<T>) -> Option<T> {
         match read {
             Ok(read) => Some(read),
             Err(error) if error.kind() == ErrorKind::NotFound => None,
@@ -74,7 +74,7 @@ impl Machine {
         }
     }
 
-    fn take(&mut self, path: &Path, text: &str) {
+    fn read_credentials(&mut self, path: &Path, text: &str) {
         let others = &mut self.variables.0;
         for (line, text) in (1..).zip(text.lines()) {
             // An empty variable counts as one that is not set.
@@ -105,25 +105,25 @@ fn variable(line: &str) -> Option<(&str, String)> {
         return None;
     }
     let (name, value) = line.split_once('=')?;
-    Some((name.trim_end(), plain(value.trim_start())))
+    Some((name.trim_end(), unquoted(value.trim_start())))
 }
 
 /// A value without its quotes and backslashes.
-fn plain(value: &str) -> String {
+fn unquoted(value: &str) -> String {
     let within = |quote: char| value.strip_prefix(quote)?.strip_suffix(quote);
     if let Some(value) = within('\'') {
         return value.to_owned();
     }
     let quoted = within('"');
-    let mut plain = String::new();
+    let mut unquoted = String::new();
     let mut rest = quoted.unwrap_or(value).chars().peekable();
     while let Some(letter) = rest.next() {
         let escaped = (letter == '\\')
             .then(|| rest.next_if(|next| quoted.is_none() || "\"\\`$".contains(*next)))
             .flatten();
-        plain.push(escaped.unwrap_or(letter));
+        unquoted.push(escaped.unwrap_or(letter));
     }
-    plain
+    unquoted
 }
 
 #[cfg(test)]
@@ -152,8 +152,8 @@ mod tests {
     #[test]
     fn credentials_of_the_storage_are_whole_or_none() {
         let of = |text: &str| {
-            let mut machine = Machine::default();
-            machine.take(Path::new("credentials"), text);
+            let mut machine = ServiceFiles::default();
+            machine.read_credentials(Path::new("credentials"), text);
             machine.variables.0
         };
         assert!(of("AWS_ACCESS_KEY_ID=AKIA\n").is_empty());

@@ -35,7 +35,7 @@ pub(crate) use machine::FOLDER_VARIABLE;
 pub(crate) use source::Source;
 pub(crate) use time::written;
 
-use machine::{Machine, Variables};
+use machine::{ServiceFiles, Variables};
 
 use crate::settings::{self, Setting};
 use crate::{builtins, secrets};
@@ -75,18 +75,18 @@ impl Config {
         let named = values
             .get(settings::CONFIG.name)
             .map(|(path, _)| PathBuf::from(path));
-        Self::with_file(values, named, Path::new(file::DEFAULT), Machine::read)
+        Self::with_file(values, named, Path::new(file::DEFAULT), ServiceFiles::read)
     }
 
     fn with_file(
         values: BTreeMap<&'static str, (String, Source)>,
         named: Option<PathBuf>,
         fallback: &Path,
-        machine: impl FnOnce() -> Machine,
+        machine: impl FnOnce() -> ServiceFiles,
     ) -> Result<Self, ConfigError> {
         let path = named.or_else(|| fallback.is_file().then(|| fallback.to_owned()));
         let machine = match path {
-            Some(_) => Machine::default(),
+            Some(_) => ServiceFiles::default(),
             None => machine(),
         };
         let path = path.or(machine.file);

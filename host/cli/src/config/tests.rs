@@ -23,7 +23,7 @@ fn load(arguments: &[&str], file: Option<&str>) -> Result<Config, ConfigError> {
     if let Some(text) = file {
         std::fs::write(&path, text).unwrap();
     }
-    Config::with_file(values, None, &path, Machine::default)
+    Config::with_file(values, None, &path, ServiceFiles::default)
 }
 
 #[test]

@@ -31,14 +31,14 @@ impl Config {
     fn time(
         &self,
         setting: Setting,
-        away: impl FnOnce(i64) -> i64,
+        from_now: impl FnOnce(i64) -> i64,
     ) -> Result<Option<i64>, ConfigError> {
         let Some(text) = self.text(setting) else {
             return Ok(None);
         };
         let distance = aedile_engine::value::duration(text).ok();
         let distance = distance.and_then(|distance| i64::try_from(distance.as_millis()).ok());
-        let time = distance.map(away).or_else(|| written(text));
+        let time = distance.map(from_now).or_else(|| written(text));
         time.map(Some).ok_or_else(|| {
             let reason = format!("`{text}` is not a time: write 2h, 90d, or 2026-12-31T23:59:59Z");
             self.wrong(setting, reason)

@@ -70,7 +70,7 @@ impl Layout {
     }
 
     /// The driver's record of the signals it sent.
-    pub(crate) fn deeds(&self) -> PathBuf {
+    pub(crate) fn actions(&self) -> PathBuf {
         self.root.join("deeds.jsonl")
     }
 }

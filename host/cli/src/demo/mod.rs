@@ -6,11 +6,11 @@
 //! they share.
 
 mod layout;
+mod monitor;
 mod observer;
 mod process;
 mod progress;
 mod records;
-mod scene;
 mod script;
 mod verdict;
 mod writer;
@@ -36,7 +36,7 @@ const SESSIONS: &str = "demo/session/";
 /// Prefix of keys that no expiry rule matches.
 const KEPT_KEYS: &str = "demo/settings/";
 /// How long the demo's abandoned uploads are reserved.
-const LAPSE: Duration = Duration::from_secs(3);
+const ABANDONED_TTL: Duration = Duration::from_secs(3);
 
 /// A demo subprocess.
 #[derive(Clone, Copy, Debug)]
@@ -50,7 +50,7 @@ pub(crate) enum Role {
 }
 
 /// Runs a demo subprocess.
-pub(crate) async fn part(role: Role, root: &Path) -> anyhow::Result<Exit> {
+pub(crate) async fn run_subprocess(role: Role, root: &Path) -> anyhow::Result<Exit> {
     let clock: SharedClock = Arc::new(SystemClock);
     match role {
         Role::Writer => writer::run(root, clock).await,
@@ -63,12 +63,12 @@ pub(crate) async fn part(role: Role, root: &Path) -> anyhow::Result<Exit> {
 pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
     let json = config.switch(settings::JSON)?;
     let stop = signals::stop_token()?;
-    let place = Place::make(config)?;
+    let directory = WorkDir::make(config)?;
     let clock: SharedClock = Arc::new(SystemClock);
-    let layout = Layout::new(&place.root);
+    let layout = Layout::new(&directory.root);
     layout
         .create()
-        .with_context(|| format!("cannot set up the demo in {}", place.root.display()))?;
+        .with_context(|| format!("cannot set up the demo in {}", directory.root.display()))?;
     let progress = Progress::new(clock.clone(), json);
     let played = tokio::select! {
         played = script::play(&layout, clock, progress) => played,
@@ -76,10 +76,10 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
         () = stop.cancelled() => return Ok(Exit::Stopped),
     };
     if let Err(error) = played {
-        eprintln!("{}", place.keep()?);
+        eprintln!("{}", directory.keep()?);
         return Err(error);
     }
-    let judged = process::verdict(&layout, &place.root).await?;
+    let judged = process::verdict(&layout, &directory.root).await?;
     let verdict: Verdict =
         serde_json::from_slice(&judged).context("the verifier printed invalid JSON")?;
     if json {
@@ -88,10 +88,10 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
         print(&verdict);
     }
     if verdict.held {
-        place.end()?;
+        directory.end()?;
         return Ok(Exit::Ok);
     }
-    eprintln!("{}", place.keep()?);
+    eprintln!("{}", directory.keep()?);
     Ok(Exit::Verdict)
 }
 
@@ -143,13 +143,13 @@ fn bound(check: &Check) -> String {
 
 /// The demo's working directory.
 #[derive(Debug)]
-struct Place {
+struct WorkDir {
     root: PathBuf,
     /// Removed at the end.
     temporary: Option<tempfile::TempDir>,
 }
 
-impl Place {
+impl WorkDir {
     fn make(config: &Config) -> anyhow::Result<Self> {
         let keep = config.switch(settings::KEEP)?;
         let Some(named) = config.text(settings::DIR) else {

@@ -15,7 +15,7 @@ use crate::demo::records::{Appender, Observed};
 use crate::exit::Exit;
 
 /// How often the lease row is read: the precision of the measured takeovers.
-const LOOK: Duration = Duration::from_millis(15);
+const POLL_INTERVAL: Duration = Duration::from_millis(15);
 /// Number of polls between reads of the heartbeat rows.
 const NODES_EVERY: u32 = 16;
 
@@ -32,14 +32,14 @@ pub(crate) async fn run(root: &Path, clock: SharedClock) -> anyhow::Result<Exit>
         tokio::select! {
             // The pipe also closes if the driver is killed.
             _ = stdin.read(&mut byte) => break,
-            () = clock.sleep(LOOK) => {}
+            () = clock.sleep(POLL_INTERVAL) => {}
         }
-        out.append(&lease.look(&reader).await?)?;
+        out.append(&lease.poll(&reader).await?)?;
         if turn % NODES_EVERY == 0 {
             out.append(&changed_nodes(&reader, &mut nodes).await?)?;
         }
     }
-    out.append(&lease.look(&reader).await?)?;
+    out.append(&lease.poll(&reader).await?)?;
     out.append(&changed_nodes(&reader, &mut nodes).await?)?;
     reader.close().await;
     Ok(Exit::Ok)
@@ -53,7 +53,7 @@ struct LeaseWatch {
 }
 
 impl LeaseWatch {
-    async fn look(&mut self, reader: &Reader) -> anyhow::Result<Vec<Observed>> {
+    async fn poll(&mut self, reader: &Reader) -> anyhow::Result<Vec<Observed>> {
         // Read the time first, so that the row is at least as recent as its timestamp.
         let at = reader.database_now().await?.0;
         let rows = reader.lease_rows().await?;

@@ -12,7 +12,7 @@ use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 
 use crate::config::FOLDER_VARIABLE;
 use crate::demo::layout::Layout;
-use crate::demo::writer::{Done, Order};
+use crate::demo::writer::{Request, Response};
 use crate::settings;
 
 /// This executable, isolated from the user's Aedile variables and configuration files.
@@ -79,7 +79,7 @@ impl Node {
     }
 
     /// Whether the process has exited.
-    pub(crate) fn is_over(&mut self) -> anyhow::Result<bool> {
+    pub(crate) fn has_exited(&mut self) -> anyhow::Result<bool> {
         Ok(self.child.try_wait()?.is_some())
     }
 }
@@ -88,7 +88,7 @@ impl Node {
 #[derive(Debug)]
 pub(crate) struct Writer {
     child: Child,
-    orders: ChildStdin,
+    requests: ChildStdin,
     answers: Lines<BufReader<ChildStdout>>,
 }
 
@@ -103,28 +103,28 @@ impl Writer {
             .stderr(log_file(layout, "writer")?)
             .spawn()
             .context("cannot start the writer")?;
-        let orders = child.stdin.take().context("the writer's standard input")?;
+        let requests = child.stdin.take().context("the writer's standard input")?;
         let answers = child
             .stdout
             .take()
             .context("the writer's standard output")?;
         Ok(Self {
             child,
-            orders,
+            requests,
             answers: BufReader::new(answers).lines(),
         })
     }
 
     /// Sends a request and waits for the response.
-    pub(crate) async fn order(&mut self, order: Order) -> anyhow::Result<Done> {
-        let mut line = serde_json::to_vec(&order)?;
+    pub(crate) async fn request(&mut self, request: Request) -> anyhow::Result<Response> {
+        let mut line = serde_json::to_vec(&request)?;
         line.push(b'\n');
-        let told = async {
-            self.orders.write_all(&line).await?;
-            self.orders.flush().await?;
+        let response = async {
+            self.requests.write_all(&line).await?;
+            self.requests.flush().await?;
             self.answers.next_line().await
         };
-        match told.await {
+        match response.await {
             Ok(Some(answer)) => Ok(serde_json::from_str(&answer)?),
             Ok(None) | Err(_) => bail!("the writer exited unexpectedly; see its log"),
         }
@@ -132,7 +132,7 @@ impl Writer {
 
     /// Closes the writer's input and waits for it to exit.
     pub(crate) async fn end(mut self) -> anyhow::Result<()> {
-        drop(self.orders);
+        drop(self.requests);
         self.child.wait().await?;
         Ok(())
     }

@@ -15,7 +15,7 @@ const PLAIN: Duration = Duration::from_secs(5);
 
 /// The values in the status line.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Figures {
+pub(crate) struct StatusLine {
     /// Holder of the lease; empty if nobody holds it.
     pub(crate) holder: String,
     /// Its epoch.
@@ -40,7 +40,7 @@ pub(crate) struct Progress {
     /// Whether it goes to standard error, because standard output is for JSON.
     to_stderr: bool,
     /// Whether the status line can be redrawn in place.
-    alive: bool,
+    redraw: bool,
     style: Style,
     drawn: bool,
     plain_at: Option<BootInstant>,
@@ -59,7 +59,7 @@ impl Progress {
             clock,
             began,
             to_stderr,
-            alive: terminal && !style::dumb(),
+            redraw: terminal && !style::dumb(),
             style: if to_stderr {
                 Style::stderr()
             } else {
@@ -81,7 +81,7 @@ impl Progress {
     }
 
     /// Prints an action taken by the driver.
-    pub(crate) fn deed(&mut self, text: &str) {
+    pub(crate) fn action(&mut self, text: &str) {
         self.print(text, Style::warn);
     }
 
@@ -98,9 +98,9 @@ impl Progress {
     }
 
     /// Updates the status line.
-    pub(crate) fn figures(&mut self, figures: &Figures) {
-        if self.alive {
-            let line = self.lively(figures);
+    pub(crate) fn update(&mut self, status: &StatusLine) {
+        if self.redraw {
+            let line = self.live_line(status);
             let line = format!("\r\x1b[2K{line}");
             self.put(&line);
             self.drawn = true;
@@ -109,13 +109,13 @@ impl Progress {
         let now = self.clock.boot();
         if self.plain_at.is_none_or(|last| now.since(last) >= PLAIN) {
             self.plain_at = Some(now);
-            let line = plain(figures);
+            let line = plain(status);
             self.print(&line, |style, text| style.dim(text));
         }
     }
 
-    fn lively(&self, figures: &Figures) -> String {
-        let share = figures.left.as_secs_f64() / figures.ttl.as_secs_f64().max(0.001);
+    fn live_line(&self, status: &StatusLine) -> String {
+        let share = status.left.as_secs_f64() / status.ttl.as_secs_f64().max(0.001);
         let full = ((share * BAR as f64).round() as usize).min(BAR);
         let bar = format!("{}{}", "█".repeat(full), "░".repeat(BAR - full));
         let bar = if share > 0.5 {
@@ -125,19 +125,19 @@ impl Progress {
         } else {
             self.style.bad(&bar)
         };
-        let holder = if figures.holder.is_empty() {
+        let holder = if status.holder.is_empty() {
             "nobody"
         } else {
-            &figures.holder
+            &status.holder
         };
         format!(
             "          lease {} epoch {} {bar} {:4.1} s   {} queued  {} reserved  {} live",
             self.style.bold(holder),
-            figures.epoch,
-            figures.left.as_secs_f64(),
-            figures::grouped(figures.marks),
-            figures::grouped(figures.reservations),
-            figures::grouped(figures.live),
+            status.epoch,
+            status.left.as_secs_f64(),
+            figures::grouped(status.marks),
+            figures::grouped(status.reservations),
+            figures::grouped(status.live),
         )
     }
 
@@ -163,26 +163,26 @@ impl Progress {
     }
 }
 
-fn plain(figures: &Figures) -> String {
-    let lease = if figures.holder.is_empty() {
+fn plain(status: &StatusLine) -> String {
+    let lease = if status.holder.is_empty() {
         "no leader".to_owned()
-    } else if figures.left.is_zero() {
+    } else if status.left.is_zero() {
         format!(
             "lease of {} (epoch {}) has expired",
-            figures.holder, figures.epoch
+            status.holder, status.epoch
         )
     } else {
         format!(
             "lease {} (epoch {}) for {}",
-            figures.holder,
-            figures.epoch,
-            figures::span(figures.left)
+            status.holder,
+            status.epoch,
+            figures::span(status.left)
         )
     };
     format!(
         "{lease}; {} queued, {} reserved, {} live",
-        figures::grouped(figures.marks),
-        figures::grouped(figures.reservations),
-        figures::grouped(figures.live)
+        figures::grouped(status.marks),
+        figures::grouped(status.reservations),
+        figures::grouped(status.live)
     )
 }

@@ -23,7 +23,7 @@ pub(crate) enum Ledger {
         /// Size in bytes.
         bytes: u64,
         /// The expected final state.
-        fate: Fate,
+        fate: Expected,
         /// The operation that led to this state.
         why: String,
     },
@@ -51,7 +51,7 @@ pub(crate) enum Ledger {
 /// An object's expected final state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum Fate {
+pub(crate) enum Expected {
     /// In the catalog.
     Live,
     /// In the catalog, although a mark names it.
@@ -98,11 +98,11 @@ pub(crate) enum Observed {
 
 /// A signal that the driver sent to a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Deed {
+pub(crate) struct Action {
     /// When, by the database's clock, in Unix milliseconds.
     pub(crate) at: i64,
     /// How the node was stopped.
-    pub(crate) deed: DeedKind,
+    pub(crate) deed: ActionKind,
     /// The node's name.
     pub(crate) node: String,
     /// Epoch of the lease at that moment.
@@ -114,7 +114,7 @@ pub(crate) struct Deed {
 /// How a node was stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum DeedKind {
+pub(crate) enum ActionKind {
     /// Killed by SIGKILL.
     Kill,
     /// Stopped by SIGTERM.

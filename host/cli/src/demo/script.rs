@@ -11,12 +11,12 @@ use nix::sys::signal::Signal;
 
 use crate::builtins;
 use crate::demo::layout::Layout;
+use crate::demo::monitor::{Monitor, POLL_INTERVAL};
 use crate::demo::process::{Node, Observer, Writer};
 use crate::demo::progress::Progress;
-use crate::demo::records::{Appender, Deed, DeedKind};
-use crate::demo::scene::{LOOK, Scene};
-use crate::demo::writer::{Done, Order};
-use crate::demo::{LAPSE, SESSIONS};
+use crate::demo::records::{Action, ActionKind, Appender};
+use crate::demo::writer::{Request, Response};
+use crate::demo::{ABANDONED_TTL, SESSIONS};
 use crate::output::figures::{grouped, short, span};
 use crate::version;
 
@@ -25,9 +25,9 @@ const NODES: [&str; 3] = ["alpha", "beta", "gamma"];
 /// for the leader to be killed before it finishes.
 const BACKLOG: u32 = 3_000;
 /// Timeout of one step, after which the demo continues.
-const PATIENCE: Duration = Duration::from_secs(20);
+const STEP_TIMEOUT: Duration = Duration::from_secs(20);
 /// Interval for polling whether deletion has started.
-const HUNT: Duration = Duration::from_millis(1);
+const KILL_POLL: Duration = Duration::from_millis(1);
 /// The file stem of the plugin's module and settings.
 const PLUGIN: &str = "kv_ttl";
 const SETTINGS: &str =
@@ -46,15 +46,15 @@ pub(crate) async fn play(
     progress: Progress,
 ) -> anyhow::Result<()> {
     let ttl = LeaseOptions::default().ttl;
-    let scene = Scene::open(layout, clock, progress, ttl).await?;
-    let mut play = Play {
+    let monitor = Monitor::open(layout, clock, progress, ttl).await?;
+    let mut play = Scenario {
         layout,
-        scene,
-        deeds: Appender::open(&layout.deeds())?,
+        monitor,
+        actions: Appender::open(&layout.actions())?,
         writer: Writer::start(layout)?,
         nodes: Vec::new(),
         ttl,
-        told: None,
+        announced: None,
     };
     let observer = Observer::start(layout)?;
     for line in [
@@ -67,18 +67,18 @@ pub(crate) async fn play(
             span(ttl)
         ),
     ] {
-        play.scene.progress.event(&line);
+        play.monitor.progress.event(&line);
     }
     if version::WITHOUT_GUARD {
-        play.scene
+        play.monitor
             .progress
             .bad("this build has no guard: a live object will be lost");
     }
-    play.order(Order::Seed).await?;
+    play.request(Request::Seed).await?;
     play.start_nodes().await?;
     play.first_drain().await?;
     play.kill_in_mid_drain().await?;
-    play.drop_plugin().await?;
+    play.add_plugin().await?;
     play.after_crash().await?;
     play.clean_stop().await?;
     play.swap().await?;
@@ -86,31 +86,33 @@ pub(crate) async fn play(
     play.end(observer).await
 }
 
-struct Play<'a> {
+struct Scenario<'a> {
     layout: &'a Layout,
-    scene: Scene,
-    deeds: Appender<Deed>,
+    monitor: Monitor,
+    actions: Appender<Action>,
     writer: Writer,
     nodes: Vec<Node>,
     ttl: Duration,
     /// The name and epoch of the last leader announced.
-    told: Option<(&'static str, u64)>,
+    announced: Option<(&'static str, u64)>,
 }
 
-impl Play<'_> {
+impl Scenario<'_> {
     /// Sends a request to the writer and prints the result, updating the status line
     /// meanwhile.
-    async fn order(&mut self, order: Order) -> anyhow::Result<Done> {
+    async fn request(&mut self, request: Request) -> anyhow::Result<Response> {
         let done = {
-            let mut work = std::pin::pin!(self.writer.order(order));
+            let mut work = std::pin::pin!(self.writer.request(request));
             loop {
                 tokio::select! {
                     done = &mut work => break done?,
-                    () = self.scene.clock.sleep(LOOK) => self.scene.show().await?,
+                    () = self.monitor.clock.sleep(POLL_INTERVAL) => self.monitor.show().await?,
                 }
             }
         };
-        self.scene.progress.event(&format!("writer: {}", done.text));
+        self.monitor
+            .progress
+            .event(&format!("writer: {}", done.text));
         Ok(done)
     }
 
@@ -118,10 +120,10 @@ impl Play<'_> {
         for name in NODES {
             self.nodes.push(Node::start(self.layout, name)?);
         }
-        self.scene
+        self.monitor
             .progress
             .event(&format!("three nodes started: {}", NODES.join(", ")));
-        self.leader("a first leader", PATIENCE).await?;
+        self.leader("a first leader", STEP_TIMEOUT).await?;
         Ok(())
     }
 
@@ -133,9 +135,9 @@ impl Play<'_> {
     ) -> anyhow::Result<Option<(&'static str, u64)>> {
         let names: Vec<&'static str> = self.nodes.iter().map(|node| node.name).collect();
         let found = self
-            .scene
-            .wait(what, bound, async |scene| {
-                let lease = scene.lease().await?;
+            .monitor
+            .wait(what, bound, async |monitor| {
+                let lease = monitor.lease().await?;
                 Ok(lease
                     .node(names.iter().copied())
                     .map(|name| (name, lease.epoch)))
@@ -144,14 +146,14 @@ impl Play<'_> {
         let leader = found
             .and_then(|(name, epoch)| Some((NODES.into_iter().find(|node| *node == name)?, epoch)));
         if let Some((name, epoch)) = leader
-            && self.told != leader
+            && self.announced != leader
         {
-            self.told = leader;
+            self.announced = leader;
             let text = format!("{name} leads, epoch {epoch}");
-            self.scene.progress.good(&text);
+            self.monitor.progress.good(&text);
         }
         for node in &mut self.nodes {
-            if node.is_over()? {
+            if node.has_exited()? {
                 bail!("node {} exited unexpectedly; see its log", node.name);
             }
         }
@@ -160,12 +162,14 @@ impl Play<'_> {
 
     /// Waits for the initial marks to be cleaned.
     async fn first_drain(&mut self) -> anyhow::Result<()> {
-        self.scene
-            .wait("the destroyed queue to drain", PATIENCE, async |scene| {
-                Ok((scene.state().counts().marks <= 1).then_some(()))
-            })
+        self.monitor
+            .wait(
+                "the destroyed queue to drain",
+                STEP_TIMEOUT,
+                async |monitor| Ok((monitor.state().counts().marks <= 1).then_some(())),
+            )
             .await?;
-        self.scene
+        self.monitor
             .progress
             .event("destroyed objects are deleted; the wrongly marked live object is kept");
         Ok(())
@@ -173,25 +177,25 @@ impl Play<'_> {
 
     /// Deletes a large stream and kills the leader once it starts deleting the objects.
     async fn kill_in_mid_drain(&mut self) -> anyhow::Result<()> {
-        let filled = self.order(Order::Fill { objects: BACKLOG }).await?;
+        let filled = self.request(Request::Fill { objects: BACKLOG }).await?;
         let paths: Vec<PathBuf> = filled
             .ids
             .iter()
             .map(|id| self.layout.objects().join(object_key(*id)))
             .collect();
-        let Some((leader, epoch)) = self.leader("a leader to kill", PATIENCE).await? else {
+        let Some((leader, epoch)) = self.leader("a leader to kill", STEP_TIMEOUT).await? else {
             return Ok(());
         };
-        self.order(Order::Destroy).await?;
+        self.request(Request::Destroy).await?;
         // Poll an evenly spaced sample, because checking every file is too slow.
         let sample: Vec<&PathBuf> = paths
             .iter()
             .step_by(paths.len().div_ceil(64).max(1))
             .collect();
-        let clock = self.scene.clock.clone();
-        let end = clock.boot() + PATIENCE;
+        let clock = self.monitor.clock.clone();
+        let end = clock.boot() + STEP_TIMEOUT;
         while sample.iter().all(|path| path.exists()) && clock.boot() < end {
-            clock.sleep(HUNT).await;
+            clock.sleep(KILL_POLL).await;
         }
         let node = self
             .nodes
@@ -199,35 +203,35 @@ impl Play<'_> {
             .find(|node| node.name == leader)
             .context("the leader is not a demo node")?;
         // Read before the kill, so that the failover time is never underestimated.
-        let at = self.scene.now().await?;
+        let at = self.monitor.now().await?;
         node.signal(Signal::SIGKILL)?;
         node.ended().await?;
         self.nodes.retain(|node| node.name != leader);
         let left = paths.iter().filter(|path| path.exists()).count() as u64;
-        self.note(at, DeedKind::Kill, leader, epoch, left)?;
-        self.scene.progress.deed(&format!(
+        self.record(at, ActionKind::Kill, leader, epoch, left)?;
+        self.monitor.progress.action(&format!(
             "SIGKILL {leader} with {} of {} destroyed objects still to delete; it is not \
              restarted",
             grouped(left),
             grouped(paths.len() as u64)
         ));
-        self.scene.progress.event(&format!(
+        self.monitor.progress.event(&format!(
             "its lease must expire first: another node takes over within {}",
             span(self.ttl + self.ttl / 4)
         ));
         Ok(())
     }
 
-    fn note(
+    fn record(
         &mut self,
         at: i64,
-        deed: DeedKind,
+        deed: ActionKind,
         node: &str,
         epoch: u64,
         left: u64,
     ) -> anyhow::Result<()> {
         let node = node.to_owned();
-        self.deeds.append([&Deed {
+        self.actions.append([&Action {
             at,
             deed,
             node,
@@ -237,10 +241,10 @@ impl Play<'_> {
     }
 
     /// Adds a plugin to the plugin directory while the nodes run.
-    async fn drop_plugin(&mut self) -> anyhow::Result<()> {
+    async fn add_plugin(&mut self) -> anyhow::Result<()> {
         self.put(&format!("{PLUGIN}.toml"), SETTINGS.as_bytes())?;
         self.put(&format!("{PLUGIN}.wasm"), builtins::KV_TTL)?;
-        self.scene.progress.deed(&format!(
+        self.monitor.progress.action(&format!(
             "{PLUGIN}.wasm copied to {} (keys under {SESSIONS} expire after 2 s)",
             self.layout.plugins().display()
         ));
@@ -252,12 +256,12 @@ impl Play<'_> {
         let names: Vec<&'static str> = self.nodes.iter().map(|node| node.name).collect();
         for name in names {
             let shown = self
-                .scene
+                .monitor
                 .wait(
                     &format!("{name} to load the plugin"),
-                    PATIENCE,
-                    async |scene| {
-                        let plugin = scene.plugin(name, "kv-ttl").await?;
+                    STEP_TIMEOUT,
+                    async |monitor| {
+                        let plugin = monitor.plugin(name, "kv-ttl").await?;
                         Ok(plugin.filter(|(_, digest)| Some(digest.as_str()) != before))
                     },
                 )
@@ -267,7 +271,7 @@ impl Play<'_> {
                     "{name} loaded kv-ttl {version} ({}) without a restart",
                     short(&digest)
                 );
-                self.scene.progress.good(&text);
+                self.monitor.progress.good(&text);
             }
         }
         Ok(())
@@ -287,17 +291,17 @@ impl Play<'_> {
     async fn after_crash(&mut self) -> anyhow::Result<()> {
         self.leader("a successor of the killed leader", self.ttl * 2)
             .await?;
-        self.scene
+        self.monitor
             .wait(
                 "the new leader to drain the queue",
-                PATIENCE,
-                async |scene| {
+                STEP_TIMEOUT,
+                async |monitor| {
                     // The writer keeps adding marks, so the queue is never empty.
-                    Ok((scene.state().counts().marks <= 16).then_some(()))
+                    Ok((monitor.state().counts().marks <= 16).then_some(()))
                 },
             )
             .await?;
-        self.scene
+        self.monitor
             .progress
             .event("the new leader has finished the interrupted work");
         self.sessions_gone().await
@@ -306,12 +310,12 @@ impl Play<'_> {
     async fn sessions_gone(&mut self) -> anyhow::Result<()> {
         let seeded = format!("{SESSIONS}0");
         let gone = self
-            .scene
+            .monitor
             .wait(
                 "the plugin to delete expired keys",
-                PATIENCE,
-                async |scene| {
-                    Ok(scene
+                STEP_TIMEOUT,
+                async |monitor| {
+                    Ok(monitor
                         .state()
                         .kv_scan(&seeded, None)
                         .next()
@@ -321,7 +325,7 @@ impl Play<'_> {
             )
             .await?;
         if gone.is_some() {
-            self.scene
+            self.monitor
                 .progress
                 .good("the plugin has deleted the old session keys");
         }
@@ -330,35 +334,35 @@ impl Play<'_> {
 
     /// Stops the leader gracefully.
     async fn clean_stop(&mut self) -> anyhow::Result<()> {
-        let Some((leader, epoch)) = self.leader("a leader to stop", PATIENCE).await? else {
+        let Some((leader, epoch)) = self.leader("a leader to stop", STEP_TIMEOUT).await? else {
             return Ok(());
         };
-        let at = self.scene.now().await?;
+        let at = self.monitor.now().await?;
         let node = self
             .nodes
             .iter_mut()
             .find(|node| node.name == leader)
             .context("the leader is not a demo node")?;
         node.signal(Signal::SIGTERM)?;
-        self.note(at, DeedKind::Stop, leader, epoch, 0)?;
-        self.scene
+        self.record(at, ActionKind::Stop, leader, epoch, 0)?;
+        self.monitor
             .progress
-            .deed(&format!("SIGTERM {leader}: a clean stop"));
-        let began = self.scene.clock.boot();
+            .action(&format!("SIGTERM {leader}: a clean stop"));
+        let began = self.monitor.clock.boot();
         let node = self
             .nodes
             .iter_mut()
             .find(|node| node.name == leader)
             .context("the leader is not a demo node")?;
-        let status = self.scene.clock.timeout(PATIENCE, node.ended()).await;
+        let status = self.monitor.clock.timeout(STEP_TIMEOUT, node.ended()).await;
         match status {
             Ok(status) => {
-                let took = span(self.scene.clock.boot().since(began));
-                self.scene
+                let took = span(self.monitor.clock.boot().since(began));
+                self.monitor
                     .progress
                     .event(&format!("{leader} exited after {took}: {}", status?));
             }
-            Err(_) => self.scene.progress.bad(&format!("{leader} did not exit")),
+            Err(_) => self.monitor.progress.bad(&format!("{leader} did not exit")),
         }
         self.nodes.retain(|node| node.name != leader);
         self.leader("a successor of the stopped leader", self.ttl)
@@ -372,30 +376,34 @@ impl Play<'_> {
             return Ok(());
         };
         let before = self
-            .scene
+            .monitor
             .plugin(name, "kv-ttl")
             .await?
             .map(|(_, digest)| digest);
         self.put(&format!("{PLUGIN}.wasm"), builtins::KV_TTL_NEXT)?;
-        self.scene
+        self.monitor
             .progress
-            .deed(&format!("{PLUGIN}.wasm replaced with a newer build"));
+            .action(&format!("{PLUGIN}.wasm replaced with a newer build"));
         self.await_plugin(before.as_deref()).await
     }
 
     /// Stops the workload and waits for the last node to finish.
     async fn settle(&mut self) -> anyhow::Result<()> {
-        self.order(Order::Rest).await?;
-        self.scene.linger(LAPSE).await?;
-        self.scene
-            .wait("the remaining work to finish", PATIENCE, async |scene| {
-                let now = scene.now().await?;
-                let state = scene.state();
-                let drained = state.counts().marks <= 1 && state.lapsed(now).next().is_none();
-                Ok((drained && state.kv_scan(SESSIONS, None).next().is_none()).then_some(()))
-            })
+        self.request(Request::Rest).await?;
+        self.monitor.linger(ABANDONED_TTL).await?;
+        self.monitor
+            .wait(
+                "the remaining work to finish",
+                STEP_TIMEOUT,
+                async |monitor| {
+                    let now = monitor.now().await?;
+                    let state = monitor.state();
+                    let drained = state.counts().marks <= 1 && state.lapsed(now).next().is_none();
+                    Ok((drained && state.kv_scan(SESSIONS, None).next().is_none()).then_some(()))
+                },
+            )
             .await?;
-        self.scene
+        self.monitor
             .progress
             .event("only the conflicting mark remains, which an operator must resolve");
         Ok(())
@@ -403,7 +411,7 @@ impl Play<'_> {
 
     async fn end(self, observer: Observer) -> anyhow::Result<()> {
         let Self {
-            mut scene,
+            mut monitor,
             writer,
             nodes,
             ..
@@ -411,13 +419,18 @@ impl Play<'_> {
         writer.end().await?;
         for mut node in nodes {
             node.signal(Signal::SIGTERM)?;
-            if scene.clock.timeout(PATIENCE, node.ended()).await.is_err() {
-                scene.progress.bad(&format!("{} did not exit", node.name));
+            if monitor
+                .clock
+                .timeout(STEP_TIMEOUT, node.ended())
+                .await
+                .is_err()
+            {
+                monitor.progress.bad(&format!("{} did not exit", node.name));
             }
         }
         observer.end().await?;
-        scene.progress.event("all processes have exited");
-        scene.close().await;
+        monitor.progress.event("all processes have exited");
+        monitor.close().await;
         Ok(())
     }
 }

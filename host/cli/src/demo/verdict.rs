@@ -3,7 +3,7 @@
 //! It reads the database, the object directory and the records of the writer, observer and
 //! driver. It neither contacts nor trusts any node.
 
-mod judge;
+mod data;
 mod takeover;
 
 use std::collections::BTreeMap;
@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use crate::demo::layout::Layout;
-use crate::demo::records::{self, Deed, Ledger, Observed};
+use crate::demo::records::{self, Action, Ledger, Observed};
 use crate::exit::Exit;
 use crate::version;
 
@@ -100,7 +100,7 @@ struct Evidence {
     files: BTreeMap<String, (String, u64)>,
     ledger: Vec<Ledger>,
     observed: Vec<Observed>,
-    deeds: Vec<Deed>,
+    actions: Vec<Action>,
     ttl_ms: i64,
     interval_ms: i64,
 }
@@ -119,13 +119,13 @@ pub(crate) async fn run(root: &Path, clock: SharedClock) -> anyhow::Result<Exit>
         files: files(&layout.objects())?,
         ledger: records::read(&layout.ledger())?,
         observed: records::read(&layout.observed())?,
-        deeds: records::read(&layout.deeds())?,
+        actions: records::read(&layout.actions())?,
         ttl_ms: lease.ttl.as_millis() as i64,
         interval_ms: lease.interval.as_millis() as i64,
     };
-    let mut checks = judge::objects(&evidence);
-    checks.extend(judge::catalog(&evidence));
-    checks.push(judge::applied_once(&evidence));
+    let mut checks = data::objects(&evidence);
+    checks.extend(data::catalog(&evidence));
+    checks.push(data::applied_once(&evidence));
     checks.extend(takeover::checks(&evidence));
     checks.extend(takeover::swaps(&evidence));
     let verdict = Verdict {

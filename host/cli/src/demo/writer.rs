@@ -24,7 +24,7 @@ const TRICKLE: Duration = Duration::from_millis(400);
 /// A request from the driver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum Order {
+pub(crate) enum Request {
     /// Create the initial data, including abandoned uploads and a mark on a live object.
     Seed,
     /// Upload this many objects into one stream.
@@ -40,7 +40,7 @@ pub(crate) enum Order {
 
 /// The writer's response.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Done {
+pub(crate) struct Response {
     /// A one-line summary for display.
     pub(crate) text: String,
     /// Ids of the affected objects, if the driver needs them.
@@ -51,12 +51,12 @@ pub(crate) struct Done {
 pub(crate) async fn run(root: &Path, clock: SharedClock) -> anyhow::Result<Exit> {
     let layout = Layout::new(root);
     let mut cluster = Cluster::open(&layout, clock.clone()).await?;
-    let mut orders = BufReader::new(tokio::io::stdin()).lines();
+    let mut requests = BufReader::new(tokio::io::stdin()).lines();
     let mut answers = tokio::io::stdout();
     let mut busy = false;
     loop {
-        let order = tokio::select! {
-            line = orders.next_line() => match line? {
+        let request = tokio::select! {
+            line = requests.next_line() => match line? {
                 Some(line) => serde_json::from_str(&line).context("invalid request")?,
                 None => break,
             },
@@ -65,15 +65,15 @@ pub(crate) async fn run(root: &Path, clock: SharedClock) -> anyhow::Result<Exit>
                 continue;
             }
         };
-        let done = match order {
-            Order::Seed => {
+        let done = match request {
+            Request::Seed => {
                 let done = cluster.seed().await?;
                 busy = true;
                 done
             }
-            Order::Fill { objects } => cluster.fill(objects).await?,
-            Order::Destroy => cluster.destroy().await?,
-            Order::Rest => {
+            Request::Fill { objects } => cluster.fill(objects).await?,
+            Request::Destroy => cluster.destroy().await?,
+            Request::Rest => {
                 busy = false;
                 cluster.rest().await?
             }

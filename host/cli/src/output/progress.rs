@@ -8,9 +8,9 @@ use aedile_clock::SharedClock;
 use super::{figures, style};
 
 /// Delay before the indicator appears.
-const PATIENCE: Duration = Duration::from_secs(1);
+const DELAY: Duration = Duration::from_secs(1);
 /// Redraw interval.
-const EVERY: Duration = Duration::from_millis(200);
+const INTERVAL: Duration = Duration::from_millis(200);
 /// Width of the bar, in columns.
 const WIDTH: u64 = 24;
 
@@ -19,7 +19,7 @@ pub(crate) async fn during<T>(
     clock: &SharedClock,
     what: &str,
     work: impl Future<Output = T>,
-    far: impl Fn() -> Option<(u64, u64)>,
+    position: impl Fn() -> Option<(u64, u64)>,
 ) -> T {
     if !io::stderr().is_terminal() || style::dumb() {
         return work.await;
@@ -36,11 +36,11 @@ pub(crate) async fn during<T>(
                 }
                 return done;
             }
-            () = clock.sleep(EVERY) => {}
+            () = clock.sleep(INTERVAL) => {}
         }
-        let passed = clock.boot().since(began);
-        if passed >= PATIENCE {
-            draw(&bar(what, far(), passed));
+        let elapsed = clock.boot().since(began);
+        if elapsed >= DELAY {
+            draw(&bar(what, position(), elapsed));
             drawn = true;
         }
     }
@@ -51,14 +51,14 @@ fn draw(text: &str) {
     let _ = write!(io::stderr(), "\r{text}\x1b[K\r");
 }
 
-fn bar(what: &str, far: Option<(u64, u64)>, passed: Duration) -> String {
-    let passed = figures::span(Duration::from_secs(passed.as_secs()));
-    let Some((done, all)) = far else {
-        return format!("{what}, {passed}");
+fn bar(what: &str, position: Option<(u64, u64)>, elapsed: Duration) -> String {
+    let elapsed = figures::span(Duration::from_secs(elapsed.as_secs()));
+    let Some((done, all)) = position else {
+        return format!("{what}, {elapsed}");
     };
     let full = (WIDTH * done).checked_div(all).unwrap_or(0).min(WIDTH) as usize;
     format!(
-        "[{}{}] {} of {} {what}, {passed}",
+        "[{}{}] {} of {} {what}, {elapsed}",
         "#".repeat(full),
         "-".repeat(WIDTH as usize - full),
         figures::grouped(done),
@@ -72,14 +72,14 @@ mod tests {
 
     #[test]
     fn a_bar_is_as_full_as_it_should_be() {
-        let passed = Duration::from_millis(2700);
-        assert_eq!(bar("planning", None, passed), "planning, 2.0 s");
-        let half = bar("marks cleaned", Some((1000, 2000)), passed);
+        let elapsed = Duration::from_millis(2700);
+        assert_eq!(bar("planning", None, elapsed), "planning, 2.0 s");
+        let half = bar("marks cleaned", Some((1000, 2000)), elapsed);
         assert_eq!(
             half,
             "[############------------] 1 000 of 2 000 marks cleaned, 2.0 s"
         );
-        assert!(bar("x", Some((0, 0)), passed).contains("[----"));
-        assert!(bar("x", Some((9, 3)), passed).contains("####]"));
+        assert!(bar("x", Some((0, 0)), elapsed).contains("[----"));
+        assert!(bar("x", Some((9, 3)), elapsed).contains("####]"));
     }
 }

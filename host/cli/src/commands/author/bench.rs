@@ -5,7 +5,7 @@ use std::path::Path;
 use aedile_runtime::trial::{self, MeasureError, Measured};
 use clap::ArgMatches;
 
-use super::{Refused, ground};
+use super::{Refused, environment};
 use crate::commands;
 use crate::config::Config;
 use crate::exit::Exit;
@@ -17,22 +17,22 @@ use crate::settings;
 /// Default number of timed ticks.
 const RUNS: usize = 100;
 /// Maximum value of `--runs`.
-const MOST: usize = 1_000_000;
+const MAX_COUNT: usize = 1_000_000;
 
 /// Measure a plugin.
 pub(crate) async fn bench(config: &Config, leaf: &ArgMatches, file: &Path) -> anyhow::Result<Exit> {
     let json = config.switch(settings::JSON)?;
-    let runs = config.count(settings::RUNS, 1, MOST)?.unwrap_or(RUNS);
+    let runs = config.count(settings::RUNS, 1, MAX_COUNT)?.unwrap_or(RUNS);
     let clock = commands::clock();
-    let engine = ground::engine(&clock)?;
-    let plugin = ground::plugin(config, leaf, &engine, file)?;
-    let prepared = ground::ground(config, &clock, engine, &plugin.inspection).await?;
-    let measured = trial::measure(&prepared.ground, &plugin.subject, runs)
+    let engine = environment::engine(&clock)?;
+    let plugin = environment::plugin(config, leaf, &engine, file)?;
+    let prepared = environment::prepare(config, &clock, engine, &plugin.inspection).await?;
+    let measured = trial::measure(&prepared.environment, &plugin.subject, runs)
         .await
         .map_err(|error| match error {
-            MeasureError::Trial(unfit) => anyhow::Error::from(Refused {
+            MeasureError::Trial(error) => anyhow::Error::from(Refused {
                 what: file.display().to_string(),
-                reason: unfit.to_string(),
+                reason: error.to_string(),
             }),
             other => other.into(),
         })?;

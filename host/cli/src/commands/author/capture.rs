@@ -6,11 +6,11 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 /// The only supported format version.
-const FORM: u32 = 1;
+const VERSION: u32 = 1;
 /// The prefix shared by all format versions.
 pub(super) const MAGIC: &[u8] = b"{\"aedile-state\":";
 /// Maximum length of the header line.
-const LINE: usize = 4096;
+const MAX_HEADER: usize = 4096;
 
 /// A state, and the database's time when it was read.
 #[derive(Clone, Debug)]
@@ -39,17 +39,17 @@ pub(super) enum CaptureError {
     #[error("not a file written by `aedile state export`")]
     Foreign,
     #[error(
-        "the file has format version {0}, but this release reads version {FORM}; export it \
+        "the file has format version {0}, but this release reads version {VERSION}; export it \
          again with this release, or upgrade"
     )]
-    Form(u64),
+    Version(u64),
     #[error(
         "the file is truncated or has extra data: expected {expected} bytes after the header, \
          found {found}"
     )]
     Length { expected: u64, found: u64 },
     #[error("the file is corrupt (sha256 mismatch); export it again")]
-    Damaged,
+    Corrupt,
     #[error("the snapshot cannot be read: {0}")]
     Snapshot(String),
 }
@@ -61,7 +61,7 @@ impl Capture {
         let dialect = self.view.state.dialect();
         let header = Header {
             dialect: (dialect != Dialect::Base).then(|| dialect.to_string()),
-            aedile_state: FORM,
+            aedile_state: VERSION,
             index: self.view.index,
             now: self.now,
             bytes: payload.len() as u64,
@@ -76,7 +76,7 @@ impl Capture {
 
     /// Decodes and verifies a state file.
     pub(super) fn decode(file: &[u8]) -> Result<Self, CaptureError> {
-        let head = &file[..file.len().min(LINE)];
+        let head = &file[..file.len().min(MAX_HEADER)];
         let end = head
             .iter()
             .position(|byte| *byte == b'\n')
@@ -87,8 +87,8 @@ impl Capture {
         let any: serde_json::Value =
             serde_json::from_slice(line).map_err(|_| CaptureError::Foreign)?;
         match any["aedile-state"].as_u64() {
-            Some(form) if form == u64::from(FORM) => {}
-            Some(form) => return Err(CaptureError::Form(form)),
+            Some(version) if version == u64::from(VERSION) => {}
+            Some(version) => return Err(CaptureError::Version(version)),
             None => return Err(CaptureError::Foreign),
         }
         let header: Header = serde_json::from_value(any).map_err(|_| CaptureError::Foreign)?;
@@ -100,7 +100,7 @@ impl Capture {
             });
         }
         if digest(payload) != header.sha256 {
-            return Err(CaptureError::Damaged);
+            return Err(CaptureError::Corrupt);
         }
         let dialect = header
             .dialect
@@ -172,7 +172,10 @@ mod tests {
         }
         let mut newer = file.clone();
         newer[MAGIC.len()] = b'2';
-        assert_eq!(Capture::decode(&newer).err(), Some(CaptureError::Form(2)));
+        assert_eq!(
+            Capture::decode(&newer).err(),
+            Some(CaptureError::Version(2))
+        );
         assert_eq!(
             Capture::decode(b"SQLite").err(),
             Some(CaptureError::Foreign)

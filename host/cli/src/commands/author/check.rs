@@ -8,7 +8,7 @@ use clap::ArgMatches;
 use serde::Serialize;
 use serde_json::json;
 
-use super::ground;
+use super::environment;
 use crate::commands;
 use crate::commands::control::schema;
 use crate::config::Config;
@@ -19,7 +19,7 @@ use crate::settings;
 
 /// The result of one check.
 #[derive(Clone, Debug, Serialize)]
-struct Checked {
+struct CheckResult {
     what: &'static str,
     ok: bool,
     text: String,
@@ -29,11 +29,11 @@ struct Checked {
 pub(crate) async fn check(config: &Config, leaf: &ArgMatches, file: &Path) -> anyhow::Result<Exit> {
     let json = config.switch(settings::JSON)?;
     let clock = commands::clock();
-    let engine = ground::engine(&clock)?;
-    let plugin = ground::plugin(config, leaf, &engine, file)?;
+    let engine = environment::engine(&clock)?;
+    let plugin = environment::plugin(config, leaf, &engine, file)?;
     let (inspection, subject) = (&plugin.inspection, &plugin.subject);
     let manifest = &inspection.manifest;
-    let mut all = vec![Checked {
+    let mut all = vec![CheckResult {
         what: "module",
         ok: true,
         text: format!(
@@ -44,7 +44,7 @@ pub(crate) async fn check(config: &Config, leaf: &ArgMatches, file: &Path) -> an
     }];
     all.push(grants(&manifest.grants));
     let limit = subject.settings.limits.memory as u64;
-    all.push(Checked {
+    all.push(CheckResult {
         what: "memory",
         ok: inspection.minimum_memory <= limit,
         text: format!(
@@ -57,7 +57,7 @@ pub(crate) async fn check(config: &Config, leaf: &ArgMatches, file: &Path) -> an
         let empty = serde_json::Map::new();
         let values = subject.settings.config.as_object().unwrap_or(&empty);
         let fits = schema::check(schema, values);
-        all.push(Checked {
+        all.push(CheckResult {
             what: "schema",
             ok: fits.is_ok(),
             text: match fits {
@@ -66,26 +66,26 @@ pub(crate) async fn check(config: &Config, leaf: &ArgMatches, file: &Path) -> an
             },
         });
     }
-    let prepared = ground::without_a_cluster(&clock, engine)?;
-    let tried = trial::trial(&prepared.ground, subject, 0).await;
+    let prepared = environment::empty(&clock, engine)?;
+    let tried = trial::trial(&prepared.environment, subject, 0).await;
     let place = match &plugin.settings_file {
         Some(path) => format!("the configuration in {}", path.display()),
         None => "an empty configuration".to_owned(),
     };
     match tried {
-        Err(error) => all.push(Checked {
+        Err(error) => all.push(CheckResult {
             what: "loading",
             ok: false,
             text: error.to_string(),
         }),
         Ok(trial) => {
-            all.push(Checked {
+            all.push(CheckResult {
                 what: "configuration",
                 ok: true,
                 text: format!("accepts {place}"),
             });
             let first = trial.ticks.first();
-            all.push(Checked {
+            all.push(CheckResult {
                 what: "tick",
                 ok: trial.failure.is_none(),
                 text: match (&trial.failure, first) {
@@ -122,7 +122,7 @@ pub(crate) async fn check(config: &Config, leaf: &ArgMatches, file: &Path) -> an
     })
 }
 
-fn grants(wanted: &[Grant]) -> Checked {
+fn grants(wanted: &[Grant]) -> CheckResult {
     let list = |grants: &mut dyn Iterator<Item = &Grant>| {
         grants
             .map(ToString::to_string)
@@ -139,7 +139,7 @@ fn grants(wanted: &[Grant]) -> Checked {
             "; destructive, must be granted by name: {destructive}"
         ));
     }
-    Checked {
+    CheckResult {
         what: "grants",
         ok: true,
         text,

@@ -3,13 +3,13 @@
 use serde_json::Value;
 
 /// Maximum number of mismatches to report.
-const TOLD: usize = 20;
+const MAX_MISMATCHES: usize = 20;
 
 /// Lists the mismatches. An object may have extra keys, but array lengths must match.
 pub(super) fn unmet(expected: &Value, found: &Value) -> Vec<String> {
     let mut unmet = Vec::new();
     compare("", expected, found, &mut unmet);
-    unmet.truncate(TOLD);
+    unmet.truncate(MAX_MISMATCHES);
     unmet
 }
 
@@ -102,8 +102,8 @@ mod tests {
             ),
             (json!([]), "the report: [] expected"),
         ] {
-            let told = unmet(&expected, &found).join("\n");
-            assert!(told.starts_with(text), "{told}");
+            let report = unmet(&expected, &found).join("\n");
+            assert!(report.starts_with(text), "{report}");
         }
     }
 }

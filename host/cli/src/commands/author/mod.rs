@@ -3,9 +3,9 @@
 mod bench;
 mod capture;
 mod check;
+mod environment;
 mod expect;
 mod export;
-mod ground;
 mod new;
 mod test;
 

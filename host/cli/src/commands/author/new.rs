@@ -13,7 +13,7 @@ use crate::templates::{self, Project};
 use crate::{builtins, settings};
 
 /// Names that conflict with a compiler, linker or dependency.
-const TAKEN: [&str; 14] = [
+const RESERVED_NAMES: [&str; 14] = [
     "aedile",
     "aedile-plugin",
     "alloc",
@@ -89,7 +89,7 @@ fn check(name: &str) -> Result<(), String> {
                 .to_owned(),
         );
     }
-    if TAKEN.contains(&name) {
+    if RESERVED_NAMES.contains(&name) {
         return Err(
             "this name is reserved by compilers or dependencies; choose another".to_owned(),
         );

@@ -6,7 +6,7 @@ use aedile_runtime::trial::{self, Trial};
 use clap::ArgMatches;
 use serde_json::Value;
 
-use super::{Refused, expect, ground};
+use super::{Refused, environment, expect};
 use crate::commands::{self, LISTED};
 use crate::config::Config;
 use crate::exit::Exit;
@@ -17,30 +17,32 @@ use crate::settings;
 /// Default limit on the number of fault scenarios.
 const ATTACKS: usize = 400;
 /// Maximum value of `--attacks`.
-const MOST: usize = 1_000_000;
+const MAX_COUNT: usize = 1_000_000;
 
 /// Tests a plugin and prints the report.
 pub(crate) async fn test(config: &Config, leaf: &ArgMatches, file: &Path) -> anyhow::Result<Exit> {
     let json = config.switch(settings::JSON)?;
     let expected = expected(config)?;
-    let attacks = config.count(settings::ATTACKS, 0, MOST)?.unwrap_or(ATTACKS);
+    let attacks = config
+        .count(settings::ATTACKS, 0, MAX_COUNT)?
+        .unwrap_or(ATTACKS);
     let clock = commands::clock();
-    let engine = ground::engine(&clock)?;
-    let plugin = ground::plugin(config, leaf, &engine, file)?;
-    let prepared = ground::ground(config, &clock, engine, &plugin.inspection).await?;
-    let trial = trial::trial(&prepared.ground, &plugin.subject, attacks)
+    let engine = environment::engine(&clock)?;
+    let plugin = environment::plugin(config, leaf, &engine, file)?;
+    let prepared = environment::prepare(config, &clock, engine, &plugin.inspection).await?;
+    let trial = trial::trial(&prepared.environment, &plugin.subject, attacks)
         .await
-        .map_err(|unfit| Refused {
+        .map_err(|error| Refused {
             what: file.display().to_string(),
-            reason: unfit.to_string(),
+            reason: error.to_string(),
         })?;
-    let told = serde_json::to_value(&trial)?;
-    let unmet = expected.map_or_else(Vec::new, |expected| expect::unmet(&expected, &told));
+    let report = serde_json::to_value(&trial)?;
+    let unmet = expected.map_or_else(Vec::new, |expected| expect::unmet(&expected, &report));
     if json {
-        let mut told = told;
-        told["passed"] = (trial.passed() && unmet.is_empty()).into();
-        told["unmet"] = unmet.clone().into();
-        output::json(&told)?;
+        let mut report = report;
+        report["passed"] = (trial.passed() && unmet.is_empty()).into();
+        report["unmet"] = unmet.clone().into();
+        output::json(&report)?;
     } else {
         print(config, &trial, &unmet)?;
     }
@@ -76,8 +78,8 @@ fn print(config: &Config, trial: &Trial, unmet: &[String]) -> anyhow::Result<()>
         trial.index,
         figures::time(trial.now)
     ));
-    if let Some(doubt) = &trial.store_suspect {
-        output::line(&style.bad(&format!("nothing is deleted: {doubt}")));
+    if let Some(reason) = &trial.store_suspect {
+        output::line(&style.bad(&format!("nothing is deleted: {reason}")));
     }
     section(
         style,

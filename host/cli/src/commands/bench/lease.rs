@@ -7,29 +7,33 @@ use aedile_lease::{Keeper, Leadership, LeaseName, LeaseOptions, Term};
 use aedile_log::trial::{Place, Raw};
 use anyhow::Context as _;
 
-use super::{Figure, Order, apart, label};
+use super::{Benchmark, Measurement, in_scratch_database, label};
 use crate::config::Config;
 use crate::exit::Exit;
 
 const TTL: Duration = Duration::from_secs(5);
 /// Timeout for acquiring the lease.
-const LIMIT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// Rows that the baseline inserts in a run.
 const ROWS: u32 = 20;
 
 /// `aedile bench lease`.
 pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
-    apart(config, "a temporary lease", measure).await
+    in_scratch_database(config, "a temporary lease", measure).await
 }
 
-async fn measure(order: &Order, place: &Place, clock: &SharedClock) -> anyhow::Result<Vec<Figure>> {
+async fn measure(
+    benchmark: &Benchmark,
+    place: &Place,
+    clock: &SharedClock,
+) -> anyhow::Result<Vec<Measurement>> {
     let mut raw = Raw::connect(&place.url).await?;
     raw.prepare().await?;
     raw.insert(&[0; 64]).await?;
     let url = place.url.expose();
-    let mut runs = Vec::with_capacity(order.runs);
-    for run in 0..order.runs {
-        order.goes_on()?;
+    let mut runs = Vec::with_capacity(benchmark.runs);
+    for run in 0..benchmark.runs {
+        benchmark.check_cancelled()?;
         let node = |node: &str| {
             let mut options = LeaseOptions::new(&url, node).with_ttl(TTL);
             options.name = LeaseName::Named(format!("bench-{run}"));
@@ -47,7 +51,7 @@ async fn measure(order: &Order, place: &Place, clock: &SharedClock) -> anyhow::R
         runs.push((millis(handed?), millis(insert)));
     }
     raw.close().await?;
-    Ok(vec![Figure::new(
+    Ok(vec![Measurement::new(
         label(
             "without a leader after a clean stop",
             "handover after a clean stop",
@@ -73,7 +77,7 @@ async fn handover(
     second.set_eligible(Ok(()));
     let mut seen = second.leadership();
     let follows = seen.wait_for(|now| matches!(now, Leadership::Follower { seen: Some(_) }));
-    let follows = clock.timeout(LIMIT, follows).await;
+    let follows = clock.timeout(TIMEOUT, follows).await;
     follows.context("the second node does not see the lease")??;
     // Keep the first node from reacquiring the lease.
     first.set_eligible(Err("handing over".to_owned()));
@@ -88,7 +92,7 @@ async fn term(
     mut leadership: watch::Receiver<Leadership>,
 ) -> anyhow::Result<Term> {
     let held = leadership.wait_for(|now| now.holding().is_some());
-    let held = clock.timeout(LIMIT, held).await;
+    let held = clock.timeout(TIMEOUT, held).await;
     let held = held.context("timed out waiting for the lease")??;
     let (term, _) = held
         .holding()

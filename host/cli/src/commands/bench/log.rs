@@ -8,7 +8,7 @@ use aedile_log::{Answer, Log, LogOptions};
 use aedile_state::Command;
 use tokio::task::JoinSet;
 
-use super::{Figure, Label, Order, apart, label};
+use super::{Benchmark, Label, Measurement, in_scratch_database, label};
 use crate::config::Config;
 use crate::exit::Exit;
 
@@ -28,10 +28,14 @@ const SIZES: [(usize, usize, Label); 2] = [
 
 /// `aedile bench log`.
 pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
-    apart(config, "a temporary log", measure).await
+    in_scratch_database(config, "a temporary log", measure).await
 }
 
-async fn measure(order: &Order, place: &Place, clock: &SharedClock) -> anyhow::Result<Vec<Figure>> {
+async fn measure(
+    benchmark: &Benchmark,
+    place: &Place,
+    clock: &SharedClock,
+) -> anyhow::Result<Vec<Measurement>> {
     let log = Log::open(&place.url, LogOptions::default(), clock.clone()).await?;
     let mut raw = Raw::connect(&place.url).await?;
     raw.prepare().await?;
@@ -40,9 +44,9 @@ async fn measure(order: &Order, place: &Place, clock: &SharedClock) -> anyhow::R
     raw.insert(&[0; 64]).await?;
     let mut measured = Vec::new();
     for (proposers, each, what) in SIZES {
-        let mut runs = Vec::with_capacity(order.runs);
-        for _ in 0..order.runs {
-            order.goes_on()?;
+        let mut runs = Vec::with_capacity(benchmark.runs);
+        for _ in 0..benchmark.runs {
+            benchmark.check_cancelled()?;
             let began = clock.boot();
             append(&log, proposers, each).await?;
             let ours = clock.boot().since(began).as_secs_f64() / (proposers * each) as f64;
@@ -53,7 +57,7 @@ async fn measure(order: &Order, place: &Place, clock: &SharedClock) -> anyhow::R
             let theirs = clock.boot().since(began).as_secs_f64() / SIZES[0].1 as f64;
             runs.push((ours.recip(), theirs.recip()));
         }
-        measured.push(Figure::new(
+        measured.push(Measurement::new(
             what,
             label("a second", "per second"),
             label("inserted rows", "row inserts"),

@@ -30,7 +30,7 @@ pub(crate) use storage::run as storage;
 /// Default number of runs per measurement.
 const RUNS: usize = 5;
 /// Maximum value of `--runs`.
-const MOST: usize = 100;
+const MAX_RUNS: usize = 100;
 
 /// A name with a stable JSON value and separate display text.
 #[derive(Clone, Copy, Debug, Serialize)]
@@ -47,7 +47,7 @@ const fn label(json: &'static str, text: &'static str) -> Label {
 
 /// One row of the results.
 #[derive(Debug, Serialize)]
-struct Figure {
+struct Measurement {
     what: Label,
     unit: Label,
     median: f64,
@@ -60,7 +60,7 @@ struct Figure {
     runs: usize,
 }
 
-impl Figure {
+impl Measurement {
     /// Summarises `(measured, baseline)` pairs.
     fn new(what: Label, unit: Label, baseline: Label, runs: &[(f64, f64)]) -> Self {
         let of = |value: fn(&(f64, f64)) -> f64| {
@@ -85,22 +85,22 @@ impl Figure {
 }
 
 /// The options of a confirmed benchmark.
-struct Order {
+struct Benchmark {
     runs: usize,
     stop: CancellationToken,
     json: bool,
 }
 
-impl Order {
+impl Benchmark {
     /// Fails if a signal has arrived. Called between runs.
-    fn goes_on(&self) -> Result<(), RuntimeError> {
+    fn check_cancelled(&self) -> Result<(), RuntimeError> {
         match self.stop.is_cancelled() {
             true => Err(RuntimeError::Stopped),
             false => Ok(()),
         }
     }
 
-    fn report(&self, measured: &[Figure]) -> anyhow::Result<Exit> {
+    fn report(&self, measured: &[Measurement]) -> anyhow::Result<Exit> {
         if self.json {
             output::json(&measured)?;
         } else {
@@ -111,8 +111,8 @@ impl Order {
 }
 
 /// Reads the options. Without `--yes`, describes what would be written and returns `None`.
-fn order(config: &Config, writes: &str) -> anyhow::Result<Option<Order>> {
-    let runs = config.count(settings::RUNS, 1, MOST)?.unwrap_or(RUNS);
+fn benchmark(config: &Config, writes: &str) -> anyhow::Result<Option<Benchmark>> {
+    let runs = config.count(settings::RUNS, 1, MAX_RUNS)?.unwrap_or(RUNS);
     let json = config.switch(settings::JSON)?;
     if !config.switch(settings::YES)? {
         output::line(&format!(
@@ -121,7 +121,7 @@ fn order(config: &Config, writes: &str) -> anyhow::Result<Option<Order>> {
         output::line("Nothing was written. To proceed, run it again with --yes.");
         return Ok(None);
     }
-    Ok(Some(Order {
+    Ok(Some(Benchmark {
         runs,
         stop: signals::stop_token()?,
         json,
@@ -130,26 +130,26 @@ fn order(config: &Config, writes: &str) -> anyhow::Result<Option<Order>> {
 
 /// Runs `measure` in a temporary schema or file, then removes that. If both steps fail, the
 /// measurement's error is returned.
-async fn apart(
+async fn in_scratch_database(
     config: &Config,
     what: &str,
-    measure: impl AsyncFnOnce(&Order, &Place, &SharedClock) -> anyhow::Result<Vec<Figure>>,
+    measure: impl AsyncFnOnce(&Benchmark, &Place, &SharedClock) -> anyhow::Result<Vec<Measurement>>,
 ) -> anyhow::Result<Exit> {
     let place = Place::choose(&config.meta_url()?)?;
-    let Some(order) = order(config, &format!("{what} to {place}"))? else {
+    let Some(benchmark) = benchmark(config, &format!("{what} to {place}"))? else {
         return Ok(Exit::Usage);
     };
     let measured = match place.make().await {
-        Ok(()) => measure(&order, &place, &commands::clock()).await,
+        Ok(()) => measure(&benchmark, &place, &commands::clock()).await,
         Err(error) => Err(error.into()),
     };
     let removed = place.remove().await;
     let measured = measured?;
     removed?;
-    order.report(&measured)
+    benchmark.report(&measured)
 }
 
-fn print(measured: &[Figure]) {
+fn print(measured: &[Measurement]) {
     let mut table = Table::new(&[
         ("measurement", Align::Left),
         ("median", Align::Right),
@@ -160,16 +160,16 @@ fn print(measured: &[Figure]) {
         ("ratio", Align::Right),
         ("baseline operation", Align::Left),
     ]);
-    for figure in measured {
+    for measurement in measured {
         table.row([
-            figure.what.text.to_owned(),
-            number(figure.median),
-            number(figure.lowest),
-            number(figure.highest),
-            figure.unit.text.to_owned(),
-            number(figure.baseline_median),
-            format!("{:.2}", figure.ratio),
-            figure.baseline.text.to_owned(),
+            measurement.what.text.to_owned(),
+            number(measurement.median),
+            number(measurement.lowest),
+            number(measurement.highest),
+            measurement.unit.text.to_owned(),
+            number(measurement.baseline_median),
+            format!("{:.2}", measurement.ratio),
+            measurement.baseline.text.to_owned(),
         ]);
     }
     table.print(0);
@@ -191,11 +191,14 @@ mod tests {
     fn a_ratio_is_that_of_a_run() {
         let runs = [(10.0, 1.0), (20.0, 10.0), (300.0, 100.0)];
         let name = label("stable", "displayed");
-        let figure = Figure::new(name, name, name, &runs);
-        assert_eq!(serde_json::json!(figure)["what"], "stable");
-        assert_eq!((figure.median, figure.baseline_median), (20.0, 10.0));
-        assert_eq!((figure.lowest, figure.highest), (10.0, 300.0));
-        assert_eq!(figure.ratio, 3.0);
+        let measurement = Measurement::new(name, name, name, &runs);
+        assert_eq!(serde_json::json!(measurement)["what"], "stable");
+        assert_eq!(
+            (measurement.median, measurement.baseline_median),
+            (20.0, 10.0)
+        );
+        assert_eq!((measurement.lowest, measurement.highest), (10.0, 300.0));
+        assert_eq!(measurement.ratio, 3.0);
         assert_eq!(
             (number(9.96), number(1234.4)),
             ("10.0".into(), "1 234".into())

@@ -40,7 +40,7 @@ pub(crate) async fn freeze(config: &Config) -> anyhow::Result<Exit> {
     };
     let who = (by.who.as_str(), by.why.as_str());
     let (frozen, record) = control::freeze(&freezer, &clock, who, length).await?;
-    keep(config, &record).await?;
+    record_history(config, &record).await?;
     // Renewals fail from here on, so each leader stops by the time its lease expires.
     let (_, after) = super::rows(config).await?;
     let stops_picomq = picomq_lease(&after).is_some_and(|row| row.frozen.is_some());
@@ -90,7 +90,7 @@ pub(crate) async fn unfreeze(config: &Config) -> anyhow::Result<Exit> {
     let who = (by.who.as_str(), by.why.as_str());
     let thawed = control::unfreeze(&freezer, &clock, who).await?;
     if let Some((_, record)) = &thawed {
-        keep(config, record).await?;
+        record_history(config, record).await?;
     }
     let frozen = thawed.map(|(frozen, _)| frozen);
     if config.switch(settings::JSON)? {
@@ -115,7 +115,7 @@ pub(crate) async fn unfreeze(config: &Config) -> anyhow::Result<Exit> {
 
 /// Adds the change to the lease history. It has already taken effect, so a failure only
 /// warns.
-async fn keep(config: &Config, record: &RunRecord) -> anyhow::Result<()> {
+async fn record_history(config: &Config, record: &RunRecord) -> anyhow::Result<()> {
     let added = add_record(&config.meta_url()?, record, &commands::clock()).await;
     if let Err(error) = added {
         tracing::warn!(%error, "the change took effect but was not recorded in the lease history");

@@ -25,7 +25,7 @@ use crate::output::{self, figures};
 use crate::settings;
 
 /// Maximum number of term records to read.
-const MOST_TERMS: u32 = 2000;
+const MAX_TERMS: u32 = 2000;
 /// Terms that `show` lists.
 const SHOWN_TERMS: usize = 5;
 
@@ -83,7 +83,7 @@ async fn rows(config: &Config) -> anyhow::Result<(i64, Vec<LeaseStatus>)> {
 async fn with_terms(config: &Config) -> anyhow::Result<(i64, Vec<LeaseStatus>, Vec<TermStatus>)> {
     let reader = commands::reader(config, &commands::clock()).await?;
     let (now, rows) = look(&reader).await?;
-    let records = reader.terms(MOST_TERMS).await?;
+    let records = reader.terms(MAX_TERMS).await?;
     reader.close().await;
     let terms = aedile_runtime::terms(&records, &rows);
     Ok((now, rows, terms))
@@ -119,7 +119,7 @@ fn find<'a>(rows: &'a [LeaseStatus], name: &str) -> anyhow::Result<&'a LeaseStat
 }
 
 /// Prints a prominent notice if the leases are frozen.
-fn say_frozen(rows: &[LeaseStatus], now: i64) {
+fn print_frozen(rows: &[LeaseStatus], now: i64) {
     if let Some(row) = rows.iter().find(|row| row.frozen.is_some()) {
         output::line(&Style::stdout().bad(&line(row, now)));
         output::line("");
@@ -137,7 +137,7 @@ pub(crate) async fn ls(config: &Config) -> anyhow::Result<Exit> {
         output::line("no lease exists yet; `aedile run` creates it");
         return Ok(Exit::Ok);
     }
-    say_frozen(&rows, now);
+    print_frozen(&rows, now);
     let mut table = Table::new(&[
         ("lease", Align::Left),
         ("holder", Align::Left),
@@ -171,7 +171,7 @@ pub(crate) async fn show(config: &Config, leaf: &ArgMatches) -> anyhow::Result<E
         return Ok(Exit::Ok);
     }
     if row.name != SHARED_LEASE {
-        say_frozen(&rows, now);
+        print_frozen(&rows, now);
     }
     output::line(&format!("{}: {}", row.name, line(row, now)));
     if !terms.is_empty() {

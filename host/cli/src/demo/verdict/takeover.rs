@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Bound, Check, Evidence};
-use crate::demo::records::{Deed, DeedKind, Observed};
+use crate::demo::records::{Action, ActionKind, Observed};
 
 /// The lease row at one moment.
 #[derive(Clone, Copy, Debug)]
@@ -56,9 +56,14 @@ fn last_held(rows: &[Row<'_>], epoch: u64) -> Option<i64> {
 /// Checks the failover times.
 pub(super) fn checks(evidence: &Evidence) -> Vec<Check> {
     let rows = rows(evidence);
-    let deed = |kind| evidence.deeds.iter().find(|deed: &&Deed| deed.deed == kind);
+    let deed = |kind| {
+        evidence
+            .actions
+            .iter()
+            .find(|deed: &&Action| deed.deed == kind)
+    };
     let mut checks = Vec::new();
-    let kill = deed(DeedKind::Kill);
+    let kill = deed(ActionKind::Kill);
     checks.push(Check::new(
         "killed-in-mid-drain",
         kill.map_or(0, |deed| deed.left as i64),
@@ -84,7 +89,7 @@ pub(super) fn checks(evidence: &Evidence) -> Vec<Check> {
         )
         .in_ms(),
     );
-    let clean = deed(DeedKind::Stop).and_then(|deed| {
+    let clean = deed(ActionKind::Stop).and_then(|deed| {
         Some(acquired_after(&rows, deed.epoch, evidence.ttl_ms)? - last_held(&rows, deed.epoch)?)
     });
     checks.push(

@@ -14,10 +14,10 @@ use aedile_state::{
 };
 use anyhow::{Context, bail};
 
-use super::Done;
+use super::Response;
 use crate::demo::layout::Layout;
-use crate::demo::records::{Appender, Fate, Ledger};
-use crate::demo::{KEPT_KEYS, LAPSE, SESSIONS};
+use crate::demo::records::{Appender, Expected, Ledger};
+use crate::demo::{ABANDONED_TTL, KEPT_KEYS, SESSIONS};
 
 /// Offsets that one object holds.
 const SPAN: u64 = 10;
@@ -40,7 +40,7 @@ const FOREIGN: [&str; 3] = [
 
 /// An open stream.
 #[derive(Debug)]
-struct Open {
+struct OpenStream {
     id: StreamId,
     end: u64,
     objects: Vec<u64>,
@@ -53,9 +53,9 @@ pub(super) struct Cluster {
     objects: PathBuf,
     ledger: Appender<Ledger>,
     /// Hash and size of every object uploaded.
-    made: BTreeMap<u64, (String, u64)>,
-    filled: Option<Open>,
-    trickle: VecDeque<Open>,
+    uploads: BTreeMap<u64, (String, u64)>,
+    filled: Option<OpenStream>,
+    trickle: VecDeque<OpenStream>,
     turn: u64,
 }
 
@@ -72,7 +72,7 @@ impl Cluster {
             .await?,
             objects: layout.objects(),
             ledger: Appender::open(&layout.ledger())?,
-            made: BTreeMap::new(),
+            uploads: BTreeMap::new(),
             filled: None,
             trickle: VecDeque::new(),
             turn: 0,
@@ -84,7 +84,7 @@ impl Cluster {
     }
 
     /// Creates a small cluster with objects in every state.
-    pub(super) async fn seed(&mut self) -> anyhow::Result<Done> {
+    pub(super) async fn seed(&mut self) -> anyhow::Result<Response> {
         self.propose(Command::RegisterNode {
             node: NODE,
             node_epoch: NODE_EPOCH,
@@ -109,15 +109,15 @@ impl Cluster {
         self.stream_sets(first, second).await?;
         self.compact(third).await?;
         let victim = fourth.objects[7];
-        self.hostile(first, victim).await?;
+        self.mark_live_object(first, victim).await?;
         self.abandon(
             8,
-            LAPSE.as_millis() as i64,
-            Fate::Abandoned,
+            ABANDONED_TTL.as_millis() as i64,
+            Expected::Abandoned,
             "never committed",
         )
         .await?;
-        self.abandon(3, HOUR_MS, Fate::Reserved, "still being uploaded")
+        self.abandon(3, HOUR_MS, Expected::Reserved, "still being uploaded")
             .await?;
         for number in 0..20 {
             self.key(&format!("{SESSIONS}{number:03}"), true).await?;
@@ -125,21 +125,21 @@ impl Cluster {
         for number in 0..3 {
             self.key(&format!("{KEPT_KEYS}{number}"), false).await?;
         }
-        Ok(Done {
+        Ok(Response {
             text: format!(
                 "6 streams, {} objects; 2 streams deleted, 4 stream-set objects compacted, 8 \
                  uploads abandoned, live object {victim} wrongly marked",
-                self.made.len()
+                self.uploads.len()
             ),
             ids: vec![victim],
         })
     }
 
     /// Upload many small objects into one stream.
-    pub(super) async fn fill(&mut self, count: u32) -> anyhow::Result<Done> {
+    pub(super) async fn fill(&mut self, count: u32) -> anyhow::Result<Response> {
         let mut stream = self.stream().await?;
         self.append(&mut stream, count, 256).await?;
-        let done = Done {
+        let done = Response {
             text: format!("{count} objects uploaded into stream {}", stream.id),
             ids: stream.objects.clone(),
         };
@@ -148,7 +148,7 @@ impl Cluster {
     }
 
     /// Delete the stream that was filled.
-    pub(super) async fn destroy(&mut self) -> anyhow::Result<Done> {
+    pub(super) async fn destroy(&mut self) -> anyhow::Result<Response> {
         let stream = self.filled.take().context("no stream was filled")?;
         let text = format!(
             "stream {} deleted with {} objects",
@@ -156,7 +156,7 @@ impl Cluster {
             stream.objects.len()
         );
         self.delete(stream).await?;
-        Ok(Done {
+        Ok(Response {
             text,
             ids: Vec::new(),
         })
@@ -176,8 +176,8 @@ impl Cluster {
         if self.turn.is_multiple_of(5) {
             self.abandon(
                 1,
-                LAPSE.as_millis() as i64,
-                Fate::Abandoned,
+                ABANDONED_TTL.as_millis() as i64,
+                Expected::Abandoned,
                 "never committed",
             )
             .await?;
@@ -188,19 +188,19 @@ impl Cluster {
     }
 
     /// Deletes all but one of the background streams.
-    pub(super) async fn rest(&mut self) -> anyhow::Result<Done> {
+    pub(super) async fn rest(&mut self) -> anyhow::Result<Response> {
         while self.trickle.len() > 1
             && let Some(stream) = self.trickle.pop_front()
         {
             self.delete(stream).await?;
         }
-        Ok(Done {
-            text: format!("finished after creating {} objects", self.made.len()),
+        Ok(Response {
+            text: format!("finished after creating {} objects", self.uploads.len()),
             ids: Vec::new(),
         })
     }
 
-    async fn stream(&mut self) -> anyhow::Result<Open> {
+    async fn stream(&mut self) -> anyhow::Result<OpenStream> {
         let value = self
             .propose(Command::CreateStream {
                 node: NODE,
@@ -216,7 +216,7 @@ impl Cluster {
             epoch: STREAM_EPOCH,
         })
         .await?;
-        Ok(Open {
+        Ok(OpenStream {
             id,
             end: 0,
             objects: Vec::new(),
@@ -224,7 +224,12 @@ impl Cluster {
     }
 
     /// Append objects to a stream.
-    async fn append(&mut self, stream: &mut Open, count: u32, size: usize) -> anyhow::Result<()> {
+    async fn append(
+        &mut self,
+        stream: &mut OpenStream,
+        count: u32,
+        size: usize,
+    ) -> anyhow::Result<()> {
         let ids = self.upload(count, HOUR_MS, size).await?;
         for chunk in ids.chunks(COMMIT) {
             let mut start = stream.end;
@@ -254,13 +259,13 @@ impl Cluster {
             .await?;
             stream.end = start;
             stream.objects.extend(chunk);
-            self.note(chunk, Fate::Live, "committed")?;
+            self.record(chunk, Expected::Live, "committed")?;
         }
         Ok(())
     }
 
     /// Three stream-set objects over two streams, then one that replaces them.
-    async fn stream_sets(&mut self, a: &mut Open, b: &mut Open) -> anyhow::Result<()> {
+    async fn stream_sets(&mut self, a: &mut OpenStream, b: &mut OpenStream) -> anyhow::Result<()> {
         let (start_a, start_b) = (a.end, b.end);
         let ids = self.upload(4, HOUR_MS, 4096).await?;
         let Some((&merged, parts)) = ids.split_last() else {
@@ -274,17 +279,17 @@ impl Cluster {
             a.end += SPAN;
             b.end += SPAN;
             self.commit(stream_set(id, ranges, Vec::new())).await?;
-            self.note(&[id], Fate::Live, "committed")?;
+            self.record(&[id], Expected::Live, "committed")?;
         }
         let ranges = vec![range(a.id, start_a, a.end), range(b.id, start_b, b.end)];
         let compacted = parts.iter().map(|&id| ObjectId(id)).collect();
         self.commit(stream_set(merged, ranges, compacted)).await?;
-        self.note(parts, Fate::Destroyed, "compacted into another")?;
-        self.note(&[merged], Fate::Live, "committed")
+        self.record(parts, Expected::Destroyed, "compacted into another")?;
+        self.record(&[merged], Expected::Live, "committed")
     }
 
     /// Replace two objects of a stream by one; the bytes of the second stay.
-    async fn compact(&mut self, stream: &mut Open) -> anyhow::Result<()> {
+    async fn compact(&mut self, stream: &mut OpenStream) -> anyhow::Result<()> {
         let new = self.upload(1, HOUR_MS, 4096).await?[0];
         let sources: Vec<u64> = stream.objects.drain(..2).collect();
         let now_ms = self.now().await?;
@@ -306,13 +311,17 @@ impl Cluster {
         })
         .await?;
         stream.objects.push(new);
-        self.note(&[new], Fate::Live, "committed")?;
-        self.note(&sources[..1], Fate::Destroyed, "compacted into another")?;
-        self.note(&sources[1..], Fate::Kept, "compacted, its bytes are kept")
+        self.record(&[new], Expected::Live, "committed")?;
+        self.record(&sources[..1], Expected::Destroyed, "compacted into another")?;
+        self.record(
+            &sources[1..],
+            Expected::Kept,
+            "compacted, its bytes are kept",
+        )
     }
 
     /// Marks a live object of another stream, which `State::apply` does not prevent.
-    async fn hostile(&mut self, stream: &Open, victim: u64) -> anyhow::Result<()> {
+    async fn mark_live_object(&mut self, stream: &OpenStream, victim: u64) -> anyhow::Result<()> {
         let now_ms = self.now().await?;
         self.propose(Command::CompactStreamObject {
             node: NODE,
@@ -331,9 +340,9 @@ impl Cluster {
             },
         })
         .await?;
-        self.note(
+        self.record(
             &[victim],
-            Fate::Conflict,
+            Expected::Conflict,
             "a compaction of another stream names it",
         )
     }
@@ -343,14 +352,14 @@ impl Cluster {
         &mut self,
         count: u32,
         ttl_ms: i64,
-        fate: Fate,
+        fate: Expected,
         why: &str,
     ) -> anyhow::Result<()> {
         let ids = self.upload(count, ttl_ms, 512).await?;
-        self.note(&ids, fate, why)
+        self.record(&ids, fate, why)
     }
 
-    async fn delete(&mut self, stream: Open) -> anyhow::Result<()> {
+    async fn delete(&mut self, stream: OpenStream) -> anyhow::Result<()> {
         let (node, node_epoch, epoch) = (NODE, NODE_EPOCH, STREAM_EPOCH);
         let id = stream.id;
         self.propose(Command::CloseStream {
@@ -367,7 +376,11 @@ impl Cluster {
             epoch,
         })
         .await?;
-        self.note(&stream.objects, Fate::Destroyed, "its stream was deleted")
+        self.record(
+            &stream.objects,
+            Expected::Destroyed,
+            "its stream was deleted",
+        )
     }
 
     async fn key(&mut self, key: &str, expires: bool) -> anyhow::Result<()> {

@@ -7,7 +7,7 @@ use anyhow::{Context, bail};
 use sha2::{Digest, Sha256};
 
 use super::{Cluster, FOREIGN, NODE, NODE_EPOCH, content, id_of};
-use crate::demo::records::{Fate, Ledger};
+use crate::demo::records::{Expected, Ledger};
 
 impl Cluster {
     /// Reserve ids and write their bytes.
@@ -33,7 +33,7 @@ impl Cluster {
             let bytes = content(id, size);
             let hash = hex::encode(Sha256::digest(&bytes));
             self.write(&object_key(id), &bytes)?;
-            if self.made.insert(id, (hash, size as u64)).is_some() {
+            if self.uploads.insert(id, (hash, size as u64)).is_some() {
                 bail!("object id {id} was issued twice");
             }
         }
@@ -60,11 +60,11 @@ impl Cluster {
         std::fs::write(&path, bytes).with_context(|| format!("cannot write {}", path.display()))
     }
 
-    pub(super) fn note(&mut self, ids: &[u64], fate: Fate, why: &str) -> anyhow::Result<()> {
+    pub(super) fn record(&mut self, ids: &[u64], fate: Expected, why: &str) -> anyhow::Result<()> {
         let lines: Vec<Ledger> = ids
             .iter()
             .filter_map(|id| {
-                let (sha256, bytes) = self.made.get(id)?;
+                let (sha256, bytes) = self.uploads.get(id)?;
                 Some(Ledger::Object {
                     id: *id,
                     sha256: sha256.clone(),

@@ -34,7 +34,7 @@ pub(super) struct Plugin {
 
 /// A test environment, which owns a temporary store if none was configured.
 pub(super) struct Prepared {
-    pub(super) ground: Ground,
+    pub(super) environment: Ground,
     _empty: Option<TempDir>,
 }
 
@@ -49,10 +49,10 @@ pub(super) fn plugin(
     let inspection = engine
         .inspect(&bytes)
         .with_context(|| format!("{} is refused", file.display()))?;
-    let beside = file.with_extension("toml");
+    let adjacent = file.with_extension("toml");
     let settings_file = match config.text(settings::SETTINGS) {
         Some(named) => Some(PathBuf::from(named)),
-        None => beside.is_file().then_some(beside),
+        None => adjacent.is_file().then_some(adjacent),
     };
     let mut settings = match &settings_file {
         None => PluginSettings::default(),
@@ -112,7 +112,7 @@ pub(super) fn engine(clock: &SharedClock) -> anyhow::Result<Arc<Engine>> {
 }
 
 /// Loads the state, time and store to test against.
-pub(super) async fn ground(
+pub(super) async fn prepare(
     config: &Config,
     clock: &SharedClock,
     engine: Arc<Engine>,
@@ -129,13 +129,13 @@ pub(super) async fn ground(
     capture.view.state.set_verified();
     let now = match config.text(settings::AT) {
         Some(text) => {
-            time_of(text, capture.now).map_err(|reason| config.wrong(settings::AT, reason))?
+            parse_time(text, capture.now).map_err(|reason| config.wrong(settings::AT, reason))?
         }
         None => capture.now,
     };
     let (store, empty) = store(config, clock, inspection)?;
     Ok(Prepared {
-        ground: Ground {
+        environment: Ground {
             clock: clock.clone(),
             engine,
             view: capture.view,
@@ -149,14 +149,11 @@ pub(super) async fn ground(
 }
 
 /// An empty state over an empty store.
-pub(super) fn without_a_cluster(
-    clock: &SharedClock,
-    engine: Arc<Engine>,
-) -> anyhow::Result<Prepared> {
+pub(super) fn empty(clock: &SharedClock, engine: Arc<Engine>) -> anyhow::Result<Prepared> {
     let empty = tempfile::tempdir()?;
     let uri = format!("file://{}", empty.path().display()).parse()?;
     Ok(Prepared {
-        ground: Ground {
+        environment: Ground {
             clock: clock.clone(),
             engine,
             view: View::default(),
@@ -175,7 +172,7 @@ async fn read(config: &Config, clock: &SharedClock, text: &str) -> anyhow::Resul
     let path = Path::new(text);
     if !path.is_file() && text.contains(':') {
         let url = MetaUrl::from_str(text).map_err(|error| wrong(error.to_string()))?;
-        return of_database(config, &url, clock).await;
+        return read_database(config, &url, clock).await;
     }
     let file = std::fs::read(path).map_err(|error| {
         wrong(format!(
@@ -186,7 +183,7 @@ async fn read(config: &Config, clock: &SharedClock, text: &str) -> anyhow::Resul
     if file.starts_with(SQLITE) {
         let url = format!("sqlite:{text}");
         let url = MetaUrl::from_str(&url).map_err(|error| wrong(error.to_string()))?;
-        return of_database(config, &url, clock).await;
+        return read_database(config, &url, clock).await;
     }
     Ok(Capture::decode(&file).map_err(|error| {
         let hint = match error {
@@ -197,7 +194,7 @@ async fn read(config: &Config, clock: &SharedClock, text: &str) -> anyhow::Resul
     })?)
 }
 
-async fn of_database(
+async fn read_database(
     config: &Config,
     url: &MetaUrl,
     clock: &SharedClock,
@@ -216,7 +213,7 @@ async fn of_database(
 }
 
 /// Parses an RFC 3339 timestamp, Unix milliseconds, or `+DURATION` relative to `from`.
-fn time_of(text: &str, from: i64) -> Result<i64, String> {
+fn parse_time(text: &str, from: i64) -> Result<i64, String> {
     let wrong = || {
         format!(
             "`{text}` is not a time: write 2026-12-31T23:59:59Z, Unix milliseconds, or an \
@@ -281,10 +278,10 @@ mod tests {
             ("1970-01-01T00:00:05Z", 5_000),
             ("1970-01-01 00:00:05", 5_000),
         ] {
-            assert_eq!(time_of(text, 1_000), Ok(expected), "{text}");
+            assert_eq!(parse_time(text, 1_000), Ok(expected), "{text}");
         }
         for text in ["tomorrow", "+soon", "1969-01-01T00:00:00Z", "+99999999999y"] {
-            let error = time_of(text, 0).expect_err(text);
+            let error = parse_time(text, 0).expect_err(text);
             assert!(error.contains("write 2026-12-31T23:59:59Z"), "{error}");
         }
     }

@@ -8,10 +8,10 @@ use aedile_state::State;
 
 use crate::commands::{SHARED_LEASE, told};
 use crate::demo::layout::Layout;
-use crate::demo::progress::{Figures, Progress};
+use crate::demo::progress::{Progress, StatusLine};
 
 /// Polling interval while the driver waits.
-pub(crate) const LOOK: Duration = Duration::from_millis(100);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The lease row at one moment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -41,7 +41,7 @@ impl Lease {
 
 /// Reads the log, the lease and the heartbeat rows, as any client would.
 #[derive(Debug)]
-pub(crate) struct Scene {
+pub(crate) struct Monitor {
     /// Progress on the screen.
     pub(crate) progress: Progress,
     /// The clock for polling and timeouts.
@@ -51,7 +51,7 @@ pub(crate) struct Scene {
     ttl: Duration,
 }
 
-impl Scene {
+impl Monitor {
     /// Creates and opens the database.
     pub(crate) async fn open(
         layout: &Layout,
@@ -128,7 +128,7 @@ impl Scene {
     pub(crate) async fn show(&mut self) -> anyhow::Result<()> {
         let lease = self.lease().await?;
         let counts = self.log.view().state.counts();
-        let figures = Figures {
+        let status = StatusLine {
             // Strip the holder id's random suffix.
             holder: lease
                 .holder
@@ -142,7 +142,7 @@ impl Scene {
             reservations: counts.reservations as u64,
             live: counts.live_objects() as u64,
         };
-        self.progress.figures(&figures);
+        self.progress.update(&status);
         Ok(())
     }
 
@@ -151,7 +151,7 @@ impl Scene {
         let end = self.clock.boot() + time;
         while self.clock.boot() < end {
             self.show().await?;
-            self.clock.sleep(LOOK).await;
+            self.clock.sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }
@@ -162,11 +162,11 @@ impl Scene {
         &mut self,
         what: &str,
         bound: Duration,
-        mut look: impl AsyncFnMut(&Self) -> anyhow::Result<Option<T>>,
+        mut poll: impl AsyncFnMut(&Self) -> anyhow::Result<Option<T>>,
     ) -> anyhow::Result<Option<T>> {
         let end = self.clock.boot() + bound;
         loop {
-            if let Some(value) = look(self).await? {
+            if let Some(value) = poll(self).await? {
                 return Ok(Some(value));
             }
             if self.clock.boot() >= end {
@@ -174,7 +174,7 @@ impl Scene {
                 return Ok(None);
             }
             self.show().await?;
-            self.clock.sleep(LOOK).await;
+            self.clock.sleep(POLL_INTERVAL).await;
         }
     }
 }

@@ -6,32 +6,32 @@ use aedile_state::ObjectId;
 use aedile_storage::object_key;
 
 use super::{Bound, Check, Evidence};
-use crate::demo::records::{Fate, Ledger};
+use crate::demo::records::{Expected, Ledger};
 
 /// An object's latest ledger entry.
 #[derive(Clone, Debug)]
-struct Made {
+struct Upload {
     sha256: String,
-    fate: Fate,
+    fate: Expected,
 }
 
-fn made(evidence: &Evidence) -> BTreeMap<u64, Made> {
-    let mut made = BTreeMap::new();
+fn uploads(evidence: &Evidence) -> BTreeMap<u64, Upload> {
+    let mut uploads = BTreeMap::new();
     for line in &evidence.ledger {
         if let Ledger::Object {
             id, sha256, fate, ..
         } = line
         {
-            made.insert(
+            uploads.insert(
                 *id,
-                Made {
+                Upload {
                     sha256: sha256.clone(),
                     fate: *fate,
                 },
             );
         }
     }
-    made
+    uploads
 }
 
 /// Formats up to ten ids.
@@ -53,30 +53,31 @@ fn none(name: &str, found: &[u64], fine: String, wrong: &str) -> Check {
 
 /// Checks each object's stored data against its expected state.
 pub(super) fn objects(evidence: &Evidence) -> Vec<Check> {
-    let made = made(evidence);
-    let of = |fates: &[Fate]| -> Vec<(u64, &Made)> {
-        let wanted = |made: &Made| fates.contains(&made.fate);
-        made.iter()
-            .filter(|(_, made)| wanted(made))
-            .map(|(id, made)| (*id, made))
+    let uploads = uploads(evidence);
+    let of = |fates: &[Expected]| -> Vec<(u64, &Upload)> {
+        let wanted = |uploads: &Upload| fates.contains(&uploads.fate);
+        uploads
+            .iter()
+            .filter(|(_, uploads)| wanted(uploads))
+            .map(|(id, uploads)| (*id, uploads))
             .collect()
     };
-    let intact = |id: u64, made: &Made| {
+    let intact = |id: u64, uploads: &Upload| {
         evidence
             .files
             .get(&object_key(id))
-            .is_some_and(|(hash, _)| *hash == made.sha256)
+            .is_some_and(|(hash, _)| *hash == uploads.sha256)
     };
-    let broken = |list: &[(u64, &Made)]| -> Vec<u64> {
+    let broken = |list: &[(u64, &Upload)]| -> Vec<u64> {
         list.iter()
-            .filter(|(id, made)| !intact(*id, made))
+            .filter(|(id, uploads)| !intact(*id, uploads))
             .map(|(id, _)| *id)
             .collect()
     };
-    let live = of(&[Fate::Live, Fate::Conflict]);
+    let live = of(&[Expected::Live, Expected::Conflict]);
     // Data that must be kept although the catalog does not list it.
-    let beside = of(&[Fate::Kept, Fate::Abandoned, Fate::Reserved]);
-    let destroyed = of(&[Fate::Destroyed]);
+    let beside = of(&[Expected::Kept, Expected::Abandoned, Expected::Reserved]);
+    let destroyed = of(&[Expected::Destroyed]);
     let left: Vec<u64> = destroyed
         .iter()
         .filter(|(id, _)| evidence.files.contains_key(&object_key(*id)))
@@ -134,27 +135,32 @@ pub(super) fn objects(evidence: &Evidence) -> Vec<Check> {
 
 /// Checks the catalog against the ledger.
 pub(super) fn catalog(evidence: &Evidence) -> Vec<Check> {
-    let made = made(evidence);
+    let uploads = uploads(evidence);
     let state = &evidence.state;
-    let with = |fate: Fate| {
-        made.iter()
-            .filter(move |(_, made)| made.fate == fate)
+    let with = |fate: Expected| {
+        uploads
+            .iter()
+            .filter(move |(_, uploads)| uploads.fate == fate)
             .map(|(id, _)| *id)
     };
     let lapsed: Vec<u64> = state.lapsed(evidence.now).map(|(_, id)| id.0).collect();
-    let standing: Vec<u64> = with(Fate::Reserved)
+    let standing: Vec<u64> = with(Expected::Reserved)
         .filter(|id| !state.is_reserved(ObjectId(*id)))
         .collect();
     let marks: Vec<u64> = state
         .marks_after(None)
         .map(|(_, id, _)| id.0)
-        .filter(|id| made.get(id).is_none_or(|made| made.fate != Fate::Conflict))
+        .filter(|id| {
+            uploads
+                .get(id)
+                .is_none_or(|uploads| uploads.fate != Expected::Conflict)
+        })
         .collect();
-    let conflicts: Vec<u64> = with(Fate::Conflict)
+    let conflicts: Vec<u64> = with(Expected::Conflict)
         .filter(|id| state.mark(ObjectId(*id)).is_none())
         .collect();
-    let unlisted: Vec<u64> = with(Fate::Live)
-        .chain(with(Fate::Conflict))
+    let unlisted: Vec<u64> = with(Expected::Live)
+        .chain(with(Expected::Conflict))
         .filter(|id| !state.is_live(ObjectId(*id)))
         .collect();
     let keys = |expiring: bool| {
@@ -218,20 +224,20 @@ pub(super) fn catalog(evidence: &Evidence) -> Vec<Check> {
 /// Checks that each acknowledged command was applied exactly once. Every reservation,
 /// stream and mark increments a counter in the state, which must match the ledger.
 pub(super) fn applied_once(evidence: &Evidence) -> Check {
-    let made = made(evidence);
+    let uploads = uploads(evidence);
     let streams = evidence
         .ledger
         .iter()
         .filter(|line| matches!(line, Ledger::Stream { .. }))
         .count();
-    let marked = [Fate::Destroyed, Fate::Kept, Fate::Conflict];
-    let marks = made
+    let marked = [Expected::Destroyed, Expected::Kept, Expected::Conflict];
+    let marks = uploads
         .values()
-        .filter(|made| marked.contains(&made.fate))
+        .filter(|uploads| marked.contains(&uploads.fate))
         .count();
     let state = &evidence.state;
     let off = [
-        (state.next_object_id().0, made.len()),
+        (state.next_object_id().0, uploads.len()),
         (state.next_stream_id().0, streams),
         (state.next_mark_seq(), marks),
     ]
@@ -242,7 +248,7 @@ pub(super) fn applied_once(evidence: &Evidence) -> Check {
         Bound::Exactly(0),
         format!(
             "the log's counters and the ledger agree on {} reservations, {streams} streams, {marks} marks",
-            made.len()
+            uploads.len()
         ),
     )
 }
