@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_word_that_is_no_level_is_found_and_a_filter_is_none() {
+    fn invalid_levels_are_rejected_and_filters_accepted() {
         for (filter, word) in [
             ("warning", "warning"),
             ("info,inof", "inof"),

@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn a_password_in_what_is_no_url_is_masked() {
+    fn a_password_in_a_malformed_url_is_masked() {
         register_url("postgres://pico:broken pass@word@db:port/pico");
         assert_eq!(mask("near broken pass@word"), "near ***");
     }

@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_cleared_is_told_and_who_else_has_diverged() {
+    fn cleared_and_remaining_divergences_are_listed() {
         let text = lines("a", Some(&record("a")), &[record("b")], 10_000).join("\n");
         for part in [
             "cleared for a",

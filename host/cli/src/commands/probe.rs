@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_says_what_is_not_in_order() {
+    fn a_failed_probe_names_the_failed_checks() {
         assert_eq!(check_response("HTTP/1.1 200 OK\r\n\r\n{}"), Ok(()));
         let response = "HTTP/1.1 503 Service Unavailable\r\na: b\r\n\r\n{\"checks\": [\
                       {\"name\": \"log\", \"ok\": true}, \

@@ -311,7 +311,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_that_is_nearly_one_is_a_slip() {
+    fn a_misspelt_plugin_name_is_rejected() {
         let names = BTreeSet::from(["kv-census".to_owned()]);
         for known in ["cleaner", "kv-census", "something-else"] {
             check_name(known, &names).expect(known);

@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_may_come_back_is_waited_for() {
+    fn startup_retries_only_transient_failures() {
         let (url, reason) = ("postgres://db/pico".to_owned(), "refused".to_owned());
         let place = url.clone();
         let unreachable = || LogError::Unreachable {

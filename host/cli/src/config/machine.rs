@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn credentials_of_the_storage_are_whole_or_none() {
+    fn incomplete_storage_credentials_are_ignored() {
         let of = |text: &str| {
             let mut machine = ServiceFiles::default();
             machine.read_credentials(Path::new("credentials"), text);

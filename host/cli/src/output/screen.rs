@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_picture_never_scrolls() {
+    fn a_frame_never_scrolls() {
         let lines: Vec<String> = (0..5).map(|line| line.to_string()).collect();
         let whole = frame(&lines, 5);
         assert_eq!(whole.matches("\r\n").count(), 4);

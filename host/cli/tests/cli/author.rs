@@ -1,4 +1,4 @@
-//! What the author of a plugin uses, from the command line.
+//! The commands for plugin authors.
 
 use std::path::Path;
 
@@ -14,7 +14,7 @@ fn files(folder: &Path) -> Vec<String> {
 }
 
 #[test]
-fn a_new_project_is_whole_and_says_what_comes_next() {
+fn plugin_new_creates_a_project_and_prints_next_steps() {
     let directory = tempfile::tempdir().unwrap();
     let root = directory.path();
     cluster::run(root, &["plugin", "new", "night-watch"])
@@ -53,16 +53,16 @@ fn nothing_is_overwritten() {
     std::fs::write(root.join("mine/README.md"), "mine").unwrap();
     cluster::run(root, &["plugin", "new", "watch", "--dir", "mine"])
         .exits(2)
-        .says(&["mine: the folder is not empty", "--dir"]);
+        .says(&["mine: the directory is not empty", "--dir"]);
     assert_eq!(files(&root.join("mine")), ["README.md"]);
     std::fs::write(root.join("file"), "").unwrap();
     cluster::run(root, &["plugin", "new", "watch", "--dir", "file"])
         .exits(2)
-        .says(&["file: a project cannot be written there"]);
+        .says(&["file: cannot create the project"]);
     std::fs::create_dir(root.join("empty")).unwrap();
     let ran = cluster::run(root, &["plugin", "new", "watch", "--dir=empty", "--json"]);
-    let told = ran.exits(0).json();
-    assert_eq!(told["folder"], "empty");
+    let report = ran.exits(0).json();
+    assert_eq!(report["folder"], "empty");
     assert!(root.join("empty/src/lib.rs").is_file());
 }
 
@@ -70,11 +70,11 @@ fn nothing_is_overwritten() {
 fn a_wrong_name_and_an_unknown_language_write_nothing() {
     let directory = tempfile::tempdir().unwrap();
     for (arguments, expect) in [
-        (&["plugin", "new", "Night"][..], "begins with a letter"),
-        (&["plugin", "new", "../night"], "begins with a letter"),
+        (&["plugin", "new", "Night"][..], "starts with a letter"),
+        (&["plugin", "new", "../night"], "starts with a letter"),
         (
             &["plugin", "new", "cleaner"],
-            "a built-in plugin has this name",
+            "would replace the built-in plugin",
         ),
         (
             &["plugin", "new", "night", "--lang", "cobol"],
@@ -92,13 +92,13 @@ fn a_wrong_name_and_an_unknown_language_write_nothing() {
     assert_eq!(files(directory.path()), [""; 0]);
 }
 
-fn fitting(module: &str) -> String {
+fn module_path(module: &str) -> String {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../builtins/modules");
     path.join(module).display().to_string()
 }
 
 #[test]
-fn an_exported_state_is_tried_as_the_database_is() {
+fn an_exported_state_tests_the_same_as_its_database() {
     let cluster = Cluster::unpack("store-b");
     let before = cluster.bytes();
     let folder = tempfile::tempdir().unwrap();
@@ -109,8 +109,8 @@ fn an_exported_state_is_tried_as_the_database_is() {
         .says(&["the state at log index"]);
     cluster::run(folder.path(), &export)
         .exits(2)
-        .says(&["the file is there already"]);
-    // The cleaner as it ships bears every attack, on what PicoMQ wrote.
+        .says(&["the file already exists"]);
+    // The built-in cleaner passes every fault scenario on data written by PicoMQ.
     let objects = cluster.objects().display().to_string();
     let database = cluster.database().display().to_string();
     let try_on = |state: &str| {
@@ -140,7 +140,7 @@ fn an_exported_state_is_tried_as_the_database_is() {
 }
 
 #[test]
-fn expectations_are_a_part_of_what_is_told() {
+fn expectations_match_a_subset_of_the_report() {
     let folder = tempfile::tempdir().unwrap();
     let root = folder.path();
     let expect = |text: &str| {
@@ -150,18 +150,18 @@ fn expectations_are_a_part_of_what_is_told() {
     };
     expect(r#"{"ticks": [{"outcome": "done"}], "deletes": []}"#)
         .exits(0)
-        .says(&["the same end after each", "nothing was written"]);
+        .says(&["all reached the same final state", "nothing was written"]);
     expect(r#"{"deletes": [{"id": 7}]}"#)
         .exits(6)
-        .says(&["not as expected: deletes: 1 expected, 0 found"]);
+        .says(&["expectation failed: deletes: 1 expected, 0 found"]);
     expect("[]")
         .exits(2)
-        .says(&["--expect", "must be an object"]);
-    expect("{").exits(2).says(&["it is no JSON"]);
+        .says(&["--expect", "expected a JSON object"]);
+    expect("{").exits(2).says(&["invalid JSON"]);
 }
 
 #[test]
-fn a_state_that_is_none_is_named() {
+fn an_invalid_state_file_is_reported() {
     let folder = tempfile::tempdir().unwrap();
     let root = folder.path();
     std::fs::write(root.join("a.txt"), "hello").unwrap();
@@ -169,9 +169,12 @@ fn a_state_that_is_none_is_named() {
     for (state, expect) in [
         (
             "a.txt",
-            "no state that `aedile state export` wrote, and no SQLite database",
+            "not a file written by `aedile state export`, nor a SQLite database",
         ),
-        ("newer.state", "form 2, and this version reads form 1"),
+        (
+            "newer.state",
+            "format version 2, but this release reads version 1",
+        ),
         ("missing.state", "cannot be read"),
         ("http://host/db", "expected sqlite:PATH or postgres://"),
     ] {
@@ -191,7 +194,7 @@ fn a_state_that_is_none_is_named() {
 fn a_module_is_checked_without_a_cluster() {
     let folder = tempfile::tempdir().unwrap();
     let root = folder.path();
-    let module = fitting("kv_ttl.wasm");
+    let module = module_path("kv_ttl.wasm");
     cluster::run(root, &["plugin", "check", &module])
         .exits(6)
         .says(&["FAIL", "it refuses its configuration", "rules"]);
@@ -202,9 +205,9 @@ fn a_module_is_checked_without_a_cluster() {
         root,
         &["plugin", "check", &module, "--settings=kv.toml", "--json"],
     );
-    let told = ran.exits(0).json();
+    let report = ran.exits(0).json();
     assert_eq!(
-        (&told["ok"], &told["name"]),
+        (&report["ok"], &report["name"]),
         (&true.into(), &"kv-ttl".into())
     );
     std::fs::write(
@@ -222,7 +225,7 @@ fn a_module_is_checked_without_a_cluster() {
 }
 
 #[test]
-fn a_module_is_measured_beside_its_limits() {
+fn plugin_bench_reports_usage_and_limits() {
     let folder = tempfile::tempdir().unwrap();
     let arguments = ["plugin", "bench", "expiry", "--runs=5"];
     cluster::run(folder.path(), &arguments).exits(0).says(&[

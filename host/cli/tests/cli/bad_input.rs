@@ -1,5 +1,4 @@
-//! Each kind of bad input: its own message that says what, where and what to
-//! do; its exit code; and nothing changed.
+//! Bad input gets a specific message and exit code, and changes nothing.
 
 use std::path::Path;
 
@@ -69,9 +68,9 @@ fn a_database_that_is_not_there() {
         .says(&["/nowhere", "cannot be reached"]);
 }
 
-/// So that whoever sets up a new system can check it before its first start.
+/// Lets an operator check a new system before its first start.
 #[test]
-fn a_file_that_a_node_would_make_is_told_of_and_not_made() {
+fn check_reports_a_missing_database_without_creating_it() {
     let directory = tempfile::tempdir().unwrap();
     let check = |url: &str| {
         let storage = format!("--storage=-2@file://{}", directory.path().display());
@@ -103,7 +102,7 @@ fn a_read_only_database() {
     let mut permissions = std::fs::metadata(cluster.database()).unwrap().permissions();
     permissions.set_readonly(true);
     std::fs::set_permissions(cluster.database(), permissions).unwrap();
-    // Root may write it all the same, and `check` says what this user may.
+    // Root can write regardless of the mode, and `check` reports the current user's access.
     let mut append = std::fs::OpenOptions::new();
     if append.append(true).open(cluster.database()).is_ok() {
         cluster
@@ -180,7 +179,7 @@ fn a_snapshot_of_an_unknown_version() {
 }
 
 #[test]
-fn a_missing_directory_and_one_that_is_none() {
+fn a_store_path_that_is_missing_or_not_a_directory() {
     let cluster = Cluster::unpack("node-a");
     let before = std::fs::read(cluster.database()).unwrap();
     let meta = cluster.meta();
@@ -296,7 +295,7 @@ fn a_built_in_plugin_that_refuses_its_settings() {
 }
 
 #[test]
-fn a_built_in_plugin_that_was_not_told_what_to_do() {
+fn a_built_in_plugin_without_its_required_configuration() {
     let cluster = Cluster::unpack("node-a");
     for action in ["enable", "run"] {
         cluster::run(
@@ -308,9 +307,9 @@ fn a_built_in_plugin_that_was_not_told_what_to_do() {
     }
 }
 
-/// The filter would take it for the name of a module, and the node would say nothing.
+/// The filter would read the word as a module name and silence the node.
 #[test]
-fn a_level_that_is_none() {
+fn an_invalid_log_level() {
     let cluster = Cluster::unpack("node-a");
     for command in ["check", "run", "status"] {
         let level = "--log-level=info,warning";
@@ -318,18 +317,18 @@ fn a_level_that_is_none() {
             .exits(2)
             .says(&[
                 "--log-level",
-                "`warning` is no level; known are error, warn",
+                "`warning` is not a log level; use error, warn",
             ]);
     }
     std::fs::write(cluster.path().join("aedile.toml"), "log-level = \"loud\"").unwrap();
     cluster
         .run(&["check"])
         .exits(2)
-        .says(&["aedile.toml:1", "`loud` is no level"]);
+        .says(&["aedile.toml:1", "`loud` is not a log level"]);
 }
 
 #[test]
-fn an_output_that_is_full_is_told_and_one_that_is_closed_is_not() {
+fn a_full_disk_is_an_error_but_a_closed_pipe_is_not() {
     let cluster = Cluster::unpack("node-a");
     let meta = cluster.meta();
     for arguments in [

@@ -1,5 +1,5 @@
-//! What the command tests share: the binary, a captured cluster in a directory
-//! of its own, and a snapshot of every byte in it.
+//! Shared helpers for running the executable against a temporary copy of a captured
+//! cluster.
 
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -20,7 +20,7 @@ pub(crate) fn aedile(directory: &Path) -> Command {
     command
 }
 
-/// What came of a run of the binary.
+/// The exit code and output of a command.
 #[derive(Debug)]
 pub(crate) struct Ran {
     pub(crate) code: Option<i32>,
@@ -39,14 +39,14 @@ impl From<Output> for Ran {
 }
 
 impl Ran {
-    /// Demand an exit code.
+    /// Asserts the exit code.
     #[track_caller]
     pub(crate) fn exits(self, code: i32) -> Self {
         assert_eq!(self.code, Some(code), "{self:#?}");
         self
     }
 
-    /// Demand texts in what was printed.
+    /// Asserts that the output contains each text.
     #[track_caller]
     pub(crate) fn says(self, texts: &[&str]) -> Self {
         for text in texts {
@@ -70,7 +70,7 @@ pub(crate) fn run(directory: &Path, arguments: &[&str]) -> Ran {
     aedile(directory).args(arguments).output().unwrap().into()
 }
 
-/// The same where standard output goes elsewhere.
+/// Like [`run`], with standard output redirected.
 pub(crate) fn run_into(directory: &Path, arguments: &[&str], stdout: Stdio) -> Ran {
     let mut command = aedile(directory);
     command.args(arguments).stdout(stdout);
@@ -109,7 +109,7 @@ impl Cluster {
         self.path().join("objects")
     }
 
-    /// The flags that name it.
+    /// The database and storage flags.
     pub(crate) fn flags(&self) -> [String; 3] {
         [
             format!("--meta-url=sqlite:{}", self.database().display()),

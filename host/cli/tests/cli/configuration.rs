@@ -28,12 +28,12 @@ fn a_flag_wins_over_the_environment_and_that_over_the_file() {
         .exits(3)
         .says(&["of-the-environment.db"]);
     run(&["--meta-url", &meta], Some("sqlite:of-the-environment.db")).exits(0);
-    // An empty variable is none.
+    // An empty variable counts as unset.
     run(&[], Some("")).exits(3).says(&["of-the-file.db"]);
 }
 
 #[test]
-fn beside_a_service_its_files_count_where_no_other_is_named() {
+fn service_files_apply_when_no_other_file_is_given() {
     let cluster = Cluster::unpack("node-a");
     let write = |file: &str, text: &str| std::fs::write(cluster.path().join(file), text).unwrap();
     std::fs::create_dir(cluster.path().join("etc")).unwrap();
@@ -64,7 +64,7 @@ fn beside_a_service_its_files_count_where_no_other_is_named() {
 #[test]
 fn a_file_of_the_service_that_cannot_be_read_is_named_if_something_fails() {
     let cluster = Cluster::unpack("node-a");
-    // What no user can read, root neither.
+    // Not even root can read a directory as a file.
     std::fs::create_dir_all(cluster.path().join("etc/credentials")).unwrap();
     let unread = ["etc/credentials cannot be read", "use sudo"];
     let run = |arguments: &[&str]| cluster::run(cluster.path(), arguments);
@@ -164,7 +164,7 @@ fn standard_output_holds_no_log_line() {
     for line in ran.stderr.lines() {
         let parsed: serde_json::Value =
             serde_json::from_str(line).unwrap_or_else(|error| panic!("{error}: {line}"));
-        // What whoever collects them relies on, as docs/operations.md has it.
+        // Log collectors rely on these documented fields.
         let text = |key: &str| {
             parsed[key]
                 .as_str()

@@ -1,4 +1,4 @@
-//! The demo holds, and its verdict notices what should not be.
+//! The demo passes, and its verifier detects each kind of damage.
 
 use std::path::{Path, PathBuf};
 
@@ -14,7 +14,7 @@ fn check<'a>(verdict: &'a Value, name: &str) -> &'a Value {
         .unwrap_or_else(|| panic!("{name} is not in {verdict:#}"))
 }
 
-/// The objects of the ledger with this fate, as it last stands.
+/// The objects whose latest ledger entry has this fate.
 fn with_fate(demo: &Path, fate: &str) -> Vec<u64> {
     let ledger = std::fs::read_to_string(demo.join("ledger.jsonl")).unwrap();
     let mut last = std::collections::BTreeMap::new();
@@ -37,7 +37,7 @@ fn object(demo: &Path, id: u64) -> PathBuf {
     demo.join("objects").join(aedile_storage::object_key(id))
 }
 
-/// Judge again after a change, then undo it.
+/// Changes a file, runs the verifier and restores the file.
 fn judged(demo: &Path, file: &Path, change: impl FnOnce(&Path)) -> Value {
     let before = std::fs::read(file).ok();
     change(file);
@@ -52,12 +52,12 @@ fn judged(demo: &Path, file: &Path, change: impl FnOnce(&Path)) -> Value {
 }
 
 #[test]
-fn the_demo_holds_and_its_verdict_notices() {
+fn the_demo_passes_and_its_verifier_detects_damage() {
     let directory = tempfile::tempdir().unwrap();
     let ran = cluster::run(directory.path(), &["demo", "--json", "--dir", "demo"]);
     let verdict = ran.json();
-    // How long a takeover took is the machine's as well: a disk that stalls for
-    // seconds breaks that bound, and no other.
+    // Failover times depend on the machine: a stalled disk fails those checks, but no
+    // others.
     let broken: Vec<&str> = verdict["checks"]
         .as_array()
         .unwrap()
@@ -126,7 +126,7 @@ fn the_demo_holds_and_its_verdict_notices() {
     let lost = judged(&demo, &wal, |file| std::fs::remove_file(file).unwrap());
     assert_eq!(check(&lost, "foreign-files-lost")["value"], 1);
 
-    // A takeover that took too long, a node that began twice.
+    // A slow failover, then a restarted node.
     let observed = demo.join("observed.jsonl");
     let late = judged(&demo, &observed, |file| {
         let text = std::fs::read_to_string(file).unwrap();

@@ -10,3 +10,4 @@ mod demo;
 mod progress;
 mod read_only;
 mod signals;
+mod status;

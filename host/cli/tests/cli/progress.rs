@@ -1,4 +1,4 @@
-//! Signs of life on a terminal, while a command takes long.
+//! Progress indicators on a terminal.
 
 use std::io::Read as _;
 use std::net::TcpListener;
@@ -33,9 +33,9 @@ fn shows(cluster: &Cluster, arguments: &str, what: &str) {
 }
 
 #[test]
-fn whoever_waits_for_the_database_sees_for_how_long_also_without_colours() {
+fn waiting_for_the_database_shows_progress_without_colour() {
     let cluster = Cluster::unpack("node-a");
-    // It takes connections and never says a word.
+    // Accepts connections but never responds.
     let mute = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!(
         "--meta-url postgres://pico@{}/pico",
@@ -55,10 +55,10 @@ fn whoever_waits_for_the_database_sees_for_how_long_also_without_colours() {
 }
 
 #[test]
-fn whoever_waits_for_the_nodes_sees_for_how_long() {
+fn waiting_for_the_nodes_shows_progress() {
     let cluster = Cluster::unpack("node-a");
     cluster.run(&["run", "--until-idle"]).exits(0);
-    // A node that is up and follows nothing.
+    // A running node that never applies the change.
     cluster.sql(
         "INSERT INTO aedile_node (node, started_ms, seen_ms, version, applied_idx, status) \
          VALUES ('anna', 0, unixepoch() * 1000, '0.1.0', 0, '{}')",

@@ -1,9 +1,8 @@
-//! The commands that only look: what they say about captured clusters, and that
-//! they change no byte of database or storage.
+//! Read-only commands report captured clusters correctly and modify nothing.
 
 use crate::cluster::{self, Cluster};
 
-const LOOKING: [&[&str]; 8] = [
+const READ_ONLY: [&[&str]; 8] = [
     &["plan"],
     &["plan", "--json", "--all"],
     &["check"],
@@ -14,7 +13,7 @@ const LOOKING: [&[&str]; 8] = [
     &["state", "--json"],
 ];
 
-/// Which flags a command takes besides the database.
+/// Runs a command with the connection flags that it accepts.
 fn run(cluster: &Cluster, arguments: &[&str]) -> cluster::Ran {
     if matches!(arguments[0], "plan" | "check") {
         return cluster.run(arguments);
@@ -25,11 +24,11 @@ fn run(cluster: &Cluster, arguments: &[&str]) -> cluster::Ran {
 }
 
 #[test]
-fn looking_changes_no_byte() {
+fn read_only_commands_modify_nothing() {
     for name in ["node-a", "store-b"] {
         let cluster = Cluster::unpack(name);
         let before = cluster.bytes();
-        for arguments in LOOKING {
+        for arguments in READ_ONLY {
             run(&cluster, arguments).exits(0);
             let after = cluster.bytes();
             assert_eq!(
@@ -59,7 +58,7 @@ fn state_counts_a_captured_cluster() {
 }
 
 #[test]
-fn a_plan_lists_what_is_to_go_and_what_stays() {
+fn plan_lists_deletes_cleans_and_expiries() {
     let cluster = Cluster::unpack("store-b");
     let plan = run(&cluster, &["plan", "--json"]).exits(0).json();
     let state = run(&cluster, &["state", "--json"]).exits(0).json();
@@ -71,7 +70,7 @@ fn a_plan_lists_what_is_to_go_and_what_stays() {
     assert_eq!(plan["totals"]["cleans"], deleted + marks("keep_data"));
     assert_eq!(plan["totals"]["parked"], 0);
     let text = run(&cluster, &["plan"]).exits(0).says(&[
-        "would delete the bytes of",
+        &format!("would delete {deleted} objects"),
         "would expire 50 reservations",
         "more; --all lists them",
         "nothing was written",

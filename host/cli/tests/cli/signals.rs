@@ -1,16 +1,17 @@
-//! A running node stops when it is told to, and says who leads meanwhile.
+//! Shutdown on signals, and the status that a stopped node leaves behind.
 
 use std::io::Read;
 use std::process::{Child, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::cluster::{self, Cluster};
 use aedile_clock::{SharedClock, SystemClock};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-/// A bound that only a node that hangs reaches.
+use crate::cluster::{self, Cluster};
+
+/// A timeout that only a hung node reaches.
 const BOUND: Duration = Duration::from_secs(60);
 
 /// A node; killed when dropped, also by a test that fails.
@@ -28,7 +29,7 @@ impl Node {
         kill(Pid::from_raw(i32::try_from(self.0.id()).unwrap()), signal).unwrap();
     }
 
-    /// Wait for its end.
+    /// Waits for the exit code.
     fn code(&mut self) -> Option<i32> {
         let mut status = None;
         until("the node ends", || {
@@ -51,7 +52,7 @@ fn start(cluster: &Cluster, more: &[&str]) -> Node {
     Node(child)
 }
 
-/// Look until the condition holds.
+/// Polls until the condition holds.
 fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let clock: SharedClock = Arc::new(SystemClock);
     let pause = tokio::runtime::Builder::new_current_thread()
@@ -74,6 +75,14 @@ fn holder(cluster: &Cluster) -> Option<String> {
         .exits(0)
         .json();
     shown["leases"][0]["holder"].as_str().map(str::to_owned)
+}
+
+/// Runs a node until it leads and then stops it, which leaves its heartbeat row behind.
+pub(crate) fn lead_then_stop(cluster: &Cluster) {
+    let mut node = start(cluster, &[]);
+    until("the node leads", || holder(cluster).is_some());
+    node.signal(Signal::SIGTERM);
+    assert_eq!(node.code(), Some(0));
 }
 
 #[test]
@@ -103,7 +112,7 @@ fn the_first_signal_stops_cleanly_and_releases_the_lease() {
 }
 
 #[test]
-fn a_signal_before_the_lease_is_had_ends_a_pass_with_a_code_of_its_own() {
+fn a_signal_while_waiting_for_the_lease_exits_10() {
     let cluster = Cluster::unpack("node-a");
     cluster.sql("UPDATE meta_lease SET expires_at_ms = 4000000000000");
     let mut node = start(&cluster, &["--until-idle"]);
@@ -118,13 +127,10 @@ fn a_signal_before_the_lease_is_had_ends_a_pass_with_a_code_of_its_own() {
 }
 
 #[test]
-fn what_a_node_last_said_counts_only_while_it_is_up() {
+fn status_ignores_the_backlog_reported_by_a_dead_node() {
     let cluster = Cluster::unpack("store-b");
-    let mut node = start(&cluster, &[]);
-    until("the node leads", || holder(&cluster).is_some());
-    node.signal(Signal::SIGTERM);
-    assert_eq!(node.code(), Some(0));
-    // One that was killed while it led, and the one that leads now.
+    lead_then_stop(&cluster);
+    // Simulate a leader that was killed, and its successor.
     cluster.sql(
         "CREATE TEMP TABLE other AS SELECT * FROM aedile_node; \
          UPDATE other SET node = 'zoe'; \

@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_is_changed_is_noticed() {
+    fn state_file_corruption_is_detected() {
         let file = capture().encode().expect("bytes");
         for at in 0..file.len() {
             let mut bytes = file.clone();

@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_part_is_enough_but_a_list_is_whole() {
+    fn objects_match_partially_and_arrays_exactly() {
         let found = json!({
             "deletes": [{"id": 1, "key": "a"}, {"id": 2, "key": "b"}],
             "ticks": [{"outcome": "done", "gauges": {"keys": 2.0}}],

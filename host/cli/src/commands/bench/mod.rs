@@ -188,7 +188,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_ratio_is_that_of_a_run() {
+    fn the_ratio_is_the_median_of_per_run_ratios() {
         let runs = [(10.0, 1.0), (20.0, 10.0), (300.0, 100.0)];
         let name = label("stable", "displayed");
         let measurement = Measurement::new(name, name, name, &runs);

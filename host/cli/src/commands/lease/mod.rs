@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_is_none_is_refused_with_the_nearest() {
+    fn an_unknown_lease_suggests_the_nearest_name() {
         let mut named = row("a", 0);
         named.name = "reports".to_owned();
         let rows = [row("a", 0), named];
