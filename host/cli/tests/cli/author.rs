@@ -110,7 +110,7 @@ fn an_exported_state_tests_the_same_as_its_database() {
     cluster::run(folder.path(), &export)
         .exits(2)
         .says(&["the file already exists"]);
-    // The built-in cleaner passes every fault scenario on data written by PicoMQ.
+    // The built-in cleaner passes every idempotency check on data written by PicoMQ.
     let objects = cluster.objects().display().to_string();
     let database = cluster.database().display().to_string();
     let try_on = |state: &str| {

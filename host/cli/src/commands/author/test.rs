@@ -14,7 +14,7 @@ use crate::output::style::Style;
 use crate::output::{self, figures};
 use crate::settings;
 
-/// Default limit on the number of fault scenarios.
+/// Default limit on the number of idempotency checks.
 const ATTACKS: usize = 400;
 /// Maximum value of `--attacks`.
 const MAX_COUNT: usize = 1_000_000;
@@ -128,8 +128,8 @@ fn print(config: &Config, trial: &Trial, unmet: &[String]) -> anyhow::Result<()>
     }
     if trial.failure.is_none() {
         let made = match trial.tried == trial.attacks {
-            true => format!("{} fault scenarios", trial.tried),
-            false => format!("{} of {} fault scenarios", trial.tried, trial.attacks),
+            true => format!("{} idempotency checks", trial.tried),
+            false => format!("{} of {} idempotency checks", trial.tried, trial.attacks),
         };
         output::line(&match trial.divergences.len() {
             0 => style.good(&format!("{made}: all reached the same final state")),
