@@ -299,3 +299,8 @@ mod tests {
         assert_eq!(when(log, "lost"), None);
     }
 }
+
+/// Undoes line wrapping, so that a phrase can be matched wherever the lines break.
+pub fn unwrapped(text: &str) -> String {
+    text.split_whitespace().collect::<Vec<_>>().join(" ")
+}

@@ -67,7 +67,7 @@ async fn both_cleaners_run_and_aedile_drains_what_picomq_is_stuck_on() {
         !log.contains("ERROR") && !log.contains("nothing is deleted"),
         "{log}"
     );
-    assert_says(&pico.aedile(0, "run --until-idle"), "nothing is left");
+    assert_says(&pico.aedile(0, "run --until-idle"), "no work remains");
 }
 
 #[tokio::test(flavor = "multi_thread")]

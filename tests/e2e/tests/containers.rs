@@ -196,7 +196,7 @@ async fn the_image_runs_as_the_compose_file_says() {
     assert_eq!(after.status.code(), Some(12), "{after:?}");
     let said = String::from_utf8_lossy(&after.stderr).into_owned();
     assert!(
-        said.contains("no node answers at http://127.0.0.1:"),
+        said.contains("cannot reach a node at http://127.0.0.1:"),
         "{said}"
     );
 }

@@ -101,10 +101,10 @@ async fn a_mistake_about_a_lease_is_told_with_what_would_be_right() {
     for (args, expect) in [
         (&["lease", "show", "shard"][..], "did you mean `shared`?"),
         (&["lease", "history", "x"], "there is no lease `x`"),
-        (&["lease", "freeze", "--until", "-1h"], "is no time"),
+        (&["lease", "freeze", "--until", "-1h"], "is not a time"),
         (
             &["lease", "freeze", "--until", "2020-01-01T00:00:00Z"],
-            "is over",
+            "is in the past",
         ),
         (
             &["plugin", "set", "cleaner", "--lease", "x"],

@@ -50,7 +50,7 @@ async fn runs_and_objects_are_explained(kind: Kind) {
     assert_eq!(detail["id"], run["id"]);
     assert_eq!(detail["detail"]["deletions"], json!({"deleted": 30}));
     let failed = binary::run_for(0, &["runs", "--failed", "--since", "2h", "--meta-url", url]);
-    assert!(failed.contains("no such run"), "{failed}");
+    assert!(failed.contains("no matching runs"), "{failed}");
     let slip = binary::run(&["runs", "--plugin", "claener", "--meta-url", url]);
     assert_eq!(slip.status.code(), Some(2));
     let said = String::from_utf8_lossy(&slip.stderr).into_owned();
@@ -79,7 +79,7 @@ async fn runs_and_objects_are_explained(kind: Kind) {
         "reserved by node 1",
         "committed by node 1",
         "marked Delete: node 1 compacted 30 objects of stream 0",
-        "its mark left the queue, as its bytes were gone: by Aedile",
+        "removed from the destroyed queue after deletion: by Aedile",
     ]) {
         assert!(step.starts_with(begins), "{begins}: {steps:?}");
     }
@@ -137,7 +137,7 @@ async fn a_watched_status_writes_a_line_for_each_change_and_ends_on_a_signal() {
             assert_eq!(destroyed(&first), json!(marks));
             assert_eq!(destroyed(&second), json!(marks + 1));
         } else {
-            assert!(first.contains("nobody leads; 2 marks"), "{first}");
+            assert!(first.contains("no leader; 2 marks"), "{first}");
             assert!(second.contains("3 marks"), "{second}");
         }
         interrupt(&child);
@@ -160,7 +160,7 @@ async fn a_watched_status_says_when_the_database_does_not_answer() {
         .unwrap();
     let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
     let line = lines.next().unwrap().unwrap();
-    assert!(line.contains("the database does not answer"), "{line}");
+    assert!(line.contains("the database is unreachable"), "{line}");
     interrupt(&child);
     assert_eq!(child.wait().unwrap().code(), Some(3));
     // What no waiting mends ends it at once.
@@ -222,7 +222,11 @@ async fn what_breaks_is_told_in_the_log_and_the_status() {
     let mut node = site.node("anna", "2s", &more);
     let tells = async |what: &str| {
         let status = ["status", "--meta-url", site.url()];
-        let told = async || binary::run_for(0, &status).contains(what).then_some(());
+        let told = async || {
+            binary::unwrapped(&binary::run_for(0, &status))
+                .contains(what)
+                .then_some(())
+        };
         until(&format!("the status says {what:?}"), BOUND, told).await;
     };
 
@@ -254,5 +258,5 @@ async fn a_second_node_of_the_same_name_says_so() {
     .await;
     // Both append to one log file. Which of them notices depends on who writes the row last.
     let second = site.node("anna", "2s", &["--heartbeat", "1s"]);
-    said(&second, "another process runs as the node anna too").await;
+    said(&second, "another process is also running as node anna").await;
 }

@@ -170,7 +170,7 @@ async fn a_mark_on_a_live_object_goes_by_an_operators_word_and_the_object_stays(
     assert_eq!(refused.status.code(), Some(2));
     let said = String::from_utf8_lossy(&refused.stderr).into_owned();
     assert!(
-        said.contains("in use and stay so") && said.contains("--leave-bytes"),
+        said.contains("would remain in use") && said.contains("--leave-bytes"),
         "{said}"
     );
     // What is live and not marked is a slip.

@@ -141,14 +141,14 @@ async fn a_collector_that_is_down_is_told_of_once_and_costs_nothing_else() {
     let site = Site::new(Kind::Sqlite, 4, 20).await;
     let mut node = site.node("a", "2s", &["--otlp", &format!("http://{address}")]);
     drained(&mut site.raw().await, BOUND).await;
-    said(&node, "takes no traces").await;
+    said(&node, "cannot send traces").await;
     let listener = TcpListener::bind(address).expect("the port is still free");
     let got = collect(listener);
     until("traces", BOUND, async || {
         (!got.lock().expect("nobody panicked").spans.is_empty()).then_some(())
     })
     .await;
-    said(&node, "takes traces again").await;
-    assert_eq!(node.log().matches("takes no traces").count(), 1);
+    said(&node, "accepts traces again").await;
+    assert_eq!(node.log().matches("cannot send traces").count(), 1);
     assert_eq!(node.stop(), Some(0));
 }
