@@ -1,4 +1,4 @@
-//! What an S3 service says in the body of an answer, and what follows from it.
+//! Parses and classifies S3 response bodies.
 
 use std::collections::HashMap;
 
@@ -6,11 +6,10 @@ use serde::Deserialize;
 
 use crate::DeleteOutcome;
 
-/// The longest text that is passed on from a service.
+/// Maximum length, in characters, of service text included in a message.
 const TEXT_LIMIT: usize = 300;
 
-/// Codes that blame the caller as a whole, so that no key of a refused request
-/// would fare better alone.
+/// Error codes that reject the caller, so retrying keys individually cannot help.
 const CALLER_CODES: [&str; 9] = [
     "InvalidAccessKeyId",
     "SignatureDoesNotMatch",
@@ -57,19 +56,20 @@ const ELSEWHERE_CODES: [&str; 4] = [
     "IllegalLocationConstraintException",
 ];
 
-/// An answer that is an error.
+/// An S3 error response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Refusal {
-    /// The HTTP status; 200 for one key's error in a bulk answer.
+    /// The HTTP status; 200 for a per-key error in a bulk response.
     pub(crate) status: u16,
-    /// The service's code, as `AccessDenied`; empty if it sent none.
+    /// The error code, such as `AccessDenied`; empty if the service sent none.
     pub(crate) code: String,
-    /// What it says to people.
+    /// The human-readable message.
     pub(crate) message: String,
 }
 
 impl Refusal {
-    /// Read an error answer. A body that is none leaves only the status.
+    /// Parses an error response. Only the status is kept if the body is not an error
+    /// document.
     pub(crate) fn read(status: u16, body: &[u8]) -> Self {
         let document = root(body)
             .filter(|root| root == "Error")
@@ -92,23 +92,23 @@ impl Refusal {
             || self.blames_caller()
     }
 
-    /// Nothing would fare better alone.
+    /// Whether the error is about the caller's credentials or account instead of a key.
     pub(crate) fn blames_caller(&self) -> bool {
         self.status == 401 || CALLER_CODES.contains(&self.code.as_str())
     }
 
-    /// The service does not know bulk deletes.
+    /// Whether the error indicates that bulk deletes are unsupported.
     pub(crate) fn without_bulk(&self) -> bool {
         matches!(self.status, 405 | 501) || NO_BULK_CODES.contains(&self.code.as_str())
     }
 
-    /// It takes the request for no request at all: it does not know it, or it
-    /// names more keys than the service takes.
+    /// Whether the request was rejected as malformed, which can mean that the operation is
+    /// unsupported or has too many keys.
     pub(crate) fn malformed(&self) -> bool {
         self.code == "MalformedXML"
     }
 
-    /// The bucket is served elsewhere.
+    /// Whether the bucket is in another region or at another endpoint.
     pub(crate) fn elsewhere(&self) -> bool {
         matches!(self.status, 301 | 307 | 308) || ELSEWHERE_CODES.contains(&self.code.as_str())
     }
@@ -117,13 +117,13 @@ impl Refusal {
         self.code == "NoSuchBucket"
     }
 
-    /// The object is not there: only the code says so for sure. A bare 404 may
-    /// as well come from a server that is no object store.
+    /// Whether the object does not exist. Only the error code proves this: a bare 404 could
+    /// come from a server that is not an object store.
     pub(crate) fn no_key(&self) -> bool {
         matches!(self.code.as_str(), "NoSuchKey" | "NoSuchVersion")
     }
 
-    /// What became of an object whose delete was answered so.
+    /// The outcome of a delete that received this error.
     pub(crate) fn outcome(&self) -> DeleteOutcome {
         if self.no_key() {
             DeleteOutcome::Absent
@@ -136,10 +136,10 @@ impl Refusal {
         }
     }
 
-    /// For people: one line, bounded.
+    /// A single-line description of bounded length.
     pub(crate) fn text(&self) -> String {
         let mut text = match (self.status, self.code.as_str()) {
-            (200, "") => "the service refuses".to_owned(),
+            (200, "") => "the service rejected the request".to_owned(),
             (200, code) => code.to_owned(),
             (status, "") => format!("HTTP {status}"),
             (status, code) => format!("HTTP {status} {code}"),
@@ -152,7 +152,7 @@ impl Refusal {
     }
 }
 
-/// One line of bounded length without control characters.
+/// Truncates `text` and replaces its control characters with spaces.
 pub(crate) fn line(text: &str) -> String {
     let mut line: String = text
         .chars()
@@ -165,20 +165,20 @@ pub(crate) fn line(text: &str) -> String {
     line
 }
 
-/// The answer to a bulk delete.
+/// A parsed `DeleteObjects` response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct BulkAnswer {
-    /// Keys that were named as deleted; none at all from a quiet service.
+    /// The keys in the response, each with its error if it failed.
     named: HashMap<String, Option<Refusal>>,
-    /// An error was named for a key.
+    /// Whether the response has any `Error` entry.
     errors: bool,
-    /// A key was named as deleted.
+    /// Whether the response has any `Deleted` entry. In quiet mode it has none.
     deleted: bool,
-    /// The service put a marker over the bytes instead of deleting them.
+    /// Whether the service created a delete marker instead of removing the data.
     pub(crate) marked: bool,
 }
 
-/// What a bulk answer says of one key.
+/// The result for one key of a bulk delete.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Said {
     Gone,
@@ -187,14 +187,14 @@ pub(crate) enum Said {
 }
 
 impl BulkAnswer {
-    /// Read the answer to a bulk delete.
+    /// Parses the response to a bulk delete.
     ///
     /// # Errors
-    /// What is wrong with it, when it is not one.
+    /// Fails if the body is not a valid `DeleteResult` document.
     pub(crate) fn read(body: &[u8]) -> Result<Self, String> {
         expect_root(body, "DeleteResult")?;
         let document: DeleteResult = quick_xml::de::from_reader(body)
-            .map_err(|error| line(&format!("the answer cannot be read: {error}")))?;
+            .map_err(|error| line(&format!("cannot parse the response: {error}")))?;
         let mut answer = Self::default();
         for entry in document.deleted {
             answer.deleted = true;
@@ -218,8 +218,9 @@ impl BulkAnswer {
         Ok(answer)
     }
 
-    /// What it says of these keys. A quiet service names only errors; if one
-    /// of them names no key that was asked for, its silence proves nothing.
+    /// Returns the result for each key. In quiet mode a service lists only errors, so an
+    /// unlisted key was deleted. That inference is unsafe if an error names an unrequested
+    /// key.
     pub(crate) fn of<'a>(&self, keys: impl IntoIterator<Item = &'a str>) -> Vec<Said> {
         let mut known_errors = 0;
         let mut said: Vec<Said> = keys
@@ -280,12 +281,14 @@ struct ErrorEntry {
     message: Option<String>,
 }
 
-/// What is wrong with an answer that is not of this kind.
+/// Checks that the document's root element is `expected`.
 pub(crate) fn expect_root(body: &[u8], expected: &str) -> Result<(), String> {
     match root(body) {
         Some(root) if root == expected => Ok(()),
-        Some(root) => Err(line(&format!("the answer is a `{root}`, not a {expected}"))),
-        None => Err("the answer is not XML".into()),
+        Some(root) => Err(line(&format!(
+            "expected a {expected} response, got `{root}`"
+        ))),
+        None => Err("the response is not XML".into()),
     }
 }
 
@@ -431,7 +434,7 @@ mod tests {
         assert_eq!(Refusal::read(403, b"not for you"), bare);
     }
 
-    /// What follows from each, by the status alone and by the code alone.
+    /// The status and the code are each sufficient to classify an error.
     #[test]
     fn what_would_help_follows_from_status_or_code() {
         type Follows = fn(&Refusal) -> bool;

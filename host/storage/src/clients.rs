@@ -27,13 +27,13 @@ pub(crate) struct Routes {
     pub(crate) plain: HttpClient,
 }
 
-/// Clients of one bucket, which differ in what they retry.
+/// Clients for one bucket, with different retry policies.
 pub(crate) struct Clients {
-    /// Bulk deletes, never retried below us: the caller decides.
+    /// For bulk deletes. Never retries, because the caller decides that.
     pub(crate) bulk: AmazonS3,
-    /// Deletes of single objects, likewise.
+    /// For single-object deletes. Never retries.
     pub(crate) single: AmazonS3,
-    /// Reads, retried inside the time of one request.
+    /// For reads. Retries within the request timeout.
     pub(crate) reader: AmazonS3,
 }
 
@@ -146,8 +146,8 @@ fn retries(max_retries: usize, retry_timeout: Duration) -> RetryConfig {
     }
 }
 
-/// The endpoint with the bucket in its host name, as the library takes it; none
-/// for path style, and where the host is an address.
+/// The virtual-hosted endpoint, with the bucket in the host name. `None` if path style is
+/// required or the host is an IP address.
 fn hosted_endpoint(url: &Url, location: &S3Location) -> Option<String> {
     let Some(Host::Domain(host)) = url.host() else {
         return None;
@@ -215,7 +215,7 @@ mod tests {
     async fn an_endpoint_without_tls_is_asked() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let port = listener.local_addr().expect("its address").port();
-        // This machine by an address that does not look like it.
+        // Reaches this machine without being recognised as a loopback address.
         let uri = format!("s3://b?region=r&endpoint=http://0.0.0.0:{port}&pathStyle=true");
         let options = StoreOptions {
             credentials: Some(Credentials {

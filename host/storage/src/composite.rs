@@ -1,9 +1,8 @@
-//! Objects that hold no data of their own but link others.
+//! Parses composite objects, which link to other objects instead of holding data.
 //!
-//! Big-endian: `0x52`, a count, so many links of 14 bytes, the links' block
-//! indexes, and a footer of 48 bytes with the position and size of the indexes
-//! at its start and a magic number at its end. An object that holds data ends
-//! with a magic number of its own, one less.
+//! The format is big-endian: `0x52`, a link count, 14 bytes per link, the links' block
+//! indexes, and a 48-byte footer. The footer starts with the position and size of the
+//! indexes and ends with a magic number. A data object's magic number is one less.
 
 use crate::Composite;
 
@@ -13,25 +12,25 @@ pub(crate) const FOOTER: u64 = 48;
 pub(crate) const MAGIC: u64 = 0x88E2_41B7_85F4_CFF8;
 pub(crate) const DATA_MAGIC: u64 = 0x88E2_41B7_85F4_CFF7;
 const FIRST_BYTE: u8 = 0x52;
-/// Length of what stands before the links, in bytes.
+/// Length of the header before the links, in bytes.
 pub(crate) const PREFIX: u64 = 5;
 const LINK: u64 = 14;
 
-/// What the end of an object says.
+/// The kind of object that a footer indicates.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Footer {
-    /// It ends as an object with data does.
+    /// A data object.
     Plain,
-    /// It ends as neither does: [`cut_off`] tells from its first bytes.
+    /// No known magic number. [`cut_off`] decides from the header.
     Unknown,
-    /// A composite whose links fill this many first bytes.
+    /// A composite whose header and links occupy this many bytes.
     LinkList(u64),
-    /// It ends as a composite does, but is none that can be read.
+    /// A composite with an invalid footer.
     Bad(String),
 }
 
-/// Judge an object by its last bytes and its size. `longest` bounds the link
-/// list, in bytes.
+/// Classifies an object by its last bytes and size. `longest` limits the link list, in
+/// bytes.
 pub(crate) fn footer(tail: &[u8], size: u64, longest: u64) -> Footer {
     let Some((rest, magic)) = tail.split_last_chunk::<8>() else {
         return Footer::Unknown;
@@ -60,7 +59,7 @@ pub(crate) fn footer(tail: &[u8], size: u64, longest: u64) -> Footer {
     }
     if position < PREFIX || !(position - PREFIX).is_multiple_of(LINK) {
         return Footer::Bad(format!(
-            "its link list of {position} bytes is no whole number of links"
+            "its link list of {position} bytes is not a whole number of links"
         ));
     }
     if position > longest {
@@ -71,22 +70,18 @@ pub(crate) fn footer(tail: &[u8], size: u64, longest: u64) -> Footer {
     Footer::LinkList(position)
 }
 
-/// Why an object is no plain one although it does not end as a composite does:
-/// it begins as one, with no more links than `longest` bytes hold, so that its
-/// end is lost.
+/// Detects a composite that has lost its footer: the header is valid and its links fit in
+/// `longest` bytes. Returns a description of the damage.
 pub(crate) fn cut_off(head: &[u8], size: u64, longest: u64) -> Option<String> {
     let (first, rest) = head.split_first()?;
     let (count, _) = rest.split_first_chunk::<4>()?;
     let count = u64::from(u32::from_be_bytes(*count));
     let allowed = 1..=longest.saturating_sub(PREFIX) / LINK;
-    (*first == FIRST_BYTE && allowed.contains(&count)).then(|| {
-        format!(
-            "it begins as a composite of {count} links does, but its end is cut off, after {size} bytes"
-        )
-    })
+    (*first == FIRST_BYTE && allowed.contains(&count))
+        .then(|| format!("composite with {count} links is truncated after {size} bytes"))
 }
 
-/// Read the link list, which is as long as the footer said.
+/// Parses the link list. `expected` is its length according to the footer.
 pub(crate) fn links(list: &[u8], expected: u64) -> Composite {
     if list.len() as u64 != expected {
         return Composite::Unreadable(format!(
@@ -103,12 +98,12 @@ pub(crate) fn links(list: &[u8], expected: u64) -> Composite {
         ));
     }
     let Some((count, entries)) = rest.split_first_chunk::<4>() else {
-        return Composite::Unreadable("its link count is cut off".into());
+        return Composite::Unreadable("its link count is truncated".into());
     };
     let count = u64::from(u32::from_be_bytes(*count));
     if entries.len() as u64 != count * LINK {
         return Composite::Unreadable(format!(
-            "it counts {count} links, but its link list holds {}",
+            "its header declares {count} links, but its link list holds {}",
             entries.len() as u64 / LINK
         ));
     }
@@ -221,7 +216,7 @@ pub(crate) mod tests {
         let tail = &bytes[position as usize..];
         assert!(matches!(
             footer(tail, bytes.len() as u64, LONGEST),
-            Footer::Bad(reason) if reason.contains("no whole number")
+            Footer::Bad(reason) if reason.contains("not a whole number")
         ));
     }
 

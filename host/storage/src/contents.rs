@@ -1,8 +1,8 @@
-//! Which streams an object holds parts of, as its own end says.
+//! Reads an object's index to find which streams it contains.
 //!
-//! Objects with data and composites end alike: an index of 36 bytes for each block,
-//! big-endian and with the stream's id first, and a footer of 48 bytes with the
-//! index's position and size at its start and a magic number at its end.
+//! Data objects and composites both end with a big-endian index and a 48-byte footer. The
+//! index has 36 bytes per block, starting with the stream id. The footer starts with the
+//! index's position and size and ends with a magic number.
 
 use std::collections::BTreeSet;
 
@@ -12,21 +12,21 @@ use crate::store::Store;
 
 /// Length of one block's entry, in bytes.
 const ENTRY: u64 = 36;
-/// Largest index that is read, in bytes: the whole entries of 16 MiB.
+/// Maximum index size: 16 MiB, rounded down to whole entries.
 const LONGEST: u64 = (16 << 20) / ENTRY * ENTRY;
 
 /// The streams of an object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Contents {
-    /// It holds parts of these.
+    /// The object contains data from these streams.
     Streams(BTreeSet<u64>),
-    /// It is not in the store.
+    /// The object does not exist.
     Absent,
-    /// Its end cannot be read.
+    /// The object's footer or index is invalid, for this reason.
     Unreadable(String),
 }
 
-/// Where the index lies in an object of this size that ends so.
+/// Returns the position and length of the index, given the object's footer and size.
 fn index(tail: &[u8], size: u64) -> Result<(u64, u64), String> {
     let footer = Some(tail).filter(|tail| tail.len() as u64 == FOOTER);
     let fields = footer.and_then(|footer| {
@@ -40,7 +40,7 @@ fn index(tail: &[u8], size: u64) -> Result<(u64, u64), String> {
         ))
     });
     let Some((position, length)) = fields else {
-        return Err("it does not end as PicoMQ's objects do".to_owned());
+        return Err("the object has no PicoMQ footer".to_owned());
     };
     let end = position
         .checked_add(length)
@@ -62,10 +62,10 @@ fn streams(index: &[u8]) -> BTreeSet<u64> {
 }
 
 impl Store {
-    /// Which streams an object holds parts of. Two short requests tell.
+    /// Returns the streams that an object contains, using two range reads.
     ///
     /// # Errors
-    /// The store's.
+    /// Fails if a storage request fails.
     pub async fn contents(&self, id: u64) -> Result<Contents, StorageError> {
         let Some((tail, size)) = self.tail(id, FOOTER).await? else {
             return Ok(Contents::Absent);
@@ -80,11 +80,14 @@ impl Store {
             Some(bytes) if bytes.len() as u64 == u64::from(length) => {
                 Contents::Streams(streams(&bytes))
             }
-            Some(_) => Contents::Unreadable("it changed while it was read".to_owned()),
+            Some(_) => {
+                Contents::Unreadable("the object changed while it was being read".to_owned())
+            }
         })
     }
 
-    /// [`Store::contents`] of many, this many at a time; in the order given.
+    /// Runs [`Store::contents`] for each id, `concurrency` at a time. Results are in input
+    /// order.
     pub async fn contents_many(
         &self,
         ids: &[u64],

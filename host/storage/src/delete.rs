@@ -1,4 +1,4 @@
-//! Deleting many objects: chunks, the gate, the pace, one outcome per object.
+//! Deletes objects in rate-limited batches and reports one outcome per object.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -13,24 +13,24 @@ use crate::pace::Pace;
 use crate::store::Backend;
 use crate::{DeleteOutcome, Gate, StoreOptions, object_key};
 
-/// Objects that one worker on a directory takes at a time, at most.
+/// Maximum batch size for a filesystem worker.
 const FILE_CHUNK: usize = 256;
 
-/// How often the gate is asked while the store is given a rest.
+/// Interval at which the gate is polled during a backoff.
 const REST: Duration = Duration::from_millis(50);
 
-/// How often one call sends an object that is throttled, each time after the
-/// store had its rest. Throttling is no failure of the object's.
+/// Attempts per call for a throttled object, with a backoff between them. Throttling does
+/// not count as a failure of the object.
 const TRIES: u8 = 3;
 
-/// What one request said of one object.
+/// The result of one request for one object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// This became of it.
+    /// The request produced an outcome.
     Done(DeleteOutcome),
-    /// Nothing yet: ask again with a request of its own.
+    /// Retry with a single-object request.
     Alone,
-    /// Nothing yet: ask again in a smaller request.
+    /// Retry in a smaller batch.
     Again,
 }
 
@@ -43,22 +43,22 @@ pub(crate) struct Deleting<'a> {
     pub(crate) gate: Gate<'a>,
 }
 
-/// A request on its way.
+/// A request in flight.
 struct Flight {
     ids: Vec<u64>,
     bulk: bool,
 }
 
-/// One call of delete.
+/// The state of one delete call.
 struct Run<'a> {
     with: Deleting<'a>,
     outcomes: HashMap<u64, DeleteOutcome>,
-    /// To be sent many at a time, and one at a time.
+    /// Objects waiting for a bulk request.
     together: VecDeque<u64>,
     alone: VecDeque<u64>,
-    /// How often each was throttled.
+    /// How many times each object was throttled.
     throttled: HashMap<u64, u8>,
-    /// The most objects of a request.
+    /// Maximum objects per request.
     chunk: usize,
     requests: JoinSet<Vec<(u64, Verdict)>>,
     flights: HashMap<Id, Flight>,
@@ -68,7 +68,7 @@ struct Run<'a> {
 
 impl Drop for Run<'_> {
     fn drop(&mut self) {
-        // Only a blocking worker looks at it; any other request ends with its task.
+        // Stops the blocking workers. Async requests are cancelled with their tasks.
         self.stop.store(true, Ordering::Relaxed);
     }
 }
@@ -107,7 +107,7 @@ impl Deleting<'_> {
 }
 
 impl Run<'_> {
-    /// Send and receive until nothing is left to send and nothing on its way.
+    /// Runs until the queues are empty and no request is in flight.
     async fn drain(&mut self) {
         loop {
             let rest = self.send_what_may_go();
@@ -121,8 +121,8 @@ impl Run<'_> {
         }
     }
 
-    /// Send as much as pace and gate allow. What is left waits for something to
-    /// land, or for the store to have had its rest.
+    /// Sends as many requests as the limiter and gate allow. Returns the delay if the
+    /// limiter requires one.
     fn send_what_may_go(&mut self) -> Option<Duration> {
         loop {
             if self.with.pace.gave_up() {
@@ -131,7 +131,7 @@ impl Run<'_> {
             let bulk = self.bulk_is_next()?;
             let left = (self.with.gate)().filter(|left| !left.is_zero());
             let Some(left) = left else {
-                // Shut: whatever has no outcome yet was not sent.
+                // The gate is closed. Objects without an outcome are reported as not sent.
                 self.together.clear();
                 self.alone.clear();
                 return None;
@@ -147,8 +147,8 @@ impl Run<'_> {
         }
     }
 
-    /// Whether the next request is for many objects or for one; none if nothing
-    /// is left, or as much is in flight as may be.
+    /// Whether the next request is a bulk delete. `None` if the queues are empty or the
+    /// concurrency limit is reached.
     fn bulk_is_next(&mut self) -> Option<bool> {
         if let Backend::S3(store) = self.with.backend
             && store.without_bulk()
@@ -227,8 +227,8 @@ impl Run<'_> {
         };
         self.bulk_in_flight -= usize::from(flight.bulk);
         let verdicts = verdicts.unwrap_or_else(|error| {
-            tracing::error!(%error, objects = flight.ids.len(), "a delete request ended without an answer");
-            let lost = DeleteOutcome::Retry("the request ended without an answer".into());
+            tracing::error!(%error, objects = flight.ids.len(), "delete task failed");
+            let lost = DeleteOutcome::Retry("the delete task failed without a result".into());
             flight
                 .ids
                 .iter()
@@ -250,7 +250,8 @@ impl Run<'_> {
         } else {
             self.with.pace.eased(now, taken, most);
         }
-        // A slow directory used up the time that the gate gave: there may be more by now.
+        // A slow filesystem worker can reach the gate's deadline. If it made progress,
+        // requeue the remainder, since the deadline may have been extended.
         let unsent = Verdict::Done(DeleteOutcome::NotSent);
         let got_on = verdicts.iter().any(|(_, verdict)| *verdict != unsent);
         for (id, verdict) in verdicts {
@@ -285,7 +286,8 @@ impl Run<'_> {
         self.outcomes.insert(id, outcome);
     }
 
-    /// The store refused again and again: asking on would only add to it.
+    /// Reports all queued objects as throttled, to avoid adding load to an overloaded
+    /// store.
     fn rest_is_throttled(&mut self) {
         let rest = self.together.drain(..).chain(self.alone.drain(..));
         self.outcomes

@@ -1,29 +1,27 @@
-//! What can go wrong with a store as a whole.
+//! Storage errors.
 
 use std::path::PathBuf;
 
 use thiserror::Error;
 
-/// Why a store cannot be used, or a request to it failed.
-///
-/// The text says what and where, and what to do about it.
+/// A store is unusable or a request to it failed.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum StorageError {
-    /// The storage URI is not one. Correct the configuration.
+    /// The storage URI is invalid. Correct the configuration.
     #[error("storage URI `{uri}`: {reason}")]
     BadUri {
         /// The URI, without its query.
         uri: String,
-        /// What is wrong with it.
+        /// Why the URI is invalid.
         reason: String,
     },
     /// An option of the store is out of its range. Correct the configuration.
     #[error("storage option {option}: {reason}")]
     BadOption {
-        /// Which one.
+        /// The option's name.
         option: &'static str,
-        /// The range.
+        /// The expected values.
         reason: String,
     },
     /// The directory does not exist. It is never created.
@@ -35,7 +33,7 @@ pub enum StorageError {
         /// The directory.
         path: PathBuf,
     },
-    /// There is something at the path that is no directory.
+    /// The path exists but is not a directory.
     #[error("storage path {} is not a directory; correct --storage", path.display())]
     NotADirectory {
         /// The path.
@@ -48,39 +46,39 @@ pub enum StorageError {
     MissingBucket {
         /// The bucket.
         bucket: String,
-        /// Where it was looked for.
+        /// The endpoint that was queried.
         endpoint: String,
     },
-    /// The store refuses. Correct the credentials or the permissions.
-    #[error("{place} refuses access: {reason}; check the credentials and what they are allowed")]
+    /// Access was denied. Correct the credentials or permissions.
+    #[error("{place} denied access: {reason}; check the credentials and their permissions")]
     Denied {
         /// The store.
         place: String,
-        /// What it said.
+        /// The store's error message.
         reason: String,
     },
-    /// The store asks for less. Try later.
-    #[error("{place} asks for fewer requests: {reason}")]
+    /// The store is throttling requests. Retry later.
+    #[error("{place} is throttling requests: {reason}")]
     Throttled {
         /// The store.
         place: String,
-        /// What it said.
+        /// The store's error message.
         reason: String,
     },
-    /// The store does not answer. Try later; check address and network.
+    /// The store did not respond. Check the address and network, or retry later.
     #[error("{place} cannot be reached: {reason}")]
     Unreachable {
         /// The store.
         place: String,
-        /// What was tried and how it ended.
+        /// The connection error or timeout.
         reason: String,
     },
-    /// The store answered with an error or with something else than expected.
+    /// The store returned another error or an unexpected response.
     #[error("{place}: {reason}")]
     Failed {
         /// The store.
         place: String,
-        /// What it said.
+        /// A description of the failure.
         reason: String,
     },
 }

@@ -1,8 +1,8 @@
-//! A local directory.
+//! The filesystem backend.
 //!
-//! Every path is resolved beneath the open directory by the kernel (or, where
-//! it cannot, step by step), so that neither `..` nor a link inside leads out.
-//! All of it blocks: it is called from blocking workers.
+//! Every path is resolved beneath the open root, by the kernel if supported and otherwise
+//! one component at a time, so neither `..` nor a symlink can escape. All operations block
+//! and must run on blocking workers.
 
 use std::io::{self, ErrorKind, Read as _, Seek as _, SeekFrom, Write as _};
 use std::os::unix::fs::MetadataExt as _;
@@ -21,7 +21,7 @@ use crate::folders::Folders;
 use crate::walk::Walk;
 use crate::{DeleteAccess, DeleteOutcome, StorageError, Stored, object_key};
 
-/// A directory that is a store.
+/// A store in a local directory.
 #[derive(Debug)]
 pub(crate) struct FileStore {
     path: PathBuf,
@@ -75,7 +75,7 @@ impl FileStore {
         *self.walk.lock().unwrap_or_else(PoisonError::into_inner) = None;
     }
 
-    /// What waits for its removal.
+    /// The queue of directories awaiting removal.
     pub(crate) fn folders(&self) -> &Folders {
         &self.folders
     }
@@ -84,8 +84,8 @@ impl FileStore {
         &self.path
     }
 
-    /// The path still leads to the directory that was opened: in one that was
-    /// moved away or unmounted, everything would look absent.
+    /// Checks that the path still refers to the open directory. After a move or unmount,
+    /// every object would appear absent.
     fn still_there(&self) -> Result<(), StorageError> {
         let metadata = std::fs::metadata(&self.path).map_err(|error| failed(&self.path, &error))?;
         if (metadata.dev(), metadata.ino()) == self.root().identity {
@@ -97,7 +97,7 @@ impl FileStore {
         })
     }
 
-    /// Whether nothing lies in it.
+    /// Checks that the directory is readable and returns whether it is empty.
     pub(crate) fn check(&self) -> Result<bool, StorageError> {
         self.still_there()?;
         let mut entries = self
@@ -144,7 +144,7 @@ impl FileStore {
         Ok(access)
     }
 
-    /// Delete these objects one after another, for as long as `go_on`.
+    /// Deletes the objects sequentially while `go_on` returns true.
     pub(crate) fn delete(&self, ids: &[u64], go_on: impl Fn() -> bool) -> Vec<(u64, Verdict)> {
         let there = self.still_there().map_err(|error| error.to_string());
         ids.iter()
@@ -190,18 +190,16 @@ impl FileStore {
         }
     }
 
-    /// Remove the two directories of an object that has gone, the inner one first,
-    /// as far as they are empty. What stays is tried again by nobody: it is two
-    /// empty directories, which harm nobody either.
+    /// Removes a deleted object's two parent directories if they are empty, innermost
+    /// first. Failures are not retried, because empty directories are harmless.
     ///
-    /// Safe beside a writer. The name of the outer one is the id in another
-    /// spelling, so only a late upload of this very object or an index with
-    /// the same hash can be written into it. A writer that has created its file
-    /// keeps both, as the kernel removes no directory that is not empty. One
-    /// that has not yet finds its directory missing and makes it anew
-    /// (`object_store`'s `LocalFileSystem`, which PicoMQ writes through, does so
-    /// in a loop). Between its two `mkdir` nothing is taken away: the outer one
-    /// goes only right after this call has removed an inner one.
+    /// This is safe with concurrent writers. The outer name encodes the object id, so only
+    /// a late upload of the same object or an index with the same hash can be written
+    /// there. If the writer has created its file, the directories are not empty and the
+    /// kernel keeps them. Otherwise the writer recreates them: PicoMQ uses `object_store`'s
+    /// `LocalFileSystem`, which retries in a loop. To avoid removing the outer directory
+    /// between the writer's two `mkdir` calls, it is removed only right after this call
+    /// removed the inner one.
     pub(crate) fn remove_folders(&self, id: u64) {
         let key = object_key(id);
         let Some((folders, _)) = key.rsplit_once('/') else {
@@ -210,13 +208,13 @@ impl FileStore {
         let Some((outer, _)) = folders.split_once('/') else {
             return;
         };
-        // A link in its place leads to a directory that is no object's.
+        // A symlink here would lead to an unrelated directory.
         let is_dir = |metadata: Metadata| metadata.is_dir();
         if !self.root().dir.symlink_metadata(outer).is_ok_and(is_dir) {
             return;
         }
         if self.root().dir.remove_dir(folders).is_ok() {
-            // Not empty any more is as good an answer.
+            // Failure is expected if the directory is no longer empty.
             let _ = self.root().dir.remove_dir(outer);
         }
     }
@@ -226,8 +224,8 @@ impl FileStore {
         Ok(self.file(&key)?.map(|metadata| stored(key, &metadata)))
     }
 
-    /// Bytes of an object from `offset` on, and its size; none if there is no
-    /// such object. An `offset` of none reads its last `length` bytes.
+    /// Reads `length` bytes at `offset`, or the last `length` bytes if `offset` is `None`.
+    /// Also returns the object's size. Returns `None` if the object does not exist.
     pub(crate) fn read(
         &self,
         id: u64,
@@ -244,7 +242,7 @@ impl FileStore {
         offset: Option<u64>,
         length: u64,
     ) -> Result<Option<(Bytes, u64)>, StorageError> {
-        // Opening what is no file could wait for ever.
+        // Opening a special file such as a FIFO could block forever.
         if self.file(key)?.is_none() {
             return Ok(None);
         }
@@ -267,14 +265,14 @@ impl FileStore {
             .map_err(|error| self.key_failed(key, &error))
     }
 
-    /// What lies at a key.
+    /// Returns the metadata of the object at `key`.
     pub(crate) fn head_key(&self, key: &str) -> Result<Option<Stored>, StorageError> {
         let found = self.file(key)?;
         Ok(found.map(|metadata| stored(key.to_owned(), &metadata)))
     }
 
-    /// Write a whole object in one step: whoever reads the key sees all of the
-    /// bytes or none. `apart` names a file beside it that nobody else writes.
+    /// Writes an object atomically, by renaming the sibling file `apart`. No other writer
+    /// may use that name.
     pub(crate) fn put_key(&self, key: &str, apart: &str, bytes: &[u8]) -> Result<(), StorageError> {
         self.still_there()?;
         let write = || -> io::Result<()> {
@@ -287,7 +285,7 @@ impl FileStore {
             self.root().dir.rename(apart, &self.root().dir, key)
         };
         write().map_err(|error| {
-            // What was begun is of no use to anybody.
+            // Remove the partial file.
             let _ = self.root().dir.remove_file(apart);
             self.key_failed(key, &error)
         })
@@ -314,7 +312,7 @@ impl FileStore {
                 .next(&self.root().dir)
                 .map_err(|(at, error)| self.key_failed(&at, &error))?;
             let Some(key) = next else { break };
-            // It may have gone since its directory was read.
+            // The file may have been deleted since its directory was read.
             if let Some(metadata) = self.file(&key)? {
                 found.push(stored(key, &metadata));
             }
@@ -325,7 +323,7 @@ impl FileStore {
         Ok(found)
     }
 
-    /// What lies at a key, if it is a file.
+    /// Returns the metadata for `key` if it is a regular file.
     fn file(&self, key: &str) -> Result<Option<Metadata>, StorageError> {
         match self.root().dir.metadata(key) {
             Ok(metadata) if metadata.is_file() => Ok(Some(metadata)),
@@ -375,7 +373,7 @@ fn failed(path: &Path, error: &io::Error) -> StorageError {
 mod tests {
     use super::*;
 
-    /// Whoever tests as root is denied nothing, so no directory brings all of them about.
+    /// Uses synthetic errors, because a test running as root is never denied access.
     #[test]
     fn each_failure_of_a_directory_has_its_own_error() {
         let of = |kind: ErrorKind| failed(Path::new("/p"), &kind.into());

@@ -1,9 +1,8 @@
-//! Empty directories that deletes left behind, removed while nothing is deleted.
+//! Background removal of the empty directories that deletes leave behind.
 //!
-//! Taking away an object's two directories costs a file system with a journal
-//! ten times as much as the object itself, and nobody waits for it. So it is
-//! done in the pauses between deletes; where there is none, it is put off until
-//! as many wait as may be remembered.
+//! On a journaling filesystem, removing an object's two directories costs ten times as much
+//! as removing the object. Removal is therefore deferred until no delete is running. It
+//! happens inline only when the queue is full.
 
 use std::collections::VecDeque;
 use std::pin::pin;
@@ -14,23 +13,23 @@ use tokio::sync::Notify;
 
 use crate::file::FileStore;
 
-/// Most objects whose directories wait; 8 bytes each.
+/// Queue capacity, in objects of 8 bytes each.
 const WAITING_MAX: usize = 1 << 18;
 
-/// Objects whose directories may be empty now.
+/// A queue of deleted objects whose directories may be empty.
 #[derive(Debug, Default)]
 pub(crate) struct Folders {
     state: Mutex<State>,
-    /// Nothing waits any more, or nobody works it off.
+    /// Notified when the worker stops.
     rested: Notify,
 }
 
 #[derive(Debug, Default)]
 struct State {
     waiting: VecDeque<u64>,
-    /// Deletes that are under way.
+    /// Number of delete calls in progress.
     deleting: usize,
-    /// Whether a worker is at it.
+    /// Whether a worker is running.
     working: bool,
 }
 
@@ -39,7 +38,7 @@ impl Folders {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Put an object's directories off; false if as many wait as may.
+    /// Queues an object's directories for removal. Returns false if the queue is full.
     pub(crate) fn put_off(&self, id: u64) -> bool {
         let mut state = self.state();
         let room = state.waiting.len() < WAITING_MAX;
@@ -49,12 +48,12 @@ impl Folders {
         room
     }
 
-    /// Forget those that wait; how many objects' they were.
+    /// Clears the queue and returns its previous length.
     pub(crate) fn leave(&self) -> usize {
         std::mem::take(&mut self.state().waiting).len()
     }
 
-    /// The next to work off; none if it is to stop.
+    /// Returns the next object, or `None` if the worker must stop.
     fn next(&self) -> Option<u64> {
         let mut state = self.state();
         let next = match state.deleting {
@@ -69,7 +68,7 @@ impl Folders {
         next
     }
 
-    /// Whether there is work and nobody at it; whoever asks is then.
+    /// Claims the worker role if there is work and no worker or delete is running.
     fn takes_up(&self) -> bool {
         let mut state = self.state();
         let takes_up = !state.working && state.deleting == 0 && !state.waiting.is_empty();
@@ -83,7 +82,7 @@ impl Folders {
     }
 }
 
-/// A delete that is under way: as long as it lives, no directory is removed.
+/// Pauses background removal for the duration of a delete call.
 #[derive(Debug)]
 pub(crate) struct Pause(Arc<FileStore>);
 
@@ -101,8 +100,8 @@ impl Drop for Pause {
     }
 }
 
-/// Have a blocking worker remove what waits. Outside of a runtime nothing
-/// happens: the next delete or [`settle`] sees to it.
+/// Starts a blocking worker to drain the queue. Outside a runtime, this is left to the next
+/// delete or [`settle`].
 fn work_off(store: &Arc<FileStore>) {
     let Ok(runtime) = Handle::try_current() else {
         return;
@@ -118,7 +117,7 @@ fn work_off(store: &Arc<FileStore>) {
     });
 }
 
-/// Wait until no directory waits for its removal.
+/// Waits until the queue is drained.
 pub(crate) async fn settle(store: &Arc<FileStore>) {
     loop {
         let mut rested = pin!(store.folders().rested.notified());
@@ -154,7 +153,7 @@ mod tests {
         folders.state().deleting = 0;
         assert!(folders.takes_up());
         assert!(!folders.takes_up(), "one worker is enough");
-        // One that begins meanwhile ends the work, and nothing is forgotten.
+        // A new delete stops the worker without losing queued entries.
         folders.state().deleting = 1;
         assert_eq!(folders.next(), None);
         folders.state().deleting = 0;

@@ -1,11 +1,11 @@
-//! What PicoMQ's objects are called.
+//! PicoMQ's object key layout.
 //!
-//! Data, index and write-ahead-log objects share one bucket, so the kind of a
-//! key decides whether anything may ever be done to it.
+//! Data, index and write-ahead log objects share one bucket, so a key's kind determines
+//! whether it can ever be deleted.
 
 use std::fmt::Write as _;
 
-/// What a key in the bucket belongs to.
+/// The kind of object that a key names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum KeyKind {
@@ -17,14 +17,14 @@ pub enum KeyKind {
     Wal,
     /// A node's readiness probe.
     Probe,
-    /// A plugin module of ours, below `aedile/`.
+    /// An Aedile plugin module, under `aedile/`.
     Module,
     /// Anything else.
     Foreign,
 }
 
-/// The key of the data object with this id: its id as at least eight
-/// hexadecimal digits, reversed, so that neighbours spread over the store's
+/// Returns the key of a data object. The key starts with the id as at least eight
+/// hexadecimal digits, reversed so that consecutive ids spread across the store's
 /// partitions.
 pub fn object_key(id: u64) -> String {
     let mut key = String::with_capacity(48);
@@ -42,11 +42,10 @@ pub fn object_key(id: u64) -> String {
     key
 }
 
-/// What this key belongs to.
+/// Classifies a key.
 ///
-/// A key is a data object's only if its last part is purely decimal and the
-/// key derives from that id again: everything else is never a candidate for
-/// deletion, however much it resembles one.
+/// A key names a data object only if its last segment is a decimal id and [`object_key`] of
+/// that id equals the key. No other key is ever a candidate for deletion.
 pub fn key_kind(key: &str) -> KeyKind {
     if let Some(id) = data_id(key) {
         return KeyKind::Data(id);

@@ -1,32 +1,29 @@
-//! Object storage: key layout, bulk delete with an outcome per object.
+//! Object storage: PicoMQ's key layout, and bulk deletes with a per-object outcome.
 //!
-//! This crate knows what PicoMQ's objects are called and how to remove their
-//! bytes; it knows nothing of the catalog. Whether an object *may* be deleted
-//! is decided above it.
+//! This crate names, reads and deletes objects. It has no access to the catalog, so the
+//! caller must decide whether an object is safe to delete.
 //!
 //! # Invariants
-//! 1. Only what the store confirmed is reported as deleted; an object that a
-//!    lost or failed request covered is reported as retryable
+//! 1. An object is reported as deleted only if the store confirmed it. Objects in a lost or
+//!    failed request are reported as retryable
 //!    (`storage_s3_wire::a_lost_reply_is_retried`).
-//! 2. One object's error is never charged to another
+//! 2. One object's error is never attributed to another
 //!    (`storage_s3_wire::automq_3393_three_denied_keys_leave_the_others_deleted`).
-//! 3. A key never leads out of a `file://` root, whatever links lie inside it
+//! 3. A key never escapes a `file://` root, even through symbolic links
 //!    (`directory_tests::a_linked_directory_does_not_lead_out`).
-//! 4. No request is sent once the gate is shut, and [`Store::delete`] returns
-//!    only when everything that was sent has ended
+//! 4. No request is sent after the [`Gate`] closes, and [`Store::delete`] returns only when
+//!    every request it sent has finished
 //!    (`directory_tests::workers::a_shut_gate_ends_after_what_was_sent`).
-//! 5. A key counts as a data object's only if it derives from its id again
+//! 5. A key identifies a data object only if it equals the key derived from its id
 //!    (`keys::tests::key_kind_inverts_object_key`).
-//! 6. A module is handed out only with the size and the digest by which it was
-//!    asked for (`storage_modules::a_changed_byte_is_found_and_mended`), and its
-//!    key is never a data object's (`modules::tests::no_modules_key_is_a_data_objects`).
+//! 6. A module is returned only if it has the requested size and digest
+//!    (`storage_modules::a_changed_byte_is_found_and_mended`), and module keys never
+//!    collide with data keys (`modules::tests::no_modules_key_is_a_data_objects`).
 //!
 //! # Reading order
-//! `keys` (what objects are called), `uri` (where they are), `store` (the
-//! operations), `delete` and `pace` (chunks, the gate), `file` and `s3` (the two
-//! kinds of store), `composite` (objects that link others), `contents` (whose
-//! data an object holds), `modules` (plugin
-//! modules by digest).
+//! `keys` (object names), `uri` (store locations), `store` (operations), `delete` and
+//! `limiter` (batching and rate control), `file` and `s3` (backends), `composite` (objects
+//! that link to others), `contents` (the streams in an object), `modules` (plugin modules).
 //!
 //! ```
 //! use aedile_storage::{KeyKind, key_kind, object_key};
@@ -70,7 +67,7 @@ pub use contents::Contents;
 pub use error::StorageError;
 pub use keys::{KeyKind, key_kind, object_key};
 pub use modules::{MODULE_BYTES, MODULE_PREFIX, ModuleDigest, ModuleError, PutModule};
-/// What carries requests: see [`StoreOptions::http`].
+/// The HTTP client type of [`StoreOptions::http`].
 pub use object_store::client::HttpClient;
 pub use options::{Credentials, StoreOptions};
 pub use outcome::{Composite, DeleteOutcome, Location, StoreReport, StoreTraits, Stored};

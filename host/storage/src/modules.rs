@@ -1,9 +1,7 @@
-//! Plugin modules: objects below `aedile/modules/`, each named by the digest of
-//! its bytes.
+//! Content-addressed storage of plugin modules under `aedile/modules/`.
 //!
-//! A name says what must lie under it, so a module is written once and never
-//! changed; what comes back is compared with its name before anybody sees it.
-//! Nothing here deletes one.
+//! Modules are immutable and are verified against their digest on every read. This crate
+//! never deletes them.
 
 use std::fmt;
 use std::hash::{BuildHasher as _, RandomState};
@@ -17,10 +15,10 @@ use sha2::{Digest as _, Sha256};
 use crate::store::{Backend, on_file};
 use crate::{StorageError, Store};
 
-/// Where the modules are.
+/// The key prefix of plugin modules.
 pub const MODULE_PREFIX: &str = "aedile/modules/";
 
-/// The largest module that is stored, in bytes.
+/// Maximum module size, in bytes.
 pub const MODULE_BYTES: u64 = 32 << 20;
 
 /// SHA-256 of a module's bytes, as they were uploaded.
@@ -34,7 +32,7 @@ impl ModuleDigest {
         Self(Sha256::digest(bytes).into())
     }
 
-    /// The key under which the module lies.
+    /// The module's object key.
     pub fn key(&self) -> String {
         format!("{MODULE_PREFIX}{self}")
     }
@@ -81,37 +79,37 @@ impl FromStr for ModuleDigest {
     }
 }
 
-/// Why a module cannot be stored or handed out.
+/// A module could not be stored or fetched.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ModuleError {
-    /// A text that is no digest.
-    #[error("`{text}` is no digest; expected 64 digits of lower-case hexadecimal, as SHA-256 has")]
+    /// The text is not a valid digest.
+    #[error("`{text}` is not a SHA-256 digest; expected 64 digits of lower-case hexadecimal")]
     BadDigest {
         /// The text.
         text: String,
     },
-    /// The module is larger than what is stored.
-    #[error("the module has {size} bytes; at most {MODULE_BYTES} are stored")]
+    /// The module exceeds [`MODULE_BYTES`].
+    #[error("the module is {size} bytes; the limit is {MODULE_BYTES}")]
     TooLarge {
-        /// Its size.
+        /// The module's size in bytes.
         size: u64,
     },
-    /// Nothing lies under the name.
+    /// The module is not in the store.
     #[error("the storage has no module {digest} (key {key}); upload it again by deploying it", key = digest.key())]
     Missing {
-        /// The digest asked for.
+        /// The requested digest.
         digest: ModuleDigest,
     },
-    /// What lies under the name is something else.
+    /// The stored object has the wrong size or digest.
     #[error(
-        "what the storage holds as module {digest} is not that module: {found}; it was damaged or \
-         replaced. Deploy the same file again to mend it"
+        "stored module {digest} was damaged or replaced: {found}; deploy the same file again to \
+         repair it"
     )]
     Damaged {
-        /// The digest asked for.
+        /// The requested digest.
         digest: ModuleDigest,
-        /// What is there.
+        /// A description of the mismatch.
         found: String,
     },
     /// The store failed.
@@ -120,7 +118,7 @@ pub enum ModuleError {
 }
 
 impl ModuleError {
-    /// Whether the same request may succeed later without anybody's doing.
+    /// Whether a retry may succeed without operator action.
     pub fn transient(&self) -> bool {
         matches!(
             self,
@@ -133,21 +131,21 @@ impl ModuleError {
     }
 }
 
-/// What storing a module came to.
+/// The result of [`Store::put_module`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use]
 pub struct PutModule {
-    /// Its digest.
+    /// The module's digest.
     pub digest: ModuleDigest,
-    /// Whether it was written; false if the very same lay there already.
+    /// False if an identical module was already stored.
     pub written: bool,
 }
 
 impl Store {
-    /// Store a module unless it is there. A damaged one is written anew.
+    /// Stores a module unless an intact copy exists. A damaged copy is overwritten.
     ///
     /// # Errors
-    /// It is too large, or the store's.
+    /// Fails if the module is too large or a storage request fails.
     pub async fn put_module(&self, bytes: Bytes) -> Result<PutModule, ModuleError> {
         let digest = ModuleDigest::of(&bytes);
         match self.module(&digest, bytes.len() as u64).await {
@@ -159,14 +157,14 @@ impl Store {
             }
             Err(ModuleError::Missing { .. }) => {}
             Err(ModuleError::Damaged { found, .. }) => {
-                tracing::warn!(%digest, %found, "a damaged module is written anew");
+                tracing::warn!(%digest, %found, "overwriting damaged module");
             }
             Err(error) => return Err(error),
         }
         let key = digest.key();
         match self.backend() {
             Backend::File(store) => {
-                // Random, so that two who store it at once do not share a file.
+                // A random suffix keeps concurrent uploads from sharing a temporary file.
                 let apart = format!("{key}.{:016x}", RandomState::new().hash_one(&key));
                 on_file(store, move |store| store.put_key(&key, &apart, &bytes)).await?;
             }
@@ -178,11 +176,10 @@ impl Store {
         })
     }
 
-    /// Whether a module of this digest lies in the store; its bytes are not
-    /// looked at.
+    /// Whether a module with this digest exists. Does not verify its contents.
     ///
     /// # Errors
-    /// The store's.
+    /// Fails if a storage request fails.
     pub async fn has_module(&self, digest: &ModuleDigest) -> Result<bool, ModuleError> {
         let key = digest.key();
         let found = match self.backend() {
@@ -192,16 +189,16 @@ impl Store {
         Ok(found.is_some())
     }
 
-    /// A module's bytes, with this size and digest and no other.
+    /// Fetches a module and verifies its size and digest.
     ///
     /// # Errors
-    /// It is not there, it is something else, or the store's.
+    /// Fails if the module is too large, missing or damaged, or a storage request fails.
     pub async fn module(&self, digest: &ModuleDigest, size: u64) -> Result<Bytes, ModuleError> {
         if size > MODULE_BYTES {
             return Err(ModuleError::TooLarge { size });
         }
         let key = digest.key();
-        // None of S3's ranges is empty.
+        // S3 does not accept an empty range.
         let most = size + 1;
         let found = match self.backend() {
             Backend::File(store) => {
@@ -271,7 +268,7 @@ mod tests {
         fn no_modules_key_is_a_data_objects(bytes: Vec<u8>) {
             let key = ModuleDigest::of(&bytes).key();
             prop_assert_eq!(key_kind(&key), KeyKind::Module);
-            // Nor is the file that stands beside it for a moment.
+            // The same holds for the temporary upload file.
             prop_assert_eq!(key_kind(&format!("{key}.00ff")), KeyKind::Module);
         }
     }

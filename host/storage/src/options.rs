@@ -1,4 +1,4 @@
-//! How a store is used.
+//! Store configuration.
 
 use std::fmt;
 use std::num::NonZeroU32;
@@ -27,33 +27,31 @@ impl fmt::Debug for Credentials {
     }
 }
 
-/// How a store is used.
+/// Concurrency, timeouts and credentials for a store.
 #[derive(Clone, Debug)]
 pub struct StoreOptions {
-    /// Requests in flight: bulk deletes of up to 1000 keys on S3, workers on a
-    /// directory. At least 1; too many meet the store's throttling.
+    /// Maximum concurrent S3 bulk deletes or filesystem workers, 1 to 256. High values can
+    /// cause throttling.
     pub concurrency: usize,
-    /// Requests in flight for single objects (S3 only). At least 1.
+    /// Maximum concurrent single-object requests (S3 only), 1 to 1024.
     pub single_concurrency: usize,
     /// Keys in a bulk delete, 1 to 1000.
     pub chunk: usize,
-    /// The most objects that are deleted in a second, over all calls; none
-    /// leaves it to the store.
+    /// Maximum objects deleted per second, across all calls. `None` sets no fixed limit.
     pub keys_per_second: Option<NonZeroU32>,
-    /// How long one request may take, connecting included.
+    /// Timeout for one request, including connecting.
     pub request_timeout: Duration,
-    /// How long connecting may take.
+    /// Timeout for connecting.
     pub connect_timeout: Duration,
-    /// How often a *read* is tried again, inside `request_timeout`. A delete
-    /// is not: its caller decides.
+    /// Maximum retries of a read, within `request_timeout`. Retrying a failed delete is up
+    /// to the caller.
     pub read_retries: usize,
-    /// The longest link list of a composite that is read, in bytes.
+    /// Maximum size of a composite's link list, in bytes.
     pub link_list_bytes: u64,
-    /// Credentials for an S3 service, for those who embed the store. None
-    /// takes them from `AWS_*` variables, the AWS profile or the machine's role.
+    /// Explicit S3 credentials. `None` uses the `AWS_*` variables, the AWS profile or the
+    /// machine's role.
     pub credentials: Option<Credentials>,
-    /// Carries the requests to an S3 service, for those who embed the store and
-    /// reach the service in a way of their own. None makes a client.
+    /// A custom HTTP client for S3 requests. `None` uses the default client.
     pub http: Option<HttpClient>,
 }
 
@@ -75,10 +73,10 @@ impl Default for StoreOptions {
 }
 
 impl StoreOptions {
-    /// Check every option's range.
+    /// Checks that every option is in range.
     ///
     /// # Errors
-    /// The first option that is out of it.
+    /// Returns [`StorageError::BadOption`] for the first invalid option.
     pub fn validate(&self) -> Result<(), StorageError> {
         let checks = [
             (

@@ -1,4 +1,4 @@
-//! What a store answers.
+//! Results of store operations.
 
 use std::path::PathBuf;
 
@@ -6,7 +6,7 @@ use aedile_clock::UnixMillis;
 
 use crate::{KeyKind, key_kind};
 
-/// Where a store is, for people.
+/// A store's location, for display.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Location {
@@ -14,89 +14,88 @@ pub enum Location {
     Directory(PathBuf),
     /// A bucket.
     Bucket {
-        /// Its name.
+        /// The bucket's name.
         bucket: String,
-        /// Where it is served.
+        /// The service endpoint.
         endpoint: String,
     },
 }
 
-/// What [`Store::check`] found.
+/// The result of [`Store::check`](crate::Store::check).
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct StoreReport {
-    /// What was looked at.
+    /// The location that was checked.
     pub location: Location,
-    /// The store's clock minus ours, in milliseconds, where the store tells
-    /// its time (to the second).
+    /// The store's clock minus the local clock, in milliseconds, if the store reports its
+    /// time. The resolution is one second.
     pub clock_offset_ms: Option<i64>,
-    /// Whether nothing at all lies in the store.
+    /// Whether the store is empty.
     pub empty: bool,
 }
 
-/// What was learnt of a store while it was used.
+/// Properties of a store observed during use.
 #[derive(Clone, Copy, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct StoreTraits {
-    /// Many objects go with one request. False for a directory, and once an S3
-    /// service has refused it.
+    /// Whether bulk deletes are in use. False for a directory, and after an S3 service has
+    /// rejected them.
     pub bulk_delete: bool,
-    /// A delete was answered with a marker over the bytes: they go on taking
-    /// space until the bucket's lifecycle rules remove them.
+    /// Whether the bucket is known to be versioned. Deleted objects then use space until a
+    /// lifecycle rule removes them.
     pub versioned: bool,
-    /// Part of the configured concurrency in use, above 0 and up to 1: it
-    /// begins small and halves when the store throttles.
+    /// The fraction of the configured concurrency in use, in (0, 1]. It starts low and
+    /// halves when the store throttles.
     pub pace: f64,
-    /// Keys per second, as configured or as the store was found to take; none
-    /// where it was not found to mind.
+    /// The current rate limit, configured or estimated from throttling. `None` if
+    /// unlimited.
     pub keys_per_second: Option<f64>,
 }
 
-/// Bytes in the store.
+/// Metadata of a stored object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Stored {
     /// The key.
     pub key: String,
-    /// The object whose key this is; none for anything else.
+    /// The object id, or `None` if the key does not name a data object.
     pub id: Option<u64>,
     /// Size in bytes.
     pub size: u64,
-    /// When they were written, by the store's clock.
+    /// The modification time, by the store's clock.
     pub modified: UnixMillis,
 }
 
-/// What became of one object's bytes.
+/// The outcome of deleting one object.
 #[must_use]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DeleteOutcome {
-    /// The store confirmed that they are gone. (S3 says so also of bytes that
-    /// were not there.)
+    /// The store confirmed the delete. S3 also confirms deletes of nonexistent objects.
     Deleted,
-    /// They were not there.
+    /// The object did not exist.
     Absent,
-    /// The store asks for less; try later.
+    /// The store throttled the request. Retry later.
     Throttled,
-    /// It failed, or nobody knows, and may succeed later.
+    /// The delete failed or its result is unknown. A retry may succeed.
     Retry(String),
-    /// The store refuses.
+    /// The store denied the delete.
     Denied(String),
-    /// The gate was shut before this one was sent.
+    /// The gate closed before the request was sent.
     NotSent,
 }
 
-/// What an object says about itself.
+/// An object's structure according to its own bytes.
 ///
-/// An object that the catalog calls a composite and that shows here as plain
-/// was damaged or cut short.
+/// If the catalog lists an object as a composite but it reads as plain, it is damaged or
+/// truncated.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Composite {
     /// There is no such object.
     Absent,
-    /// It holds its data itself.
+    /// The object holds its own data.
     Plain,
-    /// It links these objects, in its order.
+    /// The object links to these objects, in order.
     Links(Vec<u64>),
-    /// It ends as a composite does, but its links cannot be read.
+    /// The object appears to be a composite, but its links cannot be read.
     Unreadable(String),
 }
 

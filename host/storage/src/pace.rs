@@ -1,12 +1,13 @@
-//! How fast a store is asked.
+//! Adaptive concurrency and rate limiting for deletes.
 //!
-//! Two governors, shared by all calls. The *window* bounds the requests in
-//! flight: slow start, halved where the store throttles, grown back. The *rate*
-//! bounds the keys per second: the operator's cap, and below it what the store
-//! was found to take. A window alone keeps to no quota: a single request of
-//! 1000 keys in flight, answered after 50 ms, is 20 000 keys/s, and S3 grants
-//! 3500 to a partition (docs.aws.amazon.com, "Best practices design patterns:
-//! optimizing Amazon S3 performance"; each key of a bulk delete counts).
+//! All calls share two limits. The *window* limits requests in flight, with slow start,
+//! halving on throttling, and additive recovery. The *rate* limits keys per second to the
+//! lower of the operator's cap and the store's estimated capacity.
+//!
+//! A window alone cannot respect a quota: one 1000-key request at a time with 50 ms latency
+//! is 20,000 keys/s, while S3 allows 3500 per partition and counts each key of a bulk
+//! delete (docs.aws.amazon.com, "Best practices design patterns: optimizing Amazon S3
+//! performance").
 
 mod rate;
 #[cfg(test)]
@@ -22,18 +23,17 @@ use aedile_clock::BootInstant;
 use rate::Rate;
 use window::Window;
 
-/// The first rest after a throttled request; it doubles with each further one.
+/// The initial backoff after throttling. It doubles with each consecutive throttle.
 const FIRST_REST: Duration = Duration::from_millis(100);
 const LONGEST_REST: Duration = Duration::from_secs(1);
 
-/// After so many requests in a row that were throttled as a whole, the rest of
-/// a call is not sent any more.
+/// Consecutive fully throttled requests after which a call stops sending.
 const GIVE_UP: u32 = 4;
 
-/// Requests that were sent together are throttled together: they count once.
+/// Throttles within this interval count once, since concurrent requests fail together.
 const ONE_BLOW: Duration = Duration::from_millis(50);
 
-/// The pace of one store, shared by all that delete from it.
+/// The limiter shared by all deletes on one store.
 #[derive(Debug)]
 pub(crate) struct Pace {
     state: Mutex<State>,
@@ -43,7 +43,7 @@ pub(crate) struct Pace {
 struct State {
     window: Window,
     rate: Rate,
-    /// Throttled as a whole, in a row.
+    /// Consecutive fully throttled requests.
     blows: u32,
     last_blow: Option<BootInstant>,
     rest_until: Option<BootInstant>,
@@ -66,39 +66,39 @@ impl Pace {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// How many of so many requests may be in flight; at least one.
+    /// The current concurrency limit, between 1 and `most`.
     pub(crate) fn of(&self, most: usize) -> usize {
         self.state().window.of(most)
     }
 
-    /// Part of the configured concurrency in use, above 0 and up to 1.
+    /// The fraction of the configured concurrency in use, in (0, 1].
     pub(crate) fn share(&self) -> f64 {
         self.state().window.share()
     }
 
-    /// Keys per second, capped or found; none where only the window bounds.
+    /// The effective rate limit, if any.
     pub(crate) fn keys_per_second(&self) -> Option<f64> {
         self.state().rate.now()
     }
 
-    /// Keys per second that the store was found to take, if that is what bounds.
+    /// The store's estimated capacity in keys per second, if it is the effective limit.
     pub(crate) fn found(&self) -> Option<f64> {
         self.state().rate.found()
     }
 
-    /// How long nothing is to be sent.
+    /// The delay required before the next request.
     pub(crate) fn rest(&self, now: BootInstant) -> Option<Duration> {
         let state = self.state();
         let until = state.rest_until.max(state.rate.next_at())?;
         Some(until.since(now)).filter(|left| !left.is_zero())
     }
 
-    /// The most keys that one request may name.
+    /// The current maximum number of keys per request.
     pub(crate) fn chunk(&self, most: usize) -> usize {
         self.state().rate.chunk(most)
     }
 
-    /// A request with so many keys is sent.
+    /// Records that a request was sent.
     pub(crate) fn sent(&self, now: BootInstant, keys: usize) {
         self.state().rate.sent(now, keys);
     }
@@ -107,13 +107,13 @@ impl Pace {
         self.state().blows >= GIVE_UP
     }
 
-    /// A call begins: what an earlier one gave up is tried again.
+    /// Starts a call, allowing another attempt even if the previous call gave up.
     pub(crate) fn begin(&self) {
         let mut state = self.state();
         state.blows = state.blows.min(GIVE_UP - 1);
     }
 
-    /// A request was throttled for so many of its keys; `taken` were not.
+    /// Records a response in which `keys` keys were throttled and `taken` were not.
     pub(crate) fn throttled(&self, now: BootInstant, keys: usize, taken: usize) {
         let mut state = self.state();
         if taken > 0 {
@@ -134,8 +134,7 @@ impl Pace {
         state.rest_until = Some(now + rest.min(LONGEST_REST));
     }
 
-    /// A request for so many keys, one of `most` that may be in flight, was not
-    /// throttled.
+    /// Records an unthrottled response. `most` is the configured concurrency.
     pub(crate) fn eased(&self, now: BootInstant, keys: usize, most: usize) {
         let mut state = self.state();
         state.blows = 0;

@@ -1,8 +1,8 @@
-//! One page of a bucket's keys, as an S3 service lists them.
+//! Parses one page of an S3 listing.
 //!
-//! The client library takes keys for paths: one with an empty part or a control
-//! character fails its whole page, and a slash at either end is lost. Others may
-//! write such keys into the bucket, so they are read here, exactly as they are.
+//! The client library treats keys as paths: an empty segment or control character fails the
+//! whole page, and leading or trailing slashes are lost. Other applications can write such
+//! keys, so this parser preserves them exactly.
 
 use aedile_clock::UnixMillis;
 use chrono::DateTime;
@@ -11,39 +11,40 @@ use quick_xml::events::Event;
 use crate::Stored;
 use crate::answer::{expect_root, line};
 
-/// What a service answered to a listing.
+/// A parsed `ListObjectsV2` response.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Page {
     pub(crate) objects: Vec<Stored>,
-    /// There are more after these.
+    /// Whether more keys follow.
     pub(crate) truncated: bool,
-    /// What to ask for them with.
+    /// The continuation token.
     pub(crate) token: Option<String>,
 }
 
 impl Page {
-    /// Read the answer to a listing.
+    /// Parses the response to a listing.
     ///
     /// # Errors
-    /// What is wrong with it, when it is not one, or not a whole one.
+    /// Fails if the body is not a complete `ListBucketResult` document.
     pub(crate) fn read(body: &[u8]) -> Result<Self, String> {
         expect_root(body, "ListBucketResult")?;
         let mut reader = quick_xml::Reader::from_reader(body);
         reader.config_mut().expand_empty_elements = true;
         let mut page = Self::default();
         let (mut key, mut size, mut modified) = (None, None, None);
-        // Of the element that was opened last.
+        // The text of the most recently opened element.
         let mut text = String::new();
         loop {
             let event = reader
                 .read_event()
-                .map_err(|error| line(&format!("the answer cannot be read: {error}")))?;
+                .map_err(|error| line(&format!("cannot parse the response: {error}")))?;
             match event {
                 Event::Start(_) => text.clear(),
                 Event::Text(part) => text.push_str(&String::from_utf8_lossy(&part)),
                 Event::CData(part) => text.push_str(&String::from_utf8_lossy(&part)),
                 Event::GeneralRef(name) => {
-                    // No key of ours has any, so an unknown one spoils nothing.
+                    // Data and module keys contain no entities, so an unknown one is
+                    // harmless.
                     text.push(character(&name).unwrap_or(char::REPLACEMENT_CHARACTER));
                 }
                 Event::End(end) => match end.local_name().as_ref() {
@@ -53,7 +54,9 @@ impl Page {
                     b"Contents" => {
                         let entry = (key.take(), size.take(), modified.take());
                         let (Some(key), Some(size), Some(modified)) = entry else {
-                            return Err("an entry lacks its key, its size or its time".into());
+                            return Err(
+                                "a listing entry has no valid key, size or timestamp".into()
+                            );
                         };
                         let modified = UnixMillis(modified.timestamp_millis());
                         page.objects.push(Stored::new(key, size, modified));
@@ -63,15 +66,15 @@ impl Page {
                     b"ListBucketResult" => return Ok(page),
                     _ => {}
                 },
-                Event::Eof => return Err("the answer ends too early".into()),
+                Event::Eof => return Err("the response is truncated".into()),
                 _ => {}
             }
         }
     }
 }
 
-/// What a reference stands for. Zero, which no XML may name, is as good as any other:
-/// services name it where a key has it.
+/// Resolves an XML character reference. Accepts NUL, which XML forbids but services emit
+/// when a key contains it.
 fn character(name: &[u8]) -> Option<char> {
     Some(match name {
         b"amp" => '&',
@@ -170,7 +173,7 @@ mod tests {
             ("12</Size>", "-1</Size>"),
             ("2026-10", "2026-13"),
         ] {
-            // The entry before it lends it nothing.
+            // Fields must not carry over from the previous entry.
             let inner = entry("a") + &entry("a").replace(field, odd);
             assert!(read(&inner).is_err(), "{field}");
         }

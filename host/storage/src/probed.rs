@@ -1,50 +1,48 @@
-//! What was found out about a bucket.
+//! Results of probing a bucket's capabilities.
 
-/// An answer to a question about a bucket.
+/// Whether a bucket has a feature.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Found {
-    /// It is so.
+    /// The feature is present.
     Yes,
-    /// It is not.
+    /// The feature is absent.
     No,
-    /// It could not be found out, for this reason.
+    /// The probe was inconclusive, for this reason.
     Unknown(String),
 }
 
-/// Whether a bucket keeps what is deleted.
+/// A bucket's versioning state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Versioning {
     /// A delete frees the bytes.
     Off,
-    /// A delete only hides them: they go on taking space until a lifecycle rule
-    /// removes them.
+    /// Deleted objects use space until a lifecycle rule removes them.
     On,
-    /// It was on: what was written then stays, what was written since goes.
+    /// Versions written while versioning was on are retained; later writes are not.
     Suspended,
-    /// It could not be found out, for this reason.
+    /// The probe was inconclusive, for this reason.
     Unknown(String),
 }
 
-/// What [`Store::probe`](crate::Store::probe) found.
+/// The result of [`Store::probe`](crate::Store::probe).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct StoreProbe {
-    /// Whether many objects go with one request.
+    /// Whether the service supports bulk deletes.
     pub bulk_delete: Found,
-    /// Whether the bucket keeps what is deleted.
+    /// The bucket's versioning state.
     pub versioning: Versioning,
-    /// Whether objects can be locked against deletion. Locked ones are answered
-    /// as denied.
+    /// Whether Object Lock is enabled. Deletes of locked objects are reported as denied.
     pub object_lock: Found,
 }
 
 /// Whether the current credentials may delete data objects.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DeleteAccess {
-    /// They may.
+    /// Deletes are allowed.
     Allowed,
-    /// They may not, for this reason.
+    /// Deletes are denied, for this reason.
     Denied(String),
-    /// It could not be established without side effects, for this reason.
+    /// Access could not be verified without side effects, for this reason.
     Unverified(String),
 }

@@ -1,4 +1,4 @@
-//! A bucket on an S3 service.
+//! The S3 backend.
 
 mod addressing;
 mod list;
@@ -24,18 +24,17 @@ use crate::{
     DeleteOutcome, S3Location, StorageError, StorageUri, StoreOptions, Stored, object_key,
 };
 
-/// The most keys that the service lists in one answer, and deletes with one
-/// request.
+/// Maximum keys per listing page and per bulk delete.
 const PAGE: usize = 1000;
 
-/// What is tried where a service calls a longer list of keys malformed, before
-/// it counts as one without bulk deletes.
+/// The batch size to try when a service rejects a larger batch as malformed, before
+/// concluding that it does not support bulk deletes.
 const SMALL_BULK: usize = 100;
 
 /// Consecutive failed bulk deletes after which single deletes are tried, whatever the error.
 const BULK_FAILURES: usize = 3;
 
-/// A bucket, and what was learnt of its service.
+/// A bucket and the observed capabilities of its service.
 pub(crate) struct S3Store {
     location: S3Location,
     routes: Routes,
@@ -51,9 +50,9 @@ pub(crate) struct S3Store {
     clock: SharedClock,
     /// The service has no bulk delete.
     without_bulk: AtomicBool,
-    /// The most keys that the service takes in a bulk delete.
+    /// Maximum keys that the service accepts in a bulk delete.
     bulk_limit: AtomicUsize,
-    /// The service keeps the bytes of what is deleted.
+    /// Whether the bucket is known to be versioned.
     versioned: AtomicBool,
 }
 
@@ -142,7 +141,7 @@ impl S3Store {
                 };
             }
             Some(Answer::Garbled(reason)) => {
-                tracing::warn!(bucket = self.bucket(), %reason, "bulk delete: no usable answer; deleting one by one");
+                tracing::warn!(bucket = self.bucket(), %reason, "invalid bulk delete response; deleting objects individually");
                 return all(&Verdict::Alone);
             }
             Some(Answer::Broken { text, .. }) => {
@@ -150,7 +149,7 @@ impl S3Store {
             }
             Some(Answer::Success | Answer::Page(_)) | None => {
                 let error = results.into_iter().find_map(Result::err);
-                let text = error.map_or_else(|| "no answer".into(), |error| error.to_string());
+                let text = error.map_or_else(|| "no response".into(), |error| error.to_string());
                 return all(&retry(line(&text)));
             }
         };
@@ -170,14 +169,15 @@ impl S3Store {
             .collect()
     }
 
-    /// What a refused bulk request means for each of its objects.
+    /// Maps the error of a whole bulk request to a verdict for each of its objects.
     fn chunk_refused(&self, refusal: &Refusal, keys: usize) -> Verdict {
         if refusal.malformed() && keys > SMALL_BULK {
             if self.bulk_limit.fetch_min(SMALL_BULK, Ordering::Relaxed) > SMALL_BULK {
                 tracing::warn!(
                     bucket = self.bucket(),
                     answer = %refusal.text(),
-                    "the service refuses a bulk delete of {keys} keys; trying {SMALL_BULK} at a time"
+                    "the service rejected a bulk delete of {keys} keys; trying {SMALL_BULK} at \
+                     a time"
                 );
             }
             return Verdict::Again;
@@ -195,7 +195,7 @@ impl S3Store {
             return Verdict::Alone;
         }
         Verdict::Done(match refusal.outcome() {
-            // Of a whole request this says nothing about any object.
+            // `NoSuchKey` for a whole request does not prove that any object is absent.
             DeleteOutcome::Absent => DeleteOutcome::Retry(refusal.text()),
             outcome => outcome,
         })
@@ -241,19 +241,19 @@ impl S3Store {
             Some(Answer::Broken { text, .. } | Answer::Garbled(text)) => DeleteOutcome::Retry(text),
             Some(Answer::Bulk(_) | Answer::Page(_)) | None => {
                 let error = results.into_iter().find_map(Result::err);
-                let text = error.map_or_else(|| "no answer".into(), |error| error.to_string());
+                let text = error.map_or_else(|| "no response".into(), |error| error.to_string());
                 DeleteOutcome::Retry(line(&text))
             }
         }
     }
 
-    /// The service has no bulk delete: said once.
+    /// Switches to single-object deletes, logging the first time.
     fn gives_up_bulk(&self, refusal: &Refusal) {
         if !self.without_bulk.swap(true, Ordering::Relaxed) {
             tracing::warn!(
                 bucket = self.bucket(),
                 answer = %refusal.text(),
-                "the service refuses bulk deletes; deleting one by one from now on"
+                "the service does not support bulk deletes; switching to single-object deletes"
             );
         }
     }
@@ -264,12 +264,13 @@ impl S3Store {
         }
     }
 
-    /// Bytes stay where something is deleted: said once.
+    /// Records that the bucket is versioned, logging the first time.
     fn keeps_versions(&self) {
         if !self.versioned.swap(true, Ordering::Relaxed) {
             tracing::warn!(
                 bucket = self.bucket(),
-                "the bucket keeps versions, so its bytes will not shrink: deleted objects go on taking space until its lifecycle rules remove them"
+                "the bucket keeps versions: deleted objects use space until a lifecycle rule \
+                 removes them"
             );
         }
     }
@@ -278,19 +279,19 @@ impl S3Store {
         self.head_key(&object_key(id)).await
     }
 
-    /// What lies at a key.
+    /// Returns the metadata of the object at `key`.
     pub(crate) async fn head_key(&self, key: &str) -> Result<Option<Stored>, StorageError> {
         let clients = self.clients().await?;
         let path = Path::from(key);
         match self.request(clients.reader.head(&path)).await {
             Ok((meta, _)) => Ok(Some(stored(meta))),
-            // The answer to HEAD has no body that could say more.
+            // A HEAD response has no body, and so no error code to check.
             Err((_, Some(refusal))) if refusal.status == 404 && !refusal.no_bucket() => Ok(None),
             Err((error, _)) => Err(error),
         }
     }
 
-    /// Bytes of an object, and its size; none if there is no such object.
+    /// Returns a byte range and the object's size, or `None` if the object does not exist.
     pub(crate) async fn read(
         &self,
         id: u64,
@@ -329,7 +330,7 @@ impl S3Store {
         match self.request(request).await {
             Ok((read, _)) => Ok(Some(read)),
             Err((_, Some(refusal))) if refusal.no_key() => Ok(None),
-            // The range begins behind the end.
+            // The range starts past the end of the object.
             Err((_, Some(refusal))) if refusal.status == 416 => {
                 let found = self.head_key(key).await?;
                 Ok(found.map(|stored| (Bytes::new(), stored.size)))
@@ -349,8 +350,8 @@ impl S3Store {
         }
     }
 
-    /// Run a read inside the time of one request. An error comes with the
-    /// service's refusal, if it was one.
+    /// Runs a request under the request timeout. A failure includes the service's error
+    /// response, if there was one.
     async fn request<T>(
         &self,
         request: impl Future<Output = object_store::Result<T>>,

@@ -21,11 +21,11 @@ use crate::{
     StoreProbe, StoreReport, StoreTraits, Stored,
 };
 
-/// How long many objects are asked for without one answer.
+/// How long a batch of reads continues without any successful response.
 const SILENCE: Duration = Duration::from_secs(5);
 
-/// Asked before every request: `None` sends no more; otherwise how long the
-/// request may take.
+/// Called before every delete request. Returns the request's time limit, or `None` to stop
+/// sending.
 pub type Gate<'a> = &'a (dyn Fn() -> Option<Duration> + Send + Sync);
 
 /// The kinds of store.
@@ -35,7 +35,7 @@ pub(crate) enum Backend {
     S3(Arc<S3Store>),
 }
 
-/// A store. Clones share everything.
+/// A handle to a directory or S3 bucket. Clones share all state.
 #[derive(Clone)]
 pub struct Store {
     inner: Arc<Inner>,
@@ -64,12 +64,11 @@ impl fmt::Debug for Store {
 }
 
 impl Store {
-    /// Open the store. Nothing is written; of an S3 store, nothing is asked
-    /// yet either (see [`Store::check`]).
+    /// Opens the store without writing anything or sending S3 requests. Use
+    /// [`Store::check`] to test access.
     ///
     /// # Errors
-    /// An option out of range, or a `file://` root that is not an existing
-    /// directory.
+    /// Fails if an option is invalid or a `file://` root is not an existing directory.
     pub fn open(
         uri: &StorageUri,
         options: StoreOptions,
@@ -99,7 +98,7 @@ impl Store {
     /// none. Every operation on this store fails until [`Store::adopt`] accepts it.
     ///
     /// # Errors
-    /// The path leads to no directory.
+    /// Fails if the path is not a directory.
     pub async fn replacement(&self) -> Result<Option<Self>, StorageError> {
         let Backend::File(store) = self.backend() else {
             return Ok(None);
@@ -124,12 +123,12 @@ impl Store {
         }
     }
 
-    /// Where it is.
+    /// The store's URI.
     pub fn uri(&self) -> &StorageUri {
         &self.inner.uri
     }
 
-    /// What was learnt of the store since it was opened.
+    /// The properties observed since the store was opened.
     pub fn traits(&self) -> StoreTraits {
         let (bulk_delete, versioned) = match &self.inner.backend {
             Backend::File(_) => (false, false),
@@ -143,8 +142,7 @@ impl Store {
         }
     }
 
-    /// What an operator should know of the store, one sentence each: what it was
-    /// found to lack or to mind.
+    /// Operator-facing notes on the store's observed limitations, one sentence each.
     pub fn notes(&self) -> Vec<String> {
         let mut notes = Vec::new();
         let Backend::S3(store) = &self.inner.backend else {
@@ -152,26 +150,28 @@ impl Store {
         };
         if store.versioned() {
             notes.push(
-                "the bucket keeps versions, so its bytes will not shrink until a lifecycle rule \
-                 removes noncurrent ones"
+                "the bucket keeps versions: deleted objects use space until a lifecycle rule \
+                 removes noncurrent versions"
                     .to_owned(),
             );
         }
         if store.without_bulk() {
-            notes.push("the service refuses bulk deletes; objects go one by one".to_owned());
+            notes.push(
+                "the service does not support bulk deletes; deleting individually".to_owned(),
+            );
         }
         if let Some(found) = self.inner.pace.found() {
             notes.push(format!(
-                "the service throttles; deletes are slowed to {found:.0} objects a second"
+                "the service is throttling; deletes are limited to {found:.0} objects per second"
             ));
         }
         notes
     }
 
-    /// Look, without writing anything, whether the store can be used.
+    /// Checks that the store is usable, without writing to it.
     ///
     /// # Errors
-    /// Each way in which it cannot, as its own error.
+    /// Fails if the store is missing, unreachable, throttling or denies access.
     pub async fn check(&self) -> Result<StoreReport, StorageError> {
         match &self.inner.backend {
             Backend::File(store) => {
@@ -200,11 +200,11 @@ impl Store {
         }
     }
 
-    /// Find out what the bucket is like; none for a directory, which has nothing
-    /// to ask. What is refused is unknown, and no error.
+    /// Probes the bucket's capabilities. Returns `None` for a directory. A denied probe
+    /// yields an unknown result instead of an error.
     ///
-    /// Settings are read, and a bulk delete of one key is sent that is reserved
-    /// for this and that nobody has.
+    /// This reads bucket settings and sends a bulk delete for one reserved, nonexistent
+    /// key.
     pub async fn probe(&self) -> Option<StoreProbe> {
         match &self.inner.backend {
             Backend::File(_) => None,
@@ -232,12 +232,13 @@ impl Store {
         }
     }
 
-    /// Delete the bytes of these objects: one outcome per id, in the order
-    /// given.
+    /// Deletes the objects and returns one outcome per id, in input order.
     ///
-    /// The gate is asked before every request. Everything that was sent has
-    /// ended when this returns. Await it to the end: dropped, it sends no more,
-    /// but what a blocking worker has begun ends by itself.
+    /// `gate` is called before every request. All requests have finished when this returns.
+    ///
+    /// # Cancellation
+    /// Await the future to completion. Dropping it stops new requests, but a blocking
+    /// worker finishes the delete it has started.
     pub async fn delete(&self, ids: &[u64], gate: Gate<'_>) -> Vec<(u64, DeleteOutcome)> {
         let inner = &*self.inner;
         let _pause = match &inner.backend {
@@ -255,17 +256,16 @@ impl Store {
         deleting.run(ids).await
     }
 
-    /// Wait until what deletes left to be done later is done: on a directory,
-    /// the removal of the objects' own empty directories. Dropped, it goes on by
-    /// itself, until [`Store::leave`].
+    /// Waits for the background removal of empty directories. If the future is dropped,
+    /// removal continues until [`Store::leave`] is called.
     pub async fn settle(&self) {
         if let Backend::File(store) = &self.inner.backend {
             folders::settle(store).await;
         }
     }
 
-    /// Leave what [`Store::settle`] waits for as it is, so that the process can end; of how
-    /// many objects that is.
+    /// Abandons the work that [`Store::settle`] waits for, so that the process can exit.
+    /// Returns the number of objects whose directories remain.
     pub fn leave(&self) -> usize {
         match &self.inner.backend {
             Backend::File(store) => store.folders().leave(),
@@ -273,10 +273,10 @@ impl Store {
         }
     }
 
-    /// What the store has of an object; none if nothing.
+    /// Returns an object's metadata, or `None` if it does not exist.
     ///
     /// # Errors
-    /// The store's.
+    /// Fails if a storage request fails.
     pub async fn head(&self, id: u64) -> Result<Option<Stored>, StorageError> {
         match &self.inner.backend {
             Backend::File(store) => on_file(store, move |store| store.head(id)).await,
@@ -284,7 +284,8 @@ impl Store {
         }
     }
 
-    /// [`Store::head`] of many, this many at a time; in the order given.
+    /// Runs [`Store::head`] for each id, `concurrency` at a time. Results are in input
+    /// order.
     pub async fn head_many(
         &self,
         ids: &[u64],
@@ -293,11 +294,10 @@ impl Store {
         self.many(ids, concurrency, |id| self.head(id)).await
     }
 
-    /// `length` bytes of an object from `offset` on; fewer where it ends. None
-    /// if there is no such object.
+    /// Reads up to `length` bytes at `offset`. Returns `None` if the object does not exist.
     ///
     /// # Errors
-    /// The store's.
+    /// Fails if a storage request fails.
     pub async fn read(
         &self,
         id: u64,
@@ -342,13 +342,12 @@ impl Store {
         }
     }
 
-    /// At most `limit` keys that begin with `prefix`, in byte order, after the
-    /// key `after`. Fewer than `limit` means: that was all. Symbolic links are
+    /// Lists up to `limit` keys that start with `prefix` and follow `after`, in byte order.
+    /// Fewer than `limit` results means that the listing is complete. Symbolic links are
     /// not followed.
     ///
     /// # Errors
-    /// The store's. An error leaves nothing out silently: there is no listing
-    /// then.
+    /// Fails if any storage request fails. A partial listing is never returned.
     pub async fn list(
         &self,
         prefix: &str,
@@ -372,7 +371,7 @@ impl Store {
     /// a whole S3 Express bucket.
     ///
     /// # Errors
-    /// The store's.
+    /// Fails if a storage request fails.
     pub async fn sample(&self, limit: usize) -> Result<Vec<Stored>, StorageError> {
         let Backend::S3(store) = &self.inner.backend else {
             return self.list("", None, limit).await;
@@ -384,12 +383,11 @@ impl Store {
         Ok(found)
     }
 
-    /// Whether an object is a composite, and what it links. One short request
-    /// decides for an object that PicoMQ wrote and that is none, a second one
-    /// for what ends as nothing that it writes.
+    /// Determines whether an object is a composite and reads its links. A PicoMQ data
+    /// object needs one range read; a composite or an unrecognised footer needs a second.
     ///
     /// # Errors
-    /// The store's.
+    /// Fails if a storage request fails.
     pub async fn links(&self, id: u64) -> Result<Composite, StorageError> {
         let Some((tail, size)) = self.tail(id, FOOTER).await? else {
             return Ok(Composite::Absent);
@@ -415,13 +413,14 @@ impl Store {
         match self.range(id, 0, length).await? {
             None => Ok(Composite::Absent),
             Some((_, now)) if now != size => Ok(Composite::Unreadable(format!(
-                "it changed from {size} to {now} bytes while it was read"
+                "the object changed from {size} to {now} bytes while it was being read"
             ))),
             Some((list, _)) => Ok(composite::links(&list, length)),
         }
     }
 
-    /// [`Store::links`] of many, this many at a time; in the order given.
+    /// Runs [`Store::links`] for each id, `concurrency` at a time. Results are in input
+    /// order.
     pub async fn links_many(
         &self,
         ids: &[u64],
@@ -430,9 +429,8 @@ impl Store {
         self.many(ids, concurrency, |id| self.links(id)).await
     }
 
-    /// Ask this of many, so many at a time; in the order given. A store that hangs is
-    /// not asked on and on: once a while has gone by without one answer, the rest fails
-    /// at once.
+    /// Runs `ask` for each id, `concurrency` at a time, and returns results in input order.
+    /// If nothing has succeeded after [`SILENCE`], the remaining ids fail immediately.
     pub(crate) async fn many<T, F: Future<Output = Result<T, StorageError>>>(
         &self,
         ids: &[u64],
@@ -451,7 +449,7 @@ impl Store {
             let answer = answer.unwrap_or_else(|| {
                 Err(StorageError::Failed {
                     place: self.inner.uri.to_string(),
-                    reason: "it was not asked, as nothing before it was answered".to_owned(),
+                    reason: "skipped because all earlier requests in the batch failed".to_owned(),
                 })
             });
             answered |= answer.is_ok();
@@ -461,7 +459,7 @@ impl Store {
     }
 }
 
-/// Run something that blocks on a directory.
+/// Runs a filesystem operation on a blocking worker.
 pub(crate) async fn on_file<T: Send + 'static>(
     store: &Arc<FileStore>,
     work: impl FnOnce(&FileStore) -> Result<T, StorageError> + Send + 'static,
@@ -471,7 +469,7 @@ pub(crate) async fn on_file<T: Send + 'static>(
     joined.unwrap_or_else(|error| {
         Err(StorageError::Failed {
             place: format!("directory {}", store.path().display()),
-            reason: format!("the worker ended without an answer: {error}"),
+            reason: format!("the filesystem worker failed: {error}"),
         })
     })
 }

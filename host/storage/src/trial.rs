@@ -1,4 +1,4 @@
-//! Objects to measure a store with.
+//! Fixture objects for storage benchmarks.
 
 use std::ops::RangeInclusive;
 
@@ -8,25 +8,25 @@ use futures_util::{StreamExt as _, TryStreamExt as _};
 use crate::store::{Backend, on_file};
 use crate::{StorageError, Store, object_key};
 
-/// Ids that such objects have. Catalogs count theirs from 0 up and never come
-/// here, so nothing live can be among them, and no sweep for orphans takes what
-/// its catalog has not given out.
+/// The ids reserved for benchmark objects. Catalog ids count up from 0 and never reach this
+/// range, so it contains no live object. The orphan sweep ignores ids that the catalog has
+/// not allocated.
 pub const TRIAL_IDS: RangeInclusive<u64> = u64::MAX - (1 << 20)..=u64::MAX - 1;
 
-/// What lies in one: more than the footer that is looked for.
+/// The content of a benchmark object. It must be longer than a footer.
 const BYTES: &[u8] = b"An object that `aedile bench storage` wrote. It is of no use to anybody.";
 
-/// Objects that are written at once.
+/// Maximum concurrent writes.
 const AT_ONCE: usize = 16;
 
 impl Store {
-    /// Write small objects at the first so many [`TRIAL_IDS`]. Deleting them is
-    /// the caller's.
+    /// Writes small objects at the first `count` [`TRIAL_IDS`]. The caller must delete
+    /// them.
     ///
     /// # Errors
-    /// The store's; some may have been written.
+    /// Fails if a storage request fails. Some objects may already have been written.
     pub async fn put_trial(&self, count: usize) -> Result<Vec<u64>, StorageError> {
-        // The directories of the last ones may be about to go.
+        // The previous run's directories may still be queued for removal.
         self.settle().await;
         futures_util::stream::iter(TRIAL_IDS.take(count))
             .map(|id| async move {

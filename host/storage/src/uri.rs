@@ -1,4 +1,4 @@
-//! Where a store is: PicoMQ's `bucket-id@uri`.
+//! Parses PicoMQ's `bucket-id@uri` storage URIs.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -9,7 +9,7 @@ use url::Url;
 use crate::StorageError;
 use crate::environment::Variables;
 
-/// The bucket id of a storage URI that names none, as PicoMQ's default.
+/// The bucket id used when a URI omits it. Matches PicoMQ's default.
 pub const DEFAULT_BUCKET: i16 = -2;
 
 /// The query keys of an S3 location.
@@ -28,9 +28,9 @@ const IGNORED_KEYS: [&str; 6] = [
 /// The name suffix that AWS reserves for S3 Express directory buckets.
 const EXPRESS_SUFFIX: &str = "--x-s3";
 
-/// Where a store is: `<bucket id>@file://PATH` or
-/// `<bucket id>@s3://bucket?region=…&endpoint=…&pathStyle=true`; the bucket id
-/// may be left out. Its text never contains credentials.
+/// A store's location: `<bucket id>@file://PATH` or `<bucket
+/// id>@s3://bucket?region=…&endpoint=…&pathStyle=true`. The bucket id is optional. The
+/// displayed form never contains credentials.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StorageUri {
     bucket: i16,
@@ -51,16 +51,16 @@ pub(crate) enum Place {
 pub struct S3Location {
     /// The bucket's name.
     pub bucket: String,
-    /// Its region; none leaves it to `AWS_REGION` or the service's default.
+    /// The region. `None` uses `AWS_REGION` or the service's default.
     pub region: Option<String>,
-    /// Where it is served; none is AWS itself.
+    /// The service endpoint. `None` uses the environment's endpoint, or AWS.
     pub endpoint: Option<Url>,
     /// Always put the bucket in the path, never in the host name.
     pub path_style: bool,
 }
 
 impl StorageUri {
-    /// The bucket id: only a tag in objects' attributes, no part of any key.
+    /// The bucket id. It is a tag in object attributes and does not affect keys.
     pub fn bucket(&self) -> i16 {
         self.bucket
     }
@@ -152,13 +152,13 @@ impl FromStr for StorageUri {
         };
         let (bucket, uri) = split_bucket(text).map_err(&bad)?;
         let (scheme, rest) = uri.split_once("://").ok_or_else(|| {
-            bad("expected `file://PATH` or `s3://bucket?region=…`, after `<bucket id>@` if there is one".into())
+            bad("expected `file://PATH` or `s3://bucket?region=…`, optionally prefixed with `<bucket id>@`".into())
         })?;
         let place = match scheme {
             "file" => file(rest).map(|path| (Place::File(path), false)),
             "s3" => s3(rest).map(|(location, express)| (Place::S3(location), express)),
             "mem" => Err("`mem://` lives inside one PicoMQ process, so no other process can maintain it; use file:// or s3://".into()),
-            other => Err(format!("unknown scheme `{other}`; there are file:// and s3://")),
+            other => Err(format!("unknown scheme `{other}`; expected file:// or s3://")),
         };
         let (place, express) = place.map_err(&bad)?;
         Ok(Self {
@@ -170,7 +170,7 @@ impl FromStr for StorageUri {
     }
 }
 
-/// The URI as errors show it: a secret may have been put into any part of it.
+/// Redacts a URI for error messages, since any part of it could contain a secret.
 fn shown(text: &str) -> String {
     let (without_query, query) = text.split_once('?').unwrap_or((text, ""));
     match without_query.split_once("://") {
@@ -191,7 +191,7 @@ fn split_bucket(text: &str) -> Result<(i16, &str), String> {
             let id = &text[..at];
             let bucket = id.parse().map_err(|_| {
                 format!(
-                    "bucket id `{id}` is no whole number from {} to {}",
+                    "bucket id `{id}` must be an integer from {} to {}",
                     i16::MIN,
                     i16::MAX
                 )
@@ -205,13 +205,13 @@ fn split_bucket(text: &str) -> Result<(i16, &str), String> {
 fn file(rest: &str) -> Result<PathBuf, String> {
     let (path, query) = rest.split_once('?').unwrap_or((rest, ""));
     if let Some((key, _)) = pairs(query).next() {
-        return Err(format!("file:// takes no `{key}`"));
+        return Err(format!("file:// does not support the option `{key}`"));
     }
     if path.is_empty() {
-        return Err("the directory is missing, as in file://./objects".into());
+        return Err("the directory is missing; expected a path such as file://./objects".into());
     }
     if path.contains('\0') {
-        return Err("a path holds no NUL".into());
+        return Err("the path must not contain NUL".into());
     }
     Ok(PathBuf::from(path))
 }
@@ -222,7 +222,7 @@ fn s3(rest: &str) -> Result<(S3Location, bool), String> {
     let bucket = bucket.strip_suffix('/').unwrap_or(bucket);
     if bucket.contains('@') {
         return Err(
-            "credentials are not part of the URI; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
+            "credentials are not allowed in the URI; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
                 .into(),
         );
     }
@@ -233,7 +233,7 @@ fn s3(rest: &str) -> Result<(S3Location, bool), String> {
     }
     let allowed = |byte: u8| byte.is_ascii_alphanumeric() || b".-_".contains(&byte);
     if bucket.is_empty() || bucket.len() > 255 || !bucket.bytes().all(allowed) {
-        return Err("the bucket's name is missing or holds characters that no bucket has".into());
+        return Err("the bucket name is missing or invalid".into());
     }
     let mut location = S3Location {
         bucket: bucket.to_owned(),
@@ -262,7 +262,7 @@ fn s3(rest: &str) -> Result<(S3Location, bool), String> {
 /// PicoMQ reads anything but `true` as false, so `yes` and `1` are refused as ambiguous.
 fn boolean(key: &str, value: &str) -> Result<bool, String> {
     let parsed = value.to_ascii_lowercase().parse();
-    parsed.map_err(|_| format!("{key} is `true` or `false`"))
+    parsed.map_err(|_| format!("{key} must be `true` or `false`"))
 }
 
 pub(crate) fn endpoint(value: &str) -> Result<Url, String> {
@@ -273,10 +273,10 @@ pub(crate) fn endpoint(value: &str) -> Result<Url, String> {
         return Err("endpoint: expected https://host[:port] or http://host[:port]".into());
     }
     if !url.username().is_empty() || url.password().is_some() {
-        return Err("endpoint: credentials are not part of the URI; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY".into());
+        return Err("endpoint: credentials are not allowed in the URI; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY".into());
     }
     if url.query().is_some() || url.fragment().is_some() {
-        return Err("endpoint: nothing may follow the host and path".into());
+        return Err("endpoint: a query or fragment is not allowed".into());
     }
     let path = url.path().trim_end_matches('/').to_owned();
     url.set_path(&path);
@@ -296,7 +296,8 @@ fn unknown_key(key: &str) -> String {
         .any(|word| lower.contains(word))
     {
         return format!(
-            "`{key}`: credentials are not part of the URI; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
+            "`{key}`: credentials are not allowed in the URI; set AWS_ACCESS_KEY_ID and \
+             AWS_SECRET_ACCESS_KEY"
         );
     }
     let nearest = S3_KEYS
@@ -312,7 +313,10 @@ fn unknown_key(key: &str) -> String {
         .filter(|(distance, _)| *distance <= 3);
     match nearest {
         Some((_, known)) => format!("unknown key `{key}`; did you mean `{known}`?"),
-        None => format!("unknown key `{key}`; there are {}", S3_KEYS.join(", ")),
+        None => format!(
+            "unknown key `{key}`; expected one of {}",
+            S3_KEYS.join(", ")
+        ),
     }
 }
 

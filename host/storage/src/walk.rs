@@ -4,20 +4,19 @@ use std::io::{self, ErrorKind};
 
 use cap_std::fs::Dir;
 
-/// A directory of the file system's own, at the root of each ext file system. Only root
-/// may read it, and no object lies there.
+/// A system directory at the root of ext filesystems. Only root can read it, and it holds
+/// no objects.
 const LOST: &str = "lost+found";
 
-/// A walk that can be continued. It reads a directory's names when it gets
-/// there, and once: a file that is added behind it shows in the next walk.
+/// A resumable directory walk. Each directory is read once, on entry, so files added later
+/// appear only in the next walk.
 #[derive(Debug)]
 pub(crate) struct Walk {
     prefix: String,
-    /// The last key that was given, or the one to begin after.
+    /// The last key returned, or the key to start after.
     after: Option<String>,
     begun: bool,
-    /// Paths that are still to be visited, the next one last. Those of
-    /// directories end with a slash.
+    /// A stack of paths to visit. Directory paths end with a slash.
     ahead: Vec<String>,
 }
 
@@ -31,15 +30,15 @@ impl Walk {
         }
     }
 
-    /// Whether it stands where such a listing goes on.
+    /// Whether a listing with these arguments can resume this walk.
     pub(crate) fn continues(&self, prefix: &str, after: Option<&str>) -> bool {
         after.is_some() && self.after.as_deref() == after && self.prefix == prefix
     }
 
-    /// The next key; none at the end.
+    /// Returns the next key, or `None` at the end.
     ///
     /// # Errors
-    /// The path that could not be read, and why.
+    /// Returns the unreadable path and its I/O error.
     pub(crate) fn next(&mut self, root: &Dir) -> Result<Option<String>, (String, io::Error)> {
         if !self.begun {
             self.begun = true;
@@ -78,7 +77,7 @@ impl Walk {
         let mut children = Vec::new();
         for entry in entries {
             let entry = entry?;
-            // A name that is no text is no key of anybody's.
+            // A name that is not UTF-8 cannot be a key.
             let Ok(name) = entry.file_name().into_string() else {
                 continue;
             };
@@ -104,7 +103,7 @@ impl Walk {
         Ok(children)
     }
 
-    /// Whether a path is, or may lead to, a key that was asked for.
+    /// Whether a path is, or may contain, a requested key.
     fn wanted(&self, path: &str) -> bool {
         let is_dir = path.ends_with('/');
         let below_prefix =

@@ -1,10 +1,9 @@
-//! What an S3 service answered to a request, as it came over the wire.
+//! Intercepts S3 responses below the client library.
 //!
-//! The client library turns answers into errors whose status and code it does
-//! not show, fails a whole bulk delete for one key's `SlowDown`, panics on a key
-//! that it did not send, and lists nothing beside a key that it would not write.
-//! So the answer is read here, below the library, which is shown a bulk answer or
-//! an empty page of our own making instead.
+//! The library hides the status and code of errors, fails a whole bulk delete on one key's
+//! `SlowDown`, panics on a key it did not send, and rejects a listing that contains a key
+//! it would not write. This module parses and records the real response, and gives the
+//! library a placeholder for bulk deletes and listings.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -18,57 +17,57 @@ use object_store::client::{
 use crate::answer::{BulkAnswer, Refusal, line};
 use crate::page::Page;
 
-/// The longest error answer that is read.
+/// Maximum size of an error response, in bytes.
 const ERROR_LIMIT: usize = 64 << 10;
 
-/// The longest answer to a bulk delete or a listing that is read: 1000 keys stay
-/// below, with an error each or with each byte written as a reference.
+/// Maximum size of a bulk delete or listing response. It fits 1000 keys, even if each has
+/// an error or is fully escaped.
 const KEYS_LIMIT: usize = 8 << 20;
 
-/// What the library is shown when a bulk delete was answered.
+/// The placeholder bulk delete response given to the library.
 const SHOWN_BULK: &[u8] = b"<DeleteResult><Deleted><Key>-</Key></Deleted></DeleteResult>";
 
-/// What it is shown when a listing was.
+/// The placeholder listing given to the library.
 const SHOWN_PAGE: &[u8] = b"<ListBucketResult/>";
 
 tokio::task_local! {
     static RECORD: Arc<Mutex<Record>>;
 }
 
-/// The last answer to a request of this task.
+/// The last response received by this task.
 #[derive(Debug, Default)]
 pub(crate) struct Record {
-    /// The answer; none if the request was never sent.
+    /// The response, or `None` if no request was sent.
     pub(crate) answer: Option<Answer>,
-    /// The service's clock in milliseconds, if it told it.
+    /// The response's `Date` header, in Unix milliseconds.
     pub(crate) date_ms: Option<i64>,
-    /// The service put a marker over the bytes instead of deleting them.
+    /// Whether the service created a delete marker instead of removing the data.
     pub(crate) marked: bool,
 }
 
-/// What came back.
+/// A classified response.
 #[derive(Debug)]
 pub(crate) enum Answer {
-    /// A success other than of a bulk delete or a listing.
+    /// A successful response to anything but a bulk delete or listing.
     Success,
-    /// The answer to a bulk delete.
+    /// A bulk delete response.
     Bulk(BulkAnswer),
-    /// The answer to a listing.
+    /// A listing response.
     Page(Page),
-    /// A success whose body is no answer to what was asked.
+    /// A success status with an invalid body.
     Garbled(String),
     /// An error.
     Refused(Refusal),
-    /// No answer: not connected, cut off, or not asked for want of credentials.
+    /// No response: the connection failed or credentials were unavailable.
     Broken {
         /// What went wrong.
         text: String,
-        /// It will not do by itself: whoever gives out the credentials refuses.
+        /// Whether the credential provider rejected the request, so retrying cannot help.
         lasting: bool,
     },
 }
 
-/// Run requests and tell, besides their result, what the wire said last.
+/// Runs `requests` and returns their output with the last recorded response.
 pub(crate) async fn recorded<F: Future>(requests: F) -> (F::Output, Record) {
     let record = Arc::new(Mutex::new(Record::default()));
     let output = RECORD.scope(Arc::clone(&record), requests).await;
@@ -77,7 +76,7 @@ pub(crate) async fn recorded<F: Future>(requests: F) -> (F::Output, Record) {
 }
 
 fn record(change: impl FnOnce(&mut Record)) {
-    // Outside of `recorded` nobody asks.
+    // There is no record to update outside `recorded`.
     let _ = RECORD.try_with(|record| {
         change(&mut record.lock().unwrap_or_else(PoisonError::into_inner));
     });
@@ -95,8 +94,8 @@ pub(crate) struct Wire {
     pub(crate) unsigned: bool,
 }
 
-/// Whether a request carries a signature, as those to a bucket do. The library sends
-/// those for credentials through the same clients.
+/// Whether a request is signed. This distinguishes bucket requests from credential
+/// requests, which the library sends through the same clients.
 fn is_signed(request: &HttpRequest) -> bool {
     let header = request.headers().get("authorization");
     let signature = header.is_some_and(|value| value.as_bytes().starts_with(b"AWS4-"));
@@ -105,7 +104,8 @@ fn is_signed(request: &HttpRequest) -> bool {
 }
 
 impl Wire {
-    /// Ask for credentials. What is answered says nothing of a bucket or an object.
+    /// Forwards a credential request. Its status must not be attributed to a bucket or
+    /// object.
     async fn ask_for_credentials(
         &self,
         request: HttpRequest,
@@ -113,7 +113,7 @@ impl Wire {
     ) -> Result<HttpResponse, HttpError> {
         let host = request.uri().host().unwrap_or_default().to_owned();
         let failed = |why: &str, lasting| {
-            let text = format!("no credentials: {host} was asked for {what}: {why}");
+            let text = format!("no credentials: failed to get {what} from {host}: {why}");
             no_answer(text, lasting);
         };
         let answer = self.inner.execute(request).await;
@@ -147,7 +147,7 @@ impl HttpService for Wire {
         let query = request.uri().query().unwrap_or_default();
         let bulk = query == "delete";
         let list = query.split('&').any(|field| field == "list-type=2");
-        no_answer("no answer".into(), false);
+        no_answer("no response".into(), false);
         let response = match self.inner.execute(request).await {
             Ok(response) => response,
             Err(error) => return Err(broken(error)),
@@ -206,7 +206,7 @@ fn broken(error: HttpError) -> HttpError {
     error
 }
 
-/// The error and what caused it; the first is the least telling.
+/// Formats an error with its sources, which are usually more specific.
 fn chain(error: &dyn std::error::Error) -> String {
     let mut parts = Vec::new();
     let mut next = Some(error);
@@ -220,7 +220,7 @@ fn chain(error: &dyn std::error::Error) -> String {
     parts.join(": ")
 }
 
-/// The body, as far as the limit.
+/// Reads the body, failing if it exceeds `limit` bytes.
 pub(crate) async fn bounded(body: HttpResponseBody, limit: usize) -> Result<Bytes, HttpError> {
     let mut stream = body.bytes_stream();
     let mut read = BytesMut::new();
@@ -235,7 +235,7 @@ pub(crate) async fn bounded(body: HttpResponseBody, limit: usize) -> Result<Byte
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error("the answer is longer than {0} bytes")]
+#[error("the response is longer than {0} bytes")]
 struct TooLong(usize);
 
 fn milliseconds(date: &str) -> Option<i64> {

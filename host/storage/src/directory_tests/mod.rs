@@ -1,4 +1,4 @@
-//! Deleting from and reading a local directory, some of it hostile.
+//! Tests of the filesystem backend, including hostile directory contents.
 
 mod reads;
 mod workers;
@@ -16,7 +16,7 @@ use tempfile::TempDir;
 use crate::{DeleteOutcome, StorageError, Store, StoreOptions, TRIAL_IDS, object_key};
 
 struct Objects {
-    /// Holds the root and what lies outside of it.
+    /// Contains the store's root and files outside it.
     around: TempDir,
     store: Store,
 }
@@ -44,7 +44,7 @@ impl Objects {
         Self { around, store }
     }
 
-    /// The same directory, opened with so many workers and another clock.
+    /// Reopens the directory with another concurrency and clock.
     fn again(&self, concurrency: usize, clock: SharedClock) -> Store {
         let uri = format!("-2@file://{}", self.root().display());
         let options = StoreOptions {
@@ -117,7 +117,7 @@ async fn objects_to_measure_with_are_apart_from_any_catalogs() {
     let ids = objects.store.put_trial(20).await.expect("written");
     assert_eq!(ids.len(), 20);
     assert!(ids.iter().copied().eq(TRIAL_IDS.take(20)));
-    // A catalog's fit into an `i64`, and `u64::MAX` is no object's.
+    // Catalog ids fit in an `i64`, and `u64::MAX` means "no object".
     let catalogs = i64::MAX as u64;
     assert!(*TRIAL_IDS.start() > catalogs && *TRIAL_IDS.end() < u64::MAX);
     for id in &ids {
@@ -143,18 +143,19 @@ fn entries(path: &Path) -> Vec<String> {
 async fn directories_go_only_as_far_as_they_are_empty() {
     let objects = Objects::new([1, 2, 3, 4, 6]);
     let root = objects.root();
-    // An index of the same hash, an upload that is not complete yet, something
-    // beside the inner directory.
+    // An index with the same hash, an incomplete upload, and a sibling of the inner
+    // directory.
     write(&root.join("10000000/DEFAULT/node-7"), b"x");
     write(&root.join("20000000/DEFAULT/2#1"), b"x");
     write(&root.join("30000000/other"), b"x");
-    // Left by somebody who deletes files alone; half of it; an inner link.
+    // Empty directories left by another cleaner, an outer directory only, and an inner
+    // symlink.
     fs::create_dir_all(root.join("50000000/DEFAULT")).expect("directories");
     fs::create_dir_all(root.join("70000000")).expect("a directory");
     fs::create_dir_all(root.join("80000000")).expect("a directory");
     fs::create_dir_all(root.join("kept/DEFAULT")).expect("directories");
     symlink("../kept", root.join("80000000/DEFAULT")).expect("a link");
-    // A link to a directory inside that is no object's.
+    // A symlink to an unrelated directory inside the root.
     symlink("kept", root.join("90000000")).expect("a link");
     let outcomes = objects.delete(&[1, 2, 3, 4, 5, 7, 8, 9]).await;
     let (gone, absent) = outcomes.split_at(4);
@@ -180,9 +181,8 @@ async fn directories_go_only_as_far_as_they_are_empty() {
     assert!(objects.path(6).is_file());
 }
 
-/// As `object_store`'s `LocalFileSystem` does it: open, and where the directory
-/// is missing, make it and open again; then rename within it. How often it was
-/// missing.
+/// Mimics `object_store`'s `LocalFileSystem`: opens the file, creating its directory and
+/// retrying if needed, then renames it. Returns how many times the directory was missing.
 fn upload(path: &Path) -> std::io::Result<usize> {
     let staged = PathBuf::from(format!("{}#1", path.display()));
     let mut missing = 0;
@@ -204,13 +204,13 @@ fn upload(path: &Path) -> std::io::Result<usize> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_writer_into_the_same_directory_is_not_disturbed() {
     let objects = Objects::new([]);
-    // An index may share an object's directory, so its writer meets the deletes.
+    // An index can share an object's directory, so its writer races with the deletes.
     let index = objects.root().join("10000000/DEFAULT/node-7");
     let writer = tokio::task::spawn_blocking(move || {
         let mut missing = 0;
         for _ in 0..5_000 {
             missing += upload(&index)?;
-            // Gone again, so that the directories can go too.
+            // Remove the index so that the directories can be removed too.
             fs::remove_file(&index)?;
         }
         Ok::<_, std::io::Error>(missing)

@@ -1,4 +1,4 @@
-//! What a directory holds: objects, modules, listings.
+//! Reading objects, modules and listings from a directory.
 
 use bytes::Bytes;
 
@@ -134,7 +134,7 @@ async fn keys_are_listed_in_byte_order_in_pages() {
             .collect();
         assert_eq!(keys, wanted, "{prefix}");
     }
-    // From a key that nobody has, as a page begins whose last key was deleted.
+    // Start after a missing key, as when the previous page's last key has been deleted.
     let after = "10000000/DEFAULT/0";
     let listed = objects
         .store

@@ -1,4 +1,4 @@
-//! What workers on a directory share, and when they end.
+//! Work distribution and cancellation of filesystem workers.
 
 use std::sync::Mutex;
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -18,7 +18,7 @@ async fn a_shut_gate_ends_after_what_was_sent() {
     let gate = || (asked.fetch_add(1, Ordering::Relaxed) < 3).then_some(Duration::from_secs(60));
     let outcomes = objects.store.delete(&ids, &gate).await;
     let left = || ids.iter().filter(|id| objects.path(**id).is_file()).count();
-    // Nothing goes on behind the answer, and what it says is so.
+    // No work continues after the call returns, and the outcomes match the files.
     let now = left();
     for (id, outcome) in &outcomes {
         match outcome {
@@ -49,13 +49,13 @@ async fn a_gate_that_leaves_no_time_ends_between_two_objects() {
         .filter(|(_, o)| *o == DeleteOutcome::NotSent)
         .count();
     assert_eq!(not_sent, 500);
-    // None at all, by a clock that stands still.
+    // A zero time limit on a stopped clock.
     let store = objects.again(1, Arc::new(ManualClock::new(UnixMillis(0))));
     let outcomes = store.delete(&[1], &|| Some(Duration::ZERO)).await;
     assert_eq!(outcomes, [(1, DeleteOutcome::NotSent)]);
 }
 
-/// Each look at it takes a millisecond.
+/// A clock that advances one millisecond per reading.
 #[derive(Debug, Default)]
 struct Slow(std::sync::atomic::AtomicU64);
 
@@ -74,7 +74,7 @@ impl Clock for Slow {
     }
 }
 
-/// Whoever looks at it on another thread says so, and waits until `go` is closed.
+/// A clock that, when read from another thread, signals and blocks until `go` is closed.
 #[derive(Debug)]
 struct Held {
     of: ThreadId,
@@ -120,7 +120,7 @@ async fn a_delete_that_is_dropped_ends_after_the_object_at_hand() {
     drop(deleting);
     drop(store);
     drop(go);
-    // Until the worker, too, is done with the clock.
+    // Wait until the worker has dropped the clock too.
     while waiting.recv().is_ok() {}
     let left = ids.iter().filter(|id| objects.path(**id).is_file());
     assert_eq!(left.count(), 499);
@@ -149,7 +149,7 @@ fn empty_directories_go_when_nothing_else_is_to_be_done() {
     let Backend::File(store) = objects.store.backend() else {
         panic!("a directory");
     };
-    // Outside of a runtime there is nobody to do it.
+    // No cleanup worker can start outside a runtime.
     let deleted = store.delete(&[1], || true);
     assert_eq!(deleted.len(), 1);
     assert_eq!(entries(&objects.root()), ["10000000", "20000000"]);
@@ -158,14 +158,14 @@ fn empty_directories_go_when_nothing_else_is_to_be_done() {
         .expect("a runtime");
     runtime.block_on(objects.store.settle());
     assert_eq!(entries(&objects.root()), ["20000000"]);
-    // At the end of the process nobody goes on with what waits.
+    // Pending cleanup is abandoned at shutdown.
     assert_eq!(store.delete(&[2], || true).len(), 1);
     assert_eq!(objects.store.leave(), 1);
     runtime.block_on(objects.store.settle());
     assert_eq!(entries(&objects.root()), ["20000000"]);
 }
 
-/// The lease is renewed while a slow directory is at it.
+/// Models a lease renewal during a slow delete.
 #[tokio::test]
 async fn a_gate_that_opens_again_lets_a_slow_directory_go_on() {
     let objects = Objects::new(0..500);

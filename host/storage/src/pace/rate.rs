@@ -1,4 +1,4 @@
-//! How many keys a second are asked for.
+//! The limit on keys per second.
 
 use std::collections::VecDeque;
 use std::num::NonZeroU32;
@@ -6,43 +6,42 @@ use std::time::Duration;
 
 use aedile_clock::BootInstant;
 
-/// What the store took in this long says what it takes.
+/// The period over which throughput is measured.
 const MEASURED: Duration = Duration::from_secs(1);
 
-/// Part of what the store was found to take that is asked for afterwards.
+/// The fraction of the measured throughput to use after throttling.
 const KEEP: f64 = 0.95;
 
-/// The found rate is raised once in so long: by half a hundredth, and each time
-/// by half as much again, up to a half. So it stays near the quota for some seconds
-/// before it meets it again, and is soon back when there is none any more.
+/// Interval between increases of the estimate. The first step is 0.5%, and each is 1.5
+/// times the previous one, up to 50%. The rate thus stays near a quota for several seconds,
+/// yet recovers quickly once the quota is lifted.
 const RAISED: Duration = Duration::from_secs(1);
 const FIRST_RAISE: f64 = 0.005;
 const RAISE_GROWTH: f64 = 1.5;
 const MOST_RAISE: f64 = 0.5;
 
-/// The least that is found: the store is asked again whatever it says.
+/// The minimum estimate, so that requests never stop entirely.
 const LEAST: f64 = 50.0;
-/// Above it, only the window bounds.
+/// An estimate above this is discarded.
 const UNBOUND: f64 = 200_000.0;
 
-/// A timer that wakes late is made up for within this time; more than that was
-/// idle, and idling earns nothing.
+/// Maximum credit for a timer that fires late. Longer gaps are idle time and earn no burst.
 const LATE: Duration = Duration::from_millis(50);
 
-/// A request carries no more than this part of a second's keys: a large one
-/// spends a small store's quota at a blow and starves who else writes to it.
+/// The fraction of one second's keys allowed in one request. A larger request could exhaust
+/// a small quota and starve other writers.
 const PART: f64 = 0.1;
-/// Nor fewer keys than this for the sake of what was found.
+/// The estimate never reduces the batch size below this.
 const FEWEST: usize = 50;
 
-/// The operator's cap, and below it what the store was found to take.
+/// The lower of the operator's cap and the store's estimated capacity.
 #[derive(Debug)]
 pub(super) struct Rate {
     cap: Option<f64>,
     found: Option<Found>,
-    /// When the next request may go.
+    /// The earliest time for the next request.
     next_at: Option<BootInstant>,
-    /// When how many keys were taken, of the last while.
+    /// Times and counts of recently accepted keys.
     taken: VecDeque<(BootInstant, usize)>,
 }
 
@@ -51,8 +50,8 @@ struct Found {
     keys_per_second: f64,
     raise: f64,
     raised_at: BootInstant,
-    /// Nothing was taken, so there was nothing to measure: it is only a guess
-    /// that doubles with each success.
+    /// True if no keys were accepted, so nothing was measured. A guess doubles with each
+    /// success.
     guess: bool,
 }
 
@@ -66,7 +65,7 @@ impl Rate {
         }
     }
 
-    /// Keys per second; none where only the window bounds.
+    /// The effective limit in keys per second, if any.
     pub(super) fn now(&self) -> Option<f64> {
         let found = self.found.as_ref().map(|found| found.keys_per_second);
         match (self.cap, found) {
@@ -75,8 +74,7 @@ impl Rate {
         }
     }
 
-    /// Keys per second that the store was found to take, where no smaller cap is
-    /// set.
+    /// The estimated capacity in keys per second, unless the cap is lower.
     pub(super) fn found(&self) -> Option<f64> {
         let found = self.found.as_ref()?.keys_per_second;
         (self.cap.is_none_or(|cap| found < cap)).then_some(found)
@@ -86,12 +84,12 @@ impl Rate {
         self.next_at
     }
 
-    /// The most keys that one request may name.
+    /// The current maximum number of keys per request.
     pub(super) fn chunk(&self, most: usize) -> usize {
         let Some(rate) = self.now() else {
             return most;
         };
-        // A cap is kept exactly; it may be smaller than the fewest.
+        // The cap is strict, so it can override the minimum batch size.
         let part = (rate * PART) as usize;
         let fewest = self
             .cap
@@ -99,7 +97,7 @@ impl Rate {
         part.max(fewest).clamp(1, most)
     }
 
-    /// A request with so many keys is sent.
+    /// Records that a request was sent.
     pub(super) fn sent(&mut self, now: BootInstant, keys: usize) {
         let Some(rate) = self.now() else {
             self.next_at = None;
@@ -110,7 +108,7 @@ impl Rate {
         self.next_at = Some(from + cost);
     }
 
-    /// So many keys were not throttled.
+    /// Records keys that were not throttled.
     pub(super) fn taken(&mut self, now: BootInstant, keys: usize) {
         self.forget(now);
         self.taken.push_back((now, keys));
@@ -129,14 +127,13 @@ impl Rate {
         }
     }
 
-    /// A request for so many keys was throttled; with `again`, not the first
-    /// one in a row.
+    /// Records a throttled request. `again` means that the previous one was throttled too.
     pub(super) fn throttled(&mut self, now: BootInstant, keys: usize, again: bool) {
         self.forget(now);
         let taken: usize = self.taken.iter().map(|(_, keys)| keys).sum();
         let before = self.found.as_ref().map(|found| found.keys_per_second);
         let keys_per_second = match (taken, before) {
-            // One refusal out of the blue says nothing about a rate.
+            // One isolated throttle is not enough to estimate a rate.
             (0, None) if !again => return,
             (0, before) => before.unwrap_or(keys as f64) / 2.0,
             (taken, before) => {
@@ -169,8 +166,8 @@ mod tests {
         BootInstant::from_boot(Duration::from_millis(ms))
     }
 
-    /// Keys sent in `ms` milliseconds from `from` on, `chunk` at a time, looked
-    /// at every so many milliseconds.
+    /// Counts the keys sent in batches of `chunk` during `ms` milliseconds starting at
+    /// `from`, polling every `tick` milliseconds.
     fn sent(rate: &mut Rate, from: u64, ms: u64, chunk: usize, tick: u64) -> usize {
         let mut sent = 0;
         let mut now = from;
@@ -209,7 +206,7 @@ mod tests {
         let chunk = rate.chunk(1_000);
         assert_eq!(chunk, 100, "a tenth of a second's keys");
         assert!(sent(&mut rate, 1_000, 5_000, chunk, 1) >= 5_000);
-        // An hour later: what may go at once is no more than one chunk.
+        // After an idle hour, the burst is still one batch.
         assert_eq!(sent(&mut rate, 3_600_000, 1, chunk, 1), chunk);
         let single = sent(&mut rate, 7_200_000, 1, 1, 1);
         assert!(single <= chunk, "{single}");
@@ -232,7 +229,7 @@ mod tests {
         assert_eq!(rate.now(), Some(2_850.0), "raised once a second");
         rate.taken(at(4_000), 285);
         assert_eq!(rate.now(), Some(2_850.0 * (1.0 + FIRST_RAISE)));
-        // Throttled at a low load: never above what was found before.
+        // Throttling never raises the estimate.
         rate.taken(at(4_500), 100_000);
         rate.throttled(at(4_600), 285, false);
         assert_eq!(rate.now(), Some(2_850.0 * (1.0 + FIRST_RAISE) * KEEP));

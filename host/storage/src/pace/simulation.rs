@@ -1,5 +1,4 @@
-//! A run against a store with a quota, in simulated time: how much of the quota
-//! is used, and how many requests are refused.
+//! Simulates a store with a quota, measuring quota utilisation and rejected requests.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -9,17 +8,17 @@ use aedile_clock::BootInstant;
 
 use super::Pace;
 
-/// Requests in flight, at most, and keys in each.
+/// Maximum requests in flight.
 const MOST: usize = 4;
 const CHUNK: usize = 1_000;
 
-/// A store that grants so many keys a second, with a second's keys saved up.
+/// A token bucket that holds one second's quota.
 struct Quota {
     keys_per_ms: f64,
     most: f64,
     saved: f64,
     at: u64,
-    /// Until when nine requests of ten are refused whatever they ask for.
+    /// Until this time, nine in ten requests are rejected regardless of the quota.
     failing_until: u64,
     requests: u64,
 }
@@ -53,14 +52,14 @@ impl Quota {
 
 #[derive(Debug, Default)]
 struct Run {
-    /// Keys that were taken, by the second in which they were.
+    /// Accepted keys in each second.
     taken: Vec<usize>,
     refused: usize,
     requests: usize,
     most_in_flight: usize,
 }
 
-/// Ask such a store for `seconds`, its answers taking `latency` milliseconds.
+/// Runs for `seconds` with a response latency of `latency` milliseconds.
 fn run(quota: &mut Quota, latency: u64, seconds: u64) -> Run {
     let pace = Pace::new(None);
     let at = |ms| BootInstant::from_boot(Duration::from_millis(ms));
@@ -85,7 +84,7 @@ fn run(quota: &mut Quota, latency: u64, seconds: u64) -> Run {
         while in_flight.len() < pace.of(MOST) && pace.rest(at(now)).is_none() {
             let keys = pace.chunk(CHUNK);
             pace.sent(at(now), keys);
-            // No two answers take equally long.
+            // Add jitter.
             let due = now + latency + (run.requests as u64 * 7) % (latency / 3 + 1);
             in_flight.push(Reverse((due, quota.takes(now, keys), keys)));
             run.requests += 1;
@@ -130,7 +129,7 @@ fn quickwit_5242_it_is_back_soon_after_a_minute_of_refusals() {
     let run = run(&mut quota, 50, 120);
     let failing: usize = run.taken[..60].iter().sum();
     assert!(failing > 0, "it was asked all the same");
-    // By the second from the 90th on: more than nine tenths of the quota.
+    // From second 90, throughput must be at least 90% of the quota.
     let back = run.taken[90..120].iter().sum::<usize>() as f64 / 30.0;
     assert!(back >= 0.9 * 3_500.0, "{back}");
 }

@@ -1,15 +1,14 @@
 //! How many requests may be in flight.
 
-/// The smallest share: one request of whatever the most is.
+/// The minimum fraction of the configured concurrency.
 const LEAST: f64 = 1.0 / 64.0;
 
-/// A part of the configured concurrency. It begins with one request and doubles
-/// with every round trip until the store throttles; then it halves, and grows
-/// by one request a round trip.
+/// A congestion window, as a fraction of the configured concurrency. It doubles every round
+/// trip until the store throttles, then halves and grows by one request per round trip.
 #[derive(Debug)]
 pub(super) struct Window {
     share: f64,
-    /// It was never throttled.
+    /// True until the first throttle.
     slow_start: bool,
 }
 
@@ -21,25 +20,25 @@ impl Window {
         }
     }
 
-    /// How many of so many requests may be in flight; at least one.
+    /// The current concurrency limit, between 1 and `most`.
     pub(super) fn of(&self, most: usize) -> usize {
         // Whole numbers of this size are exact, and the share is at most 1.
         let allowed = (most as f64 * self.share).ceil();
         (allowed as usize).clamp(1, most.max(1))
     }
 
-    /// Part of the configured concurrency in use, above 0 and up to 1.
+    /// The fraction of the configured concurrency in use, in (0, 1].
     pub(super) fn share(&self) -> f64 {
         self.share
     }
 
-    /// The store throttles.
+    /// Shrinks the window after throttling.
     pub(super) fn halve(&mut self) {
         self.slow_start = false;
         self.share = (self.share / 2.0).max(LEAST);
     }
 
-    /// A request was not throttled, one of `most` that may be in flight.
+    /// Grows the window after an unthrottled request. `most` is the configured concurrency.
     pub(super) fn grow(&mut self, most: usize) {
         let most = most.max(1) as f64;
         let round = if self.slow_start {

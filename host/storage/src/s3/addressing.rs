@@ -40,7 +40,7 @@ impl S3Store {
             .ok_or(error)
     }
 
-    /// The same within a time limit. Also returns what is left of the limit.
+    /// Like [`Self::clients`], with a time limit. Also returns the remaining time.
     pub(super) async fn clients_within(
         &self,
         limit: Duration,
@@ -56,7 +56,7 @@ impl S3Store {
             .map_err(|elapsed| elapsed.to_string())?
             .map_err(|error| error.to_string())?;
         match deadline.since(self.clock.boot()) {
-            Duration::ZERO => Err("no time was left after locating the bucket".to_owned()),
+            Duration::ZERO => Err("timed out locating the bucket".to_owned()),
             left => Ok((clients, left)),
         }
     }

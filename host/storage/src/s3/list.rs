@@ -83,9 +83,8 @@ impl S3Store {
             };
             if visited.contains(&position) || position == (None, None) || empty_pages > EMPTY_PAGES
             {
-                return Err(
-                    self.list_error("the service has more keys and does not say how to go on")
-                );
+                return Err(self
+                    .list_error("the listing is truncated but has no usable continuation token"));
             }
         }
         Ok(date_ms)
@@ -114,7 +113,7 @@ impl S3Store {
         match record.answer {
             Some(Answer::Page(page)) => Ok((page, record.date_ms)),
             Some(Answer::Garbled(reason)) => Err((self.list_error(&reason), None)),
-            _ => Err((self.list_error("no answer"), None)),
+            _ => Err((self.list_error("no response"), None)),
         }
     }
 

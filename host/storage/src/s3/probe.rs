@@ -1,4 +1,4 @@
-//! What a bucket and its service are like, asked before anything is deleted.
+//! Probes a bucket's settings and capabilities before anything is deleted.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -17,20 +17,19 @@ use crate::answer::{Refusal, Said, line, root};
 use crate::wire::{Answer, bounded, recorded};
 use crate::{DeleteAccess, DeleteOutcome, Found, StoreProbe, Versioning};
 
-/// A key of ours that nobody has: what is deleted to see whether bulk deletes
-/// are known.
+/// A reserved key that never exists, deleted to test for bulk delete support.
 const NOBODYS: &str = "aedile/probe/bulk-delete";
 
 /// PicoMQ's "no object" id. Its key never exists but falls under the same policy as data.
 const UNUSED_ID: u64 = u64::MAX;
 
-/// The longest answer that is read.
+/// Maximum response size, in bytes.
 const LIMIT: usize = 64 << 10;
 
-/// How long a signed question may be asked.
+/// Lifetime of a presigned request.
 const SIGNED_FOR: Duration = Duration::from_secs(300);
 
-/// What is read of either setting's document.
+/// The relevant fields of the versioning and Object Lock documents.
 #[derive(Debug, Deserialize)]
 struct Setting {
     #[serde(rename = "Status")]
@@ -39,7 +38,7 @@ struct Setting {
     lock: Option<String>,
 }
 
-/// Why a question has no answer.
+/// Why a setting could not be read.
 enum Failure {
     Refused(Refusal),
     Other(String),
@@ -57,14 +56,14 @@ impl Failure {
 impl S3Store {
     pub(crate) async fn probe(&self) -> StoreProbe {
         let (versioning, object_lock) = self.settings().await;
-        // Whoever asks says what was found; the log is not to say it twice.
+        // The caller reports the result, so skip the warning.
         if versioning == Versioning::On {
             self.versioned.store(true, Ordering::Relaxed);
         }
         let bulk_delete = match versioning {
-            // There, even the delete of nothing leaves a marker.
+            // In a versioned bucket, even deleting a missing key leaves a marker.
             Versioning::On | Versioning::Suspended => {
-                Found::Unknown("not asked, as it would leave a delete marker".into())
+                Found::Unknown("not tested, because that would leave a delete marker".into())
             }
             Versioning::Off | Versioning::Unknown(_) => self.knows_bulk_deletes().await,
         };
@@ -136,18 +135,18 @@ impl S3Store {
         }
     }
 
-    /// Ask the bucket for one of its settings.
+    /// Fetches one bucket setting.
     async fn ask(&self, setting: &str, document: &str) -> Result<Setting, Failure> {
         let body = self.body_of(setting).await?;
-        // A service that does not know the question may list its keys instead.
+        // A service that does not support the query may return a listing instead.
         match root(&body) {
             Some(root) if root == document => {}
             // Moto names the root element after the operation.
             Some(root) if root == "GetBucketVersioningResponse" && setting == "versioning" => {}
             root => {
-                let root = root.unwrap_or_else(|| "something else".into());
+                let root = root.unwrap_or_else(|| "a non-XML body".into());
                 return Err(Failure::Other(format!(
-                    "the answer is {root}, not {document}"
+                    "expected a {document} response, got {root}"
                 )));
             }
         }
@@ -170,7 +169,7 @@ impl S3Store {
             *request.uri_mut() = url
                 .as_str()
                 .parse()
-                .map_err(|_| "its address is no URI".to_owned())?;
+                .map_err(|_| "the presigned URL is invalid".to_owned())?;
             let response = self
                 .routes
                 .plain
@@ -208,10 +207,10 @@ impl S3Store {
         self.learn(&record);
         match record.answer {
             Some(Answer::Bulk(answer)) => match answer.of([NOBODYS]).pop() {
-                // Refusing the key, it knows the request.
+                // A per-key error also proves that the operation is supported.
                 Some(Said::Gone | Said::Refused(_)) => Found::Yes,
                 Some(Said::Nothing) | None => {
-                    Found::Unknown("its answer does not name the key".into())
+                    Found::Unknown("the response omits the probe key".into())
                 }
             },
             Some(Answer::Refused(refusal)) if refusal.without_bulk() => {
@@ -222,7 +221,7 @@ impl S3Store {
             Some(Answer::Garbled(text) | Answer::Broken { text, .. }) => Found::Unknown(text),
             Some(Answer::Success | Answer::Page(_)) | None => {
                 let error = results.into_iter().find_map(Result::err);
-                let text = error.map_or_else(|| "no answer".into(), |error| error.to_string());
+                let text = error.map_or_else(|| "no response".into(), |error| error.to_string());
                 Found::Unknown(line(&text))
             }
         }

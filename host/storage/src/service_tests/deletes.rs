@@ -19,7 +19,7 @@ fn sizes(asked: &[Asked]) -> Vec<usize> {
     asked.iter().map(|asked| asked.keys.len()).collect()
 }
 
-/// Delete so many, which all go.
+/// Deletes `count` objects and asserts that all succeed.
 async fn all_go(place: &Place, count: u64) {
     let ids: Vec<u64> = (0..count).collect();
     assert_eq!(place.delete(&ids).await, vec![GONE; ids.len()]);
@@ -47,7 +47,7 @@ async fn chunks_go_a_few_at_a_time_and_each_object_once() {
     keys.dedup();
     assert_eq!(keys.len(), 75);
     assert!(asked.iter().all(|asked| asked.method == Method::POST));
-    // It begins with one and comes to as many as may be.
+    // Concurrency starts at one and grows to the limit.
     assert_eq!(asked[0].others, 0);
     assert_eq!(asked.iter().map(|asked| asked.others).max(), Some(2));
     assert_eq!(asked.last().unwrap().at, 30);
@@ -69,8 +69,8 @@ async fn each_answer_in_a_bulk_delete_is_its_own_objects() {
     assert_eq!(place.asked().len(), 1);
 }
 
-/// The answers to a whole request, what they mean for its two objects, and in how
-/// many requests.
+/// Each case gives a request-level error, the outcome for both objects, and the request
+/// count.
 #[tokio::test]
 async fn a_refused_request_is_charged_to_no_object() {
     type Means = fn(&DeleteOutcome) -> bool;
@@ -79,16 +79,16 @@ async fn a_refused_request_is_charged_to_no_object() {
         |outcome| *outcome == DeleteOutcome::Throttled,
     );
     let table: [(u16, &str, Means, usize); 11] = [
-        // One of them may be what it was refused for.
+        // One of the keys may have caused the error.
         (403, "AccessDenied", gone, 3),
-        // The caller is, or there is no bucket: alone they would fare no better.
+        // Individual retries cannot fix bad credentials or a missing bucket.
         (403, "InvalidAccessKeyId", denied, 1),
         (401, "", denied, 1),
         (404, "NoSuchBucket", retried, 1),
         (404, "NoSuchKey", retried, 1),
         (500, "InternalError", retried, 1),
         (503, "SlowDown", throttled, 3),
-        // No bulk deletes: one by one.
+        // Bulk deletes are unsupported, so objects are deleted individually.
         (501, "NotImplemented", gone, 3),
         (405, "MethodNotAllowed", gone, 3),
         (400, "MalformedXML", gone, 3),
@@ -107,7 +107,7 @@ async fn a_refused_request_is_charged_to_no_object() {
         assert_eq!(place.store.traits().bulk_delete, known, "{status} {code}");
         let noted = place.store.notes().iter().any(|note| note.contains("bulk"));
         assert_eq!(noted, !known);
-        // What was learnt is kept.
+        // The detected capability is remembered.
         place.delete(&[3]).await;
         let next = &place.asked()[0].method;
         assert_eq!(*next == Method::POST, known, "{status} {code}");
@@ -175,7 +175,7 @@ async fn one_by_one_is_more_at_a_time() {
 
 #[tokio::test]
 async fn a_bulk_delete_that_hangs_takes_no_place_of_objects_that_go_alone() {
-    // Each of the first forty is tried by itself.
+    // Each of the first forty is retried individually.
     let place = Place::with(options(2, 40), |asked| match asked.keys.first() {
         Some(_) if asked.keys.contains(&object_key(0)) => Says::error(403, "AccessDenied"),
         Some(_) => Says::status(NEVER, ""),
@@ -187,7 +187,7 @@ async fn a_bulk_delete_that_hangs_takes_no_place_of_objects_that_go_alone() {
     assert!(outcomes[40..].iter().all(retried));
     let asked = place.asked();
     let alone = asked.iter().filter(|asked| asked.method == Method::DELETE);
-    // Three others that go alone, and the one that hangs.
+    // Three other single deletes and the hung bulk delete.
     assert_eq!(alone.map(|asked| asked.others).max(), Some(4));
 }
 
@@ -203,7 +203,7 @@ async fn a_throttled_object_is_sent_three_times_with_rests() {
         asked[1].at >= 110 && asked[2].at >= asked[1].at + 110,
         "{asked:?}"
     );
-    // So is one that goes alone.
+    // The same applies to single-object deletes.
     let alone = Place::new(|asked| match asked.method {
         Method::POST => Says::error(501, "NotImplemented"),
         _ => Says::error(503, "SlowDown"),
@@ -237,7 +237,7 @@ async fn a_store_that_throttles_is_asked_for_less_and_it_is_told() {
     assert!(place.store.notes().is_empty());
     all_go(&place, 2000).await;
     let found = place.store.traits().keys_per_second.unwrap();
-    assert!(place.store.notes()[0].contains("throttles"), "{found}");
+    assert!(place.store.notes()[0].contains("throttling"), "{found}");
 }
 
 #[tokio::test]
@@ -267,7 +267,7 @@ async fn nothing_is_sent_through_a_shut_gate_and_what_was_sent_ends() {
     let ids: Vec<u64> = (0..50).collect();
     let outcomes = place.run(place.store.delete(&ids, &gate)).await;
     let count = |of: &DeleteOutcome| outcomes.iter().filter(|(_, it)| it == of).count();
-    // The third time it is open for no time at all.
+    // On the third call the gate returns a zero time limit.
     assert_eq!((count(&GONE), count(&DeleteOutcome::NotSent)), (20, 30));
 }
 
@@ -315,10 +315,10 @@ async fn bytes_that_stay_under_a_marker_are_told() {
     }
 }
 
-/// Several requests find the same out at once.
+/// Several concurrent requests detect the same condition.
 #[tokio::test]
 async fn what_is_found_out_of_a_service_is_said_once() {
-    // Beside a second log, the threads of other tests do not decide what this one is told.
+    // A second dispatcher keeps other tests' threads from disabling these call sites.
     let _second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new());
     for (word, status, code) in [
         ("trying 100 at a time", 400, "MalformedXML"),

@@ -1,5 +1,5 @@
-//! An S3 service in memory and in a test's own time: what is sent, when, and what
-//! each answer means. Over a real wire: the suites in `tests/contract`.
+//! Tests against an in-memory S3 service on a manual clock. The suites in `tests/contract`
+//! use real connections.
 
 mod compatibility;
 mod deletes;
@@ -21,13 +21,13 @@ use object_store::client::{
 
 use crate::{Credentials, DeleteOutcome, StorageUri, Store, StoreOptions, object_key};
 
-/// How long the service takes for a request.
+/// The service's latency.
 const TAKES: Duration = Duration::from_millis(10);
 
-/// The status of an answer that does not come.
+/// A pseudo-status that makes the request hang.
 const NEVER: u16 = 0;
 
-/// What came to the service.
+/// A request received by the service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Asked {
     method: Method,
@@ -37,14 +37,14 @@ struct Asked {
     query: String,
     range: String,
     body: Vec<u8>,
-    /// Those of a bulk delete.
+    /// The keys of a bulk delete.
     keys: Vec<String>,
-    /// Milliseconds since the first request, and how many others were on their way.
+    /// Milliseconds since the first request.
     at: u64,
     others: usize,
 }
 
-/// What it answers; none breaks the connection.
+/// A scripted response. A handler returns `None` to break the connection.
 #[derive(Clone, Debug, Default)]
 struct Says {
     status: u16,
@@ -70,7 +70,7 @@ impl Says {
     }
 }
 
-/// Confirm each key of a bulk delete, or what `errors` says of it.
+/// Confirms each key of a bulk delete, except those listed in `errors`.
 fn confirm(asked: &Asked, errors: &[(u64, &str)]) -> Option<Says> {
     let errors: BTreeMap<String, &str> = errors
         .iter()
@@ -116,7 +116,7 @@ struct CutOff;
 #[derive(Debug)]
 struct Wire(Arc<Service>);
 
-/// One request that is on its way.
+/// Counts a request as in flight until dropped.
 struct OnItsWay(Arc<Service>);
 
 impl Drop for OnItsWay {
@@ -177,7 +177,7 @@ fn in_two_parts(mut body: Vec<u8>) -> HttpResponseBody {
     HttpResponseBody::new(body.map_err(|error| HttpError::new(HttpErrorKind::Unknown, error)))
 }
 
-/// A store on such a service, and the time that both live in.
+/// A store, its mock service and their shared clock.
 struct Place {
     store: Store,
     service: Arc<Service>,
@@ -214,7 +214,8 @@ impl Place {
         Self::known_by(Some(credentials), options, answer)
     }
 
-    /// With these credentials; without any the machine's role is asked for.
+    /// Uses these credentials, or requests the machine's role from the mock if there are
+    /// none.
     fn known_by(
         credentials: Option<Credentials>,
         options: StoreOptions,
@@ -237,8 +238,7 @@ impl Place {
         Self { store, service }
     }
 
-    /// Let time pass, a millisecond whenever nothing else is to be done, until this
-    /// ends.
+    /// Runs `work`, advancing the clock by a millisecond whenever it is idle.
     async fn run<T>(&self, work: impl Future<Output = T>) -> T {
         let mut work = std::pin::pin!(work);
         loop {
@@ -253,7 +253,7 @@ impl Place {
         }
     }
 
-    /// Delete these with nothing in the way; what became of them, in order.
+    /// Deletes with an open gate and returns the outcomes in order.
     async fn delete(&self, ids: &[u64]) -> Vec<DeleteOutcome> {
         let gate = || Some(Duration::from_secs(3600));
         let outcomes = self.run(self.store.delete(ids, &gate)).await;
@@ -261,8 +261,7 @@ impl Place {
         outcomes.into_iter().map(|(_, outcome)| outcome).collect()
     }
 
-    /// What has come to the service since this was last asked, with times from the
-    /// first of them on.
+    /// Takes the requests received since the last call, timed relative to the first.
     fn asked(&self) -> Vec<Asked> {
         let mut asked = std::mem::take(&mut *lock(&self.service.asked));
         let first = asked.first().map_or(0, |first| first.at);

@@ -6,7 +6,7 @@ use super::reads::serve;
 use super::*;
 use crate::{MODULE_BYTES, ModuleDigest, ModuleError};
 
-/// A bucket that takes what is put into it.
+/// A mock bucket that stores uploads.
 fn bucket() -> Place {
     let objects: Mutex<BTreeMap<String, Vec<u8>>> = Mutex::default();
     Place::new(move |asked| {

@@ -49,7 +49,7 @@ pub(super) fn serve(
     })
 }
 
-/// What a query says under a name.
+/// The value of a query parameter.
 pub(super) fn field(query: &str, name: &str) -> Option<String> {
     let fields = url::form_urlencoded::parse(query.as_bytes());
     let mut found = fields.filter(|(of, _)| of == name);
@@ -131,7 +131,7 @@ async fn an_object_that_shrinks_while_it_is_read_has_no_contents() {
     for (left, whole) in [(120, true), (36, false)] {
         let object = object.clone();
         let place = Place::new(move |asked| {
-            // Its end is asked for first.
+            // The footer is requested first.
             let first = asked.range.starts_with("bytes=-");
             let bytes = &object[..if first { object.len() } else { left }];
             serve(&[(object_key(1), bytes.to_vec())].into(), 1000, asked)
@@ -157,7 +157,7 @@ async fn an_object_that_changes_while_it_is_read_has_no_links() {
     }
 }
 
-/// Each read's refusals, told apart.
+/// Each error response maps to the matching error kind.
 #[tokio::test]
 async fn a_refused_read_says_what_is_wrong() {
     type Means = fn(&StorageError) -> bool;
@@ -207,19 +207,19 @@ async fn a_refused_read_says_what_is_wrong() {
     }
 }
 
-/// The answer to a look has no body that could say more.
+/// A HEAD response has no body, and so no error code.
 #[tokio::test]
 async fn a_refused_look_finds_nothing_absent() {
     for (status, absent) in [(404, true), (403, false), (400, false)] {
         let place = Place::new(move |_| Says::status(status, ""));
         let found = place.run(place.store.head(1)).await;
         assert_eq!(found.is_ok(), absent, "{status}");
-        // Of a bucket, too, only one answer says that it is not there.
+        // Likewise, only one specific response means that the bucket is missing.
         let error = place.run(place.store.check()).await.unwrap_err();
         let missing = matches!(error, StorageError::MissingBucket { .. });
         assert_eq!(missing, absent, "{status}: {error}");
     }
-    // One may look and not read.
+    // HEAD is allowed but GET is denied.
     let place = Place::new(|asked| match asked.method {
         Method::HEAD => serve(&[(object_key(1), vec![0; 9])].into(), 1000, asked),
         _ => Says::error(403, "AccessDenied"),
@@ -262,7 +262,7 @@ async fn a_listing_goes_on_from_page_to_page() {
     assert_eq!(place.asked().len(), 3);
     let some = place.run(store.list("", Some(&keys[3]), 12)).await.unwrap();
     assert!(some.iter().map(|found| &found.key).eq(&keys[4..16]));
-    // No more than what is left.
+    // Each page requests only the remaining number of keys.
     let asked = place.asked();
     let most = |at: usize| field(&asked[at].query, "max-keys");
     assert_eq!(
@@ -295,7 +295,7 @@ async fn a_listing_out_of_order_is_refused() {
     assert!(error.to_string().contains("in order"), "{error}");
 }
 
-/// A part would pass for all.
+/// A partial listing would be mistaken for a complete one.
 #[tokio::test]
 async fn a_listing_that_cannot_go_on_is_refused() {
     let body = format!(
@@ -306,7 +306,7 @@ async fn a_listing_that_cannot_go_on_is_refused() {
     let wanted = place.run(place.store.list("", None, 1)).await.unwrap();
     assert_eq!(wanted.len(), 1);
     let error = place.run(place.store.list("", None, 2)).await.unwrap_err();
-    assert!(error.to_string().contains("go on"), "{error}");
+    assert!(error.to_string().contains("continuation token"), "{error}");
 }
 
 #[tokio::test]
@@ -341,7 +341,7 @@ async fn a_look_tells_whether_it_is_empty_and_its_clock() {
         };
         assert_eq!((&*bucket, &*endpoint), ("b", "http://127.0.0.1:1"));
     }
-    // Some say nothing more of a bucket that is not there.
+    // Some services report a missing bucket with a bare 404.
     let place = Place::new(|_| Says::status(404, ""));
     let error = place.run(place.store.check()).await.unwrap_err();
     assert!(
@@ -439,8 +439,8 @@ async fn what_may_not_be_asked_is_unknown() {
     assert_eq!(probe.object_lock, probe.bulk_delete);
 }
 
-/// The role's service answers 404 where a machine has no role: that says nothing of any
-/// object, nor of the bucket.
+/// The metadata service returns 404 on a machine without a role. That must not be read as a
+/// missing object or bucket.
 #[tokio::test]
 async fn without_credentials_nothing_is_absent_and_no_bucket_missing() {
     for status in [404, 500] {
@@ -466,7 +466,7 @@ async fn without_credentials_nothing_is_absent_and_no_bucket_missing() {
         }
         assert!(place.asked().iter().all(|asked| asked.key.is_empty()));
     }
-    // An answer that holds none is another fault.
+    // A successful response without credentials is a different error.
     let options = StoreOptions::default();
     let place = Place::known_by(None, options, |_| Says::ok("{}"));
     let error = place.run(place.store.head(1)).await.unwrap_err();
