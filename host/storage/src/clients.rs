@@ -8,8 +8,8 @@ use object_store::client::{HttpClient, HttpConnector as _};
 use object_store::{BackoffConfig, ClientOptions, RetryConfig};
 use url::{Host, Url};
 
-use crate::answer::line;
 use crate::environment::Variables;
+use crate::response::line;
 use crate::transport::Connector;
 use crate::{S3Location, StorageError, StorageUri, StoreOptions};
 

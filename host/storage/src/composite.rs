@@ -21,7 +21,7 @@ const LINK: u64 = 14;
 pub(crate) enum Footer {
     /// A data object.
     Plain,
-    /// No known magic number. [`cut_off`] decides from the header.
+    /// No known magic number. [`detect_truncation`] decides from the header.
     Unknown,
     /// A composite whose header and links occupy this many bytes.
     LinkList(u64),
@@ -29,9 +29,9 @@ pub(crate) enum Footer {
     Bad(String),
 }
 
-/// Classifies an object by its last bytes and size. `longest` limits the link list, in
+/// Classifies an object by its last bytes and size. `max_bytes` limits the link list, in
 /// bytes.
-pub(crate) fn footer(tail: &[u8], size: u64, longest: u64) -> Footer {
+pub(crate) fn footer(tail: &[u8], size: u64, max_bytes: u64) -> Footer {
     let Some((rest, magic)) = tail.split_last_chunk::<8>() else {
         return Footer::Unknown;
     };
@@ -62,21 +62,21 @@ pub(crate) fn footer(tail: &[u8], size: u64, longest: u64) -> Footer {
             "its link list of {position} bytes is not a whole number of links"
         ));
     }
-    if position > longest {
+    if position > max_bytes {
         return Footer::Bad(format!(
-            "its link list of {position} bytes is longer than the allowed {longest}"
+            "its link list of {position} bytes is longer than the allowed {max_bytes}"
         ));
     }
     Footer::LinkList(position)
 }
 
 /// Detects a composite that has lost its footer: the header is valid and its links fit in
-/// `longest` bytes. Returns a description of the damage.
-pub(crate) fn cut_off(head: &[u8], size: u64, longest: u64) -> Option<String> {
+/// `max_bytes` bytes. Returns a description of the damage.
+pub(crate) fn detect_truncation(head: &[u8], size: u64, max_bytes: u64) -> Option<String> {
     let (first, rest) = head.split_first()?;
     let (count, _) = rest.split_first_chunk::<4>()?;
     let count = u64::from(u32::from_be_bytes(*count));
-    let allowed = 1..=longest.saturating_sub(PREFIX) / LINK;
+    let allowed = 1..=max_bytes.saturating_sub(PREFIX) / LINK;
     (*first == FIRST_BYTE && allowed.contains(&count))
         .then(|| format!("composite with {count} links is truncated after {size} bytes"))
 }
@@ -140,7 +140,7 @@ pub(crate) mod tests {
         let tail = &bytes[bytes.len().saturating_sub(FOOTER as usize)..];
         match footer(tail, bytes.len() as u64, LONGEST) {
             Footer::Plain => Composite::Plain,
-            Footer::Unknown => match cut_off(bytes, bytes.len() as u64, LONGEST) {
+            Footer::Unknown => match detect_truncation(bytes, bytes.len() as u64, LONGEST) {
                 Some(reason) => Composite::Unreadable(reason),
                 None => Composite::Plain,
             },
@@ -225,7 +225,7 @@ pub(crate) mod tests {
         let begins = |links: u32| {
             let mut head = vec![FIRST_BYTE];
             head.extend_from_slice(&links.to_be_bytes());
-            cut_off(&head, 100, PREFIX + 4 * LINK).is_some()
+            detect_truncation(&head, 100, PREFIX + 4 * LINK).is_some()
         };
         assert!(!begins(0) && begins(1) && begins(4) && !begins(5));
     }

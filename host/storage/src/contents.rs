@@ -13,7 +13,7 @@ use crate::store::Store;
 /// Length of one block's entry, in bytes.
 const ENTRY: u64 = 36;
 /// Maximum index size: 16 MiB, rounded down to whole entries.
-const LONGEST: u64 = (16 << 20) / ENTRY * ENTRY;
+const MAX_INDEX_BYTES: u64 = (16 << 20) / ENTRY * ENTRY;
 
 /// The streams of an object.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,7 +45,7 @@ fn index(tail: &[u8], size: u64) -> Result<(u64, u64), String> {
     let end = position
         .checked_add(length)
         .and_then(|end| end.checked_add(FOOTER));
-    if end != Some(size) || !length.is_multiple_of(ENTRY) || length > LONGEST {
+    if end != Some(size) || !length.is_multiple_of(ENTRY) || length > MAX_INDEX_BYTES {
         return Err(format!(
             "its footer puts {length} bytes of index at {position}, which does not fit its {size} bytes"
         ));
@@ -167,12 +167,12 @@ mod tests {
             tail.extend(MAGIC.to_be_bytes());
             index(&tail, 100 + length + FOOTER + beyond)
         };
-        for length in [0, ENTRY, LONGEST] {
+        for length in [0, ENTRY, MAX_INDEX_BYTES] {
             assert_eq!(found(length, 0), Ok((100, length)));
             assert!(found(length, 1).is_err(), "{length}");
         }
         assert!(found(ENTRY + 1, 0).is_err());
-        assert!(found(LONGEST + ENTRY, 0).is_err());
+        assert!(found(MAX_INDEX_BYTES + ENTRY, 0).is_err());
     }
 
     proptest::proptest! {

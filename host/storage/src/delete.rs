@@ -9,7 +9,7 @@ use aedile_clock::SharedClock;
 use futures_util::future::OptionFuture;
 use tokio::task::{Id, JoinError, JoinSet};
 
-use crate::pace::Pace;
+use crate::limiter::AdaptiveLimiter;
 use crate::store::Backend;
 use crate::{DeleteOutcome, Gate, StoreOptions, object_key};
 
@@ -17,11 +17,11 @@ use crate::{DeleteOutcome, Gate, StoreOptions, object_key};
 const FILE_CHUNK: usize = 256;
 
 /// Interval at which the gate is polled during a backoff.
-const REST: Duration = Duration::from_millis(50);
+const GATE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Attempts per call for a throttled object, with a backoff between them. Throttling does
 /// not count as a failure of the object.
-const TRIES: u8 = 3;
+const THROTTLED_ATTEMPTS: u8 = 3;
 
 /// The result of one request for one object.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,39 +29,39 @@ pub(crate) enum Verdict {
     /// The request produced an outcome.
     Done(DeleteOutcome),
     /// Retry with a single-object request.
-    Alone,
+    RetrySingle,
     /// Retry in a smaller batch.
-    Again,
+    RetrySmaller,
 }
 
 /// The parts of a store that a delete needs.
-pub(crate) struct Deleting<'a> {
+pub(crate) struct DeleteContext<'a> {
     pub(crate) backend: &'a Backend,
     pub(crate) options: &'a StoreOptions,
     pub(crate) clock: &'a SharedClock,
-    pub(crate) pace: &'a Pace,
+    pub(crate) limiter: &'a AdaptiveLimiter,
     pub(crate) gate: Gate<'a>,
 }
 
 /// A request in flight.
-struct Flight {
+struct InFlight {
     ids: Vec<u64>,
     bulk: bool,
 }
 
 /// The state of one delete call.
 struct Run<'a> {
-    with: Deleting<'a>,
+    context: DeleteContext<'a>,
     outcomes: HashMap<u64, DeleteOutcome>,
     /// Objects waiting for a bulk request.
-    together: VecDeque<u64>,
-    alone: VecDeque<u64>,
+    bulk_queue: VecDeque<u64>,
+    single_queue: VecDeque<u64>,
     /// How many times each object was throttled.
     throttled: HashMap<u64, u8>,
     /// Maximum objects per request.
     chunk: usize,
     requests: JoinSet<Vec<(u64, Verdict)>>,
-    flights: HashMap<Id, Flight>,
+    in_flight: HashMap<Id, InFlight>,
     bulk_in_flight: usize,
     stop: Arc<AtomicBool>,
 }
@@ -73,7 +73,7 @@ impl Drop for Run<'_> {
     }
 }
 
-impl Deleting<'_> {
+impl DeleteContext<'_> {
     pub(crate) async fn run(self, ids: &[u64]) -> Vec<(u64, DeleteOutcome)> {
         let mut unique = ids.to_vec();
         // Neighbouring ids lie in different partitions of the store.
@@ -85,14 +85,14 @@ impl Deleting<'_> {
                 .clamp(1, FILE_CHUNK.min(self.options.chunk)),
         };
         let mut run = Run {
-            with: self,
+            context: self,
             outcomes: HashMap::with_capacity(unique.len()),
-            together: unique.into(),
-            alone: VecDeque::new(),
+            bulk_queue: unique.into(),
+            single_queue: VecDeque::new(),
             throttled: HashMap::new(),
             chunk,
             requests: JoinSet::new(),
-            flights: HashMap::new(),
+            in_flight: HashMap::new(),
             bulk_in_flight: 0,
             stop: Arc::new(AtomicBool::new(false)),
         };
@@ -110,11 +110,11 @@ impl Run<'_> {
     /// Runs until the queues are empty and no request is in flight.
     async fn drain(&mut self) {
         loop {
-            let rest = self.send_what_may_go();
-            let pause = rest.map(|rest| self.with.clock.sleep(rest.min(REST)));
+            let rest = self.send_ready();
+            let pause = rest.map(|rest| self.context.clock.sleep(rest.min(GATE_POLL_INTERVAL)));
             tokio::select! {
                 biased;
-                Some(landed) = self.requests.join_next_with_id() => self.land(landed),
+                Some(joined) = self.requests.join_next_with_id() => self.complete(joined),
                 Some(()) = OptionFuture::from(pause) => {}
                 else => return,
             }
@@ -123,74 +123,74 @@ impl Run<'_> {
 
     /// Sends as many requests as the limiter and gate allow. Returns the delay if the
     /// limiter requires one.
-    fn send_what_may_go(&mut self) -> Option<Duration> {
+    fn send_ready(&mut self) -> Option<Duration> {
         loop {
-            if self.with.pace.gave_up() {
-                self.rest_is_throttled();
+            if self.context.limiter.gave_up() {
+                self.abandon_queued();
             }
             let bulk = self.bulk_is_next()?;
-            let left = (self.with.gate)().filter(|left| !left.is_zero());
+            let left = (self.context.gate)().filter(|left| !left.is_zero());
             let Some(left) = left else {
                 // The gate is closed. Objects without an outcome are reported as not sent.
-                self.together.clear();
-                self.alone.clear();
+                self.bulk_queue.clear();
+                self.single_queue.clear();
                 return None;
             };
-            if let Some(rest) = self.with.pace.rest(self.with.clock.boot()) {
+            if let Some(rest) = self.context.limiter.delay(self.context.clock.boot()) {
                 return Some(rest);
             }
             let flight = self.take(bulk);
-            self.with
-                .pace
-                .sent(self.with.clock.boot(), flight.ids.len());
-            self.send(flight, left.min(self.with.options.request_timeout));
+            self.context
+                .limiter
+                .sent(self.context.clock.boot(), flight.ids.len());
+            self.send(flight, left.min(self.context.options.request_timeout));
         }
     }
 
     /// Whether the next request is a bulk delete. `None` if the queues are empty or the
     /// concurrency limit is reached.
     fn bulk_is_next(&mut self) -> Option<bool> {
-        if let Backend::S3(store) = self.with.backend
-            && store.without_bulk()
+        if let Backend::S3(store) = self.context.backend
+            && store.bulk_unsupported()
         {
-            self.alone.append(&mut self.together);
+            self.single_queue.append(&mut self.bulk_queue);
         }
-        let options = self.with.options;
-        let (singles, chunks) = match self.with.backend {
+        let options = self.context.options;
+        let (singles, chunks) = match self.context.backend {
             // A directory does not throttle.
             Backend::File(_) => (0, options.concurrency),
             Backend::S3(_) => (
-                self.with.pace.of(options.single_concurrency),
-                self.with.pace.of(options.concurrency),
+                self.context.limiter.concurrency(options.single_concurrency),
+                self.context.limiter.concurrency(options.concurrency),
             ),
         };
-        if !self.alone.is_empty() && self.flights.len() - self.bulk_in_flight < singles {
+        if !self.single_queue.is_empty() && self.in_flight.len() - self.bulk_in_flight < singles {
             return Some(false);
         }
-        (!self.together.is_empty() && self.bulk_in_flight < chunks).then_some(true)
+        (!self.bulk_queue.is_empty() && self.bulk_in_flight < chunks).then_some(true)
     }
 
-    fn take(&mut self, bulk: bool) -> Flight {
+    fn take(&mut self, bulk: bool) -> InFlight {
         let ids = if bulk {
-            let most = match self.with.backend {
+            let max = match self.context.backend {
                 Backend::File(_) => self.chunk,
                 Backend::S3(store) => self.chunk.min(store.bulk_limit()),
             };
-            let most = self.with.pace.chunk(most).min(self.together.len());
-            self.together.drain(..most).collect()
+            let max = self.context.limiter.chunk(max).min(self.bulk_queue.len());
+            self.bulk_queue.drain(..max).collect()
         } else {
-            self.alone.pop_front().into_iter().collect()
+            self.single_queue.pop_front().into_iter().collect()
         };
-        Flight { ids, bulk }
+        InFlight { ids, bulk }
     }
 
-    fn send(&mut self, flight: Flight, limit: Duration) {
+    fn send(&mut self, flight: InFlight, limit: Duration) {
         let ids = flight.ids.clone();
         let bulk = flight.bulk;
-        let handle = match self.with.backend {
+        let handle = match self.context.backend {
             Backend::File(store) => {
                 let store = Arc::clone(store);
-                let clock = Arc::clone(self.with.clock);
+                let clock = Arc::clone(self.context.clock);
                 let stop = Arc::clone(&self.stop);
                 let until = clock.boot() + limit;
                 self.requests.spawn_blocking(move || {
@@ -214,15 +214,15 @@ impl Run<'_> {
             }
         };
         self.bulk_in_flight += usize::from(bulk);
-        self.flights.insert(handle.id(), flight);
+        self.in_flight.insert(handle.id(), flight);
     }
 
-    fn land(&mut self, landed: Result<(Id, Vec<(u64, Verdict)>), JoinError>) {
-        let (id, verdicts) = match landed {
+    fn complete(&mut self, joined: Result<(Id, Vec<(u64, Verdict)>), JoinError>) {
+        let (id, verdicts) = match joined {
             Ok((id, verdicts)) => (id, Ok(verdicts)),
             Err(error) => (error.id(), Err(error)),
         };
-        let Some(flight) = self.flights.remove(&id) else {
+        let Some(flight) = self.in_flight.remove(&id) else {
             return;
         };
         self.bulk_in_flight -= usize::from(flight.bulk);
@@ -235,31 +235,31 @@ impl Run<'_> {
                 .map(|id| (*id, Verdict::Done(lost.clone())))
                 .collect()
         });
-        let most = if flight.bulk {
-            self.with.options.concurrency
+        let max = if flight.bulk {
+            self.context.options.concurrency
         } else {
-            self.with.options.single_concurrency
+            self.context.options.single_concurrency
         };
         let throttled = verdicts
             .iter()
             .filter(|(_, verdict)| *verdict == Verdict::Done(DeleteOutcome::Throttled))
             .count();
-        let (now, taken) = (self.with.clock.boot(), verdicts.len() - throttled);
+        let (now, accepted) = (self.context.clock.boot(), verdicts.len() - throttled);
         if throttled > 0 {
-            self.with.pace.throttled(now, throttled, taken);
+            self.context.limiter.throttled(now, throttled, accepted);
         } else {
-            self.with.pace.eased(now, taken, most);
+            self.context.limiter.succeeded(now, accepted, max);
         }
         // A slow filesystem worker can reach the gate's deadline. If it made progress,
         // requeue the remainder, since the deadline may have been extended.
         let unsent = Verdict::Done(DeleteOutcome::NotSent);
-        let got_on = verdicts.iter().any(|(_, verdict)| *verdict != unsent);
+        let progressed = verdicts.iter().any(|(_, verdict)| *verdict != unsent);
         for (id, verdict) in verdicts {
             match verdict {
-                verdict if got_on && verdict == unsent => self.together.push_back(id),
+                verdict if progressed && verdict == unsent => self.bulk_queue.push_back(id),
                 Verdict::Done(outcome) => self.note(id, outcome, flight.bulk),
-                Verdict::Alone => self.alone.push_back(id),
-                Verdict::Again => self.together.push_back(id),
+                Verdict::RetrySingle => self.single_queue.push_back(id),
+                Verdict::RetrySmaller => self.bulk_queue.push_back(id),
             }
         }
     }
@@ -269,11 +269,11 @@ impl Run<'_> {
             DeleteOutcome::Throttled => {
                 let tries = self.throttled.entry(id).or_default();
                 *tries += 1;
-                if *tries < TRIES {
+                if *tries < THROTTLED_ATTEMPTS {
                     let queue = if bulk {
-                        &mut self.together
+                        &mut self.bulk_queue
                     } else {
-                        &mut self.alone
+                        &mut self.single_queue
                     };
                     queue.push_back(id);
                 }
@@ -288,8 +288,8 @@ impl Run<'_> {
 
     /// Reports all queued objects as throttled, to avoid adding load to an overloaded
     /// store.
-    fn rest_is_throttled(&mut self) {
-        let rest = self.together.drain(..).chain(self.alone.drain(..));
+    fn abandon_queued(&mut self) {
+        let rest = self.bulk_queue.drain(..).chain(self.single_queue.drain(..));
         self.outcomes
             .extend(rest.map(|id| (id, DeleteOutcome::Throttled)));
     }

@@ -17,7 +17,7 @@ use rustix::fs::{Access, AtFlags, accessat};
 use rustix::io::Errno;
 
 use crate::delete::Verdict;
-use crate::folders::Folders;
+use crate::dir_cleanup::DirCleanup;
 use crate::walk::Walk;
 use crate::{DeleteAccess, DeleteOutcome, StorageError, Stored, object_key};
 
@@ -28,7 +28,7 @@ pub(crate) struct FileStore {
     root: Mutex<Arc<Root>>,
     /// Where the last listing stopped.
     walk: Mutex<Option<Walk>>,
-    folders: Folders,
+    dir_cleanup: DirCleanup,
 }
 
 /// The open directory.
@@ -54,7 +54,7 @@ impl FileStore {
             path,
             root: Mutex::new(Arc::new(Root { dir, identity })),
             walk: Mutex::new(None),
-            folders: Folders::default(),
+            dir_cleanup: DirCleanup::default(),
         })
     }
 
@@ -76,8 +76,8 @@ impl FileStore {
     }
 
     /// The queue of directories awaiting removal.
-    pub(crate) fn folders(&self) -> &Folders {
-        &self.folders
+    pub(crate) fn dir_cleanup(&self) -> &DirCleanup {
+        &self.dir_cleanup
     }
 
     pub(crate) fn path(&self) -> &Path {
@@ -86,7 +86,7 @@ impl FileStore {
 
     /// Checks that the path still refers to the open directory. After a move or unmount,
     /// every object would appear absent.
-    fn still_there(&self) -> Result<(), StorageError> {
+    fn check_root(&self) -> Result<(), StorageError> {
         let metadata = std::fs::metadata(&self.path).map_err(|error| failed(&self.path, &error))?;
         if (metadata.dev(), metadata.ino()) == self.root().identity {
             return Ok(());
@@ -99,7 +99,7 @@ impl FileStore {
 
     /// Checks that the directory is readable and returns whether it is empty.
     pub(crate) fn check(&self) -> Result<bool, StorageError> {
-        self.still_there()?;
+        self.check_root()?;
         let mut entries = self
             .root()
             .dir
@@ -144,14 +144,18 @@ impl FileStore {
         Ok(access)
     }
 
-    /// Deletes the objects sequentially while `go_on` returns true.
-    pub(crate) fn delete(&self, ids: &[u64], go_on: impl Fn() -> bool) -> Vec<(u64, Verdict)> {
-        let there = self.still_there().map_err(|error| error.to_string());
+    /// Deletes the objects sequentially while `should_continue` returns true.
+    pub(crate) fn delete(
+        &self,
+        ids: &[u64],
+        should_continue: impl Fn() -> bool,
+    ) -> Vec<(u64, Verdict)> {
+        let there = self.check_root().map_err(|error| error.to_string());
         ids.iter()
             .map(|id| {
                 let outcome = match &there {
                     Err(reason) => DeleteOutcome::Retry(reason.clone()),
-                    Ok(()) if !go_on() => DeleteOutcome::NotSent,
+                    Ok(()) if !should_continue() => DeleteOutcome::NotSent,
                     Ok(()) => self.delete_one(*id),
                 };
                 (*id, Verdict::Done(outcome))
@@ -163,7 +167,7 @@ impl FileStore {
         let key = object_key(id);
         let error = match self.root().dir.remove_file(&key) {
             Ok(()) => {
-                self.put_folders_off(id);
+                self.defer_dir_removal(id);
                 return DeleteOutcome::Deleted;
             }
             Err(error) => error,
@@ -171,7 +175,7 @@ impl FileStore {
         let text = || format!("{}/{key}: {error}", self.path.display());
         match error.kind() {
             ErrorKind::NotFound => {
-                self.put_folders_off(id);
+                self.defer_dir_removal(id);
                 DeleteOutcome::Absent
             }
             ErrorKind::PermissionDenied
@@ -184,9 +188,9 @@ impl FileStore {
         }
     }
 
-    fn put_folders_off(&self, id: u64) {
-        if !self.folders.put_off(id) {
-            self.remove_folders(id);
+    fn defer_dir_removal(&self, id: u64) {
+        if !self.dir_cleanup.enqueue(id) {
+            self.remove_dirs(id);
         }
     }
 
@@ -200,7 +204,7 @@ impl FileStore {
     /// `LocalFileSystem`, which retries in a loop. To avoid removing the outer directory
     /// between the writer's two `mkdir` calls, it is removed only right after this call
     /// removed the inner one.
-    pub(crate) fn remove_folders(&self, id: u64) {
+    pub(crate) fn remove_dirs(&self, id: u64) {
         let key = object_key(id);
         let Some((folders, _)) = key.rsplit_once('/') else {
             return;
@@ -271,22 +275,27 @@ impl FileStore {
         Ok(found.map(|metadata| stored(key.to_owned(), &metadata)))
     }
 
-    /// Writes an object atomically, by renaming the sibling file `apart`. No other writer
+    /// Writes an object atomically, by renaming the sibling file `temp_key`. No other writer
     /// may use that name.
-    pub(crate) fn put_key(&self, key: &str, apart: &str, bytes: &[u8]) -> Result<(), StorageError> {
-        self.still_there()?;
+    pub(crate) fn put_key(
+        &self,
+        key: &str,
+        temp_key: &str,
+        bytes: &[u8],
+    ) -> Result<(), StorageError> {
+        self.check_root()?;
         let write = || -> io::Result<()> {
             if let Some((folders, _)) = key.rsplit_once('/') {
                 self.root().dir.create_dir_all(folders)?;
             }
-            let mut file = self.root().dir.create(apart)?;
+            let mut file = self.root().dir.create(temp_key)?;
             file.write_all(bytes)?;
             file.sync_all()?;
-            self.root().dir.rename(apart, &self.root().dir, key)
+            self.root().dir.rename(temp_key, &self.root().dir, key)
         };
         write().map_err(|error| {
             // Remove the partial file.
-            let _ = self.root().dir.remove_file(apart);
+            let _ = self.root().dir.remove_file(temp_key);
             self.key_failed(key, &error)
         })
     }
@@ -297,7 +306,7 @@ impl FileStore {
         after: Option<&str>,
         limit: usize,
     ) -> Result<Vec<Stored>, StorageError> {
-        self.still_there()?;
+        self.check_root()?;
         let parked = self
             .walk
             .lock()
@@ -329,7 +338,7 @@ impl FileStore {
             Ok(metadata) if metadata.is_file() => Ok(Some(metadata)),
             Ok(_) => Ok(None),
             Err(error) if error.kind() == ErrorKind::NotFound => {
-                self.still_there()?;
+                self.check_root()?;
                 Ok(None)
             }
             Err(error) => Err(self.key_failed(key, &error)),

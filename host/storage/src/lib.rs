@@ -33,36 +33,38 @@
 //! assert_eq!(key_kind("00000000/DEFAULT/46"), KeyKind::Foreign);
 //! ```
 
-mod answer;
+mod bench_fixture;
+mod capabilities;
 mod clients;
 mod composite;
 mod contents;
 mod delete;
+mod dir_cleanup;
 #[cfg(test)]
 mod directory_tests;
 mod environment;
 mod error;
 mod file;
-mod folders;
 mod identity;
 mod keys;
+mod limiter;
 mod modules;
 mod options;
 mod outcome;
-mod pace;
 mod page;
-mod probed;
 mod profile;
+mod response;
 mod s3;
 #[cfg(test)]
 mod service_tests;
 mod store;
 mod transport;
-mod trial;
 mod uri;
 mod walk;
 mod wire;
 
+pub use bench_fixture::TRIAL_IDS;
+pub use capabilities::{DeleteAccess, Found, StoreProbe, Versioning};
 pub use contents::Contents;
 pub use error::StorageError;
 pub use keys::{KeyKind, key_kind, object_key};
@@ -71,7 +73,5 @@ pub use modules::{MODULE_BYTES, MODULE_PREFIX, ModuleDigest, ModuleError, PutMod
 pub use object_store::client::HttpClient;
 pub use options::{Credentials, StoreOptions};
 pub use outcome::{Composite, DeleteOutcome, Location, StoreReport, StoreTraits, Stored};
-pub use probed::{DeleteAccess, Found, StoreProbe, Versioning};
 pub use store::{Gate, Store};
-pub use trial::TRIAL_IDS;
 pub use uri::{DEFAULT_BUCKET, S3Location, StorageUri};

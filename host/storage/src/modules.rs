@@ -165,8 +165,8 @@ impl Store {
         match self.backend() {
             Backend::File(store) => {
                 // A random suffix keeps concurrent uploads from sharing a temporary file.
-                let apart = format!("{key}.{:016x}", RandomState::new().hash_one(&key));
-                on_file(store, move |store| store.put_key(&key, &apart, &bytes)).await?;
+                let temp_key = format!("{key}.{:016x}", RandomState::new().hash_one(&key));
+                on_file(store, move |store| store.put_key(&key, &temp_key, &bytes)).await?;
             }
             Backend::S3(store) => store.put_key(&key, bytes).await?,
         }

@@ -9,7 +9,7 @@ use chrono::DateTime;
 use quick_xml::events::Event;
 
 use crate::Stored;
-use crate::answer::{expect_root, line};
+use crate::response::{expect_root, line};
 
 /// A parsed `ListObjectsV2` response.
 #[derive(Debug, Default, PartialEq, Eq)]

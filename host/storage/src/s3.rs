@@ -16,10 +16,10 @@ use futures_util::StreamExt as _;
 use object_store::path::Path;
 use object_store::{GetOptions, GetRange, ObjectMeta, ObjectStore as _, ObjectStoreExt as _};
 
-use crate::answer::{Refusal, Said, line};
 use crate::clients::Routes;
 use crate::delete::Verdict;
-use crate::wire::{Answer, Record, recorded};
+use crate::response::{ErrorResponse, KeyResult, line};
+use crate::wire::{Record, Response, recorded};
 use crate::{
     DeleteOutcome, S3Location, StorageError, StorageUri, StoreOptions, Stored, object_key,
 };
@@ -49,7 +49,7 @@ pub(crate) struct S3Store {
     request_timeout: Duration,
     clock: SharedClock,
     /// The service has no bulk delete.
-    without_bulk: AtomicBool,
+    bulk_unsupported: AtomicBool,
     /// Maximum keys that the service accepts in a bulk delete.
     bulk_limit: AtomicUsize,
     /// Whether the bucket is known to be versioned.
@@ -80,7 +80,7 @@ impl S3Store {
             single_works: AtomicBool::new(false),
             request_timeout: options.request_timeout,
             clock,
-            without_bulk: AtomicBool::new(false),
+            bulk_unsupported: AtomicBool::new(false),
             bulk_limit: AtomicUsize::new(PAGE),
             versioned: AtomicBool::new(false),
         })
@@ -94,8 +94,8 @@ impl S3Store {
         &self.location.bucket
     }
 
-    pub(crate) fn without_bulk(&self) -> bool {
-        self.without_bulk.load(Ordering::Relaxed)
+    pub(crate) fn bulk_unsupported(&self) -> bool {
+        self.bulk_unsupported.load(Ordering::Relaxed)
     }
 
     pub(crate) fn bulk_limit(&self) -> usize {
@@ -128,26 +128,26 @@ impl S3Store {
             Err(elapsed) => return all(&retry(elapsed.to_string())),
         };
         self.learn(&record);
-        let answer = match &record.answer {
-            Some(Answer::Bulk(answer)) => answer,
-            Some(Answer::Refused(refusal)) => {
+        let answer = match &record.response {
+            Some(Response::Bulk(answer)) => answer,
+            Some(Response::Refused(refusal)) => {
                 return match self.chunk_refused(refusal, ids.len()) {
                     Verdict::Done(DeleteOutcome::Retry(reason))
-                        if !refusal.no_bucket() && !refusal.elsewhere() =>
+                        if !refusal.no_bucket() && !refusal.wrong_endpoint() =>
                     {
                         self.chunk_failed(ids, &reason)
                     }
                     verdict => all(&verdict),
                 };
             }
-            Some(Answer::Garbled(reason)) => {
+            Some(Response::Malformed(reason)) => {
                 tracing::warn!(bucket = self.bucket(), %reason, "invalid bulk delete response; deleting objects individually");
-                return all(&Verdict::Alone);
+                return all(&Verdict::RetrySingle);
             }
-            Some(Answer::Broken { text, .. }) => {
+            Some(Response::Failed { text, .. }) => {
                 return all(&retry(text.clone()));
             }
-            Some(Answer::Success | Answer::Page(_)) | None => {
+            Some(Response::Success | Response::Page(_)) | None => {
                 let error = results.into_iter().find_map(Result::err);
                 let text = error.map_or_else(|| "no response".into(), |error| error.to_string());
                 return all(&retry(line(&text)));
@@ -155,14 +155,14 @@ impl S3Store {
         };
         self.bulk_failures.store(0, Ordering::Relaxed);
         self.single_works.store(false, Ordering::Relaxed);
-        let said = answer.of(keys.iter().map(String::as_str));
+        let key_results = answer.of(keys.iter().map(String::as_str));
         ids.iter()
-            .zip(said)
-            .map(|(id, said)| {
-                let verdict = match said {
-                    Said::Gone => Verdict::Done(DeleteOutcome::Deleted),
-                    Said::Refused(refusal) => Verdict::Done(refusal.outcome()),
-                    Said::Nothing => Verdict::Alone,
+            .zip(key_results)
+            .map(|(id, key_results)| {
+                let verdict = match key_results {
+                    KeyResult::Deleted => Verdict::Done(DeleteOutcome::Deleted),
+                    KeyResult::Refused(refusal) => Verdict::Done(refusal.outcome()),
+                    KeyResult::Unreported => Verdict::RetrySingle,
                 };
                 (*id, verdict)
             })
@@ -170,7 +170,7 @@ impl S3Store {
     }
 
     /// Maps the error of a whole bulk request to a verdict for each of its objects.
-    fn chunk_refused(&self, refusal: &Refusal, keys: usize) -> Verdict {
+    fn chunk_refused(&self, refusal: &ErrorResponse, keys: usize) -> Verdict {
         if refusal.malformed() && keys > SMALL_BULK {
             if self.bulk_limit.fetch_min(SMALL_BULK, Ordering::Relaxed) > SMALL_BULK {
                 tracing::warn!(
@@ -180,19 +180,19 @@ impl S3Store {
                      a time"
                 );
             }
-            return Verdict::Again;
+            return Verdict::RetrySmaller;
         }
-        if refusal.without_bulk() {
-            self.gives_up_bulk(refusal);
-            return Verdict::Alone;
+        if refusal.bulk_unsupported() {
+            self.disable_bulk(refusal);
+            return Verdict::RetrySingle;
         }
         let rejected = (400..500).contains(&refusal.status)
             && !matches!(refusal.status, 404 | 408 | 410)
             && !refusal.throttled()
-            && !refusal.elsewhere();
-        if (rejected || refusal.denied()) && !refusal.blames_caller() && !refusal.no_bucket() {
+            && !refusal.wrong_endpoint();
+        if (rejected || refusal.denied()) && !refusal.is_auth_error() && !refusal.no_bucket() {
             // The cause may be one of the objects, or the form of the request.
-            return Verdict::Alone;
+            return Verdict::RetrySingle;
         }
         Verdict::Done(match refusal.outcome() {
             // `NoSuchKey` for a whole request does not prove that any object is absent.
@@ -211,7 +211,7 @@ impl S3Store {
         } else {
             1
         };
-        let verdicts = std::iter::repeat_n(Verdict::Alone, singles)
+        let verdicts = std::iter::repeat_n(Verdict::RetrySingle, singles)
             .chain(std::iter::repeat(retry(reason.to_owned())));
         ids.iter().copied().zip(verdicts).collect()
     }
@@ -233,13 +233,15 @@ impl S3Store {
             Err(elapsed) => return DeleteOutcome::Retry(elapsed.to_string()),
         };
         self.learn(&record);
-        let worked = matches!(record.answer, Some(Answer::Success));
+        let worked = matches!(record.response, Some(Response::Success));
         self.single_works.store(worked, Ordering::Relaxed);
-        match record.answer {
-            Some(Answer::Success) => DeleteOutcome::Deleted,
-            Some(Answer::Refused(refusal)) => refusal.outcome(),
-            Some(Answer::Broken { text, .. } | Answer::Garbled(text)) => DeleteOutcome::Retry(text),
-            Some(Answer::Bulk(_) | Answer::Page(_)) | None => {
+        match record.response {
+            Some(Response::Success) => DeleteOutcome::Deleted,
+            Some(Response::Refused(refusal)) => refusal.outcome(),
+            Some(Response::Failed { text, .. } | Response::Malformed(text)) => {
+                DeleteOutcome::Retry(text)
+            }
+            Some(Response::Bulk(_) | Response::Page(_)) | None => {
                 let error = results.into_iter().find_map(Result::err);
                 let text = error.map_or_else(|| "no response".into(), |error| error.to_string());
                 DeleteOutcome::Retry(line(&text))
@@ -248,8 +250,8 @@ impl S3Store {
     }
 
     /// Switches to single-object deletes, logging the first time.
-    fn gives_up_bulk(&self, refusal: &Refusal) {
-        if !self.without_bulk.swap(true, Ordering::Relaxed) {
+    fn disable_bulk(&self, refusal: &ErrorResponse) {
+        if !self.bulk_unsupported.swap(true, Ordering::Relaxed) {
             tracing::warn!(
                 bucket = self.bucket(),
                 answer = %refusal.text(),
@@ -259,13 +261,13 @@ impl S3Store {
     }
 
     fn learn(&self, record: &Record) {
-        if record.marked {
-            self.keeps_versions();
+        if record.delete_marker {
+            self.mark_versioned();
         }
     }
 
     /// Records that the bucket is versioned, logging the first time.
-    fn keeps_versions(&self) {
+    fn mark_versioned(&self) {
         if !self.versioned.swap(true, Ordering::Relaxed) {
             tracing::warn!(
                 bucket = self.bucket(),
@@ -355,12 +357,12 @@ impl S3Store {
     async fn request<T>(
         &self,
         request: impl Future<Output = object_store::Result<T>>,
-    ) -> Result<(T, Record), (StorageError, Option<Refusal>)> {
+    ) -> Result<(T, Record), (StorageError, Option<ErrorResponse>)> {
         let (result, record) = recorded(self.clock.timeout(self.request_timeout, request)).await;
         match result {
             Ok(Ok(value)) => Ok((value, record)),
             Ok(Err(error)) => Err(self.failed(&error, record)),
-            Err(elapsed) => Err((self.too_slow(elapsed), None)),
+            Err(elapsed) => Err((self.timed_out(elapsed), None)),
         }
     }
 
@@ -368,10 +370,10 @@ impl S3Store {
         &self,
         error: &object_store::Error,
         record: Record,
-    ) -> (StorageError, Option<Refusal>) {
+    ) -> (StorageError, Option<ErrorResponse>) {
         let place = self.place();
-        match record.answer {
-            Some(Answer::Refused(refusal)) => {
+        match record.response {
+            Some(Response::Refused(refusal)) => {
                 let reason = refusal.text();
                 let error = if refusal.no_bucket() {
                     self.no_bucket()
@@ -379,7 +381,7 @@ impl S3Store {
                     StorageError::Throttled { place, reason }
                 } else if refusal.denied() {
                     StorageError::Denied { place, reason }
-                } else if refusal.elsewhere() {
+                } else if refusal.wrong_endpoint() {
                     let reason = format!("{reason}; correct the region or the endpoint");
                     StorageError::Failed { place, reason }
                 } else {
@@ -387,9 +389,9 @@ impl S3Store {
                 };
                 (error, Some(refusal))
             }
-            Some(Answer::Broken { text, lasting }) => {
+            Some(Response::Failed { text, permanent }) => {
                 let reason = text;
-                let error = if lasting {
+                let error = if permanent {
                     StorageError::Denied { place, reason }
                 } else {
                     StorageError::Unreachable { place, reason }
@@ -403,7 +405,7 @@ impl S3Store {
         }
     }
 
-    fn too_slow(&self, elapsed: Elapsed) -> StorageError {
+    fn timed_out(&self, elapsed: Elapsed) -> StorageError {
         StorageError::Unreachable {
             place: self.place(),
             reason: elapsed.to_string(),

@@ -10,19 +10,19 @@ use futures_util::StreamExt as _;
 use object_store::GetRange;
 
 use crate::composite::{self, FOOTER, Footer, PREFIX};
-use crate::delete::Deleting;
+use crate::delete::DeleteContext;
+use crate::dir_cleanup::{self, Pause};
 use crate::file::FileStore;
-use crate::folders::{self, Pause};
-use crate::pace::Pace;
+use crate::limiter::AdaptiveLimiter;
 use crate::s3::S3Store;
-use crate::uri::Place;
+use crate::uri::Target;
 use crate::{
     Composite, DeleteAccess, DeleteOutcome, Location, StorageError, StorageUri, StoreOptions,
     StoreProbe, StoreReport, StoreTraits, Stored,
 };
 
 /// How long a batch of reads continues without any successful response.
-const SILENCE: Duration = Duration::from_secs(5);
+const UNRESPONSIVE_AFTER: Duration = Duration::from_secs(5);
 
 /// Called before every delete request. Returns the request's time limit, or `None` to stop
 /// sending.
@@ -46,7 +46,7 @@ struct Inner {
     backend: Backend,
     options: StoreOptions,
     clock: SharedClock,
-    pace: Pace,
+    limiter: AdaptiveLimiter,
 }
 
 impl Store {
@@ -75,10 +75,10 @@ impl Store {
         clock: SharedClock,
     ) -> Result<Self, StorageError> {
         options.validate()?;
-        let pace = Pace::new(options.keys_per_second);
+        let limiter = AdaptiveLimiter::new(options.keys_per_second);
         let backend = match uri.place() {
-            Place::File(path) => Backend::File(Arc::new(FileStore::open(path)?)),
-            Place::S3(location) => {
+            Target::File(path) => Backend::File(Arc::new(FileStore::open(path)?)),
+            Target::S3(location) => {
                 let store = S3Store::open(uri, location, &options, Arc::clone(&clock))?;
                 Backend::S3(Arc::new(store))
             }
@@ -89,7 +89,7 @@ impl Store {
                 backend,
                 options,
                 clock,
-                pace,
+                limiter,
             }),
         })
     }
@@ -110,7 +110,7 @@ impl Store {
                 backend: Backend::File(Arc::new(directory)),
                 options: self.inner.options.clone(),
                 clock: self.inner.clock.clone(),
-                pace: Pace::new(self.inner.options.keys_per_second),
+                limiter: AdaptiveLimiter::new(self.inner.options.keys_per_second),
             }),
         }))
     }
@@ -132,13 +132,13 @@ impl Store {
     pub fn traits(&self) -> StoreTraits {
         let (bulk_delete, versioned) = match &self.inner.backend {
             Backend::File(_) => (false, false),
-            Backend::S3(store) => (!store.without_bulk(), store.versioned()),
+            Backend::S3(store) => (!store.bulk_unsupported(), store.versioned()),
         };
         StoreTraits {
             bulk_delete,
             versioned,
-            pace: self.inner.pace.share(),
-            keys_per_second: self.inner.pace.keys_per_second(),
+            pace: self.inner.limiter.share(),
+            keys_per_second: self.inner.limiter.keys_per_second(),
         }
     }
 
@@ -155,12 +155,12 @@ impl Store {
                     .to_owned(),
             );
         }
-        if store.without_bulk() {
+        if store.bulk_unsupported() {
             notes.push(
                 "the service does not support bulk deletes; deleting individually".to_owned(),
             );
         }
-        if let Some(found) = self.inner.pace.found() {
+        if let Some(found) = self.inner.limiter.estimate() {
             notes.push(format!(
                 "the service is throttling; deletes are limited to {found:.0} objects per second"
             ));
@@ -245,12 +245,12 @@ impl Store {
             Backend::File(store) => Some(Pause::new(store)),
             Backend::S3(_) => None,
         };
-        inner.pace.begin();
-        let deleting = Deleting {
+        inner.limiter.begin();
+        let deleting = DeleteContext {
             backend: &inner.backend,
             options: &inner.options,
             clock: &inner.clock,
-            pace: &inner.pace,
+            limiter: &inner.limiter,
             gate,
         };
         deleting.run(ids).await
@@ -260,7 +260,7 @@ impl Store {
     /// removal continues until [`Store::leave`] is called.
     pub async fn settle(&self) {
         if let Backend::File(store) = &self.inner.backend {
-            folders::settle(store).await;
+            dir_cleanup::settle(store).await;
         }
     }
 
@@ -268,7 +268,7 @@ impl Store {
     /// Returns the number of objects whose directories remain.
     pub fn leave(&self) -> usize {
         match &self.inner.backend {
-            Backend::File(store) => store.folders().leave(),
+            Backend::File(store) => store.dir_cleanup().leave(),
             Backend::S3(_) => 0,
         }
     }
@@ -392,8 +392,8 @@ impl Store {
         let Some((tail, size)) = self.tail(id, FOOTER).await? else {
             return Ok(Composite::Absent);
         };
-        let longest = self.inner.options.link_list_bytes;
-        let length = match composite::footer(&tail, size, longest) {
+        let max_bytes = self.inner.options.link_list_bytes;
+        let length = match composite::footer(&tail, size, max_bytes) {
             Footer::Plain => return Ok(Composite::Plain),
             Footer::Unknown => {
                 let head = if tail.len() as u64 == size {
@@ -404,7 +404,7 @@ impl Store {
                     };
                     head
                 };
-                let cut = composite::cut_off(&head, size, longest);
+                let cut = composite::detect_truncation(&head, size, max_bytes);
                 return Ok(cut.map_or(Composite::Plain, Composite::Unreadable));
             }
             Footer::Bad(reason) => return Ok(Composite::Unreadable(reason)),
@@ -430,7 +430,7 @@ impl Store {
     }
 
     /// Runs `ask` for each id, `concurrency` at a time, and returns results in input order.
-    /// If nothing has succeeded after [`SILENCE`], the remaining ids fail immediately.
+    /// If nothing has succeeded after [`UNRESPONSIVE_AFTER`], the remaining ids fail immediately.
     pub(crate) async fn many<T, F: Future<Output = Result<T, StorageError>>>(
         &self,
         ids: &[u64],
@@ -444,7 +444,7 @@ impl Store {
         let mut found = Vec::with_capacity(ids.len());
         let mut answered = false;
         for &id in ids {
-            let silent = !answered && self.inner.clock.boot().since(began) >= SILENCE;
+            let silent = !answered && self.inner.clock.boot().since(began) >= UNRESPONSIVE_AFTER;
             let answer = if silent { None } else { answers.next().await };
             let answer = answer.unwrap_or_else(|| {
                 Err(StorageError::Failed {

@@ -8,7 +8,7 @@ use url::{Host, Url};
 
 use crate::StoreOptions;
 use crate::environment::Variables;
-use crate::wire::Wire;
+use crate::wire::RecordingClient;
 
 /// Creates the HTTP clients of a store.
 #[derive(Debug)]
@@ -84,7 +84,7 @@ impl HttpConnector for Connector {
             let options = extra.fold(options.clone(), ClientOptions::with_root_certificate);
             ReqwestConnector::default().connect(&options)?
         };
-        Ok(HttpClient::new(Wire {
+        Ok(HttpClient::new(RecordingClient {
             inner,
             unsigned: self.unsigned,
         }))

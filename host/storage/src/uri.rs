@@ -34,14 +34,14 @@ const EXPRESS_SUFFIX: &str = "--x-s3";
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StorageUri {
     bucket: i16,
-    place: Place,
+    place: Target,
     /// Whether `s3Express=true` was given.
     express: bool,
     variables: Variables,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Place {
+pub(crate) enum Target {
     File(PathBuf),
     S3(S3Location),
 }
@@ -68,16 +68,16 @@ impl StorageUri {
     /// The directory of a `file://` store.
     pub fn directory(&self) -> Option<&Path> {
         match &self.place {
-            Place::File(path) => Some(path),
-            Place::S3(_) => None,
+            Target::File(path) => Some(path),
+            Target::S3(_) => None,
         }
     }
 
     /// The bucket of an `s3://` store.
     pub fn s3(&self) -> Option<&S3Location> {
         match &self.place {
-            Place::File(_) => None,
-            Place::S3(location) => Some(location),
+            Target::File(_) => None,
+            Target::S3(location) => Some(location),
         }
     }
 
@@ -101,7 +101,7 @@ impl StorageUri {
                 .is_some_and(|s3| s3.bucket.ends_with(EXPRESS_SUFFIX))
     }
 
-    pub(crate) fn place(&self) -> &Place {
+    pub(crate) fn place(&self) -> &Target {
         &self.place
     }
 }
@@ -110,13 +110,13 @@ impl fmt::Display for StorageUri {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}@", self.bucket)?;
         match &self.place {
-            Place::File(path) => write!(f, "file://{}", path.display()),
-            Place::S3(location) if self.express => {
+            Target::File(path) => write!(f, "file://{}", path.display()),
+            Target::S3(location) if self.express => {
                 let location = location.to_string();
                 let separator = if location.contains('?') { '&' } else { '?' };
                 write!(f, "{location}{separator}s3Express=true")
             }
-            Place::S3(location) => location.fmt(f),
+            Target::S3(location) => location.fmt(f),
         }
     }
 }
@@ -147,7 +147,7 @@ impl FromStr for StorageUri {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let bad = |reason: String| StorageError::BadUri {
-            uri: shown(text),
+            uri: redacted(text),
             reason,
         };
         let (bucket, uri) = split_bucket(text).map_err(&bad)?;
@@ -155,8 +155,8 @@ impl FromStr for StorageUri {
             bad("expected `file://PATH` or `s3://bucket?region=…`, optionally prefixed with `<bucket id>@`".into())
         })?;
         let place = match scheme {
-            "file" => file(rest).map(|path| (Place::File(path), false)),
-            "s3" => s3(rest).map(|(location, express)| (Place::S3(location), express)),
+            "file" => file(rest).map(|path| (Target::File(path), false)),
+            "s3" => s3(rest).map(|(location, express)| (Target::S3(location), express)),
             "mem" => Err("`mem://` lives inside one PicoMQ process, so no other process can maintain it; use file:// or s3://".into()),
             other => Err(format!("unknown scheme `{other}`; expected file:// or s3://")),
         };
@@ -171,7 +171,7 @@ impl FromStr for StorageUri {
 }
 
 /// Redacts a URI for error messages, since any part of it could contain a secret.
-fn shown(text: &str) -> String {
+fn redacted(text: &str) -> String {
     let (without_query, query) = text.split_once('?').unwrap_or((text, ""));
     match without_query.split_once("://") {
         Some((before, after)) if !before.ends_with("file") => match after.rsplit_once('@') {
@@ -405,22 +405,28 @@ mod tests {
             ("./objects", "expected `file://PATH`"),
             ("-2@mem://x", "lives inside one PicoMQ process"),
             ("-2@gs://x", "unknown scheme `gs`"),
-            ("40000@file://x", "no whole number from -32768"),
-            ("x@file://x", "no whole number"),
+            ("40000@file://x", "must be an integer from -32768"),
+            ("x@file://x", "must be an integer"),
             ("-2@file://", "the directory is missing"),
-            ("-2@file://x?region=y", "takes no `region`"),
+            (
+                "-2@file://x?region=y",
+                "does not support the option `region`",
+            ),
             ("-2@s3://", "name is missing"),
             ("-2@s3://a/b", "a path after it"),
-            ("-2@s3://a b", "no bucket has"),
-            (&format!("-2@s3://{}", "b".repeat(256)), "no bucket has"),
-            ("-2@s3://b?endpoint=http://h%3Fx", "nothing may follow"),
-            ("-2@s3://b?endpoint=http://h%23x", "nothing may follow"),
+            ("-2@s3://a b", "missing or invalid"),
+            (
+                &format!("-2@s3://{}", "b".repeat(256)),
+                "missing or invalid",
+            ),
+            ("-2@s3://b?endpoint=http://h%3Fx", "query or fragment"),
+            ("-2@s3://b?endpoint=http://h%23x", "query or fragment"),
             ("-2@s3://b?pathstyle=true", "did you mean `pathStyle`?"),
             ("-2@s3://b?path_style=true", "did you mean `pathStyle`?"),
             ("-2@s3://b?regoin=x", "did you mean `region`?"),
             (
                 "-2@s3://b?zzzzzzzzzz=x",
-                "there are region, endpoint, pathStyle",
+                "expected one of region, endpoint, pathStyle",
             ),
             ("-2@s3://b?pathStyle=yes", "`true` or `false`"),
             ("-2@s3://b?region=a&region=b", "given twice"),
@@ -458,7 +464,7 @@ mod tests {
             ("x@s3://me:wo?rd@b", "x@s3://…"),
             ("objects", "objects"),
         ] {
-            assert_eq!(shown(text), shows);
+            assert_eq!(redacted(text), shows);
             assert!(refused(text).contains(shows), "{text}");
         }
     }

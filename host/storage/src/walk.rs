@@ -6,7 +6,7 @@ use cap_std::fs::Dir;
 
 /// A system directory at the root of ext filesystems. Only root can read it, and it holds
 /// no objects.
-const LOST: &str = "lost+found";
+const LOST_AND_FOUND: &str = "lost+found";
 
 /// A resumable directory walk. Each directory is read once, on entry, so files added later
 /// appear only in the next walk.
@@ -86,7 +86,7 @@ impl Walk {
                 Err(error) if error.kind() == ErrorKind::NotFound => continue,
                 Err(error) => return Err(error),
             };
-            if path.is_empty() && name == LOST {
+            if path.is_empty() && name == LOST_AND_FOUND {
                 continue;
             }
             let child = if kind.is_dir() {

@@ -14,8 +14,8 @@ use object_store::client::{
     HttpClient, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpResponseBody, HttpService,
 };
 
-use crate::answer::{BulkAnswer, Refusal, line};
 use crate::page::Page;
+use crate::response::{BulkResponse, ErrorResponse, line};
 
 /// Maximum size of an error response, in bytes.
 const ERROR_LIMIT: usize = 64 << 10;
@@ -25,10 +25,10 @@ const ERROR_LIMIT: usize = 64 << 10;
 const KEYS_LIMIT: usize = 8 << 20;
 
 /// The placeholder bulk delete response given to the library.
-const SHOWN_BULK: &[u8] = b"<DeleteResult><Deleted><Key>-</Key></Deleted></DeleteResult>";
+const PLACEHOLDER_BULK: &[u8] = b"<DeleteResult><Deleted><Key>-</Key></Deleted></DeleteResult>";
 
 /// The placeholder listing given to the library.
-const SHOWN_PAGE: &[u8] = b"<ListBucketResult/>";
+const PLACEHOLDER_PAGE: &[u8] = b"<ListBucketResult/>";
 
 tokio::task_local! {
     static RECORD: Arc<Mutex<Record>>;
@@ -38,32 +38,32 @@ tokio::task_local! {
 #[derive(Debug, Default)]
 pub(crate) struct Record {
     /// The response, or `None` if no request was sent.
-    pub(crate) answer: Option<Answer>,
+    pub(crate) response: Option<Response>,
     /// The response's `Date` header, in Unix milliseconds.
     pub(crate) date_ms: Option<i64>,
     /// Whether the service created a delete marker instead of removing the data.
-    pub(crate) marked: bool,
+    pub(crate) delete_marker: bool,
 }
 
 /// A classified response.
 #[derive(Debug)]
-pub(crate) enum Answer {
+pub(crate) enum Response {
     /// A successful response to anything but a bulk delete or listing.
     Success,
     /// A bulk delete response.
-    Bulk(BulkAnswer),
+    Bulk(BulkResponse),
     /// A listing response.
     Page(Page),
     /// A success status with an invalid body.
-    Garbled(String),
+    Malformed(String),
     /// An error.
-    Refused(Refusal),
+    Refused(ErrorResponse),
     /// No response: the connection failed or credentials were unavailable.
-    Broken {
+    Failed {
         /// What went wrong.
         text: String,
         /// Whether the credential provider rejected the request, so retrying cannot help.
-        lasting: bool,
+        permanent: bool,
     },
 }
 
@@ -82,13 +82,13 @@ fn record(change: impl FnOnce(&mut Record)) {
     });
 }
 
-fn no_answer(text: String, lasting: bool) {
-    record(|record| record.answer = Some(Answer::Broken { text, lasting }));
+fn record_failure(text: String, permanent: bool) {
+    record(|record| record.response = Some(Response::Failed { text, permanent }));
 }
 
 /// An HTTP client that records the responses.
 #[derive(Debug)]
-pub(crate) struct Wire {
+pub(crate) struct RecordingClient {
     pub(crate) inner: HttpClient,
     /// Requests to the bucket carry no signature.
     pub(crate) unsigned: bool,
@@ -103,26 +103,26 @@ fn is_signed(request: &HttpRequest) -> bool {
     signature || query.contains("X-Amz-Signature=")
 }
 
-impl Wire {
+impl RecordingClient {
     /// Forwards a credential request. Its status must not be attributed to a bucket or
     /// object.
-    async fn ask_for_credentials(
+    async fn fetch_credentials(
         &self,
         request: HttpRequest,
         what: &str,
     ) -> Result<HttpResponse, HttpError> {
         let host = request.uri().host().unwrap_or_default().to_owned();
-        let failed = |why: &str, lasting| {
+        let failed = |why: &str, permanent| {
             let text = format!("no credentials: failed to get {what} from {host}: {why}");
-            no_answer(text, lasting);
+            record_failure(text, permanent);
         };
         let answer = self.inner.execute(request).await;
         match &answer {
             Ok(response) if response.status().is_success() => {}
             Ok(response) => {
                 let status = response.status();
-                let passing = matches!(status.as_u16(), 408 | 429) || status.is_server_error();
-                failed(&format!("HTTP {}", status.as_u16()), !passing);
+                let transient = matches!(status.as_u16(), 408 | 429) || status.is_server_error();
+                failed(&format!("HTTP {}", status.as_u16()), !transient);
             }
             Err(error) => failed(&line(&chain(error)), false),
         }
@@ -131,23 +131,21 @@ impl Wire {
 }
 
 #[async_trait]
-impl HttpService for Wire {
+impl HttpService for RecordingClient {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         if !self.unsigned && !is_signed(&request) {
-            return self
-                .ask_for_credentials(request, "the machine's role")
-                .await;
+            return self.fetch_credentials(request, "the machine's role").await;
         }
         // This one is signed, but its success must not be mistaken for that of a delete.
         if request.uri().query() == Some("session") {
             return self
-                .ask_for_credentials(request, "an S3 Express session")
+                .fetch_credentials(request, "an S3 Express session")
                 .await;
         }
         let query = request.uri().query().unwrap_or_default();
         let bulk = query == "delete";
         let list = query.split('&').any(|field| field == "list-type=2");
-        no_answer("no response".into(), false);
+        record_failure("no response".into(), false);
         let response = match self.inner.execute(request).await {
             Ok(response) => response,
             Err(error) => return Err(broken(error)),
@@ -161,13 +159,13 @@ impl HttpService for Wire {
                 .and_then(|value| value.to_str().ok())
         };
         let date_ms = header("date").and_then(milliseconds);
-        let marked = header("x-amz-delete-marker") == Some("true");
+        let delete_marker = header("x-amz-delete-marker") == Some("true");
         record(|record| {
             record.date_ms = date_ms;
-            record.marked |= marked;
+            record.delete_marker |= delete_marker;
         });
         if status.is_success() && !bulk && !list {
-            record(|record| record.answer = Some(Answer::Success));
+            record(|record| record.response = Some(Response::Success));
             return Ok(HttpResponse::from_parts(parts, body));
         }
         let limit = if status.is_success() {
@@ -180,18 +178,22 @@ impl HttpService for Wire {
             Err(error) => return Err(broken(error)),
         };
         if !status.is_success() {
-            let refusal = Refusal::read(status.as_u16(), &body);
-            record(|record| record.answer = Some(Answer::Refused(refusal)));
+            let refusal = ErrorResponse::read(status.as_u16(), &body);
+            record(|record| record.response = Some(Response::Refused(refusal)));
             return Ok(HttpResponse::from_parts(parts, body.into()));
         }
         let (answer, shown) = if list {
-            (Page::read(&body).map(Answer::Page), SHOWN_PAGE)
+            (Page::read(&body).map(Response::Page), PLACEHOLDER_PAGE)
         } else {
-            (BulkAnswer::read(&body).map(Answer::Bulk), SHOWN_BULK)
+            (
+                BulkResponse::read(&body).map(Response::Bulk),
+                PLACEHOLDER_BULK,
+            )
         };
         record(|record| {
-            record.marked |= matches!(&answer, Ok(Answer::Bulk(answer)) if answer.marked);
-            record.answer = Some(answer.unwrap_or_else(Answer::Garbled));
+            record.delete_marker |=
+                matches!(&answer, Ok(Response::Bulk(answer)) if answer.delete_marker);
+            record.response = Some(answer.unwrap_or_else(Response::Malformed));
         });
         Ok(HttpResponse::from_parts(
             parts,
@@ -202,7 +204,7 @@ impl HttpService for Wire {
 
 fn broken(error: HttpError) -> HttpError {
     let text = line(&chain(&error));
-    no_answer(text, false);
+    record_failure(text, false);
     error
 }
 

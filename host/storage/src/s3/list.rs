@@ -5,10 +5,10 @@ use std::collections::HashSet;
 use object_store::list::{PaginatedListOptions, PaginatedListStore as _};
 
 use super::{PAGE, S3Store};
-use crate::answer::Refusal;
 use crate::clients::Clients;
 use crate::page::Page;
-use crate::wire::Answer;
+use crate::response::ErrorResponse;
+use crate::wire::Response;
 use crate::{StorageError, Stored};
 
 /// Consecutive empty pages after which a listing is given up.
@@ -96,7 +96,7 @@ impl S3Store {
         clients: &Clients,
         prefix: &str,
         options: PaginatedListOptions,
-    ) -> Result<(Page, Option<i64>), (StorageError, Option<Refusal>)> {
+    ) -> Result<(Page, Option<i64>), (StorageError, Option<ErrorResponse>)> {
         let prefix = (!prefix.is_empty()).then_some(prefix);
         // The library is given an empty page; the real one is in the record (see `wire`).
         let record = match self
@@ -110,9 +110,9 @@ impl S3Store {
             }
             Err(failure) => return Err(failure),
         };
-        match record.answer {
-            Some(Answer::Page(page)) => Ok((page, record.date_ms)),
-            Some(Answer::Garbled(reason)) => Err((self.list_error(&reason), None)),
+        match record.response {
+            Some(Response::Page(page)) => Ok((page, record.date_ms)),
+            Some(Response::Malformed(reason)) => Err((self.list_error(&reason), None)),
             _ => Err((self.list_error("no response"), None)),
         }
     }

@@ -13,12 +13,12 @@ use reqwest::Method;
 use serde::Deserialize;
 
 use super::S3Store;
-use crate::answer::{Refusal, Said, line, root};
-use crate::wire::{Answer, bounded, recorded};
+use crate::response::{ErrorResponse, KeyResult, line, root};
+use crate::wire::{Response, bounded, recorded};
 use crate::{DeleteAccess, DeleteOutcome, Found, StoreProbe, Versioning};
 
 /// A reserved key that never exists, deleted to test for bulk delete support.
-const NOBODYS: &str = "aedile/probe/bulk-delete";
+const PROBE_KEY: &str = "aedile/probe/bulk-delete";
 
 /// PicoMQ's "no object" id. Its key never exists but falls under the same policy as data.
 const UNUSED_ID: u64 = u64::MAX;
@@ -40,7 +40,7 @@ struct Setting {
 
 /// Why a setting could not be read.
 enum Failure {
-    Refused(Refusal),
+    Refused(ErrorResponse),
     Other(String),
 }
 
@@ -65,7 +65,7 @@ impl S3Store {
             Versioning::On | Versioning::Suspended => {
                 Found::Unknown("not tested, because that would leave a delete marker".into())
             }
-            Versioning::Off | Versioning::Unknown(_) => self.knows_bulk_deletes().await,
+            Versioning::Off | Versioning::Unknown(_) => self.probe_bulk_delete().await,
         };
         StoreProbe {
             bulk_delete,
@@ -85,7 +85,7 @@ impl S3Store {
                     DeleteAccess::Unverified("the service throttled the request".to_owned())
                 }
             };
-            (self.knows_bulk_deletes().await, access)
+            (self.probe_bulk_delete().await, access)
         } else {
             let reason = "a test could leave a delete marker";
             (
@@ -112,7 +112,9 @@ impl S3Store {
     }
 
     async fn versioning(&self) -> Versioning {
-        let asked = self.ask("versioning", "VersioningConfiguration").await;
+        let asked = self
+            .get_setting("versioning", "VersioningConfiguration")
+            .await;
         match asked.as_ref().map(|setting| setting.status.as_deref()) {
             Ok(None | Some("")) => Versioning::Off,
             Ok(Some("Enabled")) => Versioning::On,
@@ -123,7 +125,10 @@ impl S3Store {
     }
 
     async fn object_lock(&self) -> Found {
-        match self.ask("object-lock", "ObjectLockConfiguration").await {
+        match self
+            .get_setting("object-lock", "ObjectLockConfiguration")
+            .await
+        {
             Ok(setting) if setting.lock.as_deref() == Some("Enabled") => Found::Yes,
             Ok(_) => Found::No,
             Err(Failure::Refused(refusal))
@@ -136,7 +141,7 @@ impl S3Store {
     }
 
     /// Fetches one bucket setting.
-    async fn ask(&self, setting: &str, document: &str) -> Result<Setting, Failure> {
+    async fn get_setting(&self, setting: &str, document: &str) -> Result<Setting, Failure> {
         let body = self.body_of(setting).await?;
         // A service that does not support the query may return a listing instead.
         match root(&body) {
@@ -182,19 +187,19 @@ impl S3Store {
         };
         let (result, record) = recorded(self.clock.timeout(self.request_timeout, question)).await;
         let result = result.map_err(|elapsed| Failure::Other(elapsed.to_string()))?;
-        match record.answer {
-            Some(Answer::Refused(refusal)) => Err(Failure::Refused(refusal)),
-            Some(Answer::Broken { text, .. }) => Err(Failure::Other(text)),
+        match record.response {
+            Some(Response::Refused(refusal)) => Err(Failure::Refused(refusal)),
+            Some(Response::Failed { text, .. }) => Err(Failure::Other(text)),
             _ => result.map(Into::into).map_err(Failure::Other),
         }
     }
 
-    async fn knows_bulk_deletes(&self) -> Found {
+    async fn probe_bulk_delete(&self) -> Found {
         let clients = match self.clients().await {
             Ok(clients) => clients,
             Err(error) => return Found::Unknown(error.to_string()),
         };
-        let path = Path::from(NOBODYS);
+        let path = Path::from(PROBE_KEY);
         let request = clients
             .bulk
             .delete_stream(futures_util::stream::iter([Ok(path)]).boxed())
@@ -205,21 +210,21 @@ impl S3Store {
             Err(elapsed) => return Found::Unknown(elapsed.to_string()),
         };
         self.learn(&record);
-        match record.answer {
-            Some(Answer::Bulk(answer)) => match answer.of([NOBODYS]).pop() {
+        match record.response {
+            Some(Response::Bulk(answer)) => match answer.of([PROBE_KEY]).pop() {
                 // A per-key error also proves that the operation is supported.
-                Some(Said::Gone | Said::Refused(_)) => Found::Yes,
-                Some(Said::Nothing) | None => {
+                Some(KeyResult::Deleted | KeyResult::Refused(_)) => Found::Yes,
+                Some(KeyResult::Unreported) | None => {
                     Found::Unknown("the response omits the probe key".into())
                 }
             },
-            Some(Answer::Refused(refusal)) if refusal.without_bulk() => {
-                self.without_bulk.store(true, Ordering::Relaxed);
+            Some(Response::Refused(refusal)) if refusal.bulk_unsupported() => {
+                self.bulk_unsupported.store(true, Ordering::Relaxed);
                 Found::No
             }
-            Some(Answer::Refused(refusal)) => Found::Unknown(refusal.text()),
-            Some(Answer::Garbled(text) | Answer::Broken { text, .. }) => Found::Unknown(text),
-            Some(Answer::Success | Answer::Page(_)) | None => {
+            Some(Response::Refused(refusal)) => Found::Unknown(refusal.text()),
+            Some(Response::Malformed(text) | Response::Failed { text, .. }) => Found::Unknown(text),
+            Some(Response::Success | Response::Page(_)) | None => {
                 let error = results.into_iter().find_map(Result::err);
                 let text = error.map_or_else(|| "no response".into(), |error| error.to_string());
                 Found::Unknown(line(&text))

@@ -10,16 +10,16 @@ const SESSION: &str = "<CreateSessionResult><Credentials><SessionToken>t</Sessio
     <Expiration>2099-01-01T00:00:00Z</Expiration></Credentials></CreateSessionResult>";
 
 /// A listing response. An empty token marks a page that is truncated but has no token.
-fn page<'a>(keys: impl IntoIterator<Item = &'a str>, token: Option<&str>) -> Option<Says> {
+fn page<'a>(keys: impl IntoIterator<Item = &'a str>, token: Option<&str>) -> Option<Reply> {
     let mut body: String = keys.into_iter().map(entry).collect();
     if let Some(token) = token {
         body += "<IsTruncated>true</IsTruncated>";
         body += &format!("<NextContinuationToken>{token}</NextContinuationToken>");
     }
-    Says::ok(format!("<ListBucketResult>{body}</ListBucketResult>"))
+    Reply::ok(format!("<ListBucketResult>{body}</ListBucketResult>"))
 }
 
-async fn list(place: &Place, prefix: &str, after: Option<&str>, limit: usize) -> Vec<String> {
+async fn list(place: &Fixture, prefix: &str, after: Option<&str>, limit: usize) -> Vec<String> {
     let found = place
         .run(place.store.list(prefix, after, limit))
         .await
@@ -35,8 +35,8 @@ async fn the_addressing_style_is_detected_once() {
         ("b.localhost", "b.localhost/", 1),
         ("b.localhost", "b.localhost/b", 2),
     ] {
-        let place = Place::new(move |asked| match asked.method {
-            _ if asked.address != served => Says::error(404, "NoSuchKey"),
+        let place = Fixture::new(move |asked| match asked.method {
+            _ if asked.address != served => Reply::error(404, "NoSuchKey"),
             Method::GET => page([], None),
             _ => confirm(asked, &[]),
         })
@@ -55,7 +55,7 @@ async fn the_addressing_style_is_detected_once() {
 #[tokio::test]
 async fn no_object_is_absent_while_the_style_is_unknown() {
     let place =
-        Place::new(|_| Says::error(404, "NoSuchKey")).at("s3://b?endpoint=http://localhost:1");
+        Fixture::new(|_| Reply::error(404, "NoSuchKey")).at("s3://b?endpoint=http://localhost:1");
     assert!(place.run(place.store.head(1)).await.is_err());
     assert!(matches!(
         place.delete(&[1]).await[0],
@@ -71,9 +71,9 @@ async fn no_object_is_absent_while_the_style_is_unknown() {
 
 #[tokio::test]
 async fn detecting_the_style_needs_no_permission_to_list() {
-    let place = Place::new(|asked| match asked.method {
-        _ if asked.address != "b.localhost/" => Says::error(403, "SecondLevelDomainForbidden"),
-        Method::GET => Says::error(403, "AccessDenied"),
+    let place = Fixture::new(|asked| match asked.method {
+        _ if asked.address != "b.localhost/" => Reply::error(403, "SecondLevelDomainForbidden"),
+        Method::GET => Reply::error(403, "AccessDenied"),
         _ => confirm(asked, &[]),
     })
     .at("s3://b?endpoint=http://localhost:1");
@@ -82,7 +82,7 @@ async fn detecting_the_style_needs_no_permission_to_list() {
 
 #[tokio::test]
 async fn short_and_empty_pages_do_not_end_a_listing() {
-    let place = Place::new(|asked| {
+    let place = Fixture::new(|asked| {
         let position =
             field(&asked.query, "start-after").or(field(&asked.query, "continuation-token"));
         match position.as_deref() {
@@ -94,7 +94,7 @@ async fn short_and_empty_pages_do_not_end_a_listing() {
     });
     assert!(!place.run(place.store.check()).await.unwrap().empty);
     assert_eq!(list(&place, "", Some("a"), 10).await, ["b", "c", "d"]);
-    let stuck = Place::new(|_| page([], Some("same")));
+    let stuck = Fixture::new(|_| page([], Some("same")));
     assert!(stuck.run(stuck.store.list("", None, 10)).await.is_err());
 }
 
@@ -107,8 +107,8 @@ async fn any_refusal_of_bulk_deletes_falls_back_to_single_deletes() {
         (404, "NoSuchKey", 4),
         (500, "InternalError", 4),
     ] {
-        let place = Place::new(move |asked| match asked.method {
-            Method::POST => Says::error(status, code),
+        let place = Fixture::new(move |asked| match asked.method {
+            Method::POST => Reply::error(status, code),
             _ => confirm(asked, &[]),
         });
         for _ in 0..failed_calls {
@@ -127,7 +127,7 @@ async fn any_refusal_of_bulk_deletes_falls_back_to_single_deletes() {
 
 #[tokio::test]
 async fn an_outage_is_not_flooded_with_single_deletes() {
-    let place = Place::new(|_| Says::error(500, "InternalError"));
+    let place = Fixture::new(|_| Reply::error(500, "InternalError"));
     for _ in 0..10 {
         place.delete(&[1, 2, 3, 4, 5]).await;
         assert!(place.asked().len() <= 2);
@@ -139,12 +139,12 @@ async fn a_directory_bucket_is_listed_in_order() {
     let keys: Vec<String> = (0..25).map(|n| format!("d/{:02}", n * 7 % 25)).collect();
     let mut expected = keys.clone();
     expected.sort();
-    let place = Place::new(move |asked| {
+    let place = Fixture::new(move |asked| {
         assert_eq!(field(&asked.query, "start-after"), None);
         assert!(field(&asked.query, "prefix").is_none_or(|prefix| prefix.ends_with('/')));
         let keys = keys.iter().map(String::as_str);
         match field(&asked.query, "continuation-token") {
-            _ if asked.query == "session" => Says::ok(SESSION),
+            _ if asked.query == "session" => Reply::ok(SESSION),
             None => page(keys.take(12), Some("rest")),
             Some(_) => page(keys.skip(12), None),
         }
@@ -164,8 +164,8 @@ async fn a_directory_bucket_is_listed_in_order() {
 #[tokio::test]
 async fn a_session_response_does_not_confirm_a_delete() {
     for (session, allowed) in [(SESSION, true), ("garbled", false)] {
-        let place = Place::new(move |asked| match asked.method {
-            Method::GET => Says::ok(session),
+        let place = Fixture::new(move |asked| match asked.method {
+            Method::GET => Reply::ok(session),
             _ => confirm(asked, &[]),
         })
         .at(EXPRESS);
@@ -177,8 +177,8 @@ async fn a_session_response_does_not_confirm_a_delete() {
 #[tokio::test]
 async fn preflight_deletes_nothing_unless_versioning_is_known_to_be_off() {
     let enabled = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
-    for response in [Says::ok(enabled), Says::error(403, "AccessDenied")] {
-        let place = Place::new(move |_| response.clone());
+    for response in [Reply::ok(enabled), Reply::error(403, "AccessDenied")] {
+        let place = Fixture::new(move |_| response.clone());
         let (_, access) = place.run(place.store.preflight()).await;
         assert!(matches!(access, DeleteAccess::Unverified(_)), "{access:?}");
         assert!(

@@ -15,12 +15,12 @@ fn options(concurrency: usize, chunk: usize) -> StoreOptions {
 }
 
 /// Keys in each bulk delete.
-fn sizes(asked: &[Asked]) -> Vec<usize> {
+fn sizes(asked: &[Received]) -> Vec<usize> {
     asked.iter().map(|asked| asked.keys.len()).collect()
 }
 
 /// Deletes `count` objects and asserts that all succeed.
-async fn all_go(place: &Place, count: u64) {
+async fn assert_all_deleted(place: &Fixture, count: u64) {
     let ids: Vec<u64> = (0..count).collect();
     assert_eq!(place.delete(&ids).await, vec![GONE; ids.len()]);
 }
@@ -35,7 +35,7 @@ fn denied(outcome: &DeleteOutcome) -> bool {
 
 #[tokio::test]
 async fn chunks_go_a_few_at_a_time_and_each_object_once() {
-    let place = Place::with(options(3, 10), |asked| confirm(asked, &[]));
+    let place = Fixture::with(options(3, 10), |asked| confirm(asked, &[]));
     let mut ids: Vec<u64> = (0..75).rev().collect();
     ids.extend([3, 3]);
     assert_eq!(place.delete(&ids).await, vec![GONE; 77]);
@@ -58,7 +58,7 @@ async fn chunks_go_a_few_at_a_time_and_each_object_once() {
 #[tokio::test]
 async fn each_answer_in_a_bulk_delete_is_its_own_objects() {
     let codes = [(2, "AccessDenied"), (3, "NoSuchKey"), (4, "InternalError")];
-    let place = Place::new(move |asked| confirm(asked, &codes));
+    let place = Fixture::new(move |asked| confirm(asked, &codes));
     let outcomes = place.delete(&[1, 2, 3, 4, 5]).await;
     assert!(
         denied(&outcomes[1]) && retried(&outcomes[3]),
@@ -95,9 +95,9 @@ async fn a_refused_request_is_charged_to_no_object() {
         (0, "", retried, 1),
     ];
     for (status, code, means, requests) in table {
-        let place = Place::new(move |asked| match asked.method {
+        let place = Fixture::new(move |asked| match asked.method {
             Method::POST if status == 0 => None,
-            Method::POST => Says::error(status, code),
+            Method::POST => Reply::error(status, code),
             _ => confirm(asked, &[]),
         });
         let outcomes = place.delete(&[1, 2]).await;
@@ -121,8 +121,8 @@ async fn what_is_no_answer_at_all_has_each_tried_alone() {
         "<html/>",
         "<DeleteResult><Deleted><Key>x</Key></Deleted></DeleteResult>",
     ] {
-        let place = Place::new(move |asked| match asked.method {
-            Method::POST => Says::ok(body),
+        let place = Fixture::new(move |asked| match asked.method {
+            Method::POST => Reply::ok(body),
             _ => confirm(asked, &[(2, "AccessDenied")]),
         });
         let outcomes = place.delete(&[1, 2, 3]).await;
@@ -135,14 +135,14 @@ async fn what_is_no_answer_at_all_has_each_tried_alone() {
 
 #[tokio::test]
 async fn a_service_that_takes_fewer_keys_gets_fewer() {
-    let place = Place::new(|asked| match asked.keys.len() {
-        101.. => Says::error(400, "MalformedXML"),
+    let place = Fixture::new(|asked| match asked.keys.len() {
+        101.. => Reply::error(400, "MalformedXML"),
         _ => confirm(asked, &[]),
     });
-    all_go(&place, 250).await;
+    assert_all_deleted(&place, 250).await;
     let sizes = sizes(&place.asked());
     assert_eq!(sizes, [250, 100, 100, 50]);
-    all_go(&place, 250).await;
+    assert_all_deleted(&place, 250).await;
     assert_eq!(place.asked()[0].keys.len(), 100);
     assert!(place.store.traits().bulk_delete);
 }
@@ -150,11 +150,11 @@ async fn a_service_that_takes_fewer_keys_gets_fewer() {
 #[tokio::test]
 async fn a_service_that_takes_no_keys_at_all_is_not_asked_for_ever() {
     for (count, bulks) in [(100, 1), (101, 3)] {
-        let place = Place::new(|asked| match asked.method {
-            Method::POST => Says::error(400, "MalformedXML"),
+        let place = Fixture::new(|asked| match asked.method {
+            Method::POST => Reply::error(400, "MalformedXML"),
             _ => confirm(asked, &[]),
         });
-        all_go(&place, count).await;
+        assert_all_deleted(&place, count).await;
         let asked = place.asked();
         let bulk = asked.iter().filter(|asked| asked.method == Method::POST);
         assert_eq!(bulk.count(), bulks, "{count}");
@@ -163,11 +163,11 @@ async fn a_service_that_takes_no_keys_at_all_is_not_asked_for_ever() {
 
 #[tokio::test]
 async fn one_by_one_is_more_at_a_time() {
-    let place = Place::with(options(1, 10), |asked| match asked.method {
-        Method::POST => Says::error(501, "NotImplemented"),
+    let place = Fixture::with(options(1, 10), |asked| match asked.method {
+        Method::POST => Reply::error(501, "NotImplemented"),
         _ => confirm(asked, &[]),
     });
-    all_go(&place, 30).await;
+    assert_all_deleted(&place, 30).await;
     let asked = place.asked();
     assert_eq!(asked.len(), 31);
     assert_eq!(asked.iter().map(|asked| asked.others).max(), Some(3));
@@ -176,9 +176,9 @@ async fn one_by_one_is_more_at_a_time() {
 #[tokio::test]
 async fn a_bulk_delete_that_hangs_takes_no_place_of_objects_that_go_alone() {
     // Each of the first forty is retried individually.
-    let place = Place::with(options(2, 40), |asked| match asked.keys.first() {
-        Some(_) if asked.keys.contains(&object_key(0)) => Says::error(403, "AccessDenied"),
-        Some(_) => Says::status(NEVER, ""),
+    let place = Fixture::with(options(2, 40), |asked| match asked.keys.first() {
+        Some(_) if asked.keys.contains(&object_key(0)) => Reply::error(403, "AccessDenied"),
+        Some(_) => Reply::status(NEVER, ""),
         None => confirm(asked, &[]),
     });
     let ids: Vec<u64> = (0..80).collect();
@@ -193,7 +193,7 @@ async fn a_bulk_delete_that_hangs_takes_no_place_of_objects_that_go_alone() {
 
 #[tokio::test]
 async fn a_throttled_object_is_sent_three_times_with_rests() {
-    let place = Place::new(|asked| confirm(asked, &[(1, "SlowDown")]));
+    let place = Fixture::new(|asked| confirm(asked, &[(1, "SlowDown")]));
     let outcomes = place.delete(&[1, 2]).await;
     assert_eq!(outcomes, [DeleteOutcome::Throttled, GONE]);
     let asked = place.asked();
@@ -204,9 +204,9 @@ async fn a_throttled_object_is_sent_three_times_with_rests() {
         "{asked:?}"
     );
     // The same applies to single-object deletes.
-    let alone = Place::new(|asked| match asked.method {
-        Method::POST => Says::error(501, "NotImplemented"),
-        _ => Says::error(503, "SlowDown"),
+    let alone = Fixture::new(|asked| match asked.method {
+        Method::POST => Reply::error(501, "NotImplemented"),
+        _ => Reply::error(503, "SlowDown"),
     });
     assert_eq!(alone.delete(&[1]).await, [DeleteOutcome::Throttled]);
     assert_eq!(alone.asked().len(), 4);
@@ -214,7 +214,7 @@ async fn a_throttled_object_is_sent_three_times_with_rests() {
 
 #[tokio::test]
 async fn a_store_that_takes_nothing_is_left_alone() {
-    let place = Place::with(options(1, 10), |_| Says::error(503, "SlowDown"));
+    let place = Fixture::with(options(1, 10), |_| Reply::error(503, "SlowDown"));
     let ids: Vec<u64> = (0..1000).collect();
     let outcomes = place.delete(&ids).await;
     assert!(
@@ -228,14 +228,14 @@ async fn a_store_that_takes_nothing_is_left_alone() {
 #[tokio::test]
 async fn a_store_that_throttles_is_asked_for_less_and_it_is_told() {
     let busy = AtomicUsize::new(0);
-    let place = Place::with(options(4, 100), move |asked| {
+    let place = Fixture::with(options(4, 100), move |asked| {
         match busy.fetch_add(1, Ordering::Relaxed) {
-            9 => Says::error(503, "SlowDown"),
+            9 => Reply::error(503, "SlowDown"),
             _ => confirm(asked, &[]),
         }
     });
     assert!(place.store.notes().is_empty());
-    all_go(&place, 2000).await;
+    assert_all_deleted(&place, 2000).await;
     let found = place.store.traits().keys_per_second.unwrap();
     assert!(place.store.notes()[0].contains("throttling"), "{found}");
 }
@@ -246,8 +246,8 @@ async fn the_operators_cap_is_kept() {
         keys_per_second: std::num::NonZeroU32::new(1000),
         ..options(4, 1000)
     };
-    let place = Place::with(capped, |asked| confirm(asked, &[]));
-    all_go(&place, 3000).await;
+    let place = Fixture::with(capped, |asked| confirm(asked, &[]));
+    assert_all_deleted(&place, 3000).await;
     let took = place.asked().last().unwrap().at;
     assert!((2800..3100).contains(&took), "{took} ms");
     assert_eq!(place.store.traits().keys_per_second, Some(1000.0));
@@ -256,7 +256,7 @@ async fn the_operators_cap_is_kept() {
 
 #[tokio::test]
 async fn nothing_is_sent_through_a_shut_gate_and_what_was_sent_ends() {
-    let place = Place::with(options(1, 10), |asked| confirm(asked, &[]));
+    let place = Fixture::with(options(1, 10), |asked| confirm(asked, &[]));
     let left = AtomicU64::new(3);
     let gate = || {
         let open = |left: u64| left.checked_sub(1);
@@ -276,9 +276,9 @@ async fn a_request_ends_with_its_time_and_with_the_gates() {
     for method in [Method::POST, Method::DELETE] {
         for (gate, expected) in [(3600, 15_000), (2, 2_000)] {
             let hangs = method.clone();
-            let place = Place::new(move |asked| match asked.method == hangs {
-                true => Says::status(NEVER, ""),
-                false => Says::error(501, "NotImplemented"),
+            let place = Fixture::new(move |asked| match asked.method == hangs {
+                true => Reply::status(NEVER, ""),
+                false => Reply::error(501, "NotImplemented"),
             });
             let begun = place.service.clock.boot();
             let gate = || Some(Duration::from_secs(gate));
@@ -293,7 +293,7 @@ async fn a_request_ends_with_its_time_and_with_the_gates() {
 #[tokio::test]
 async fn bytes_that_stay_under_a_marker_are_told() {
     for by_header in [false, true] {
-        let place = Place::new(move |asked| {
+        let place = Fixture::new(move |asked| {
             let key = &asked.keys[0];
             let marker = if by_header {
                 ""
@@ -301,7 +301,7 @@ async fn bytes_that_stay_under_a_marker_are_told() {
                 "<DeleteMarker>true</DeleteMarker>"
             };
             let said = format!("<Deleted><Key>{key}</Key>{marker}</Deleted>");
-            let mut says = Says::ok(format!("<DeleteResult>{said}</DeleteResult>"))?;
+            let mut says = Reply::ok(format!("<DeleteResult>{said}</DeleteResult>"))?;
             if by_header {
                 says.headers
                     .push(("x-amz-delete-marker", "true".to_owned()));
@@ -322,17 +322,17 @@ async fn what_is_found_out_of_a_service_is_said_once() {
     let _second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new());
     for (word, status, code) in [
         ("trying 100 at a time", 400, "MalformedXML"),
-        ("one by one from now on", 501, "NotImplemented"),
+        ("single-object deletes", 501, "NotImplemented"),
         ("keeps versions", 200, ""),
     ] {
         let file = Arc::new(tempfile::tempfile().unwrap());
         let log = tracing_subscriber::fmt().with_writer(file.clone()).finish();
         let _guard = tracing::subscriber::set_default(log);
         let answered = AtomicUsize::new(0);
-        let place = Place::with(options(4, 200), move |asked| {
+        let place = Fixture::with(options(4, 200), move |asked| {
             let begins = answered.fetch_add(1, Ordering::Relaxed) < 8;
             if !begins && asked.keys.len() > 100 && status != 200 {
-                return Says::error(status, code);
+                return Reply::error(status, code);
             }
             let mut says = confirm(asked, &[])?;
             if !begins && status == 200 {
@@ -341,7 +341,7 @@ async fn what_is_found_out_of_a_service_is_said_once() {
             }
             Some(says)
         });
-        all_go(&place, 2400).await;
+        assert_all_deleted(&place, 2400).await;
         (&*file).rewind().unwrap();
         let said = std::io::read_to_string(&*file).unwrap();
         assert_eq!(said.matches("WARN").count(), 1, "{said}");

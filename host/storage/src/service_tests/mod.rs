@@ -22,14 +22,14 @@ use object_store::client::{
 use crate::{Credentials, DeleteOutcome, StorageUri, Store, StoreOptions, object_key};
 
 /// The service's latency.
-const TAKES: Duration = Duration::from_millis(10);
+const LATENCY: Duration = Duration::from_millis(10);
 
 /// A pseudo-status that makes the request hang.
 const NEVER: u16 = 0;
 
 /// A request received by the service.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Asked {
+struct Received {
     method: Method,
     /// Host and path.
     address: String,
@@ -46,13 +46,13 @@ struct Asked {
 
 /// A scripted response. A handler returns `None` to break the connection.
 #[derive(Clone, Debug, Default)]
-struct Says {
+struct Reply {
     status: u16,
     headers: Vec<(&'static str, String)>,
     body: Vec<u8>,
 }
 
-impl Says {
+impl Reply {
     fn ok(body: impl Into<String>) -> Option<Self> {
         Self::status(200, body)
     }
@@ -71,15 +71,15 @@ impl Says {
 }
 
 /// Confirms each key of a bulk delete, except those listed in `errors`.
-fn confirm(asked: &Asked, errors: &[(u64, &str)]) -> Option<Says> {
+fn confirm(asked: &Received, errors: &[(u64, &str)]) -> Option<Reply> {
     let errors: BTreeMap<String, &str> = errors
         .iter()
         .map(|(id, code)| (object_key(*id), *code))
         .collect();
     if asked.method == Method::DELETE {
         return match errors.get(&asked.key) {
-            Some(code) => Says::error(403, code),
-            None => Says::status(204, ""),
+            Some(code) => Reply::error(403, code),
+            None => Reply::status(204, ""),
         };
     }
     let said = asked.keys.iter().map(|key| match errors.get(key) {
@@ -87,15 +87,15 @@ fn confirm(asked: &Asked, errors: &[(u64, &str)]) -> Option<Says> {
         None => format!("<Deleted><Key>{key}</Key></Deleted>"),
     });
     let said: String = said.collect();
-    Says::ok(format!("<DeleteResult>{said}</DeleteResult>"))
+    Reply::ok(format!("<DeleteResult>{said}</DeleteResult>"))
 }
 
-type Answer = Box<dyn Fn(&Asked) -> Option<Says> + Send + Sync>;
+type Response = Box<dyn Fn(&Received) -> Option<Reply> + Send + Sync>;
 
 struct Service {
-    answer: Answer,
+    answer: Response,
     clock: ManualClock,
-    asked: Mutex<Vec<Asked>>,
+    asked: Mutex<Vec<Received>>,
     on_their_way: Mutex<usize>,
 }
 
@@ -114,19 +114,19 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 struct CutOff;
 
 #[derive(Debug)]
-struct Wire(Arc<Service>);
+struct RecordingClient(Arc<Service>);
 
 /// Counts a request as in flight until dropped.
-struct OnItsWay(Arc<Service>);
+struct InFlight(Arc<Service>);
 
-impl Drop for OnItsWay {
+impl Drop for InFlight {
     fn drop(&mut self) {
         *lock(&self.0.on_their_way) -= 1;
     }
 }
 
 #[async_trait]
-impl HttpService for Wire {
+impl HttpService for RecordingClient {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let service = &self.0;
         let (request, body) = request.into_parts();
@@ -139,7 +139,7 @@ impl HttpService for Wire {
         let asked = {
             let mut on_their_way = lock(&service.on_their_way);
             *on_their_way += 1;
-            Asked {
+            Received {
                 method: request.method,
                 address: format!("{}{path}", request.uri.host().unwrap()),
                 key: path.strip_prefix("/b/").unwrap_or_default().to_owned(),
@@ -153,9 +153,9 @@ impl HttpService for Wire {
                 others: *on_their_way - 1,
             }
         };
-        let _on_its_way = OnItsWay(service.clone());
+        let _on_its_way = InFlight(service.clone());
         lock(&service.asked).push(asked.clone());
-        service.clock.sleep_until(now + TAKES).await;
+        service.clock.sleep_until(now + LATENCY).await;
         let says = (service.answer)(&asked)
             .ok_or_else(|| HttpError::new(HttpErrorKind::Interrupted, CutOff))?;
         if says.status == NEVER {
@@ -178,19 +178,19 @@ fn in_two_parts(mut body: Vec<u8>) -> HttpResponseBody {
 }
 
 /// A store, its mock service and their shared clock.
-struct Place {
+struct Fixture {
     store: Store,
     service: Arc<Service>,
 }
 
-impl Place {
+impl Fixture {
     /// The same service under another URI. No request leaves the process.
     fn at(self, uri: &str) -> Self {
         let keys = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"]
             .map(|name| (name.to_owned(), "dummy".to_owned()));
         let uri = uri.parse::<StorageUri>().unwrap().with_variables(keys);
         let options = StoreOptions {
-            http: Some(HttpClient::new(Wire(self.service.clone()))),
+            http: Some(HttpClient::new(RecordingClient(self.service.clone()))),
             read_retries: 0,
             ..StoreOptions::default()
         };
@@ -198,28 +198,28 @@ impl Place {
         Self { store, ..self }
     }
 
-    fn new(answer: impl Fn(&Asked) -> Option<Says> + Send + Sync + 'static) -> Self {
+    fn new(answer: impl Fn(&Received) -> Option<Reply> + Send + Sync + 'static) -> Self {
         Self::with(StoreOptions::default(), answer)
     }
 
     fn with(
         options: StoreOptions,
-        answer: impl Fn(&Asked) -> Option<Says> + Send + Sync + 'static,
+        answer: impl Fn(&Received) -> Option<Reply> + Send + Sync + 'static,
     ) -> Self {
         let credentials = Credentials {
             access_key_id: "id".to_owned(),
             secret_access_key: "secret".to_owned(),
             session_token: None,
         };
-        Self::known_by(Some(credentials), options, answer)
+        Self::with_credentials(Some(credentials), options, answer)
     }
 
     /// Uses these credentials, or requests the machine's role from the mock if there are
     /// none.
-    fn known_by(
+    fn with_credentials(
         credentials: Option<Credentials>,
         options: StoreOptions,
-        answer: impl Fn(&Asked) -> Option<Says> + Send + Sync + 'static,
+        answer: impl Fn(&Received) -> Option<Reply> + Send + Sync + 'static,
     ) -> Self {
         let clock = ManualClock::new(UnixMillis(1_800_000_000_000));
         let service = Arc::new(Service {
@@ -230,7 +230,7 @@ impl Place {
         });
         let options = StoreOptions {
             credentials,
-            http: Some(HttpClient::new(Wire(service.clone()))),
+            http: Some(HttpClient::new(RecordingClient(service.clone()))),
             ..options
         };
         let uri = "-2@s3://b?region=r&endpoint=http://127.0.0.1:1&pathStyle=true";
@@ -262,7 +262,7 @@ impl Place {
     }
 
     /// Takes the requests received since the last call, timed relative to the first.
-    fn asked(&self) -> Vec<Asked> {
+    fn asked(&self) -> Vec<Received> {
         let mut asked = std::mem::take(&mut *lock(&self.service.asked));
         let first = asked.first().map_or(0, |first| first.at);
         for asked in &mut asked {

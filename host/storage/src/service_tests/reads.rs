@@ -7,13 +7,13 @@ const WHEN: &str = "Wed, 21 Oct 2026 07:28:00 GMT";
 pub(super) fn serve(
     objects: &BTreeMap<String, Vec<u8>>,
     page: usize,
-    asked: &Asked,
-) -> Option<Says> {
+    asked: &Received,
+) -> Option<Reply> {
     if asked.key.is_empty() {
-        return Says::ok(list(objects, page, &asked.query));
+        return Reply::ok(list(objects, page, &asked.query));
     }
     let Some(object) = objects.get(&asked.key) else {
-        return Says::error(404, "NoSuchKey");
+        return Reply::error(404, "NoSuchKey");
     };
     let size = object.len();
     let (from, to) = match asked
@@ -29,7 +29,7 @@ pub(super) fn serve(
         ),
     };
     if !asked.range.is_empty() && from >= size {
-        return Says::error(416, "InvalidRange");
+        return Reply::error(416, "InvalidRange");
     }
     let mut headers = vec![
         ("etag", "\"1\"".to_owned()),
@@ -39,7 +39,7 @@ pub(super) fn serve(
     if !asked.range.is_empty() {
         headers.push(("content-range", format!("bytes {from}-{}/{size}", to - 1)));
     }
-    Some(Says {
+    Some(Reply {
         status: if asked.range.is_empty() { 200 } else { 206 },
         headers,
         body: match asked.method {
@@ -81,12 +81,12 @@ fn list(objects: &BTreeMap<String, Vec<u8>>, page: usize, query: &str) -> String
     answer + "</ListBucketResult>"
 }
 
-fn holding(objects: &[(String, &[u8])], page: usize) -> Place {
+fn holding(objects: &[(String, &[u8])], page: usize) -> Fixture {
     let objects = objects
         .iter()
         .map(|(key, bytes)| (key.clone(), bytes.to_vec()));
     let objects: BTreeMap<String, Vec<u8>> = objects.collect();
-    Place::new(move |asked| serve(&objects, page, asked))
+    Fixture::new(move |asked| serve(&objects, page, asked))
 }
 
 #[tokio::test]
@@ -130,7 +130,7 @@ async fn an_object_that_shrinks_while_it_is_read_has_no_contents() {
     object.extend(0x88E2_41B7_85F4_CFF8_u64.to_be_bytes());
     for (left, whole) in [(120, true), (36, false)] {
         let object = object.clone();
-        let place = Place::new(move |asked| {
+        let place = Fixture::new(move |asked| {
             // The footer is requested first.
             let first = asked.range.starts_with("bytes=-");
             let bytes = &object[..if first { object.len() } else { left }];
@@ -145,7 +145,7 @@ async fn an_object_that_shrinks_while_it_is_read_has_no_contents() {
 async fn an_object_that_changes_while_it_is_read_has_no_links() {
     for (changes, whole) in [(false, true), (true, false)] {
         let object = composite::tests::object(&[7, 8], 10);
-        let place = Place::new(move |asked| {
+        let place = Fixture::new(move |asked| {
             let mut bytes = object.clone();
             if changes && !asked.range.starts_with("bytes=-") {
                 bytes.push(0);
@@ -188,9 +188,9 @@ async fn a_refused_read_says_what_is_wrong() {
             read_retries: 0,
             ..StoreOptions::default()
         };
-        let place = Place::with(options, move |_| match status {
+        let place = Fixture::with(options, move |_| match status {
             1 => None,
-            _ => Says::error(status, code),
+            _ => Reply::error(status, code),
         });
         let store = &place.store;
         let errors = [
@@ -211,7 +211,7 @@ async fn a_refused_read_says_what_is_wrong() {
 #[tokio::test]
 async fn a_refused_look_finds_nothing_absent() {
     for (status, absent) in [(404, true), (403, false), (400, false)] {
-        let place = Place::new(move |_| Says::status(status, ""));
+        let place = Fixture::new(move |_| Reply::status(status, ""));
         let found = place.run(place.store.head(1)).await;
         assert_eq!(found.is_ok(), absent, "{status}");
         // Likewise, only one specific response means that the bucket is missing.
@@ -220,9 +220,9 @@ async fn a_refused_look_finds_nothing_absent() {
         assert_eq!(missing, absent, "{status}: {error}");
     }
     // HEAD is allowed but GET is denied.
-    let place = Place::new(|asked| match asked.method {
+    let place = Fixture::new(|asked| match asked.method {
         Method::HEAD => serve(&[(object_key(1), vec![0; 9])].into(), 1000, asked),
-        _ => Says::error(403, "AccessDenied"),
+        _ => Reply::error(403, "AccessDenied"),
     });
     assert!(place.run(place.store.read(1, 0, 5)).await.is_err());
 }
@@ -233,11 +233,11 @@ async fn a_read_is_tried_again_and_not_for_ever() {
         read_retries: 1,
         ..StoreOptions::default()
     };
-    let place = Place::with(options, |_| Says::error(500, "InternalError"));
+    let place = Fixture::with(options, |_| Reply::error(500, "InternalError"));
     assert!(place.run(place.store.head(1)).await.is_err());
     assert_eq!(place.asked().len(), 2);
 
-    let place = Place::new(|_| Says::status(NEVER, ""));
+    let place = Fixture::new(|_| Reply::status(NEVER, ""));
     let begun = place.service.clock.boot();
     let error = place.run(place.store.head(1)).await.unwrap_err();
     assert!(matches!(error, StorageError::Unreachable { .. }), "{error}");
@@ -290,7 +290,7 @@ async fn a_listing_out_of_order_is_refused() {
         entry("b"),
         entry("a")
     );
-    let place = Place::new(move |_| Says::ok(body.clone()));
+    let place = Fixture::new(move |_| Reply::ok(body.clone()));
     let error = place.run(place.store.list("", None, 5)).await.unwrap_err();
     assert!(error.to_string().contains("in order"), "{error}");
 }
@@ -302,7 +302,7 @@ async fn a_listing_that_cannot_go_on_is_refused() {
         "<ListBucketResult>{}<IsTruncated>true</IsTruncated></ListBucketResult>",
         entry("a")
     );
-    let place = Place::new(move |_| Says::ok(body.clone()));
+    let place = Fixture::new(move |_| Reply::ok(body.clone()));
     let wanted = place.run(place.store.list("", None, 1)).await.unwrap();
     assert_eq!(wanted.len(), 1);
     let error = place.run(place.store.list("", None, 2)).await.unwrap_err();
@@ -311,7 +311,7 @@ async fn a_listing_that_cannot_go_on_is_refused() {
 
 #[tokio::test]
 async fn what_is_no_listing_is_no_empty_bucket() {
-    let place = Place::new(|_| Says::ok("<html>log in</html>"));
+    let place = Fixture::new(|_| Reply::ok("<html>log in</html>"));
     let error = place.run(place.store.check()).await.unwrap_err();
     assert!(error.to_string().contains("ListBucketResult"), "{error}");
 }
@@ -324,7 +324,7 @@ async fn a_look_tells_whether_it_is_empty_and_its_clock() {
             .iter()
             .map(|(key, bytes)| (key.clone(), bytes.to_vec()))
             .collect();
-        let place = Place::new(move |asked| {
+        let place = Fixture::new(move |asked| {
             let mut says = serve(&kept, 1000, asked)?;
             let now = std::time::UNIX_EPOCH + Duration::from_secs(1_800_000_060);
             says.headers.push(("date", httpdate::fmt_http_date(now)));
@@ -342,7 +342,7 @@ async fn a_look_tells_whether_it_is_empty_and_its_clock() {
         assert_eq!((&*bucket, &*endpoint), ("b", "http://127.0.0.1:1"));
     }
     // Some services report a missing bucket with a bare 404.
-    let place = Place::new(|_| Says::status(404, ""));
+    let place = Fixture::new(|_| Reply::status(404, ""));
     let error = place.run(place.store.check()).await.unwrap_err();
     assert!(
         matches!(error, StorageError::MissingBucket { .. }),
@@ -367,15 +367,15 @@ async fn what_a_bucket_is_like_is_asked_first() {
     ] {
         for lock in ["Enabled", "Disabled", ""] {
             let document = versions(status);
-            let place = Place::new(move |asked| {
+            let place = Fixture::new(move |asked| {
                 if asked.query.contains("versioning") {
-                    return Says::ok(document.clone());
+                    return Reply::ok(document.clone());
                 }
                 if asked.query.contains("object-lock") && lock.is_empty() {
-                    return Says::error(404, "ObjectLockConfigurationNotFoundError");
+                    return Reply::error(404, "ObjectLockConfigurationNotFoundError");
                 }
                 if asked.query.contains("object-lock") {
-                    return Says::ok(format!(
+                    return Reply::ok(format!(
                         "<ObjectLockConfiguration><ObjectLockEnabled>{lock}</ObjectLockEnabled>\
                          </ObjectLockConfiguration>"
                     ));
@@ -405,10 +405,10 @@ async fn a_service_without_bulk_deletes_is_found_out_before_anything_is_deleted(
         (403, "AccessDenied", None),
         (200, "", Some(true)),
     ] {
-        let place = Place::new(move |asked| match asked.method {
-            Method::GET => Says::ok("<ListBucketResult/>"),
+        let place = Fixture::new(move |asked| match asked.method {
+            Method::GET => Reply::ok("<ListBucketResult/>"),
             _ if status == 200 => confirm(asked, &[]),
-            _ => Says::error(status, code),
+            _ => Reply::error(status, code),
         });
         let probe = place.run(place.store.probe()).await.unwrap();
         let found = match knows {
@@ -428,12 +428,12 @@ async fn a_service_without_bulk_deletes_is_found_out_before_anything_is_deleted(
 
 #[tokio::test]
 async fn what_may_not_be_asked_is_unknown() {
-    let place = Place::new(|_| Says::error(403, "AccessDenied"));
+    let place = Fixture::new(|_| Reply::error(403, "AccessDenied"));
     let probe = place.run(place.store.probe()).await.unwrap();
     let why = || "HTTP 403 AccessDenied".to_owned();
     assert_eq!(probe.versioning, Versioning::Unknown(why()));
     assert_eq!(probe.object_lock, Found::Unknown(why()));
-    let place = Place::new(|_| None);
+    let place = Fixture::new(|_| None);
     let probe = place.run(place.store.probe()).await.unwrap();
     assert!(matches!(&probe.bulk_delete, Found::Unknown(why) if why.ends_with("cut off")));
     assert_eq!(probe.object_lock, probe.bulk_delete);
@@ -444,8 +444,8 @@ async fn what_may_not_be_asked_is_unknown() {
 #[tokio::test]
 async fn without_credentials_nothing_is_absent_and_no_bucket_missing() {
     for status in [404, 500] {
-        let place = Place::known_by(None, StoreOptions::default(), move |_| {
-            Says::status(status, "")
+        let place = Fixture::with_credentials(None, StoreOptions::default(), move |_| {
+            Reply::status(status, "")
         });
         let outcomes = place.delete(&[1, 2]).await;
         for outcome in outcomes {
@@ -461,21 +461,21 @@ async fn without_credentials_nothing_is_absent_and_no_bucket_missing() {
         let errors = [head.err(), links.err(), listed.err(), checked.err()];
         for error in errors {
             let error = error.expect("nobody was asked");
-            let lasting = matches!(error, StorageError::Denied { .. });
-            assert_eq!(lasting, status == 404, "{error}");
+            let permanent = matches!(error, StorageError::Denied { .. });
+            assert_eq!(permanent, status == 404, "{error}");
         }
         assert!(place.asked().iter().all(|asked| asked.key.is_empty()));
     }
     // A successful response without credentials is a different error.
     let options = StoreOptions::default();
-    let place = Place::known_by(None, options, |_| Says::ok("{}"));
+    let place = Fixture::with_credentials(None, options, |_| Reply::ok("{}"));
     let error = place.run(place.store.head(1)).await.unwrap_err();
     assert!(!error.to_string().contains("HTTP 200"), "{error}");
 }
 
 #[tokio::test]
 async fn a_service_that_hangs_is_not_asked_for_all_of_many() {
-    let place = Place::new(|_| Says::status(NEVER, ""));
+    let place = Fixture::new(|_| Reply::status(NEVER, ""));
     let ids: Vec<u64> = (0..1000).collect();
     let found = place.run(place.store.head_many(&ids, 4)).await;
     assert!(found.iter().map(|(id, _)| id).eq(&ids));
@@ -485,7 +485,7 @@ async fn a_service_that_hangs_is_not_asked_for_all_of_many() {
 
 #[tokio::test]
 async fn a_service_that_is_slow_is_asked_for_all_of_many() {
-    let place = Place::new(|_| Says::status(404, ""));
+    let place = Fixture::new(|_| Reply::status(404, ""));
     let ids: Vec<u64> = (0..1000).collect();
     let found = place.run(place.store.head_many(&ids, 1)).await;
     assert!(found.iter().all(|(_, found)| found.is_ok()));

@@ -10,7 +10,7 @@ use crate::DeleteOutcome;
 const TEXT_LIMIT: usize = 300;
 
 /// Error codes that reject the caller, so retrying keys individually cannot help.
-const CALLER_CODES: [&str; 9] = [
+const AUTH_CODES: [&str; 9] = [
     "InvalidAccessKeyId",
     "SignatureDoesNotMatch",
     "ExpiredToken",
@@ -49,7 +49,7 @@ const NO_BULK_CODES: [&str; 5] = [
     "MalformedXML",
 ];
 
-const ELSEWHERE_CODES: [&str; 4] = [
+const WRONG_ENDPOINT_CODES: [&str; 4] = [
     "PermanentRedirect",
     "TemporaryRedirect",
     "AuthorizationHeaderMalformed",
@@ -58,7 +58,7 @@ const ELSEWHERE_CODES: [&str; 4] = [
 
 /// An S3 error response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Refusal {
+pub(crate) struct ErrorResponse {
     /// The HTTP status; 200 for a per-key error in a bulk response.
     pub(crate) status: u16,
     /// The error code, such as `AccessDenied`; empty if the service sent none.
@@ -67,7 +67,7 @@ pub(crate) struct Refusal {
     pub(crate) message: String,
 }
 
-impl Refusal {
+impl ErrorResponse {
     /// Parses an error response. Only the status is kept if the body is not an error
     /// document.
     pub(crate) fn read(status: u16, body: &[u8]) -> Self {
@@ -89,16 +89,16 @@ impl Refusal {
     pub(crate) fn denied(&self) -> bool {
         matches!(self.status, 401 | 403)
             || DENIED_CODES.contains(&self.code.as_str())
-            || self.blames_caller()
+            || self.is_auth_error()
     }
 
     /// Whether the error is about the caller's credentials or account instead of a key.
-    pub(crate) fn blames_caller(&self) -> bool {
-        self.status == 401 || CALLER_CODES.contains(&self.code.as_str())
+    pub(crate) fn is_auth_error(&self) -> bool {
+        self.status == 401 || AUTH_CODES.contains(&self.code.as_str())
     }
 
     /// Whether the error indicates that bulk deletes are unsupported.
-    pub(crate) fn without_bulk(&self) -> bool {
+    pub(crate) fn bulk_unsupported(&self) -> bool {
         matches!(self.status, 405 | 501) || NO_BULK_CODES.contains(&self.code.as_str())
     }
 
@@ -109,8 +109,8 @@ impl Refusal {
     }
 
     /// Whether the bucket is in another region or at another endpoint.
-    pub(crate) fn elsewhere(&self) -> bool {
-        matches!(self.status, 301 | 307 | 308) || ELSEWHERE_CODES.contains(&self.code.as_str())
+    pub(crate) fn wrong_endpoint(&self) -> bool {
+        matches!(self.status, 301 | 307 | 308) || WRONG_ENDPOINT_CODES.contains(&self.code.as_str())
     }
 
     pub(crate) fn no_bucket(&self) -> bool {
@@ -167,26 +167,26 @@ pub(crate) fn line(text: &str) -> String {
 
 /// A parsed `DeleteObjects` response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct BulkAnswer {
+pub(crate) struct BulkResponse {
     /// The keys in the response, each with its error if it failed.
-    named: HashMap<String, Option<Refusal>>,
+    named: HashMap<String, Option<ErrorResponse>>,
     /// Whether the response has any `Error` entry.
     errors: bool,
     /// Whether the response has any `Deleted` entry. In quiet mode it has none.
     deleted: bool,
     /// Whether the service created a delete marker instead of removing the data.
-    pub(crate) marked: bool,
+    pub(crate) delete_marker: bool,
 }
 
 /// The result for one key of a bulk delete.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Said {
-    Gone,
-    Refused(Refusal),
-    Nothing,
+pub(crate) enum KeyResult {
+    Deleted,
+    Refused(ErrorResponse),
+    Unreported,
 }
 
-impl BulkAnswer {
+impl BulkResponse {
     /// Parses the response to a bulk delete.
     ///
     /// # Errors
@@ -198,14 +198,14 @@ impl BulkAnswer {
         let mut answer = Self::default();
         for entry in document.deleted {
             answer.deleted = true;
-            answer.marked |= entry.delete_marker.as_deref() == Some("true");
+            answer.delete_marker |= entry.delete_marker.as_deref() == Some("true");
             if let Some(key) = entry.key {
                 answer.named.insert(key, None);
             }
         }
         for entry in document.errors {
             answer.errors = true;
-            let refusal = Refusal {
+            let refusal = ErrorResponse {
                 status: 200,
                 code: entry.code.unwrap_or_default(),
                 message: entry.message.unwrap_or_default(),
@@ -221,29 +221,29 @@ impl BulkAnswer {
     /// Returns the result for each key. In quiet mode a service lists only errors, so an
     /// unlisted key was deleted. That inference is unsafe if an error names an unrequested
     /// key.
-    pub(crate) fn of<'a>(&self, keys: impl IntoIterator<Item = &'a str>) -> Vec<Said> {
+    pub(crate) fn of<'a>(&self, keys: impl IntoIterator<Item = &'a str>) -> Vec<KeyResult> {
         let mut known_errors = 0;
-        let mut said: Vec<Said> = keys
+        let mut key_results: Vec<KeyResult> = keys
             .into_iter()
             .map(|key| match self.named.get(key) {
-                Some(None) => Said::Gone,
+                Some(None) => KeyResult::Deleted,
                 Some(Some(refusal)) => {
                     known_errors += 1;
-                    Said::Refused(refusal.clone())
+                    KeyResult::Refused(refusal.clone())
                 }
-                None => Said::Nothing,
+                None => KeyResult::Unreported,
             })
             .collect();
         let all_errors = self.named.values().filter(|entry| entry.is_some()).count();
         let quiet = !self.deleted && (!self.errors || known_errors == all_errors);
         if quiet {
-            for entry in &mut said {
-                if *entry == Said::Nothing {
-                    *entry = Said::Gone;
+            for entry in &mut key_results {
+                if *entry == KeyResult::Unreported {
+                    *entry = KeyResult::Deleted;
                 }
             }
         }
-        said
+        key_results
     }
 }
 
@@ -316,16 +316,16 @@ mod tests {
 
     const KEYS: [&str; 3] = ["a/DEFAULT/1", "b/DEFAULT/2", "c/DEFAULT/3"];
 
-    fn read(inner: &str) -> Vec<Said> {
+    fn read(inner: &str) -> Vec<KeyResult> {
         let body =
             format!("<?xml version=\"1.0\"?><DeleteResult xmlns=\"x\">{inner}</DeleteResult>");
-        BulkAnswer::read(body.as_bytes())
+        BulkResponse::read(body.as_bytes())
             .expect("it is one")
             .of(KEYS)
     }
 
-    fn refused(code: &str) -> Said {
-        Said::Refused(Refusal {
+    fn refused(code: &str) -> KeyResult {
+        KeyResult::Refused(ErrorResponse {
             status: 200,
             code: code.into(),
             message: String::new(),
@@ -334,38 +334,76 @@ mod tests {
 
     #[test]
     fn each_key_has_its_own_answer() {
-        let said = read(
+        let key_results = read(
             "<Deleted><Key>a/DEFAULT/1</Key></Deleted>\
              <Error><Key>b/DEFAULT/2</Key><Code>AccessDenied</Code></Error>\
              <Deleted><Key>c/DEFAULT/3</Key></Deleted>",
         );
-        assert_eq!(said, [Said::Gone, refused("AccessDenied"), Said::Gone]);
+        assert_eq!(
+            key_results,
+            [
+                KeyResult::Deleted,
+                refused("AccessDenied"),
+                KeyResult::Deleted
+            ]
+        );
     }
 
     #[test]
     fn a_quiet_service_names_only_errors() {
-        assert_eq!(read(""), [Said::Gone, Said::Gone, Said::Gone]);
-        let said = read("<Error><Key>c/DEFAULT/3</Key><Code>SlowDown</Code></Error>");
-        assert_eq!(said, [Said::Gone, Said::Gone, refused("SlowDown")]);
-        let empty = BulkAnswer::read(b"<DeleteResult/>").expect("it is one");
-        assert_eq!(empty.of(KEYS), [Said::Gone, Said::Gone, Said::Gone]);
+        assert_eq!(
+            read(""),
+            [KeyResult::Deleted, KeyResult::Deleted, KeyResult::Deleted]
+        );
+        let key_results = read("<Error><Key>c/DEFAULT/3</Key><Code>SlowDown</Code></Error>");
+        assert_eq!(
+            key_results,
+            [KeyResult::Deleted, KeyResult::Deleted, refused("SlowDown")]
+        );
+        let empty = BulkResponse::read(b"<DeleteResult/>").expect("it is one");
+        assert_eq!(
+            empty.of(KEYS),
+            [KeyResult::Deleted, KeyResult::Deleted, KeyResult::Deleted]
+        );
     }
 
     #[test]
     fn silence_proves_nothing_beside_an_error_that_names_no_key_of_ours() {
-        let said = read("<Error><Key>c%2FDEFAULT%2F3</Key><Code>AccessDenied</Code></Error>");
-        assert_eq!(said, [Said::Nothing, Said::Nothing, Said::Nothing]);
-        let said = read("<Deleted><Key>a/DEFAULT/1</Key></Deleted>");
-        assert_eq!(said, [Said::Gone, Said::Nothing, Said::Nothing]);
+        let key_results =
+            read("<Error><Key>c%2FDEFAULT%2F3</Key><Code>AccessDenied</Code></Error>");
+        assert_eq!(
+            key_results,
+            [
+                KeyResult::Unreported,
+                KeyResult::Unreported,
+                KeyResult::Unreported
+            ]
+        );
+        let key_results = read("<Deleted><Key>a/DEFAULT/1</Key></Deleted>");
+        assert_eq!(
+            key_results,
+            [
+                KeyResult::Deleted,
+                KeyResult::Unreported,
+                KeyResult::Unreported
+            ]
+        );
     }
 
     #[test]
     fn an_error_wins_over_a_success_for_the_same_key() {
-        let said = read(
+        let key_results = read(
             "<Error><Key>a/DEFAULT/1</Key><Code>InternalError</Code></Error>\
              <Deleted><Key>a/DEFAULT/1</Key></Deleted><Deleted><Key>b/DEFAULT/2</Key></Deleted>",
         );
-        assert_eq!(said, [refused("InternalError"), Said::Gone, Said::Nothing]);
+        assert_eq!(
+            key_results,
+            [
+                refused("InternalError"),
+                KeyResult::Deleted,
+                KeyResult::Unreported
+            ]
+        );
     }
 
     #[test]
@@ -378,20 +416,24 @@ mod tests {
             "<DeleteResult><Deleted><Key>a/DEFAULT/1</Key>",
             "<DeleteResult><Deleted><Key>a/DEFAULT/1</Wrong></DeleteResult>",
         ] {
-            assert!(BulkAnswer::read(body.as_bytes()).is_err(), "{body}");
+            assert!(BulkResponse::read(body.as_bytes()).is_err(), "{body}");
         }
     }
 
     #[test]
     fn a_versioned_bucket_shows() {
         let body = "<DeleteResult><Deleted><Key>k</Key><DeleteMarker>true</DeleteMarker></Deleted></DeleteResult>";
-        assert!(BulkAnswer::read(body.as_bytes()).expect("it is one").marked);
+        assert!(
+            BulkResponse::read(body.as_bytes())
+                .expect("it is one")
+                .delete_marker
+        );
     }
 
     #[test]
     fn errors_are_told_apart() {
         let of = |status, code: &str| {
-            Refusal {
+            ErrorResponse {
                 status,
                 code: code.into(),
                 message: String::new(),
@@ -419,34 +461,39 @@ mod tests {
     #[test]
     fn a_refusal_is_read_from_an_error_and_from_nothing_else() {
         let inside = "<Code>AccessDenied</Code><Message>not for you</Message>";
-        let read = |root: &str| Refusal::read(403, format!("<{root}>{inside}</{root}>").as_bytes());
-        let told = Refusal {
+        let read =
+            |root: &str| ErrorResponse::read(403, format!("<{root}>{inside}</{root}>").as_bytes());
+        let told = ErrorResponse {
             status: 403,
             code: "AccessDenied".into(),
             message: "not for you".into(),
         };
         assert_eq!(read("Error"), told);
-        let bare = Refusal {
+        let bare = ErrorResponse {
             status: 403,
-            ..Refusal::default()
+            ..ErrorResponse::default()
         };
         assert_eq!(read("Page"), bare);
-        assert_eq!(Refusal::read(403, b"not for you"), bare);
+        assert_eq!(ErrorResponse::read(403, b"not for you"), bare);
     }
 
     /// The status and the code are each sufficient to classify an error.
     #[test]
     fn what_would_help_follows_from_status_or_code() {
-        type Follows = fn(&Refusal) -> bool;
+        type Follows = fn(&ErrorResponse) -> bool;
         let table: [(Follows, &[u16], &[&str]); 6] = [
-            (Refusal::blames_caller, &[401], &CALLER_CODES),
-            (Refusal::without_bulk, &[405, 501], &NO_BULK_CODES),
-            (Refusal::malformed, &[], &["MalformedXML"]),
-            (Refusal::elsewhere, &[301, 307, 308], &ELSEWHERE_CODES),
-            (Refusal::no_bucket, &[], &["NoSuchBucket"]),
-            (Refusal::no_key, &[], &["NoSuchKey", "NoSuchVersion"]),
+            (ErrorResponse::is_auth_error, &[401], &AUTH_CODES),
+            (ErrorResponse::bulk_unsupported, &[405, 501], &NO_BULK_CODES),
+            (ErrorResponse::malformed, &[], &["MalformedXML"]),
+            (
+                ErrorResponse::wrong_endpoint,
+                &[301, 307, 308],
+                &WRONG_ENDPOINT_CODES,
+            ),
+            (ErrorResponse::no_bucket, &[], &["NoSuchBucket"]),
+            (ErrorResponse::no_key, &[], &["NoSuchKey", "NoSuchVersion"]),
         ];
-        let refusal = |status, code: &str| Refusal {
+        let refusal = |status, code: &str| ErrorResponse {
             status,
             code: code.into(),
             message: String::new(),
@@ -468,7 +515,7 @@ mod tests {
 
     #[test]
     fn texts_are_one_bounded_line() {
-        let refusal = Refusal {
+        let refusal = ErrorResponse {
             status: 403,
             code: "AccessDenied".into(),
             message: format!("\u{1b}[2J\n{}", "x".repeat(5_000)),
@@ -481,13 +528,13 @@ mod tests {
     proptest::proptest! {
         #[test]
         fn no_body_panics(body: Vec<u8>, status: u16) {
-            let _ = BulkAnswer::read(&body);
-            let _ = Refusal::read(status, &body).outcome();
+            let _ = BulkResponse::read(&body);
+            let _ = ErrorResponse::read(status, &body).outcome();
         }
 
         #[test]
         fn no_markup_panics(body in "(<(DeleteResult|Deleted|Error|Key|Code)/?>|</(DeleteResult|Deleted|Error|Key)>|&[a-z]{0,4};|[a-z<&]){0,24}") {
-            if let Ok(answer) = BulkAnswer::read(body.as_bytes()) {
+            if let Ok(answer) = BulkResponse::read(body.as_bytes()) {
                 let _ = answer.of(KEYS);
             }
         }

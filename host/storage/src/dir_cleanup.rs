@@ -18,10 +18,10 @@ const WAITING_MAX: usize = 1 << 18;
 
 /// A queue of deleted objects whose directories may be empty.
 #[derive(Debug, Default)]
-pub(crate) struct Folders {
+pub(crate) struct DirCleanup {
     state: Mutex<State>,
     /// Notified when the worker stops.
-    rested: Notify,
+    idle: Notify,
 }
 
 #[derive(Debug, Default)]
@@ -33,13 +33,13 @@ struct State {
     working: bool,
 }
 
-impl Folders {
+impl DirCleanup {
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Queues an object's directories for removal. Returns false if the queue is full.
-    pub(crate) fn put_off(&self, id: u64) -> bool {
+    pub(crate) fn enqueue(&self, id: u64) -> bool {
         let mut state = self.state();
         let room = state.waiting.len() < WAITING_MAX;
         if room {
@@ -63,17 +63,17 @@ impl Folders {
         if next.is_none() {
             state.working = false;
             drop(state);
-            self.rested.notify_waiters();
+            self.idle.notify_waiters();
         }
         next
     }
 
     /// Claims the worker role if there is work and no worker or delete is running.
-    fn takes_up(&self) -> bool {
+    fn claim_worker(&self) -> bool {
         let mut state = self.state();
-        let takes_up = !state.working && state.deleting == 0 && !state.waiting.is_empty();
-        state.working |= takes_up;
-        takes_up
+        let claim_worker = !state.working && state.deleting == 0 && !state.waiting.is_empty();
+        state.working |= claim_worker;
+        claim_worker
     }
 
     fn is_done(&self) -> bool {
@@ -88,31 +88,31 @@ pub(crate) struct Pause(Arc<FileStore>);
 
 impl Pause {
     pub(crate) fn new(store: &Arc<FileStore>) -> Self {
-        store.folders().state().deleting += 1;
+        store.dir_cleanup().state().deleting += 1;
         Self(Arc::clone(store))
     }
 }
 
 impl Drop for Pause {
     fn drop(&mut self) {
-        self.0.folders().state().deleting -= 1;
-        work_off(&self.0);
+        self.0.dir_cleanup().state().deleting -= 1;
+        spawn_worker(&self.0);
     }
 }
 
 /// Starts a blocking worker to drain the queue. Outside a runtime, this is left to the next
 /// delete or [`settle`].
-fn work_off(store: &Arc<FileStore>) {
+fn spawn_worker(store: &Arc<FileStore>) {
     let Ok(runtime) = Handle::try_current() else {
         return;
     };
-    if !store.folders().takes_up() {
+    if !store.dir_cleanup().claim_worker() {
         return;
     }
     let store = Arc::clone(store);
     runtime.spawn_blocking(move || {
-        while let Some(id) = store.folders().next() {
-            store.remove_folders(id);
+        while let Some(id) = store.dir_cleanup().next() {
+            store.remove_dirs(id);
         }
     });
 }
@@ -120,13 +120,13 @@ fn work_off(store: &Arc<FileStore>) {
 /// Waits until the queue is drained.
 pub(crate) async fn settle(store: &Arc<FileStore>) {
     loop {
-        let mut rested = pin!(store.folders().rested.notified());
-        rested.as_mut().enable();
-        work_off(store);
-        if store.folders().is_done() {
+        let mut idle = pin!(store.dir_cleanup().idle.notified());
+        idle.as_mut().enable();
+        spawn_worker(store);
+        if store.dir_cleanup().is_done() {
             return;
         }
-        rested.await;
+        idle.await;
     }
 }
 
@@ -136,28 +136,28 @@ mod tests {
 
     #[test]
     fn no_more_wait_than_may() {
-        let folders = Folders::default();
-        assert!((0..WAITING_MAX as u64).all(|id| folders.put_off(id)));
-        assert!(!folders.put_off(0));
+        let folders = DirCleanup::default();
+        assert!((0..WAITING_MAX as u64).all(|id| folders.enqueue(id)));
+        assert!(!folders.enqueue(0));
         assert_eq!(folders.leave(), WAITING_MAX);
         assert!(folders.is_done());
     }
 
     #[test]
     fn a_delete_comes_first() {
-        let folders = Folders::default();
-        folders.put_off(7);
+        let folders = DirCleanup::default();
+        folders.enqueue(7);
         assert!(!folders.is_done());
         folders.state().deleting = 1;
-        assert!(!folders.takes_up());
+        assert!(!folders.claim_worker());
         folders.state().deleting = 0;
-        assert!(folders.takes_up());
-        assert!(!folders.takes_up(), "one worker is enough");
+        assert!(folders.claim_worker());
+        assert!(!folders.claim_worker(), "one worker is enough");
         // A new delete stops the worker without losing queued entries.
         folders.state().deleting = 1;
         assert_eq!(folders.next(), None);
         folders.state().deleting = 0;
-        assert!(folders.takes_up());
+        assert!(folders.claim_worker());
         assert_eq!(folders.next(), Some(7));
         assert!(!folders.is_done(), "it is at it");
         assert_eq!(folders.next(), None);

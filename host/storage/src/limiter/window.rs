@@ -1,7 +1,7 @@
 //! How many requests may be in flight.
 
 /// The minimum fraction of the configured concurrency.
-const LEAST: f64 = 1.0 / 64.0;
+const MIN_SHARE: f64 = 1.0 / 64.0;
 
 /// A congestion window, as a fraction of the configured concurrency. It doubles every round
 /// trip until the store throttles, then halves and grows by one request per round trip.
@@ -15,16 +15,16 @@ pub(super) struct Window {
 impl Window {
     pub(super) fn new() -> Self {
         Self {
-            share: LEAST,
+            share: MIN_SHARE,
             slow_start: true,
         }
     }
 
-    /// The current concurrency limit, between 1 and `most`.
-    pub(super) fn of(&self, most: usize) -> usize {
+    /// The current concurrency limit, between 1 and `max`.
+    pub(super) fn concurrency(&self, max: usize) -> usize {
         // Whole numbers of this size are exact, and the share is at most 1.
-        let allowed = (most as f64 * self.share).ceil();
-        (allowed as usize).clamp(1, most.max(1))
+        let allowed = (max as f64 * self.share).ceil();
+        (allowed as usize).clamp(1, max.max(1))
     }
 
     /// The fraction of the configured concurrency in use, in (0, 1].
@@ -35,18 +35,18 @@ impl Window {
     /// Shrinks the window after throttling.
     pub(super) fn halve(&mut self) {
         self.slow_start = false;
-        self.share = (self.share / 2.0).max(LEAST);
+        self.share = (self.share / 2.0).max(MIN_SHARE);
     }
 
-    /// Grows the window after an unthrottled request. `most` is the configured concurrency.
-    pub(super) fn grow(&mut self, most: usize) {
-        let most = most.max(1) as f64;
+    /// Grows the window after an unthrottled request. `max` is the configured concurrency.
+    pub(super) fn grow(&mut self, max: usize) {
+        let max = max.max(1) as f64;
         let round = if self.slow_start {
             1.0
         } else {
-            (most * self.share).max(1.0)
+            (max * self.share).max(1.0)
         };
-        self.share = (self.share + 1.0 / (most * round)).min(1.0);
+        self.share = (self.share + 1.0 / (max * round)).min(1.0);
     }
 }
 
@@ -55,25 +55,25 @@ mod tests {
     use super::*;
 
     /// One round trip of a full window.
-    fn round(window: &mut Window, most: usize) {
-        for _ in 0..window.of(most) {
-            window.grow(most);
+    fn round(window: &mut Window, max: usize) {
+        for _ in 0..window.concurrency(max) {
+            window.grow(max);
         }
     }
 
     #[test]
     fn it_starts_slowly_halves_and_grows_back() {
         let mut window = Window::new();
-        let mut seen = vec![window.of(32)];
+        let mut seen = vec![window.concurrency(32)];
         for _ in 0..5 {
             round(&mut window, 32);
-            seen.push(window.of(32));
+            seen.push(window.concurrency(32));
         }
         assert_eq!(seen, [1, 2, 4, 8, 16, 32], "doubled with each round trip");
         window.halve();
-        assert_eq!(window.of(32), 16);
+        assert_eq!(window.concurrency(32), 16);
         window.halve();
-        assert_eq!(window.of(32), 8);
+        assert_eq!(window.concurrency(32), 8);
         let before = window.share() * 32.0;
         round(&mut window, 32);
         let grown = window.share() * 32.0 - before;
@@ -84,10 +84,10 @@ mod tests {
         for _ in 0..2_000 {
             window.grow(32);
         }
-        assert_eq!((window.of(32), window.of(4)), (32, 4));
+        assert_eq!((window.concurrency(32), window.concurrency(4)), (32, 4));
         for _ in 0..20 {
             window.halve();
         }
-        assert_eq!((window.of(32), window.of(1)), (1, 1));
+        assert_eq!((window.concurrency(32), window.concurrency(1)), (1, 1));
     }
 }

@@ -17,7 +17,7 @@ pub const TRIAL_IDS: RangeInclusive<u64> = u64::MAX - (1 << 20)..=u64::MAX - 1;
 const BYTES: &[u8] = b"An object that `aedile bench storage` wrote. It is of no use to anybody.";
 
 /// Maximum concurrent writes.
-const AT_ONCE: usize = 16;
+const WRITE_CONCURRENCY: usize = 16;
 
 impl Store {
     /// Writes small objects at the first `count` [`TRIAL_IDS`]. The caller must delete
@@ -33,14 +33,14 @@ impl Store {
                 let key = object_key(id);
                 match self.backend() {
                     Backend::File(store) => {
-                        let apart = format!("{key}.new");
-                        on_file(store, move |store| store.put_key(&key, &apart, BYTES)).await?;
+                        let temp_key = format!("{key}.new");
+                        on_file(store, move |store| store.put_key(&key, &temp_key, BYTES)).await?;
                     }
                     Backend::S3(store) => store.put_key(&key, Bytes::from_static(BYTES)).await?,
                 }
                 Ok(id)
             })
-            .buffered(AT_ONCE)
+            .buffered(WRITE_CONCURRENCY)
             .try_collect()
             .await
     }

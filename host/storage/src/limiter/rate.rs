@@ -7,46 +7,46 @@ use std::time::Duration;
 use aedile_clock::BootInstant;
 
 /// The period over which throughput is measured.
-const MEASURED: Duration = Duration::from_secs(1);
+const SAMPLE_PERIOD: Duration = Duration::from_secs(1);
 
 /// The fraction of the measured throughput to use after throttling.
-const KEEP: f64 = 0.95;
+const TARGET_UTILISATION: f64 = 0.95;
 
 /// Interval between increases of the estimate. The first step is 0.5%, and each is 1.5
 /// times the previous one, up to 50%. The rate thus stays near a quota for several seconds,
 /// yet recovers quickly once the quota is lifted.
-const RAISED: Duration = Duration::from_secs(1);
+const RAISE_INTERVAL: Duration = Duration::from_secs(1);
 const FIRST_RAISE: f64 = 0.005;
 const RAISE_GROWTH: f64 = 1.5;
-const MOST_RAISE: f64 = 0.5;
+const MAX_RAISE: f64 = 0.5;
 
 /// The minimum estimate, so that requests never stop entirely.
-const LEAST: f64 = 50.0;
+const MIN_ESTIMATE: f64 = 50.0;
 /// An estimate above this is discarded.
-const UNBOUND: f64 = 200_000.0;
+const MAX_ESTIMATE: f64 = 200_000.0;
 
 /// Maximum credit for a timer that fires late. Longer gaps are idle time and earn no burst.
-const LATE: Duration = Duration::from_millis(50);
+const TIMER_SLACK: Duration = Duration::from_millis(50);
 
 /// The fraction of one second's keys allowed in one request. A larger request could exhaust
 /// a small quota and starve other writers.
-const PART: f64 = 0.1;
+const BATCH_FRACTION: f64 = 0.1;
 /// The estimate never reduces the batch size below this.
-const FEWEST: usize = 50;
+const MIN_BATCH: usize = 50;
 
 /// The lower of the operator's cap and the store's estimated capacity.
 #[derive(Debug)]
 pub(super) struct Rate {
     cap: Option<f64>,
-    found: Option<Found>,
+    estimate: Option<Estimate>,
     /// The earliest time for the next request.
     next_at: Option<BootInstant>,
     /// Times and counts of recently accepted keys.
-    taken: VecDeque<(BootInstant, usize)>,
+    accepted: VecDeque<(BootInstant, usize)>,
 }
 
 #[derive(Debug)]
-struct Found {
+struct Estimate {
     keys_per_second: f64,
     raise: f64,
     raised_at: BootInstant,
@@ -59,25 +59,28 @@ impl Rate {
     pub(super) fn new(cap: Option<NonZeroU32>) -> Self {
         Self {
             cap: cap.map(|cap| f64::from(cap.get())),
-            found: None,
+            estimate: None,
             next_at: None,
-            taken: VecDeque::new(),
+            accepted: VecDeque::new(),
         }
     }
 
     /// The effective limit in keys per second, if any.
     pub(super) fn now(&self) -> Option<f64> {
-        let found = self.found.as_ref().map(|found| found.keys_per_second);
-        match (self.cap, found) {
-            (Some(cap), Some(found)) => Some(cap.min(found)),
-            (cap, found) => cap.or(found),
+        let estimate = self
+            .estimate
+            .as_ref()
+            .map(|estimate| estimate.keys_per_second);
+        match (self.cap, estimate) {
+            (Some(cap), Some(estimate)) => Some(cap.min(estimate)),
+            (cap, estimate) => cap.or(estimate),
         }
     }
 
     /// The estimated capacity in keys per second, unless the cap is lower.
-    pub(super) fn found(&self) -> Option<f64> {
-        let found = self.found.as_ref()?.keys_per_second;
-        (self.cap.is_none_or(|cap| found < cap)).then_some(found)
+    pub(super) fn estimate(&self) -> Option<f64> {
+        let estimate = self.estimate.as_ref()?.keys_per_second;
+        (self.cap.is_none_or(|cap| estimate < cap)).then_some(estimate)
     }
 
     pub(super) fn next_at(&self) -> Option<BootInstant> {
@@ -85,16 +88,16 @@ impl Rate {
     }
 
     /// The current maximum number of keys per request.
-    pub(super) fn chunk(&self, most: usize) -> usize {
+    pub(super) fn chunk(&self, max: usize) -> usize {
         let Some(rate) = self.now() else {
-            return most;
+            return max;
         };
         // The cap is strict, so it can override the minimum batch size.
-        let part = (rate * PART) as usize;
-        let fewest = self
-            .cap
-            .map_or(FEWEST, |cap| FEWEST.min((cap * PART) as usize));
-        part.max(fewest).clamp(1, most)
+        let part = (rate * BATCH_FRACTION) as usize;
+        let fewest = self.cap.map_or(MIN_BATCH, |cap| {
+            MIN_BATCH.min((cap * BATCH_FRACTION) as usize)
+        });
+        part.max(fewest).clamp(1, max)
     }
 
     /// Records that a request was sent.
@@ -104,56 +107,59 @@ impl Rate {
             return;
         };
         let cost = Duration::from_secs_f64(keys as f64 / rate);
-        let from = self.next_at.map_or(now, |next| next.max(now - LATE));
+        let from = self.next_at.map_or(now, |next| next.max(now - TIMER_SLACK));
         self.next_at = Some(from + cost);
     }
 
     /// Records keys that were not throttled.
-    pub(super) fn taken(&mut self, now: BootInstant, keys: usize) {
-        self.forget(now);
-        self.taken.push_back((now, keys));
-        let Some(found) = &mut self.found else {
+    pub(super) fn accepted(&mut self, now: BootInstant, keys: usize) {
+        self.expire_samples(now);
+        self.accepted.push_back((now, keys));
+        let Some(estimate) = &mut self.estimate else {
             return;
         };
-        if found.guess {
-            found.keys_per_second *= 2.0;
-        } else if now.since(found.raised_at) >= RAISED {
-            found.keys_per_second *= 1.0 + found.raise;
-            found.raise = (found.raise * RAISE_GROWTH).min(MOST_RAISE);
-            found.raised_at = now;
+        if estimate.guess {
+            estimate.keys_per_second *= 2.0;
+        } else if now.since(estimate.raised_at) >= RAISE_INTERVAL {
+            estimate.keys_per_second *= 1.0 + estimate.raise;
+            estimate.raise = (estimate.raise * RAISE_GROWTH).min(MAX_RAISE);
+            estimate.raised_at = now;
         }
-        if found.keys_per_second > UNBOUND {
-            self.found = None;
+        if estimate.keys_per_second > MAX_ESTIMATE {
+            self.estimate = None;
         }
     }
 
     /// Records a throttled request. `again` means that the previous one was throttled too.
     pub(super) fn throttled(&mut self, now: BootInstant, keys: usize, again: bool) {
-        self.forget(now);
-        let taken: usize = self.taken.iter().map(|(_, keys)| keys).sum();
-        let before = self.found.as_ref().map(|found| found.keys_per_second);
-        let keys_per_second = match (taken, before) {
+        self.expire_samples(now);
+        let accepted: usize = self.accepted.iter().map(|(_, keys)| keys).sum();
+        let before = self
+            .estimate
+            .as_ref()
+            .map(|estimate| estimate.keys_per_second);
+        let keys_per_second = match (accepted, before) {
             // One isolated throttle is not enough to estimate a rate.
             (0, None) if !again => return,
             (0, before) => before.unwrap_or(keys as f64) / 2.0,
-            (taken, before) => {
-                let measured = taken as f64 / MEASURED.as_secs_f64();
-                before.map_or(measured, |before| before.min(measured)) * KEEP
+            (accepted, before) => {
+                let measured = accepted as f64 / SAMPLE_PERIOD.as_secs_f64();
+                before.map_or(measured, |before| before.min(measured)) * TARGET_UTILISATION
             }
         };
-        self.found = Some(Found {
-            keys_per_second: keys_per_second.max(LEAST),
+        self.estimate = Some(Estimate {
+            keys_per_second: keys_per_second.max(MIN_ESTIMATE),
             raise: FIRST_RAISE,
             raised_at: now,
-            guess: taken == 0,
+            guess: accepted == 0,
         });
     }
 
-    fn forget(&mut self, now: BootInstant) {
-        while let Some((at, _)) = self.taken.front()
-            && now.since(*at) >= MEASURED
+    fn expire_samples(&mut self, now: BootInstant) {
+        while let Some((at, _)) = self.accepted.front()
+            && now.since(*at) >= SAMPLE_PERIOD
         {
-            self.taken.pop_front();
+            self.accepted.pop_front();
         }
     }
 }
@@ -218,36 +224,42 @@ mod tests {
         assert_eq!((rate.now(), rate.chunk(1_000)), (None, 1_000));
         rate.throttled(at(500), 1_000, false);
         assert_eq!(rate.now(), None, "one refusal out of the blue");
-        rate.taken(at(1_000), 9_999);
+        rate.accepted(at(1_000), 9_999);
         for ms in [2_100, 2_500, 2_900] {
-            rate.taken(at(ms), 1_000);
+            rate.accepted(at(ms), 1_000);
         }
         rate.throttled(at(3_000), 1_000, false);
         assert_eq!(rate.now(), Some(2_850.0));
         assert_eq!(rate.chunk(1_000), 285);
-        rate.taken(at(3_500), 285);
+        rate.accepted(at(3_500), 285);
         assert_eq!(rate.now(), Some(2_850.0), "raised once a second");
-        rate.taken(at(4_000), 285);
+        rate.accepted(at(4_000), 285);
         assert_eq!(rate.now(), Some(2_850.0 * (1.0 + FIRST_RAISE)));
         // Throttling never raises the estimate.
-        rate.taken(at(4_500), 100_000);
+        rate.accepted(at(4_500), 100_000);
         rate.throttled(at(4_600), 285, false);
-        assert_eq!(rate.now(), Some(2_850.0 * (1.0 + FIRST_RAISE) * KEEP));
+        assert_eq!(
+            rate.now(),
+            Some(2_850.0 * (1.0 + FIRST_RAISE) * TARGET_UTILISATION)
+        );
     }
 
     #[test]
     fn where_nothing_is_taken_it_halves_and_doubles_with_each_success() {
         let mut rate = Rate::new(None);
-        for (ms, found) in [(1_000, None), (1_100, Some(500.0)), (1_300, Some(250.0))] {
-            rate.throttled(at(ms), 1_000, found.is_some());
-            assert_eq!(rate.now(), found);
+        for (ms, estimate) in [(1_000, None), (1_100, Some(500.0)), (1_300, Some(250.0))] {
+            rate.throttled(at(ms), 1_000, estimate.is_some());
+            assert_eq!(rate.now(), estimate);
         }
         for _ in 0..20 {
             rate.throttled(at(2_000), 50, true);
         }
-        assert_eq!((rate.now(), rate.chunk(1_000)), (Some(LEAST), FEWEST));
+        assert_eq!(
+            (rate.now(), rate.chunk(1_000)),
+            (Some(MIN_ESTIMATE), MIN_BATCH)
+        );
         for _ in 0..12 {
-            rate.taken(at(3_000), 50);
+            rate.accepted(at(3_000), 50);
         }
         assert_eq!(rate.now(), None, "it is found to take everything");
     }
@@ -256,7 +268,7 @@ mod tests {
     fn a_cap_stays_where_more_is_found() {
         let mut rate = Rate::new(NonZeroU32::new(20));
         assert_eq!(rate.chunk(1_000), 2);
-        rate.taken(at(1_000), 500);
+        rate.accepted(at(1_000), 500);
         rate.throttled(at(1_100), 10, false);
         assert_eq!(rate.now(), Some(20.0));
         assert_eq!(rate.chunk(1_000), 2);
