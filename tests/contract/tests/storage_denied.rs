@@ -44,9 +44,9 @@ fn what_may_not_be_deleted_is_denied() {
 
         set_mode(&root, 0o000);
         let error = store.check().await.expect_err("denied").to_string();
-        assert!(error.contains("refuses access"), "{error}");
+        assert!(error.contains("denied access"), "{error}");
         let error = store.list("", None, 10).await.expect_err("denied");
-        assert!(error.to_string().contains("refuses access"), "{error}");
+        assert!(error.to_string().contains("denied access"), "{error}");
         set_mode(&root, 0o755);
         set_mode(parent, 0o755);
     });

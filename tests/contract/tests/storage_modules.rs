@@ -103,7 +103,7 @@ async fn a_changed_byte_is_found_and_mended() {
             assert!(matches!(error, ModuleError::Damaged { .. }) && !error.transient());
             let text = error.to_string();
             assert!(
-                text.contains(says) && text.contains("Deploy the same file again"),
+                text.contains(says) && text.contains("deploy the same file again"),
                 "{}: {text}",
                 place.name
             );

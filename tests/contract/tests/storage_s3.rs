@@ -44,13 +44,13 @@ async fn each_way_to_be_unusable_has_its_own_error() {
     server.faults().refuse(Kind::List, 403, "AccessDenied", 1);
     let error = store.check().await.expect_err("denied").to_string();
     assert!(
-        error.contains("refuses access: HTTP 403 AccessDenied"),
+        error.contains("denied access: HTTP 403 AccessDenied"),
         "{error}"
     );
 
     server.faults().refuse(Kind::List, 503, "SlowDown", 1);
     let error = store.check().await.expect_err("throttled").to_string();
-    assert!(error.contains("asks for fewer requests"), "{error}");
+    assert!(error.contains("is throttling requests"), "{error}");
 
     let uri = server.uri();
     server.stop().await;

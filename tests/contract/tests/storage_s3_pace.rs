@@ -309,7 +309,7 @@ async fn icechunk_2408_a_quota_of_3500_keys_is_used_and_little_is_refused() {
     assert!((1..=4).contains(&requests.most_in_flight));
     assert!(store.traits().keys_per_second.is_some());
     let notes = store.notes();
-    assert!(notes[0].contains("the service throttles"), "{notes:?}");
+    assert!(notes[0].contains("the service is throttling"), "{notes:?}");
     server.stop().await;
 }
 

@@ -60,7 +60,7 @@ async fn a_versioned_bucket_is_said_before_the_first_delete() {
         server.faults().set_object_lock();
         let probe = store.probe().await.expect("a bucket");
         assert_eq!(store.traits().versioned, found == Versioning::On);
-        let shrinks = |note: &String| note.contains("will not shrink");
+        let shrinks = |note: &String| note.contains("keeps versions");
         assert_eq!(store.notes().iter().any(shrinks), found == Versioning::On);
         assert_eq!((probe.versioning, probe.object_lock), (found, Found::Yes));
         // The delete of nothing would leave a marker there.
@@ -81,7 +81,7 @@ async fn icechunk_2109_refused_bulk_deletes_are_found_at_start() {
         assert_eq!(probe.bulk_delete, Found::No, "{status}");
         assert!(!store.traits().bulk_delete);
         let notes = store.notes();
-        assert!(notes[0].contains("one by one"), "{notes:?}");
+        assert!(notes[0].contains("individually"), "{notes:?}");
         let ids: Vec<u64> = (0..40).collect();
         assert_eq!(deleted(&store.delete(&ids, &OPEN).await), 40);
         let requests = server.faults().requests();

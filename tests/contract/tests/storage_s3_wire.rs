@@ -51,7 +51,7 @@ async fn wrong_credentials_are_denied_without_asking_for_each_object() {
         assert_eq!((after.bulk - before.bulk, after.single), (1, 0));
         let error = store.check().await.expect_err("denied").to_string();
         assert!(
-            error.contains("refuses access") && !error.contains(secret),
+            error.contains("denied access") && !error.contains(secret),
             "{error}"
         );
     }

@@ -322,7 +322,7 @@ async fn a_store_that_is_missing_or_denied_is_told_apart() {
             5,
             &at,
             &wrong,
-            &["records", "refuses access", "credentials"],
+            &["records", "denied access", "credentials"],
         );
     });
 }

@@ -239,11 +239,11 @@ async fn a_bucket_whose_bytes_will_not_shrink_is_said_by_check_log_and_status() 
     assert!(warned("bytes will not shrink"), "{found}");
     let node = [&place[..], &["--ttl", "2s", "--heartbeat", "1s"]].concat();
     let a = Node::start_with("a", site.dir(), &node, &server.environment());
-    said(&a, "bytes will not shrink").await;
+    said(&a, "keeps versions").await;
     let status = ["status", "--meta-url", site.url()];
     until("status says it", BOUND, async || {
         let text = binary::run_for(0, &status);
-        text.contains("bytes will not shrink").then_some(())
+        text.contains("keeps versions").then_some(())
     })
     .await;
     let requests = server.faults().requests();
