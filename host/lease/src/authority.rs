@@ -1,4 +1,4 @@
-//! How long a term may act, judged by the boot-time clock at every reading.
+//! A term's permission to act, checked against the boot-time clock on every use.
 
 use std::fmt;
 use std::sync::Arc;
@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use aedile_clock::{BootInstant, SharedClock, watch};
 
-/// The end is kept in nanoseconds since boot; this value means *over for good*.
+/// The deadline, in nanoseconds since boot, that marks a window as permanently closed.
 const OVER: u64 = 0;
 
-/// The span of one term, shared by its keeper, its guard and its owner.
+/// A term's validity window, shared by its keeper, watchdog and owner.
 pub(crate) struct Window {
     ends: AtomicU64,
-    /// The same, for those that wait for a change.
+    /// Notifies waiters when `ends` changes.
     changed: watch::Sender<u64>,
     clock: SharedClock,
 }
@@ -28,8 +28,8 @@ impl Window {
         }
     }
 
-    /// Whether the term may act now. Once false, false for ever: whoever sees
-    /// the end closes the window, so that a late extension finds it closed.
+    /// Whether the term may act now. The first caller to observe the deadline closes the
+    /// window permanently, so that a late renewal cannot reopen it.
     pub(crate) fn holds(&self) -> bool {
         loop {
             let ends = self.ends.load(Ordering::Acquire);
@@ -73,7 +73,7 @@ impl Window {
             .compare_exchange(from, to, Ordering::AcqRel, Ordering::Acquire)
             .is_ok();
         if done {
-            // A value that arrives out of order wakes its waiters once too often.
+            // An out-of-order notification only causes a spurious wakeup.
             self.changed.send_replace(to);
         }
         done
@@ -97,15 +97,15 @@ fn nanos(instant: BootInstant) -> u64 {
     u64::try_from(instant.since_boot().as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// The permission of one term to act.
+/// A term's permission to act.
 ///
-/// Every reading reads the clock; nothing has to run for it to end. It ends once
-/// and stays ended: a later term has an authority of its own.
+/// Every check reads the clock, so expiry does not depend on a background task. An ended
+/// authority never becomes valid again; each term gets a new one.
 #[derive(Clone)]
 pub struct Authority(pub(crate) Arc<Window>);
 
 impl Authority {
-    /// An authority that nobody renews, for simulations and tests of owners.
+    /// Creates an authority that is never renewed, for tests and simulations.
     pub fn fixed(clock: SharedClock, until: BootInstant) -> Self {
         Self(Arc::new(Window::new(clock, until)))
     }
@@ -115,7 +115,7 @@ impl Authority {
         self.0.holds()
     }
 
-    /// How much is left now; zero once it has ended.
+    /// The remaining time, or zero if the authority has ended.
     pub fn left(&self) -> Duration {
         if self.holds() {
             self.0.until().since(self.0.clock.boot())
@@ -124,8 +124,7 @@ impl Authority {
         }
     }
 
-    /// The instant it ends unless it is renewed; the moment of boot once it has
-    /// ended.
+    /// When the authority ends unless renewed, or the instant of boot if it has ended.
     pub fn until(&self) -> BootInstant {
         if self.holds() {
             self.0.until()
@@ -134,7 +133,7 @@ impl Authority {
         }
     }
 
-    /// Wait until it has ended.
+    /// Waits until the authority has ended.
     pub async fn ended(&self) {
         self.0.ended().await;
     }

@@ -1,11 +1,11 @@
-//! A contender's connection alone, so that a benchmark can let many contend over
+//! A lease connection without a keeper, so that benchmarks can model many contenders over
 //! few connections.
 
 use crate::protocol::{Request, Row};
 use crate::store::{self, StoreError};
 use crate::{LeaseError, LeaseOptions, holder};
 
-/// A connection that carries out requests.
+/// A connection that executes protocol requests.
 pub struct Session(Box<dyn store::Session>);
 
 impl std::fmt::Debug for Session {
@@ -15,10 +15,10 @@ impl std::fmt::Debug for Session {
 }
 
 impl Session {
-    /// Connect as a node of this name does; the text says why not.
+    /// Connects as the node named in `options`.
     ///
     /// # Errors
-    /// The options are wrong. A database that does not answer is the inner one.
+    /// The outer error reports invalid options, and the inner one a failed connection.
     pub async fn connect(options: &LeaseOptions) -> Result<Result<Self, String>, LeaseError> {
         options.validate()?;
         let holder = holder::unique(&options.node)?;
@@ -26,10 +26,10 @@ impl Session {
         Ok(connector.connect().await.map(Self).map_err(said))
     }
 
-    /// Carry out a request: the row, or none if its condition did not hold.
+    /// Executes a request and returns the row, or `None` if its condition did not hold.
     ///
     /// # Errors
-    /// What the database says.
+    /// The database is unreachable or rejects the statement.
     pub async fn perform(&mut self, request: &Request) -> Result<Option<Row>, String> {
         self.0.perform(request).await.map_err(said)
     }

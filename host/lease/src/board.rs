@@ -1,4 +1,4 @@
-//! Where a keeper shows its standing, and what ends a term without it.
+//! Publishes the election status, and ends terms that a blocked keeper cannot.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -11,10 +11,10 @@ use crate::authority::Window;
 use crate::protocol::{Action, Event, Standing};
 use crate::{Authority, Leadership, LeaseName, Term};
 
-/// How long after the end of an authority its keeper may take to say so itself.
+/// How long after an authority ends the watchdog waits for the keeper to publish that.
 const GRACE: Duration = Duration::from_millis(20);
 
-/// The standing, written by the keeper and, where the keeper is late, its guard.
+/// The election status, written by the keeper and, if the keeper is late, by its watchdog.
 pub(crate) struct Board {
     clock: SharedClock,
     lease: LeaseName,
@@ -35,7 +35,7 @@ impl Board {
         }
     }
 
-    /// A board for another lease that publishes to the same subscribers.
+    /// A publisher for another lease with the same subscribers.
     pub(crate) fn successor(&self, lease: LeaseName) -> Self {
         Self {
             shown: self.shown.clone(),
@@ -64,7 +64,7 @@ impl Board {
         *self.lock() = Some((epoch, window));
     }
 
-    /// Move the end of the term's authority; false if it has ended already.
+    /// Extends the term's authority. Returns `false` if it has already ended.
     pub(crate) fn extend(&self, epoch: u64, until: BootInstant) -> bool {
         self.window(epoch)
             .is_some_and(|window| window.extend(until))
@@ -96,7 +96,7 @@ impl Board {
         });
     }
 
-    /// The keeper is gone, however it went: nothing holds any more.
+    /// Ends any authority and publishes the keeper's final status.
     pub(crate) fn abandon(&self, left: Leadership) {
         if let Some((_, window)) = self.lock().take() {
             window.close();
@@ -104,8 +104,8 @@ impl Board {
         self.shown.send_replace(left);
     }
 
-    /// Wait for the end of each term and show it, should the keeper not. Runs on
-    /// a thread of its own, since the keeper's may be blocked.
+    /// Publishes the end of each term if the keeper does not. Runs on a separate thread
+    /// because the keeper thread may be blocked.
     pub(crate) async fn guard(&self, stop: CancellationToken) {
         let mut shown = self.subscribe();
         loop {
@@ -163,8 +163,7 @@ impl Board {
     }
 }
 
-/// The owner of a lease, as the thread that keeps it sees them: what they are
-/// shown, and what they wait for.
+/// The driver's link to the lease owner: the published status and the awaited releases.
 pub(crate) struct Owner {
     board: Arc<Board>,
     waiting: Vec<(u64, oneshot::Sender<()>)>,
@@ -180,12 +179,12 @@ impl Owner {
         self.board.lease()
     }
 
-    /// They wait for the release of this term.
+    /// Registers `done` to fire when this term is released.
     pub(crate) fn waits(&mut self, epoch: u64, done: oneshot::Sender<()>) {
         self.waiting.push((epoch, done));
     }
 
-    /// Carry out what concerns them; an event, if that brings one about.
+    /// Executes an action that concerns the owner, and returns any resulting event.
     pub(crate) fn carry_out(&mut self, action: Action) -> Option<Event> {
         match action {
             Action::Open { epoch, until } => self.board.open(epoch, until),
@@ -198,7 +197,7 @@ impl Owner {
             Action::Publish(standing) => self.board.publish(standing),
             Action::Released { epoch } => {
                 for (_, done) in self.waiting.extract_if(.., |(of, _)| *of == epoch) {
-                    // Who waited may have gone.
+                    // The caller may have stopped waiting.
                     let _ = done.send(());
                 }
             }
@@ -207,7 +206,7 @@ impl Owner {
                 "a PicoMQ node holds the lease and will renew it until it stops; maintenance \
                  waits for that, unless taking over is allowed"
             ),
-            // Of the connection.
+            // The driver handles these.
             Action::Send { .. } | Action::Cancel { .. } | Action::Stopped => {}
         }
         None

@@ -1,4 +1,4 @@
-//! Carries out what the protocol decides, on the keeper's own thread.
+//! Executes the protocol's actions on the keeper thread.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -14,11 +14,11 @@ use crate::figures;
 use crate::protocol::{Action, Event, Reply, Request, State};
 use crate::store::{Connector, Session, StoreError};
 
-/// What the handle asks of the keeper's thread.
+/// A message from the handle to the keeper thread.
 #[derive(Debug)]
 pub(crate) enum Command {
     Eligible(Result<(), String>),
-    /// The ticks of this term have ended; answered when its lease is released.
+    /// The term's ticks have ended. `done` fires once the lease is released.
     OwnerDone {
         epoch: u64,
         cool_down: Option<Duration>,
@@ -28,7 +28,7 @@ pub(crate) enum Command {
 }
 
 impl Command {
-    /// What it is to the protocol.
+    /// Converts the command to a protocol event.
     pub(crate) fn into_event(self, owner: &mut Owner) -> Event {
         match self {
             Self::Eligible(eligible) => Event::Eligible(eligible),
@@ -47,7 +47,7 @@ impl Command {
 
 type Answer = (Option<Box<dyn Session>>, Reply);
 
-/// A request under way; it owns the connection.
+/// The request in flight, which owns the connection.
 struct Flight {
     attempt: u64,
     work: Pin<Box<dyn Future<Output = Answer> + Send>>,
@@ -62,7 +62,7 @@ pub(crate) struct Driver {
     dropped: CancellationToken,
     session: Option<Box<dyn Session>>,
     flight: Option<Flight>,
-    /// An event that an action brought about.
+    /// An event caused by executing an action.
     follow_up: Option<Event>,
     stopped: bool,
 }
@@ -88,8 +88,8 @@ impl Driver {
         }
     }
 
-    /// Run until stopped, or until the handle is dropped: then what is held runs
-    /// out by itself, since nobody says that the ticks have ended.
+    /// Runs until stopped or until the handle is dropped. After a drop the lease is left to
+    /// expire, because ticks may still be running.
     pub(crate) async fn run(mut self, mut state: State) {
         while !self.stopped {
             let event = match self.follow_up.take() {
@@ -159,7 +159,7 @@ impl Driver {
     }
 }
 
-/// One request on the connection there is, or on a new one.
+/// Executes one request, connecting first if necessary.
 async fn ask(
     connector: Arc<dyn Connector>,
     session: Option<Box<dyn Session>>,
@@ -190,7 +190,7 @@ async fn answer(flight: &mut Option<Flight>) -> (u64, Answer) {
     }
 }
 
-/// Sleep until then; for ever if there is no such time.
+/// Sleeps until the deadline, or forever if there is none.
 pub(crate) async fn sleep(clock: SharedClock, until: Option<BootInstant>) {
     match until {
         Some(until) => clock.sleep_until(until).await,
@@ -198,7 +198,7 @@ pub(crate) async fn sleep(clock: SharedClock, until: Option<BootInstant>) {
     }
 }
 
-/// Wait for an announcement on a connection that is idle.
+/// Waits for a release notification while the connection is idle.
 pub(crate) async fn announced(
     idle: bool,
     session: &mut Option<Box<dyn Session>>,

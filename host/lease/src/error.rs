@@ -1,19 +1,19 @@
-//! What can be wrong before a keeper runs.
+//! The crate's error type.
 
 use std::time::Duration;
 
 use thiserror::Error;
 
-/// Why a keeper could not be started.
+/// An error from starting a keeper or from freezing a lease.
 ///
-/// What happens afterwards is never an error but a [`crate::Leadership`].
+/// A running keeper reports failures through [`crate::Leadership`] instead.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum LeaseError {
-    /// The database URL has no form that is known.
+    /// The database URL has an unsupported format.
     #[error("the database URL {url} cannot be used: {reason}")]
     Url {
-        /// The URL, its password blotted out.
+        /// The URL, with its password redacted.
         url: String,
         /// What is wrong with it.
         reason: &'static str,
@@ -21,13 +21,13 @@ pub enum LeaseError {
     /// The database driver refuses the URL.
     #[error("the database URL {url} cannot be used")]
     Driver {
-        /// The URL, its password blotted out.
+        /// The URL, with its password redacted.
         url: String,
-        /// What the driver says.
+        /// The driver's error.
         #[source]
         source: sqlx::Error,
     },
-    /// A name is empty, too long or holds control characters.
+    /// A name is empty, too long or reserved, or contains control characters.
     #[error(
         "the {what} name {name:?} is not between 1 and {limit} printable characters, or begins \
          with `frozen by`"
@@ -37,45 +37,45 @@ pub enum LeaseError {
         what: &'static str,
         /// The name given.
         name: String,
-        /// The greatest length, in bytes.
+        /// The maximum length, in bytes.
         limit: usize,
     },
-    /// The times do not leave room for a second attempt before authority ends.
+    /// The TTL is too short to retry a renewal before the authority ends.
     #[error(
         "a lease of {ttl:?} cannot be kept: renewals every {interval:?} with two attempts of \
          {timeout:?} must end {margin:?} before it lapses; raise the TTL to at least {least:?}"
     )]
     Times {
-        /// The lease's length.
+        /// The configured TTL.
         ttl: Duration,
         /// Time between attempts.
         interval: Duration,
-        /// Longest time of one attempt.
+        /// The timeout of one attempt.
         timeout: Duration,
         /// Time between the end of authority and the end of the lease.
         margin: Duration,
-        /// The TTL that these times need.
+        /// The minimum TTL for these settings.
         least: Duration,
     },
-    /// One time is outside of its range.
+    /// A duration is out of range.
     #[error("the lease's {what} is {given:?}; it must be between {least:?} and {most:?}")]
     Range {
-        /// Which option.
+        /// The option's name.
         what: &'static str,
         /// The value given.
         given: Duration,
-        /// The least value allowed.
+        /// The minimum value.
         least: Duration,
-        /// The greatest value allowed.
+        /// The maximum value.
         most: Duration,
     },
-    /// The row could not be changed as an operator wants it.
+    /// Freezing or unfreezing failed.
     #[error("the lease is as it was: {0}")]
     Unchanged(String),
-    /// The operating system gives no randomness for the holder's name.
+    /// The operating system's random number generator failed.
     #[error("no randomness for the holder's name")]
     Randomness(#[source] getrandom::Error),
-    /// The operating system refuses a thread or a runtime for it.
+    /// A thread or its async runtime could not be created.
     #[error("the keeper's thread cannot be started")]
     Thread(#[source] std::io::Error),
 }

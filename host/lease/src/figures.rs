@@ -1,4 +1,4 @@
-//! Figures of the lease, for whoever records them.
+//! Lease metrics.
 
 use std::future::Future;
 
@@ -7,7 +7,7 @@ use aedile_clock::{BootInstant, SharedClock};
 use crate::LeaseName;
 use crate::protocol::{Action, Event, Reply, Request};
 
-/// Times one request, also one that is given up before it is answered.
+/// Records a request's duration on drop, so that cancelled requests count too.
 struct Attempt {
     clock: SharedClock,
     began: BootInstant,
@@ -32,7 +32,7 @@ impl Drop for Attempt {
     }
 }
 
-/// The answer to a request, timed.
+/// Wraps a request to record its duration and outcome.
 pub(crate) fn timed<T, W: Future<Output = (T, Reply)>>(
     clock: SharedClock,
     request: &Request,
@@ -74,7 +74,7 @@ fn outcome(reply: &Reply) -> &'static str {
     }
 }
 
-/// Why what follows an event happens, in a word.
+/// The `cause` label for transitions triggered by this event.
 pub(crate) fn cause(event: &Event) -> &'static str {
     match event {
         Event::Timer | Event::Along | Event::Ended { .. } => "expired",
@@ -86,7 +86,7 @@ pub(crate) fn cause(event: &Event) -> &'static str {
     }
 }
 
-/// Count the terms that begin and end.
+/// Counts the terms that these actions open or close.
 pub(crate) fn turn(lease: &LeaseName, cause: &'static str, actions: &[Action]) {
     for action in actions {
         let (to, cause) = match action {

@@ -1,11 +1,11 @@
-//! Freezing: the shared row is taken from whoever holds it, for nobody.
+//! Suspends elections by assigning the shared row to a placeholder holder.
 //!
-//! All that contend for the row, PicoMQ's own nodes too, find a lease that has not
-//! lapsed, and whoever led is refused at its next renewal. Named leases heed that row
-//! as well. No node has to be asked, and none that starts later can miss it.
+//! Every contender, including PicoMQ, sees an unexpired lease, and the leader's next
+//! renewal is refused. Named leases check the same row. No node has to be contacted, and
+//! the freeze also applies to nodes that start later.
 //!
-//! Where Aedile elects on [its own row](LeaseName::own_row), that row is frozen, and
-//! PicoMQ's only if Aedile holds it already.
+//! If Aedile elects on [its own row](LeaseName::own_row), that row is frozen, and PicoMQ's
+//! only if Aedile already holds it.
 
 use std::fmt;
 use std::sync::Arc;
@@ -19,9 +19,9 @@ use crate::store::{self, Session, StoreError};
 use crate::url::mask;
 use crate::{LeaseError, LeaseName, LeaseOptions};
 
-/// How long the database may take.
+/// The timeout of one database request.
 const LIMIT: Duration = Duration::from_secs(5);
-/// How often the row is looked at again that somebody has just taken.
+/// The maximum number of attempts when the row changes concurrently.
 const ATTEMPTS: usize = 10;
 
 /// Freezes and unfreezes the leases of a database.
@@ -34,23 +34,23 @@ pub struct Freezer {
     reserves: bool,
 }
 
-/// A row that was frozen, or is no more.
+/// A current or just lifted freeze.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Frozen {
-    /// Who froze it.
+    /// Who froze the lease.
     pub by: String,
-    /// The epoch that stands for it.
+    /// The epoch of the frozen row.
     pub epoch: u64,
-    /// Until when, in Unix milliseconds by the database's clock; none: until somebody
-    /// unfreezes it.
+    /// When the freeze ends, in Unix milliseconds on the database clock, or `None` if it is
+    /// indefinite.
     pub until_ms: Option<i64>,
 }
 
 impl Frozen {
-    /// Longest time for which it can be frozen. It stands for *without an end*.
+    /// The maximum duration, which represents an indefinite freeze.
     pub const LONGEST: Duration = Duration::from_secs(200 * 365 * 86_400);
 
-    /// Until when a row is frozen that expires then; none if without an end.
+    /// The end of a freeze with this expiry, or `None` if it is indefinite.
     pub fn until(expires_ms: i64, now_ms: i64) -> Option<i64> {
         let half = i64::try_from(Self::LONGEST.as_millis() / 2).unwrap_or(i64::MAX);
         (expires_ms.saturating_sub(now_ms) < half).then_some(expires_ms)
@@ -67,7 +67,7 @@ impl Frozen {
 }
 
 impl Freezer {
-    /// For the database that a URL names.
+    /// Creates a freezer for the database at `url`.
     pub fn new(url: impl Into<String>, clock: SharedClock) -> Self {
         let url = url.into();
         Self {
@@ -92,11 +92,11 @@ impl Freezer {
         self
     }
 
-    /// Let no node hold a lease for so long; `None`: until it is unfrozen. What was
-    /// frozen already is so as this says.
+    /// Prevents all nodes from holding a lease for `length`, or indefinitely if `None`.
+    /// Replaces any existing freeze.
     ///
     /// # Errors
-    /// [`LeaseError::Unchanged`], and those of the URL.
+    /// The URL is invalid, or the update fails with [`LeaseError::Unchanged`].
     pub async fn freeze(&self, by: &str, length: Option<Duration>) -> Result<Frozen, LeaseError> {
         let holder = frozen(by);
         let length = length.unwrap_or(Frozen::LONGEST).min(Frozen::LONGEST);
@@ -122,10 +122,10 @@ impl Freezer {
         .await
     }
 
-    /// Let the nodes contend again, on both rows; what was frozen, or none if nothing was.
+    /// Unfreezes both rows and returns the lifted freeze, if there was one.
     ///
     /// # Errors
-    /// [`LeaseError::Unchanged`], and those of the URL.
+    /// The URL is invalid, or the update fails with [`LeaseError::Unchanged`].
     pub async fn unfreeze(&self) -> Result<Option<Frozen>, LeaseError> {
         self.bounded(async {
             let picomq = self.release(&LeaseName::Shared).await?;
@@ -153,7 +153,7 @@ impl Freezer {
                 not_after_ms: seen.now_ms.saturating_add(LIMIT.as_millis() as i64),
                 seen,
             };
-            // Refused: somebody took it since, so it is read again.
+            // A refusal means that the row changed since the read, so retry.
             let row = session.perform(&request).await.map_err(unchanged)?;
             if let Some(frozen) = row.as_ref().and_then(Frozen::of) {
                 return Ok(Some(frozen));

@@ -1,28 +1,28 @@
-//! Names of holders: ours, and those of PicoMQ's own nodes.
+//! Holder names of Aedile and PicoMQ nodes.
 
 use crate::LeaseError;
 
-/// Letters of a random suffix: no digits, so that no node name can complete it
-/// to a native one, and 16 of them, so that a byte chooses two without bias.
+/// The alphabet of the random suffix. It has no digits, so a holder name can never look
+/// like PicoMQ's, and 16 letters, so a byte selects two without bias.
 const LETTERS: &[u8; 16] = b"abcdefghjkmnpqrs";
 
-/// How the holder begins of a lease that nobody is to hold.
+/// The holder prefix that marks a frozen lease.
 const FROZEN: &str = "frozen by ";
 
 /// The holder of a lease that any Aedile node may take at once, and no PicoMQ node.
 pub const RESERVED: &str = "reserved for Aedile";
 
-/// The holder of a lease that somebody freezes.
+/// The holder name of a lease frozen by the given operator.
 pub(crate) fn frozen(by: &str) -> String {
     format!("{FROZEN}{by}")
 }
 
-/// Who froze the lease, if its holder says so; no node holds it then.
+/// Returns who froze the lease, if the holder name marks it as frozen.
 pub fn frozen_by(holder: &str) -> Option<&str> {
     holder.strip_prefix(FROZEN)
 }
 
-/// A name that no other process, and no earlier run of this one, has.
+/// Generates a holder name that is unique across processes and restarts.
 pub(crate) fn unique(node: &str) -> Result<String, LeaseError> {
     let mut random = [0_u8; 8];
     getrandom::fill(&mut random).map_err(LeaseError::Randomness)?;
@@ -35,8 +35,7 @@ pub(crate) fn unique(node: &str) -> Result<String, LeaseError> {
     Ok(holder)
 }
 
-/// Whether a PicoMQ node holds under this name: `node-<id>-<epoch>`, both
-/// integers.
+/// Whether this is a PicoMQ node's holder name: `node-<id>-<epoch>`, with two integers.
 pub fn is_native(holder: &str) -> bool {
     // The id may be negative: `node--1-7`.
     holder

@@ -30,23 +30,23 @@ use members::Message;
 
 pub use bundle::Bundle;
 
-/// The TTL of PicoMQ's own nodes, which nothing in the row tells.
+/// The TTL of PicoMQ nodes, which the row does not record.
 const NATIVE_TTL: Duration = Duration::from_secs(10);
 
-/// Contends for one lease, on a thread and a connection of its own.
+/// Contends for one lease, using a dedicated thread and connection.
 ///
-/// A second thread ends a term in time should the first be blocked. Dropping the
-/// handle ends the authority at once and leaves the row to lapse, since nobody
-/// has said that the ticks have ended; [`Keeper::stop`] releases it.
+/// A watchdog thread publishes the end of a term if the keeper thread is blocked. Keepers
+/// created by a [`LeaseGroup`] share the group's threads and connection.
 ///
-/// One that a [`Bundle`] made shares thread and connection with its like.
+/// Call [`Keeper::stop`] to release the lease. Dropping the keeper ends the authority
+/// immediately but leaves the lease to expire, because ticks may still be running.
 pub struct Keeper {
     options: LeaseOptions,
     board: Arc<Board>,
     line: Line,
     /// Cancelled when the handle is dropped.
     dropped: CancellationToken,
-    /// Cancelled when the keeper's thread ends, however it does.
+    /// Cancelled when the keeper thread exits, including by a panic.
     ended: CancellationToken,
     threads: Vec<JoinHandle<()>>,
     clock: SharedClock,
@@ -55,17 +55,17 @@ pub struct Keeper {
     reserves: Arc<AtomicBool>,
 }
 
-/// To whom a handle speaks.
+/// The channel from a handle to its driver.
 enum Line {
-    /// A thread of its own.
+    /// To a dedicated thread.
     Own(mpsc::UnboundedSender<Command>),
-    /// That of a bundle, as this member of it.
+    /// To a group's thread, with this keeper's member id.
     Bundle(mpsc::UnboundedSender<Message>, u64),
 }
 
 impl Line {
     fn tell(&self, command: Command) {
-        // A thread that has ended holds nothing and contends for nothing.
+        // Sending fails only if the thread has exited, and then it holds no authority.
         let _ = match self {
             Self::Own(line) => line.send(command).is_ok(),
             Self::Bundle(line, member) => line.send(Message::Tell(*member, command)).is_ok(),
@@ -74,10 +74,10 @@ impl Line {
 }
 
 impl Keeper {
-    /// Start contending, not yet eligible.
+    /// Starts the keeper. It contends once [`Keeper::set_eligible`] allows it.
     ///
     /// # Errors
-    /// The options are wrong, or the system gives no thread.
+    /// The options are invalid, or a thread cannot be spawned.
     pub fn start(options: LeaseOptions, clock: SharedClock) -> Result<Self, LeaseError> {
         options.validate()?;
         let holder = holder::unique(&options.node)?;
@@ -108,17 +108,16 @@ impl Keeper {
         let (mut keeper, keeping, guarding) = Self::build(options, clock, board, connector, seed);
         let kept = spawn("lease-keeper", move |runtime| {
             runtime.block_on(keeping);
-            // A statement or a look-up that hangs is left behind.
+            // Do not wait for a hung statement or DNS lookup.
             runtime.shutdown_background();
         })?;
-        // Without its guard the keeper must not run: it is dropped then.
+        // The keeper must not run without its watchdog, so a failure here drops it.
         let guarded = spawn("lease-guard", move |runtime| runtime.block_on(guarding))?;
         keeper.threads = vec![kept, guarded];
         Ok(keeper)
     }
 
-    /// The handle, what keeps the lease, and what guards its authority. Neither
-    /// runs yet.
+    /// Builds the handle, the driver future and the watchdog future without starting them.
     fn build(
         options: LeaseOptions,
         clock: SharedClock,
@@ -166,24 +165,24 @@ impl Keeper {
         (keeper, keeping, guarding)
     }
 
-    /// The name this process holds under: unique per start.
+    /// The holder name written to the lease row. It is unique per start.
     pub fn holder(&self) -> &str {
         self.board.holder()
     }
 
-    /// What it was told.
+    /// The keeper's options.
     pub fn options(&self) -> &LeaseOptions {
         &self.options
     }
 
-    /// Where this node stands, now and from now on. Whoever looks rarely may miss
-    /// the end of a term that began anew, but never that the epoch differs.
+    /// Subscribes to the election status. A slow receiver can miss the gap between two
+    /// terms, so compare epochs to detect a new term.
     pub fn leadership(&self) -> watch::Receiver<Leadership> {
         self.board.subscribe()
     }
 
-    /// Say whether this node may hold the lease, or why not. A term that it holds
-    /// is renewed no more once it may not: end its ticks, then release it.
+    /// Marks the node as eligible, or as ineligible with a reason. An ineligible holder
+    /// stops renewing: end its ticks, then call [`Keeper::release`].
     pub fn set_eligible(&self, eligible: Result<(), String>) {
         self.tell(Command::Eligible(eligible));
     }
@@ -215,22 +214,20 @@ impl Keeper {
         Ok(())
     }
 
-    /// The ticks of this term have ended: give its lease up, if it still stands.
-    /// A term that is over, or was followed by another, is not touched.
+    /// Releases the term's lease. Its ticks must have ended. Later terms are not affected.
     ///
-    /// Returns when the lease is released, or when nothing more can be done.
-    /// Where the node is still eligible it leaves the lease to others for one
-    /// interval.
+    /// Returns once the lease is released or the release has timed out. A node that is
+    /// still eligible waits one interval before contending again.
     pub async fn release(&self, term: &Term) {
         self.owner_done(term, None).await;
     }
 
-    /// As [`Keeper::release`], and do not contend for this long.
+    /// Like [`Keeper::release`], then stops contending for `cool_down`.
     pub async fn step_down(&self, term: &Term, cool_down: Duration) {
         self.owner_done(term, Some(cool_down)).await;
     }
 
-    /// End: the ticks have ended. Releases what is held and joins the threads.
+    /// Releases the lease, if held, and joins the threads. All ticks must have ended.
     pub async fn stop(mut self) {
         self.tell(Command::Stop);
         let ended = self.ended.clone();
@@ -240,7 +237,7 @@ impl Keeper {
             return;
         }
         for thread in self.threads.drain(..) {
-            // A panic has been shown as the end of the leadership.
+            // A panic has already been published as a loss of leadership.
             let _ = thread.join();
         }
     }
@@ -252,7 +249,7 @@ impl Keeper {
             cool_down,
             done,
         });
-        // Without an answer the thread is gone or hangs, and the lease lapses.
+        // No reply means that the thread has exited or hung. The lease then expires.
         let _ = self.clock.timeout(self.patience, released).await;
     }
 
@@ -283,7 +280,7 @@ impl fmt::Debug for Keeper {
     }
 }
 
-/// What the protocol needs to know.
+/// Derives the protocol's configuration from the options.
 fn rules(options: &LeaseOptions, holder: &str, seed: u64) -> Rules {
     Rules {
         holder: holder.to_owned(),
@@ -305,7 +302,7 @@ fn patience(rules: &Rules) -> Duration {
     6 * rules.timeout + Duration::from_secs(1)
 }
 
-/// Shows the end of the keeper's thread, also when it ends by a panic.
+/// Publishes the keeper thread's exit, including after a panic.
 struct Exit {
     board: Arc<Board>,
     ended: CancellationToken,
@@ -328,7 +325,7 @@ impl Drop for Exit {
     }
 }
 
-/// Where the jitter begins.
+/// A random jitter seed.
 fn seed() -> Result<u64, LeaseError> {
     let mut seed = [0_u8; 8];
     getrandom::fill(&mut seed).map_err(LeaseError::Randomness)?;

@@ -1,4 +1,4 @@
-//! What a keeper tells its owner.
+//! The election status that a keeper publishes.
 
 use std::time::Duration;
 
@@ -6,10 +6,10 @@ use aedile_clock::BootInstant;
 
 use crate::{Authority, LeaseName, frozen_by};
 
-/// One uninterrupted holding of a lease.
+/// An uninterrupted period of holding a lease.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Term {
-    /// Which lease.
+    /// The lease that is held.
     pub lease: LeaseName,
     /// The fencing token: greater than that of every earlier term.
     pub epoch: u64,
@@ -24,67 +24,65 @@ pub struct Seen {
     pub holder: String,
     /// The epoch in the row.
     pub epoch: u64,
-    /// What was left of the lease by the database's clock when it was read;
-    /// zero if it had lapsed or was released.
+    /// The time remaining on the database clock when the row was read, or zero if the lease
+    /// was expired or released.
     pub expires_in: Duration,
     /// Whether the holder is one of PicoMQ's own nodes.
     pub native: bool,
 }
 
 impl Seen {
-    /// Who froze the lease; none if nobody did.
+    /// Who froze the lease, if it is frozen.
     pub fn frozen(&self) -> Option<&str> {
         frozen_by(&self.holder).filter(|_| !self.expires_in.is_zero())
     }
 }
 
-/// Where this node stands.
+/// A node's election status.
 #[derive(Clone, Debug)]
 pub enum Leadership {
-    /// It does not contend. Its own term, if it had one, waits for its owner to
-    /// end it; its authority may still hold for what is being finished.
+    /// The node is not contending. The owner must end any current term, whose authority may
+    /// remain valid while work finishes.
     Ineligible {
-        /// Why.
+        /// Why the node is ineligible.
         reason: String,
     },
-    /// It contends, and somebody else holds the lease or nobody does.
+    /// The node is contending. The lease is free or held by another node.
     Follower {
-        /// The row as last seen; `None` before the first answer of the
-        /// database and just after a term was lost.
+        /// The row as last read. `None` before the first read and just after losing a term.
         seen: Option<Seen>,
     },
-    /// It holds the lease.
+    /// The node holds the lease.
     Holder {
         /// The term.
         term: Term,
         /// The permission to act, renewed as long as the term lasts.
         authority: Authority,
     },
-    /// The database does not answer, or answers with an error.
+    /// The database is unreachable or returns errors.
     Unreachable {
-        /// Since when.
+        /// When the first failure occurred.
         since: BootInstant,
         /// The last error.
         error: String,
     },
-    /// The database answers but takes no writes: a standby, or read-only.
+    /// The database is reachable but read-only, for example a standby.
     WrongRole {
-        /// What it is.
+        /// Why it rejects writes.
         detail: String,
     },
 }
 
-/// What is shown for ever once the keeper's thread has ended by itself.
+/// The final error published when the keeper thread exits unexpectedly.
 pub(crate) const THREAD_DIED: &str = "the lease's thread has died";
 
 impl Leadership {
-    /// Whether the thread that keeps the lease is there: without it, nothing here
-    /// changes any more.
+    /// Returns `false` if the keeper thread has died, after which the status never changes.
     pub fn is_kept(&self) -> bool {
         !matches!(self, Self::Unreachable { error, .. } if error == THREAD_DIED)
     }
 
-    /// The term and its authority, of a holder.
+    /// The term and its authority, if this node holds the lease.
     pub fn holding(&self) -> Option<(&Term, &Authority)> {
         match self {
             Self::Holder { term, authority } => Some((term, authority)),

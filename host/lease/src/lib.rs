@@ -1,34 +1,12 @@
-//! The lease row: election, renewal, fencing epoch, release.
+//! Leader election over a row in SQLite, PostgreSQL, MariaDB or MySQL.
 //!
-//! A [`Keeper`] contends for one row in a SQL database and tells its owner, by a
-//! watch channel, where the node stands ([`Leadership`]). While it holds the
-//! lease the owner has a [`Term`], whose epoch fences what it writes, and an
-//! [`Authority`], which says at every moment whether it may act. It knows
-//! nothing of the metadata log or of plugins.
+//! A [`Keeper`] contends for one lease and publishes its [`Leadership`] on a watch channel.
+//! While it holds the lease, its owner has a [`Term`], whose epoch is a fencing token for
+//! writes, and an [`Authority`], which must be checked before each action. A [`LeaseGroup`]
+//! maintains many named leases over one connection, and a [`Freezer`] suspends all
+//! elections. The crate is independent of the metadata log and of plugins.
 //!
-//! What always holds:
-//!
-//! 1. An authority ends a margin before its lease can lapse, counted from the
-//!    *sending* of the last request that was answered. Every reading of it reads
-//!    the boot-time clock; a thread of its own shows the end when the keeper's is
-//!    blocked (`keeper::tests`).
-//! 2. Epochs grow with every acquisition, also one's own, and do not repeat when
-//!    the row is deleted by hand (`protocol::tests`).
-//! 3. The lease is released after its owner said that the ticks have ended, or
-//!    not at all (`protocol::tests`).
-//! 4. A statement that arrives late changes no later term: each carries the
-//!    epoch it is about, and an acquisition also the last instant, by the
-//!    database's clock, at which it may happen.
-//! 5. The database's clock decides what has lapsed. A node's own clocks measure
-//!    only how long something took.
-//! 6. A follower's reading writes nothing and takes no lock.
-//! 7. While an operator has frozen the lease, nobody takes or renews one, also none
-//!    with a name: the database decides, in the statement itself.
-//!
-//! To read in this order: [`protocol`] (every decision), `store` (the
-//! statements), `driver` (carries out the decisions), `board` and `authority`
-//! (what the owner sees), `keeper` (the handle and its threads). A [`Bundle`] keeps any
-//! number of named leases by one connection, a [`Freezer`] stops them all.
+//! # Example
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), aedile_lease::LeaseError> {
@@ -49,6 +27,27 @@
 //! }
 //! # Ok(()) }
 //! ```
+//!
+//! # Guarantees
+//!
+//! 1. An authority ends a safety margin before its lease can expire, measured from when the
+//!    last successful request was *sent*. Every check reads the boot-time clock, and a
+//!    watchdog publishes the end even if the keeper thread is blocked.
+//! 2. The epoch increases with every acquisition, including by the same holder. A keeper
+//!    never reuses an epoch that it has seen, even if the row is deleted manually.
+//! 3. A lease is released only after its owner reports that its ticks have ended.
+//! 4. A delayed statement cannot affect a later term. Each is conditional on an epoch, and
+//!    an acquisition also on a deadline on the database clock.
+//! 5. The database clock decides expiry. Local clocks only measure durations.
+//! 6. A follower polls without writing or locking.
+//! 7. While the shared lease is frozen, no lease can be acquired or renewed, including
+//!    named ones. The statements themselves enforce this.
+//!
+//! # Implementation
+//!
+//! [`protocol`] makes every decision, `store` holds the SQL, and `driver` connects the two.
+//! `publisher` and `authority` expose the result to the owner, and `keeper` owns the
+//! threads.
 
 mod authority;
 #[cfg(feature = "bench")]
@@ -66,7 +65,7 @@ pub mod protocol;
 mod store;
 mod url;
 
-/// A database that a simulation answers for, in place of one that a URL names.
+/// Runs a keeper against a simulated database.
 #[cfg(feature = "simulation")]
 pub mod simulation {
     pub use crate::keeper::simulated::start;

@@ -1,16 +1,16 @@
-//! What a keeper is told, and the checks on it.
+//! Keeper options and their validation.
 
 use std::fmt;
 use std::time::Duration;
 
 use crate::LeaseError;
 
-/// The shortest and the longest lease.
+/// The minimum and maximum TTL.
 const TTL: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(300));
 /// The longest name of a node or a lease, in bytes.
 const NAME_LIMIT: usize = 128;
 
-/// Which lease.
+/// Identifies a lease row.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum LeaseName {
     /// Row 0 of `meta_lease`, which PicoMQ's own nodes contend for as well.
@@ -28,7 +28,7 @@ impl LeaseName {
         Self::Named(OWN_ROW.to_owned())
     }
 
-    /// The name by which figures know it.
+    /// The value of the `lease` metric label.
     pub(crate) fn label(&self) -> &str {
         match self {
             Self::Shared => "shared",
@@ -46,31 +46,30 @@ impl fmt::Display for LeaseName {
     }
 }
 
-/// What a keeper is told.
+/// Options for a [`Keeper`](crate::Keeper).
 #[derive(Clone)]
 pub struct LeaseOptions {
     /// The database: `sqlite:PATH`, `sqlite://PATH`, `postgres://…`,
     /// `mariadb://…` or `mysql://…`.
     pub url: String,
-    /// Which lease.
+    /// The lease to contend for.
     pub name: LeaseName,
-    /// This node's name, for people. The holder's name is made from it.
+    /// A human-readable node name, used as the prefix of the holder name.
     pub node: String,
-    /// How long a lease lasts without a renewal: 500 ms to 5 min. Shorter ones
-    /// are taken over sooner and forgive a slow database less.
+    /// How long a lease lasts without a renewal, from 500 ms to 5 min. A shorter TTL fails
+    /// over sooner but tolerates less database latency.
     pub ttl: Duration,
-    /// Time between attempts, before jitter takes up to a tenth of it away.
+    /// The time between attempts. Jitter shortens it by up to 10%.
     pub interval: Duration,
-    /// Authority ends this long before the lease lapses; at least a tenth of
-    /// the TTL. It pays for clocks whose rates differ and for what was sent just
-    /// before the end.
+    /// How long before the lease expires the authority ends; at least a tenth of the TTL.
+    /// It allows for clock drift and for requests sent just before the end.
     pub margin: Duration,
-    /// Longest time of one attempt, connecting included. After a failure the
-    /// next begins at once, so at least two have to fit before authority ends.
-    /// `None`: a fifth of the TTL, less where two would not fit.
+    /// The timeout of one attempt, including connecting. A failed attempt is retried, and
+    /// two must fit before the authority ends. `None` means a fifth of the TTL, reduced if
+    /// two would not fit.
     pub timeout: Option<Duration>,
-    /// Take the lease from one of PicoMQ's own nodes instead of waiting for it
-    /// to stop: such a node renews for ever and cannot be told not to.
+    /// Whether to take the lease from a live PicoMQ node. Such a node otherwise renews
+    /// until it stops, and cannot be configured not to.
     pub take_over: bool,
 }
 
@@ -101,8 +100,8 @@ impl LeaseOptions {
         }
     }
 
-    /// Set the TTL and derive from it: an attempt every quarter, a margin of a
-    /// tenth and at least one second.
+    /// Sets the TTL, the interval to a quarter of it, and the margin to a tenth of it but
+    /// at least one second.
     #[must_use]
     pub fn with_ttl(mut self, ttl: Duration) -> Self {
         self.ttl = ttl;
@@ -111,16 +110,16 @@ impl LeaseOptions {
         self
     }
 
-    /// Longest time of one attempt, as given or derived.
+    /// The effective timeout of one attempt.
     pub fn attempt_limit(&self) -> Duration {
         let room = self.ttl.saturating_sub(self.margin + self.interval) / 2;
         self.timeout.unwrap_or((self.ttl / 5).min(room))
     }
 
-    /// Check what is checkable without the database.
+    /// Validates the options without contacting the database.
     ///
     /// # Errors
-    /// Names the option that is wrong and what it may be.
+    /// An option is invalid. The error names it and its allowed values.
     pub fn validate(&self) -> Result<(), LeaseError> {
         name("node", &self.node)?;
         if let LeaseName::Named(lease) = &self.name {

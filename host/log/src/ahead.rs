@@ -1,9 +1,8 @@
-//! Rows of ours, applied while they are being appended.
+//! Speculatively applies this client's rows while they are being appended.
 //!
-//! Applying is a function of a state and of bytes. What a row comes to can
-//! therefore be worked out before it stands, and is right if it lands directly
-//! behind what it was applied to. That takes the work off the way between the
-//! commit of a row and its answers.
+//! Applying is a pure function of a state and a payload, so a row's result can be computed
+//! before it commits. The result is valid if the row directly follows that state. This
+//! reduces the latency between a commit and its answers.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -15,7 +14,7 @@ use crate::LogError;
 use crate::pending::Pending;
 use crate::view::View;
 
-/// Apply the commands of a row; nothing of it, if it cannot be decoded.
+/// Applies a row's commands. If the row cannot be decoded, none is applied.
 pub(crate) fn apply(
     state: &mut State,
     index: u64,
@@ -35,7 +34,7 @@ pub(crate) fn apply(
         .collect())
 }
 
-/// What one row comes to.
+/// The precomputed result of one row.
 #[derive(Debug)]
 struct Known {
     payload: Arc<[u8]>,
@@ -43,12 +42,12 @@ struct Known {
     outcomes: Vec<Outcome>,
 }
 
-/// What the rows come to that are about to follow a view, in order.
+/// The precomputed results of the rows expected to follow a view, in order.
 #[derive(Debug, Default)]
 pub(crate) struct Ahead(VecDeque<Known>);
 
 impl Ahead {
-    /// Work out what follows this view. What is known already must stand on it.
+    /// Applies the pending rows that follow `view`. Existing results must be based on it.
     pub(crate) fn prepare(&mut self, view: &View, pending: &Pending) {
         let next = view.index + 1;
         let stand = (next..)
@@ -66,7 +65,7 @@ impl Ahead {
             };
             let last = self.0.back();
             let mut state = last.map_or(&view.state, |last| &last.state).clone();
-            // An error is told where the row is met.
+            // The applier reports the error when it reaches the row.
             let Ok(outcomes) = apply(&mut state, index, &payload) else {
                 break;
             };
@@ -78,8 +77,8 @@ impl Ahead {
         }
     }
 
-    /// What this row comes to, if it is the one that was to follow. Whatever it
-    /// is, it follows now: what is known afterwards stands on it.
+    /// Returns the result for the next row if it is the expected one. Otherwise discards
+    /// all results, because they are based on a different state.
     pub(crate) fn take(&mut self, payload: &[u8]) -> Option<(State, Vec<Outcome>)> {
         let known = self.0.pop_front()?;
         if known.payload[..] == *payload {
@@ -89,7 +88,7 @@ impl Ahead {
         None
     }
 
-    /// The view is another now.
+    /// Discards all results. Call it when the view is replaced.
     pub(crate) fn clear(&mut self) {
         self.0.clear();
     }
@@ -108,7 +107,7 @@ mod tests {
         codec::encode_batch(&[Command::PutKv { key, value }]).into()
     }
 
-    /// Two rows that are about to be appended behind index 5, both known.
+    /// Two speculatively applied rows that follow index 5.
     fn two() -> (View, Pending, Ahead) {
         let view = View {
             index: 5,

@@ -1,9 +1,8 @@
-//! What is read from the database, judged and applied.
+//! Validates fetched rows and applies them to the view.
 //!
-//! It trusts nobody's rows blindly. A node whose tail lags can insert below a
-//! snapshot, and a restored backup can end before what was applied here. Each
-//! look therefore reads, in one statement, the snapshot's index and the rows
-//! from the last applied one on, that one included.
+//! A lagging node can insert below a snapshot, and a restored backup can end before the
+//! applied index. To detect both, each poll reads the snapshot index, the last applied row
+//! and the rows after it in one statement.
 
 use aedile_clock::Workers;
 use aedile_state::State;
@@ -16,7 +15,7 @@ use crate::verification;
 use crate::view::{Answer, LogHealth, View};
 use crate::{DialectOptions, LogError, LogOptions, Verification};
 
-/// How many commands are applied before other tasks get a turn.
+/// How many commands are applied before yielding to other tasks.
 const TURN: usize = 256;
 
 /// The position that the applier has reached.
@@ -29,25 +28,24 @@ pub(crate) struct Applier {
     last: Option<Vec<u8>>,
     /// The newest snapshot that was ever seen; 0 if none was.
     seen: u64,
-    /// The newest snapshot that was installed, or given to be compared.
+    /// The newest snapshot that was installed or queued for comparison.
     compared: u64,
-    /// Which server told last.
+    /// The server that answered the last fetch.
     server: Option<i64>,
-    /// Another server tells now, and nothing has shown yet that its log is that of the
-    /// view.
+    /// The server has changed, and its log is not yet known to match the view.
     unsure: bool,
     /// The views of the last rows.
     recent: Recent,
-    /// Rows of ours that are being appended.
+    /// Precomputed results of this client's in-flight rows.
     ahead: Ahead,
-    /// Where snapshots are read.
+    /// The pool that decodes snapshots.
     workers: Workers,
 }
 
-/// What a fetch means for the applier.
+/// The action that a fetch calls for.
 #[derive(Debug, PartialEq, Eq)]
 enum Step {
-    /// These rows follow; perhaps none.
+    /// Apply these rows, if any.
     Apply(Vec<Row>),
     /// A newer snapshot must be installed; nothing of this fetch is applied.
     Reinstall,
@@ -58,7 +56,7 @@ enum Step {
 }
 
 impl Applier {
-    /// At the beginning of a log.
+    /// Creates an applier at the start of the log.
     pub(crate) fn new(workers: Workers, dialect: DialectOptions) -> Self {
         Self {
             view: View {
@@ -80,7 +78,7 @@ impl Applier {
         }
     }
 
-    /// Which server's log the view is of.
+    /// The server that the view was read from.
     pub(crate) fn server(&self) -> i64 {
         self.server.unwrap_or_default()
     }
@@ -90,8 +88,7 @@ impl Applier {
         self.seen
     }
 
-    /// The view that a snapshot is to be compared with that has shown up since
-    /// this was last asked.
+    /// Returns the view to compare with a snapshot that appeared since the last call.
     pub(crate) fn take_due(&mut self) -> Option<View> {
         if self.seen <= self.compared || self.seen > self.view.index {
             return None;
@@ -107,7 +104,7 @@ impl Applier {
         view
     }
 
-    /// Judge a fetch that began at the last applied row.
+    /// Classifies a fetch that starts at the last applied row.
     fn judge(&mut self, fetch: Fetch) -> Step {
         let applied = self.view.index;
         let snapshot = fetch.snapshot.unwrap_or(0);
@@ -125,15 +122,15 @@ impl Applier {
         };
         let same = match (&found, &self.last) {
             (Some(found), Some(last)) => found == last,
-            // Its bytes were never seen here: a snapshot was installed.
+            // The view came from a snapshot, so there is no payload to compare.
             (Some(_), None) => snapshot <= applied,
             (None, _) => false,
         };
-        // At the snapshot's own index a row may be gone. One with other bytes was
-        // inserted below the snapshot, or is of another history: the snapshot
-        // is right in both cases. It also is where there is no row to tell by and
-        // another server has taken over: it may lack the last commits, and have got
-        // as many others and a snapshot of them since.
+        // The row at the snapshot's index may be truncated. If it differs, it was inserted
+        // below the snapshot or belongs to another history; either way the snapshot is
+        // authoritative. The same holds after a failover with no row to compare: the new
+        // server may have lost the last commits, accepted as many others, and stored a
+        // snapshot of those.
         let differs = found.is_some() && !same;
         if let Some(server) = fetch.server {
             let before = self.server.replace(server);
@@ -164,7 +161,7 @@ impl Applier {
                 }
             }
             _ => {
-                // Contiguous as far as it goes; what follows a hole waits.
+                // Apply the contiguous prefix. Rows after a gap wait for the next poll.
                 let keep = rows
                     .iter()
                     .zip(applied + 1..)
@@ -176,14 +173,13 @@ impl Applier {
         }
     }
 
-    /// Do what can be done while rows of ours are being appended, rather than
-    /// between their commit and their answers.
+    /// Works ahead while an append is in flight, to cut the latency after its commit.
     pub(crate) fn prepare(&mut self, pending: &Pending) {
         self.recent.trim();
         self.ahead.prepare(&self.view, pending);
     }
 
-    /// Apply one row and hand its answers to whoever waits for them.
+    /// Applies one row and collects the answers for its waiters.
     fn apply(
         &mut self,
         index: u64,
@@ -206,8 +202,8 @@ impl Applier {
         Ok(count)
     }
 
-    /// Install the stored snapshot if it covers `least` or more, and if it can
-    /// have come from what was applied here.
+    /// Installs the stored snapshot if its index is at least `least` and it is consistent
+    /// with the view.
     async fn install(&mut self, store: &dyn Store, least: u64) -> Result<Install, LogError> {
         let Some((index, payload)) = store.snapshot().await? else {
             return Ok(Install::None);
@@ -239,7 +235,7 @@ impl Applier {
         Ok(Install::Done)
     }
 
-    /// Read everything that is there now.
+    /// Loads the snapshot and all current rows.
     pub(crate) async fn load(
         &mut self,
         store: &dyn Store,
@@ -267,7 +263,7 @@ impl Applier {
         }
     }
 
-    /// One look at the database.
+    /// Polls the database once.
     pub(crate) async fn step(
         &mut self,
         store: &dyn Store,
@@ -281,16 +277,16 @@ impl Applier {
         self.take(store, fetch, all, pending).await
     }
 
-    /// What an append of ours brought, if it begins where this ends: the same as a
-    /// look, and judged like one.
+    /// Applies this client's own append without a poll, if it directly follows the view.
+    /// The rows are validated like fetched ones.
     pub(crate) async fn own(
         &mut self,
         store: &dyn Store,
         pending: &Pending,
     ) -> Option<Result<Progress, LogError>> {
         let fetch = pending.look(self.view.index)?;
-        // Without the row before them, nothing shows that ours continue this view and
-        // not another history: a look at the database tells.
+        // Without the preceding row, these rows could continue a different history. Fall
+        // back to a poll.
         let applied = self.view.index;
         let follows = fetch
             .rows
@@ -299,15 +295,15 @@ impl Applier {
         if applied > 0 && !follows {
             return None;
         }
-        // A look since then has seen a newer snapshot: this is of before.
+        // The append's result is stale: a later poll saw a newer snapshot.
         if fetch.snapshot.unwrap_or(0) < self.seen {
             return None;
         }
         Some(self.take(store, fetch, false, pending).await)
     }
 
-    /// A snapshot is not of the rows that were applied here. Where another server has
-    /// taken over, that is the likelier to have changed.
+    /// Handles a snapshot that contradicts the view. After a failover, lost rows are a
+    /// likelier cause than local divergence.
     fn contradicts(&self, index: u64, section: &'static str) -> Progress {
         if !self.unsure {
             return Progress::Contradicts(index, section);
@@ -358,7 +354,7 @@ impl Applier {
                 Ok(Progress::Rows(done))
             }
             Step::Reinstall => {
-                // None, if it has gone since: the next look tells.
+                // If the snapshot has since disappeared, the next poll detects it.
                 match self.install(store, self.view.index).await? {
                     Install::Done | Install::None => {}
                     Install::Contradicts(index, section) => {
@@ -372,7 +368,7 @@ impl Applier {
                 applied: self.view.index,
                 found,
             })),
-            // A snapshot may have come between the two looks.
+            // A snapshot stored since the fetch may cover the gap.
             Step::Gap(found) => {
                 let expected = self.view.index + 1;
                 match self.install(store, expected).await? {
@@ -389,18 +385,18 @@ impl Applier {
     }
 }
 
-/// What became of a snapshot that was to be installed.
+/// The result of trying to install a snapshot.
 #[derive(Debug, PartialEq, Eq)]
 enum Install {
-    /// It was.
+    /// The snapshot was installed.
     Done,
-    /// There is none that covers enough.
+    /// No snapshot is recent enough.
     None,
-    /// It cannot have come from what was applied here: index and section.
+    /// The snapshot at this index contradicts the view in this section.
     Contradicts(u64, &'static str),
 }
 
-/// Decode a snapshot; the section in which it contradicts the view, if it does.
+/// Decodes a snapshot. The inner error names the section that contradicts the view.
 fn judge_snapshot(
     view: &View,
     index: u64,
@@ -427,13 +423,13 @@ fn judge_snapshot(
 pub(crate) struct Rows {
     pub(crate) count: usize,
     pub(crate) delivery: Delivery,
-    /// Whether these were all that the log held.
+    /// Whether the end of the log was reached.
     pub(crate) all: bool,
-    /// What is wrong with the row behind them.
+    /// The error from decoding the next row.
     pub(crate) corrupt: Option<LogError>,
 }
 
-/// What one look brought.
+/// The result of one poll.
 #[derive(Debug)]
 pub(crate) enum Progress {
     /// Rows were applied, perhaps none.
@@ -442,8 +438,7 @@ pub(crate) enum Progress {
     Installed,
     /// Nothing will ever be applied again.
     Final(LogHealth),
-    /// The snapshot of this index cannot have come from what was applied here;
-    /// the first section that shows it.
+    /// The snapshot at this index contradicts the view, starting in this section.
     Contradicts(u64, &'static str),
 }
 
@@ -451,8 +446,7 @@ pub(crate) enum Progress {
 mod tests {
     use super::*;
 
-    /// An applier at row 5, which it has applied or, with `None`, has from a
-    /// snapshot.
+    /// An applier at row 5. `None` means that it got there by installing a snapshot.
     fn at_five(last: Option<&[u8]>, seen: u64) -> Applier {
         Applier {
             view: View {
@@ -499,18 +493,18 @@ mod tests {
             // Rows follow.
             (None, &[(5, OURS), (6, OTHER), (7, OTHER)], rows(&[6, 7])),
             (Some(5), &[(6, OTHER), (7, OTHER)], rows(&[6, 7])),
-            // The snapshot is ahead, and the rows below it still stand.
+            // The snapshot is ahead, and the rows below it still exist.
             (Some(6), &[(5, OURS), (6, OTHER), (7, OTHER)], rows(&[6, 7])),
-            // It is ahead, and this row is gone or another.
+            // The snapshot is ahead, and the applied row is missing or different.
             (Some(7), &[(6, OTHER)], Step::Reinstall),
             (Some(7), &[], Step::Reinstall),
             (Some(7), &[(5, OTHER), (6, OTHER)], Step::Reinstall),
             (Some(5), &[(5, OTHER), (6, OTHER)], Step::Reinstall),
             // It is ahead, and the next row is gone.
             (Some(7), &[(5, OURS), (8, OTHER)], Step::Reinstall),
-            // What follows a hole waits for the next look.
+            // Rows after a gap wait for the next poll.
             (Some(7), &[(5, OURS), (6, OTHER), (8, OTHER)], rows(&[6])),
-            // A hole that nothing covers.
+            // A gap that no snapshot covers.
             (None, &[(5, OURS), (7, OTHER)], Step::Gap(7)),
             (Some(5), &[(7, OTHER)], Step::Gap(7)),
         ] {
@@ -527,7 +521,7 @@ mod tests {
             (0, Some(4), &[]),
             (0, Some(4), &[(5, OTHER)]),
             (0, None, &[(6, OTHER)]),
-            // The snapshot itself went back, whatever the rows say.
+            // The snapshot index decreased, although the rows match.
             (4, Some(3), &[(5, OURS)]),
             (4, None, &[(5, OURS)]),
         ] {
@@ -548,7 +542,7 @@ mod tests {
         for (server, found, expected) in [
             (Some(1), bare, rows(&[6])),
             (Some(2), bare, Step::Reinstall),
-            // What an append told is of before.
+            // An append's result may predate the failover.
             (None, &[(5, OURS), (6, OTHER)], Step::Reinstall),
             (Some(2), &[(5, OURS)], rows(&[])),
             (Some(2), bare, rows(&[6])),
@@ -559,7 +553,7 @@ mod tests {
                 "{server:?} {found:?}"
             );
         }
-        // A snapshot was installed: whose row this is cannot be told.
+        // After installing a snapshot there is no payload to compare.
         let mut applier = at_five(None, 5);
         applier.server = Some(1);
         assert_eq!(applier.judge(on(Some(2), &[(5, OTHER)])), Step::Reinstall);

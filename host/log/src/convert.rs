@@ -8,11 +8,11 @@ use crate::sender::Encoding;
 use crate::store::{self, Access, Store};
 use crate::{LogError, LogOptions, MetaUrl};
 
-/// Rewrites a log that holds only Aedile's own key writes in `dialect`, atomically.
-/// Returns how many keys it holds. No other client may have the log open.
+/// Atomically rewrites a log that holds only Aedile's own key writes in `dialect`, and
+/// returns the number of keys. No other client may have the log open.
 ///
 /// # Errors
-/// [`LogError::NotConvertible`] if the log holds anything else; those of the database.
+/// [`LogError::NotConvertible`] if the log holds anything else, or a database error.
 pub async fn convert(
     url: &MetaUrl,
     dialect: Dialect,

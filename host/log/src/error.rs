@@ -1,4 +1,4 @@
-//! What can go wrong with the log, and what the caller is to do about it.
+//! The crate's error type and its categories.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use aedile_state::{DecodeError, Dialect, DialectSet};
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum LogError {
-    /// The URL does not name a database that this client knows.
+    /// The URL is invalid or names an unsupported database.
     #[error("metadata URL {url:?}: {reason}")]
     Url {
         /// The URL, without its password.
@@ -16,15 +16,15 @@ pub enum LogError {
         /// What is wrong with it.
         reason: String,
     },
-    /// The database does not answer.
+    /// The database is unreachable.
     #[error("the metadata database {url} cannot be reached: {reason}")]
     Unreachable {
         /// The URL, without its password.
         url: String,
-        /// The database's or the network's own words.
+        /// The database or network error.
         reason: String,
     },
-    /// The database answers, and does not let this user in.
+    /// The database rejected the login.
     #[error(
         "the metadata database {url} refuses the login: {reason}; correct user, password or \
          database in the URL"
@@ -32,7 +32,7 @@ pub enum LogError {
     Login {
         /// The URL, without its password.
         url: String,
-        /// The database's own words.
+        /// The database's error message.
         reason: String,
     },
     /// The database, the file or the role does not allow writing.
@@ -43,10 +43,10 @@ pub enum LogError {
     ReadOnly {
         /// The URL, without its password.
         url: String,
-        /// The database's own words.
+        /// The database's error message.
         reason: String,
     },
-    /// The database does not take that much at once (MariaDB and MySQL).
+    /// A request exceeds the packet size limit of MariaDB or MySQL.
     #[error(
         "{what} is more than the metadata database {url} takes at once: {reason}; \
          raise max_allowed_packet on the server"
@@ -54,20 +54,20 @@ pub enum LogError {
     TooLarge {
         /// The URL, without its password.
         url: String,
-        /// What was to be sent.
+        /// The operation that failed.
         what: &'static str,
-        /// How much it is, or the database's own words.
+        /// The request size, or the database's error message.
         reason: String,
     },
-    /// The file is no SQLite database.
+    /// The file is not a SQLite database.
     #[error("{url} is no SQLite database: {reason}")]
     NotADatabase {
         /// The URL.
         url: String,
-        /// The database's own words.
+        /// The database's error message.
         reason: String,
     },
-    /// A table of one of our names has another form.
+    /// A PicoMQ or Aedile table has an unexpected schema.
     #[error(
         "table {table} is not what it is in a PicoMQ or Aedile database: found {found}, \
          expected {expected}; is this the right database?"
@@ -80,7 +80,7 @@ pub enum LogError {
         /// The columns that it should have.
         expected: String,
     },
-    /// A table is missing and was not to be created.
+    /// A required table is missing, and this operation does not create tables.
     #[error(
         "table {table} is missing: this is no metadata database, or no node has started on it yet"
     )]
@@ -110,12 +110,12 @@ pub enum LogError {
         /// What is wrong with it.
         source: DecodeError,
     },
-    /// An index in the database is negative, or too great to be one.
+    /// A stored log index is out of range.
     #[error("table {table} holds {value} where an index of the log should stand")]
     Index {
         /// The table.
         table: &'static str,
-        /// What stands there.
+        /// The stored value.
         value: i64,
     },
     /// Rows are missing, and no snapshot covers them.
@@ -125,16 +125,16 @@ pub enum LogError {
     Gap {
         /// The first missing index.
         expected: u64,
-        /// The next index that is there.
+        /// The next index that exists.
         found: u64,
     },
-    /// A proposal was given up: nothing of it stands in the log.
+    /// A proposal failed, and none of its commands was appended.
     #[error("nothing was appended to the log: {reason}")]
     NotAppended {
-        /// The last obstacle.
+        /// The last failure.
         reason: String,
     },
-    /// The client has stopped for good; its health says why.
+    /// The client has stopped permanently. Its health gives the reason.
     #[error("the log client has stopped: {0}")]
     Stopped(String),
     /// This node has diverged from the cluster and waits for the operator.
@@ -143,20 +143,20 @@ pub enum LogError {
     /// The client was closed.
     #[error("the log client is closed")]
     Closed,
-    /// An answer did not come in time.
+    /// An operation timed out.
     #[error("{what} took longer than {} ms", limit.as_millis())]
     Timeout {
-        /// What was awaited.
+        /// The operation.
         what: &'static str,
-        /// How long it was awaited.
+        /// The timeout.
         limit: Duration,
     },
-    /// A batch is larger than the log takes.
+    /// A proposal has too many commands.
     #[error("a proposal of {count} commands is more than the {limit} that one takes")]
     TooMany {
-        /// How many there were.
+        /// The number of commands.
         count: usize,
-        /// How many there may be.
+        /// The maximum number.
         limit: usize,
     },
     /// The database refused a statement.
@@ -164,9 +164,9 @@ pub enum LogError {
     Database {
         /// The URL, without its password.
         url: String,
-        /// What was asked of it.
+        /// The operation that failed.
         what: &'static str,
-        /// Its own words.
+        /// The database's error message.
         reason: String,
     },
     /// The data contradicts the configured dialect.
@@ -186,18 +186,18 @@ pub enum LogError {
     NotConvertible(String),
 }
 
-/// What the caller is to do about a [`LogError`].
+/// The category of a [`LogError`], which determines how to handle it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogErrorKind {
-    /// Mend the configuration.
+    /// The configuration must be corrected.
     Configuration,
-    /// Wait, or mend network and database; trying again may help.
+    /// The network or the database failed. Retrying may help.
     Unavailable,
-    /// Connect with a role, or to a server, that may write.
+    /// The role or the server does not allow writes.
     ReadOnly,
-    /// Look at what the database holds: trying again does not help.
+    /// The stored data needs investigation. Retrying does not help.
     Content,
-    /// The client has ended; make a new one.
+    /// The client has stopped. Open a new one.
     Ended,
 }
 
@@ -220,7 +220,7 @@ impl LogError {
         }
     }
 
-    /// What the caller is to do.
+    /// The error's category.
     pub fn kind(&self) -> LogErrorKind {
         match self {
             Self::Url { .. }

@@ -1,11 +1,12 @@
-//! The condition under which an append may land: that a term still stands.
+//! Makes an append conditional on a lease term.
 
 use std::fmt;
 
-/// Who has to hold a lease, at which epoch, for a row to land. Read in the
-/// append's own transaction, after its insert, and kept from changing until the
-/// commit: a takeover comes wholly before the row, which then does not land, or
-/// wholly after it.
+/// The lease holder and epoch required for an append to commit.
+///
+/// The append's transaction reads the lease row after its insert and locks it until the
+/// commit. A takeover therefore happens either before the append, which then fails, or
+/// after it.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Fence {
     /// Name of the row in `aedile_lease`; none for the row in `meta_lease`.
@@ -24,7 +25,7 @@ impl Fence {
         }
     }
 
-    /// A term of a lease with a name of its own.
+    /// A term of a named lease.
     pub fn named(name: impl Into<String>, holder: impl Into<String>, epoch: u64) -> Self {
         Self {
             name: Some(name.into()),
@@ -33,7 +34,7 @@ impl Fence {
         }
     }
 
-    /// What is told of a row that did not land; `now` is what the lease row says.
+    /// The message for a fenced-out append. `now` describes the current lease row.
     pub(crate) fn out(&self, now: &str) -> String {
         format!(
             "fenced out: the term of epoch {} is over, the lease row says {now}",

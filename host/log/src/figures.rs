@@ -1,10 +1,10 @@
-//! Figures of the log, for whoever records them.
+//! Log client metrics.
 
 use std::time::Duration;
 
 use crate::store::{Append, AppendError};
 
-/// An append was answered, or not.
+/// Records the duration and outcome of an append.
 pub(crate) fn append(took: Duration, answer: &Result<Append, AppendError>) {
     let outcome = match answer {
         Ok(Append::Landed(_)) => "landed",
@@ -17,7 +17,7 @@ pub(crate) fn append(took: Duration, answer: &Result<Append, AppendError>) {
     metrics::histogram!("aedile_log_append_duration_seconds", &labels).record(took);
 }
 
-/// A row was packed.
+/// Records the number of commands in a row.
 pub(crate) fn row(commands: usize) {
     metrics::histogram!("aedile_log_row_commands").record(commands as f64);
 }

@@ -1,36 +1,54 @@
-//! Client of the PicoMQ metadata log: an ordered log of commands in a SQL
-//! database, with a snapshot below it.
+//! An async client for the PicoMQ metadata log on SQLite, PostgreSQL, MariaDB and MySQL.
 //!
-//! A [`Log`] has one applier and one appender. The *tailer* reads rows, applies
-//! them in order and publishes immutable [`View`]s; the *proposer* packs the
-//! commands of all callers into rows and sends them, one transaction at a time.
-//! A [`Reader`] looks and writes nothing. The client knows nothing of leases or
-//! plugins.
+//! The log is an ordered table of commands, plus a snapshot that replaces its oldest rows.
+//! A [`Log`] runs two background tasks: the *tailer* applies rows in order and publishes
+//! immutable [`View`]s, and the *proposer* batches all callers' commands into rows and
+//! appends them, one transaction at a time. A [`Reader`] gives read-only access. The crate
+//! is independent of leader election and of plugins.
 //!
-//! What holds, on SQLite, PostgreSQL and MariaDB, beside PicoMQ's own nodes:
+//! # Example
 //!
-//! 1. **No hole.** A row lands only right behind its predecessor, which is a row
-//!    or the snapshot itself.
-//! 2. **Nothing at or below a snapshot.** That is decided inside the database,
-//!    in the transaction of the append, also when snapshot and truncation commit
-//!    while it runs.
-//! 3. **An acknowledged command is in the log**, or in a snapshot that covers it.
-//!    After a lost reply the same bytes go to the same index until that is taken;
-//!    then the bytes tell whose it is.
-//! 4. **One applier, nothing skipped.** A row that cannot be decoded stops the
-//!    client and is named; so does a log that went back.
+//! ```no_run
+//! # async fn example() -> Result<(), aedile_log::LogError> {
+//! use std::sync::Arc;
+//! use aedile_clock::SystemClock;
+//! use aedile_log::{Log, LogOptions, MetaUrl};
+//! use aedile_state::Command;
+//!
+//! let url: MetaUrl = "sqlite:meta.db".parse()?;
+//! let log = Log::open(&url, LogOptions::default(), Arc::new(SystemClock)).await?;
+//! let put = Command::PutKv { key: "greeting".into(), value: b"hello".to_vec() };
+//! let answers = log.propose(vec![put]).await?;
+//! println!("{answers:?} at index {}", log.view().index);
+//! log.close().await;
+//! # Ok(()) }
+//! ```
+//!
+//! # Guarantees
+//!
+//! These hold while PicoMQ nodes write to the same log. The suites in `tests/contract` test
+//! them on SQLite, PostgreSQL and MariaDB.
+//!
+//! 1. **No gaps.** A row commits only directly after another row or the snapshot.
+//! 2. **No appends at or below a snapshot.** The append's transaction checks this, even if
+//!    a snapshot and a truncation commit concurrently.
+//! 3. **An acknowledged command is in the log** or in a snapshot. After a lost reply, the
+//!    same payload is resent to the same index until it is taken; the stored payload then
+//!    identifies the writer.
+//! 4. **No row is skipped.** An undecodable row or a rolled-back log stops the client, and
+//!    [`LogHealth`] reports the index.
 //! 5. **An idle client writes nothing.**
-//! 6. **Others' snapshots are this node's state.** Each that covers an index that
-//!    this node passes is compared with it, byte for byte; a difference stops the
-//!    client, also after a restart, until the operator clears it.
-//! 7. **A fenced command lands only while its term stands** ([`Fence`]).
-//! 8. **Rows are in the log's dialect**, which is detected ([`DialectOptions`]).
+//! 6. **Divergence is detected.** Another node's snapshot of a recently applied index is
+//!    compared byte for byte with the local state. A mismatch stops the client, across
+//!    restarts, until an operator clears it.
+//! 7. **A fenced command commits only while its term is current.** See [`Fence`].
+//! 8. **Rows use the log's dialect**, which is detected. See [`DialectOptions`].
 //!
-//! The contract suites in `tests/contract` try to break each on every database.
+//! # Implementation
 //!
-//! Read in this order: [`View`] and [`Answer`] (`view`), the statements
-//! (`store/common`, then `store/sqlite`, `store/postgres`, `store/mariadb`), `applier`, `selfcheck`, `tailer`, `pending`,
-//! `proposer`, `log`.
+//! `store` holds the SQL. The read path is `tailer`, `applier` and `selfcheck`. The write
+//! path is `log` and `proposer`. `pending` connects the two by matching applied rows to the
+//! callers that wait for an [`Answer`].
 
 mod ahead;
 mod applier;
@@ -58,7 +76,7 @@ mod url;
 mod verification;
 mod view;
 
-/// A database that a simulation answers for, in place of one that a URL names.
+/// Runs a log client against a simulated database.
 #[cfg(feature = "simulation")]
 pub mod simulation {
     pub use crate::store::simulated::{Database, Failure, Reply, Statement, Term, open};

@@ -1,4 +1,4 @@
-//! The client: what opens, proposes, catches up and closes.
+//! The log client's public handle.
 
 use std::fmt;
 use std::sync::Arc;
@@ -59,13 +59,12 @@ impl Drop for Inner {
 }
 
 impl Log {
-    /// Connect, make sure that the tables are there, and read everything that
-    /// the log holds now. A node that had diverged begins as one that has.
+    /// Connects, creates missing tables and loads the log. A node with a recorded
+    /// divergence starts as [`LogHealth::Diverged`].
     ///
     /// # Errors
-    /// [`LogError::Unreachable`], [`LogError::ReadOnly`],
-    /// [`LogError::ForeignTable`], and those of a row or a snapshot that cannot
-    /// be read. Nothing was changed then.
+    /// [`LogError::Unreachable`], [`LogError::ReadOnly`], [`LogError::ForeignTable`], or a
+    /// row or snapshot that cannot be decoded. The database is left unchanged.
     pub async fn open(
         url: &MetaUrl,
         options: LogOptions,
@@ -94,10 +93,10 @@ impl Log {
         }
     }
 
-    /// As [`crate::Reader::trace`], over this client's connections.
+    /// Like [`crate::Reader::trace`], over this client's connections.
     ///
     /// # Errors
-    /// Those of the database; [`LogError::Gap`] if the log is truncated meanwhile.
+    /// [`LogError::Gap`] if the log is truncated concurrently, or a database error.
     pub async fn trace<T: PartialEq + Clone>(
         &self,
         look: impl Fn(&aedile_state::State) -> T,
@@ -122,7 +121,7 @@ impl Log {
         crate::figures::register();
         store.writable().await?;
         let mut applier = Applier::new(clock.workers(), dialect);
-        // A log that cannot be read is left as it was found: no table is made.
+        // Load before creating tables, so that an unreadable log is left untouched.
         let tables = schema::inspect(store.as_ref(), url.backend()).await?;
         let there = tables.iter().all(|table| table.present || !table.of_log);
         if there {
@@ -213,7 +212,7 @@ impl Log {
         self.inner.views.borrow().clone()
     }
 
-    /// Views as they are published; several rows may come in one.
+    /// Subscribes to new views. One update may cover several rows.
     pub fn views(&self) -> watch::Receiver<Arc<View>> {
         self.inner.views.clone()
     }
@@ -228,32 +227,31 @@ impl Log {
         write_obstacle(&self.view().state, self.inner.dialect)
     }
 
-    /// How the client stands to its log.
+    /// Subscribes to the client's health.
     pub fn health(&self) -> watch::Receiver<LogHealth> {
         self.inner.health.clone()
     }
 
-    /// Append commands, together with what others propose at the same time,
-    /// and wait for their answers: one for each, in order. The view that holds
-    /// them is published before.
+    /// Appends commands and returns one answer per command, in order. Concurrent proposals
+    /// are batched. A view that includes the commands is published before this returns.
     ///
-    /// In dialects with senders, a command that names no node is sent in the name of a
-    /// live one, and again in another name if that node has gone meanwhile.
+    /// In dialects with senders, a command that names no node is sent on behalf of a live
+    /// node, and resent on behalf of another if that node has gone.
     ///
-    /// Dropping the future does not take the commands back.
+    /// Dropping the future does not withdraw the commands.
     ///
     /// # Errors
-    /// [`LogError::NotAppended`] if none of them stands in the log: of a large proposal,
-    /// which takes several rows, the part that does not is answered [`Answer::Unknown`];
-    /// [`LogError::Stopped`], [`LogError::Diverged`] and [`LogError::Closed`] if
-    /// the client ended first, and then they may.
+    /// - [`LogError::NotAppended`]: no command was appended. If only some rows of a large
+    ///   proposal fail, their commands are answered [`Answer::Unknown`] instead.
+    /// - [`LogError::Stopped`], [`LogError::Diverged`] or [`LogError::Closed`]: the client
+    ///   stopped first. The commands may have been appended.
     pub async fn propose(&self, commands: Vec<Command>) -> Result<Vec<Answer>, LogError> {
         self.propose_with(commands, None).await
     }
 
-    /// The same, under a fence: the commands land only while its term stands, and
-    /// never in one row with others'. Once it is over they are answered
-    /// [`Answer::FencedOut`], and none of them stands in the log.
+    /// Like [`Log::propose`], but commits only while the fence's term is current.
+    /// Afterwards, commands are not appended and are answered [`Answer::FencedOut`]. They
+    /// share a row only with commands under the same fence.
     ///
     /// # Errors
     /// As [`Log::propose`].
@@ -346,7 +344,7 @@ impl Log {
         let mut answers = Vec::with_capacity(count);
         let (mut standing, mut failure) = (false, None);
         for (count, reply) in replies {
-            // Whoever has the other end lets go of it when nobody will answer.
+            // The sender is dropped if no answer will come.
             match reply.await {
                 Ok(Ok(more)) => {
                     standing = true;
@@ -397,13 +395,12 @@ impl Log {
         }
     }
 
-    /// Have the database read now, and wait until the view holds all that the
-    /// log does.
+    /// Polls immediately and waits until the view has reached the end of the log.
     ///
     /// # Errors
-    /// [`LogError::Unreachable`] or [`LogError::Timeout`] if it does not get
-    /// there in time; [`LogError::Stopped`] also where the log went back;
-    /// [`LogError::Diverged`].
+    /// [`LogError::Unreachable`] or [`LogError::Timeout`] after `limit`;
+    /// [`LogError::Stopped`] if the log is unreadable or was rolled back;
+    /// [`LogError::Diverged`] if this node has diverged.
     pub async fn catch_up(&self, limit: Duration) -> Result<Arc<View>, LogError> {
         if self.has_ended() {
             return Err(self.ended());
@@ -434,19 +431,18 @@ impl Log {
         }
     }
 
-    /// The database's clock.
+    /// Reads the database clock.
     ///
     /// # Errors
-    /// Those of the database.
+    /// The database is unreachable or rejects the statement.
     pub async fn database_now(&self) -> Result<UnixMillis, LogError> {
         self.inner.store.now().await
     }
 
-    /// Index of the last row that the database has now. What lies between the newest
-    /// view and this row is still to be applied.
+    /// Reads the index of the last row in the database, which may be ahead of the view.
     ///
     /// # Errors
-    /// Those of the database.
+    /// The database is unreachable or rejects the statement.
     pub async fn tip(&self) -> Result<u64, LogError> {
         Ok(self.inner.store.tip().await?.last())
     }
@@ -461,7 +457,7 @@ impl Log {
     pub async fn close(self) {
         self.inner.cancel.cancel();
         let mut tasks = self.inner.tasks.lock().await;
-        // What a close that was dropped did not wait for, the next one does.
+        // Pop only after joining, so that a cancelled `close` can be resumed.
         while let Some(task) = tasks.last_mut() {
             if let Err(error) = task.await {
                 tracing::error!(%error, "a task of the log client did not end well");

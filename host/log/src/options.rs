@@ -1,4 +1,4 @@
-//! How the client behaves; every figure has a default that suits production.
+//! Client options. The defaults are suitable for production.
 
 use std::time::Duration;
 
@@ -35,32 +35,29 @@ impl DialectOptions {
 /// Options of a [`Log`](crate::Log).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogOptions {
-    /// Name of this node, under which a divergence is remembered in the
-    /// database. Default `aedile`.
+    /// The node name under which a divergence is recorded. Default `aedile`.
     pub node: String,
-    /// Shortest time between two looks at the log, while rows arrive.
-    /// Default 10 ms, as PicoMQ polls.
+    /// The poll interval while rows are arriving. Default 10 ms, the same as PicoMQ.
     pub poll_min: Duration,
-    /// Longest time between two looks, when nothing arrives. Default 500 ms.
+    /// The poll interval when the log is idle. Default 500 ms.
     pub poll_max: Duration,
-    /// Most commands in one row, the nonce not counted. Default 255, so that a
-    /// row has at most the 256 of PicoMQ.
+    /// The maximum number of commands per row, excluding the nonce. Default 255, to stay
+    /// within PicoMQ's 256.
     pub batch_max: usize,
-    /// Most rows in one append. Default 8.
+    /// The maximum number of rows per append. Default 8.
     pub rows_max: usize,
-    /// Most commands that wait for an append. Default 4096; more wait outside.
+    /// The capacity of the proposal queue. Callers wait when it is full. Default 4096.
     pub queue: usize,
-    /// Most rows in one fetch. Default 1024.
+    /// The maximum number of rows per fetch. Default 1024.
     pub fetch: u32,
-    /// Write a snapshot each time that this many rows were applied. Default
-    /// none: beside PicoMQ nodes, they do it.
+    /// The number of rows between snapshots. Default `None`, which leaves snapshots to
+    /// PicoMQ.
     pub snapshot_every: Option<u64>,
-    /// How many rows are kept below our own snapshots, so that a writer that
-    /// lags meets a conflict and a reader that lags needs no snapshot.
-    /// Default 1024.
+    /// The number of rows retained below this client's snapshots, so that a lagging writer
+    /// gets a conflict and a lagging reader needs no snapshot. Default 1024.
     pub snapshot_tail: u64,
-    /// How long one statement may take. Default 1 s: an append that hangs must
-    /// not hold the others up.
+    /// The statement timeout. Default 1 s, so that a hung append does not block other
+    /// writers.
     pub statement_timeout: Duration,
     /// How long to wait for a connection. Default 5 s.
     pub connect_timeout: Duration,

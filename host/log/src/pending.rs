@@ -1,8 +1,8 @@
-//! Rows of ours that stand in the log or are about to, and who waits for them.
+//! Tracks this client's in-flight rows and their waiters.
 //!
-//! The proposer registers a row before it sends it, because the tailer may meet
-//! it before the reply to the append arrives. The bytes tell them apart from
-//! another's row at the same index: a nonce makes each of ours unique.
+//! The proposer registers a row before sending it, because the tailer may fetch it before
+//! the append returns. A nonce makes each payload unique, which distinguishes it from
+//! another writer's row at the same index.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -14,12 +14,12 @@ use crate::LogError;
 use crate::store::{Around, Fetch};
 use crate::view::Answer;
 
-/// Who waits for some consecutive commands of a row.
+/// A caller waiting for consecutive commands of a row.
 #[derive(Debug)]
 pub(crate) struct Waiter {
-    /// How many commands.
+    /// The number of commands.
     pub(crate) count: usize,
-    /// Where the answers go.
+    /// Receives one answer per command.
     pub(crate) reply: oneshot::Sender<Result<Vec<Answer>, LogError>>,
 }
 
@@ -29,13 +29,13 @@ impl Waiter {
         let _ = self.reply.send(Ok(answers));
     }
 
-    /// Nothing of it stands in the log: its term is over.
+    /// Reports that nothing was appended because the term has ended.
     pub(crate) fn fenced_out(self, reason: &str) {
         let answers = vec![Answer::FencedOut(reason.to_owned()); self.count];
         let _ = self.reply.send(Ok(answers));
     }
 
-    /// Nothing of it stands in the log.
+    /// Reports that nothing was appended.
     pub(crate) fn not_appended(self, reason: &str) {
         let _ = self.reply.send(Err(LogError::NotAppended {
             reason: reason.to_owned(),
@@ -48,10 +48,10 @@ struct Row {
     payload: Arc<[u8]>,
     waiters: Vec<Waiter>,
     until: BootInstant,
-    /// Known to stand in the log.
+    /// Whether the row is known to be committed.
     landed: bool,
-    /// The first of so many rows, with what their append saw around them: they
-    /// need not be read again.
+    /// On the first row of an append: its row count and context, which save the tailer a
+    /// poll.
     head: Option<(usize, Around)>,
 }
 
@@ -60,7 +60,7 @@ struct Row {
 pub(crate) struct Delivery(Vec<(Waiter, Vec<Answer>)>);
 
 impl Delivery {
-    /// Deliver.
+    /// Sends the answers.
     pub(crate) fn send(self) {
         for (waiter, answers) in self.0 {
             let _ = waiter.reply.send(Ok(answers));
@@ -71,17 +71,17 @@ impl Delivery {
 #[derive(Debug, Default)]
 struct Rows {
     rows: BTreeMap<u64, Row>,
-    /// Nothing is applied any more: whoever would wait is let go.
+    /// The tailer has stopped, so new waiters are dropped immediately.
     closed: bool,
 }
 
-/// The rows of ours, by index.
+/// This client's in-flight rows, by index.
 #[derive(Debug, Default)]
 pub(crate) struct Pending {
     rows: Mutex<Rows>,
-    /// Told of each row that is registered.
+    /// Notified when a row is registered.
     registered: Notify,
-    /// Up to which index everybody was answered.
+    /// The index up to which all waiters have been answered.
     answered: watch::Sender<u64>,
 }
 
@@ -90,7 +90,7 @@ impl Pending {
         self.rows.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A row is about to be sent to `index`. Its answer is waited for until then.
+    /// Registers a row about to be sent to `index`. Its waiters time out at `until`.
     pub(crate) fn register(
         &self,
         index: u64,
@@ -113,19 +113,19 @@ impl Pending {
         }
     }
 
-    /// Wait until a row was registered since this was last waited for.
+    /// Waits until a row has been registered since the last call.
     pub(crate) async fn registered(&self) {
         self.registered.notified().await;
     }
 
-    /// The row that is to stand at `index`, if it is ours.
+    /// The payload registered for `index`, if any.
     pub(crate) fn payload(&self, index: u64) -> Option<Arc<[u8]>> {
         let lock = self.lock();
         lock.rows.get(&index).map(|row| row.payload.clone())
     }
 
-    /// The rows from `first` on did not land there: take their waiters back.
-    /// None for a row that the tailer has met and answered meanwhile.
+    /// Unregisters `count` rows and returns their waiters, or `None` for a row that the
+    /// tailer has already answered.
     pub(crate) fn withdraw(&self, first: u64, count: usize) -> Vec<Option<Vec<Waiter>>> {
         let mut lock = self.lock();
         let rows = &mut lock.rows;
@@ -134,8 +134,7 @@ impl Pending {
             .collect()
     }
 
-    /// The rows from `first` on stand in the log, with this around them if that is
-    /// known.
+    /// Marks `count` rows as committed and stores the append's context, if known.
     pub(crate) fn landed(&self, first: u64, count: usize, around: Option<Around>) {
         let mut lock = self.lock();
         let rows = &mut lock.rows;
@@ -147,8 +146,8 @@ impl Pending {
         }
     }
 
-    /// What a look at the log from row `applied` on would bring, if an append of
-    /// ours begins right behind it and has told.
+    /// Builds the result of a poll from this client's own append, if that directly follows
+    /// `applied` and returned its context.
     pub(crate) fn look(&self, applied: u64) -> Option<Fetch> {
         let mut lock = self.lock();
         let rows = &mut lock.rows;
@@ -163,7 +162,7 @@ impl Pending {
         })
     }
 
-    /// The tailer applied this row: if it is ours, note its answers.
+    /// Collects the answers of an applied row if this client sent it.
     pub(crate) fn applied(
         &self,
         index: u64,
@@ -185,20 +184,20 @@ impl Pending {
         }
     }
 
-    /// Everybody who waits for a row up to `index` was answered.
+    /// Records that all waiters up to `index` have been answered.
     pub(crate) fn answered(&self, index: u64) {
         self.answered.send_replace(index);
     }
 
-    /// Wait until that is so.
+    /// Waits until all waiters up to `index` have been answered.
     pub(crate) async fn until_answered(&self, index: u64) {
         let mut answered = self.answered.subscribe();
         // The sender lives as long as `self`.
         let _ = answered.wait_for(|answered| *answered >= index).await;
     }
 
-    /// A snapshot was installed that covers every index up to `index`: what
-    /// stands there has happened, but how it was answered is not known.
+    /// Answers [`Answer::Unknown`] for committed rows that an installed snapshot covers.
+    /// They took effect, but their results are not available.
     pub(crate) fn covered(&self, index: u64) {
         let mut lock = self.lock();
         let rows = &mut lock.rows;
@@ -214,8 +213,7 @@ impl Pending {
         }
     }
 
-    /// What a reply said of the rows whose time is up is lost, or was never met:
-    /// how they were answered is not known. The oldest come first.
+    /// Answers [`Answer::Unknown`] for rows past their deadline, oldest first.
     pub(crate) fn overdue(&self, now: BootInstant) {
         let mut lock = self.lock();
         while let Some(first) = lock.rows.first_entry()
@@ -225,14 +223,14 @@ impl Pending {
         }
     }
 
-    /// The client stops: nobody will be answered any more.
+    /// Drops all current and future waiters.
     pub(crate) fn abandon(&self) {
         let mut lock = self.lock();
         lock.closed = true;
         lock.rows.clear();
     }
 
-    /// It goes on after all, from `index`.
+    /// Accepts rows again after the log was reloaded up to `index`.
     pub(crate) fn begin_anew(&self, index: u64) {
         let mut lock = self.lock();
         lock.closed = false;
@@ -242,7 +240,7 @@ impl Pending {
     }
 }
 
-/// Answer waiters whose row may or may not stand in the log.
+/// Answers waiters whose row may or may not be committed.
 pub(crate) fn answer_unknown(waiters: Vec<Waiter>) {
     waiters.into_iter().for_each(Waiter::unknown);
 }

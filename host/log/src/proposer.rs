@@ -1,5 +1,4 @@
-//! The one appender of this client: packs proposals into rows and sends them,
-//! one transaction at a time.
+//! Batches proposals into rows and appends them, one transaction at a time.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -17,15 +16,15 @@ use crate::store::{Append, AppendError, Around, Store};
 use crate::view::{LogHealth, View};
 use crate::{Fence, LogError, LogErrorKind, LogOptions, figures};
 
-/// Keys of this prefix are never written: removing one changes nothing. A row
-/// carries such a removal so that its bytes are like no other's.
+/// The prefix of keys that are never written. Each row deletes a random such key, a no-op
+/// that makes its payload unique.
 pub(crate) const NONCE: &str = "aedile/nonce/";
 
 /// Only a single command makes a row larger than this.
 const ROW_BYTES: usize = 1 << 20;
 
-/// Nor are transactions above this one: MariaDB is sent twice as many bytes and takes
-/// 16 MiB by default, and what is too large for it must not take others along.
+/// The size limit of a transaction. Hex encoding doubles the size, MariaDB accepts 16 MiB
+/// by default, and an oversized row must not make other rows fail.
 const BATCH_BYTES: usize = 4 << 20;
 
 /// Shortest wait after a conflict or a failure.
@@ -34,26 +33,25 @@ const BACKOFF_MIN: Duration = Duration::from_millis(5);
 /// Longest wait after a conflict or a failure.
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
-/// How long the answer to a row that stands is waited for, beyond the time that
-/// appending may take.
+/// How long to wait for a committed row to be applied, in addition to the append timeout.
 const ANSWER: Duration = Duration::from_secs(10);
 
 /// Longest wait for the answers to the last rows before the next are packed.
 const GATHER: Duration = Duration::from_millis(2);
 
-/// Commands that belong into one row, and who waits for them.
+/// Commands that must share a row, and their waiter.
 #[derive(Debug)]
 pub(crate) struct Proposal {
     pub(crate) commands: Vec<Command>,
     pub(crate) encoding: Encoding,
     pub(crate) waiter: Waiter,
-    /// When it is given up if it could not be sent.
+    /// The deadline for sending the proposal.
     pub(crate) until: BootInstant,
-    /// The term that must stand for it to land.
+    /// The term that must be current for the append to commit.
     pub(crate) fence: Option<Arc<Fence>>,
 }
 
-/// A row that is built and not yet known to stand in the log.
+/// An encoded row that is not yet known to be committed.
 struct Draft {
     payload: Arc<[u8]>,
     waiters: Vec<Waiter>,
@@ -64,7 +62,7 @@ struct Batch {
     dialect: Dialect,
     drafts: VecDeque<Draft>,
     until: BootInstant,
-    /// Of all of them: what is not fenced must not be lost with what is.
+    /// Shared by all rows, so that unfenced commands never fail because of a fence.
     fence: Option<Arc<Fence>>,
 }
 
@@ -80,7 +78,7 @@ pub(crate) struct Proposer {
     pub(crate) cancel: CancellationToken,
     /// The last index that is known to be taken.
     pub(crate) last: u64,
-    /// How often the log was read anew; what is known of it is void then.
+    /// Counts reloads of the log. A reload invalidates `last` and `has_appended`.
     pub(crate) reloads: Arc<AtomicU64>,
     pub(crate) reloads_seen: u64,
     /// Whether a row of this client is in the log, which settles the row layout.
@@ -89,24 +87,24 @@ pub(crate) struct Proposer {
     pub(crate) own_epoch: i64,
 }
 
-/// What became of one round of sending.
+/// The result of appending at one index.
 enum Sent {
-    /// They stand from here on; what is around them, unless the reply was lost.
+    /// The rows were committed. The context is `None` if the reply was lost.
     Landed(Option<Around>),
-    /// They do not; the index is somebody else's.
+    /// Not committed: another writer took the index.
     Conflict,
-    /// A snapshot covers the index: it cannot be told.
+    /// The outcome is unknown because a snapshot covers the index.
     Covered,
-    /// They do not: the term of their fence is over.
+    /// Not committed: the fence's term has ended.
     FencedOut(String),
     /// The database refused them.
     Refused(LogError),
-    /// The client is to stop, or gave up asking.
+    /// The outcome is unknown because the client is stopping or the deadline passed.
     GaveUp,
 }
 
 impl Proposer {
-    /// Append until cancelled and the queue is empty of what was in hand.
+    /// Appends proposals until cancelled, finishing the current batch first.
     pub(crate) async fn run(mut self, mut queue: mpsc::Receiver<Proposal>) {
         let mut spare: Option<Proposal> = None;
         loop {
@@ -134,19 +132,18 @@ impl Proposer {
             let batch = self.pack(first, &mut queue, &mut spare);
             self.send(batch).await;
         }
-        // Dropping the queue ends whoever waits.
+        // Dropping the queue wakes the remaining waiters.
     }
 
-    /// Callers that were answered together are about to propose again: let them, or
-    /// the first of them costs a commit of its own while all others wait. So the
-    /// last rows are answered first, and then whoever is on the way arrives.
+    /// Waits briefly for the previous batch to be answered and for its callers to propose
+    /// again. Otherwise the first caller would get a commit to itself while the rest wait.
     async fn gather(&self, queue: &mpsc::Receiver<Proposal>) {
         let answered = self.pending.until_answered(self.last);
         tokio::select! {
             biased;
             () = answered => {}
             () = self.cancel.cancelled() => return,
-            // Never long: an append need not wait for a reader.
+            // Bounded, so that a slow tailer does not delay appends.
             () = self.clock.sleep(GATHER) => {}
         }
         let (mut before, mut calm) = (queue.len(), 0);
@@ -158,8 +155,8 @@ impl Proposer {
         }
     }
 
-    /// Build up to `rows_max` rows of what is queued, without waiting. What has
-    /// another fence or encoding waits for the next transaction.
+    /// Builds up to `rows_max` rows from the queue without waiting. A proposal with a
+    /// different fence or encoding is left for the next transaction.
     fn pack(
         &mut self,
         first: Proposal,
@@ -243,7 +240,7 @@ impl Proposer {
         }
     }
 
-    /// Send rows until they stand somewhere or it cannot be told.
+    /// Appends a batch, retrying until it commits, fails or has an unknown outcome.
     async fn send(&mut self, batch: Batch) {
         let Batch {
             dialect,
@@ -253,7 +250,7 @@ impl Proposer {
         } = batch;
         let fence = fence.as_deref();
         let mut backoff = BACKOFF_MIN;
-        // Places beyond the last one known to be taken that are passed over.
+        // How many indexes to skip after the last one known to be taken.
         let mut passed = 0;
         while !drafts.is_empty() {
             if self.health.borrow().has_stopped() {
@@ -284,7 +281,7 @@ impl Proposer {
             self.last = self.last.max(seen);
             let first = self.last + 1 + passed;
             let rows: Vec<Arc<[u8]>> = drafts.iter().map(|draft| draft.payload.clone()).collect();
-            // The proposer gives up by itself; this bounds an answer that the tailer
+            // The proposer has its own deadline. This one covers a row that the tailer
             // cannot fetch.
             let until = self.clock.boot() + self.options.propose_timeout + ANSWER;
             for (draft, index) in drafts.drain(..).zip(first..) {
@@ -295,8 +292,8 @@ impl Proposer {
                 Sent::Landed(around) => {
                     self.has_appended = true;
                     self.pending.landed(first, rows.len(), around);
-                    // A snapshot may have taken the tailer past them before the reply came:
-                    // it will not meet them.
+                    // The tailer never applies these rows if it installed a snapshot past
+                    // them before the reply arrived.
                     self.pending.covered(self.views.borrow().index);
                     self.last = first + rows.len() as u64 - 1;
                     self.nudge.notify_one();
@@ -312,17 +309,18 @@ impl Proposer {
                         backoff = self.pause(backoff, deadline).await;
                         continue;
                     }
-                    // Mostly somebody came first with one row: the place behind it is
-                    // tried before the database is asked where the log ends.
+                    // Usually another writer appended just one row, so try the next index
+                    // before querying the tip.
                     if passed == 0 {
                         passed = 1;
                         continue;
                     }
                     passed = 0;
                     match self.store.tip().await {
-                        // Also a lower one: a standby that took over may lack the last rows.
+                        // Accept a lower tip too: a promoted standby may lack the last
+                        // rows.
                         Ok(tip) if tip.last().max(seen) != self.last => self.last = tip.last(),
-                        // Nothing new: the predecessor has yet to show.
+                        // The preceding row is not visible yet.
                         _ => backoff = self.pause(backoff, deadline).await,
                     }
                 }
@@ -349,7 +347,7 @@ impl Proposer {
                 Sent::Refused(error) => {
                     tracing::warn!(%error, "an append was refused");
                     self.restore(first, rows, &mut drafts);
-                    // Only what may pass by itself is tried again.
+                    // Retry only transient errors.
                     if self.over(deadline) || error.kind() != LogErrorKind::Unavailable {
                         return give_up(drafts, &error.to_string());
                     }
@@ -359,7 +357,7 @@ impl Proposer {
         }
     }
 
-    /// Take rows that did not land back, but for those that the tailer has met.
+    /// Requeues uncommitted rows, except any that the tailer has already applied.
     fn restore(&self, first: u64, rows: Vec<Arc<[u8]>>, drafts: &mut VecDeque<Draft>) {
         let withdrawn = self.pending.withdraw(first, rows.len());
         for (payload, waiters) in rows.into_iter().zip(withdrawn) {
@@ -369,8 +367,8 @@ impl Proposer {
         }
     }
 
-    /// Send rows to one place until it is known what stands there. After a lost
-    /// reply the same bytes go to the same place again, until it is taken.
+    /// Appends at one index until the outcome is known. After a lost reply, the same
+    /// payloads are resent to the same index until it is taken.
     async fn settle(
         &self,
         first: u64,
@@ -381,8 +379,8 @@ impl Proposer {
         let mut backoff = BACKOFF_MIN;
         let mut lost = false;
         loop {
-            // The tailer has met it meanwhile: sent again, it might land in the log of
-            // another server, which had forgotten it.
+            // Never resend a row that the tailer has applied: it could commit again on a
+            // promoted standby that lost it.
             let met = self.views.borrow().index >= first && self.pending.payload(first).is_none();
             if lost && met {
                 return Sent::Landed(None);
@@ -397,7 +395,7 @@ impl Proposer {
                     if !lost {
                         return out;
                     }
-                    // What was sent before may stand there since a better time.
+                    // An earlier attempt may have committed while the term was current.
                     match self.compare(first, rows).await {
                         Some(Sent::Conflict) => return out,
                         Some(sent) => return sent,
@@ -426,22 +424,23 @@ impl Proposer {
         }
     }
 
-    /// After a lost reply the place is taken, or none: by whom?
+    /// Reads the index after a lost reply to find out whose row it holds.
     async fn compare(&self, first: u64, rows: &[Arc<[u8]>]) -> Option<Sent> {
         let fetch = self.store.fetch(first, 1).await.ok()?;
         let ours = rows.first()?;
         match fetch.rows.first() {
-            // All of them or none: the first tells of the rest.
+            // Appends are atomic, so checking the first row is enough.
             Some((index, payload)) if *index == first => Some(if payload[..] == ours[..] {
                 Sent::Landed(None)
             } else if fetch.snapshot.is_some_and(|snapshot| snapshot >= first) {
-                // Another's row below the snapshot proves nothing.
+                // A different row below the snapshot may have been inserted after
+                // truncation.
                 Sent::Covered
             } else {
                 Sent::Conflict
             }),
             _ if fetch.snapshot.is_some_and(|snapshot| snapshot >= first) => Some(Sent::Covered),
-            // Neither: its predecessor is gone. The tailer will say why.
+            // The preceding row is missing. The tailer will report why.
             _ => Some(Sent::Conflict),
         }
     }
@@ -456,8 +455,8 @@ impl Proposer {
         self.cancel.is_cancelled() || self.clock.boot() >= deadline
     }
 
-    /// Wait, a random share of the backoff, but not past the deadline; returns
-    /// the next one.
+    /// Sleeps for the jittered backoff, at most until the deadline. Returns the next
+    /// backoff.
     async fn pause(&self, backoff: Duration, deadline: BootInstant) -> Duration {
         let jittered = backoff.mul_f64(0.5 + f64::from(self.random() % 512) / 1024.0);
         let jittered = jittered.min(deadline.since(self.clock.boot()));
@@ -502,14 +501,14 @@ pub(crate) fn first_row(commands: &[Command], most: usize) -> usize {
     fitting.count().max(1)
 }
 
-/// End drafts that stand nowhere.
+/// Fails the waiters of rows that were not appended.
 fn give_up(drafts: VecDeque<Draft>, reason: &str) {
     for waiter in drafts.into_iter().flat_map(|draft| draft.waiters) {
         waiter.not_appended(reason);
     }
 }
 
-/// A guess at the encoded size, from what can be large.
+/// Estimates the encoded size from the fields that can be large.
 fn size(commands: &[Command]) -> usize {
     commands
         .iter()

@@ -1,4 +1,4 @@
-//! A look at a metadata database that writes nothing.
+//! Access to a metadata database without a running log client.
 
 pub(crate) mod trace;
 
@@ -18,8 +18,7 @@ use crate::{DialectOptions, LogError, LogOptions, MetaUrl, Verification};
 
 pub use trace::{Change, Trace};
 
-/// Reads a metadata database: opened read-only, it creates nothing and appends
-/// nothing.
+/// A read-only connection to a metadata database. It never creates tables or appends rows.
 pub struct Reader {
     url: MetaUrl,
     store: Mutex<Arc<dyn Store>>,
@@ -28,14 +27,14 @@ pub struct Reader {
     clock: SharedClock,
 }
 
-/// How often a file that is being written to is opened anew for one question.
+/// The maximum number of attempts when the data changes during a read.
 const ATTEMPTS: usize = 10;
 
 impl Reader {
-    /// Connect.
+    /// Connects to the database.
     ///
     /// # Errors
-    /// [`LogError::Unreachable`], also for a SQLite file that is not there.
+    /// [`LogError::Unreachable`] if connecting fails or the SQLite file does not exist.
     pub async fn open(url: &MetaUrl, clock: &SharedClock) -> Result<Self, LogError> {
         let options = LogOptions::default();
         let store = store::connect(url, Access::Read, &options, clock).await?;
@@ -55,7 +54,7 @@ impl Reader {
         self
     }
 
-    /// Ask, of what the database holds now.
+    /// Runs a query, retrying if the SQLite file changed during it.
     async fn ask<T, F>(&self, question: impl Fn(Arc<dyn Store>) -> F) -> Result<T, LogError>
     where
         F: Future<Output = Result<T, LogError>>,
@@ -83,11 +82,11 @@ impl Reader {
         Ok(current.clone())
     }
 
-    /// The state now.
+    /// Loads the current state.
     ///
     /// # Errors
-    /// [`LogError::MissingTable`] and [`LogError::ForeignTable`] if this is no
-    /// metadata database; those of a row or a snapshot that cannot be read.
+    /// [`LogError::MissingTable`] or [`LogError::ForeignTable`] if this is not a metadata
+    /// database; [`LogError::Row`] or [`LogError::Snapshot`] if decoding fails.
     pub async fn view(&self) -> Result<View, LogError> {
         Ok(self.verified_view().await?.0)
     }
@@ -106,7 +105,7 @@ impl Reader {
         .await
     }
 
-    /// Whether the tables of a log are there.
+    /// Checks that PicoMQ's tables exist.
     async fn check_log(&self) -> Result<(), LogError> {
         for table in self.tables().await? {
             if table.of_log && !table.present {
@@ -118,35 +117,35 @@ impl Reader {
         Ok(())
     }
 
-    /// The tables, each compared with its form.
+    /// Checks each table against its expected schema.
     ///
     /// # Errors
-    /// [`LogError::ForeignTable`] for the first one of another form.
+    /// [`LogError::ForeignTable`] for the first table that differs.
     pub async fn tables(&self) -> Result<Vec<TableState>, LogError> {
         self.ask(|store| async move { schema::inspect(store.as_ref(), self.url.backend()).await })
             .await
     }
 
-    /// The database's clock.
+    /// Reads the database clock.
     ///
     /// # Errors
-    /// Those of the database.
+    /// The database is unreachable or rejects the statement.
     pub async fn database_now(&self) -> Result<UnixMillis, LogError> {
         self.ask(|store| async move { store.now().await }).await
     }
 
-    /// All leases; none where no table of leases is.
+    /// Lists all leases. A missing table counts as empty.
     ///
     /// # Errors
-    /// Those of the database.
+    /// The database is unreachable or rejects the statement.
     pub async fn lease_rows(&self) -> Result<Vec<LeaseRecord>, LogError> {
         self.ask(|store| async move { store.leases().await }).await
     }
 
-    /// All nodes that ever wrote their row; none where the table is missing.
+    /// Lists the nodes that have written a heartbeat. A missing table counts as empty.
     ///
     /// # Errors
-    /// Those of the database.
+    /// The database is unreachable or rejects the statement.
     pub async fn nodes(&self) -> Result<Vec<NodeRecord>, LogError> {
         if self.present("aedile_node").await? {
             self.ask(|store| async move { store.nodes().await }).await
@@ -155,19 +154,19 @@ impl Reader {
         }
     }
 
-    /// The newest runs, newest first; none where the table is missing.
+    /// Lists the most recent runs, newest first. A missing table counts as empty.
     ///
     /// # Errors
-    /// Those of the database.
+    /// The database is unreachable or rejects the statement.
     pub async fn runs(&self, limit: u32) -> Result<Vec<RunRecord>, LogError> {
         self.runs_before(i64::MAX, limit).await
     }
 
-    /// The newest runs whose records have a lower number than this, newest first:
-    /// the next page behind the last record of one.
+    /// Lists runs with an id below `before`, newest first. Pass the last id of a page to
+    /// get the next page.
     ///
     /// # Errors
-    /// Those of the database.
+    /// The database is unreachable or rejects the statement.
     pub async fn runs_before(&self, before: i64, limit: u32) -> Result<Vec<RunRecord>, LogError> {
         if self.present("aedile_run").await? {
             self.ask(|store| async move { store.runs(before, limit).await })
@@ -177,11 +176,11 @@ impl Reader {
         }
     }
 
-    /// What is kept of terms, as [`crate::Records::terms`] has it; none where the table
-    /// is missing.
+    /// Lists the lease history, like [`crate::Records::terms`]. A missing table counts as
+    /// empty.
     ///
     /// # Errors
-    /// Those of the database.
+    /// The database is unreachable or rejects the statement.
     pub async fn terms(&self, limit: u32) -> Result<Vec<RunRecord>, LogError> {
         if self.present("aedile_run").await? {
             self.ask(|store| async move { store.terms(limit).await })
@@ -191,10 +190,10 @@ impl Reader {
         }
     }
 
-    /// The nodes that have diverged; none where the table is missing.
+    /// Lists the nodes that have diverged. A missing table counts as empty.
     ///
     /// # Errors
-    /// Those of the database.
+    /// The database is unreachable or rejects the statement.
     pub async fn divergences(&self) -> Result<Vec<DivergenceRecord>, LogError> {
         if self.present("aedile_divergence").await? {
             self.ask(|store| async move { store.divergences().await })
@@ -226,15 +225,14 @@ impl fmt::Debug for Reader {
     }
 }
 
-/// Whether a node of this role could write: what `aedile check` asks, without
-/// writing.
+/// Checks, without writing, that the URL grants write access.
 ///
 /// # Errors
-/// [`LogError::ReadOnly`] with the reason; those of the database.
+/// [`LogError::ReadOnly`] if it does not, or a database error.
 pub async fn check_writable(url: &MetaUrl, clock: &SharedClock) -> Result<(), LogError> {
     if let Some(path) = url.path() {
-        // Only the attempt tells: permissions bind not every user, and a file
-        // system can be read-only whatever they say.
+        // Open the file instead of inspecting permissions: some users bypass them, and the
+        // file system may be read-only.
         return match std::fs::OpenOptions::new().append(true).open(path) {
             Ok(_) => Ok(()),
             Err(error) if error.kind() == ErrorKind::NotFound => Err(LogError::Unreachable {
@@ -253,10 +251,10 @@ pub async fn check_writable(url: &MetaUrl, clock: &SharedClock) -> Result<(), Lo
     writable
 }
 
-/// Add a record to the history without reading the log, which may be damaged.
+/// Adds a record to the history without reading the log, which may be damaged.
 ///
 /// # Errors
-/// Those of the database.
+/// The database is unreachable or rejects the statement.
 pub async fn add_record(
     url: &MetaUrl,
     record: &RunRecord,
@@ -268,11 +266,10 @@ pub async fn add_record(
     added
 }
 
-/// As [`Records::clear_divergence`], without reading the log.
+/// Like [`Records::clear_divergence`], without reading the log.
 ///
 /// # Errors
-/// [`LogError::MissingTable`] where no node has started yet; those of the
-/// database.
+/// [`LogError::MissingTable`] if no node has started yet, or a database error.
 pub async fn clear_divergence(
     url: &MetaUrl,
     node: &str,

@@ -1,5 +1,5 @@
-//! The client's own tables: who is up, what ran, and who has diverged. Only
-//! the last holds something that the work depends on.
+//! Aedile's own tables: node heartbeats, run history and divergences. Only divergences
+//! affect maintenance.
 
 use std::fmt;
 use std::sync::Arc;
@@ -10,42 +10,42 @@ use aedile_clock::UnixMillis;
 use crate::LogError;
 use crate::store::Store;
 
-/// How many runs are kept of each plugin.
+/// The number of runs retained per plugin.
 pub const RUNS_KEPT: u32 = 1000;
 
-/// How long the row of a node is kept that writes it no more.
+/// How long a node's row is retained after its last heartbeat.
 pub const NODE_KEPT: Duration = Duration::from_secs(30 * 24 * 3600);
 
-/// How the plugin of a run record begins that is about a term of the lease named
-/// behind it. No plugin has such a name.
+/// The prefix of [`RunRecord::plugin`] in lease history records, followed by the lease
+/// name. No plugin name starts with it.
 pub const OF_LEASE: &str = "lease:";
 
 /// The name under which `meta_lease` is listed once Aedile elects on a row of its own.
 /// No plugin's lease can have it.
 pub const PICOMQ_LEASE: &str = "PicoMQ";
 
-/// A node that is up, or was.
+/// A node's latest heartbeat.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeRecord {
-    /// Its name.
+    /// The node's name.
     pub node: String,
     /// When it started, by its own wall clock.
     pub started: UnixMillis,
     /// When it was last seen, by the database's clock. Filled in by the
     /// database.
     pub seen: UnixMillis,
-    /// Version of its program.
+    /// The node's Aedile version.
     pub version: String,
     /// The last row that it had applied.
     pub applied_index: u64,
-    /// What it told of itself: a JSON object.
+    /// The node's self-reported status, as a JSON object.
     pub status: serde_json::Value,
 }
 
-/// A run: ticks of one plugin that did something, or failed.
+/// A history entry for ticks of one plugin that did work or failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RunRecord {
-    /// Number of the record; given by the database.
+    /// The record id, assigned by the database.
     pub id: i64,
     /// Name of the plugin.
     pub plugin: String,
@@ -61,11 +61,11 @@ pub struct RunRecord {
     pub started: UnixMillis,
     /// When it ended, by the node's wall clock.
     pub ended: UnixMillis,
-    /// How it ended, in a word.
+    /// A one-word outcome.
     pub outcome: String,
-    /// The plugin's own line.
+    /// The summary line reported by the plugin.
     pub summary: String,
-    /// Figures: a JSON object.
+    /// Statistics, as a JSON object.
     pub detail: serde_json::Value,
 }
 
@@ -74,7 +74,7 @@ pub struct RunRecord {
 pub struct LeaseRecord {
     /// Its name. `shared` is the row that elects Aedile's leader; see also [`PICOMQ_LEASE`].
     pub name: String,
-    /// Who holds it or held it last; empty if nobody ever did.
+    /// The current or most recent holder; empty if the lease was never held.
     pub holder: String,
     /// The fencing epoch.
     pub epoch: u64,
@@ -91,7 +91,7 @@ pub struct DivergenceRecord {
     pub index: u64,
     /// The first section that differs.
     pub section: String,
-    /// What contradicts what.
+    /// A description of the mismatch.
     pub reason: String,
     /// When it was found, by the database's clock. Filled in by the database.
     pub found: UnixMillis,
@@ -108,54 +108,52 @@ impl Records {
         Self { store }
     }
 
-    /// Say that a node is up; rows that nobody has written for [`NODE_KEPT`] go. `seen` is
-    /// filled in by the database.
+    /// Writes a node's heartbeat and deletes those older than [`NODE_KEPT`]. The database
+    /// sets `seen`.
     ///
     /// # Errors
-    /// Those of the database.
+    /// The database is unreachable or rejects the statement.
     pub async fn heartbeat(&self, record: &NodeRecord) -> Result<(), LogError> {
         self.store.heartbeat(record).await
     }
 
-    /// Add a run to the history; the oldest of the plugin beyond
-    /// [`RUNS_KEPT`] go.
+    /// Adds a run to the history and keeps the plugin's newest [`RUNS_KEPT`] runs.
     ///
     /// # Errors
-    /// Those of the database.
+    /// The database is unreachable or rejects the statement.
     pub async fn run(&self, record: &RunRecord) -> Result<(), LogError> {
         self.store.add_run(record).await
     }
 
-    /// All nodes that wrote their row within [`NODE_KEPT`].
+    /// Lists the nodes that wrote a heartbeat within [`NODE_KEPT`].
     ///
     /// # Errors
-    /// Those of the database.
+    /// The database is unreachable or rejects the statement.
     pub async fn nodes(&self) -> Result<Vec<NodeRecord>, LogError> {
         self.store.nodes().await
     }
 
-    /// The newest runs, newest first.
+    /// Lists the most recent runs, newest first.
     ///
     /// # Errors
-    /// Those of the database.
+    /// The database is unreachable or rejects the statement.
     pub async fn runs(&self, limit: u32) -> Result<Vec<RunRecord>, LogError> {
         self.store.runs(i64::MAX, limit).await
     }
 
-    /// What is kept of terms, newest first: records whose plugin begins with
-    /// [`OF_LEASE`].
+    /// Lists the lease history, newest first: the records with the [`OF_LEASE`] prefix.
     ///
     /// # Errors
-    /// Those of the database.
+    /// The database is unreachable or rejects the statement.
     pub async fn terms(&self, limit: u32) -> Result<Vec<RunRecord>, LogError> {
         self.store.terms(limit).await
     }
 
-    /// Forget that a node has diverged; a running one then reads the log anew, by its own
-    /// next look. What was remembered of it; none if nothing was.
+    /// Removes and returns a node's divergence record, if any. A running node reloads the
+    /// log at its next poll.
     ///
     /// # Errors
-    /// Those of the database.
+    /// The database is unreachable or rejects the statement.
     pub async fn clear_divergence(&self, node: &str) -> Result<Option<DivergenceRecord>, LogError> {
         let all = self.store.divergences().await?;
         let noted = all.into_iter().find(|noted| noted.node == node);
@@ -165,10 +163,10 @@ impl Records {
         })
     }
 
-    /// All leases.
+    /// Lists all leases.
     ///
     /// # Errors
-    /// Those of the database.
+    /// The database is unreachable or rejects the statement.
     pub async fn leases(&self) -> Result<Vec<LeaseRecord>, LogError> {
         self.store.leases().await
     }

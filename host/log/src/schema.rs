@@ -1,5 +1,4 @@
-//! The tables: PicoMQ's three, created only where they are missing and never
-//! altered, and our own.
+//! Table definitions. PicoMQ's three tables are created if missing but never altered.
 
 use crate::LogError;
 use crate::store::Store;
@@ -26,11 +25,11 @@ const KEY: &str = "INTEGER PRIMARY KEY";
 const MARIADB_OPTIONS: &str = " ENGINE = InnoDB DEFAULT CHARACTER SET utf8mb4 \
     COLLATE /*M!100300 utf8mb4_nopad_bin */ /*!80017 utf8mb4_0900_bin */";
 
-/// Whoever makes a table on MariaDB waits for others that make it at the same moment,
-/// and that takes longer there than any lock of an append is waited for.
+/// On MariaDB, waiting for a concurrent `CREATE TABLE` can exceed the session's lock
+/// timeout.
 const MARIADB_PATIENCE: &str = "/*M!100300 SET STATEMENT lock_wait_timeout = 60 FOR */ ";
 
-/// How the type of a column ends that is the key by itself.
+/// The type suffix of a single-column primary key.
 pub(crate) const KEY_MARK: &str = " PRIMARY KEY";
 
 /// The rows of the log.
@@ -101,7 +100,7 @@ const AEDILE_RUN: Table = Table {
     seed: None,
 };
 
-/// Nodes that are up, or were.
+/// Node heartbeats.
 const AEDILE_NODE: Table = Table {
     name: "aedile_node",
     columns: &[
@@ -192,7 +191,7 @@ impl Table {
         })
     }
 
-    /// Compare what the database has with what is expected.
+    /// Compares the actual columns with the expected ones.
     fn check(&self, backend: Backend, found: &[(String, String)]) -> Result<(), LogError> {
         let expected: Vec<(String, String)> = self
             .columns
@@ -221,7 +220,7 @@ fn declared(column: &Column, backend: Backend) -> &'static str {
         Backend::Mariadb => match column.2 {
             "BYTEA NOT NULL" => "LONGBLOB NOT NULL",
             "TEXT NOT NULL" => "LONGTEXT NOT NULL",
-            // A key has to have a greatest length.
+            // A key column needs a maximum length.
             "TEXT NOT NULL PRIMARY KEY" => "VARCHAR(255) NOT NULL PRIMARY KEY",
             "BIGINT GENERATED ALWAYS AS IDENTITY PRIMARY KEY" => {
                 "BIGINT AUTO_INCREMENT PRIMARY KEY"
@@ -231,8 +230,8 @@ fn declared(column: &Column, backend: Backend) -> &'static str {
     }
 }
 
-/// The type's first word in upper case, and whether the column is the key: on
-/// the log's unique index rests which of two appends lands.
+/// Normalizes a column type to its first word in upper case plus any key suffix. The key
+/// matters because the unique index decides between concurrent appends.
 fn base(kind: &str) -> String {
     let kind = kind.to_ascii_uppercase();
     let key = if kind.ends_with(KEY_MARK) {
@@ -251,9 +250,8 @@ fn show(columns: &[(String, String)]) -> String {
     format!("({})", columns.join(", "))
 }
 
-/// Make sure that every table is there, after a look that found each that was
-/// there in its form: in a foreign database none is made. A complete schema is
-/// only read, so that a role without the right to create is enough.
+/// Creates missing tables. `found` comes from [`inspect`], so none is created in an
+/// unrelated database. A complete schema is only read and needs no CREATE privilege.
 pub(crate) async fn ensure(
     store: &dyn Store,
     backend: Backend,
@@ -268,7 +266,7 @@ pub(crate) async fn ensure(
         }
     }
     if made {
-        // Another may have created one meanwhile, in another form.
+        // Another client may have concurrently created a table with a different schema.
         inspect(store, backend).await?;
     }
     Ok(())
@@ -277,15 +275,15 @@ pub(crate) async fn ensure(
 /// One table as `aedile check` reports it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TableState {
-    /// Its name.
+    /// The table's name.
     pub name: &'static str,
-    /// Whether it is PicoMQ's, so that a log cannot be without it.
+    /// Whether this is one of PicoMQ's tables, which every log requires.
     pub of_log: bool,
-    /// Whether it is there. One of another form is an error instead.
+    /// Whether the table exists. A schema mismatch is reported as an error instead.
     pub present: bool,
 }
 
-/// Look at every table and create none.
+/// Validates every existing table without creating any.
 pub(crate) async fn inspect(
     store: &dyn Store,
     backend: Backend,

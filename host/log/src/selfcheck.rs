@@ -1,15 +1,13 @@
-//! Compares what this node holds with what others store.
+//! Detects divergence by comparing the local state with other nodes' snapshots.
 //!
-//! The snapshot's encoding is canonical: whoever applied the same rows encodes
-//! the same bytes. So when another node stores a snapshot of an index that this
-//! node passes, its bytes are compared with this node's own encoding of its view
-//! there. A snapshot ahead of this node cannot be compared; before it is
-//! installed it must at least follow from what was applied here
-//! ([`State::first_contradiction`]): a database that was restored and has grown again, or a
-//! node that forked, shows there.
+//! The snapshot encoding is canonical: the same rows produce the same bytes. A snapshot at
+//! a recently applied index is compared with the encoded local view at that index. A
+//! snapshot ahead of this node cannot be compared, so it is checked for consistency with
+//! the view before it is installed ([`State::first_contradiction`]). That catches a forked
+//! node, or a database that was restored and has grown again.
 //!
-//! *Bytes* are compared, not decoded states: of a node that is registered as −1
-//! a decoded state knows less than the one that was encoded.
+//! Bytes are compared instead of decoded states, because decoding loses information about a
+//! node registered with id −1.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -25,18 +23,17 @@ use crate::verification::{self, Verification};
 use crate::view::View;
 use crate::{LogError, figures};
 
-/// Most views that are kept. A snapshot shows up while its writer encodes and
-/// stores it, which is some rows later.
+/// The maximum number of retained views. A snapshot appears several rows after its index,
+/// because encoding and storing it takes time.
 pub(crate) const KEPT: usize = 256;
 
-/// Most commands between the oldest view that is kept and the newest: what they
-/// changed is what keeping costs.
+/// The maximum number of commands that the retained views span, which bounds their memory.
 const KEPT_COMMANDS: usize = 16_384;
 
-/// Wait before a comparison that the database failed is tried again.
+/// The retry delay after a database error.
 const AGAIN: Duration = Duration::from_secs(1);
 
-/// How long a comparison may go on after the end.
+/// How long shutdown waits for a comparison in progress.
 const LAST: Duration = Duration::from_secs(2);
 
 /// The views of the last rows.
@@ -47,8 +44,8 @@ pub(crate) struct Recent {
 }
 
 impl Recent {
-    /// A row with so many commands was applied. What is kept too long goes when
-    /// there is time for it, and at the latest when it is twice as much.
+    /// Retains the view after a row. Trimming is deferred until a limit is exceeded
+    /// twofold.
     pub(crate) fn push(&mut self, view: &View, commands: usize) {
         self.views.push_back((view.clone(), commands));
         self.commands += commands;
@@ -57,7 +54,7 @@ impl Recent {
         }
     }
 
-    /// Drop what is kept too long.
+    /// Drops the oldest views until the limits are met.
     pub(crate) fn trim(&mut self) {
         while self.views.len() > KEPT || (self.commands > KEPT_COMMANDS && self.views.len() > 1) {
             if let Some((_, commands)) = self.views.pop_front() {
@@ -74,7 +71,7 @@ impl Recent {
     }
 }
 
-/// How another's snapshot stands to this node's view of the same index.
+/// The result of comparing a snapshot with the local view at its index.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Compared {
     /// The same bytes, under these dialects.
@@ -98,7 +95,7 @@ pub(crate) fn compare(ours: &State, index: u64, payload: &[u8]) -> Result<Compar
     ))
 }
 
-/// What a comparison found wrong.
+/// A failed comparison.
 #[derive(Clone, Debug)]
 pub(crate) enum Found {
     /// The snapshot of this index differs from this node's state, first in this
@@ -108,7 +105,7 @@ pub(crate) enum Found {
     Unreadable(u64, String),
 }
 
-/// The task that compares, one snapshot at a time: never on the applier's way.
+/// The background task that compares snapshots, one at a time.
 pub(crate) struct SelfCheck {
     due: watch::Sender<Option<View>>,
     pub(crate) found: watch::Receiver<Option<Found>>,
@@ -143,7 +140,8 @@ impl SelfCheck {
                             tracing::debug!(%error, "a snapshot could not be compared yet");
                             tokio::select! {
                                 biased;
-                                // A newer one is due, or all is over.
+                                // A newer snapshot supersedes this one, or the client is
+                                // closing.
                                 changed = dues.changed() => match changed {
                                     Ok(()) => { dues.mark_changed(); break }
                                     Err(_) => return,
@@ -164,12 +162,12 @@ impl SelfCheck {
         }
     }
 
-    /// A snapshot stands at this view's index.
+    /// Queues a comparison with the snapshot at this view's index.
     pub(crate) fn offer(&self, view: View) {
         self.due.send_replace(Some(view));
     }
 
-    /// Let the one that is under way end, if it does soon.
+    /// Stops the task, waiting briefly for a comparison in progress.
     pub(crate) async fn close(mut self) {
         drop(self.due);
         if self.clock.timeout(LAST, &mut self.task).await.is_err() {
@@ -179,8 +177,7 @@ impl SelfCheck {
     }
 }
 
-/// One comparison; `None` if nothing is wrong, or another snapshot stands there
-/// by now.
+/// Runs one comparison. Returns `None` if the snapshot matches or has been replaced.
 async fn check(
     store: &dyn Store,
     clock: &SharedClock,

@@ -1,8 +1,8 @@
-//! Writes snapshots, where asked to: off the applier, one at a time.
+//! The optional background task that writes snapshots, one at a time.
 //!
-//! The rows just below a snapshot are kept, so that a writer that lags meets a
-//! conflict instead of an empty place, and a reader that lags needs no
-//! snapshot. None is written while the dialect is unconfirmed: PicoMQ would install it.
+//! The rows just below a snapshot are retained, so that a lagging writer gets a conflict
+//! instead of a free index and a lagging reader needs no snapshot. No snapshot is written
+//! while the dialect is unconfirmed, because PicoMQ would install it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,11 +15,10 @@ use crate::LogOptions;
 use crate::store::Store;
 use crate::view::View;
 
-/// How long a snapshot that is being written may go on after the end.
+/// How long shutdown waits for a snapshot in progress.
 const LAST: Duration = Duration::from_secs(5);
 
-/// A view, the server whose log it is, and the index of the newest snapshot that stood
-/// then.
+/// A view, the server it was read from, and the index of the newest snapshot at the time.
 #[derive(Clone, Debug, Default)]
 struct Offer {
     view: View,
@@ -35,8 +34,8 @@ pub(crate) struct Snapshots {
 }
 
 impl Snapshots {
-    /// Start, if snapshots are asked for. `from` is the stored snapshot's index;
-    /// `own` gets that of each that is stored from here.
+    /// Starts the task if snapshots are enabled. `from` is the stored snapshot's index, and
+    /// `own` receives the index of each snapshot that this task stores.
     pub(crate) fn start(
         store: Arc<dyn Store>,
         options: &LogOptions,
@@ -52,7 +51,7 @@ impl Snapshots {
             let mut last = from;
             while offered.changed().await.is_ok() {
                 let offer = offered.borrow_and_update().clone();
-                // Another node may have stored one: then it is not due here.
+                // Count from the newest snapshot, whichever node stored it.
                 last = last.max(offer.stored);
                 let index = offer.view.index;
                 if index < last.saturating_add(every) || !offer.view.state.is_dialect_confirmed() {
@@ -70,7 +69,7 @@ impl Snapshots {
         })
     }
 
-    /// A newer view was published.
+    /// Offers a newly published view as a snapshot candidate.
     pub(crate) fn offer(&self, view: &View, server: i64, stored: u64) {
         self.offers.send_replace(Offer {
             view: view.clone(),
@@ -79,7 +78,7 @@ impl Snapshots {
         });
     }
 
-    /// Let the one that is being written end, if it does soon.
+    /// Stops the task, waiting briefly for a snapshot in progress.
     pub(crate) async fn close(mut self) {
         drop(self.offers);
         if self.clock.timeout(LAST, &mut self.task).await.is_err() {
@@ -89,7 +88,7 @@ impl Snapshots {
     }
 }
 
-/// Encode and store one snapshot; tells whether this index is settled.
+/// Encodes and stores a snapshot. Returns `false` if it should be retried.
 async fn write(
     store: &dyn Store,
     workers: Workers,

@@ -18,10 +18,10 @@ use crate::store::Store;
 use crate::view::{LogHealth, View};
 use crate::{DialectOptions, LogError, LogOptions, Verification, figures, verification};
 
-/// Longest time between two looks whether a divergence was cleared.
+/// The longest interval between checks for a cleared divergence.
 const CLEARED: Duration = Duration::from_secs(1);
 
-/// The task that applies.
+/// The task that polls and applies the log.
 pub(crate) struct Tailer {
     pub(crate) store: Arc<dyn Store>,
     pub(crate) options: LogOptions,
@@ -35,12 +35,12 @@ pub(crate) struct Tailer {
     pub(crate) snapshots: Option<Snapshots>,
     pub(crate) check: SelfCheck,
     pub(crate) passes: Arc<Passes>,
-    /// Raised when the log was read anew.
+    /// Incremented each time the log is reloaded.
     pub(crate) reloads: Arc<AtomicU64>,
     pub(crate) cancel: CancellationToken,
 }
 
-/// Who asks for a look at the log that begins now, and which of them had it.
+/// Numbered requests to catch up. Only a poll that starts after a request can complete it.
 #[derive(Debug, Default)]
 pub(crate) struct Passes {
     asked: AtomicU64,
@@ -48,12 +48,12 @@ pub(crate) struct Passes {
 }
 
 impl Passes {
-    /// Ask for one.
+    /// Makes a request and returns its number.
     pub(crate) fn ask(&self) -> u64 {
         self.asked.fetch_add(1, Ordering::SeqCst) + 1
     }
 
-    /// Wait until it was made and found no more rows.
+    /// Waits until a poll for this request has reached the end of the log.
     pub(crate) async fn wait(&self, number: u64) {
         let mut done = self.done.subscribe();
         // The sender lives as long as `self`.
@@ -64,7 +64,7 @@ impl Passes {
         self.asked.load(Ordering::SeqCst)
     }
 
-    /// The last that had it.
+    /// The number of the last completed request.
     fn last(&self) -> u64 {
         *self.done.borrow()
     }
@@ -74,7 +74,7 @@ impl Passes {
     }
 }
 
-/// Says so if the applier ends in a way that it should not.
+/// Marks the client as poisoned if the tailer exits unexpectedly.
 struct Unexpected {
     health: watch::Sender<LogHealth>,
     views: watch::Sender<Arc<View>>,
@@ -103,8 +103,8 @@ impl Drop for Unexpected {
 }
 
 impl Tailer {
-    /// Apply until cancelled, or until something is found that forbids it.
-    /// With `noted`, this node had diverged when it started.
+    /// Applies rows until cancellation or a fatal error. `noted` is a divergence recorded
+    /// before startup.
     pub(crate) async fn run(mut self, mut applier: Applier, noted: Option<DivergenceRecord>) {
         let mut wait = self.options.poll_min;
         let unexpected = Unexpected {
@@ -119,7 +119,7 @@ impl Tailer {
             tracing::error!(health = %diverged(&noted), "the log is not read");
             go_on = self.sit_out(&mut applier, noted, true).await;
         }
-        // A look is never cut in the middle: its statements are bounded.
+        // A poll is never cancelled midway; its statements have timeouts.
         while go_on && !self.cancel.is_cancelled() {
             self.pending.overdue(self.clock.boot());
             match self.look(&mut applier).await {
@@ -153,10 +153,10 @@ impl Tailer {
                 tokio::select! {
                     biased;
                     () = self.cancel.cancelled() => {}
-                    // For the next look to take.
+                    // Leave the change for the next poll to consume.
                     Ok(()) = self.check.found.changed() => self.check.found.mark_changed(),
                     () = self.nudge.notified() => wait = self.options.poll_min,
-                    // Before what may come without an end.
+                    // Checked first so that a stream of registrations cannot starve it.
                     () = &mut due => wait = (wait * 2).min(self.options.poll_max),
                     () = self.pending.registered() => {
                         applier.prepare(&self.pending);
@@ -174,8 +174,8 @@ impl Tailer {
         }
     }
 
-    /// This node has diverged: remember it, then wait until that is cleared, and
-    /// read the log anew. False if the client is to end.
+    /// Records a divergence, waits until it is cleared, and reloads the log. Returns
+    /// `false` if the client must stop.
     async fn sit_out(
         &mut self,
         applier: &mut Applier,
@@ -199,7 +199,8 @@ impl Tailer {
                     Ok(()) => return true,
                     Err(error) => match self.failed(applier, error) {
                         Look::Final => return false,
-                        // The database went away: still diverged, as far as is known.
+                        // The database is unreachable, so stay diverged until the reload
+                        // succeeds.
                         _ => drop(self.health.send_replace(diverged(&record))),
                     },
                 },
@@ -214,7 +215,7 @@ impl Tailer {
         false
     }
 
-    /// Forget what was applied, and read what the database holds now.
+    /// Discards the applied state and loads the log again.
     async fn start_anew(&mut self, applier: &mut Applier) -> Result<(), LogError> {
         let mut fresh = Applier::new(self.clock.workers(), self.dialect);
         fresh.load(self.store.as_ref(), &self.options).await?;
@@ -232,7 +233,7 @@ impl Tailer {
         Ok(())
     }
 
-    /// What the last comparison found wrong, if that is news.
+    /// Handles a new failure from the snapshot comparison, if there is one.
     fn found(&mut self) -> Option<Look> {
         if !self.check.found.has_changed().unwrap_or(false) {
             return None;
@@ -278,8 +279,7 @@ impl Tailer {
         }
         let asked = self.passes.asked();
         let store = self.store.as_ref();
-        // What this client appended it need not read. Whatever else is there, the
-        // next append meets, or the next look.
+        // This client's own rows need no fetch. The next append or poll finds any others.
         let (own, step) = match applier.own(store, &self.pending).await {
             Some(step) => (true, step),
             None => {
@@ -355,7 +355,7 @@ impl Tailer {
                 }
             };
             let error = match error {
-                // Whoever shows it says already what cannot be reached.
+                // The health message already says that the database is unreachable.
                 LogError::Unreachable { reason, .. } => reason.clone(),
                 other => other.to_string(),
             };
@@ -392,12 +392,12 @@ impl Tailer {
     }
 }
 
-/// What a look came to.
+/// The outcome of one poll.
 #[derive(Debug, PartialEq, Eq)]
 enum Look {
-    /// Rows came, and more may wait.
+    /// Rows were applied, and more may be available.
     More,
-    /// Rows came, and these were all.
+    /// Rows were applied up to the end of the log.
     Moved,
     Idle,
     Unreachable,
@@ -406,7 +406,7 @@ enum Look {
     Diverged(DivergenceRecord),
 }
 
-/// What is said of a node that has diverged.
+/// The health status for a recorded divergence.
 pub(crate) fn diverged(record: &DivergenceRecord) -> LogHealth {
     LogHealth::Diverged {
         index: record.index,

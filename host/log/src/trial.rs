@@ -1,6 +1,5 @@
-//! What an operator measures a database with: a place of its own there, on the
-//! same server or disk and with no table that anybody else has, and a connection
-//! without a client.
+//! Benchmark fixtures: an isolated scratch database on the same server or disk as the real
+//! one, and a direct connection for baseline measurements.
 
 mod raw;
 
@@ -14,31 +13,30 @@ use crate::{LogError, MetaUrl};
 
 pub use raw::Raw;
 
-/// What the names of such places begin with.
+/// The name prefix of scratch databases.
 const PREFIX: &str = "aedile_bench";
 
-/// Where to measure.
+/// A temporary file or schema for a benchmark.
 #[derive(Debug)]
 pub struct Place {
-    /// What a client connects to.
+    /// The URL of the scratch database.
     pub url: MetaUrl,
     kind: Kind,
 }
 
 #[derive(Debug)]
 enum Kind {
-    /// A file beside the database's.
+    /// A file next to the real database.
     File(PathBuf),
-    /// A schema (MariaDB: a database), made and dropped through the operator's own
-    /// URL.
+    /// A schema (a database on MariaDB), created and dropped through the original URL.
     Schema { name: String, of: MetaUrl },
 }
 
 impl Place {
-    /// Choose one; nothing is written.
+    /// Chooses a random name without creating anything.
     ///
     /// # Errors
-    /// The URL does not take another place in it.
+    /// The derived URL is invalid.
     pub fn choose(url: &MetaUrl) -> Result<Self, LogError> {
         let random = std::hash::RandomState::new().hash_one(PREFIX);
         let name = format!("{PREFIX}_{:08x}", random as u32);
@@ -68,13 +66,13 @@ impl Place {
         })
     }
 
-    /// Make it.
+    /// Creates the scratch database.
     ///
     /// # Errors
-    /// The database's: the role may have to be allowed to.
+    /// The database is unreachable, or the role may not create schemas.
     pub async fn make(&self) -> Result<(), LogError> {
         match &self.kind {
-            // Whoever opens it makes it.
+            // SQLite creates the file when it is opened.
             Kind::File(_) => Ok(()),
             Kind::Schema { name, of } => {
                 let mut database = Raw::connect(of).await?;
@@ -84,10 +82,10 @@ impl Place {
         }
     }
 
-    /// Remove it with all that is in it.
+    /// Removes the scratch database and its contents.
     ///
     /// # Errors
-    /// The database's or the file system's: then it is still there.
+    /// The database or the file system reports an error. The scratch database then remains.
     pub async fn remove(self) -> Result<(), LogError> {
         match self.kind {
             Kind::File(file) => {
@@ -108,7 +106,7 @@ impl Place {
             }
             Kind::Schema { name, of } => {
                 let all = match of.backend() {
-                    // There a schema always goes with its tables.
+                    // MariaDB always drops a schema's tables with it.
                     Backend::Mariadb => "",
                     _ => " CASCADE",
                 };

@@ -1,4 +1,4 @@
-//! Where the metadata is: the URL forms that PicoMQ takes.
+//! The metadata database URL, in the formats that PicoMQ accepts.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -32,7 +32,7 @@ impl MetaUrl {
         Self(DatabaseUrl::Sqlite(path.into()))
     }
 
-    /// Which database it names.
+    /// The kind of database.
     pub fn backend(&self) -> Backend {
         match self.0 {
             DatabaseUrl::Sqlite(_) => Backend::Sqlite,
@@ -49,7 +49,7 @@ impl MetaUrl {
         }
     }
 
-    /// The URL with its password, for those that connect by it.
+    /// The URL including its password. Use it only to connect.
     pub fn expose(&self) -> String {
         self.0.expose()
     }

@@ -1,11 +1,10 @@
-//! What a client of the log sees: views and answers.
+//! Views, command results and client health.
 
 use std::fmt;
 
 use aedile_state::{Applied, Changes, Outcome, Rejection, State, Value};
 
-/// The state after a known number of rows. Immutable; a clone of its state
-/// costs nothing.
+/// An immutable state after a known number of rows. Cloning is cheap.
 #[derive(Clone, Debug, Default)]
 pub struct View {
     /// Index of the last row that it contains; 0 for the empty log.
@@ -14,22 +13,21 @@ pub struct View {
     pub state: State,
 }
 
-/// What became of a proposed command.
+/// The result of a proposed command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// It stands in the log and changed the state.
+    /// The command was appended and changed the state.
     Applied(Applied),
-    /// It stands in the log and changed nothing: somebody did it before. The
-    /// value is the log's own answer, `Unit` where that is an error.
+    /// The command was appended but had already taken effect. Holds the state machine's
+    /// result, or `Unit` if it reports redundancy as an error.
     Redundant(Value),
-    /// It stands in the log and the rules of the state refused it.
+    /// The command was appended, and the state machine rejected it.
     Rejected(Rejection),
-    /// It may or may not stand in the log. The reply to the append was lost and a
-    /// snapshot covers the index where the row would stand, or another row of the same
-    /// proposal was all that could be appended.
+    /// The command may or may not have been appended. Either the reply was lost and a
+    /// snapshot covers the row's index, or only part of a multi-row proposal was appended.
     Unknown,
-    /// It does not stand in the log: the term that it was fenced with is over.
-    /// The text says what the lease row holds now.
+    /// The command was not appended because its fence's term has ended. The text describes
+    /// the current lease row.
     FencedOut(String),
 }
 
@@ -47,15 +45,15 @@ impl From<Outcome> for Answer {
     }
 }
 
-/// How the client stands to its log.
+/// The health of a log client.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum LogHealth {
     /// Rows arrive and are applied.
     #[default]
     Healthy,
-    /// The database does not answer; the client goes on trying.
+    /// The database is unreachable. The client keeps retrying.
     Unreachable {
-        /// Since when, on the boot-time clock.
+        /// When the first failure occurred, on the boot-time clock.
         since: aedile_clock::BootInstant,
         /// The last error.
         error: String,
@@ -72,18 +70,18 @@ pub enum LogHealth {
     WentBack {
         /// The last index that was applied here.
         applied: u64,
-        /// Where the database ends now, or why it is not the same log.
+        /// Where the log ends now, or how it differs.
         found: String,
     },
-    /// A snapshot of another node contradicts what was applied here. It is
-    /// remembered in the database, also across restarts, until the operator
-    /// clears it; then the log is read anew.
+    /// Another node's snapshot contradicts the local state. The divergence is recorded in
+    /// the database and survives restarts. Once an operator clears it, the client reloads
+    /// the log.
     Diverged {
         /// Index of the snapshot.
         index: u64,
         /// The first section that differs.
         section: String,
-        /// What contradicts what, and what to do.
+        /// A description of the mismatch and its remedy.
         reason: String,
     },
 }
@@ -117,8 +115,8 @@ impl LogHealth {
         matches!(self, Self::Poisoned { .. } | Self::WentBack { .. })
     }
 
-    /// Whether the client neither applies nor appends as things stand: it has
-    /// ended, or waits for the operator.
+    /// Whether the client has stopped applying and appending, permanently or until an
+    /// operator intervenes.
     pub fn has_stopped(&self) -> bool {
         self.is_final() || matches!(self, Self::Diverged { .. })
     }

@@ -16,26 +16,26 @@ use crate::protocol::State;
 use crate::store::{self, Connector};
 use crate::{LeaseError, LeaseName, LeaseOptions, holder};
 
-/// Contends for named leases, any number of them: those that this node holds are
-/// renewed by one statement, and those that it follows are read by one.
+/// Contends for any number of named leases over one connection. One statement renews all
+/// held leases, and one polls all others.
 ///
-/// Each has a [`Keeper`] of its own, which behaves as one that stands alone. Of nodes
-/// that see a lease become free, the one that holds the fewest is the first to take it.
+/// Each lease has a [`Keeper`] that behaves like a standalone one. When a lease becomes
+/// free, the node that holds the fewest leases tries to acquire it first.
 pub struct Bundle {
     line: mpsc::UnboundedSender<Message>,
     options: LeaseOptions,
     clock: SharedClock,
     next: AtomicU64,
-    /// Cancelled when the thread ends, however it does.
+    /// Cancelled when the thread exits, including by a panic.
     ended: CancellationToken,
     threads: Vec<JoinHandle<()>>,
 }
 
 impl Bundle {
-    /// Start the thread. The name in the options counts for nothing.
+    /// Starts the group's threads. `options.name` is ignored.
     ///
     /// # Errors
-    /// The options are wrong, or the system gives no thread.
+    /// The options are invalid, or a thread cannot be spawned.
     pub fn start(options: LeaseOptions, clock: SharedClock) -> Result<Self, LeaseError> {
         let options = LeaseOptions {
             name: LeaseName::Shared,
@@ -43,7 +43,7 @@ impl Bundle {
         };
         options.validate()?;
         let all = LeaseOptions {
-            // It stands for the whole table: no lease has it.
+            // The empty name selects the whole table; no lease can have it.
             name: LeaseName::Named(String::new()),
             ..options.clone()
         };
@@ -63,7 +63,7 @@ impl Bundle {
         let over = ended.clone().drop_guard();
         let kept = spawn("lease-bundle", move |runtime| {
             runtime.block_on(members.run());
-            // A statement that hangs is left behind.
+            // Do not wait for a hung statement.
             runtime.shutdown_background();
             drop(over);
         })?;
@@ -80,11 +80,11 @@ impl Bundle {
         })
     }
 
-    /// Contend for one more lease, not yet eligible. A name that was given up is free
-    /// again once its keeper has stopped.
+    /// Adds a lease and returns its initially ineligible keeper. A name can be reused once
+    /// its previous keeper has stopped.
     ///
     /// # Errors
-    /// The name is wrong.
+    /// The name is invalid.
     pub fn keeper(&self, lease: &str) -> Result<Keeper, LeaseError> {
         let options = LeaseOptions {
             name: LeaseName::Named(lease.to_owned()),
@@ -109,7 +109,7 @@ impl Bundle {
                 stopped: false,
             },
         };
-        // Where nobody takes it, it is dropped, and shown as what has died.
+        // If the thread has exited, dropping the member publishes that failure.
         let _ = self.line.send(Message::Join(id, Box::new(member)));
         Ok(Keeper {
             options,
@@ -124,7 +124,8 @@ impl Bundle {
         })
     }
 
-    /// End the thread. Its keepers have stopped; what one of them still holds lapses.
+    /// Stops the group's threads. Stop its keepers first, or their leases are left to
+    /// expire.
     pub async fn stop(mut self) {
         let _ = self.line.send(Message::Close);
         let patience = 6 * self.options.attempt_limit();
@@ -135,7 +136,7 @@ impl Bundle {
             return;
         }
         for thread in self.threads.drain(..) {
-            // A panic has been shown as the end of each leadership.
+            // A panic has already been published to every member.
             let _ = thread.join();
         }
     }

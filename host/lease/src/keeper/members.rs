@@ -1,5 +1,4 @@
-//! Carries out what the protocol decides for each lease of a bundle: what several
-//! want to ask at the same time is one statement.
+//! Drives the protocol for every lease in a group, batching concurrent requests.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -21,9 +20,9 @@ use crate::protocol::{Action, Event, Reply, Request, State};
 use crate::store::many::{self, Ask};
 use crate::store::{Connector, Session};
 
-/// What the handles ask of the thread.
+/// A message from a handle to the group's thread.
 pub(super) enum Message {
-    /// One more lease.
+    /// Adds a lease.
     Join(u64, Box<Member>),
     Tell(u64, Command),
     /// The handle was dropped without a stop.
@@ -31,7 +30,7 @@ pub(super) enum Message {
     Close,
 }
 
-/// A lease that is contended for.
+/// One lease in the group.
 pub(super) struct Member {
     pub(super) name: String,
     pub(super) holder: String,
@@ -40,7 +39,7 @@ pub(super) struct Member {
     pub(super) exit: Exit,
 }
 
-/// A board to guard, until the token is cancelled.
+/// A publisher for the watchdog to monitor until the token is cancelled.
 type Guarded = (Arc<Board>, CancellationToken);
 
 /// A request that waits for the connection.
@@ -50,17 +49,17 @@ struct Asked {
     ask: Ask,
 }
 
-/// The session if it is still good, and what each request brought.
+/// The session, if reusable, and each request's member id, attempt and reply.
 type Answers = (Option<Box<dyn Session>>, Vec<(u64, u64, Reply)>);
 
-/// What is under way; it owns the connection.
+/// The batch in flight, which owns the connection.
 struct Flight {
     /// Members and attempts that still wait for it.
     asked: Vec<(u64, u64)>,
     work: Pin<Box<dyn Future<Output = (Answers, Reply)> + Send>>,
 }
 
-/// In this order they take the connection: what keeps a term comes first.
+/// Request kinds in priority order. Renewals come first because terms depend on them.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Kind {
     Renew,
@@ -86,7 +85,7 @@ pub(super) struct Members {
     clock: SharedClock,
     connector: Arc<dyn Connector>,
     ttl_ms: i64,
-    /// Longest that a free lease is left to nodes that hold fewer.
+    /// The longest time that a free lease is left to nodes that hold fewer leases.
     modesty: Duration,
     line: mpsc::UnboundedReceiver<Message>,
     guards: mpsc::UnboundedSender<Guarded>,
@@ -118,7 +117,7 @@ impl Members {
         }
     }
 
-    /// Run until told to end, or until no handle is left.
+    /// Runs until closed or until all handles are dropped.
     pub(super) async fn run(mut self) {
         loop {
             self.wake();
@@ -166,7 +165,7 @@ impl Members {
         match message {
             Message::Join(id, member) => {
                 let guarded = (member.exit.board.clone(), member.exit.ended.clone());
-                // Its thread outlives this one.
+                // The watchdog thread outlives this one.
                 let _ = self.guards.send(guarded);
                 self.members.insert(id, *member);
             }
@@ -181,7 +180,7 @@ impl Members {
         }
     }
 
-    /// Step those whose time has come.
+    /// Delivers a timer event to each member whose deadline has passed.
     fn wake(&mut self) {
         let now = self.clock.boot();
         let due = |of: &Member| of.state.wake().is_some_and(|wake| wake <= now);
@@ -232,7 +231,7 @@ impl Members {
         }
     }
 
-    /// Whatever it still waits for is for nobody.
+    /// Removes a member and its queued requests.
     fn remove(&mut self, id: u64) {
         self.queue.retain(|asked| asked.member != id);
         if let Some(mut member) = self.members.remove(&id) {
@@ -249,7 +248,7 @@ impl Members {
         }
     }
 
-    /// Send what waits, if the connection is free.
+    /// Sends the highest-priority batch if the connection is free.
     fn send(&mut self) {
         if self.flight.is_some() {
             return;
@@ -259,7 +258,7 @@ impl Members {
             return;
         };
         if matches!(kind, Kind::Renew | Kind::Read) {
-            // What is due for one is done for all.
+            // Let members that are not yet due share the statement.
             let wants = |of: &Member| of.state.wanted().is_some_and(|of| Kind::of(&of) == kind);
             let along = self.members.iter().filter(|(_, member)| wants(member));
             for id in along.map(|(id, _)| *id).collect::<Vec<_>>() {
@@ -269,7 +268,7 @@ impl Members {
         let most = if kind == Kind::Acquire { 1 } else { usize::MAX };
         let of_kind = |asked: &mut Asked| Kind::of(&asked.ask.request) == kind;
         let mut asked: Vec<Asked> = self.queue.extract_if(.., of_kind).take(most).collect();
-        // By their random names: no two nodes go for free leases in the same order.
+        // Holder names are random, so nodes try free leases in different orders.
         asked.sort_by(|one, other| one.ask.holder.cmp(&other.ask.holder));
         let Some(request) = asked.first().map(|asked| asked.ask.request.clone()) else {
             return;
@@ -292,8 +291,8 @@ fn count(number: usize) -> u32 {
     u32::try_from(number).unwrap_or(u32::MAX)
 }
 
-/// Requests of one kind on the connection there is, or on a new one; and the first
-/// answer, which stands for all where they are counted.
+/// Executes a batch, connecting first if necessary. Also returns the first reply, which
+/// represents the batch in metrics.
 async fn ask(
     connector: Arc<dyn Connector>,
     session: Option<Box<dyn Session>>,
@@ -335,7 +334,7 @@ async fn answer(flight: &mut Option<Flight>) -> Answers {
     }
 }
 
-/// Guard every board, on a thread of its own, until the last has no keeper.
+/// Runs every member's watchdog until the last keeper has exited.
 pub(super) async fn guard(mut boards: mpsc::UnboundedReceiver<Guarded>) {
     let mut guards = JoinSet::new();
     loop {

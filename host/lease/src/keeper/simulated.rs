@@ -1,6 +1,5 @@
-//! A keeper whose two threads are tasks of the runtime that it is started on: a
-//! simulation has but one thread. What blocks one of them there is tested apart,
-//! with the threads.
+//! A keeper that runs as two tasks on the current runtime, for single-threaded simulations.
+//! Blocked threads are covered by `keeper::tests`.
 
 use std::sync::Arc;
 
@@ -10,11 +9,10 @@ use crate::board::Board;
 use crate::store::simulated::{Connected, Database};
 use crate::{Keeper, LeaseError, LeaseOptions};
 
-/// Start contending under this name, not yet eligible. The URL of the options
-/// counts for nothing.
+/// Starts an initially ineligible keeper with this holder name. `options.url` is ignored.
 ///
 /// # Errors
-/// The options are wrong.
+/// The options are invalid.
 pub fn start(
     options: LeaseOptions,
     clock: SharedClock,

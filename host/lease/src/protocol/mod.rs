@@ -1,8 +1,8 @@
-//! The lease protocol: every decision, and nothing else.
+//! The lease protocol as a state machine without I/O.
 //!
-//! [`State::step`] is a pure function of a state, an event and the time. The
-//! keeper's thread carries out the actions and decides nothing, so that tests
-//! and simulations run exactly what production runs.
+//! [`State::step`] is a pure function of a state, an event and the time. The keeper thread
+//! only executes the resulting actions, so tests and simulations run the same decisions as
+//! production.
 //!
 //! ```text
 //!                 eligible, and the row may be taken
@@ -10,11 +10,11 @@
 //!     ▲   ▲                                              │     │
 //!     │   └── refused, missing, or out of time ──────────┘     │ the owner's
 //!     │                                                        │ ticks ended
-//!     └──────── released, or given up after a while ──── releasing
+//!     └──────── released, or the release timed out ───── releasing
 //! ```
 //!
-//! A holding term whose node has become ineligible is renewed no more: its owner
-//! ends its ticks and says so, or its time runs out.
+//! A holder that becomes ineligible stops renewing. Its term ends when the owner reports
+//! that its ticks have ended, or when its authority expires.
 
 mod sighting;
 mod state;
@@ -31,80 +31,79 @@ use crate::Seen;
 
 pub use state::State;
 
-/// What a keeper was told, as far as the protocol needs it.
+/// The protocol's configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Rules {
-    /// Our name in the row: no other process has it.
+    /// The holder name to write to the row. It must be unique to this process.
     pub holder: String,
     /// How long a lease lasts without a renewal.
     pub ttl: Duration,
     /// Time between attempts.
     pub interval: Duration,
-    /// Authority ends this long before the lease lapses.
+    /// Authority ends this long before the lease expires.
     pub margin: Duration,
-    /// Longest time of one request, connecting included.
+    /// The timeout of one request, including connecting.
     pub timeout: Duration,
-    /// Take the lease from a native holder.
+    /// Whether to take the lease from a live PicoMQ node.
     pub take_over: bool,
     /// The longest TTL of the other contenders that is known beforehand.
     pub others_ttl: Duration,
-    /// Seed of the jitter. `None`: no jitter, for a model that explores every
-    /// order of events anyway.
+    /// The jitter seed. `None` disables jitter, for model checkers that explore every order
+    /// of events.
     pub seed: Option<u64>,
 }
 
-/// The row, and the database's clock in the same statement.
+/// The lease row and the database time, read in one statement.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Row {
-    /// Who holds it, or did last.
+    /// The current or most recent holder.
     pub holder: String,
-    /// How often it was acquired.
+    /// The fencing epoch, which increases with every acquisition.
     pub epoch: u64,
-    /// When it lapses, in Unix milliseconds by the database's clock.
+    /// The expiry, in Unix milliseconds on the database clock.
     pub expires_at_ms: i64,
     /// The database's clock, in Unix milliseconds.
     pub now_ms: i64,
 }
 
-/// Why a row that somebody holds, or held, may be taken.
+/// The grounds for acquiring a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Claim {
-    /// By the database's clock it has lapsed.
+    /// The lease has expired on the database clock.
     Lapsed,
-    /// It is ours, of a term that has ended or of an acquisition whose answer
+    /// The row already names this holder, from an ended term or an acquisition whose reply
     /// was lost.
     Own,
-    /// It has not changed for longer than any lease lasts: its expiry was
-    /// written by a clock that ran ahead.
+    /// The row has been unchanged for longer than any TTL, so its expiry was written by a
+    /// clock that ran ahead.
     Unchanged,
-    /// A native node holds it and we were told to take over, or an operator
-    /// freezes it, whoever holds it.
+    /// A forced takeover: from a PicoMQ node, of a reservation, or by an operator's freeze.
     Native,
 }
 
-/// One statement to the database. Each is conditional, and each carries the
-/// epoch it is about: one that arrives late finds another epoch and does nothing.
+/// A database request. Every update is conditional on an epoch, so a delayed one cannot
+/// affect a later term.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Request {
     /// Read the row and the clock. Writes nothing.
     Read,
-    /// Make the row ours at the next epoch, if it is still as seen.
+    /// Acquire the lease at the next epoch if the row still matches `seen`.
     Acquire {
         /// The row as it was read.
         seen: Row,
-        /// Why it may be taken.
+        /// The grounds for acquiring it.
         claim: Claim,
-        /// The new epoch is greater than this one as well.
+        /// An exclusive lower bound for the new epoch.
         floor: u64,
-        /// By the database's clock, in Unix milliseconds: refuse later than that.
+        /// The deadline, in Unix milliseconds on the database clock.
         not_after_ms: i64,
     },
-    /// Move the expiry of our unlapsed row at this epoch.
+    /// Extend the lease if it is ours, unexpired and at this epoch.
     Renew {
         /// The term's epoch.
         epoch: u64,
     },
-    /// End our row at this epoch and wake the others.
+    /// Release the lease if it is ours at this epoch, and notify the other nodes.
     Release {
         /// The term's epoch.
         epoch: u64,
@@ -116,76 +115,74 @@ pub enum Request {
     },
 }
 
-/// What the database said.
+/// The result of a [`Request`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Reply {
-    /// The row: as read, or as read back from the change.
+    /// The row that was read or updated.
     Row(Row),
     /// The condition did not hold; nothing was changed.
     Refused,
     /// There is no such row, or no such table.
     Missing,
-    /// Another transaction was in the way; nothing was changed.
+    /// The request conflicted with another transaction; nothing was changed.
     Busy(String),
-    /// It takes no writes.
+    /// The database is read-only.
     WrongRole(String),
-    /// No answer, or an error: what was asked may have happened or not.
+    /// The request failed or timed out. It may have taken effect.
     Failed(String),
 }
 
-/// What can happen to a keeper.
+/// An input to [`State::step`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Event {
-    /// The instant that [`State::wake`] named has come.
+    /// The deadline from [`State::wake`] has been reached.
     Timer,
-    /// Other leases of this node are asked about now: go along with them, so that
-    /// all of it is one statement.
+    /// Send the next request early, so that it shares a statement with this node's other
+    /// leases.
     Along,
-    /// Somebody announced a release.
+    /// A release notification arrived.
     Announced,
     /// The idle connection was lost.
     Disconnected,
-    /// The answer to a request.
+    /// A request completed.
     Reply {
         /// The request's number.
         attempt: u64,
-        /// The answer.
+        /// The result.
         reply: Reply,
     },
-    /// The authority of this term was seen ended before its renewal came into
-    /// effect.
+    /// The term's authority was observed to have expired before a renewal could extend it.
     Ended {
         /// The term's epoch.
         epoch: u64,
     },
-    /// This node may hold the lease, or may not and why.
+    /// The node became eligible to hold the lease, or ineligible for the given reason.
     Eligible(Result<(), String>),
     /// The ticks of this term have ended.
     OwnerDone {
         /// The term's epoch.
         epoch: u64,
-        /// Leave the lease to others for this long. `None`: for one interval if
-        /// the node is still eligible, since it gives the lease up by its own
-        /// wish.
+        /// How long to stop contending. `None` means one interval if the node is still
+        /// eligible, because the release is then voluntary.
         cool_down: Option<Duration>,
     },
-    /// End. The ticks have ended.
+    /// Shut down. All ticks must have ended.
     Stop,
 }
 
-/// What the driver has to do, in this order.
+/// An output of [`State::step`]. The driver executes actions in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Send a request. None is in flight.
+    /// Send a request. No other request is in flight.
     Send {
-        /// Its number, never used before.
+        /// A unique request number.
         attempt: u64,
-        /// What to ask.
+        /// The request to send.
         request: Request,
     },
-    /// Forget the request in flight and drop the connection it hangs on.
+    /// Cancel the request in flight and drop its connection.
     Cancel {
-        /// Its number.
+        /// The request's number.
         attempt: u64,
     },
     /// A term begins.
@@ -207,50 +204,50 @@ pub enum Action {
         /// The term's epoch.
         epoch: u64,
     },
-    /// The lease of this term was released, or nothing more can be done for it.
+    /// The term's lease was released, or the release was abandoned.
     Released {
         /// The term's epoch.
         epoch: u64,
     },
-    /// The standing changed.
+    /// Publish a changed status.
     Publish(Standing),
-    /// A native node holds the lease and we wait for it: say so.
+    /// Warn that this node is waiting for a PicoMQ node to give up the lease.
     WarnNative {
-        /// Its name in the row.
+        /// The PicoMQ node's holder name.
         holder: String,
     },
-    /// The end: nothing is held and nothing in flight.
+    /// Shutdown is complete: no lease is held and no request is in flight.
     Stopped,
 }
 
-/// Where this node stands; [`crate::Leadership`] without the authority.
+/// The node's election status: [`crate::Leadership`] without the authority.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Standing {
-    /// It does not contend.
+    /// The node is not contending.
     Ineligible {
-        /// Why.
+        /// Why the node is ineligible.
         reason: String,
     },
-    /// It contends.
+    /// The node is contending.
     Follower {
         /// The row as last seen.
         seen: Option<Seen>,
     },
-    /// It holds the lease.
+    /// The node holds the lease.
     Holder {
         /// The term's epoch.
         epoch: u64,
     },
-    /// The database does not answer.
+    /// The database is unreachable.
     Unreachable {
-        /// Since when.
+        /// When the first failure occurred.
         since: BootInstant,
         /// The last error.
         error: String,
     },
-    /// The database takes no writes.
+    /// The database is read-only.
     WrongRole {
-        /// What it is.
+        /// Why it rejects writes.
         detail: String,
     },
 }

@@ -1,4 +1,4 @@
-//! What is known of the row from reading it.
+//! Tracks reads of the lease row and decides when it can be claimed.
 
 use std::time::Duration;
 
@@ -7,29 +7,28 @@ use aedile_clock::BootInstant;
 use super::{Claim, Row, Rules};
 use crate::{RESERVED, Seen, frozen_by, is_native};
 
-/// No TTL is longer than five minutes: an expiry further away than that, and a little, is
-/// a clock's fault.
+/// No TTL exceeds five minutes, so a more distant expiry indicates a faulty clock.
 const BELIEVED: Duration = Duration::from_secs(301);
 
-/// The row as last read, and for how long it has been so.
+/// The row as last read, and how long it has been unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Sighting {
     pub(super) row: Row,
-    /// The latest instant at which the first reading can have happened.
+    /// Upper bound on the time of the first read.
     first: BootInstant,
-    /// The earliest instant at which the last reading can have happened.
+    /// Lower bound on the time of the last read.
     last: BootInstant,
-    /// The latest instant at which the last reading can have happened.
+    /// Upper bound on the time of the last read.
     read: BootInstant,
-    /// Once it has been so for this long nobody renews it.
+    /// A row that stays unchanged for this long is no longer being renewed.
     patience: Duration,
 }
 
-/// What is known of the row and of those who hold it.
+/// The accumulated results of reading the row.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Sightings {
     pub(super) last: Option<Sighting>,
-    /// The greatest epoch seen: no later term of ours may repeat it.
+    /// The highest epoch observed. Every later term must exceed it.
     pub(super) greatest: u64,
     /// The longest TTL that is known without reading a row.
     ttl: Duration,
@@ -44,7 +43,7 @@ impl Sightings {
         }
     }
 
-    /// Take note of a row that was read between `sent` and `now`.
+    /// Records a row that was read between `sent` and `now`.
     pub(super) fn note(&mut self, row: Row, sent: BootInstant, now: BootInstant) {
         self.greatest = self.greatest.max(row.epoch);
         let same = |before: &&Sighting| {
@@ -66,8 +65,8 @@ impl Sightings {
         });
     }
 
-    /// How long a row must stay as it is until it may be taken before it expires. Its
-    /// holder may have a longer TTL than we do: then its expiry says so.
+    /// How long a row must stay unchanged before it can be claimed ahead of its expiry. The
+    /// expiry is considered because the holder's TTL may be longer than ours.
     fn patience(&self, row: &Row) -> Duration {
         let left = row.left();
         if is_native(&row.holder) || left > BELIEVED {
@@ -102,14 +101,14 @@ impl Sightings {
             return Some(seen.read);
         }
         let lapses = seen.read + left;
-        // What an operator froze does not change, and is not to.
+        // A frozen row is never renewed, so staying unchanged does not make it stale.
         Some(match frozen_by(&seen.row.holder) {
             Some(_) => lapses,
             None => lapses.min(seen.first + seen.patience),
         })
     }
 
-    /// What the owner is shown.
+    /// The row as reported to the owner.
     pub(super) fn seen(&self) -> Option<Seen> {
         let seen = self.last.as_ref()?;
         Some(Seen {
@@ -133,8 +132,8 @@ impl Sightings {
 }
 
 impl Row {
-    /// Until the database's clock has passed the expiry: a lease that lapses in
-    /// this very millisecond is still held.
+    /// The time until the database clock passes the expiry. A lease that expires in the
+    /// current millisecond is still held.
     fn left(&self) -> Duration {
         let left = self.expires_at_ms.saturating_sub(self.now_ms);
         u64::try_from(left.saturating_add(1)).map_or(Duration::ZERO, Duration::from_millis)
@@ -157,7 +156,7 @@ mod tests {
         }
     }
 
-    /// What may be done with a row after it was read at these seconds.
+    /// The claim that results from reading each row at the given second.
     fn claims(rows: &[(u64, Row)]) -> Option<Claim> {
         let at = |seconds| BootInstant::from_boot(Duration::from_secs(seconds));
         let rules = Rules {

@@ -7,7 +7,7 @@ use aedile_clock::{BootInstant, Mutant, mutant};
 use super::sighting::Sightings;
 use super::{Action, Claim, Event, Reply, Request, Row, Rules, Standing};
 
-/// The state of one keeper. Two that are equal will do the same.
+/// The state of one keeper. Equal states behave identically.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct State {
     pub(super) rules: Rules,
@@ -19,22 +19,22 @@ pub struct State {
     pub(super) next_at: BootInstant,
     pub(super) sightings: Sightings,
     pub(super) trouble: Option<Trouble>,
-    /// Failures and refusals in a row: what backs off.
+    /// Consecutive failures and refusals, which determine the backoff.
     pub(super) setbacks: u32,
-    /// The answer to an acquisition was lost: the row may become ours.
+    /// An acquisition whose reply was lost. The row may still become ours.
     pub(super) unsettled: Option<Unsettled>,
-    /// The last term that ended by itself: its row may still stand.
+    /// The last term that ended without a release. Its row may still be ours.
     pub(super) lost: Option<Lost>,
-    /// Leave the lease to others until then.
+    /// Do not contend before this instant.
     pub(super) cool_until: BootInstant,
-    /// For how long a row that has become free is left to nodes that hold fewer.
+    /// How long a free lease is left to nodes that hold fewer leases.
     pub(super) modesty: Duration,
-    /// Since when this row is free that is left to others.
+    /// When the lease being left to other nodes was first seen free.
     pub(super) free_since: Option<BootInstant>,
-    /// A release was announced while a reading was under way.
+    /// A release notification arrived while a read was in flight.
     pub(super) announced: bool,
-    /// The last reading was brought about by something that others saw as well:
-    /// a start, an announcement, the end of a lease.
+    /// The last read was triggered by an event that other nodes saw too, such as startup, a
+    /// notification or an expiry.
     pub(super) in_step: bool,
     pub(super) stopping: Option<BootInstant>,
     pub(super) stopped: bool,
@@ -49,7 +49,7 @@ pub(super) enum Role {
     Holding {
         epoch: u64,
         until: BootInstant,
-        /// Renewed no more: the owner is ending its ticks.
+        /// Renewals have stopped while the owner ends its ticks.
         ending: bool,
     },
     Releasing {
@@ -67,8 +67,8 @@ pub(super) struct Flight {
     pub(super) bound: BootInstant,
 }
 
-/// An acquisition that may still land: on a row at this epoch, until the
-/// database's clock has passed this Unix millisecond.
+/// An acquisition that can still commit while the row is at `epoch` and the database clock
+/// has not passed `not_after_ms`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Unsettled {
     epoch: u64,
@@ -78,9 +78,8 @@ pub(super) struct Unsettled {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Lost {
     pub(super) epoch: u64,
-    /// The epoch at which the row is ours, unless it was seen to be another's:
-    /// greater than the term's once an acquisition has landed under which no tick
-    /// was to run.
+    /// The epoch at which the row is ours, or `None` once another holder was seen. It
+    /// exceeds the term's epoch if a later acquisition committed but opened no term.
     pub(super) row: Option<u64>,
     /// Its ticks have ended: the row may be released.
     pub(super) owner_done: bool,
@@ -123,7 +122,8 @@ impl State {
         }
     }
 
-    /// The state after an event, and what to do about it. No other input exists.
+    /// Applies an event and returns the next state and the actions to execute. The result
+    /// depends only on the arguments.
     #[must_use]
     pub fn step(mut self, event: Event, now: BootInstant) -> (Self, Vec<Action>) {
         let mut actions = Vec::new();
@@ -136,18 +136,18 @@ impl State {
         (self, actions)
     }
 
-    /// Whether it holds the lease, or is about to.
+    /// Whether the lease is held or being acquired.
     pub(crate) fn takes(&self) -> bool {
         let asks = |flight: &Flight| matches!(flight.request, Request::Acquire { .. });
         matches!(self.role, Role::Holding { .. }) || self.flight.as_ref().is_some_and(asks)
     }
 
-    /// From now on, leave a lease that becomes free to others for so long.
+    /// Sets how long a free lease is left to other nodes.
     pub(crate) fn set_modesty(&mut self, modesty: Duration) {
         self.modesty = modesty;
     }
 
-    /// The end of the authority, of a holder.
+    /// When the current authority ends, or `None` if the lease is not held.
     pub fn authority_until(&self) -> Option<BootInstant> {
         match self.role {
             Role::Holding { until, .. } => Some(until),
@@ -155,8 +155,8 @@ impl State {
         }
     }
 
-    /// Time decides before any event does: a reply that arrives together with
-    /// the end of its term is late.
+    /// Deadlines are checked before the event, so a reply that arrives exactly when its
+    /// term ends counts as late.
     fn end_what_ran_out(&mut self, now: BootInstant, actions: &mut Vec<Action>) {
         if let Some(flight) = self.flight.take_if(|flight| now >= flight.bound) {
             actions.push(Action::Cancel {
@@ -193,7 +193,7 @@ impl State {
             }
             Event::Disconnected => self.hurry(now, self.rules.interval / 10),
             Event::Reply { attempt, reply } => {
-                // An answer to what was given up is about another time.
+                // Ignore replies to cancelled requests.
                 if let Some(flight) = self.flight.take_if(|flight| flight.attempt == attempt) {
                     self.answered(&flight, reply, now, actions);
                 }
@@ -228,7 +228,7 @@ impl State {
         }
     }
 
-    /// Look at the row soon, a little later than others might.
+    /// Moves the next read forward to now plus jitter.
     fn hurry(&mut self, now: BootInstant, spread: Duration) {
         self.announced = true;
         self.in_step = true;
@@ -269,8 +269,8 @@ impl State {
                 self.begin_release(epoch, now, actions);
             }
             Role::Releasing { epoch: held, .. } if held == epoch => {}
-            // It ended by itself and its row may still stand. Who contends takes
-            // it back under a new epoch; who does not should not keep it.
+            // The term was lost, but the row may still be ours. A contending node
+            // reacquires it under a new epoch; any other node releases it.
             Role::Contending if self.lost.is_some_and(|lost| lost.epoch == epoch) => {
                 let row = self.lost.and_then(|lost| lost.row);
                 self.lost = row.map(|row| Lost {
@@ -316,7 +316,7 @@ impl State {
             row: Some(epoch),
             owner_done: false,
         });
-        // What is shown next is read anew.
+        // Do not publish the outdated row.
         self.sightings.last = None;
     }
 
@@ -344,7 +344,8 @@ impl State {
             Reply::WrongRole(detail) => self.trouble = Some(Trouble::WrongRole(detail.clone())),
         }
         match (&flight.request, &reply) {
-            // A row that looks free may still not be had: see `have_read`.
+            // Acquiring a row that looks free can still fail, so `on_read` decides whether
+            // to reset the backoff.
             (Request::Read | Request::Seed { .. }, Reply::Row(_)) => {}
             (_, Reply::Row(_)) => self.setbacks = 0,
             _ => self.setbacks = self.setbacks.saturating_add(1),
@@ -380,15 +381,15 @@ impl State {
                     self.lose(*epoch, actions);
                 }
             }
-            // It hung while the owner ended the term: on to the release.
+            // The owner ended the term while the renewal hung. Proceed to the release.
             (Request::Renew { .. }, _) if matches!(self.role, Role::Releasing { .. }) => {
                 self.next_at = now;
             }
             (Request::Release { epoch }, Reply::Row(_) | Reply::Refused | Reply::Missing) => {
                 self.have_released(*epoch, now, actions);
             }
-            // An acquisition that misses something is not such proof: a trigger
-            // of somebody's may have lost its table. The next reading tells.
+            // Only a read proves that the row is missing. An acquisition can get the same
+            // error from a user's trigger whose table was dropped.
             (Request::Read, Reply::Missing) => {
                 let epoch = self.sightings.greatest;
                 self.send(Request::Seed { epoch }, now, actions);
@@ -433,7 +434,7 @@ impl State {
                 self.free_since = None;
             }
         } else if ours && row.expires_at_ms > 0 && !in_use {
-            // A lost answer's acquisition: no tick ever ran under it.
+            // This acquisition's reply was lost, so no tick ran under it.
             self.begin_release(row.epoch, now, actions);
         }
         if matches!(self.role, Role::Contending) {
@@ -452,7 +453,7 @@ impl State {
         }
     }
 
-    /// Whether a lease that has become free is for others to take, for now.
+    /// Whether a free lease should still be left to other nodes.
     fn leaves_to_others(&mut self, claim: Claim, now: BootInstant) -> bool {
         if claim == Claim::Own || self.modesty.is_zero() {
             return false;
@@ -468,7 +469,7 @@ impl State {
         now: BootInstant,
         actions: &mut Vec<Action>,
     ) {
-        // What the row says decides, not that a statement succeeded.
+        // Trust the returned row, not the statement's success.
         if row.holder != self.rules.holder {
             self.back_off(now);
             return;
@@ -476,23 +477,23 @@ impl State {
         self.next_at = now;
         self.unsettled = None;
         if let Role::Releasing { epoch, .. } = &mut self.role {
-            // An earlier term was to be released meanwhile; this one replaced it.
+            // This acquisition replaced the term that was being released.
             let replaced = std::mem::replace(epoch, row.epoch);
             actions.push(Action::Released { epoch: replaced });
             return;
         }
         if !self.contends() {
             match &mut self.lost {
-                // The ticks of the term before may still run: their owner's word
-                // releases this one too.
+                // The previous term's ticks may still be running. Release once the owner
+                // reports that they have ended.
                 Some(lost) if !lost.owner_done => lost.row = Some(row.epoch),
-                // No tick has run: nothing is to be waited for.
+                // No tick is running, so release immediately.
                 _ => self.begin_release(row.epoch, now, actions),
             }
             return;
         }
         let until = self.until(flight);
-        // Too late to be of use; it is taken again, at the next epoch.
+        // If the reply came too late, the lease is reacquired at the next epoch.
         if now < until {
             self.role = Role::Holding {
                 epoch: row.epoch,
@@ -534,7 +535,7 @@ impl State {
         self.plan_renewal(flight, now);
     }
 
-    /// Authority counts from the sending of a request, whenever it is answered.
+    /// Authority is measured from when the request was sent, not from its reply.
     fn until(&self, flight: &Flight) -> BootInstant {
         let mut ttl = self.rules.ttl;
         if mutant(Mutant::OutlivesItsLease) {

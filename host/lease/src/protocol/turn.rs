@@ -1,4 +1,4 @@
-//! When to send what, and what to show.
+//! Schedules requests and derives the published status.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use super::{Action, Request, Standing};
 const BACKOFF: Duration = Duration::from_millis(20);
 
 impl State {
-    /// When [`super::Event::Timer`] is wanted, unless something else comes first.
+    /// When the driver should deliver [`super::Event::Timer`] if no other event arrives.
     pub fn wake(&self) -> Option<BootInstant> {
         if self.stopped {
             return None;
@@ -33,7 +33,7 @@ impl State {
         wake
     }
 
-    /// What this role asks next, when its time has come.
+    /// The next request of the current role, whether or not it is due.
     pub(crate) fn wanted(&self) -> Option<Request> {
         match self.role {
             Role::Holding { ending: true, .. } => None,
@@ -45,14 +45,14 @@ impl State {
         }
     }
 
-    /// Send what is due, and end what has to end.
+    /// Enforces the release and shutdown deadlines, then sends the next request if due.
     pub(super) fn turn(&mut self, now: BootInstant, actions: &mut Vec<Action>) {
         if let Role::Releasing { epoch, give_up } = self.role
             && now >= give_up
         {
             self.cancel(actions);
             self.have_released(epoch, now, actions);
-            // It may still stand: a stop tries once more.
+            // The row may still be ours, so shutdown retries the release.
             self.lost = Some(Lost {
                 epoch,
                 row: Some(epoch),
@@ -118,12 +118,11 @@ impl State {
         }
     }
 
-    /// The next reading: at the usual time, or when the row can be taken.
+    /// Schedules a read after one interval, or earlier if the row becomes claimable.
     pub(super) fn plan_reading(&mut self, now: BootInstant) {
         let mut next = now + self.interval();
         if std::mem::take(&mut self.in_step) {
-            // Who began together would go on together: each finds a place of
-            // its own in the interval.
+            // Pick a random phase, or nodes woken by the same event would poll in lockstep.
             next = now + self.part(self.rules.interval);
         }
         if let Some(takeable) = self.sightings.takeable()
@@ -157,23 +156,23 @@ impl State {
         self.next_at = (flight.sent + pause).max(now);
     }
 
-    /// Wait longer after each setback, up to a tenth of the TTL: a dead
-    /// connection must not cost more than that beyond its time limit.
+    /// Backs off exponentially. The cap of a tenth of the TTL bounds what a dead connection
+    /// costs beyond its timeout.
     pub(super) fn back_off(&mut self, now: BootInstant) {
         let doubled = BACKOFF * (1 << self.setbacks.saturating_sub(1).min(10));
         let wait = doubled.min(self.rules.ttl / 10);
         self.next_at = now + wait / 2 + self.part(wait / 2);
-        // What fails for one as a rule fails for all.
+        // A failure usually hits all nodes at once.
         self.in_step = true;
     }
 
-    /// The interval, up to a tenth shorter, so that nodes spread.
+    /// The interval, shortened by up to 10% of jitter.
     pub(super) fn interval(&mut self) -> Duration {
         let spread = self.rules.interval / 10;
         self.rules.interval - self.part(spread)
     }
 
-    /// A random part of this; without a seed none.
+    /// A random fraction of the duration, or zero if jitter is disabled.
     pub(super) fn part(&mut self, of: Duration) -> Duration {
         let Some(random) = &mut self.random else {
             return Duration::ZERO;
@@ -186,7 +185,7 @@ impl State {
         (of * share) / (1 << 24)
     }
 
-    /// Show the standing where it has changed.
+    /// Publishes the status if it has changed.
     pub(super) fn publish(&mut self, now: BootInstant, actions: &mut Vec<Action>) {
         let standing = self.standing(now);
         if standing != self.published {
@@ -212,7 +211,7 @@ impl State {
                 ending: false,
                 ..
             } => return Standing::Holder { epoch },
-            // Its owner was told that it ends; it does not begin again.
+            // The owner has seen this term end, so it must not be published as held again.
             Role::Holding { .. } | Role::Releasing { .. } => {
                 return Standing::Ineligible {
                     reason: "its last term is ending".to_owned(),

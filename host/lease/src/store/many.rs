@@ -1,7 +1,7 @@
-//! Requests about several named leases, as one plain statement.
+//! Batches requests for several named leases into one statement.
 //!
-//! While an operator has frozen the shared row, no named lease is taken or renewed,
-//! and each reads as frozen: one row stops them all.
+//! While the shared row is frozen, every named lease reads as frozen and cannot be acquired
+//! or renewed.
 
 use super::literal::{Form, Literal};
 use super::statements::{Dialect, Statements};
@@ -14,27 +14,26 @@ use crate::protocol::{Claim, Reply, Request, Row};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Ask {
     pub(crate) name: String,
-    /// For whom.
     pub(crate) holder: String,
     pub(crate) request: Request,
 }
 
-/// How a database takes such texts.
+/// Builds batched statements for one database.
 #[derive(Clone, Copy)]
 pub(crate) struct Writing {
     pub(super) dialect: Dialect,
     pub(super) form: Form,
-    /// What stands before a list of rows that another one is looked for in.
+    /// The keyword that precedes a list of row values in an `IN` clause.
     pub(super) list: &'static str,
-    /// Where releases are announced; none where nothing is.
+    /// The notification channel for releases, if the database has one.
     pub(super) channel: Option<&'static str>,
 }
 
 const TABLE: &str = "aedile_lease";
 const COLUMNS: &str = "name, holder, epoch, expires_at_ms";
 
-/// Carry out requests of one kind, of acquisitions only one: the rows as read or read
-/// back. What its condition kept from changing has none.
+/// Executes requests of one kind, or a single acquisition. Returns the rows read or
+/// updated; a request whose condition failed has no row.
 pub(crate) async fn perform(
     session: &mut dyn Session,
     asks: &[Ask],
@@ -47,7 +46,7 @@ pub(crate) async fn perform(
         let rows = session.rows(writing.text(asks, ttl_ms)).await?;
         return Ok(frozen(rows));
     };
-    // Creating needs a right that using does not: so the rows are tried first.
+    // `CREATE TABLE` needs an extra privilege, so try the insert first.
     match seed(session, &writing, asks).await {
         Err(StoreError::Missing) => {
             for table in [LeaseName::Named(String::new()), LeaseName::Shared] {
@@ -69,7 +68,7 @@ async fn seed(
     Ok(frozen(session.rows(writing.read(asks)).await?))
 }
 
-/// A frozen shared row comes without a name: it stands for all of them.
+/// Applies a frozen shared row, which is returned with an empty name, to all other rows.
 fn frozen(mut rows: Vec<(String, Row)>) -> Vec<(String, Row)> {
     if let Some(at) = rows.iter().position(|(name, _)| name.is_empty()) {
         let (_, shared) = rows.swap_remove(at);
@@ -81,7 +80,7 @@ fn frozen(mut rows: Vec<(String, Row)>) -> Vec<(String, Row)> {
     rows
 }
 
-/// What these rows say to a request.
+/// Extracts one request's reply from the batch result.
 pub(crate) fn reply(ask: &Ask, rows: &[(String, Row)]) -> Reply {
     let reads = matches!(ask.request, Request::Read | Request::Seed { .. });
     let found = rows
@@ -95,7 +94,7 @@ pub(crate) fn reply(ask: &Ask, rows: &[(String, Row)]) -> Reply {
 }
 
 impl Writing {
-    /// The statement of requests of one kind.
+    /// Builds the statement for requests of one kind.
     fn text(&self, asks: &[Ask], ttl_ms: i64) -> String {
         match asks.first().map(|ask| &ask.request) {
             Some(Request::Renew { .. }) => self.renew(asks, ttl_ms),
@@ -111,7 +110,7 @@ impl Writing {
         text
     }
 
-    /// The terms that these requests are about.
+    /// A condition that matches the terms of these requests.
     fn terms(&self, asks: &[Ask]) -> String {
         let terms: Vec<String> = asks
             .iter()
@@ -243,13 +242,13 @@ impl Writing {
         self.changing(&change, &back)
     }
 
-    /// Whether an expiry was written after the time that the session keeps.
+    /// A condition that the expiry was written after the timestamp saved in the session.
     fn since(&self, ttl_ms: i64) -> String {
         format!("expires_at_ms >= last_insert_id() + {ttl_ms}")
     }
 
-    /// A change, and the rows that it made: those that it returns, or those that are
-    /// as only it can have left them.
+    /// Makes an update return its rows: with `RETURNING`, or by selecting the rows that
+    /// match `back`, which only this update can have produced.
     fn changing(&self, change: &str, back: &str) -> String {
         let now = self.dialect.now;
         if self.dialect.returning {

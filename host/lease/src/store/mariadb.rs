@@ -1,6 +1,7 @@
-//! MariaDB and MySQL. Each request is one message of plain statements, as the
-//! driver prepares only single ones; each statement is a transaction of its own, so
-//! that none is left open whatever fails.
+//! The MariaDB and MySQL backend.
+//!
+//! Each request is one text query, because the driver cannot prepare multiple statements.
+//! Each statement autocommits, so a failure never leaves a transaction open.
 
 use std::str::FromStr as _;
 
@@ -38,7 +39,7 @@ pub(super) struct Mariadb {
 
 struct MariadbSession {
     connection: MySqlConnection,
-    /// The session's settings, until the first request has brought them along.
+    /// Session settings to send with the first request; empty afterwards.
     greeting: String,
     statements: Statements,
     lease: Lease,
@@ -56,9 +57,9 @@ impl Mariadb {
         Ok(Self { options, lease })
     }
 
-    /// The settings of a session, whatever the server's defaults are. The limits are
-    /// shorter than an attempt, so that a locked row is told from a silent server. MySQL
-    /// counts the time that a lock is awaited in whole seconds, and nothing else.
+    /// Session settings that override the server's defaults. Timeouts are shorter than an
+    /// attempt, to distinguish a locked row from an unresponsive server. MySQL limits only
+    /// lock waits, in whole seconds.
     fn greeting(&self) -> String {
         let limit = self.lease.timeout.as_secs_f64() * 0.8;
         let lock = limit.floor().max(1.0);
@@ -77,8 +78,7 @@ impl Connector for Mariadb {
     async fn connect(&self) -> Result<Box<dyn Session>, StoreError> {
         let connection = self.options.connect().await.map_err(classify)?;
         let mut statements = Statements::new(&self.lease.name, &DIALECT);
-        // Some users may write to a replica nevertheless: also whoever holds the
-        // lease has to be told.
+        // Privileged users can write to a replica, so updates must check `read_only` too.
         for statement in [
             &mut statements.read,
             &mut statements.acquire,
@@ -105,8 +105,7 @@ impl MariadbSession {
         self.fetch(text).await
     }
 
-    /// Send a text, and take all that it brings: an error of its last statement comes
-    /// behind the rows.
+    /// Sends a query and fetches to completion, because an error can follow the rows.
     async fn send(&mut self, text: String) -> Result<Vec<MySqlRow>, StoreError> {
         let text = format!("{}{text}", self.greeting);
         let found = sqlx::raw_sql(AssertSqlSafe(text))
@@ -137,7 +136,7 @@ impl Session for MariadbSession {
         match request {
             Request::Read => self.read().await,
             Request::Seed { .. } => {
-                // Creating needs a right that using does not.
+                // `CREATE TABLE` needs an extra privilege, so try the insert first.
                 if let Err(error) = self.ask(request).await {
                     let StoreError::Missing = error else {
                         return Err(error);
@@ -154,7 +153,7 @@ impl Session for MariadbSession {
     }
 
     async fn announced(&mut self) -> Result<(), StoreError> {
-        // There is nothing to listen to.
+        // MariaDB and MySQL have no notifications.
         std::future::pending().await
     }
 
@@ -183,7 +182,7 @@ fn read_only() -> StoreError {
     StoreError::WrongRole("the server is read-only".to_owned())
 }
 
-/// By their numbers: the codes are coarse.
+/// Classifies an error by its number, because SQLSTATE codes are too coarse.
 fn classify(error: sqlx::Error) -> StoreError {
     let text = error.to_string();
     let number = error
@@ -192,10 +191,10 @@ fn classify(error: sqlx::Error) -> StoreError {
         .map(MySqlDatabaseError::number);
     match number {
         Some(1146) => StoreError::Missing,
-        // The server takes no writes, or the transaction does not.
+        // The server or the transaction is read-only.
         Some(1290 | 1792 | 1836) => read_only(),
-        // A row that has changed, a lock that was awaited for too long, a deadlock. One that
-        // was interrupted may be the look behind a change that stands.
+        // Row changed, lock wait timeout, deadlock. An interrupted statement is not listed:
+        // it may be the read that follows a committed update.
         Some(1020 | 1205 | 1213) => StoreError::Busy(text),
         _ => StoreError::Lost(text),
     }

@@ -1,5 +1,5 @@
-//! The databases behind one small trait: a session carries out a request of the
-//! protocol as conditional statements. A further database is one more module.
+//! Database backends. Each implements [`Session`], which executes protocol requests as
+//! conditional SQL statements.
 
 mod literal;
 pub(crate) mod many;
@@ -21,26 +21,25 @@ use crate::{LeaseError, LeaseOptions};
 /// Makes connections.
 #[async_trait]
 pub(crate) trait Connector: Send + Sync {
-    /// A new connection. Whoever waits for it bounds the time.
+    /// Opens a connection. The caller applies the timeout.
     async fn connect(&self) -> Result<Box<dyn Session>, StoreError>;
 }
 
 /// One connection.
 #[async_trait]
 pub(crate) trait Session: Send {
-    /// Carry out a request: the row as read or read back; `None` if its
-    /// condition did not hold.
+    /// Executes a request and returns the row, or `None` if its condition did not hold.
     async fn perform(&mut self, request: &Request) -> Result<Option<Row>, StoreError>;
 
-    /// Wait until a release is announced. Dropping the wait loses nothing.
+    /// Waits for a release notification. Cancel safe.
     async fn announced(&mut self) -> Result<(), StoreError>;
 
-    /// How a text about named leases is written; none if there are none.
+    /// The statement builder for named leases, if the backend supports them.
     fn writing(&self) -> Option<many::Writing> {
         None
     }
 
-    /// Carry out a text about named leases: names and rows, as it brings them.
+    /// Executes a statement on named leases and returns each row with its name.
     async fn rows(&mut self, text: String) -> Result<Vec<(String, Row)>, StoreError> {
         Err(StoreError::Lost(format!(
             "nothing carries this out: {text}"
@@ -48,21 +47,21 @@ pub(crate) trait Session: Send {
     }
 }
 
-/// Why there is no row.
+/// Why a request failed.
 #[derive(Debug)]
 pub(crate) enum StoreError {
     /// The row or its table does not exist.
     Missing,
-    /// Another transaction was in the way and ours did not happen.
+    /// The request conflicted with another transaction and had no effect.
     Busy(String),
-    /// The database takes no writes: a new connection may find the one that does.
+    /// The database is read-only. A new connection may reach the primary.
     WrongRole(String),
-    /// Anything else: the connection is not to be used again.
+    /// Any other failure. The connection must be discarded.
     Lost(String),
 }
 
 impl StoreError {
-    /// What the protocol is told, and whether the connection is still good.
+    /// Returns the protocol reply and whether the connection is reusable.
     pub(crate) fn into_reply(self) -> (Reply, bool) {
         match self {
             Self::Missing => (Reply::Missing, true),
@@ -73,7 +72,7 @@ impl StoreError {
     }
 }
 
-/// The database that the options name.
+/// Creates a connector for the database in `options`.
 pub(crate) fn connector(
     options: &LeaseOptions,
     holder: &str,
@@ -103,12 +102,12 @@ pub(crate) fn connector(
     }
 }
 
-/// An epoch as the database keeps it.
+/// Converts an epoch to its column value.
 fn stored(epoch: u64) -> i64 {
     i64::try_from(epoch).unwrap_or(i64::MAX)
 }
 
-/// A lease's row: holder, epoch, expiry and the database's time, from this column on.
+/// Decodes holder, epoch, expiry and database time, starting at column `from`.
 fn decode<'r, R: sqlx::Row>(found: &'r R, from: usize) -> Result<Row, sqlx::Error>
 where
     usize: sqlx::ColumnIndex<R>,
@@ -124,7 +123,7 @@ where
     })
 }
 
-/// The same with the lease's name before it.
+/// Like [`decode`], with the lease name in the first column.
 fn decode_named<'r, R: sqlx::Row>(found: &'r R) -> Result<(String, Row), sqlx::Error>
 where
     usize: sqlx::ColumnIndex<R>,

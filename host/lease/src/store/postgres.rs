@@ -1,10 +1,9 @@
-//! PostgreSQL: one connection that asks, and listens while it has nothing to ask.
+//! The PostgreSQL backend. One connection runs requests and listens for releases when idle.
 //!
-//! Behind a pooler that gives each transaction another server connection
-//! (PgBouncer in transaction mode), neither a prepared statement nor a setting
-//! of the session is there for the next request, and a setting that was made
-//! stays for strangers. So a request is one message of plain statements: it
-//! brings its own settings, is one transaction, and takes one round trip.
+//! Behind a transaction pooler such as PgBouncer, prepared statements and session settings
+//! do not survive to the next request, and settings leak to other clients. Each request is
+//! therefore one simple query that carries its own settings, runs as one transaction and
+//! takes one round trip.
 
 use std::sync::Arc;
 
@@ -20,7 +19,7 @@ use super::statements::{Dialect, Lease, Statements};
 use super::{Connector, Session, StoreError, decode, decode_named};
 use crate::protocol::{Request, Row};
 
-/// Where releases are announced; the payload is the lease's name.
+/// The `NOTIFY` channel for releases. The payload is the lease name.
 const CHANNEL: &str = "aedile_lease";
 
 const DIALECT: Dialect = Dialect {
@@ -43,7 +42,7 @@ pub(super) struct Postgres {
 
 struct PostgresSession {
     listener: PgListener,
-    /// What each request begins with: its transaction's settings.
+    /// The transaction settings that prefix each request.
     settings: String,
     statements: Statements,
     lease: Lease,
@@ -70,8 +69,8 @@ impl Postgres {
         })
     }
 
-    /// A connection that can listen. It comes from a pool of one, which tries
-    /// again for a while and then forgets why: the reason is asked for apart.
+    /// Opens a listener. Its pool retries and then reports only a timeout, so a direct
+    /// connection is attempted to find the cause.
     async fn listener(&self) -> Result<PgListener, StoreError> {
         let options = self.options().await.map_err(classify)?;
         let pool = PgPoolOptions::new()
@@ -100,7 +99,7 @@ impl Connector for Postgres {
     async fn connect(&self) -> Result<Box<dyn Session>, StoreError> {
         let mut listener = self.listener().await?;
         listener.eager_reconnect(false);
-        // Shorter than an attempt, so that a locked row is told from a silent server.
+        // Shorter than an attempt, to distinguish a locked row from an unresponsive server.
         let limit = (self.lease.timeout * 4 / 5).as_millis();
         let settings = format!(
             "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; \
@@ -141,7 +140,7 @@ impl PostgresSession {
     async fn fetch(&mut self, text: String) -> Result<Vec<PgRow>, StoreError> {
         let request = format!("{}{text}", self.settings);
         let connection = self.listener.acquire().await.map_err(classify)?;
-        // To the end: the row comes before the word whether it was committed.
+        // Fetch to completion: the row arrives before the result of the commit.
         let found = sqlx::raw_sql(AssertSqlSafe(request)).fetch_all(connection);
         found.await.map_err(classify)
     }
@@ -156,8 +155,8 @@ impl PostgresSession {
     }
 
     async fn seed(&mut self, seed: &Request) -> Result<Option<Row>, StoreError> {
-        // Creating needs a right that using does not, even where there is
-        // nothing to create: so the row is tried first.
+        // `CREATE TABLE` needs an extra privilege even if the table exists, so try the
+        // insert first.
         match self.ask(seed).await {
             Ok(_) => {}
             Err(StoreError::Missing) => {
@@ -191,7 +190,7 @@ impl Session for PostgresSession {
         let name = self.lease.name.to_string();
         loop {
             match self.listener.try_recv().await.map_err(classify)? {
-                // A connection for all names heeds every release.
+                // A group's connection has an empty name and wakes on every release.
                 Some(announced) if name.is_empty() || announced.payload() == name => return Ok(()),
                 Some(_) => {}
                 None => return Err(StoreError::Lost("the connection was closed".to_owned())),

@@ -1,4 +1,4 @@
-//! A database that a simulation answers for.
+//! A backend for simulations.
 
 use std::sync::Arc;
 
@@ -7,27 +7,26 @@ use async_trait::async_trait;
 use super::{Connector, Session, StoreError};
 use crate::protocol::{Request, Row};
 
-/// Why a simulated database gave no row.
+/// Why a simulated request failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Failure {
-    /// It takes no writes.
+    /// The database is read-only.
     WrongRole,
-    /// The connection is gone; the request may have been carried out.
+    /// The connection was lost. The request may have taken effect.
     Lost,
 }
 
-/// Carries out requests about one lease row.
+/// A simulated database with one lease row.
 #[async_trait]
 pub trait Database: Send + Sync + 'static {
-    /// Make a connection.
+    /// Opens a connection.
     async fn connect(&self) -> Result<(), Failure>;
 
-    /// Carry out a request, as the statements of a real database do: the row as
-    /// read or read back, none if its condition did not hold. Dropped, it may
-    /// still be carried out.
+    /// Executes a request and returns the row, or `None` if its condition did not hold. The
+    /// request may take effect even if the future is dropped.
     async fn perform(&self, request: &Request) -> Result<Option<Row>, Failure>;
 
-    /// Wait until a release is announced.
+    /// Waits for a release notification.
     async fn announced(&self) -> Result<(), Failure>;
 }
 
@@ -40,7 +39,7 @@ impl From<Failure> for StoreError {
     }
 }
 
-/// Its connections.
+/// Adapts a [`Database`] to [`Connector`] and [`Session`].
 pub(crate) struct Connected(pub(crate) Arc<dyn Database>);
 
 #[async_trait]

@@ -1,4 +1,4 @@
-//! SQLite: readings take no lock that stops a writer, and write nothing.
+//! The SQLite backend. Reads write nothing and do not block writers.
 
 use std::path::PathBuf;
 
@@ -36,7 +36,7 @@ pub(super) struct Sqlite {
 
 struct SqliteSession {
     connection: SqliteConnection,
-    /// How often a busy file is asked.
+    /// The maximum number of attempts while the file is locked.
     patience: u128,
     statements: Statements,
     lease: Lease,
@@ -49,7 +49,7 @@ impl Sqlite {
             .create_if_missing(true)
             .journal_mode(SqliteJournalMode::Wal)
             .synchronous(SqliteSynchronous::Full)
-            // Shorter than an attempt, so that a busy file is told from a hang.
+            // Shorter than an attempt, to distinguish a locked file from a hang.
             .busy_timeout(lease.timeout * 4 / 5)
             .disable_statement_logging();
         Self { options, lease }
@@ -60,8 +60,8 @@ impl Sqlite {
 impl Connector for Sqlite {
     async fn connect(&self) -> Result<Box<dyn Session>, StoreError> {
         let mut connection = self.options.connect().await.map_err(classify)?;
-        // SQLite itself would look less and less often, up to every 100 ms, while
-        // others write for a millisecond each.
+        // Retry every millisecond. SQLite's own handler backs off to 100 ms and would miss
+        // the gaps between other clients' short writes.
         let look_often = sqlx::query("PRAGMA busy_timeout = 1");
         look_often
             .execute(&mut connection)
@@ -69,13 +69,13 @@ impl Connector for Sqlite {
             .map_err(classify)?;
         let mut session = SqliteSession {
             connection,
-            // Each time takes a millisecond and a little, so that a busy file is told
-            // before the attempt is over.
+            // Each try takes just over 1 ms, so a locked file is reported before the
+            // attempt times out.
             patience: (self.lease.timeout * 2 / 5).as_millis().max(1),
             statements: Statements::new(&self.lease.name, &DIALECT),
             lease: self.lease.clone(),
         };
-        // A reading does not show that a file takes no writes.
+        // A read would not detect a read-only file.
         match session.touch().await {
             Err(StoreError::WrongRole(detail)) => Err(StoreError::WrongRole(detail)),
             Err(StoreError::Lost(error)) => Err(StoreError::Lost(error)),
@@ -106,8 +106,8 @@ impl SqliteSession {
         &mut self,
         query: Query<'static, sqlx::Sqlite, SqliteArguments>,
     ) -> Result<Option<Row>, StoreError> {
-        // To the end: SQLite hands out the changed row before it commits, and only
-        // then tells that it could not, as on a full disk.
+        // Fetch to completion: SQLite returns the updated row before it commits, and the
+        // commit can still fail, for example on a full disk.
         let found = query.fetch_all(&mut self.connection).await;
         let found = found.map_err(classify)?;
         found
@@ -178,7 +178,7 @@ impl Session for SqliteSession {
     }
 
     async fn announced(&mut self) -> Result<(), StoreError> {
-        // A file announces nothing.
+        // SQLite has no notifications.
         std::future::pending().await
     }
 
@@ -206,13 +206,13 @@ impl Session for SqliteSession {
     }
 }
 
-/// Whether an answer says that the file is busy, and it may be asked once more.
+/// Uses up one attempt. Returns whether the file was locked and attempts remain.
 fn asks_again<T>(left: &mut u128, answer: &Result<T, StoreError>) -> bool {
     *left -= 1;
     *left > 0 && matches!(answer, Err(StoreError::Busy(_)))
 }
 
-/// Result codes, the extended ones reduced to their primary part.
+/// Classifies an error by its primary result code.
 fn classify(error: sqlx::Error) -> StoreError {
     let text = error.to_string();
     let code = error

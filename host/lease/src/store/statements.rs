@@ -1,44 +1,42 @@
-//! The statements, the same for every database but for its clock.
+//! SQL statements for a single lease, parameterized by dialect.
 
 use std::time::Duration;
 
 use crate::LeaseName;
 use crate::protocol::{Claim, Request};
 
-/// Which lease, and for whom.
+/// The lease and holder that a connection acts for.
 #[derive(Clone)]
 pub(super) struct Lease {
     pub(super) name: LeaseName,
     pub(super) holder: String,
     pub(super) ttl_ms: i64,
-    /// Longest time of one attempt.
+    /// The timeout of one attempt.
     pub(super) timeout: Duration,
 }
 
-/// What differs between databases.
+/// The SQL syntax that differs between databases.
 #[derive(Clone, Copy)]
 pub(super) struct Dialect {
     /// The clock in Unix milliseconds, read when the statement runs rather than
     /// when its transaction began.
     pub(super) now: &'static str,
-    /// The greater of two numbers.
+    /// The function that returns the greater of two numbers.
     pub(super) greatest: &'static str,
     /// The type of an integer key.
     pub(super) id: &'static str,
     /// The type of the other integers.
     pub(super) integer: &'static str,
-    /// The type of a text.
+    /// The type of a text column.
     pub(super) text: &'static str,
-    /// The type of a text that is a key.
+    /// The type of a text key.
     pub(super) text_key: &'static str,
-    /// What follows the columns of a new table.
+    /// The table options for `CREATE TABLE`.
     pub(super) options: &'static str,
-    /// What stands before and behind an insert that gives way to a row that is
-    /// there.
+    /// The prefix and suffix of an insert that ignores an existing row.
     pub(super) unless_there: [&'static str; 2],
-    /// Whether a change can return its row. Where it cannot, the row is read
-    /// back: not by how many rows were changed, which depends on the client's
-    /// flags and on what the values were.
+    /// Whether `UPDATE ... RETURNING` is supported. If not, the row is read back, because
+    /// the affected-row count depends on client flags and on the previous values.
     pub(super) returning: bool,
 }
 
@@ -66,9 +64,9 @@ pub(super) struct Acquire<'a> {
     pub(super) seen_holder: &'a str,
     pub(super) seen_epoch: i64,
     pub(super) not_after_ms: i64,
-    /// Whatever the expiry says.
+    /// Acquire regardless of the expiry.
     pub(super) regardless: bool,
-    /// Though not lapsed, if the expiry is still this one.
+    /// Acquire an unexpired lease if its expiry still has this value.
     pub(super) unchanged: Option<i64>,
 }
 
@@ -94,8 +92,8 @@ impl Statements {
             LeaseName::Named(_) => format!("{text_key} NOT NULL"),
         };
         let row = format!("holder, epoch, expires_at_ms, {now} AS now_ms");
-        // A change keeps the time that it wrote down in the session; the row is the
-        // one that it made if it has that time's expiry.
+        // Without `RETURNING`, the update saves its timestamp in the session. It succeeded
+        // if the row's expiry matches that timestamp.
         let (first, moment, extended, ended) = if returning {
             let back = format!(" RETURNING {row}");
             ("", now.to_owned(), back.clone(), back)

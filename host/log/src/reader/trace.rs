@@ -1,4 +1,4 @@
-//! What became of something, command by command, as far back as the log reaches.
+//! Traces a value derived from the state through the retained log, command by command.
 
 use aedile_state::{Command, State};
 
@@ -7,42 +7,41 @@ use crate::proposer::is_nonce;
 use crate::store::Store;
 use crate::{LogError, View};
 
-/// A command that changed what was looked at.
+/// A command that changed the traced value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change<T> {
     /// Index of its row.
     pub index: u64,
-    /// The last time that a command up to it names, in Unix milliseconds; none if
-    /// none does.
+    /// The latest timestamp in any command up to this one, in Unix milliseconds.
     pub time: Option<i64>,
-    /// Whether the command itself names it: else it was then or later.
+    /// Whether `time` comes from this command. Otherwise it is a lower bound.
     pub timed: bool,
     /// The command, as [`aedile_state::Entry::into_command`] gives it.
     pub command: Command,
-    /// Whether this client appended the row, not a PicoMQ node.
+    /// Whether Aedile appended the row, as opposed to PicoMQ.
     pub ours: bool,
-    /// What there was after it.
+    /// The value after the command.
     pub now: T,
 }
 
-/// What became of something.
+/// The history of a traced value.
 #[derive(Clone, Debug)]
 pub struct Trace<T> {
-    /// The state now.
+    /// The current state.
     pub view: View,
-    /// Index of the snapshot behind which the log begins; 0 if it is whole.
+    /// The index of the snapshot where the trace starts, or 0 if the log is complete.
     pub since: u64,
-    /// What there was then.
+    /// The value at `since`.
     pub first: T,
     /// The commands that changed it, in order.
     pub changes: Vec<Change<T>>,
 }
 
 impl Reader {
-    /// Follow what `look` sees in the state through the log.
+    /// Replays the log and records each command that changes the result of `select`.
     ///
     /// # Errors
-    /// Those of [`Reader::view`].
+    /// As [`Reader::view`].
     pub async fn trace<T: PartialEq + Clone>(
         &self,
         look: impl Fn(&State) -> T,
@@ -154,7 +153,7 @@ impl<T: PartialEq + Clone> Trace<T> {
     }
 }
 
-/// The time that a command names.
+/// The command's timestamp, if it has one.
 fn time_of(command: &Command) -> Option<i64> {
     match command {
         Command::PrepareObject { now_ms, .. }

@@ -1,7 +1,7 @@
-//! What every database is asked in the same words.
+//! The [`Store`] implementation shared by all SQL backends.
 //!
-//! A statement is written once, with parameters `$1`, `$2`, …; what a database
-//! says or does in a way of its own is in its [`Dialect`].
+//! Each statement is written once, with `$1`, `$2`, … placeholders. Differences between
+//! databases are in [`Dialect`].
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use crate::schema::{AEDILE_DIALECT, Table};
 use crate::url::Backend;
 use crate::{Fence, LogError, Verification};
 
-/// The connections to a database, and how it is asked.
+/// A connection pool with its timeouts and redacted URL.
 pub(super) struct Client<D: Database> {
     pub(super) connections: Connections<D>,
     pub(super) limits: Limits,
@@ -27,12 +27,12 @@ pub(super) struct Client<D: Database> {
 }
 
 impl<D: Database> Client<D> {
-    /// What an error of the driver means to a person.
+    /// Converts a driver error from the operation `what`.
     pub(super) fn fail(&self, what: &'static str) -> impl FnOnce(sqlx::Error) -> LogError + '_ {
         move |error| judge(error, &self.url, what).into_error(&self.url, what)
     }
 
-    /// What the error of an append means.
+    /// Classifies the error of a failed append.
     pub(super) fn not_landed(
         &self,
         error: sqlx::Error,
@@ -46,32 +46,32 @@ impl<D: Database> Client<D> {
     }
 }
 
-/// What a database says, or does, in its own way.
+/// The SQL and behaviour specific to one database.
 #[async_trait]
 pub(super) trait Dialect: Send + Sync {
-    /// Its driver.
+    /// The sqlx driver.
     type Driver: Database;
 
-    /// Which it is.
+    /// The kind of database.
     const BACKEND: Backend;
 
     /// Now, in Unix milliseconds, read when the expression is evaluated; not when
     /// the transaction began.
     const NOW: &'static str;
 
-    /// Which server it is: see [`Fetch::server`].
+    /// An expression for [`Fetch::server`].
     const SERVER: &'static str;
 
-    /// Store a snapshot if it is newer than what is there, on the server whose log it is
-    /// of: the first of these that changes a row has done it. `{server}` stands for
-    /// [`Dialect::SERVER`]. Parameters: index, payload, that server.
+    /// Statements that store a snapshot if it is newer and the server id matches. They run
+    /// in order until one changes a row. `{server}` expands to [`Dialect::SERVER`]. The
+    /// parameters are the index, the payload and the expected server id.
     const STORE_SNAPSHOT: &'static [&'static str] =
         &["INSERT INTO meta_snapshot (id, applied_idx, payload) \
          SELECT 0, $1, $2 WHERE {server} = $3 \
          ON CONFLICT (id) DO UPDATE SET applied_idx = excluded.applied_idx, \
          payload = excluded.payload WHERE excluded.applied_idx > meta_snapshot.applied_idx"];
 
-    /// Its connections.
+    /// The backend's connections.
     fn client(&self) -> &Client<Self::Driver>;
 
     /// How many rows a statement has changed.
@@ -105,7 +105,7 @@ pub(super) trait Dialect: Send + Sync {
         fence: Option<&Fence>,
     ) -> Result<Append, AppendError>;
 
-    /// Refuse what is more than the database takes at once.
+    /// Rejects a request that exceeds the server's size limit.
     async fn fits(&self, _what: &'static str, _bytes: usize) -> Result<(), LogError> {
         Ok(())
     }
@@ -116,7 +116,7 @@ pub(super) trait Dialect: Send + Sync {
     }
 }
 
-/// A statement as it is sent on the connection that was lent for it.
+/// Encodes a statement. Call it after checkout, which may detect a pooler.
 pub(super) fn sent<S>(
     store: &S,
     sql: &str,
@@ -134,7 +134,7 @@ where
     }
 }
 
-/// Ask for rows; asked again if a connection had died while it lay idle.
+/// Fetches rows, retrying if the connection died while idle.
 macro_rules! rows_of {
     ($store:ident, $limit:ident, $sql:expr, $values:expr) => {{
         let client = $store.client();
@@ -145,7 +145,7 @@ macro_rules! rows_of {
     }};
 }
 
-/// Change rows: sent once. How many were changed.
+/// Executes a write at most once and returns the affected-row count.
 macro_rules! change {
     ($store:ident, $limit:ident, $what:literal, $sql:expr, $values:expr) => {{
         let client = $store.client();
@@ -179,7 +179,7 @@ where
     async fn create(&self, table: &Table) -> Result<(), LogError> {
         let statements = std::iter::once(table.ddl(S::BACKEND)).chain(table.seeding(S::BACKEND));
         for statement in statements {
-            // It may wait for others that do the same.
+            // Use the long timeout: this may wait for other nodes creating the table.
             match rows_of!(self, snapshot, &statement, &[]) {
                 Ok(_) => {}
                 Err(error) if fault::is_made_meanwhile(&error) => {}
@@ -204,7 +204,7 @@ where
     }
 
     async fn fetch(&self, from: u64, limit: u32) -> Result<Fetch, LogError> {
-        // The last row before which there are fewer bytes than a fetch may bring.
+        // The last row that starts within the fetch's size limit.
         const LAST: &str = "SELECT MAX(idx) FROM (SELECT idx, bytes, SUM(bytes) OVER (ORDER BY idx) AS total \
              FROM (SELECT idx, CASE WHEN idx > $1 THEN LENGTH(payload) ELSE 0 END AS bytes \
              FROM meta_log WHERE idx >= $1 ORDER BY idx LIMIT $2) sizes) sums \
@@ -312,7 +312,7 @@ where
             Value::Text(record.status.to_string()),
         ];
         change!(self, small, "a heartbeat", &sql, &values);
-        // Where each start has a name of its own, as in containers, they would pile up.
+        // Rows would pile up if each start has a new node name, as in containers.
         let sql = format!("DELETE FROM aedile_node WHERE seen_ms < {} - $1", S::NOW);
         let kept = i64::try_from(NODE_KEPT.as_millis()).unwrap_or(i64::MAX);
         change!(self, small, "the rows of nodes", &sql, &[kept.into()]);
@@ -323,7 +323,7 @@ where
         const ADD: &str = "INSERT INTO aedile_run (plugin, version, digest, node, epoch, \
              started_ms, ended_ms, outcome, summary, detail) \
              VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10)";
-        // Its own table is read by way of another name: MySQL wants that.
+        // MySQL requires a derived table to select from the table being deleted from.
         const DROP: &str = "DELETE FROM aedile_run WHERE plugin = $1 AND id <= \
              (SELECT id FROM (SELECT id FROM aedile_run WHERE plugin = $1 \
              ORDER BY id DESC LIMIT 1 OFFSET $2) AS oldest)";

@@ -1,9 +1,8 @@
-//! A few connections of one client, each lent to one statement at a time.
+//! A small connection pool that discards suspect connections.
 //!
-//! The driver's own pool asks each connection whether it is alive before and
-//! after every use: two more round trips a statement, and one that hangs holds
-//! its place for ever. Here a connection whose statement failed on the way, ran
-//! out of time or was abandoned is simply dropped.
+//! The driver's pool pings each connection before and after use. That adds two round trips
+//! per statement, and a hung ping occupies its slot forever. This pool instead drops a
+//! connection whose statement hit a network error, timed out or was cancelled.
 
 use std::ops::{Deref, DerefMut};
 use std::pin::Pin;
@@ -17,14 +16,13 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::LogError;
 
-/// Connections at most: one for the tailer, one for the proposer, two for the
-/// rest.
+/// The pool size: one for the tailer, one for the proposer and two for other queries.
 const CONNECTIONS: usize = 4;
 
-/// How long a connection may take to say goodbye.
+/// The timeout for closing a connection.
 const GOODBYE: Duration = Duration::from_secs(2);
 
-/// How soon a busy file is asked again.
+/// The retry delay for a locked SQLite file.
 const BUSY_AGAIN: Duration = Duration::from_millis(10);
 
 type OptionsOf<D> = <<D as Database>::Connection as Connection>::Options;
@@ -34,25 +32,25 @@ type Locator<D> = Box<dyn Fn(Session) -> Located<D> + Send + Sync>;
 
 type Located<D> = Pin<Box<dyn Future<Output = Result<OptionsOf<D>, sqlx::Error>> + Send>>;
 
-/// What is said on a new connection before anything else.
+/// A hook that initializes each new connection.
 type Greeting<D> =
     Box<dyn for<'c> Fn(&'c mut <D as Database>::Connection) -> Greeted<'c> + Send + Sync + 'static>;
 
-/// The answer to a greeting.
+/// The future returned by [`AfterConnect`].
 pub(super) type Greeted<'c> =
     Pin<Box<dyn Future<Output = Result<Session, sqlx::Error>> + Send + 'c>>;
 
-/// Whose a session of the server is.
+/// Whether a server session is dedicated or pooled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Session {
-    /// This connection's, as long as it lasts.
+    /// The session belongs to this connection.
     Own,
-    /// A pooler's: the next transaction may be in another one.
+    /// A pooler may run the next transaction in a different session.
     Shared,
 }
 
-/// What a greeting says where a client is to write, and the server takes no writes: it is
-/// a replica, or has become one. Its log may be an old one.
+/// A writing client connected to a read-only server, such as a replica, whose log may be
+/// stale.
 #[derive(Debug, thiserror::Error)]
 #[error("the server takes no writes: it is a replica, or is read-only by default")]
 pub(super) struct TakesNoWrites;
@@ -63,23 +61,24 @@ impl From<TakesNoWrites> for sqlx::Error {
     }
 }
 
-/// How to do with sessions that are shared.
+/// How to operate behind a connection pooler.
 pub(super) struct Sharing {
-    /// The settings that each message begins with instead.
+    /// Transaction settings that prefix each query, replacing session settings.
     pub(super) settings: String,
-    /// What to tell when the first is met.
+    /// A message to log when a pooler is first detected.
     pub(super) notice: Option<&'static str>,
 }
 
-/// The connections.
+/// The connection pool.
 pub(super) struct Connections<D: Database> {
     locator: Locator<D>,
     greeting: Option<Greeting<D>>,
     sharing: Option<Sharing>,
-    /// Whether a shared session was met. What suits one suits any other too.
+    /// Whether a pooler was detected. Never reset, because pooler mode works on any
+    /// session.
     shared: AtomicBool,
     idle: Mutex<Vec<D::Connection>>,
-    /// How often all of them were given up.
+    /// Incremented each time all connections are discarded.
     given_up: AtomicU64,
     permits: Semaphore,
     clock: SharedClock,
@@ -88,13 +87,12 @@ pub(super) struct Connections<D: Database> {
     url: String,
 }
 
-/// A connection that one statement has. Dropped before it is settled, it is
-/// closed.
+/// A checked-out connection. It is closed on drop unless it is returned to the pool.
 pub(super) struct Lent<'a, D: Database> {
     connection: D::Connection,
     /// Whether it was used before and may have died since.
     pub(super) used: bool,
-    /// [`Connections::given_up`] when it was lent.
+    /// The pool's generation at checkout.
     since: u64,
     home: &'a Connections<D>,
     _permit: SemaphorePermit<'a>,
@@ -132,7 +130,7 @@ impl<D: Database> Connections<D> {
         }
     }
 
-    /// Begin each connection with this, where the options cannot say it.
+    /// Sets a hook for initialization that connect options cannot express.
     pub(super) fn greeting(
         mut self,
         greeting: impl for<'c> Fn(&'c mut D::Connection) -> Greeted<'c> + Send + Sync + 'static,
@@ -141,14 +139,14 @@ impl<D: Database> Connections<D> {
         self
     }
 
-    /// Do with shared sessions too.
+    /// Allows connecting through a pooler.
     pub(super) fn sharing(mut self, sharing: Sharing) -> Self {
         self.sharing = Some(sharing);
         self
     }
 
-    /// The settings that a message begins with, and it is plain text: a shared session
-    /// keeps neither settings nor prepared statements. None where each has its own.
+    /// The settings to prefix each query with, if a pooler was detected. The caller must
+    /// then use simple queries, because a shared session keeps no prepared statements.
     pub(super) fn settings(&self) -> Option<&str> {
         self.shared().map(|sharing| sharing.settings.as_str())
     }
@@ -158,7 +156,7 @@ impl<D: Database> Connections<D> {
         sharing.filter(|_| self.shared.load(Ordering::Acquire))
     }
 
-    /// A shared session was met.
+    /// Switches to pooler mode.
     fn share(&self) {
         let Some(sharing) = &self.sharing else { return };
         let known = self.shared.swap(true, Ordering::AcqRel);
@@ -171,7 +169,7 @@ impl<D: Database> Connections<D> {
         self.idle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Lend one, connecting if none is idle. An error means that nothing was
+    /// Checks out a connection, opening one if none is idle. On error, no statement was
     /// sent.
     pub(super) async fn lend(&self) -> Result<Lent<'_, D>, LogError> {
         let permit = match self.clock.timeout(self.limit, self.permits.acquire()).await {
@@ -197,9 +195,8 @@ impl<D: Database> Connections<D> {
         })
     }
 
-    /// A new connection. While another client makes a new SQLite file one with a
-    /// write-ahead log, SQLite answers at once that it is busy, whatever its busy
-    /// timeout; the file is asked again.
+    /// Opens a connection. While another client switches a new file to WAL mode, SQLite
+    /// reports it as busy regardless of the busy timeout, so that error is retried.
     async fn connect(&self) -> Result<D::Connection, LogError> {
         let mut busy = None;
         let connect = async {
@@ -248,7 +245,7 @@ impl<D: Database> Connections<D> {
 
     pub(super) fn no_connection(&self, error: sqlx::Error) -> LogError {
         match error {
-            // The database's words, without the driver's frame.
+            // Report the database's message without the driver's prefix.
             sqlx::Error::Database(error) => super::fault::judge_connect(&*error, &self.url),
             sqlx::Error::Configuration(error) if error.is::<TakesNoWrites>() => {
                 LogError::ReadOnly {
@@ -260,7 +257,7 @@ impl<D: Database> Connections<D> {
         }
     }
 
-    /// Run a statement for at most so long.
+    /// Runs a statement with a timeout.
     pub(super) async fn bound<T>(
         &self,
         limit: Duration,
@@ -272,7 +269,7 @@ impl<D: Database> Connections<D> {
         }
     }
 
-    /// Close what is idle; what is lent closes when it comes back.
+    /// Closes idle connections. The others are closed when they are returned.
     pub(super) async fn close(&self) {
         self.permits.close();
         let idle = std::mem::take(&mut *self.idle());
@@ -286,7 +283,7 @@ impl<D: Database> Connections<D> {
     }
 }
 
-/// A statement that gave no answer: whether it had an effect is not known.
+/// The error for a timed-out statement, which may have taken effect.
 fn silent(elapsed: Elapsed) -> sqlx::Error {
     sqlx::Error::Io(std::io::Error::new(
         std::io::ErrorKind::TimedOut,
@@ -295,7 +292,7 @@ fn silent(elapsed: Elapsed) -> sqlx::Error {
 }
 
 impl<D: Database> Lent<'_, D> {
-    /// Nothing is asked of it now. Not kept if it is older than what broke another.
+    /// Returns the connection to the pool, unless another one has failed since checkout.
     pub(super) fn give_back(self) {
         let mut idle = self.home.idle();
         if self.since == self.home.given_up.load(Ordering::SeqCst) {
@@ -303,8 +300,8 @@ impl<D: Database> Lent<'_, D> {
         }
     }
 
-    /// The statement has ended: keep the connection if it is good. One to a server that
-    /// takes no writes is not: another may have taken over.
+    /// Returns the connection to the pool if the result shows that it is reusable. One to a
+    /// read-only server is discarded, because the primary may have changed.
     pub(super) fn settle<T>(self, answer: Result<T, sqlx::Error>) -> Result<T, sqlx::Error> {
         let good = match &answer {
             Ok(_) => true,
@@ -317,7 +314,7 @@ impl<D: Database> Lent<'_, D> {
         if good && !self.home.permits.is_closed() {
             self.give_back();
         } else if !good {
-            // What broke one has likely broken the others, idle or lent.
+            // The same fault has probably broken the other connections.
             let mut idle = self.home.idle();
             self.home.given_up.fetch_add(1, Ordering::SeqCst);
             idle.clear();
@@ -340,7 +337,7 @@ impl<D: Database> DerefMut for Lent<'_, D> {
     }
 }
 
-/// Send a statement once, on a lent connection.
+/// Executes a statement at most once.
 macro_rules! send {
     ($store:expr, $limit:expr, |$connection:ident| $statement:expr) => {{
         let mut lent = $store.connections.lend().await?;
@@ -350,8 +347,7 @@ macro_rules! send {
     }};
 }
 
-/// Ask something that may be asked twice: if a connection had died while it lay
-/// idle, a new one is asked.
+/// Executes an idempotent statement, retrying if the connection died while idle.
 macro_rules! ask {
     ($store:expr, $limit:expr, |$connection:ident| $statement:expr) => {
         loop {

@@ -1,4 +1,4 @@
-//! What a driver's error means for an append, for a reader, and for a person.
+//! Classifies driver errors.
 
 use sqlx::error::DatabaseError;
 use sqlx::mysql::MySqlDatabaseError;
@@ -6,10 +6,10 @@ use sqlx::postgres::{PgDatabaseError, PgSeverity};
 
 use crate::LogError;
 
-/// A driver's error, judged.
+/// A driver error, classified by the statement's effect.
 #[derive(Debug)]
 pub(crate) enum Judged {
-    /// A row of that index is there already.
+    /// A row with that index already exists.
     Taken,
     /// The statement had no effect.
     Refused(LogError),
@@ -18,7 +18,7 @@ pub(crate) enum Judged {
 }
 
 impl Judged {
-    /// As an error, whatever the effect.
+    /// Converts to an error regardless of the effect.
     pub(crate) fn into_error(self, url: &str, what: &'static str) -> LogError {
         match self {
             Self::Taken => LogError::Database {
@@ -35,21 +35,19 @@ impl Judged {
 /// happened: connection exceptions, and a server that shuts down.
 const CONNECTION_LOST: [&str; 5] = ["08", "57P01", "57P02", "57P03", "57P05"];
 
-/// MariaDB's and MySQL's numbers after which the same holds: an error at the
-/// commit, a connection that was killed, one that was idle for too long.
+/// The MariaDB and MySQL equivalents: commit error, killed connection and idle timeout.
 const MARIADB_LOST: [u16; 3] = [1180, 1927, 4031];
 
-/// Their number for what is more than they take at once.
+/// The packet exceeds `max_allowed_packet`.
 const MARIADB_TOO_LARGE: u16 = 1153;
 
-/// And those that say that nobody writes here: the server is read-only, the transaction
-/// is, the server again.
+/// The server (1290, 1836) or the transaction (1792) is read-only.
 const MARIADB_READ_ONLY: [u16; 3] = [1290, 1792, 1836];
 
-/// A right on a table that is missing.
+/// A table privilege is missing.
 const MARIADB_DENIED: u16 = 1142;
 
-/// Judge a driver's error.
+/// Classifies a statement's error.
 pub(crate) fn judge(error: sqlx::Error, url: &str, what: &'static str) -> Judged {
     let refused = |reason: String| {
         Judged::Refused(LogError::Database {
@@ -105,7 +103,7 @@ pub(crate) fn judge(error: sqlx::Error, url: &str, what: &'static str) -> Judged
     }
 }
 
-/// What a database said when it was to be connected to.
+/// Classifies a database error that occurred while connecting.
 pub(crate) fn judge_connect(error: &dyn DatabaseError, url: &str) -> LogError {
     let reason = error.message().to_owned();
     let url = url.to_owned();
@@ -117,15 +115,13 @@ pub(crate) fn judge_connect(error: &dyn DatabaseError, url: &str) -> LogError {
             reason: format!("{reason}, or the write-ahead log that is kept beside it"),
         },
         _ if is_read_only(error) => LogError::ReadOnly { url, reason },
-        // The SQLSTATE of a wrong password or user, or of a database that is not there;
-        // the last is that of MariaDB for the same.
+        // Wrong user, wrong password or unknown database (42000 on MariaDB).
         Some("28000" | "28P01" | "3D000" | "42000") => LogError::Login { url, reason },
         _ => LogError::Unreachable { url, reason },
     }
 }
 
-/// Whether a pooler refused settings for a session, which it does not keep: PgBouncer's
-/// words, and those of the proxy that Amazon has for RDS.
+/// Whether the message is PgBouncer or Amazon RDS Proxy rejecting session settings.
 pub(crate) fn is_pooler(message: &str) -> bool {
     message.starts_with("unsupported startup parameter") || message.contains("command-line options")
 }
@@ -145,9 +141,8 @@ pub(crate) fn is_busy(error: &dyn DatabaseError) -> bool {
     is_sqlite(&error.code().unwrap_or_default(), 5)
 }
 
-/// Whether a table, or the type of its rows, or its first row was made by
-/// somebody else at the same moment: PostgreSQL's `IF NOT EXISTS` looks before it
-/// waits, and then fails in one of three ways.
+/// Whether another client concurrently created the table, its row type or its seed row.
+/// PostgreSQL checks `IF NOT EXISTS` before it waits for locks, so it can still fail.
 pub(crate) fn is_made_meanwhile(error: &sqlx::Error) -> bool {
     let code = error.as_database_error().and_then(|error| error.code());
     matches!(code.as_deref(), Some("23505" | "42P07" | "42710"))
@@ -161,22 +156,22 @@ pub(crate) fn is_missing_table(error: &sqlx::Error) -> bool {
     })
 }
 
-/// The number of an error of MariaDB or MySQL; their codes are coarse.
+/// The MariaDB or MySQL error number, which is more specific than the SQLSTATE.
 fn mariadb(error: &dyn DatabaseError) -> Option<u16> {
     error
         .try_downcast_ref::<MySqlDatabaseError>()
         .map(MySqlDatabaseError::number)
 }
 
-/// Whether an error says that writing is not allowed, to nobody or to this role.
+/// Whether the database is read-only or this role may not write.
 fn is_read_only(error: &dyn DatabaseError) -> bool {
     takes_no_writes(error)
         || error.code().as_deref() == Some("42501")
         || mariadb(error) == Some(MARIADB_DENIED)
 }
 
-/// Whether an error says that nobody writes here: PostgreSQL's read-only transaction,
-/// SQLite's READONLY family, of which one says that the file was replaced.
+/// Whether the database is read-only for all roles. SQLite's READONLY family also covers a
+/// replaced file.
 pub(super) fn takes_no_writes(error: &dyn DatabaseError) -> bool {
     let code = error.code().unwrap_or_default();
     code == "25006"
@@ -184,14 +179,14 @@ pub(super) fn takes_no_writes(error: &dyn DatabaseError) -> bool {
         || mariadb(error).is_some_and(|number| MARIADB_READ_ONLY.contains(&number))
 }
 
-/// Whether a code is of SQLite's IOERR family: what was being committed may yet
-/// stand in the write-ahead log.
+/// Whether the code is in SQLite's IOERR family, after which the commit may still be in the
+/// WAL.
 fn is_io(code: &str) -> bool {
     is_sqlite(code, 10)
 }
 
-/// Whether a code is of a family of SQLite's: its extended codes carry the
-/// primary one in the low byte. PostgreSQL's have five characters.
+/// Whether the code is in a SQLite error family. Extended codes have the primary code in
+/// their low byte; five-character codes are SQLSTATEs.
 fn is_sqlite(code: &str, family: u32) -> bool {
     code.len() < 5 && code.parse::<u32>().is_ok_and(|code| code & 0xff == family)
 }

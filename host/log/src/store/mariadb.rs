@@ -1,4 +1,4 @@
-//! MariaDB and MySQL.
+//! The MariaDB and MySQL backend.
 
 use std::fmt::Write as _;
 use std::str::FromStr as _;
@@ -17,12 +17,12 @@ use crate::schema::{KEY_MARK, Table};
 use crate::url::Backend;
 use crate::{Fence, LogError, LogOptions, MetaUrl};
 
-/// What is smaller than this fits any server; what is not is compared with the
-/// server's own limit before it is sent.
+/// Requests below this size fit any server. Larger ones are first checked against
+/// `max_allowed_packet`.
 const FITS: usize = 512 * 1024;
 
-/// Whether the server is read-only. Some users may write nevertheless; what they write is
-/// not on the primary.
+/// Whether the server is read-only. Privileged users can still write to a replica, but
+/// those writes never reach the primary.
 const READ_ONLY: &str = "SELECT CAST(@@global.read_only AS CHAR) NOT IN ('0', 'OFF')";
 
 /// A MariaDB or MySQL server.
@@ -62,7 +62,7 @@ impl Mariadb {
                         Ok(Session::Own)
                     })
                 });
-        // The first of them, so that a wrong address is told at once.
+        // Connect eagerly, to report a wrong address immediately.
         connections.lend().await?.give_back();
         Ok(Self {
             client: Client {
@@ -74,16 +74,15 @@ impl Mariadb {
     }
 }
 
-/// The settings of a session, whatever the server's defaults are: a wrong value is
-/// an error and not a warning, time is UTC, and no lock is awaited, and no
-/// transaction stays open, for longer than an append may take.
+/// Session settings that override the server's defaults: strict mode, UTC, and lock and
+/// idle-transaction timeouts that match the append timeout.
 fn greeting(access: Access, statement: Duration, longest: Duration) -> String {
     let read_only = match access {
         Access::Write => "",
         Access::Read => ", READ ONLY",
     };
     let lock = statement.as_secs_f64().ceil().max(1.0);
-    // What this client gives up on, the server does not go on with.
+    // Have the server cancel statements that the client has abandoned.
     let (seconds, millis) = (longest.as_secs_f64(), longest.as_millis());
     format!(
         "SET NAMES utf8mb4; SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED{read_only}; \
@@ -95,17 +94,15 @@ fn greeting(access: Access, statement: Duration, longest: Duration) -> String {
     )
 }
 
-/// One message, one round trip and one transaction, which the server ends by
-/// itself: it never waits for this client while it keeps others from appending.
+/// Builds an append as one query that includes its `COMMIT`, so that the server never waits
+/// for this client while blocking other writers.
 ///
-/// The insert comes first. If its place is taken, or about to be, it waits and
-/// fails. Then a *separate* statement, which under READ COMMITTED sees what was
-/// committed meanwhile, reads the snapshot, without a lock: while a large one is
-/// being written, appends go on. If the place was not free the rows are taken out
-/// again before anybody sees them.
+/// The insert comes first. If its index is taken or being taken, it waits and fails. A
+/// *separate* statement then reads the snapshot index, and under READ COMMITTED sees
+/// concurrent commits. It takes no lock, so appends continue while a large snapshot is
+/// written. If the index is invalid, the rows are deleted before the commit.
 ///
-/// A fence is read with a lock: whoever takes the lease over waits for this
-/// transaction, or this one waits for him and then reads what he wrote.
+/// The fence is checked with a row lock, which serializes it with a takeover.
 fn append_statement(first: u64, rows: &[Arc<[u8]>], fence: Option<&Fence>) -> String {
     let bytes: usize = rows.iter().map(|row| row.len() * 2 + 32).sum();
     let mut sql = String::with_capacity(bytes + 1536);
@@ -119,9 +116,8 @@ fn append_statement(first: u64, rows: &[Arc<[u8]>], fence: Option<&Fence>) -> St
         Some(fence) => fence_check(fence),
         None => (String::new(), "1", String::new()),
     };
-    // Without a snapshot the log begins at 1, as behind one at 0. The server keeps the
-    // verdict as this session's last insert id, and so knows before it looks for rows
-    // to take out that there are none.
+    // A missing snapshot counts as one at index 0. The check's result is saved as the
+    // session's last insert id, so the server can skip the `DELETE` without a scan.
     let _ = write!(
         sql,
         "; {check}SELECT snapshot.applied_idx, predecessor.payload, \
@@ -135,16 +131,15 @@ fn append_statement(first: u64, rows: &[Arc<[u8]>], fence: Option<&Fence>) -> St
     sql
 }
 
-/// A statement that finds out whether the term of a fence stands, where that then is,
-/// and a statement for what the lease row says.
+/// Returns a statement that checks the fence, the variable that holds its result, and a
+/// statement that describes the lease row.
 fn fence_check(fence: &Fence) -> (String, &'static str, String) {
-    // Names are other people's text: as bytes they are nothing but that.
     let text = |text: &str| format!("_utf8mb4 x'{}'", hex::encode(text));
     let row = match &fence.name {
         None => "meta_lease WHERE id = 0".to_owned(),
         Some(name) => format!("aedile_lease WHERE name = {}", text(name)),
     };
-    // By itself: what else a statement reads is as it was before it waited.
+    // A separate statement, because other reads in it would predate the lock wait.
     let check = format!(
         "SELECT EXISTS (SELECT 1 FROM {row} AND holder = {} AND epoch = {} \
          AND expires_at_ms >= {} LOCK IN SHARE MODE) INTO @aedile_stands; ",
@@ -156,8 +151,8 @@ fn fence_check(fence: &Fence) -> (String, &'static str, String) {
     (check, "@aedile_stands", says)
 }
 
-/// Run a transaction of several statements. One that fails leaves it open, with a lock on
-/// the row that had its place: others append behind that meanwhile.
+/// Runs a multi-statement transaction and rolls it back on error. Until then it locks the
+/// conflicting row, which does not block appends after that row.
 async fn transact(
     connection: &mut MySqlConnection,
     sql: String,
@@ -171,8 +166,8 @@ async fn transact(
     answer
 }
 
-/// What the transaction of an append brings back: what stands around its rows,
-/// whether the place was free, whether the term stands, what the lease row says.
+/// An append's result: the snapshot index, the preceding payload, whether the index was
+/// valid, whether the fence held, and a description of the lease row.
 type Appended = (Option<i64>, Option<Vec<u8>>, bool, bool, Option<String>);
 
 fn appended(rows: &[MySqlRow]) -> Result<Appended, sqlx::Error> {
@@ -196,8 +191,7 @@ impl Dialect for Mariadb {
     const SERVER: &'static str =
         "CAST(CRC32(CONCAT_WS(' ', @@server_id, @@hostname, @@port)) AS SIGNED)";
 
-    /// How many rows an upsert counts depends on the client's flags; an update
-    /// that changes what it finds, and an insert, count the same for all.
+    /// Two statements, because an upsert's affected-row count depends on client flags.
     const STORE_SNAPSHOT: &'static [&'static str] = &[
         "UPDATE meta_snapshot SET applied_idx = $1, payload = $2 \
          WHERE id = 0 AND applied_idx < $1 AND {server} = $3",
@@ -220,8 +214,7 @@ impl Dialect for Mariadb {
 
     async fn columns(&self, table: &Table) -> Result<Vec<(String, String)>, LogError> {
         let client = &self.client;
-        // Only what is compared with a constant spares the server a look at every
-        // table that it has.
+        // Filter by constants only, or the server scans every table.
         let found: Vec<(String, String, String)> =
             ask!(client, client.limits.small, |connection| sqlx::query_as(
                 "SELECT column_name, data_type, column_key FROM information_schema.columns \
@@ -251,14 +244,14 @@ impl Dialect for Mariadb {
                 reason: "the server has read_only set, as a replica has".to_owned(),
             });
         }
-        // Writes nothing, and needs the right to. It names no column: whether this is
-        // our table is looked at later.
+        // Needs the INSERT privilege but writes nothing. It names no column, because the
+        // schema is validated later.
         const NOTHING: &str = "INSERT INTO meta_log SELECT * FROM meta_log WHERE 1 = 0";
         match ask!(client, client.limits.small, |connection| {
             sqlx::query(NOTHING).execute(connection)
         }) {
             Ok(_) => Ok(()),
-            // Then making the table tells.
+            // Creating the table will test write access.
             Err(error) if fault::is_missing_table(&error) => Ok(()),
             Err(error) => Err(client.fail("writing")(error)),
         }
@@ -289,8 +282,7 @@ impl Dialect for Mariadb {
         }
     }
 
-    /// A server that is sent more than it takes may cut the connection instead of
-    /// saying so.
+    /// The server may drop the connection instead of reporting an oversized packet.
     async fn fits(&self, what: &'static str, bytes: usize) -> Result<(), LogError> {
         if bytes < FITS {
             return Ok(());
@@ -300,7 +292,7 @@ impl Dialect for Mariadb {
             sqlx::query_scalar("SELECT CAST(@@max_allowed_packet AS SIGNED)").fetch_one(connection)
         })
         .map_err(client.fail("its limits"))?;
-        // Some of it goes with what is around the bytes.
+        // Allow for statement and protocol overhead.
         if i64::try_from(bytes + 1024).is_ok_and(|bytes| bytes <= limit) {
             return Ok(());
         }

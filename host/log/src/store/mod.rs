@@ -1,5 +1,4 @@
-//! What the client asks of a database. Everything that differs between
-//! databases is behind [`Store`].
+//! Database backends, behind the [`Store`] trait.
 
 mod common;
 mod connections;
@@ -34,17 +33,17 @@ pub(crate) enum Access {
     Read,
 }
 
-/// How long statements may take, as this client waits for them.
+/// Client-side statement timeouts.
 #[derive(Clone, Copy, Debug)]
 struct Limits {
-    /// One that touches a few rows.
+    /// For statements that touch a few rows.
     small: Duration,
-    /// An append: longer than the database's own limit for it, so that its word
-    /// is heard.
+    /// For appends. It exceeds the server-side timeout, so that the server's error arrives
+    /// first.
     append: Duration,
-    /// Some rows of the log.
+    /// For fetching log rows.
     fetch: Duration,
-    /// A whole snapshot.
+    /// For reading or writing a snapshot.
     snapshot: Duration,
 }
 
@@ -79,25 +78,24 @@ impl Tip {
 /// A row of the log.
 pub(crate) type Row = (u64, Vec<u8>);
 
-/// A fetch ends with the row that brings what is new to so many bytes: rows may be
-/// large, and one that takes longer than a statement may would never get on.
+/// A fetch stops once its new rows reach this size. Otherwise a fetch of large rows could
+/// time out on every attempt.
 pub(crate) const FETCH_BYTES: usize = 16 << 20;
 
-/// What one statement read, at one instant.
+/// The consistent result of one fetch statement.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Fetch {
-    /// Which server told, as a number that another one does not have; none if that was
-    /// not asked. PostgreSQL's changes also where the same server starts anew.
+    /// Identifies the server that answered, if queried. On PostgreSQL it also changes when
+    /// the server restarts.
     pub(crate) server: Option<i64>,
     /// Index of the snapshot.
     pub(crate) snapshot: Option<u64>,
-    /// Rows from the asked index on, that one included, ascending.
+    /// The rows from the requested index, inclusive, in ascending order.
     pub(crate) rows: Vec<Row>,
 }
 
 impl Fetch {
-    /// Whether the log ended with these rows, which were asked for from `from` on and at
-    /// most `limit` of them.
+    /// Whether a fetch with these arguments reached the end of the log.
     pub(crate) fn is_all(&self, from: u64, limit: u32) -> bool {
         let new = self.rows.iter().filter(|(index, _)| *index > from);
         let bytes: usize = new.map(|(_, payload)| payload.len()).sum();
@@ -105,35 +103,34 @@ impl Fetch {
     }
 }
 
-/// What the transaction of an append saw around its rows: with them, what a look
-/// from the row before them on would have brought.
+/// The state that an append's transaction observed. Together with the appended rows, it is
+/// equivalent to a fetch from the preceding row.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Around {
     /// Index of the snapshot.
     pub(crate) snapshot: Option<u64>,
-    /// The bytes of the row before them; none if it is not there any more.
+    /// The payload of the preceding row, unless it was truncated.
     pub(crate) before: Option<Vec<u8>>,
 }
 
-/// What became of an append.
+/// The outcome of an append.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Append {
-    /// All rows stand in the log.
+    /// All rows were committed.
     Landed(Around),
-    /// None does: the index is taken, or lies at or below the snapshot, or its
-    /// predecessor is not there.
+    /// Nothing was committed: the index is taken, is at or below the snapshot, or has no
+    /// predecessor.
     Conflict,
-    /// None does, and there was a place: the term of the fence is over. What the
-    /// lease row says.
+    /// Nothing was committed: the fence's term has ended. The text describes the lease row.
     FencedOut(String),
 }
 
-/// An append that gave no answer.
+/// A failed append.
 #[derive(Debug)]
 pub(crate) enum AppendError {
-    /// The database refused it: no row stands in the log.
+    /// The database rejected the append. Nothing was committed.
     Refused(LogError),
-    /// The reply was lost: the rows may stand in the log.
+    /// The reply was lost. The rows may have been committed.
     Unknown(LogError),
 }
 
@@ -154,21 +151,22 @@ pub(crate) trait Store: Send + Sync {
     /// Create a table, and its first row where it has one.
     async fn create(&self, table: &Table) -> Result<(), LogError>;
 
-    /// Whether the database would take a write of this role.
+    /// Checks that this role can write.
     async fn writable(&self) -> Result<(), LogError>;
 
     /// Where the log ends.
     async fn tip(&self) -> Result<Tip, LogError>;
 
-    /// The snapshot's index and the rows from `from` on, at most `limit` and about
-    /// [`FETCH_BYTES`], in one statement. The first two are always among them.
+    /// Reads the snapshot index and the rows starting at `from` in one statement, up to
+    /// `limit` rows and about [`FETCH_BYTES`]. The size limit never excludes the first two
+    /// rows.
     async fn fetch(&self, from: u64, limit: u32) -> Result<Fetch, LogError>;
 
     /// The snapshot.
     async fn snapshot(&self) -> Result<Option<Row>, LogError>;
 
-    /// Add consecutive rows, the first at `first`: all of them, or none; with a
-    /// fence, only while its term stands.
+    /// Atomically appends consecutive rows starting at `first`, if the fence, if any,
+    /// holds.
     async fn append(
         &self,
         first: u64,
@@ -176,9 +174,9 @@ pub(crate) trait Store: Send + Sync {
         fence: Option<&Fence>,
     ) -> Result<Append, AppendError>;
 
-    /// Store a snapshot if it is newer than what is there and this still is the server
-    /// whose log it is of ([`Fetch::server`]), then remove the rows up to `truncate`.
-    /// Tells whether it was stored.
+    /// Stores a snapshot if it is newer than the current one and [`Fetch::server`] still
+    /// equals `server`, then deletes the rows up to `truncate`. Returns whether it was
+    /// stored.
     async fn store_snapshot(
         &self,
         server: i64,
@@ -190,7 +188,7 @@ pub(crate) trait Store: Send + Sync {
     /// The database's clock.
     async fn now(&self) -> Result<UnixMillis, LogError>;
 
-    /// Write a node's row and drop those of nodes that are gone for long.
+    /// Writes a node's heartbeat and deletes expired ones.
     async fn heartbeat(&self, record: &NodeRecord) -> Result<(), LogError>;
 
     /// Add a run and drop the oldest of its plugin.
@@ -199,7 +197,7 @@ pub(crate) trait Store: Send + Sync {
     /// All nodes.
     async fn nodes(&self) -> Result<Vec<NodeRecord>, LogError>;
 
-    /// The newest runs with a lower number than this, newest first.
+    /// The runs with an id below `before`, newest first.
     async fn runs(&self, before: i64, limit: u32) -> Result<Vec<RunRecord>, LogError>;
 
     /// The newest records of terms, newest first.
@@ -208,13 +206,13 @@ pub(crate) trait Store: Send + Sync {
     /// All leases.
     async fn leases(&self) -> Result<Vec<LeaseRecord>, LogError>;
 
-    /// Remember that a node has diverged.
+    /// Records that a node has diverged.
     async fn note_divergence(&self, record: &DivergenceRecord) -> Result<(), LogError>;
 
     /// Every node that has diverged.
     async fn divergences(&self) -> Result<Vec<DivergenceRecord>, LogError>;
 
-    /// Forget that a node has diverged. Tells whether it had.
+    /// Removes a node's divergence record. Returns whether there was one.
     async fn clear_divergence(&self, node: &str) -> Result<bool, LogError>;
 
     /// The stored verification of the dialect. Storing one is optional.
@@ -234,8 +232,7 @@ pub(crate) trait Store: Send + Sync {
         ))
     }
 
-    /// Whether what it reads may have been overtaken, so that it must be opened
-    /// anew: a file that nobody had open when it was, and that has changed.
+    /// Whether the store must be reopened because a file opened as immutable has changed.
     fn overtaken(&self) -> bool {
         false
     }
@@ -260,12 +257,12 @@ pub(crate) async fn connect(
     })
 }
 
-/// An index as the database stores it.
+/// Converts an index to its column value.
 pub(crate) fn to_column(index: u64) -> i64 {
     i64::try_from(index).unwrap_or(i64::MAX)
 }
 
-/// An index as the database stored it.
+/// Converts a column value to an index.
 pub(crate) fn from_column(table: &'static str, value: i64) -> Result<u64, LogError> {
     u64::try_from(value).map_err(|_| LogError::Index { table, value })
 }

@@ -1,4 +1,4 @@
-//! PostgreSQL.
+//! The PostgreSQL backend.
 
 use std::fmt::Write as _;
 use std::sync::Arc;
@@ -18,20 +18,19 @@ use crate::schema::Table;
 use crate::url::Backend;
 use crate::{Fence, LogError, LogOptions, MetaUrl};
 
-/// Division by zero: raised by the check of an append whose place is not free. A
-/// code of our own would take a block of PL/pgSQL, which the server compiles anew
-/// for each append.
+/// Division by zero, raised when an append's index is invalid. A custom code would need a
+/// PL/pgSQL block, which the server would compile for every append.
 const NO_PLACE: &str = "22012";
 
 /// Raised by the check of an append whose fence does not hold.
 const FENCED_OUT: &str = "AE002";
 
-/// What is told where a pooler lends sessions of the server for a transaction each.
+/// Logged once when a connection pooler is detected.
 const POOLED: &str = "a pooler stands before PostgreSQL: requests go as plain text, and in \
      transaction mode nothing is announced: a released lease is found by looking, within a \
      quarter of its TTL";
 
-/// A PostgreSQL server, or a pooler before it.
+/// A PostgreSQL server, possibly behind a pooler.
 pub(super) struct Postgres {
     client: Client<sqlx::Postgres>,
     append_timeout: Duration,
@@ -47,8 +46,8 @@ impl Postgres {
         let shown = url.to_string();
         let limits = Limits::of(options);
         let statement = options.statement_timeout.as_millis();
-        // What this client gives up on, the server does not go on with. An append has a
-        // shorter limit of its own.
+        // Have the server cancel statements that the client has abandoned. Appends set a
+        // shorter timeout.
         let longest = limits.snapshot.as_millis();
         let mut settings = vec![
             ("aedile.session", "own".to_owned()),
@@ -78,7 +77,7 @@ impl Postgres {
             .locate(clock, options.connect_timeout / 2)
             .await
             .map_err(|error| connections.no_connection(error))?;
-        // What the URL sets, such as another schema, is not to be lost on the way.
+        // A pooler must not silently drop the URL's options, which may select the schema.
         let connections = if located.get_options().is_some() {
             connections.greeting(move |connection| Box::pin(own_session(connection, access)))
         } else {
@@ -93,7 +92,7 @@ impl Postgres {
                     notice,
                 })
         };
-        // The first of them, so that a wrong address is told at once.
+        // Connect eagerly, to report a wrong address immediately.
         connections.lend().await?.give_back();
         Ok(Self {
             client: Client {
@@ -138,11 +137,10 @@ fn connections(
     )
 }
 
-/// Whose session this is: some poolers take settings and drop them.
+/// Detects whether the session is shared: some poolers accept settings but drop them.
 ///
-/// An own one compresses large values with LZ4 from here on, where the server has it. Its
-/// older method takes 10 ms for a row of 80 KB, in which busy writers take every place
-/// that such a row is sent to.
+/// Also enables LZ4 compression on a dedicated session, if available. The default method
+/// takes 10 ms for an 80 KB row, long enough to lose every index to busy writers.
 async fn session(connection: &mut PgConnection, access: Access) -> Result<Session, sqlx::Error> {
     const SQL: &str = "SELECT own, \
          pg_is_in_recovery() OR current_setting('default_transaction_read_only')::bool, (SELECT set_config(name, 'lz4', false) FROM pg_settings \
@@ -159,7 +157,7 @@ async fn session(connection: &mut PgConnection, access: Access) -> Result<Sessio
     })
 }
 
-/// The same where nothing but an own one will do.
+/// Like [`session`], but fails if the session is shared.
 async fn own_session(
     connection: &mut PgConnection,
     access: Access,
@@ -172,18 +170,16 @@ async fn own_session(
     }
 }
 
-/// Several statements in one message: one round trip and one implicit
-/// transaction, which the server rolls back whole if the check raises.
+/// Builds an append as one simple query: one round trip and one implicit transaction, which
+/// is rolled back if a check raises an error.
 ///
-/// The insert comes first. If its place is taken, or about to be, it waits and
-/// fails. Then a *separate* statement, which under READ COMMITTED sees what was
-/// committed meanwhile, reads the snapshot: a condition inside the insert would
-/// be judged by a view that predates a truncation. It answers with what stands
-/// around the rows, so that nobody need look for that again.
+/// The insert comes first. If its index is taken or being taken, it waits and fails. A
+/// *separate* statement then reads the snapshot index, and under READ COMMITTED sees
+/// concurrent commits; a condition inside the insert could miss a truncation. That
+/// statement also returns the append's context, which saves a poll.
 ///
-/// A fence is read last, and locked: whoever takes the lease over waits for this
-/// transaction, or this one waits for him and then reads what he wrote. A plain
-/// read would let a takeover commit between it and the commit of the row.
+/// The fence is checked last, with a row lock that serializes it with a takeover. Without
+/// the lock, a takeover could commit between the check and the append's commit.
 fn append_statement(
     settings: &str,
     first: u64,
@@ -224,7 +220,7 @@ fn append_statement(
     sql
 }
 
-/// Statements that raise unless the term of a fence stands.
+/// Statements that raise an error unless the fence's term is current.
 fn fence_check(fence: &Fence) -> String {
     let row = match &fence.name {
         None => "meta_lease WHERE id = 0".to_owned(),
@@ -259,7 +255,7 @@ impl Dialect for Postgres {
     }
 
     async fn columns(&self, table: &Table) -> Result<Vec<(String, String)>, LogError> {
-        // Resolved as an unqualified name in a statement is: by the search path.
+        // Resolve the name through the search path, as other statements do.
         const SQL: &str = "SELECT a.attname::text, \
              format_type(a.atttypid, NULL) || CASE WHEN EXISTS \
              (SELECT 1 FROM pg_index i WHERE i.indrelid = a.attrelid AND i.indisunique \

@@ -1,4 +1,4 @@
-//! Rows as every database returns them.
+//! Row decoding shared by all backends.
 
 use aedile_clock::UnixMillis;
 use sqlx::{ColumnIndex, Decode, Row as SqlRow, Type};
@@ -16,17 +16,17 @@ pub(super) const NODES: &str =
 pub(super) const DIVERGENCES: &str =
     "SELECT node, idx, section, reason, found_ms FROM aedile_divergence ORDER BY node";
 
-/// Both kinds of lease, in the columns of one.
+/// Queries for the shared and the named leases, with the same columns.
 pub(super) const LEASES: [&str; 2] = [
     "SELECT 'shared' AS name, holder, epoch, expires_at_ms FROM meta_lease WHERE id = 0",
     "SELECT name, holder, epoch, expires_at_ms FROM aedile_lease ORDER BY name",
 ];
 
-/// A lease row in words, where a fence does not hold.
+/// An expression that describes the lease row when a fence fails.
 pub(super) const LEASE_TEXT: &str =
     "'holder ' || holder || ', epoch ' || epoch || ', expiry ' || expires_at_ms";
 
-/// And where there is none.
+/// The description of a missing lease row.
 pub(super) const NO_LEASE: &str = "nothing: it is gone";
 
 fn index(table: &'static str, value: Option<i64>) -> Result<Option<u64>, LogError> {
@@ -54,8 +54,7 @@ pub(super) fn fetch(found: Vec<Fetched>) -> Result<Fetch, LogError> {
     Ok(fetch)
 }
 
-/// The rows of an append stand, with this around them. If that cannot be read, the
-/// next look at the log tells what is wrong there.
+/// Decodes a committed append's context. If it is invalid, the next poll reports the cause.
 pub(super) fn landed(
     (snapshot, before): (Option<i64>, Option<Vec<u8>>),
 ) -> Result<Append, AppendError> {

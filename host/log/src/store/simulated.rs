@@ -1,5 +1,4 @@
-//! A database that a simulation answers for: each method of a store becomes one
-//! question, bounded in time as it is elsewhere.
+//! A backend for simulations. Store methods become [`Statement`]s with the usual timeouts.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,59 +11,58 @@ use crate::records::{DivergenceRecord, LeaseRecord, NodeRecord, RunRecord};
 use crate::schema::Table;
 use crate::{Fence, Log, LogError, LogOptions, MetaUrl};
 
-/// What stands for its URL.
+/// A placeholder URL for error messages.
 const URL: &str = "sqlite:simulated";
 
-/// The term that has to stand for an append to land.
+/// The term that must be current for an append to commit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Term {
-    /// Name of the lease; none for the one that PicoMQ nodes contend for too.
+    /// The lease name, or `None` for the lease shared with PicoMQ.
     pub name: Option<String>,
-    /// Who has to hold it.
+    /// The required holder.
     pub holder: String,
-    /// At which epoch.
+    /// The required epoch.
     pub epoch: u64,
 }
 
 /// One transaction.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Statement {
-    /// Would it take a write?
+    /// Check write access.
     Writable,
-    /// Where log and snapshot end: [`Reply::Tip`].
+    /// Read the last row index and the snapshot index: [`Reply::Tip`].
     Tip,
-    /// Which server it is, the snapshot's index and the rows from one on:
-    /// [`Reply::Rows`].
+    /// Read the server id, the snapshot index and a range of rows: [`Reply::Rows`].
     Fetch {
         /// The first row.
         from: u64,
-        /// At most so many.
+        /// The maximum number of rows.
         limit: u32,
     },
     /// The snapshot: [`Reply::Snapshot`].
     Snapshot,
-    /// Add consecutive rows, all or none, each condition of an append included:
+    /// Atomically append consecutive rows, checking the same conditions as a real backend:
     /// [`Reply::Landed`], [`Reply::Conflict`] or [`Reply::FencedOut`].
     Append {
-        /// Index of the first.
+        /// The index of the first row.
         first: u64,
-        /// Their bytes.
+        /// The row payloads.
         rows: Vec<Arc<[u8]>>,
-        /// The term that has to stand.
+        /// The term that must be current.
         fence: Option<Term>,
     },
-    /// Store a snapshot if it is newer, and this is the server: [`Reply::Told`].
+    /// Store a snapshot if it is newer and the server id matches: [`Reply::Told`].
     StoreSnapshot {
-        /// Which.
+        /// The expected server id.
         server: i64,
-        /// Its index.
+        /// The snapshot's index.
         index: u64,
-        /// Its bytes.
+        /// The encoded snapshot.
         payload: Vec<u8>,
     },
     /// Remove the rows up to this one if a snapshot covers them: [`Reply::Told`].
     Truncate(u64),
-    /// Its clock: [`Reply::Time`].
+    /// Read the database clock: [`Reply::Time`].
     Now,
     /// All lease rows: [`Reply::Leases`].
     Leases,
@@ -72,32 +70,32 @@ pub enum Statement {
     Heartbeat(NodeRecord),
     /// Add a run.
     Run(RunRecord),
-    /// Remember a divergence.
+    /// Record a divergence.
     NoteDivergence(DivergenceRecord),
     /// All divergences: [`Reply::Divergences`].
     Divergences,
-    /// Forget that of a node: [`Reply::Told`].
+    /// Remove a node's divergence record: [`Reply::Told`].
     ClearDivergence(String),
 }
 
-/// What a statement brought.
+/// The result of a [`Statement`].
 #[derive(Clone, Debug, PartialEq)]
 pub enum Reply {
-    /// It was done.
+    /// The statement succeeded.
     Done,
     /// Index of the last row, 0 if there is none, and of the snapshot.
     Tip(u64, Option<u64>),
-    /// Which server told, the snapshot's index, and rows.
+    /// The server id, the snapshot index and the rows.
     Rows(i64, Option<u64>, Vec<(u64, Vec<u8>)>),
-    /// Index and bytes.
+    /// The snapshot's index and payload.
     Snapshot(Option<(u64, Vec<u8>)>),
-    /// The rows stand; the snapshot's index, and the bytes of the row before.
+    /// The rows were committed. Holds the snapshot index and the preceding row's payload.
     Landed(Option<u64>, Option<Vec<u8>>),
-    /// There was no place.
+    /// The index is taken or invalid.
     Conflict,
-    /// There was, but the term is over: what the lease row says.
+    /// The fence's term has ended. The text describes the lease row.
     FencedOut(String),
-    /// Whether it changed something.
+    /// Whether the statement changed any row.
     Told(bool),
     /// Unix milliseconds.
     Time(i64),
@@ -107,25 +105,26 @@ pub enum Reply {
     Divergences(Vec<DivergenceRecord>),
 }
 
-/// Why there is no reply.
+/// Why a simulated statement failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Failure {
-    /// It takes no writes: nothing was done.
+    /// The database is read-only. The statement had no effect.
     ReadOnly,
-    /// It refused: nothing was done.
+    /// The database rejected the statement. It had no effect.
     Refused,
-    /// The connection is gone: it may have been done.
+    /// The connection was lost. The statement may have taken effect.
     Lost,
 }
 
-/// Carries out statements.
+/// A simulated metadata database.
 #[async_trait]
 pub trait Database: Send + Sync + 'static {
-    /// Carry one out, whole and alone. Dropped, it may still be carried out.
+    /// Executes a statement atomically and in isolation. It may take effect even if the
+    /// future is dropped.
     async fn carry_out(&self, statement: Statement) -> Result<Reply, Failure>;
 }
 
-/// Open a log on it, as [`Log::open`] does on a URL.
+/// Opens a log on a simulated database.
 ///
 /// # Errors
 /// As [`Log::open`].

@@ -1,4 +1,4 @@
-//! SQLite.
+//! The SQLite backend.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -17,7 +17,7 @@ use crate::schema::Table;
 use crate::url::Backend;
 use crate::{Fence, LogError, LogOptions, MetaUrl};
 
-/// As PicoMQ opens it.
+/// The same busy timeout as PicoMQ uses.
 const BUSY: Duration = Duration::from_secs(5);
 
 /// A SQLite file.
@@ -26,20 +26,19 @@ pub(super) struct Sqlite {
     still: Option<Still>,
 }
 
-/// A file that no other process had open when it was opened. SQLite would make
-/// files beside it even to read it; opened as immutable it does not, but then
-/// takes no notice of a writer that comes later.
+/// A file opened as immutable because no other process had it open. This stops SQLite from
+/// creating sidecar files, but also from noticing later writes.
 struct Still {
     path: PathBuf,
     mark: Mark,
 }
 
-/// What changes when somebody writes to a file.
+/// File metadata that changes when another process writes.
 #[derive(Debug, PartialEq, Eq)]
 struct Mark {
     bytes: u64,
     modified: Option<SystemTime>,
-    /// Whether SQLite keeps a file beside it: somebody has it open, or had.
+    /// Whether sidecar files exist, which means that the database is or was open elsewhere.
     companions: bool,
 }
 
@@ -58,7 +57,7 @@ impl Mark {
     }
 }
 
-/// The file that SQLite keeps beside another.
+/// The path of a sidecar file, such as the WAL.
 fn beside(path: &Path, suffix: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(suffix);
@@ -66,7 +65,7 @@ fn beside(path: &Path, suffix: &str) -> PathBuf {
 }
 
 impl Still {
-    /// The file, if it needs no other to be read.
+    /// Fingerprints the file. Returns `None` if it has sidecar files.
     fn find(path: &Path) -> io::Result<Option<Self>> {
         let mark = Mark::of(path)?;
         Ok((!mark.companions).then(|| Self {
@@ -126,7 +125,7 @@ impl Sqlite {
             limits,
             url: shown.clone(),
         };
-        // The first look tells whether it is a database at all.
+        // Only a query detects a file that is not a database.
         let looked = async {
             ask!(client, client.limits.small, |connection| {
                 sqlx::query("SELECT 1 FROM sqlite_master LIMIT 1").fetch_optional(connection)
@@ -143,10 +142,10 @@ impl Sqlite {
     }
 }
 
-/// The insert lands only right behind its predecessor, which is a row or the
-/// snapshot itself, and above the snapshot. It is one autocommit statement, so
-/// all of it is evaluated under the write lock, that of a fence too. It returns,
-/// for each row that it inserts, what stands around the first.
+/// Builds an insert that succeeds only above the snapshot and directly after a row or the
+/// snapshot. As one autocommit statement, it evaluates all conditions, including the fence,
+/// under the write lock. It returns one result row per inserted row; the first has the
+/// append's context.
 fn append_statement(rows: usize, fence: Option<&Fence>) -> String {
     let values: Vec<String> = (0..rows)
         .map(|row| format!("SELECT ?1 + {row} AS idx, ?{} AS payload", row + 2))
@@ -167,8 +166,8 @@ fn append_statement(rows: usize, fence: Option<&Fence>) -> String {
     )
 }
 
-/// Finds the lease row if the term stands. Its parameters, from `first` on: the
-/// row's key, holder, epoch.
+/// Selects the lease row if the term is current. The parameters, numbered from `first`, are
+/// the row's key, the holder and the epoch.
 fn fence_statement(fence: &Fence, first: usize) -> String {
     format!(
         "SELECT 1 FROM {} = ?{first} AND holder = ?{} AND epoch = ?{} AND expires_at_ms >= {}",
@@ -179,7 +178,7 @@ fn fence_statement(fence: &Fence, first: usize) -> String {
     )
 }
 
-/// Where the row of a fence's lease is; its key follows.
+/// The table and key column of a fence's lease row.
 fn lease_row(fence: &Fence) -> &'static str {
     match fence.name {
         None => "meta_lease WHERE id",
@@ -198,8 +197,8 @@ macro_rules! bind_key {
 }
 
 impl Sqlite {
-    /// What the lease row says, if the term of a fence is over. Once over it
-    /// never stands again, so that this may be asked after the append.
+    /// Describes the lease row if the fence's term has ended. A term never resumes, so this
+    /// can be checked after the append.
     async fn fenced_out(&self, fence: &Fence) -> Result<Option<String>, LogError> {
         const WHAT: &str = "the lease of a fence";
         let client = &self.client;
@@ -230,7 +229,7 @@ impl Dialect for Sqlite {
     type Driver = sqlx::Sqlite;
     const BACKEND: Backend = Backend::Sqlite;
     const NOW: &'static str = "CAST(round(unixepoch('subsec') * 1000) AS INTEGER)";
-    // There is none.
+    // SQLite has no server.
     const SERVER: &'static str = "0";
 
     fn client(&self) -> &Client<sqlx::Sqlite> {
@@ -253,15 +252,15 @@ impl Dialect for Sqlite {
     }
 
     async fn writable(&self) -> Result<(), LogError> {
-        // Takes the write lock and lets it go: nothing is written. (`BEGIN
-        // IMMEDIATE` passes on a file that is read-only.)
+        // Takes the write lock without writing. `BEGIN IMMEDIATE` would succeed on a
+        // read-only file.
         let client = &self.client;
         let taken = ask!(client, client.limits.small, |connection| {
             sqlx::query("DELETE FROM meta_log WHERE 0").execute(connection)
         });
         match taken {
             Ok(_) => Ok(()),
-            // Then making the table tells.
+            // Creating the table will test write access.
             Err(sqlx::Error::Database(error)) if error.message().contains("no such table") => {
                 Ok(())
             }

@@ -1,4 +1,4 @@
-//! A statement and its parameters, in the form in which a database takes them.
+//! Encodes a statement and its parameters for each database.
 
 use std::fmt::Write as _;
 
@@ -40,8 +40,7 @@ impl From<&String> for Value {
     }
 }
 
-/// A statement with its arguments, which a connection prepares once; without any, a
-/// message of plain text.
+/// A prepared statement with its arguments or, if they are `None`, a simple query.
 pub(super) type Sent<D> = (AssertSqlSafe<String>, Option<<D as Database>::Arguments>);
 
 /// A statement to prepare.
@@ -71,11 +70,9 @@ where
     Ok((AssertSqlSafe(sql), Some(arguments)))
 }
 
-/// A message that begins with these settings and has the values in its text, as
-/// PostgreSQL writes them.
+/// A PostgreSQL simple query that starts with `settings` and has its values inlined.
 pub(super) fn plain<D: Database>(settings: &str, sql: &str, values: &[Value]) -> Sent<D> {
     let sql = filled(sql, values, |value, text| {
-        // Other people's text is nothing but bytes.
         let _ = match value {
             Value::Integer(value) => write!(text, "'{value}'::bigint"),
             Value::Text(value) => write!(text, "{}", text_literal(value)),
@@ -95,8 +92,7 @@ pub(super) fn text_literal(text: &str) -> String {
     format!("convert_from({}, 'UTF8')", bytes_literal(text.as_bytes()))
 }
 
-/// A statement for a database whose parameters have no numbers: each is given
-/// where it stands.
+/// Rewrites `$n` placeholders to `?` and lists the values in order of use.
 fn unnumbered(sql: &str, values: &[Value]) -> (String, Vec<Value>) {
     let mut given = Vec::with_capacity(values.len());
     let text = filled(sql, values, |value, text| {

@@ -1,5 +1,4 @@
-//! The baseline: one row after another, each committed by itself, with nothing of
-//! Aedile in between.
+//! The benchmark baseline: sequential single-row commits that bypass the log client.
 
 use std::sync::Arc;
 
@@ -12,7 +11,7 @@ use sqlx::{AssertSqlSafe, Connection as _, Executor as _};
 use crate::url::Backend;
 use crate::{LogError, LogOptions, MetaUrl};
 
-/// A connection without a client around it.
+/// A direct database connection for baseline measurements.
 pub struct Raw {
     url: String,
     connection: Connection,
@@ -33,7 +32,7 @@ enum Connection {
     Mariadb(MySqlConnection),
 }
 
-/// The same for each kind of connection; what comes of it is dropped.
+/// Runs an expression on any kind of connection and discards its value.
 macro_rules! each {
     ($any:expr, $connection:ident => $done:expr) => {
         match $any {
@@ -45,10 +44,10 @@ macro_rules! each {
 }
 
 impl Raw {
-    /// Connect.
+    /// Connects to the database.
     ///
     /// # Errors
-    /// The database does not answer, or refuses.
+    /// The database is unreachable or rejects the login.
     pub async fn connect(url: &MetaUrl) -> Result<Self, LogError> {
         let text = url.expose();
         let connection = match url.path() {
@@ -88,17 +87,17 @@ impl Raw {
         }
     }
 
-    /// Run a statement of ours.
+    /// Executes a trusted statement.
     pub(super) async fn execute(&mut self, statement: String) -> Result<(), LogError> {
         let statement = AssertSqlSafe(statement);
         let done = each!(&mut self.connection, connection => connection.execute(statement));
         done.map_err(|error| refused(&self.url, &error))
     }
 
-    /// Make the table that [`Raw::insert`] writes to.
+    /// Creates the table that [`Raw::insert`] writes to.
     ///
     /// # Errors
-    /// The database's.
+    /// The database is unreachable or rejects the statement.
     pub async fn prepare(&mut self) -> Result<(), LogError> {
         let (index, bytes) = match self.connection {
             Connection::Sqlite(_) => ("INTEGER", "BLOB"),
@@ -110,10 +109,10 @@ impl Raw {
             .await
     }
 
-    /// Insert a row and commit it.
+    /// Inserts and commits one row.
     ///
     /// # Errors
-    /// The database's.
+    /// The database is unreachable or rejects the statement.
     pub async fn insert(&mut self, payload: &[u8]) -> Result<(), LogError> {
         self.next += 1;
         let insert = match self.connection {
@@ -127,10 +126,10 @@ impl Raw {
         done.map_err(|error| refused(&self.url, &error))
     }
 
-    /// Close the connection.
+    /// Closes the connection.
     ///
     /// # Errors
-    /// The database's.
+    /// The connection was already broken.
     pub async fn close(self) -> Result<(), LogError> {
         let closed = each!(self.connection, connection => connection.close());
         closed.map_err(|error| refused(&self.url, &error))
