@@ -1,6 +1,5 @@
-//! Appends whose reply or request is lost, on a real file: the layer above the
-//! statements loses what a network would. (On PostgreSQL the contract suite
-//! loses real messages.)
+//! Appends with lost requests and replies, injected above a real SQLite store. The contract
+//! suite drops real network messages on PostgreSQL.
 #![allow(clippy::unwrap_used, reason = "a test ends with what went wrong")]
 
 use std::sync::Arc;
@@ -19,25 +18,26 @@ use crate::schema::Table;
 use crate::store::{self, Access, Append, AppendError, Fetch, Row, Store, Tip};
 use crate::{Answer, Fence, Log, LogError, LogHealth, LogOptions, MetaUrl};
 
-/// What becomes of an append.
+/// The fault to inject into an append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {
-    /// None after all.
+    /// No fault.
     No,
-    /// The database refuses it for good.
+    /// The database rejects it permanently.
     Refused,
-    /// It lands, and before the reply comes the tailer has passed a snapshot that covers it.
+    /// It commits, and the tailer installs a snapshot that covers it before the reply
+    /// arrives.
     LateReply,
     /// Before it is sent, a standby takes over that lacks the rows from this one on.
     Forgotten(u64),
-    /// It lands; the reply is lost.
+    /// It commits, but the reply is lost.
     Reply,
     /// It is never sent.
     Request,
-    /// It lands, the reply is lost, and before anybody looks a snapshot covers
-    /// it and the row is gone.
+    /// It commits, the reply is lost, and a snapshot replaces the row before the next
+    /// fetch.
     ReplyAndSnapshot,
-    /// It is never sent, and before it is sent again another's row stands there.
+    /// It is never sent, and another writer takes the index before the retry.
     RequestAndRow,
 }
 
@@ -46,13 +46,13 @@ struct Lossy {
     inner: Arc<dyn Store>,
     faults: Mutex<Vec<Fault>>,
     fired: Mutex<Vec<Fault>>,
-    /// How often the log was looked at.
+    /// The number of fetches.
     looks: AtomicUsize,
-    /// No look is answered until a standby has taken over.
+    /// Blocks fetches until a standby has taken over.
     blind: AtomicBool,
-    /// Whoever has it keeps others from looking.
+    /// Holding this lock blocks fetches.
     sight: tokio::sync::Mutex<()>,
-    /// Which server it is.
+    /// The server id to report.
     server: AtomicI64,
 }
 
@@ -64,7 +64,8 @@ fn lost() -> AppendError {
 }
 
 impl Lossy {
-    async fn snapshot_all(&self) {
+    /// Replays the database. Returns the last index and the state.
+    async fn replay(&self) -> (u64, State) {
         let (mut last, mut state) = match self.inner.snapshot().await.unwrap() {
             Some((index, payload)) => (index, State::decode_snapshot(&payload).unwrap()),
             None => (0, State::new()),
@@ -76,10 +77,16 @@ impl Lossy {
             }
             last = index;
         }
+        (last, state)
+    }
+
+    async fn snapshot_all(&self) {
+        let (last, state) = self.replay().await;
+        let server = self.inner.fetch(last, 1).await.unwrap().server.unwrap();
         let payload = state.encode_snapshot();
         assert!(
             self.inner
-                .store_snapshot(held.server.unwrap(), last, payload, last)
+                .store_snapshot(server, last, payload, last)
                 .await
                 .unwrap()
         );
@@ -114,7 +121,7 @@ impl Store for Lossy {
                 self.snapshot_all().await;
                 drop(sight);
                 let looks = || self.looks.load(Ordering::SeqCst);
-                // The first look from now on sees it, and is judged before the next.
+                // The next poll sees the snapshot and is processed before the one after it.
                 let seen = looks() + 2;
                 while looks() < seen {
                     tokio::task::yield_now().await;
@@ -227,16 +234,11 @@ struct Scene {
     log: Log,
 }
 
-/// A client whose tailer looks by itself or only when it is told to.
-async fn scene(poll: Duration) -> Scene {
+/// A client on an empty log.
+async fn open(options: LogOptions) -> Scene {
     let directory = TempDir::new().unwrap();
     let url = MetaUrl::sqlite(directory.path().join("meta.db"));
     let clock: SharedClock = Arc::new(SystemClock);
-    let options = LogOptions {
-        poll_min: poll,
-        poll_max: poll,
-        ..LogOptions::default()
-    };
     let inner = store::connect(&url, Access::Write, &options, &clock)
         .await
         .unwrap();
@@ -259,14 +261,6 @@ async fn scene(poll: Duration) -> Scene {
     )
     .await
     .unwrap();
-    log.propose(vec![Command::RegisterNode {
-        node: aedile_state::NodeId(1),
-        node_epoch: 1,
-        http_address: "a".to_owned(),
-        slots: 1,
-    }])
-    .await
-    .unwrap();
     Scene {
         _directory: directory,
         lossy,
@@ -274,11 +268,32 @@ async fn scene(poll: Duration) -> Scene {
     }
 }
 
+/// A client with this poll interval and one registered node.
+async fn scene(poll: Duration) -> Scene {
+    let options = LogOptions {
+        poll_min: poll,
+        poll_max: poll,
+        ..LogOptions::default()
+    };
+    let scene = open(options).await;
+    scene
+        .log
+        .propose(vec![Command::RegisterNode {
+            node: aedile_state::NodeId(1),
+            node_epoch: 1,
+            http_address: "a".to_owned(),
+            slots: 1,
+        }])
+        .await
+        .unwrap();
+    scene
+}
+
 const NEVER: Duration = Duration::from_secs(3600);
 const OFTEN: Duration = Duration::from_millis(1);
-/// Longest wait for what comes soon.
+/// The timeout for events that should happen promptly.
 const BOUND: Duration = Duration::from_secs(60);
-/// Well before a proposal is given up.
+/// Well below the proposal timeout.
 const ANSWER: Duration = Duration::from_secs(20);
 
 fn put(key: &str) -> Command {
@@ -296,7 +311,7 @@ fn create_stream() -> Command {
 }
 
 impl Scene {
-    /// Create a stream while these go wrong, the first given first.
+    /// Creates a stream while these faults are injected in order.
     async fn with(&self, mut faults: Vec<Fault>) -> Answer {
         faults.reverse();
         let count = faults.len();
@@ -307,23 +322,14 @@ impl Scene {
         let fired = self.lossy.fired.lock().unwrap().len() - before;
         assert!((1..=count).contains(&fired), "{fired} faults fired");
         self.lossy.faults.lock().unwrap().clear();
-        // Nor may the proposer have settled it: this one waits for that.
+        // A second proposal waits until the proposer has resolved the first.
         self.log.propose(vec![put("/behind")]).await.unwrap();
         answer.into_iter().next().unwrap()
     }
 
-    /// The streams of a replay of what the database holds.
+    /// Replays the database and counts its streams.
     async fn streams(&self) -> usize {
-        let snapshot = self.lossy.snapshot().await.unwrap();
-        let (from, mut state) = match snapshot {
-            Some((index, payload)) => (index + 1, State::decode_snapshot(&payload).unwrap()),
-            None => (1, State::new()),
-        };
-        for (_, payload) in self.lossy.fetch(from, 10_000).await.unwrap().rows {
-            for command in codec::decode_batch(&payload).unwrap() {
-                let _ = state.apply(&command);
-            }
-        }
+        let (_, state) = self.lossy.replay().await;
         state.counts().streams
     }
 }
@@ -374,7 +380,7 @@ async fn what_a_snapshot_covered_meanwhile_is_unknown_and_not_done_again() {
             Answer::Unknown
         );
         assert_eq!(scene.streams().await, round * 2 + 1);
-        // The next one goes on behind the snapshot.
+        // The next proposal is appended after the snapshot.
         let answers = scene.log.propose(vec![create_stream()]).await.unwrap();
         assert_eq!(stream(&answers[0]), StreamId(round as u64 * 2 + 1));
         assert_eq!(scene.streams().await, round * 2 + 2);
@@ -382,7 +388,7 @@ async fn what_a_snapshot_covered_meanwhile_is_unknown_and_not_done_again() {
     scene.log.clone().close().await;
 }
 
-/// Else its proposer would wait for an answer that nobody is going to give.
+/// Otherwise the caller would wait for an answer that never comes.
 #[tokio::test]
 async fn what_a_snapshot_covered_before_the_reply_is_answered_at_once() {
     let scene = scene(OFTEN).await;
@@ -427,7 +433,7 @@ async fn an_end_that_a_standby_lacks_is_not_waited_for() {
     let others = [put("/a"), put("/b")].map(|put| codec::encode_batch(&[put]).into());
     let sent = scene.lossy.inner.append(next, &others, None).await.unwrap();
     assert!(matches!(sent, Append::Landed(_)), "{sent:?}");
-    // Two places are taken; then the end is asked for, and is not there any more.
+    // Two indexes conflict, then a failover loses the tip that the proposer just read.
     let faults = vec![Fault::Forgotten(next), Fault::No, Fault::No];
     *scene.lossy.faults.lock().unwrap() = faults;
     scene.lossy.blind.store(true, Ordering::SeqCst);
@@ -447,7 +453,7 @@ async fn a_look_brings_so_many_bytes_and_always_gets_on() {
     for next in before + 1..=before + 8 {
         let row = codec::encode_batch(&[Command::PutKv {
             key: next.to_string(),
-            // One is more than a look may bring.
+            // One row exceeds the fetch size limit.
             value: vec![0; if next == before + 6 { 4 * LARGE } else { LARGE }],
         }]);
         let sent = scene.lossy.inner.append(next, &[row.into()], None).await;
@@ -471,35 +477,16 @@ async fn a_look_brings_so_many_bytes_and_always_gets_on() {
 
 #[tokio::test]
 async fn a_reply_that_stays_lost_ends_as_unknown() {
-    let directory = TempDir::new().unwrap();
-    let url = MetaUrl::sqlite(directory.path().join("meta.db"));
-    let clock: SharedClock = Arc::new(SystemClock);
     let options = LogOptions {
         propose_timeout: Duration::from_millis(200),
         ..LogOptions::default()
     };
-    let inner = store::connect(&url, Access::Write, &options, &clock)
-        .await
-        .unwrap();
-    let lossy = Arc::new(Lossy {
-        file: url.to_string(),
-        inner,
-        faults: Mutex::new(vec![Fault::Request; 10_000]),
-        fired: Mutex::default(),
-        looks: AtomicUsize::default(),
-        blind: AtomicBool::default(),
-        sight: tokio::sync::Mutex::default(),
-        server: AtomicI64::default(),
-    });
-    let log = Log::start(
-        &url,
-        lossy.clone(),
-        options,
-        crate::DialectOptions::default(),
-        clock,
-    )
-    .await
-    .unwrap();
+    let Scene {
+        _directory,
+        lossy,
+        log,
+    } = open(options).await;
+    *lossy.faults.lock().unwrap() = vec![Fault::Request; 10_000];
     let answers = log.propose(vec![put("/a")]).await.unwrap();
     assert_eq!(answers, [Answer::Unknown]);
     assert!(
@@ -513,7 +500,7 @@ async fn a_reply_that_stays_lost_ends_as_unknown() {
     log.close().await;
 }
 
-/// An append brings back what a look would; a look is made where it does not.
+/// An append returns what a poll would, so a poll is needed only for other writers' rows.
 #[tokio::test]
 async fn what_was_appended_is_not_read_again() {
     let scene = scene(NEVER).await;
@@ -525,10 +512,10 @@ async fn what_was_appended_is_not_read_again() {
         assert_eq!(stream(&answers[0]), StreamId(number));
     }
     assert_eq!(looks(), before);
-    // Whoever asks for a look has one.
+    // `catch_up` always polls.
     scene.log.catch_up(NEVER).await.unwrap();
     assert_eq!(looks(), before + 1);
-    // Another's row lies between: both are read.
+    // Another writer's row comes first, so both rows are fetched.
     let next = scene.log.view().index + 1;
     let other = [codec::encode_batch(&[create_stream()]).into()];
     let sent = scene.lossy.inner.append(next, &other, None).await.unwrap();
@@ -540,11 +527,11 @@ async fn what_was_appended_is_not_read_again() {
     scene.log.clone().close().await;
 }
 
-/// A standby took over that lacks the last commits; others have written as many since,
-/// and a snapshot of them all. By index nothing has changed.
+/// A promoted standby lacks the last commits, and other nodes have since written as many
+/// rows and a snapshot. The indexes alone reveal nothing.
 #[tokio::test]
 async fn another_snapshot_of_the_same_index_is_noticed_on_another_server() {
-    // By a look, or by an append that comes before it.
+    // Detected by a poll, or by an append that precedes the poll.
     for poll in [OFTEN, NEVER] {
         let scene = scene(poll).await;
         scene.log.propose(vec![create_stream()]).await.unwrap();
@@ -579,8 +566,7 @@ async fn another_snapshot_of_the_same_index_is_noticed_on_another_server() {
     }
 }
 
-/// What a server forgot as it took over is not brought back by a snapshot, nor are rows
-/// removed that none covers.
+/// A snapshot must not restore rows lost in a failover, or truncate rows it does not cover.
 #[tokio::test]
 async fn a_snapshot_is_stored_only_on_the_server_whose_log_it_is_of() {
     let scene = scene(NEVER).await;

@@ -19,12 +19,6 @@ pub(crate) struct Table {
 
 const KEY: &str = "INTEGER PRIMARY KEY";
 
-/// How MariaDB and MySQL are to keep a table: in the engine that has transactions,
-/// and with names that are equal only if all their bytes are, spaces at the end
-/// included. Each of the two reads the comment that is meant for it.
-const MARIADB_OPTIONS: &str = " ENGINE = InnoDB DEFAULT CHARACTER SET utf8mb4 \
-    COLLATE /*M!100300 utf8mb4_nopad_bin */ /*!80017 utf8mb4_0900_bin */";
-
 /// On MariaDB, waiting for a concurrent `CREATE TABLE` can exceed the session's lock
 /// timeout.
 const MARIADB_PATIENCE: &str = "/*M!100300 SET STATEMENT lock_wait_timeout = 60 FOR */ ";
@@ -171,7 +165,7 @@ impl Table {
             .collect();
         let (patience, options) = match backend {
             Backend::Sqlite | Backend::Postgres => ("", ""),
-            Backend::Mariadb => (MARIADB_PATIENCE, MARIADB_OPTIONS),
+            Backend::Mariadb => (MARIADB_PATIENCE, aedile_sql::mariadb::TABLE_OPTIONS),
         };
         format!(
             "{patience}CREATE TABLE IF NOT EXISTS {} ({}){options}",

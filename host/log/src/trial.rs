@@ -48,17 +48,8 @@ impl Place {
                 kind: Kind::File(file.into()),
             });
         }
-        let text = url.expose();
-        let (place, query) = text.split_once('?').unwrap_or((&text, ""));
-        let own = match url.backend() {
-            Backend::Mariadb => {
-                let server = place.rsplit_once('/').map_or(place, |(server, _)| server);
-                format!("{server}/{name}?{query}")
-            }
-            _ => format!("{place}?{query}&options[search_path]={name}"),
-        };
         Ok(Self {
-            url: own.parse()?,
+            url: url.address().expose_with_schema(&name).parse()?,
             kind: Kind::Schema {
                 name,
                 of: url.clone(),

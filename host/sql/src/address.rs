@@ -43,6 +43,21 @@ impl DatabaseUrl {
             Self::Mariadb(url) => url.clone(),
         }
     }
+
+    /// Like [`Self::expose`], for another schema on the same server: a database on MariaDB,
+    /// and a sibling file on SQLite. `name` must not need URL encoding.
+    pub fn expose_with_schema(&self, name: &str) -> String {
+        let text = self.expose();
+        let (base, query) = text.split_once('?').unwrap_or((&text, ""));
+        match self {
+            Self::Sqlite(_) => format!("{text}.{name}"),
+            Self::Postgres(_) => format!("{base}?{query}&options[search_path]={name}"),
+            Self::Mariadb(_) => {
+                let server = base.rsplit_once('/').map_or(base, |(server, _)| server);
+                format!("{server}/{name}?{query}")
+            }
+        }
+    }
 }
 
 impl FromStr for DatabaseUrl {

@@ -1,8 +1,13 @@
-//! Database addresses, shared by the log and the lease so that both reach the same tables.
+//! Database URLs, connect options and SQL literals, shared by Aedile's log and lease clients
+//! so that both reach the same tables in the same way.
 //!
-//! [`DatabaseUrl`] parses what `--meta-url` accepts, [`PostgresUrl::locate`] selects the
-//! host and schema, [`mask`] makes any address safe to print, and [`Privileges`] tests what
-//! a role may do.
+//! - [`DatabaseUrl`] parses the formats that `--meta-url` accepts.
+//! - [`mask()`] redacts the secrets in any URL, valid or not.
+//! - [`PostgresUrl::locate`], [`mariadb::options`] and [`sqlite`] build connect options.
+//! - [`Syntax`] encodes a [`Literal`] for queries that cannot bind parameters.
+//! - [`Privileges`] checks a role's privileges without writing.
+//!
+//! # Example
 //!
 //! ```
 //! let dsn = "host=db1,db2 user=pico password='not shown'";
@@ -12,15 +17,19 @@
 
 mod address;
 mod dsn;
+mod literal;
 mod locate;
+pub mod mariadb;
 mod mask;
 mod parameters;
 mod postgres;
 mod privileges;
+pub mod sqlite;
 mod tls;
 
 pub use address::{DatabaseUrl, UrlError};
 pub use dsn::passwords;
+pub use literal::{Literal, Syntax, substitute};
 pub use mask::mask;
 pub use postgres::PostgresUrl;
 pub use privileges::{Privilege, Privileges};

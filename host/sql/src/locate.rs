@@ -11,7 +11,7 @@ use futures_util::stream::FuturesOrdered;
 use sqlx::postgres::{PgConnectOptions, PgRow};
 use sqlx::{AssertSqlSafe, ConnectOptions as _, Connection as _, Row as _};
 
-use crate::PostgresUrl;
+use crate::{Literal, PostgresUrl, Syntax};
 
 impl PostgresUrl {
     /// The options for the next connection. Call it for each one, to follow a failover.
@@ -83,7 +83,7 @@ async fn needs_search_path(host: &PgConnectOptions, path: &str) -> Result<bool, 
     const LOG: &str = "SELECT to_regclass('meta_log')::oid::bigint";
     let sql = format!(
         "{LOG}; SELECT set_config('search_path', {}, true); {LOG}",
-        literal(path)
+        Syntax::Postgres.encode(Literal::Text(path))
     );
     let [default, _, named] = query(host, sql).await?;
     let (default, named): (Option<i64>, Option<i64>) = (default.try_get(0)?, named.try_get(0)?);
@@ -102,17 +102,12 @@ async fn query<const N: usize>(
     host: &PgConnectOptions,
     sql: String,
 ) -> Result<[PgRow; N], sqlx::Error> {
-    let mut connection = host.clone().extra_float_digits(None).connect().await?;
+    let mut connection = host.connect().await?;
     let rows = sqlx::raw_sql(AssertSqlSafe(sql))
         .fetch_all(&mut connection)
         .await?;
     connection.close().await?;
     rows.try_into().map_err(|_| sqlx::Error::RowNotFound)
-}
-
-/// A PostgreSQL string literal.
-pub(crate) fn literal(text: &str) -> String {
-    format!("E'{}'", text.replace('\\', r"\\").replace('\'', "''"))
 }
 
 /// Limit the time of a database operation.

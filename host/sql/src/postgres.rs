@@ -81,7 +81,8 @@ impl PostgresUrl {
         let mut hosts = Vec::new();
         for url in single_host_urls(base, &query)? {
             let (options, warning) = tls::configure(url.parse()?, &query)?;
-            hosts.push(options);
+            // Poolers may reject this startup parameter, and no query uses floats.
+            hosts.push(options.extra_float_digits(None));
             warnings.extend(warning.map(str::to_owned));
         }
         warnings.dedup();

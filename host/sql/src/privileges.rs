@@ -4,14 +4,15 @@ use std::fmt;
 use std::time::Duration;
 
 use aedile_clock::SharedClock;
-use sqlx::mysql::{MySqlConnection, MySqlDatabaseError};
+use sqlx::mysql::MySqlConnection;
 use sqlx::postgres::PgConnection;
 use sqlx::{
     AssertSqlSafe, ConnectOptions as _, Connection as _, Executor as _, Row as _, SqlSafeStr as _,
 };
 
-use crate::DatabaseUrl;
-use crate::locate::{literal, within};
+use crate::locate::within;
+use crate::mariadb::error_number;
+use crate::{DatabaseUrl, Literal, Syntax};
 
 /// The time limit for connecting and for each test.
 const LIMIT: Duration = Duration::from_secs(5);
@@ -63,7 +64,7 @@ impl Privileges {
         let connection = match url {
             DatabaseUrl::Sqlite(_) => return Ok(None),
             DatabaseUrl::Postgres(url) => {
-                let options = url.locate(clock, LIMIT).await?.extra_float_digits(None);
+                let options = url.locate(clock, LIMIT).await?;
                 Connection::Postgres(within(clock, LIMIT, options.connect()).await?)
             }
             DatabaseUrl::Mariadb(url) => {
@@ -110,7 +111,10 @@ async fn postgres(
     privilege: Privilege,
     table: &str,
 ) -> Result<bool, sqlx::Error> {
-    let table = format!("to_regclass({})::oid", literal(table));
+    let table = format!(
+        "to_regclass({})::oid",
+        Syntax::Postgres.encode(Literal::Text(table))
+    );
     // A role owns the tables that it creates, so a missing table counts as granted.
     let test = match privilege {
         Privilege::Create => "has_schema_privilege(current_schema(), 'CREATE') IS TRUE".to_owned(),
@@ -145,11 +149,7 @@ async fn mariadb(
     let Err(error) = connection.prepare(AssertSqlSafe(sql).into_sql_str()).await else {
         return Ok(true);
     };
-    let number = error
-        .as_database_error()
-        .and_then(|error| error.try_downcast_ref())
-        .map(MySqlDatabaseError::number);
-    match number {
+    match error.as_database_error().and_then(error_number) {
         Some(UNKNOWN_COLUMN | UNKNOWN_TABLE) => Ok(true),
         Some(DATABASE_DENIED | TABLE_DENIED) => Ok(false),
         _ => Err(error),

@@ -152,13 +152,13 @@ impl Trial {
         (term.clone(), authority.clone())
     }
 
-    /// Inject a fault; how long after its last promised instant the authority
-    /// was seen ended by one who waits for it, and the leadership shown as lost.
+    /// Injects a fault. Returns how long after the authority's deadline a waiter woke, and
+    /// how long after it the loss of leadership was published.
     async fn overrun(&mut self, fault: Fault) -> (Duration, Duration) {
         let (_, authority) = self.lead().await;
         self.switch.set(fault);
         let mut promised = BootInstant::default();
-        // How late the machine's own timers are: this is not about them.
+        // Subtract the machine's own timer latency.
         let mut late = Duration::ZERO;
         let ended = authority.ended();
         tokio::pin!(ended);
@@ -233,7 +233,7 @@ async fn etcd_6922_a_keeper_that_dies_reads_as_not_leading() {
         matches!(&now, Leadership::Unreachable { error, .. } if error.contains("died")),
         "{now:?}"
     );
-    // Neither asks a dead thread and waits.
+    // Neither call waits for the dead thread.
     trial.keeper.set_eligible(Ok(()));
     trial.keeper.stop().await;
 }

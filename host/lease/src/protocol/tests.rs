@@ -1,4 +1,4 @@
-//! The protocol under orders of events that no database would produce on demand.
+//! Tests the protocol under event orders that a real database cannot produce on demand.
 
 mod alone;
 mod herd;
@@ -20,7 +20,7 @@ fn world(keepers: usize) -> World {
     World::new((0..keepers).map(rules).collect())
 }
 
-/// Run operations, then heal everything: somebody must lead in the end.
+/// Runs the operations, then removes all faults and checks that a leader is elected.
 fn play(keepers: usize, ops: &[Op], fault: Fault) -> Result<(), String> {
     let mut world = world(keepers);
     world.fault = fault;
@@ -287,7 +287,7 @@ fn river_286_a_stop_while_a_lost_term_is_taken_back_releases_what_it_gets() {
     world.run(&Op::Pause(0, true)).expect("paused");
     world.advance(TTL - SECOND).expect("authority runs out");
     world.run(&Op::Announce(0)).expect("it looks");
-    // The reading is answered; the acquisition that follows is under way.
+    // Answer the read, which leaves the acquisition in flight.
     world.deliver(0, 0);
     world.answer(0, 0).expect("answered");
     assert_eq!(world.pending(0), 1);
@@ -299,11 +299,11 @@ fn river_286_a_stop_while_a_lost_term_is_taken_back_releases_what_it_gets() {
     assert_eq!((row.epoch, row.expires_at_ms), (epoch + 1, 0));
 }
 
-/// A world whose keeper 0 has an acquisition under way, and nothing else.
+/// A world whose only request in flight is keeper 0's acquisition.
 fn acquiring() -> World {
     let mut world = world(1);
     world.step(0, Event::Eligible(Ok(()))).expect("eligible");
-    // The row is found missing and made.
+    // The row is found missing and seeded.
     for _ in 0..2 {
         world.deliver(0, 0);
         world.answer(0, 0).expect("answered");

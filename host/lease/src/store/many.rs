@@ -3,7 +3,8 @@
 //! While the shared row is frozen, every named lease reads as frozen and cannot be acquired
 //! or renewed.
 
-use super::literal::{Form, Literal};
+use aedile_sql::{Literal, Syntax};
+
 use super::statements::{Dialect, Statements};
 use super::{Session, StoreError, stored};
 use crate::LeaseName;
@@ -22,7 +23,7 @@ pub(crate) struct Ask {
 #[derive(Clone, Copy)]
 pub(crate) struct Writing {
     pub(super) dialect: Dialect,
-    pub(super) form: Form,
+    pub(super) syntax: Syntax,
     /// The keyword that precedes a list of row values in an `IN` clause.
     pub(super) list: &'static str,
     /// The notification channel for releases, if the database has one.
@@ -104,12 +105,6 @@ impl Writing {
         }
     }
 
-    fn value(&self, literal: &Literal<'_>) -> String {
-        let mut text = String::new();
-        literal.write(&self.form, &mut text);
-        text
-    }
-
     /// A condition that matches the terms of these requests.
     fn terms(&self, asks: &[Ask]) -> String {
         let terms: Vec<String> = asks
@@ -120,9 +115,9 @@ impl Writing {
                 };
                 format!(
                     "({}, {}, {})",
-                    self.value(&Literal::Text(&ask.name)),
-                    self.value(&Literal::Text(&ask.holder)),
-                    self.value(&Literal::Integer(stored(epoch)))
+                    self.syntax.encode(Literal::Text(&ask.name)),
+                    self.syntax.encode(Literal::Text(&ask.holder)),
+                    self.syntax.encode(Literal::Integer(stored(epoch)))
                 )
             })
             .collect();
@@ -158,8 +153,8 @@ impl Writing {
                 };
                 format!(
                     "({}, '', {}, 0)",
-                    self.value(&Literal::Text(&ask.name)),
-                    self.value(&Literal::Integer(stored(first)))
+                    self.syntax.encode(Literal::Text(&ask.name)),
+                    self.syntax.encode(Literal::Integer(stored(first)))
                 )
             })
             .collect();
@@ -172,7 +167,7 @@ impl Writing {
     fn read(&self, asks: &[Ask]) -> String {
         let names: Vec<String> = asks
             .iter()
-            .map(|ask| self.value(&Literal::Text(&ask.name)))
+            .map(|ask| self.syntax.encode(Literal::Text(&ask.name)))
             .collect();
         let (now, freeze) = (self.dialect.now, self.freeze());
         format!(
@@ -216,15 +211,15 @@ impl Writing {
             return String::new();
         };
         let (now, greatest) = (self.dialect.now, self.dialect.greatest);
-        let [name, holder, seen_holder] =
-            [&ask.name, &ask.holder, &seen.holder].map(|text| self.value(&Literal::Text(text)));
+        let [name, holder, seen_holder] = [&ask.name, &ask.holder, &seen.holder]
+            .map(|text| self.syntax.encode(Literal::Text(text)));
         let [floor, epoch, not_after] = [stored(*floor), stored(seen.epoch), *not_after_ms]
-            .map(|number| self.value(&Literal::Integer(number)));
+            .map(|number| self.syntax.encode(Literal::Integer(number)));
         let condition = match claim {
             Claim::Own | Claim::Native => String::new(),
             Claim::Lapsed => format!(" AND expires_at_ms < {now}"),
             Claim::Unchanged => {
-                let expiry = self.value(&Literal::Integer(seen.expires_at_ms));
+                let expiry = self.syntax.encode(Literal::Integer(seen.expires_at_ms));
                 format!(" AND (expires_at_ms < {now} OR expires_at_ms = {expiry})")
             }
         };

@@ -3,30 +3,24 @@
 //! Each request is one text query, because the driver cannot prepare multiple statements.
 //! Each statement autocommits, so a failure never leaves a transaction open.
 
-use std::str::FromStr as _;
-
+use aedile_sql::{Syntax, mariadb};
 use async_trait::async_trait;
-use sqlx::mysql::{MySqlConnectOptions, MySqlConnection, MySqlDatabaseError, MySqlRow};
+use sqlx::mysql::{MySqlConnectOptions, MySqlConnection, MySqlRow};
 use sqlx::{AssertSqlSafe, ConnectOptions as _, Row as _};
 
-use super::literal::{self, written};
 use super::many::Writing;
-use super::statements::{Dialect, Lease, Statements};
+use super::statements::{Dialect, Lease, Statements, render};
 use super::{Connector, Session, StoreError, decode_named};
 use crate::protocol::{Request, Row};
 
 const DIALECT: Dialect = Dialect {
-    // `NOW()` is the time at which the statement began, before it waited.
-    now: "(timestampdiff(MICROSECOND, '1970-01-01', sysdate(6)) DIV 1000)",
+    now: mariadb::NOW_MS,
     greatest: "greatest",
     id: "BIGINT",
     integer: "BIGINT",
     text: "LONGTEXT",
     text_key: "VARCHAR(255)",
-    // Names are equal only if all their bytes are, spaces at the end included. Each
-    // of the two servers reads the comment that is meant for it.
-    options: " ENGINE = InnoDB DEFAULT CHARACTER SET utf8mb4 \
-              COLLATE /*M!100300 utf8mb4_nopad_bin */ /*!80017 utf8mb4_0900_bin */",
+    options: mariadb::TABLE_OPTIONS,
     unless_there: ["INSERT IGNORE", ""],
     returning: false,
 };
@@ -47,13 +41,7 @@ struct MariadbSession {
 
 impl Mariadb {
     pub(super) fn new(url: &str, lease: Lease) -> Result<Self, sqlx::Error> {
-        let options = MySqlConnectOptions::from_str(url)?
-            .disable_statement_logging()
-            // It has settings of its own, and a round trip less is a faster takeover.
-            .pipes_as_concat(false)
-            .no_engine_substitution(false)
-            .timezone(None)
-            .set_names(false);
+        let options = mariadb::options(url)?.disable_statement_logging();
         Ok(Self { options, lease })
     }
 
@@ -101,7 +89,7 @@ impl Connector for Mariadb {
 
 impl MariadbSession {
     async fn ask(&mut self, request: &Request) -> Result<Option<Row>, StoreError> {
-        let text = written(&literal::MARIADB, &self.statements, &self.lease, request);
+        let text = render(Syntax::Mariadb, &self.statements, &self.lease, request);
         self.fetch(text).await
     }
 
@@ -160,7 +148,7 @@ impl Session for MariadbSession {
     fn writing(&self) -> Option<Writing> {
         Some(Writing {
             dialect: DIALECT,
-            form: literal::MARIADB,
+            syntax: Syntax::Mariadb,
             list: "",
             channel: None,
         })
@@ -185,11 +173,7 @@ fn read_only() -> StoreError {
 /// Classifies an error by its number, because SQLSTATE codes are too coarse.
 fn classify(error: sqlx::Error) -> StoreError {
     let text = error.to_string();
-    let number = error
-        .as_database_error()
-        .and_then(|error| error.try_downcast_ref::<MySqlDatabaseError>())
-        .map(MySqlDatabaseError::number);
-    match number {
+    match error.as_database_error().and_then(mariadb::error_number) {
         Some(1146) => StoreError::Missing,
         // The server or the transaction is read-only.
         Some(1290 | 1792 | 1836) => read_only(),

@@ -1,7 +1,6 @@
 //! Database backends. Each implements [`Session`], which executes protocol requests as
 //! conditional SQL statements.
 
-mod literal;
 pub(crate) mod many;
 mod mariadb;
 mod postgres;

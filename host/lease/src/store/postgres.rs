@@ -8,14 +8,13 @@
 use std::sync::Arc;
 
 use aedile_clock::{SharedClock, SystemClock};
-use aedile_sql::PostgresUrl;
+use aedile_sql::{PostgresUrl, Syntax};
 use async_trait::async_trait;
 use sqlx::postgres::{PgConnectOptions, PgListener, PgPoolOptions, PgRow};
 use sqlx::{Acquire as _, AssertSqlSafe, ConnectOptions as _, Connection as _, Row as _};
 
-use super::literal::{self, written};
 use super::many::Writing;
-use super::statements::{Dialect, Lease, Statements};
+use super::statements::{Dialect, Lease, Statements, render};
 use super::{Connector, Session, StoreError, decode, decode_named};
 use crate::protocol::{Request, Row};
 
@@ -60,9 +59,7 @@ impl Postgres {
             .url
             .locate(&clock, self.lease.timeout / 2)
             .await?
-            .disable_statement_logging()
-            // A pooler may refuse it, and nothing here is a float.
-            .extra_float_digits(None);
+            .disable_statement_logging();
         Ok(match options.get_application_name() {
             Some(_) => options,
             None => options.application_name("aedile lease"),
@@ -133,7 +130,7 @@ impl Connector for Postgres {
 impl PostgresSession {
     /// Send a request with its settings.
     async fn ask(&mut self, request: &Request) -> Result<Option<PgRow>, StoreError> {
-        let text = written(&literal::POSTGRES, &self.statements, &self.lease, request);
+        let text = render(Syntax::Postgres, &self.statements, &self.lease, request);
         Ok(self.fetch(text).await?.into_iter().next())
     }
 
@@ -201,7 +198,7 @@ impl Session for PostgresSession {
     fn writing(&self) -> Option<Writing> {
         Some(Writing {
             dialect: DIALECT,
-            form: literal::POSTGRES,
+            syntax: Syntax::Postgres,
             list: "",
             channel: Some(CHANNEL),
         })

@@ -2,14 +2,12 @@
 
 use std::path::PathBuf;
 
+use aedile_sql::{Syntax, sqlite};
 use async_trait::async_trait;
 use sqlx::query::Query;
-use sqlx::sqlite::{
-    SqliteArguments, SqliteConnectOptions, SqliteConnection, SqliteJournalMode, SqliteSynchronous,
-};
+use sqlx::sqlite::{SqliteArguments, SqliteConnectOptions, SqliteConnection};
 use sqlx::{AssertSqlSafe, ConnectOptions as _};
 
-use super::literal;
 use super::many::Writing;
 use super::statements::{Dialect, Lease, Statements};
 use super::{Connector, Session, StoreError, decode, decode_named, stored};
@@ -44,11 +42,7 @@ struct SqliteSession {
 
 impl Sqlite {
     pub(super) fn new(path: PathBuf, lease: Lease) -> Self {
-        let options = SqliteConnectOptions::new()
-            .filename(path)
-            .create_if_missing(true)
-            .journal_mode(SqliteJournalMode::Wal)
-            .synchronous(SqliteSynchronous::Full)
+        let options = sqlite::writable(&path)
             // Shorter than an attempt, to distinguish a locked file from a hang.
             .busy_timeout(lease.timeout * 4 / 5)
             .disable_statement_logging();
@@ -185,7 +179,7 @@ impl Session for SqliteSession {
     fn writing(&self) -> Option<Writing> {
         Some(Writing {
             dialect: DIALECT,
-            form: literal::SQLITE,
+            syntax: Syntax::Sqlite,
             list: "VALUES ",
             channel: None,
         })

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use aedile_sql::{Literal, Syntax};
+
 use crate::LeaseName;
 use crate::protocol::{Claim, Request};
 
@@ -160,4 +162,50 @@ impl Lease {
             unchanged: (*claim == Claim::Unchanged).then_some(seen.expires_at_ms),
         })
     }
+}
+
+/// Renders a request with its values inlined. A release also gets the lease name as `$4`.
+pub(super) fn render(
+    syntax: Syntax,
+    statements: &Statements,
+    lease: &Lease,
+    request: &Request,
+) -> String {
+    let name = lease.name.to_string();
+    let key = match &lease.name {
+        LeaseName::Shared => Literal::Integer(0),
+        LeaseName::Named(name) => Literal::Text(name),
+    };
+    let holder = Literal::Text(&lease.holder);
+    let epoch = |epoch: &u64| Literal::Integer(super::stored(*epoch));
+    let (statement, values) = match request {
+        Request::Read => (&statements.read, vec![key]),
+        Request::Seed { epoch: first } => (&statements.seed, vec![key, epoch(first)]),
+        Request::Renew { epoch: own } => (
+            &statements.renew,
+            vec![key, holder, epoch(own), Literal::Integer(lease.ttl_ms)],
+        ),
+        Request::Release { epoch: own } => (
+            &statements.release,
+            vec![key, holder, epoch(own), Literal::Text(&name)],
+        ),
+        Request::Acquire { .. } => {
+            let acquire = lease.acquire(request);
+            let values = acquire.into_iter().flat_map(|acquire| {
+                [
+                    Literal::Text(acquire.holder),
+                    Literal::Integer(acquire.floor),
+                    Literal::Integer(acquire.ttl_ms),
+                    Literal::Text(acquire.seen_holder),
+                    Literal::Integer(acquire.seen_epoch),
+                    Literal::Integer(acquire.not_after_ms),
+                    Literal::Bool(acquire.regardless),
+                    acquire.unchanged.map_or(Literal::Null, Literal::Integer),
+                ]
+            });
+            let values = std::iter::once(key).chain(values).collect();
+            (&statements.acquire, values)
+        }
+    };
+    syntax.inline(statement, &values)
 }

@@ -1,7 +1,7 @@
 //! Classifies driver errors.
 
+use aedile_sql::mariadb;
 use sqlx::error::DatabaseError;
-use sqlx::mysql::MySqlDatabaseError;
 use sqlx::postgres::{PgDatabaseError, PgSeverity};
 
 use crate::LogError;
@@ -69,7 +69,7 @@ pub(crate) fn judge(error: sqlx::Error, url: &str, what: &'static str) -> Judged
             }
             let code = database.code().unwrap_or_default().into_owned();
             let reason = database.message().to_owned();
-            if mariadb(&**database) == Some(MARIADB_TOO_LARGE) {
+            if mariadb::error_number(&**database) == Some(MARIADB_TOO_LARGE) {
                 Judged::Refused(LogError::TooLarge {
                     url: url.to_owned(),
                     what,
@@ -130,7 +130,7 @@ pub(crate) fn is_pooler(message: &str) -> bool {
 pub(crate) fn ends_connection(error: &dyn DatabaseError) -> bool {
     let code = error.code().unwrap_or_default();
     CONNECTION_LOST.iter().any(|lost| code.starts_with(lost))
-        || mariadb(error).is_some_and(|number| MARIADB_LOST.contains(&number))
+        || mariadb::error_number(error).is_some_and(|number| MARIADB_LOST.contains(&number))
         || error
             .try_downcast_ref::<PgDatabaseError>()
             .is_some_and(|error| matches!(error.severity(), PgSeverity::Fatal | PgSeverity::Panic))
@@ -156,18 +156,11 @@ pub(crate) fn is_missing_table(error: &sqlx::Error) -> bool {
     })
 }
 
-/// The MariaDB or MySQL error number, which is more specific than the SQLSTATE.
-fn mariadb(error: &dyn DatabaseError) -> Option<u16> {
-    error
-        .try_downcast_ref::<MySqlDatabaseError>()
-        .map(MySqlDatabaseError::number)
-}
-
 /// Whether the database is read-only or this role may not write.
 fn is_read_only(error: &dyn DatabaseError) -> bool {
     takes_no_writes(error)
         || error.code().as_deref() == Some("42501")
-        || mariadb(error) == Some(MARIADB_DENIED)
+        || mariadb::error_number(error) == Some(MARIADB_DENIED)
 }
 
 /// Whether the database is read-only for all roles. SQLite's READONLY family also covers a
@@ -176,7 +169,7 @@ pub(super) fn takes_no_writes(error: &dyn DatabaseError) -> bool {
     let code = error.code().unwrap_or_default();
     code == "25006"
         || is_sqlite(&code, 8)
-        || mariadb(error).is_some_and(|number| MARIADB_READ_ONLY.contains(&number))
+        || mariadb::error_number(error).is_some_and(|number| MARIADB_READ_ONLY.contains(&number))
 }
 
 /// Whether the code is in SQLite's IOERR family, after which the commit may still be in the

@@ -1,13 +1,13 @@
 //! The MariaDB and MySQL backend.
 
 use std::fmt::Write as _;
-use std::str::FromStr as _;
 use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_clock::SharedClock;
+use aedile_sql::{Literal, Syntax, mariadb};
 use async_trait::async_trait;
-use sqlx::mysql::{MySqlConnectOptions, MySqlConnection, MySqlQueryResult, MySqlRow};
+use sqlx::mysql::{MySqlConnection, MySqlQueryResult, MySqlRow};
 use sqlx::{AssertSqlSafe, Row as _};
 
 use super::common::{Client, Dialect};
@@ -39,16 +39,10 @@ impl Mariadb {
     ) -> Result<Self, LogError> {
         let shown = url.to_string();
         let limits = Limits::of(options);
-        let connect = MySqlConnectOptions::from_str(&url.expose())
-            .map_err(|error| LogError::Url {
-                url: shown.clone(),
-                reason: error.to_string(),
-            })?
-            // All that is in the greeting.
-            .pipes_as_concat(false)
-            .no_engine_substitution(false)
-            .timezone(None)
-            .set_names(false);
+        let connect = mariadb::options(&url.expose()).map_err(|error| LogError::Url {
+            url: shown.clone(),
+            reason: error.to_string(),
+        })?;
         let greeting = greeting(access, options.statement_timeout, limits.snapshot);
         let connections =
             Connections::<sqlx::MySql>::new(connect, clock, options.connect_timeout, &shown)
@@ -109,7 +103,8 @@ fn append_statement(first: u64, rows: &[Arc<[u8]>], fence: Option<&Fence>) -> St
     sql.push_str("START TRANSACTION; INSERT INTO meta_log (idx, payload) VALUES ");
     for (index, payload) in (first..).zip(rows) {
         let comma = if index == first { "" } else { ", " };
-        let _ = write!(sql, "{comma}({index}, x'{}')", hex::encode(payload));
+        let payload = Syntax::Mariadb.encode(Literal::Bytes(payload));
+        let _ = write!(sql, "{comma}({index}, {payload})");
     }
     let (before, last) = (first - 1, first + rows.len() as u64 - 1);
     let (check, stands, says) = match fence {
@@ -134,7 +129,7 @@ fn append_statement(first: u64, rows: &[Arc<[u8]>], fence: Option<&Fence>) -> St
 /// Returns a statement that checks the fence, the variable that holds its result, and a
 /// statement that describes the lease row.
 fn fence_check(fence: &Fence) -> (String, &'static str, String) {
-    let text = |text: &str| format!("_utf8mb4 x'{}'", hex::encode(text));
+    let text = |text: &str| Syntax::Mariadb.encode(Literal::HexText(text));
     let row = match &fence.name {
         None => "meta_lease WHERE id = 0".to_owned(),
         Some(name) => format!("aedile_lease WHERE name = {}", text(name)),
@@ -186,8 +181,7 @@ fn appended(rows: &[MySqlRow]) -> Result<Appended, sqlx::Error> {
 impl Dialect for Mariadb {
     type Driver = sqlx::MySql;
     const BACKEND: Backend = Backend::Mariadb;
-    // `NOW()` is the time at which the statement began, before it waited.
-    const NOW: &'static str = "(TIMESTAMPDIFF(MICROSECOND, '1970-01-01', SYSDATE(6)) DIV 1000)";
+    const NOW: &'static str = mariadb::NOW_MS;
     const SERVER: &'static str =
         "CAST(CRC32(CONCAT_WS(' ', @@server_id, @@hostname, @@port)) AS SIGNED)";
 

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_clock::SharedClock;
-use aedile_sql::PostgresUrl;
+use aedile_sql::{Literal, PostgresUrl, Syntax};
 use async_trait::async_trait;
 use sqlx::postgres::{PgConnection, PgQueryResult, PgRow};
 use sqlx::{AssertSqlSafe, Executor as _, Row as _};
 
 use super::common::{Client, Dialect, rows_of, sent};
 use super::connections::{Connections, Session, Sharing, TakesNoWrites, ask, send};
-use super::statement::{Value, bytes_literal, text_literal};
+use super::statement::Value;
 use super::{Access, Append, AppendError, Limits, rows, to_column};
 use crate::schema::Table;
 use crate::url::Backend;
@@ -122,9 +122,7 @@ fn connections(
                 let options = server
                     .locate(&clock, limit / 2)
                     .await?
-                    .application_name("aedile")
-                    // A pooler may refuse it, and nothing here is a float.
-                    .extra_float_digits(None);
+                    .application_name("aedile");
                 Ok(match session {
                     Session::Own => options.options(settings),
                     Session::Shared => options,
@@ -200,7 +198,7 @@ fn append_statement(
             sql,
             "{comma}({}, {})",
             first + row as u64,
-            bytes_literal(payload)
+            Syntax::Postgres.encode(Literal::Bytes(payload))
         );
     }
     let before = first - 1;
@@ -222,15 +220,16 @@ fn append_statement(
 
 /// Statements that raise an error unless the fence's term is current.
 fn fence_check(fence: &Fence) -> String {
+    let text = |text: &str| Syntax::Postgres.encode(Literal::HexText(text));
     let row = match &fence.name {
         None => "meta_lease WHERE id = 0".to_owned(),
-        Some(name) => format!("aedile_lease WHERE name = {}", text_literal(name)),
+        Some(name) => format!("aedile_lease WHERE name = {}", text(name)),
     };
     format!(
         "PERFORM 1 FROM {row} AND holder = {} AND epoch = {} AND expires_at_ms >= {} FOR SHARE; \
          IF NOT FOUND THEN RAISE EXCEPTION '%', coalesce((SELECT {} FROM {row}), '{}') \
          USING ERRCODE = '{FENCED_OUT}'; END IF;",
-        text_literal(&fence.holder),
+        text(&fence.holder),
         to_column(fence.epoch),
         Postgres::NOW,
         rows::LEASE_TEXT,

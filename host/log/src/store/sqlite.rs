@@ -6,9 +6,10 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use aedile_clock::SharedClock;
+use aedile_sql::sqlite;
 use async_trait::async_trait;
 use sqlx::AssertSqlSafe;
-use sqlx::sqlite::{SqliteConnectOptions, SqliteJournalMode, SqliteQueryResult, SqliteSynchronous};
+use sqlx::sqlite::SqliteQueryResult;
 
 use super::common::{Client, Dialect};
 use super::connections::{Connections, ask, send};
@@ -101,18 +102,12 @@ impl Sqlite {
                 parent.display()
             )));
         }
-        let mut connect = SqliteConnectOptions::new()
-            .filename(path)
-            .busy_timeout(BUSY);
         let mut still = None;
-        connect = match access {
-            Access::Write => connect
-                .create_if_missing(true)
-                .journal_mode(SqliteJournalMode::Wal)
-                .synchronous(SqliteSynchronous::Full),
+        let connect = match access {
+            Access::Write => sqlite::writable(path),
             Access::Read => {
                 still = Still::find(path).map_err(|error| unreachable(error.to_string()))?;
-                connect.read_only(true).immutable(still.is_some())
+                sqlite::read_only(path).immutable(still.is_some())
             }
         };
         let mut limits = Limits::of(options);
@@ -121,7 +116,7 @@ impl Sqlite {
         }
         let limit = options.connect_timeout + BUSY;
         let client = Client::<sqlx::Sqlite> {
-            connections: Connections::new(connect, clock, limit, &shown),
+            connections: Connections::new(connect.busy_timeout(BUSY), clock, limit, &shown),
             limits,
             url: shown.clone(),
         };

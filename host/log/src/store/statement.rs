@@ -1,8 +1,7 @@
 //! Encodes a statement and its parameters for each database.
 
-use std::fmt::Write as _;
-
 use aedile_clock::UnixMillis;
+use aedile_sql::{Literal, Syntax, substitute};
 use sqlx::{Arguments as _, AssertSqlSafe, Database, Encode, Type};
 
 use super::to_column;
@@ -72,49 +71,24 @@ where
 
 /// A PostgreSQL simple query that starts with `settings` and has its values inlined.
 pub(super) fn plain<D: Database>(settings: &str, sql: &str, values: &[Value]) -> Sent<D> {
-    let sql = filled(sql, values, |value, text| {
-        let _ = match value {
-            Value::Integer(value) => write!(text, "'{value}'::bigint"),
-            Value::Text(value) => write!(text, "{}", text_literal(value)),
-            Value::Bytes(value) => write!(text, "{}", bytes_literal(value)),
-        };
+    let sql = substitute(sql, values, |value| {
+        Syntax::Postgres.encode(match value {
+            Value::Integer(value) => Literal::Integer(*value),
+            Value::Text(value) => Literal::HexText(value),
+            Value::Bytes(value) => Literal::Bytes(value),
+        })
     });
     (AssertSqlSafe(format!("{settings}{sql}")), None)
-}
-
-/// Bytes as PostgreSQL writes them.
-pub(super) fn bytes_literal(bytes: &[u8]) -> String {
-    format!("'\\x{}'::bytea", hex::encode(bytes))
-}
-
-/// Text as PostgreSQL writes it, whatever it holds.
-pub(super) fn text_literal(text: &str) -> String {
-    format!("convert_from({}, 'UTF8')", bytes_literal(text.as_bytes()))
 }
 
 /// Rewrites `$n` placeholders to `?` and lists the values in order of use.
 fn unnumbered(sql: &str, values: &[Value]) -> (String, Vec<Value>) {
     let mut given = Vec::with_capacity(values.len());
-    let text = filled(sql, values, |value, text| {
+    let text = substitute(sql, values, |value| {
         given.push(value.clone());
-        text.push('?');
+        "?".to_owned()
     });
     (text, given)
-}
-
-/// A statement in which something else stands in the place of each parameter.
-fn filled(sql: &str, values: &[Value], mut fill: impl FnMut(&Value, &mut String)) -> String {
-    let mut parts = sql.split('$');
-    let mut text = parts.next().unwrap_or_default().to_owned();
-    for part in parts {
-        let digits = part.len() - part.trim_start_matches(|c: char| c.is_ascii_digit()).len();
-        let number: usize = part[..digits].parse().unwrap_or(0);
-        if let Some(value) = number.checked_sub(1).and_then(|at| values.get(at)) {
-            fill(value, &mut text);
-        }
-        text.push_str(&part[digits..]);
-    }
-    text
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use aedile_clock::{SharedClock, SystemClock};
 use sqlx::mysql::MySqlConnection;
 use sqlx::postgres::PgConnection;
-use sqlx::sqlite::{SqliteConnectOptions, SqliteConnection, SqliteJournalMode, SqliteSynchronous};
+use sqlx::sqlite::SqliteConnection;
 use sqlx::{AssertSqlSafe, Connection as _, Executor as _};
 
 use crate::url::Backend;
@@ -53,11 +53,7 @@ impl Raw {
         let connection = match url.path() {
             Some(path) => {
                 // As durable as the log's own connections.
-                let options = SqliteConnectOptions::new()
-                    .filename(path)
-                    .create_if_missing(true)
-                    .journal_mode(SqliteJournalMode::Wal)
-                    .synchronous(SqliteSynchronous::Full);
+                let options = aedile_sql::sqlite::writable(path);
                 SqliteConnection::connect_with(&options)
                     .await
                     .map(Connection::Sqlite)

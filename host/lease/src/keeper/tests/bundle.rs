@@ -1,4 +1,4 @@
-//! Many leases on one connection, whose texts are counted.
+//! Counts the statements that a lease group sends.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;

@@ -35,10 +35,10 @@ const PLACES: [Place; 7] = [
     Place::Announced,
 ];
 
-/// What happens there instead.
+/// The injected failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Harm {
-    /// The connection is closed, or speaks another protocol, or the pool is.
+    /// A closed connection or pool, or a protocol error.
     Lost,
     /// Serialization, a deadlock, a lock or a time limit of the server.
     Busy,
@@ -60,7 +60,7 @@ const HARMS: [Harm; 5] = [
     Harm::Hang,
 ];
 
-/// What is to happen where, how often still, and how often it has.
+/// The failure to inject, its location, and the remaining and fired counts.
 #[derive(Debug)]
 struct Plan {
     place: Place,
@@ -177,7 +177,7 @@ impl Trial {
         format!("{:?} at {:?}", self.plan.harm, self.plan.place)
     }
 
-    /// A term of a greater epoch than this.
+    /// Waits for a term with a higher epoch.
     async fn term_after(&mut self, epoch: u64) -> (Term, Authority) {
         let name = self.name();
         let newer = |now: &Leadership| now.holding().is_some_and(|(term, _)| term.epoch > epoch);
@@ -203,13 +203,13 @@ impl Trial {
     }
 }
 
-/// Once, and several times in a row, at every place.
+/// Checks that the keeper recovers from `times` consecutive failures at `place`.
 async fn survives(place: Place, harm: Harm, times: u32) {
     let mut trial = Trial::start(place, harm, times);
     let (mut term, _) = trial.term_after(0).await;
     if matches!(place, Place::Renew | Place::Announced) {
         trial.fired(times).await;
-        // It may have cost the term, and then another is won.
+        // If the failure ended the term, a new one is acquired.
         (term, _) = trial.term_after(0).await;
     }
     trial.keeper.release(&term).await;
@@ -242,7 +242,7 @@ async fn cockroach_85541_a_keeper_that_panics_at_any_place_reads_as_not_leading(
         let mut trial = Trial::start(place, Harm::Panic, 1);
         if matches!(place, Place::Release) {
             let (term, _) = trial.term_after(0).await;
-            // Neither does the release wait for a dead thread.
+            // The release does not wait for the dead thread either.
             trial.keeper.release(&term).await;
         }
         trial.fired(1).await;

@@ -1,4 +1,4 @@
-//! A machine that sleeps: its timers stand still, its boot-time clock does not.
+//! System suspend, during which timers stop but the boot-time clock advances.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,8 +11,8 @@ use crate::{Keeper, LeaseOptions};
 
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// The machine's clocks, and time that it slept. A timer runs for as long as it
-/// was set for, whatever was slept meanwhile, as the operating system's do.
+/// The system clock plus simulated suspend time. Like OS timers, its timers ignore
+/// suspends.
 #[derive(Clone, Debug, Default)]
 struct Sleepy {
     slept_ms: Arc<AtomicU64>,
@@ -58,7 +58,7 @@ async fn rust_87906_after_a_suspend_the_first_look_finds_the_term_ended() {
     assert!(authority.holds());
     let slept = u64::try_from(3 * ttl.as_millis()).expect("short");
     sleepy.slept_ms.fetch_add(slept, Ordering::SeqCst);
-    // No timer has run: the reading itself finds it.
+    // No timer has fired, so the check itself must detect the expiry.
     assert!(!authority.holds());
     assert_eq!(authority.left(), Duration::ZERO);
     let again = term(2).await;

@@ -1,4 +1,4 @@
-//! One keeper, event by event, and what its driver asks of it between them.
+//! Steps a single keeper through events and inspects its state between them.
 
 use std::time::Duration;
 
@@ -12,11 +12,11 @@ const SECOND: Duration = Duration::from_secs(1);
 struct Alone {
     state: State,
     now: BootInstant,
-    /// What it asked last, and whether that was in its last step.
+    /// The most recent request and its number.
     asked: Option<(u64, Request)>,
     asks: bool,
     standing: Option<Standing>,
-    /// Terms whose lease is known to be given back, in order.
+    /// The epochs reported as released, in order.
     released: Vec<u64>,
     stopped: bool,
 }
@@ -63,7 +63,7 @@ impl Alone {
         }
     }
 
-    /// One that has given its lease up for 5 s.
+    /// A keeper that has stepped down for 5 s.
     fn stepped_down() -> Self {
         let mut alone = Self::holding();
         alone.step(Event::OwnerDone {
@@ -74,12 +74,12 @@ impl Alone {
         alone
     }
 
-    /// Answer with a row of that holder, which lapses in a TTL if there is one.
+    /// Replies with this holder's row, which expires in one TTL unless the holder is empty.
     fn reply(&mut self, holder: &str, epoch: u64) {
         self.reply_until(holder, epoch, TTL);
     }
 
-    /// The same with a row that lapses after so long.
+    /// Replies with a row that expires after `left`.
     fn reply_until(&mut self, holder: &str, epoch: u64, left: Duration) {
         let now_ms = i64::try_from(self.now.since_boot().as_millis()).unwrap();
         let left = i64::try_from(left.as_millis()).unwrap();
@@ -97,7 +97,7 @@ impl Alone {
         self.step(Event::Reply { attempt, reply });
     }
 
-    /// Let so many requests in a row fail, each waited out twice as long as the last.
+    /// Fails `times` consecutive requests and checks that the backoff doubles.
     fn fail(&mut self, times: usize) {
         for nth in 0..times {
             self.answer(Reply::Failed("no answer".to_owned()));
@@ -106,7 +106,7 @@ impl Alone {
         }
     }
 
-    /// Let time pass until it wants to be woken; how long that took.
+    /// Advances to the next timer and returns the elapsed time.
     fn wake(&mut self) -> Duration {
         let before = self.now;
         self.now = self.state.wake().unwrap();
@@ -233,7 +233,7 @@ fn a_holder_renews_every_interval_whenever_it_is_answered() {
 fn who_starts_with_others_finds_a_place_of_its_own() {
     let looks = (0..50).map(|keeper| {
         let mut alone = Alone::new(rules(keeper));
-        // Long after the next look, so that nothing is to be had before.
+        // The row expires long after the next poll, so it does not affect the schedule.
         alone.reply("other", 7);
         alone.wake()
     });
@@ -303,7 +303,7 @@ fn who_becomes_eligible_looks_at_once_and_who_is_does_not() {
     assert!(alone.asks);
 }
 
-/// The word that the ticks of a term have ended.
+/// The event that a term's ticks have ended.
 fn done(epoch: u64) -> Event {
     Event::OwnerDone {
         epoch,
@@ -317,7 +317,7 @@ fn a_lease_is_given_back_when_its_row_says_so_however_often_it_is_asked_for() {
     alone.step(done(1));
     alone.step(done(1));
     assert_eq!(alone.released, []);
-    // Of an older term nothing stands any more.
+    // An older term has nothing left to release.
     alone.step(done(0));
     assert_eq!(alone.released, [0]);
     alone.reply("", 1);
@@ -335,7 +335,7 @@ fn a_lost_terms_row_is_released_by_who_does_not_contend() {
 
     let mut alone = Alone::holding();
     alone.step(Event::Ended { epoch: 1 });
-    // The word about another term is none about this one.
+    // Ending another term does not release this one.
     alone.step(done(0));
     alone.step(ill());
     alone.reply("keeper-0", 1);
@@ -376,7 +376,7 @@ fn a_renewal_answered_with_anothers_row_ends_the_term() {
     }
 }
 
-/// One that is ill, and whose acquisition was lost on the way, or its answer.
+/// An ineligible keeper whose acquisition, or its reply, was lost.
 fn unsettled() -> Alone {
     let mut alone = Alone::new(rules(0));
     alone.reply("", 0);
@@ -400,13 +400,13 @@ fn an_acquisition_that_was_lost_is_looked_for_until_it_cannot_land_any_more() {
     let looked = alone.now.since(lost);
     assert!((TIMEOUT..TIMEOUT * 3 / 2).contains(&looked), "{looked:?}");
 
-    // Another's term replaced what it was about.
+    // Another holder's term has superseded the acquisition.
     let mut alone = unsettled();
     alone.wake();
     alone.reply("other", 1);
     assert_eq!(alone.state.wake(), None);
 
-    // It landed: it is given back, once.
+    // The acquisition committed, so it is released exactly once.
     let mut alone = unsettled();
     alone.wake();
     alone.reply("keeper-0", 1);
@@ -429,7 +429,7 @@ fn its_own_row_is_taken_back_at_once() {
     alone.step(Event::Ended { epoch: 1 });
     alone.reply("keeper-0", 1);
     assert!(alone.state.takes());
-    // And given back if it is not wanted any more when the answer comes.
+    // It is released if the node has stopped contending when the reply arrives.
     alone.step(done(1));
     alone.step(Event::Eligible(Err("ill".to_owned())));
     alone.reply("keeper-0", 2);

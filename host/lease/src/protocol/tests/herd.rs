@@ -1,4 +1,4 @@
-//! Many keepers: whatever they all saw together, they do not go on together.
+//! Keepers woken by the same event must not keep polling in lockstep.
 
 use std::time::Duration;
 
@@ -20,8 +20,8 @@ fn started() -> World {
     world
 }
 
-/// Let five intervals pass, then look at five more: the readings in the fullest
-/// bin and the mean of all.
+/// Skips five intervals, then bins the reads of the next five. Returns the maximum and
+/// mean.
 #[track_caller]
 fn spread(world: &mut World, what: &str) {
     world.smooth(5 * INTERVAL).expect("smooth");

@@ -1,4 +1,4 @@
-//! Clocks that step and answers that come late.
+//! Clock steps and late replies.
 
 use std::time::Duration;
 
@@ -8,8 +8,7 @@ use super::{SECOND, held};
 
 const HOUR_MS: i64 = 3_600_000;
 
-/// Advance by small steps on which what is sent arrives in one and is answered
-/// in the next: a network of this latency each way.
+/// Advances time on a network with this one-way latency.
 fn slow(world: &mut World, by: Duration, latency: Duration) {
     let end = world.now + by;
     while world.now < end {
@@ -42,9 +41,9 @@ fn etcd_12291_a_databases_clock_that_steps_forward_costs_one_takeover() {
             .smooth(Duration::from_millis(late_ms))
             .expect("smooth");
         world.stepped_ms = HOUR_MS;
-        // Whoever looks first may take it; until its next renewal the old holder
-        // does not know. The world's own check that never two hold is what the
-        // design does not promise here, so time passes in the open.
+        // The first node to poll takes over, and the old holder only notices at its next
+        // renewal. Mutual exclusion is not guaranteed here, so time advances without that
+        // check.
         let stepped = world.now;
         let mut overlap = Duration::ZERO;
         while world.now.since(stepped) < 3 * TTL {
@@ -117,7 +116,7 @@ fn river_1213_an_answer_within_its_time_extends_from_its_sending() {
 
 #[test]
 fn rust_87906_a_suspend_ends_the_term_before_anything_else_is_done() {
-    // Timers do not count suspend: none ran, the boot-time clock did.
+    // During a suspend the boot-time clock advances but no timer fires.
     for event in [
         Event::Timer,
         Event::Announced,

@@ -1,4 +1,5 @@
-//! A database, a network that loses, delays and repeats, and some keepers.
+//! A model of keepers, a database, and a network that drops, delays and duplicates
+//! messages.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -29,30 +30,28 @@ pub(crate) fn rules(keeper: usize) -> Rules {
     }
 }
 
-/// A way in which the database's conditions may be wrong, to see that the checks
-/// notice.
+/// A deliberate database bug, to verify that the invariant checks detect it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Fault {
     #[default]
     None,
-    /// Readings come with a clock that runs ahead, and an acquisition does not
-    /// look at its own.
+    /// Reads report a clock that runs ahead, and acquisitions ignore the clock.
     ClockAhead,
-    /// The lease lasts less long than its holder believes.
+    /// The lease is shorter than its holder assumes.
     ShortLease,
 }
 
 #[derive(Clone, Debug)]
 pub(super) enum Op {
     Advance(u64),
-    /// What is under way arrives, and so do the answers.
+    /// Delivers the requests in flight and their replies.
     RoundTrip(usize),
     Deliver(usize, usize),
     Answer(usize, usize),
     LoseRequest(usize, usize),
     LoseReply(usize, usize),
     RepeatReply(usize, usize),
-    /// The keeper's timers do not run until the next of these.
+    /// Pauses or resumes the keeper's timers.
     Pause(usize, bool),
     Eligible(usize, bool),
     OwnerDone(usize, usize),
@@ -100,7 +99,7 @@ pub(super) struct Keeper {
 }
 
 impl Keeper {
-    /// The end of its authority, if a term of its is open.
+    /// The end of the open term's authority, if any.
     pub(super) fn until(&self) -> Option<BootInstant> {
         self.window.map(|(_, until)| until)
     }
@@ -297,7 +296,7 @@ impl World {
         self.keepers[k].state.as_ref().and_then(State::wake)
     }
 
-    /// What the statements do.
+    /// Models the SQL statements.
     fn perform(&mut self, k: usize, request: &Request) -> Reply {
         let now = self.db_now();
         let me = &self.rules[k];
@@ -416,7 +415,7 @@ impl World {
                 keeper.requests.push((attempt, request));
             }
             Action::Cancel { attempt } => {
-                // An answer may come together with the end of its time.
+                // A reply may arrive exactly at its deadline.
                 let late = answered.is_some_and(|(answered, _)| answered == attempt);
                 if keeper.flying.take() != Some(attempt) && !late {
                     return Err(format!("{k} cancels {attempt}, which is not in flight"));
@@ -474,7 +473,7 @@ impl World {
             return Err(format!("several hold at once: {holding:?}"));
         }
         for (k, keeper) in self.keepers.iter().enumerate() {
-            // Whoever is awake shows no term that has ended.
+            // A running keeper never publishes a term that has ended.
             let awake = !keeper.paused && self.wake(k).is_none_or(|at| at > self.now);
             if awake
                 && matches!(keeper.standing, Some(Standing::Holder { .. }))
