@@ -8,7 +8,7 @@ use std::time::Duration;
 use aedile_clock::{BootInstant, SharedClock, watch};
 
 /// The deadline, in nanoseconds since boot, that marks a window as permanently closed.
-const OVER: u64 = 0;
+const CLOSED: u64 = 0;
 
 /// A term's validity window, shared by its keeper, watchdog and owner.
 pub(crate) struct Window {
@@ -33,13 +33,13 @@ impl Window {
     pub(crate) fn holds(&self) -> bool {
         loop {
             let ends = self.ends.load(Ordering::Acquire);
-            if ends == OVER {
+            if ends == CLOSED {
                 return false;
             }
             if nanos(self.clock.boot()) < ends {
                 return true;
             }
-            if self.swap(ends, OVER) {
+            if self.swap(ends, CLOSED) {
                 return false;
             }
         }
@@ -59,8 +59,8 @@ impl Window {
     }
 
     pub(crate) fn close(&self) {
-        self.ends.store(OVER, Ordering::Release);
-        self.changed.send_replace(OVER);
+        self.ends.store(CLOSED, Ordering::Release);
+        self.changed.send_replace(CLOSED);
     }
 
     pub(crate) fn until(&self) -> BootInstant {
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn an_end_is_never_moved_forward_in_time() {
+    fn an_extension_never_shortens_the_authority() {
         let (_, clock) = clock();
         let authority = Authority::fixed(clock.clone(), clock.boot() + 3 * SECOND);
         assert!(authority.0.extend(clock.boot() + SECOND));

@@ -23,7 +23,7 @@ impl Session {
         options.validate()?;
         let holder = holder::unique(&options.node)?;
         let connector = store::connector(options, &holder)?;
-        Ok(connector.connect().await.map(Self).map_err(said))
+        Ok(connector.connect().await.map(Self).map_err(describe))
     }
 
     /// Executes a request and returns the row, or `None` if its condition did not hold.
@@ -31,10 +31,10 @@ impl Session {
     /// # Errors
     /// The database is unreachable or rejects the statement.
     pub async fn perform(&mut self, request: &Request) -> Result<Option<Row>, String> {
-        self.0.perform(request).await.map_err(said)
+        self.0.perform(request).await.map_err(describe)
     }
 }
 
-fn said(error: StoreError) -> String {
+fn describe(error: StoreError) -> String {
     format!("{error:?}")
 }

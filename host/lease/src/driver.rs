@@ -9,9 +9,9 @@ use aedile_clock::{BootInstant, SharedClock};
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
-use crate::board::Owner;
-use crate::figures;
+use crate::metrics;
 use crate::protocol::{Action, Event, Reply, Request, State};
+use crate::publisher::Owner;
 use crate::store::{Connector, Session, StoreError};
 
 /// A message from the handle to the keeper thread.
@@ -37,7 +37,7 @@ impl Command {
                 cool_down,
                 done,
             } => {
-                owner.waits(epoch, done);
+                owner.notify_on_release(epoch, done);
                 Event::OwnerDone { epoch, cool_down }
             }
             Self::Stop => Event::Stop,
@@ -45,12 +45,12 @@ impl Command {
     }
 }
 
-type Answer = (Option<Box<dyn Session>>, Reply);
+type Completion = (Option<Box<dyn Session>>, Reply);
 
 /// The request in flight, which owns the connection.
-struct Flight {
+struct InFlight {
     attempt: u64,
-    work: Pin<Box<dyn Future<Output = Answer> + Send>>,
+    work: Pin<Box<dyn Future<Output = Completion> + Send>>,
 }
 
 pub(crate) struct Driver {
@@ -61,7 +61,7 @@ pub(crate) struct Driver {
     /// Cancelled when the handle is dropped without a stop.
     dropped: CancellationToken,
     session: Option<Box<dyn Session>>,
-    flight: Option<Flight>,
+    in_flight: Option<InFlight>,
     /// An event caused by executing an action.
     follow_up: Option<Event>,
     stopped: bool,
@@ -82,7 +82,7 @@ impl Driver {
             commands,
             dropped,
             session: None,
-            flight: None,
+            in_flight: None,
             follow_up: None,
             stopped: false,
         }
@@ -99,25 +99,25 @@ impl Driver {
                     None => return,
                 },
             };
-            let cause = figures::cause(&event);
+            let cause = metrics::cause(&event);
             let (next, actions) = state.step(event, self.clock.boot());
             state = next;
-            figures::turn(self.owner.lease(), cause, &actions);
+            metrics::transitions(self.owner.lease(), cause, &actions);
             for action in actions {
-                self.carry_out(action);
+                self.execute(action);
             }
         }
     }
 
     async fn next(&mut self, wake: Option<BootInstant>) -> Option<Event> {
         let timer = sleep(self.clock.clone(), wake);
-        let idle = self.flight.is_none();
+        let idle = self.in_flight.is_none();
         tokio::select! {
             biased;
             () = self.dropped.cancelled() => None,
             command = self.commands.recv() => Some(command?.into_event(&mut self.owner)),
-            (attempt, (session, reply)) = answer(&mut self.flight) => {
-                self.flight = None;
+            (attempt, (session, reply)) = answer(&mut self.in_flight) => {
+                self.in_flight = None;
                 self.session = session;
                 Some(Event::Reply { attempt, reply })
             }
@@ -135,36 +135,39 @@ impl Driver {
         }
     }
 
-    fn carry_out(&mut self, action: Action) {
+    fn execute(&mut self, action: Action) {
         match action {
             Action::Send { attempt, request } => {
-                let work = ask(self.connector.clone(), self.session.take(), request.clone());
-                self.flight = Some(Flight {
+                let work =
+                    perform_request(self.connector.clone(), self.session.take(), request.clone());
+                self.in_flight = Some(InFlight {
                     attempt,
-                    work: Box::pin(figures::timed(self.clock.clone(), &request, work)),
+                    work: Box::pin(metrics::timed(self.clock.clone(), &request, work)),
                 });
             }
             Action::Cancel { attempt } => {
                 if self
-                    .flight
-                    .take_if(|flight| flight.attempt == attempt)
+                    .in_flight
+                    .take_if(|in_flight| in_flight.attempt == attempt)
                     .is_some()
                 {
                     tracing::debug!(attempt, "gave up a request about the lease");
                 }
             }
             Action::Stopped => self.stopped = true,
-            shown => self.follow_up = self.owner.carry_out(shown).or(self.follow_up.take()),
+            owner_action => {
+                self.follow_up = self.owner.execute(owner_action).or(self.follow_up.take())
+            }
         }
     }
 }
 
 /// Executes one request, connecting first if necessary.
-async fn ask(
+async fn perform_request(
     connector: Arc<dyn Connector>,
     session: Option<Box<dyn Session>>,
     request: Request,
-) -> Answer {
+) -> Completion {
     let session = match session {
         Some(session) => Ok(session),
         None => connector.connect().await,
@@ -183,9 +186,9 @@ async fn ask(
     }
 }
 
-async fn answer(flight: &mut Option<Flight>) -> (u64, Answer) {
-    match flight {
-        Some(flight) => (flight.attempt, flight.work.as_mut().await),
+async fn answer(in_flight: &mut Option<InFlight>) -> (u64, Completion) {
+    match in_flight {
+        Some(in_flight) => (in_flight.attempt, in_flight.work.as_mut().await),
         None => std::future::pending().await,
     }
 }

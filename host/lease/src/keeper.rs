@@ -1,7 +1,7 @@
 //! The keeper's handle and its two threads.
 
-mod bundle;
-mod members;
+mod group;
+mod group_driver;
 #[cfg(feature = "simulation")]
 pub(crate) mod simulated;
 #[cfg(test)]
@@ -20,15 +20,15 @@ use tokio::runtime::{self, Runtime};
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
-use crate::board::{Board, Owner};
 use crate::driver::{Command, Driver};
 use crate::leadership::THREAD_DIED;
 use crate::protocol::{Rules, State};
+use crate::publisher::{LeadershipPublisher, Owner};
 use crate::store::{self, Connector};
 use crate::{Leadership, LeaseError, LeaseName, LeaseOptions, Term, holder};
-use members::Message;
+use group_driver::Message;
 
-pub use bundle::Bundle;
+pub use group::LeaseGroup;
 
 /// The TTL of PicoMQ nodes, which the row does not record.
 const NATIVE_TTL: Duration = Duration::from_secs(10);
@@ -42,33 +42,35 @@ const NATIVE_TTL: Duration = Duration::from_secs(10);
 /// immediately but leaves the lease to expire, because ticks may still be running.
 pub struct Keeper {
     options: LeaseOptions,
-    board: Arc<Board>,
-    line: Line,
+    publisher: Arc<LeadershipPublisher>,
+    mailbox: Mailbox,
     /// Cancelled when the handle is dropped.
     dropped: CancellationToken,
     /// Cancelled when the keeper thread exits, including by a panic.
     ended: CancellationToken,
     threads: Vec<JoinHandle<()>>,
     clock: SharedClock,
-    patience: Duration,
+    reply_timeout: Duration,
     /// Whether a release reserves the row for Aedile nodes.
     reserves: Arc<AtomicBool>,
 }
 
 /// The channel from a handle to its driver.
-enum Line {
+enum Mailbox {
     /// To a dedicated thread.
     Own(mpsc::UnboundedSender<Command>),
     /// To a group's thread, with this keeper's member id.
-    Bundle(mpsc::UnboundedSender<Message>, u64),
+    Group(mpsc::UnboundedSender<Message>, u64),
 }
 
-impl Line {
-    fn tell(&self, command: Command) {
+impl Mailbox {
+    fn send_command(&self, command: Command) {
         // Sending fails only if the thread has exited, and then it holds no authority.
         let _ = match self {
-            Self::Own(line) => line.send(command).is_ok(),
-            Self::Bundle(line, member) => line.send(Message::Tell(*member, command)).is_ok(),
+            Self::Own(mailbox) => mailbox.send(command).is_ok(),
+            Self::Group(mailbox, member) => {
+                mailbox.send(Message::Command(*member, command)).is_ok()
+            }
         };
     }
 }
@@ -94,26 +96,29 @@ impl Keeper {
         holder: String,
         connector: Box<dyn Connector>,
     ) -> Result<Self, LeaseError> {
-        let board = Board::new(clock.clone(), options.name.clone(), holder);
-        Self::spawn_threads(options, clock, board, connector)
+        let publisher = LeadershipPublisher::new(clock.clone(), options.name.clone(), holder);
+        Self::spawn_threads(options, clock, publisher, connector)
     }
 
     fn spawn_threads(
         options: LeaseOptions,
         clock: SharedClock,
-        board: Board,
+        publisher: LeadershipPublisher,
         connector: Box<dyn Connector>,
     ) -> Result<Self, LeaseError> {
         let seed = seed()?;
-        let (mut keeper, keeping, guarding) = Self::build(options, clock, board, connector, seed);
-        let kept = spawn("lease-keeper", move |runtime| {
-            runtime.block_on(keeping);
+        let (mut keeper, driver_task, watchdog_task) =
+            Self::build(options, clock, publisher, connector, seed);
+        let driver_thread = spawn("lease-keeper", move |runtime| {
+            runtime.block_on(driver_task);
             // Do not wait for a hung statement or DNS lookup.
             runtime.shutdown_background();
         })?;
         // The keeper must not run without its watchdog, so a failure here drops it.
-        let guarded = spawn("lease-guard", move |runtime| runtime.block_on(guarding))?;
-        keeper.threads = vec![kept, guarded];
+        let watched = spawn("lease-guard", move |runtime| {
+            runtime.block_on(watchdog_task)
+        })?;
+        keeper.threads = vec![driver_thread, watched];
         Ok(keeper)
     }
 
@@ -121,53 +126,53 @@ impl Keeper {
     fn build(
         options: LeaseOptions,
         clock: SharedClock,
-        board: Board,
+        publisher: LeadershipPublisher,
         connector: Box<dyn Connector>,
         seed: u64,
     ) -> (Self, impl Future<Output = ()>, impl Future<Output = ()>) {
-        let rules = rules(&options, board.holder(), seed);
-        let board = Arc::new(board);
+        let rules = rules(&options, publisher.holder(), seed);
+        let publisher = Arc::new(publisher);
         let (commands, received) = mpsc::unbounded_channel();
         let dropped = CancellationToken::new();
         let ended = CancellationToken::new();
-        let patience = patience(&rules);
+        let reply_timeout = reply_timeout(&rules);
         let state = State::new(rules, clock.boot());
         let driver = Driver::new(
             clock.clone(),
             connector,
-            Owner::new(board.clone()),
+            Owner::new(publisher.clone()),
             received,
             dropped.clone(),
         );
-        let exit = Exit {
-            board: board.clone(),
+        let exit = ExitGuard {
+            publisher: publisher.clone(),
             ended: ended.clone(),
             stopped: false,
         };
-        let keeping = async move {
+        let driver_task = async move {
             let mut exit = exit;
             driver.run(state).await;
             exit.stopped = true;
         };
-        let (guarded, over) = (board.clone(), ended.clone());
-        let guarding = async move { guarded.guard(over).await };
+        let (watched, over) = (publisher.clone(), ended.clone());
+        let watchdog_task = async move { watched.watchdog(over).await };
         let keeper = Self {
             options,
-            board,
-            line: Line::Own(commands),
+            publisher,
+            mailbox: Mailbox::Own(commands),
             dropped,
             ended,
             threads: Vec::new(),
             clock,
-            patience,
+            reply_timeout,
             reserves: Arc::default(),
         };
-        (keeper, keeping, guarding)
+        (keeper, driver_task, watchdog_task)
     }
 
     /// The holder name written to the lease row. It is unique per start.
     pub fn holder(&self) -> &str {
-        self.board.holder()
+        self.publisher.holder()
     }
 
     /// The keeper's options.
@@ -178,13 +183,13 @@ impl Keeper {
     /// Subscribes to the election status. A slow receiver can miss the gap between two
     /// terms, so compare epochs to detect a new term.
     pub fn leadership(&self) -> watch::Receiver<Leadership> {
-        self.board.subscribe()
+        self.publisher.subscribe()
     }
 
     /// Marks the node as eligible, or as ineligible with a reason. An ineligible holder
     /// stops renewing: end its ticks, then call [`Keeper::release`].
     pub fn set_eligible(&self, eligible: Result<(), String>) {
-        self.tell(Command::Eligible(eligible));
+        self.send_command(Command::Eligible(eligible));
     }
 
     /// Whether giving up `meta_lease` keeps it from PicoMQ for [`RESERVATION`](crate::RESERVATION).
@@ -207,8 +212,8 @@ impl Keeper {
             ..self.options.clone()
         };
         let connector = store::connector(&options, self.holder())?;
-        let board = self.board.successor(options.name.clone());
-        let next = Self::spawn_threads(options, self.clock.clone(), board, connector)?;
+        let publisher = self.publisher.successor(options.name.clone());
+        let next = Self::spawn_threads(options, self.clock.clone(), publisher, connector)?;
         self.set_reserving(false);
         std::mem::replace(self, next).stop().await;
         Ok(())
@@ -229,9 +234,12 @@ impl Keeper {
 
     /// Releases the lease, if held, and joins the threads. All ticks must have ended.
     pub async fn stop(mut self) {
-        self.tell(Command::Stop);
+        self.send_command(Command::Stop);
         let ended = self.ended.clone();
-        let waited = self.clock.timeout(self.patience, ended.cancelled()).await;
+        let waited = self
+            .clock
+            .timeout(self.reply_timeout, ended.cancelled())
+            .await;
         if waited.is_err() {
             tracing::error!("the lease's thread hangs; it is left behind without authority");
             return;
@@ -244,17 +252,17 @@ impl Keeper {
 
     async fn owner_done(&self, term: &Term, cool_down: Option<Duration>) {
         let (done, released) = oneshot::channel();
-        self.tell(Command::OwnerDone {
+        self.send_command(Command::OwnerDone {
             epoch: term.epoch,
             cool_down,
             done,
         });
         // No reply means that the thread has exited or hung. The lease then expires.
-        let _ = self.clock.timeout(self.patience, released).await;
+        let _ = self.clock.timeout(self.reply_timeout, released).await;
     }
 
-    fn tell(&self, command: Command) {
-        self.line.tell(command);
+    fn send_command(&self, command: Command) {
+        self.mailbox.send_command(command);
     }
 }
 
@@ -262,10 +270,10 @@ impl Drop for Keeper {
     fn drop(&mut self) {
         if !self.ended.is_cancelled() {
             self.dropped.cancel();
-            if let Line::Bundle(line, member) = &self.line {
-                let _ = line.send(Message::Gone(*member));
+            if let Mailbox::Group(mailbox, member) = &self.mailbox {
+                let _ = mailbox.send(Message::Dropped(*member));
             }
-            self.board.abandon(Leadership::Ineligible {
+            self.publisher.abandon(Leadership::Ineligible {
                 reason: "the keeper was dropped".to_owned(),
             });
         }
@@ -298,26 +306,26 @@ fn rules(options: &LeaseOptions, holder: &str, seed: u64) -> Rules {
 }
 
 /// How long a handle waits for its thread.
-fn patience(rules: &Rules) -> Duration {
+fn reply_timeout(rules: &Rules) -> Duration {
     6 * rules.timeout + Duration::from_secs(1)
 }
 
 /// Publishes the keeper thread's exit, including after a panic.
-struct Exit {
-    board: Arc<Board>,
+struct ExitGuard {
+    publisher: Arc<LeadershipPublisher>,
     ended: CancellationToken,
     stopped: bool,
 }
 
-impl Drop for Exit {
+impl Drop for ExitGuard {
     fn drop(&mut self) {
-        self.board.abandon(if self.stopped {
+        self.publisher.abandon(if self.stopped {
             Leadership::Ineligible {
                 reason: "stopped".to_owned(),
             }
         } else {
             Leadership::Unreachable {
-                since: self.board.now(),
+                since: self.publisher.now(),
                 error: THREAD_DIED.to_owned(),
             }
         });

@@ -52,16 +52,16 @@
 mod authority;
 #[cfg(feature = "bench")]
 pub mod bench;
-mod board;
 mod driver;
 mod error;
-mod figures;
 mod freeze;
 mod holder;
 mod keeper;
 mod leadership;
+mod metrics;
 mod options;
 pub mod protocol;
+mod publisher;
 mod store;
 mod url;
 
@@ -76,7 +76,11 @@ pub use authority::Authority;
 pub use error::LeaseError;
 pub use freeze::{Freezer, Frozen};
 pub use holder::{RESERVED, frozen_by, is_native};
-pub use keeper::{Bundle, Keeper};
+pub use keeper::{Keeper, LeaseGroup};
 pub use leadership::{Leadership, Seen, Term};
 pub use options::{LeaseName, LeaseOptions};
 pub use store::reserving::RESERVATION;
+
+// Released names, kept for compatibility.
+#[doc(no_inline)]
+pub use LeaseGroup as Bundle;

@@ -7,16 +7,16 @@
 use aedile_clock::Workers;
 use aedile_state::State;
 
-use crate::ahead::{self, Ahead};
 use crate::pending::{Delivery, Pending};
-use crate::selfcheck::{self, Compared, KEPT, Recent};
+use crate::selfcheck::{self, Comparison, MAX_VIEWS, RecentViews};
+use crate::speculative::{self, SpeculativeApply};
 use crate::store::{Fetch, Row, Store};
 use crate::verification;
 use crate::view::{Answer, LogHealth, View};
 use crate::{DialectOptions, LogError, LogOptions, Verification};
 
 /// How many commands are applied before yielding to other tasks.
-const TURN: usize = 256;
+const YIELD_AFTER: usize = 256;
 
 /// The position that the applier has reached.
 #[derive(Debug, Default)]
@@ -33,11 +33,11 @@ pub(crate) struct Applier {
     /// The server that answered the last fetch.
     server: Option<i64>,
     /// The server has changed, and its log is not yet known to match the view.
-    unsure: bool,
+    history_unconfirmed: bool,
     /// The views of the last rows.
-    recent: Recent,
+    recent: RecentViews,
     /// Precomputed results of this client's in-flight rows.
-    ahead: Ahead,
+    speculative: SpeculativeApply,
     /// The pool that decodes snapshots.
     workers: Workers,
 }
@@ -74,7 +74,7 @@ impl Applier {
         if state.narrow(fitting).is_ok() && fitting.contains(state.dialect()) {
             state.set_verified();
             self.verification = Some(verification);
-            self.ahead.clear();
+            self.speculative.clear();
         }
     }
 
@@ -105,7 +105,7 @@ impl Applier {
     }
 
     /// Classifies a fetch that starts at the last applied row.
-    fn judge(&mut self, fetch: Fetch) -> Step {
+    fn classify(&mut self, fetch: Fetch) -> Step {
         let applied = self.view.index;
         let snapshot = fetch.snapshot.unwrap_or(0);
         if snapshot < self.seen {
@@ -134,11 +134,13 @@ impl Applier {
         let differs = found.is_some() && !same;
         if let Some(server) = fetch.server {
             let before = self.server.replace(server);
-            self.unsure |= before.is_some_and(|before| before != server);
-            self.unsure &= found.is_none() || found != self.last;
+            self.history_unconfirmed |= before.is_some_and(|before| before != server);
+            self.history_unconfirmed &= found.is_none() || found != self.last;
         }
-        let unsure = self.unsure && applied > 0;
-        if (snapshot > applied && !same) || (snapshot == applied && (differs || unsure)) {
+        let history_unconfirmed = self.history_unconfirmed && applied > 0;
+        if (snapshot > applied && !same)
+            || (snapshot == applied && (differs || history_unconfirmed))
+        {
             return Step::Reinstall;
         }
         if snapshot < applied && !same {
@@ -176,7 +178,7 @@ impl Applier {
     /// Works ahead while an append is in flight, to cut the latency after its commit.
     pub(crate) fn prepare(&mut self, pending: &Pending) {
         self.recent.trim();
-        self.ahead.prepare(&self.view, pending);
+        self.speculative.prepare(&self.view, pending);
     }
 
     /// Applies one row and collects the answers for its waiters.
@@ -187,12 +189,12 @@ impl Applier {
         pending: &Pending,
         delivery: &mut Delivery,
     ) -> Result<usize, LogError> {
-        let outcomes = match self.ahead.take(&payload) {
+        let outcomes = match self.speculative.take(&payload) {
             Some((state, outcomes)) => {
                 self.view.state = state;
                 outcomes
             }
-            None => ahead::apply(&mut self.view.state, index, &payload)?,
+            None => speculative::apply(&mut self.view.state, index, &payload)?,
         };
         let count = outcomes.len();
         let mut answers = outcomes.into_iter().map(Answer::from);
@@ -212,10 +214,10 @@ impl Applier {
             return Ok(Install::None);
         }
         let before = self.view.clone();
-        let judged = self
+        let validated = self
             .workers
-            .run(move || judge_snapshot(&before, index, &payload));
-        let state = match judged
+            .run(move || validate_snapshot(&before, index, &payload));
+        let state = match validated
             .await
             .map_err(|error| LogError::Stopped(format!("reading a snapshot: {error}")))??
         {
@@ -226,9 +228,9 @@ impl Applier {
         self.last = None;
         self.seen = index;
         self.compared = index;
-        self.unsure = false;
-        self.recent = Recent::default();
-        self.ahead.clear();
+        self.history_unconfirmed = false;
+        self.recent = RecentViews::default();
+        self.speculative.clear();
         if let Some(stored) = verification::load(store, &self.view).await {
             self.verify(stored);
         }
@@ -273,18 +275,18 @@ impl Applier {
         self.recent.trim();
         let from = self.view.index;
         let fetch = store.fetch(from, options.fetch).await?;
-        let all = fetch.is_all(from, options.fetch);
-        self.take(store, fetch, all, pending).await
+        let all = fetch.reached_end(from, options.fetch);
+        self.process(store, fetch, all, pending).await
     }
 
     /// Applies this client's own append without a poll, if it directly follows the view.
     /// The rows are validated like fetched ones.
-    pub(crate) async fn own(
+    pub(crate) async fn apply_appended(
         &mut self,
         store: &dyn Store,
         pending: &Pending,
     ) -> Option<Result<Progress, LogError>> {
-        let fetch = pending.look(self.view.index)?;
+        let fetch = pending.take_appended(self.view.index)?;
         // Without the preceding row, these rows could continue a different history. Fall
         // back to a poll.
         let applied = self.view.index;
@@ -299,13 +301,13 @@ impl Applier {
         if fetch.snapshot.unwrap_or(0) < self.seen {
             return None;
         }
-        Some(self.take(store, fetch, false, pending).await)
+        Some(self.process(store, fetch, false, pending).await)
     }
 
     /// Handles a snapshot that contradicts the view. After a failover, lost rows are a
     /// likelier cause than local divergence.
     fn contradicts(&self, index: u64, section: &'static str) -> Progress {
-        if !self.unsure {
+        if !self.history_unconfirmed {
             return Progress::Contradicts(index, section);
         }
         Progress::Final(LogHealth::WentBack {
@@ -317,14 +319,14 @@ impl Applier {
         })
     }
 
-    async fn take(
+    async fn process(
         &mut self,
         store: &dyn Store,
         fetch: Fetch,
         all: bool,
         pending: &Pending,
     ) -> Result<Progress, LogError> {
-        match self.judge(fetch) {
+        match self.classify(fetch) {
             Step::Apply(rows) => {
                 let mut done = Rows {
                     all,
@@ -336,7 +338,7 @@ impl Applier {
                     match self.apply(index, payload, pending, &mut done.delivery) {
                         Ok(commands) => {
                             since += commands;
-                            if count - done.count <= KEPT {
+                            if count - done.count <= MAX_VIEWS {
                                 self.recent.push(&self.view, commands);
                             }
                         }
@@ -346,7 +348,7 @@ impl Applier {
                         }
                     }
                     done.count += 1;
-                    if since >= TURN {
+                    if since >= YIELD_AFTER {
                         since = 0;
                         tokio::task::yield_now().await;
                     }
@@ -397,15 +399,15 @@ enum Install {
 }
 
 /// Decodes a snapshot. The inner error names the section that contradicts the view.
-fn judge_snapshot(
+fn validate_snapshot(
     view: &View,
     index: u64,
     payload: &[u8],
 ) -> Result<Result<State, &'static str>, LogError> {
     if index == view.index {
         return Ok(match selfcheck::compare(&view.state, index, payload)? {
-            Compared::Same(_) => Ok(view.state.clone()),
-            Compared::Differs(section) => Err(section),
+            Comparison::Same(_) => Ok(view.state.clone()),
+            Comparison::Differs(section) => Err(section),
         });
     }
     let state = view
@@ -483,7 +485,7 @@ mod tests {
     }
 
     #[test]
-    fn every_look_is_judged_as_it_must_be() {
+    fn fetches_are_classified() {
         for (snapshot, found, expected) in [
             // Nothing new, with the snapshot far below, and at this row.
             (None, &[(5, OURS)][..], rows(&[])),
@@ -508,9 +510,9 @@ mod tests {
             (None, &[(5, OURS), (7, OTHER)], Step::Gap(7)),
             (Some(5), &[(7, OTHER)], Step::Gap(7)),
         ] {
-            let looked = fetch(snapshot, found);
-            let step = at_five(Some(OURS), 0).judge(looked.clone());
-            assert_eq!(step, expected, "{looked:?}");
+            let fetched = fetch(snapshot, found);
+            let step = at_five(Some(OURS), 0).classify(fetched.clone());
+            assert_eq!(step, expected, "{fetched:?}");
         }
     }
 
@@ -525,14 +527,14 @@ mod tests {
             (4, Some(3), &[(5, OURS)]),
             (4, None, &[(5, OURS)]),
         ] {
-            let looked = fetch(snapshot, found);
-            let step = at_five(Some(OURS), seen).judge(looked.clone());
-            assert!(matches!(step, Step::WentBack(_)), "{looked:?}: {step:?}");
+            let fetched = fetch(snapshot, found);
+            let step = at_five(Some(OURS), seen).classify(fetched.clone());
+            assert!(matches!(step, Step::WentBack(_)), "{fetched:?}: {step:?}");
         }
     }
 
     #[test]
-    fn on_another_server_only_the_own_row_tells_that_the_log_is_the_same() {
+    fn after_a_failover_only_a_matching_row_confirms_the_history() {
         let on = |server, rows: &[(u64, &[u8])]| Fetch {
             server,
             ..fetch(Some(5), rows)
@@ -548,7 +550,7 @@ mod tests {
             (Some(2), bare, rows(&[6])),
         ] {
             assert_eq!(
-                applier.judge(on(server, found)),
+                applier.classify(on(server, found)),
                 expected,
                 "{server:?} {found:?}"
             );
@@ -556,19 +558,22 @@ mod tests {
         // After installing a snapshot there is no payload to compare.
         let mut applier = at_five(None, 5);
         applier.server = Some(1);
-        assert_eq!(applier.judge(on(Some(2), &[(5, OTHER)])), Step::Reinstall);
+        assert_eq!(
+            applier.classify(on(Some(2), &[(5, OTHER)])),
+            Step::Reinstall
+        );
     }
 
     #[test]
-    fn behind_an_installed_snapshot_rows_below_it_mean_nothing() {
+    fn rows_below_an_installed_snapshot_are_ignored() {
         let mut applier = at_five(None, 5);
         assert_eq!(
-            applier.judge(fetch(Some(5), &[(5, OTHER), (6, OTHER)])),
+            applier.classify(fetch(Some(5), &[(5, OTHER), (6, OTHER)])),
             rows(&[6])
         );
-        assert_eq!(applier.judge(fetch(Some(5), &[])), rows(&[]));
+        assert_eq!(applier.classify(fetch(Some(5), &[])), rows(&[]));
         assert_eq!(
-            applier.judge(fetch(Some(6), &[(5, OTHER), (6, OTHER)])),
+            applier.classify(fetch(Some(6), &[(5, OTHER), (6, OTHER)])),
             Step::Reinstall
         );
     }

@@ -50,16 +50,16 @@
 //! path is `log` and `proposer`. `pending` connects the two by matching applied rows to the
 //! callers that wait for an [`Answer`].
 
-mod ahead;
 mod applier;
+pub mod bench;
 mod convert;
 mod error;
 mod fence;
-mod figures;
 mod forecast;
 mod log;
 #[cfg(test)]
 mod lossy_tests;
+mod metrics;
 mod options;
 mod pending;
 mod proposer;
@@ -69,9 +69,9 @@ mod schema;
 mod selfcheck;
 mod sender;
 mod snapshots;
+mod speculative;
 mod store;
 mod tailer;
-pub mod trial;
 mod url;
 mod verification;
 mod view;
@@ -97,3 +97,7 @@ pub use sender::write_obstacle;
 pub use url::{Backend, MetaUrl};
 pub use verification::Verification;
 pub use view::{Answer, LogHealth, View};
+
+// Released names, kept for compatibility.
+#[doc(no_inline)]
+pub use self::bench as trial;

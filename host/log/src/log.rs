@@ -20,7 +20,7 @@ use crate::selfcheck::SelfCheck;
 use crate::sender::{Encoding, write_obstacle};
 use crate::snapshots::Snapshots;
 use crate::store::{self, Access, Store};
-use crate::tailer::{Passes, Tailer, diverged};
+use crate::tailer::{CatchUps, Tailer, diverged};
 use crate::view::{Answer, LogHealth, View};
 use crate::{DialectOptions, Fence, LogError, LogOptions, MetaUrl, Verification, schema};
 
@@ -44,8 +44,8 @@ struct Inner {
     dialect: DialectOptions,
     verification: watch::Receiver<Option<Verification>>,
     queue: mpsc::Sender<Proposal>,
-    nudge: Arc<Notify>,
-    passes: Arc<Passes>,
+    wake_tailer: Arc<Notify>,
+    catch_ups: Arc<CatchUps>,
     views: watch::Receiver<Arc<View>>,
     health: watch::Receiver<LogHealth>,
     cancel: CancellationToken,
@@ -99,14 +99,14 @@ impl Log {
     /// [`LogError::Gap`] if the log is truncated concurrently, or a database error.
     pub async fn trace<T: PartialEq + Clone>(
         &self,
-        look: impl Fn(&aedile_state::State) -> T,
+        select: impl Fn(&aedile_state::State) -> T,
     ) -> Result<crate::Trace<T>, LogError> {
         let inner = &self.inner;
         crate::reader::trace::follow(
             inner.store.as_ref(),
             inner.dialect.empty_state(),
             inner.options.fetch,
-            &look,
+            &select,
         )
         .await
     }
@@ -118,33 +118,35 @@ impl Log {
         dialect: DialectOptions,
         clock: SharedClock,
     ) -> Result<Self, LogError> {
-        crate::figures::register();
+        crate::metrics::register();
         store.writable().await?;
         let mut applier = Applier::new(clock.workers(), dialect);
         // Load before creating tables, so that an unreadable log is left untouched.
         let tables = schema::inspect(store.as_ref(), url.backend()).await?;
-        let there = tables.iter().all(|table| table.present || !table.of_log);
-        if there {
+        let log_exists = tables.iter().all(|table| table.present || !table.of_log);
+        if log_exists {
             applier.load(store.as_ref(), &options).await?;
         }
         schema::ensure(store.as_ref(), url.backend(), &tables).await?;
-        if !there {
+        if !log_exists {
             applier.load(store.as_ref(), &options).await?;
         }
         let tip = store.tip().await?;
-        let noted = store.divergences().await?;
-        let noted = noted.into_iter().find(|noted| noted.node == options.node);
+        let recorded = store.divergences().await?;
+        let recorded = recorded
+            .into_iter()
+            .find(|recorded| recorded.node == options.node);
 
         let (view_sender, views) = watch::channel(Arc::new(applier.view.clone()));
         let (health_sender, health) =
-            watch::channel(noted.as_ref().map_or(LogHealth::Healthy, diverged));
+            watch::channel(recorded.as_ref().map_or(LogHealth::Healthy, diverged));
         let (verified, verification) = watch::channel(applier.verification);
         let own = Arc::new(AtomicU64::new(0));
         let reloads = Arc::new(AtomicU64::new(0));
         let (queue, queued) = mpsc::channel(options.queue.max(1));
         let cancel = CancellationToken::new();
-        let nudge = Arc::new(Notify::new());
-        let passes = Arc::new(Passes::default());
+        let wake_tailer = Arc::new(Notify::new());
+        let catch_ups = Arc::new(CatchUps::default());
         let pending = Arc::new(Pending::default());
         pending.answered(applier.view.index);
         let proposer = Proposer {
@@ -152,7 +154,7 @@ impl Log {
             options: options.clone(),
             clock: clock.clone(),
             pending: pending.clone(),
-            nudge: nudge.clone(),
+            wake_tailer: wake_tailer.clone(),
             views: views.clone(),
             health: health.clone(),
             cancel: cancel.clone(),
@@ -175,18 +177,18 @@ impl Log {
             options: options.clone(),
             clock: clock.clone(),
             pending,
-            nudge: nudge.clone(),
+            wake_tailer: wake_tailer.clone(),
             dialect,
             verified,
             views: view_sender,
             health: health_sender,
-            passes: passes.clone(),
+            catch_ups: catch_ups.clone(),
             reloads,
             cancel: cancel.clone(),
         };
         let tasks = vec![
             tokio::spawn(proposer.run(queued)),
-            tokio::spawn(tailer.run(applier, noted)),
+            tokio::spawn(tailer.run(applier, recorded)),
         ];
         Ok(Self {
             inner: Arc::new(Inner {
@@ -197,8 +199,8 @@ impl Log {
                 dialect,
                 verification,
                 queue,
-                nudge,
-                passes,
+                wake_tailer,
+                catch_ups,
                 views,
                 health,
                 cancel,
@@ -342,12 +344,12 @@ impl Log {
             commands = rest;
         }
         let mut answers = Vec::with_capacity(count);
-        let (mut standing, mut failure) = (false, None);
+        let (mut appended, mut failure) = (false, None);
         for (count, reply) in replies {
             // The sender is dropped if no answer will come.
             match reply.await {
                 Ok(Ok(more)) => {
-                    standing = true;
+                    appended = true;
                     answers.extend(more);
                 }
                 Ok(Err(error)) => {
@@ -356,13 +358,13 @@ impl Log {
                 }
                 Err(_) if self.has_ended() => return Err(self.ended()),
                 Err(_) => {
-                    standing = true;
+                    appended = true;
                     answers.extend(std::iter::repeat_n(Answer::Unknown, count));
                 }
             }
         }
         match failure {
-            Some(error) if !standing => Err(error),
+            Some(error) if !appended => Err(error),
             _ => Ok(answers),
         }
     }
@@ -406,12 +408,12 @@ impl Log {
             return Err(self.ended());
         }
         let mut health = self.inner.health.clone();
-        let number = self.inner.passes.ask();
-        self.inner.nudge.notify_one();
+        let number = self.inner.catch_ups.request();
+        self.inner.wake_tailer.notify_one();
         let caught = async {
             tokio::select! {
                 biased;
-                () = self.inner.passes.wait(number) => Ok(self.view()),
+                () = self.inner.catch_ups.wait(number) => Ok(self.view()),
                 _ = health.wait_for(LogHealth::has_stopped) => Err(self.ended()),
                 () = self.inner.cancel.cancelled() => Err(LogError::Closed),
             }

@@ -47,11 +47,11 @@ struct Lossy {
     faults: Mutex<Vec<Fault>>,
     fired: Mutex<Vec<Fault>>,
     /// The number of fetches.
-    looks: AtomicUsize,
+    fetches: AtomicUsize,
     /// Blocks fetches until a standby has taken over.
-    blind: AtomicBool,
+    fetches_blocked: AtomicBool,
     /// Holding this lock blocks fetches.
-    sight: tokio::sync::Mutex<()>,
+    fetch_lock: tokio::sync::Mutex<()>,
     /// The server id to report.
     server: AtomicI64,
 }
@@ -116,14 +116,14 @@ impl Store for Lossy {
                 }));
             }
             Fault::LateReply => {
-                let sight = self.sight.lock().await;
+                let fetch_lock = self.fetch_lock.lock().await;
                 let sent = self.inner.append(first, rows, fence).await;
                 self.snapshot_all().await;
-                drop(sight);
-                let looks = || self.looks.load(Ordering::SeqCst);
+                drop(fetch_lock);
+                let fetches = || self.fetches.load(Ordering::SeqCst);
                 // The next poll sees the snapshot and is processed before the one after it.
-                let seen = looks() + 2;
-                while looks() < seen {
+                let seen = fetches() + 2;
+                while fetches() < seen {
                     tokio::task::yield_now().await;
                 }
                 return sent;
@@ -135,7 +135,7 @@ impl Store for Lossy {
                     .execute(&mut server)
                     .await
                     .unwrap();
-                self.blind.store(false, Ordering::SeqCst);
+                self.fetches_blocked.store(false, Ordering::SeqCst);
                 return self.inner.append(first, rows, fence).await;
             }
             Fault::Reply => {
@@ -170,11 +170,11 @@ impl Store for Lossy {
         self.inner.tip().await
     }
     async fn fetch(&self, from: u64, limit: u32) -> Result<Fetch, LogError> {
-        self.looks.fetch_add(1, Ordering::SeqCst);
-        while self.blind.load(Ordering::SeqCst) {
+        self.fetches.fetch_add(1, Ordering::SeqCst);
+        while self.fetches_blocked.load(Ordering::SeqCst) {
             tokio::task::yield_now().await;
         }
-        let _sight = self.sight.lock().await;
+        let _lock = self.fetch_lock.lock().await;
         let fetch = self.inner.fetch(from, limit).await?;
         let server = Some(self.server.load(Ordering::SeqCst));
         Ok(Fetch { server, ..fetch })
@@ -214,8 +214,8 @@ impl Store for Lossy {
     async fn leases(&self) -> Result<Vec<LeaseRecord>, LogError> {
         self.inner.leases().await
     }
-    async fn note_divergence(&self, record: &DivergenceRecord) -> Result<(), LogError> {
-        self.inner.note_divergence(record).await
+    async fn record_divergence(&self, record: &DivergenceRecord) -> Result<(), LogError> {
+        self.inner.record_divergence(record).await
     }
     async fn divergences(&self) -> Result<Vec<DivergenceRecord>, LogError> {
         self.inner.divergences().await
@@ -228,14 +228,14 @@ impl Store for Lossy {
     }
 }
 
-struct Scene {
+struct Fixture {
     _directory: TempDir,
     lossy: Arc<Lossy>,
     log: Log,
 }
 
 /// A client on an empty log.
-async fn open(options: LogOptions) -> Scene {
+async fn open(options: LogOptions) -> Fixture {
     let directory = TempDir::new().unwrap();
     let url = MetaUrl::sqlite(directory.path().join("meta.db"));
     let clock: SharedClock = Arc::new(SystemClock);
@@ -247,9 +247,9 @@ async fn open(options: LogOptions) -> Scene {
         inner,
         faults: Mutex::default(),
         fired: Mutex::default(),
-        looks: AtomicUsize::default(),
-        blind: AtomicBool::default(),
-        sight: tokio::sync::Mutex::default(),
+        fetches: AtomicUsize::default(),
+        fetches_blocked: AtomicBool::default(),
+        fetch_lock: tokio::sync::Mutex::default(),
         server: AtomicI64::default(),
     });
     let log = Log::start(
@@ -261,7 +261,7 @@ async fn open(options: LogOptions) -> Scene {
     )
     .await
     .unwrap();
-    Scene {
+    Fixture {
         _directory: directory,
         lossy,
         log,
@@ -269,14 +269,14 @@ async fn open(options: LogOptions) -> Scene {
 }
 
 /// A client with this poll interval and one registered node.
-async fn scene(poll: Duration) -> Scene {
+async fn fixture(poll: Duration) -> Fixture {
     let options = LogOptions {
         poll_min: poll,
         poll_max: poll,
         ..LogOptions::default()
     };
-    let scene = open(options).await;
-    scene
+    let fixture = open(options).await;
+    fixture
         .log
         .propose(vec![Command::RegisterNode {
             node: aedile_state::NodeId(1),
@@ -286,7 +286,7 @@ async fn scene(poll: Duration) -> Scene {
         }])
         .await
         .unwrap();
-    scene
+    fixture
 }
 
 const NEVER: Duration = Duration::from_secs(3600);
@@ -294,7 +294,7 @@ const OFTEN: Duration = Duration::from_millis(1);
 /// The timeout for events that should happen promptly.
 const BOUND: Duration = Duration::from_secs(60);
 /// Well below the proposal timeout.
-const ANSWER: Duration = Duration::from_secs(20);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
 
 fn put(key: &str) -> Command {
     Command::PutKv {
@@ -310,7 +310,7 @@ fn create_stream() -> Command {
     }
 }
 
-impl Scene {
+impl Fixture {
     /// Creates a stream while these faults are injected in order.
     async fn with(&self, mut faults: Vec<Fault>) -> Answer {
         faults.reverse();
@@ -345,10 +345,10 @@ fn stream(answer: &Answer) -> StreamId {
 }
 
 #[tokio::test]
-async fn whatever_is_lost_is_done_once() {
+async fn lost_requests_and_replies_apply_exactly_once() {
     use Fault::{Reply, Request, RequestAndRow};
     for poll in [NEVER, OFTEN] {
-        let scene = scene(poll).await;
+        let fixture = fixture(poll).await;
         for (number, faults) in [
             vec![Reply],
             vec![Request],
@@ -362,117 +362,125 @@ async fn whatever_is_lost_is_done_once() {
         .into_iter()
         .enumerate()
         {
-            let answer = scene.with(faults.clone()).await;
+            let answer = fixture.with(faults.clone()).await;
             assert_eq!(stream(&answer), StreamId(number as u64), "{faults:?}");
-            assert_eq!(scene.streams().await, number + 1, "{faults:?}");
+            assert_eq!(fixture.streams().await, number + 1, "{faults:?}");
         }
-        assert_eq!(*scene.log.health().borrow(), LogHealth::Healthy);
-        scene.log.clone().close().await;
+        assert_eq!(*fixture.log.health().borrow(), LogHealth::Healthy);
+        fixture.log.clone().close().await;
     }
 }
 
 #[tokio::test]
-async fn what_a_snapshot_covered_meanwhile_is_unknown_and_not_done_again() {
-    let scene = scene(NEVER).await;
+async fn a_lost_reply_covered_by_a_snapshot_is_unknown_and_not_retried() {
+    let fixture = fixture(NEVER).await;
     for round in 0..2 {
         assert_eq!(
-            scene.with(vec![Fault::ReplyAndSnapshot]).await,
+            fixture.with(vec![Fault::ReplyAndSnapshot]).await,
             Answer::Unknown
         );
-        assert_eq!(scene.streams().await, round * 2 + 1);
+        assert_eq!(fixture.streams().await, round * 2 + 1);
         // The next proposal is appended after the snapshot.
-        let answers = scene.log.propose(vec![create_stream()]).await.unwrap();
+        let answers = fixture.log.propose(vec![create_stream()]).await.unwrap();
         assert_eq!(stream(&answers[0]), StreamId(round as u64 * 2 + 1));
-        assert_eq!(scene.streams().await, round * 2 + 2);
+        assert_eq!(fixture.streams().await, round * 2 + 2);
     }
-    scene.log.clone().close().await;
+    fixture.log.clone().close().await;
 }
 
 /// Otherwise the caller would wait for an answer that never comes.
 #[tokio::test]
-async fn what_a_snapshot_covered_before_the_reply_is_answered_at_once() {
-    let scene = scene(OFTEN).await;
-    let answer = scene.with(vec![Fault::LateReply]);
+async fn a_row_covered_before_its_reply_is_answered_immediately() {
+    let fixture = fixture(OFTEN).await;
+    let answer = fixture.with(vec![Fault::LateReply]);
     let clock: SharedClock = Arc::new(SystemClock);
-    let answer = clock.timeout(ANSWER, answer).await;
+    let answer = clock.timeout(ANSWER_TIMEOUT, answer).await;
     assert_eq!(answer.expect("an answer"), Answer::Unknown);
-    assert_eq!(scene.streams().await, 1);
-    scene.log.clone().close().await;
+    assert_eq!(fixture.streams().await, 1);
+    fixture.log.clone().close().await;
 }
 
 #[tokio::test]
-async fn of_a_proposal_in_part_what_stands_is_answered() {
+async fn a_partly_appended_proposal_reports_its_committed_commands() {
     for faults in [vec![Fault::Refused, Fault::No], vec![Fault::Refused; 100]] {
-        let scene = scene(OFTEN).await;
+        let fixture = fixture(OFTEN).await;
         let none = faults.len() > 2;
-        *scene.lossy.faults.lock().unwrap() = faults;
+        *fixture.lossy.faults.lock().unwrap() = faults;
         let puts = (0..5000).map(|number| put(&format!("/{number}"))).collect();
-        let answers = scene.log.propose(puts).await;
-        let view = scene.log.view();
-        let stand = view.state.kv_scan("/", None).count();
+        let answers = fixture.log.propose(puts).await;
+        let view = fixture.log.view();
+        let committed = view.state.kv_scan("/", None).count();
         if none {
             assert!(matches!(answers, Err(LogError::NotAppended { .. })));
-            assert_eq!(stand, 0);
+            assert_eq!(committed, 0);
         } else {
             let answers = answers.unwrap();
             let applied = |answer: &&Answer| matches!(answer, Answer::Applied(_));
             assert_eq!(answers.len(), 5000);
-            assert_eq!(answers.iter().filter(applied).count(), stand);
-            assert!((1..5000).contains(&stand), "{stand}");
+            assert_eq!(answers.iter().filter(applied).count(), committed);
+            assert!((1..5000).contains(&committed), "{committed}");
         }
-        scene.lossy.faults.lock().unwrap().clear();
-        scene.log.clone().close().await;
+        fixture.lossy.faults.lock().unwrap().clear();
+        fixture.log.clone().close().await;
     }
 }
 
 /// The proposer has asked for the log's end; the tailer has not seen it yet.
 #[tokio::test]
-async fn an_end_that_a_standby_lacks_is_not_waited_for() {
-    let scene = scene(NEVER).await;
-    let next = scene.log.view().index + 1;
+async fn a_tip_lost_in_a_failover_does_not_block_appends() {
+    let fixture = fixture(NEVER).await;
+    let next = fixture.log.view().index + 1;
     let others = [put("/a"), put("/b")].map(|put| codec::encode_batch(&[put]).into());
-    let sent = scene.lossy.inner.append(next, &others, None).await.unwrap();
+    let sent = fixture
+        .lossy
+        .inner
+        .append(next, &others, None)
+        .await
+        .unwrap();
     assert!(matches!(sent, Append::Landed(_)), "{sent:?}");
     // Two indexes conflict, then a failover loses the tip that the proposer just read.
     let faults = vec![Fault::Forgotten(next), Fault::No, Fault::No];
-    *scene.lossy.faults.lock().unwrap() = faults;
-    scene.lossy.blind.store(true, Ordering::SeqCst);
-    let answer = scene.log.propose(vec![create_stream()]);
+    *fixture.lossy.faults.lock().unwrap() = faults;
+    fixture.lossy.fetches_blocked.store(true, Ordering::SeqCst);
+    let answer = fixture.log.propose(vec![create_stream()]);
     let clock: SharedClock = Arc::new(SystemClock);
-    let answers = clock.timeout(ANSWER, answer).await.expect("an answer");
+    let answers = clock
+        .timeout(ANSWER_TIMEOUT, answer)
+        .await
+        .expect("an answer");
     assert_eq!(stream(&answers.unwrap()[0]), StreamId(0));
-    assert_eq!(scene.lossy.tip().await.unwrap().row, next);
-    scene.log.clone().close().await;
+    assert_eq!(fixture.lossy.tip().await.unwrap().row, next);
+    fixture.log.clone().close().await;
 }
 
 #[tokio::test]
-async fn a_look_brings_so_many_bytes_and_always_gets_on() {
+async fn fetches_are_size_limited_and_always_make_progress() {
     const LARGE: usize = 6 << 20;
-    let scene = scene(NEVER).await;
-    let before = scene.log.view().index;
+    let fixture = fixture(NEVER).await;
+    let before = fixture.log.view().index;
     for next in before + 1..=before + 8 {
         let row = codec::encode_batch(&[Command::PutKv {
             key: next.to_string(),
             // One row exceeds the fetch size limit.
             value: vec![0; if next == before + 6 { 4 * LARGE } else { LARGE }],
         }]);
-        let sent = scene.lossy.inner.append(next, &[row.into()], None).await;
+        let sent = fixture.lossy.inner.append(next, &[row.into()], None).await;
         assert!(matches!(sent, Ok(Append::Landed(_))), "{sent:?}");
     }
     let mut at = before;
     let mut pages = Vec::new();
     loop {
-        let look = scene.lossy.inner.fetch(at, 100).await.unwrap();
-        at = look.rows.last().unwrap().0;
+        let page = fixture.lossy.inner.fetch(at, 100).await.unwrap();
+        at = page.rows.last().unwrap().0;
         pages.push(at - before);
-        if look.is_all(look.rows[0].0, 100) {
+        if page.reached_end(page.rows[0].0, 100) {
             break;
         }
     }
     assert_eq!(pages, [3, 6, 8]);
-    let view = scene.log.catch_up(BOUND).await.unwrap();
+    let view = fixture.log.catch_up(BOUND).await.unwrap();
     assert_eq!(view.index, before + 8);
-    scene.log.clone().close().await;
+    fixture.log.clone().close().await;
 }
 
 #[tokio::test]
@@ -481,7 +489,7 @@ async fn a_reply_that_stays_lost_ends_as_unknown() {
         propose_timeout: Duration::from_millis(200),
         ..LogOptions::default()
     };
-    let Scene {
+    let Fixture {
         _directory,
         lossy,
         log,
@@ -502,29 +510,34 @@ async fn a_reply_that_stays_lost_ends_as_unknown() {
 
 /// An append returns what a poll would, so a poll is needed only for other writers' rows.
 #[tokio::test]
-async fn what_was_appended_is_not_read_again() {
-    let scene = scene(NEVER).await;
-    let looks = || scene.lossy.looks.load(Ordering::SeqCst);
-    let before = looks();
+async fn own_appends_are_not_fetched() {
+    let fixture = fixture(NEVER).await;
+    let fetches = || fixture.lossy.fetches.load(Ordering::SeqCst);
+    let before = fetches();
     for number in 0..20 {
         let both = vec![create_stream(), put("/key")];
-        let answers = scene.log.propose(both).await.unwrap();
+        let answers = fixture.log.propose(both).await.unwrap();
         assert_eq!(stream(&answers[0]), StreamId(number));
     }
-    assert_eq!(looks(), before);
+    assert_eq!(fetches(), before);
     // `catch_up` always polls.
-    scene.log.catch_up(NEVER).await.unwrap();
-    assert_eq!(looks(), before + 1);
+    fixture.log.catch_up(NEVER).await.unwrap();
+    assert_eq!(fetches(), before + 1);
     // Another writer's row comes first, so both rows are fetched.
-    let next = scene.log.view().index + 1;
+    let next = fixture.log.view().index + 1;
     let other = [codec::encode_batch(&[create_stream()]).into()];
-    let sent = scene.lossy.inner.append(next, &other, None).await.unwrap();
+    let sent = fixture
+        .lossy
+        .inner
+        .append(next, &other, None)
+        .await
+        .unwrap();
     assert!(matches!(sent, Append::Landed(_)), "{sent:?}");
-    let answers = scene.log.propose(vec![create_stream()]).await.unwrap();
+    let answers = fixture.log.propose(vec![create_stream()]).await.unwrap();
     assert_eq!(stream(&answers[0]), StreamId(21));
-    assert!(looks() > before + 1);
-    assert_eq!(scene.streams().await, 22);
-    scene.log.clone().close().await;
+    assert!(fetches() > before + 1);
+    assert_eq!(fixture.streams().await, 22);
+    fixture.log.clone().close().await;
 }
 
 /// A promoted standby lacks the last commits, and other nodes have since written as many
@@ -533,26 +546,28 @@ async fn what_was_appended_is_not_read_again() {
 async fn another_snapshot_of_the_same_index_is_noticed_on_another_server() {
     // Detected by a poll, or by an append that precedes the poll.
     for poll in [OFTEN, NEVER] {
-        let scene = scene(poll).await;
-        scene.log.propose(vec![create_stream()]).await.unwrap();
-        scene.lossy.snapshot_all().await;
-        scene.log.catch_up(BOUND).await.unwrap();
-        let index = scene.log.view().index;
-        assert_eq!(scene.lossy.tip().await.unwrap().row, 0);
+        let fixture = fixture(poll).await;
+        fixture.log.propose(vec![create_stream()]).await.unwrap();
+        fixture.lossy.snapshot_all().await;
+        fixture.log.catch_up(BOUND).await.unwrap();
+        let index = fixture.log.view().index;
+        assert_eq!(fixture.lossy.tip().await.unwrap().row, 0);
 
-        let mut server = SqliteConnection::connect(&scene.lossy.file).await.unwrap();
+        let mut server = SqliteConnection::connect(&fixture.lossy.file)
+            .await
+            .unwrap();
         sqlx::query("UPDATE meta_snapshot SET payload = ?1 WHERE applied_idx = ?2")
             .bind(State::new().encode_snapshot())
             .bind(i64::try_from(index).unwrap())
             .execute(&mut server)
             .await
             .unwrap();
-        scene.lossy.server.fetch_add(1, Ordering::SeqCst);
+        fixture.lossy.server.fetch_add(1, Ordering::SeqCst);
         if poll == NEVER {
-            let answer = scene.log.propose(vec![create_stream()]).await;
+            let answer = fixture.log.propose(vec![create_stream()]).await;
             assert!(answer.is_err(), "{answer:?}");
         }
-        let mut health = scene.log.health();
+        let mut health = fixture.log.health();
         let clock: SharedClock = Arc::new(SystemClock);
         let stopped = health.wait_for(LogHealth::has_stopped);
         let stopped = clock.timeout(BOUND, stopped).await.unwrap().unwrap();
@@ -562,24 +577,24 @@ async fn another_snapshot_of_the_same_index_is_noticed_on_another_server() {
             *stopped
         );
         drop(stopped);
-        scene.log.clone().close().await;
+        fixture.log.clone().close().await;
     }
 }
 
 /// A snapshot must not restore rows lost in a failover, or truncate rows it does not cover.
 #[tokio::test]
-async fn a_snapshot_is_stored_only_on_the_server_whose_log_it_is_of() {
-    let scene = scene(NEVER).await;
-    let index = scene.log.view().index;
-    let state = scene.log.view().state.encode_snapshot();
-    let store = &scene.lossy.inner;
+async fn a_snapshot_is_not_stored_after_a_failover() {
+    let fixture = fixture(NEVER).await;
+    let index = fixture.log.view().index;
+    let state = fixture.log.view().state.encode_snapshot();
+    let store = &fixture.lossy.inner;
     let server = store.fetch(0, 1).await.unwrap().server.unwrap();
     for (server, stored) in [(server + 1, false), (server, true)] {
         let payload = state.clone();
-        let told = store.store_snapshot(server, index, payload, index).await;
-        assert_eq!(told.unwrap(), stored);
+        let result = store.store_snapshot(server, index, payload, index).await;
+        assert_eq!(result.unwrap(), stored);
         let row = store.tip().await.unwrap().row;
         assert_eq!(row, if stored { 0 } else { index });
     }
-    scene.log.clone().close().await;
+    fixture.log.clone().close().await;
 }

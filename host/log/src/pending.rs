@@ -11,7 +11,7 @@ use aedile_clock::{BootInstant, watch};
 use tokio::sync::{Notify, oneshot};
 
 use crate::LogError;
-use crate::store::{Around, Fetch};
+use crate::store::{AppendContext, Fetch};
 use crate::view::Answer;
 
 /// A caller waiting for consecutive commands of a row.
@@ -52,7 +52,7 @@ struct Row {
     landed: bool,
     /// On the first row of an append: its row count and context, which save the tailer a
     /// poll.
-    head: Option<(usize, Around)>,
+    head: Option<(usize, AppendContext)>,
 }
 
 /// Answers that are delivered once the view that holds them is published.
@@ -135,29 +135,29 @@ impl Pending {
     }
 
     /// Marks `count` rows as committed and stores the append's context, if known.
-    pub(crate) fn landed(&self, first: u64, count: usize, around: Option<Around>) {
+    pub(crate) fn landed(&self, first: u64, count: usize, context: Option<AppendContext>) {
         let mut lock = self.lock();
         let rows = &mut lock.rows;
         for (_, row) in rows.range_mut(first..first + count as u64) {
             row.landed = true;
         }
-        if let (Some(row), Some(around)) = (rows.get_mut(&first), around) {
-            row.head = Some((count, around));
+        if let (Some(row), Some(context)) = (rows.get_mut(&first), context) {
+            row.head = Some((count, context));
         }
     }
 
     /// Builds the result of a poll from this client's own append, if that directly follows
     /// `applied` and returned its context.
-    pub(crate) fn look(&self, applied: u64) -> Option<Fetch> {
+    pub(crate) fn take_appended(&self, applied: u64) -> Option<Fetch> {
         let mut lock = self.lock();
         let rows = &mut lock.rows;
-        let (count, around) = rows.get_mut(&(applied + 1))?.head.take()?;
+        let (count, context) = rows.get_mut(&(applied + 1))?.head.take()?;
         let own = rows.range(applied + 1..=applied + count as u64);
         let own = own.map(|(index, row)| (*index, row.payload.to_vec()));
-        let before = around.before.map(|payload| (applied, payload));
+        let before = context.before.map(|payload| (applied, payload));
         Some(Fetch {
             server: None,
-            snapshot: around.snapshot,
+            snapshot: context.snapshot,
             rows: before.into_iter().chain(own).collect(),
         })
     }
@@ -214,7 +214,7 @@ impl Pending {
     }
 
     /// Answers [`Answer::Unknown`] for rows past their deadline, oldest first.
-    pub(crate) fn overdue(&self, now: BootInstant) {
+    pub(crate) fn expire(&self, now: BootInstant) {
         let mut lock = self.lock();
         while let Some(first) = lock.rows.first_entry()
             && first.get().until <= now
@@ -231,7 +231,7 @@ impl Pending {
     }
 
     /// Accepts rows again after the log was reloaded up to `index`.
-    pub(crate) fn begin_anew(&self, index: u64) {
+    pub(crate) fn reopen(&self, index: u64) {
         let mut lock = self.lock();
         lock.closed = false;
         lock.rows.clear();

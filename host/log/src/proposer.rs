@@ -12,9 +12,9 @@ use tokio_util::sync::CancellationToken;
 
 use crate::pending::{Pending, Waiter, answer_unknown};
 use crate::sender::{Encoding, Identity};
-use crate::store::{Append, AppendError, Around, Store};
+use crate::store::{Append, AppendContext, AppendError, Store};
 use crate::view::{LogHealth, View};
-use crate::{Fence, LogError, LogErrorKind, LogOptions, figures};
+use crate::{Fence, LogError, LogErrorKind, LogOptions, metrics};
 
 /// The prefix of keys that are never written. Each row deletes a random such key, a no-op
 /// that makes its payload unique.
@@ -34,10 +34,10 @@ const BACKOFF_MIN: Duration = Duration::from_millis(5);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
 /// How long to wait for a committed row to be applied, in addition to the append timeout.
-const ANSWER: Duration = Duration::from_secs(10);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Longest wait for the answers to the last rows before the next are packed.
-const GATHER: Duration = Duration::from_millis(2);
+const LINGER: Duration = Duration::from_millis(2);
 
 /// Commands that must share a row, and their waiter.
 #[derive(Debug)]
@@ -72,7 +72,7 @@ pub(crate) struct Proposer {
     pub(crate) options: LogOptions,
     pub(crate) clock: SharedClock,
     pub(crate) pending: Arc<Pending>,
-    pub(crate) nudge: Arc<Notify>,
+    pub(crate) wake_tailer: Arc<Notify>,
     pub(crate) views: watch::Receiver<Arc<View>>,
     pub(crate) health: watch::Receiver<LogHealth>,
     pub(crate) cancel: CancellationToken,
@@ -88,9 +88,9 @@ pub(crate) struct Proposer {
 }
 
 /// The result of appending at one index.
-enum Sent {
+enum SendOutcome {
     /// The rows were committed. The context is `None` if the reply was lost.
-    Landed(Option<Around>),
+    Landed(Option<AppendContext>),
     /// Not committed: another writer took the index.
     Conflict,
     /// The outcome is unknown because a snapshot covers the index.
@@ -106,9 +106,9 @@ enum Sent {
 impl Proposer {
     /// Appends proposals until cancelled, finishing the current batch first.
     pub(crate) async fn run(mut self, mut queue: mpsc::Receiver<Proposal>) {
-        let mut spare: Option<Proposal> = None;
+        let mut carried_over: Option<Proposal> = None;
         loop {
-            let first = match spare.take() {
+            let first = match carried_over.take() {
                 Some(proposal) => proposal,
                 None => tokio::select! {
                     biased;
@@ -122,14 +122,14 @@ impl Proposer {
             if self.cancel.is_cancelled() {
                 break;
             }
-            if self.over(first.until) {
+            if self.should_stop(first.until) {
                 first
                     .waiter
                     .not_appended("no place was free in time before it");
                 continue;
             }
             self.gather(&queue).await;
-            let batch = self.pack(first, &mut queue, &mut spare);
+            let batch = self.pack(first, &mut queue, &mut carried_over);
             self.send(batch).await;
         }
         // Dropping the queue wakes the remaining waiters.
@@ -144,13 +144,13 @@ impl Proposer {
             () = answered => {}
             () = self.cancel.cancelled() => return,
             // Bounded, so that a slow tailer does not delay appends.
-            () = self.clock.sleep(GATHER) => {}
+            () = self.clock.sleep(LINGER) => {}
         }
-        let (mut before, mut calm) = (queue.len(), 0);
-        while calm < 2 && before < self.options.batch_max {
+        let (mut before, mut idle_rounds) = (queue.len(), 0);
+        while idle_rounds < 2 && before < self.options.batch_max {
             tokio::task::yield_now().await;
             let now = queue.len();
-            calm = if now == before { calm + 1 } else { 0 };
+            idle_rounds = if now == before { idle_rounds + 1 } else { 0 };
             before = now;
         }
     }
@@ -161,7 +161,7 @@ impl Proposer {
         &mut self,
         first: Proposal,
         queue: &mut mpsc::Receiver<Proposal>,
-        spare: &mut Option<Proposal>,
+        carried_over: &mut Option<Proposal>,
     ) -> Batch {
         let mut drafts = VecDeque::new();
         let mut until = first.until;
@@ -198,7 +198,7 @@ impl Proposer {
                     || all + size(&next.commands) > BATCH_BYTES
             });
             if other || drafts.len() >= self.options.rows_max.max(1) {
-                *spare = next.take();
+                *carried_over = next.take();
             }
         }
         Batch {
@@ -216,7 +216,7 @@ impl Proposer {
         mut commands: Vec<Command>,
         mut waiters: Vec<Waiter>,
     ) -> Option<Draft> {
-        figures::row(commands.len());
+        metrics::row(commands.len());
         commands.push(nonce(&self.clock));
         if let Identity::Own(sender) = &mut encoding.identity {
             // Earlier rows that the view lacks have each used an epoch.
@@ -251,7 +251,7 @@ impl Proposer {
         let fence = fence.as_deref();
         let mut backoff = BACKOFF_MIN;
         // How many indexes to skip after the last one known to be taken.
-        let mut passed = 0;
+        let mut skipped = 0;
         while !drafts.is_empty() {
             if self.health.borrow().has_stopped() {
                 return;
@@ -279,30 +279,30 @@ impl Proposer {
                 self.last = seen;
             }
             self.last = self.last.max(seen);
-            let first = self.last + 1 + passed;
+            let first = self.last + 1 + skipped;
             let rows: Vec<Arc<[u8]>> = drafts.iter().map(|draft| draft.payload.clone()).collect();
             // The proposer has its own deadline. This one covers a row that the tailer
             // cannot fetch.
-            let until = self.clock.boot() + self.options.propose_timeout + ANSWER;
+            let until = self.clock.boot() + self.options.propose_timeout + ANSWER_TIMEOUT;
             for (draft, index) in drafts.drain(..).zip(first..) {
                 let Draft { payload, waiters } = draft;
                 self.pending.register(index, payload, waiters, until);
             }
-            match self.settle(first, &rows, fence, deadline).await {
-                Sent::Landed(around) => {
+            match self.append_at(first, &rows, fence, deadline).await {
+                SendOutcome::Landed(context) => {
                     self.has_appended = true;
-                    self.pending.landed(first, rows.len(), around);
+                    self.pending.landed(first, rows.len(), context);
                     // The tailer never applies these rows if it installed a snapshot past
                     // them before the reply arrived.
                     self.pending.covered(self.views.borrow().index);
                     self.last = first + rows.len() as u64 - 1;
-                    self.nudge.notify_one();
+                    self.wake_tailer.notify_one();
                     return;
                 }
-                Sent::Conflict => {
+                SendOutcome::Conflict => {
                     self.restore(first, rows, &mut drafts);
-                    self.nudge.notify_one();
-                    if self.over(deadline) {
+                    self.wake_tailer.notify_one();
+                    if self.should_stop(deadline) {
                         return give_up(drafts, "every place was taken by others");
                     }
                     if guessing {
@@ -311,11 +311,11 @@ impl Proposer {
                     }
                     // Usually another writer appended just one row, so try the next index
                     // before querying the tip.
-                    if passed == 0 {
-                        passed = 1;
+                    if skipped == 0 {
+                        skipped = 1;
                         continue;
                     }
-                    passed = 0;
+                    skipped = 0;
                     match self.store.tip().await {
                         // Accept a lower tip too: a promoted standby may lack the last
                         // rows.
@@ -324,7 +324,7 @@ impl Proposer {
                         _ => backoff = self.pause(backoff, deadline).await,
                     }
                 }
-                Sent::Covered | Sent::GaveUp => {
+                SendOutcome::Covered | SendOutcome::GaveUp => {
                     for waiters in self
                         .pending
                         .withdraw(first, rows.len())
@@ -333,10 +333,10 @@ impl Proposer {
                     {
                         answer_unknown(waiters);
                     }
-                    self.nudge.notify_one();
+                    self.wake_tailer.notify_one();
                     return;
                 }
-                Sent::FencedOut(reason) => {
+                SendOutcome::FencedOut(reason) => {
                     tracing::warn!(%reason, "an append was fenced out");
                     let withdrawn = self.pending.withdraw(first, rows.len());
                     for waiter in withdrawn.into_iter().flatten().flatten() {
@@ -344,11 +344,11 @@ impl Proposer {
                     }
                     return;
                 }
-                Sent::Refused(error) => {
+                SendOutcome::Refused(error) => {
                     tracing::warn!(%error, "an append was refused");
                     self.restore(first, rows, &mut drafts);
                     // Retry only transient errors.
-                    if self.over(deadline) || error.kind() != LogErrorKind::Unavailable {
+                    if self.should_stop(deadline) || error.kind() != LogErrorKind::Unavailable {
                         return give_up(drafts, &error.to_string());
                     }
                     backoff = self.pause(backoff, deadline).await;
@@ -369,79 +369,84 @@ impl Proposer {
 
     /// Appends at one index until the outcome is known. After a lost reply, the same
     /// payloads are resent to the same index until it is taken.
-    async fn settle(
+    async fn append_at(
         &self,
         first: u64,
         rows: &[Arc<[u8]>],
         fence: Option<&Fence>,
         deadline: BootInstant,
-    ) -> Sent {
+    ) -> SendOutcome {
         let mut backoff = BACKOFF_MIN;
         let mut lost = false;
         loop {
             // Never resend a row that the tailer has applied: it could commit again on a
             // promoted standby that lost it.
-            let met = self.views.borrow().index >= first && self.pending.payload(first).is_none();
-            if lost && met {
-                return Sent::Landed(None);
+            let applied =
+                self.views.borrow().index >= first && self.pending.payload(first).is_none();
+            if lost && applied {
+                return SendOutcome::Landed(None);
             }
             let began = self.clock.boot();
             let appended = self.store.append(first, rows, fence).await;
-            figures::append(self.clock.boot().since(began), &appended);
+            metrics::append(self.clock.boot().since(began), &appended);
             match appended {
-                Ok(Append::Landed(around)) => return Sent::Landed(Some(around)),
-                Ok(Append::FencedOut(says)) => {
-                    let out = Sent::FencedOut(fence.map_or(says.clone(), |own| own.out(&says)));
+                Ok(Append::Landed(context)) => return SendOutcome::Landed(Some(context)),
+                Ok(Append::FencedOut(description)) => {
+                    let out = SendOutcome::FencedOut(
+                        fence.map_or(description.clone(), |own| own.rejection(&description)),
+                    );
                     if !lost {
                         return out;
                     }
                     // An earlier attempt may have committed while the term was current.
                     match self.compare(first, rows).await {
-                        Some(Sent::Conflict) => return out,
+                        Some(SendOutcome::Conflict) => return out,
                         Some(sent) => return sent,
                         None => {}
                     }
                 }
-                Ok(Append::Conflict) if !lost => return Sent::Conflict,
+                Ok(Append::Conflict) if !lost => return SendOutcome::Conflict,
                 Ok(Append::Conflict) => {
                     if let Some(sent) = self.compare(first, rows).await {
                         return sent;
                     }
                 }
-                Err(AppendError::Refused(error)) if !lost => return Sent::Refused(error),
+                Err(AppendError::Refused(error)) if !lost => return SendOutcome::Refused(error),
                 Err(AppendError::Refused(error) | AppendError::Unknown(error)) => {
                     if mutant(Mutant::AppendsTwice) {
-                        return Sent::Conflict;
+                        return SendOutcome::Conflict;
                     }
                     lost = true;
                     tracing::warn!(%error, index = first, "the reply to an append was lost");
                 }
             }
-            if self.over(deadline) || self.health.borrow().has_stopped() {
-                return Sent::GaveUp;
+            if self.should_stop(deadline) || self.health.borrow().has_stopped() {
+                return SendOutcome::GaveUp;
             }
             backoff = self.pause(backoff, deadline).await;
         }
     }
 
     /// Reads the index after a lost reply to find out whose row it holds.
-    async fn compare(&self, first: u64, rows: &[Arc<[u8]>]) -> Option<Sent> {
+    async fn compare(&self, first: u64, rows: &[Arc<[u8]>]) -> Option<SendOutcome> {
         let fetch = self.store.fetch(first, 1).await.ok()?;
         let ours = rows.first()?;
         match fetch.rows.first() {
             // Appends are atomic, so checking the first row is enough.
             Some((index, payload)) if *index == first => Some(if payload[..] == ours[..] {
-                Sent::Landed(None)
+                SendOutcome::Landed(None)
             } else if fetch.snapshot.is_some_and(|snapshot| snapshot >= first) {
                 // A different row below the snapshot may have been inserted after
                 // truncation.
-                Sent::Covered
+                SendOutcome::Covered
             } else {
-                Sent::Conflict
+                SendOutcome::Conflict
             }),
-            _ if fetch.snapshot.is_some_and(|snapshot| snapshot >= first) => Some(Sent::Covered),
+            _ if fetch.snapshot.is_some_and(|snapshot| snapshot >= first) => {
+                Some(SendOutcome::Covered)
+            }
             // The preceding row is missing. The tailer will report why.
-            _ => Some(Sent::Conflict),
+            _ => Some(SendOutcome::Conflict),
         }
     }
 
@@ -451,7 +456,7 @@ impl Proposer {
         u32::from_le_bytes(bytes)
     }
 
-    fn over(&self, deadline: BootInstant) -> bool {
+    fn should_stop(&self, deadline: BootInstant) -> bool {
         self.cancel.is_cancelled() || self.clock.boot() >= deadline
     }
 

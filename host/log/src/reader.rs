@@ -55,14 +55,14 @@ impl Reader {
     }
 
     /// Runs a query, retrying if the SQLite file changed during it.
-    async fn ask<T, F>(&self, question: impl Fn(Arc<dyn Store>) -> F) -> Result<T, LogError>
+    async fn read<T, F>(&self, query: impl Fn(Arc<dyn Store>) -> F) -> Result<T, LogError>
     where
         F: Future<Output = Result<T, LogError>>,
     {
         for _ in 0..ATTEMPTS {
             let store = self.current().await?;
-            let answer = question(store.clone()).await;
-            if !store.overtaken() {
+            let answer = query(store.clone()).await;
+            if !store.is_stale() {
                 return answer;
             }
         }
@@ -74,7 +74,7 @@ impl Reader {
 
     async fn current(&self) -> Result<Arc<dyn Store>, LogError> {
         let mut current = self.store.lock().await;
-        if current.overtaken() {
+        if current.is_stale() {
             let new = store::connect(&self.url, Access::Read, &self.options, &self.clock).await?;
             let old = std::mem::replace(&mut *current, new);
             old.close().await;
@@ -97,7 +97,7 @@ impl Reader {
     /// As [`Reader::view`].
     pub async fn verified_view(&self) -> Result<(View, Option<Verification>), LogError> {
         self.check_log().await?;
-        self.ask(|store| async move {
+        self.read(|store| async move {
             let mut applier = Applier::new(self.clock.workers(), self.dialect);
             applier.load(store.as_ref(), &self.options).await?;
             Ok((applier.view, applier.verification))
@@ -122,7 +122,7 @@ impl Reader {
     /// # Errors
     /// [`LogError::ForeignTable`] for the first table that differs.
     pub async fn tables(&self) -> Result<Vec<TableState>, LogError> {
-        self.ask(|store| async move { schema::inspect(store.as_ref(), self.url.backend()).await })
+        self.read(|store| async move { schema::inspect(store.as_ref(), self.url.backend()).await })
             .await
     }
 
@@ -131,7 +131,7 @@ impl Reader {
     /// # Errors
     /// The database is unreachable or rejects the statement.
     pub async fn database_now(&self) -> Result<UnixMillis, LogError> {
-        self.ask(|store| async move { store.now().await }).await
+        self.read(|store| async move { store.now().await }).await
     }
 
     /// Lists all leases. A missing table counts as empty.
@@ -139,7 +139,7 @@ impl Reader {
     /// # Errors
     /// The database is unreachable or rejects the statement.
     pub async fn lease_rows(&self) -> Result<Vec<LeaseRecord>, LogError> {
-        self.ask(|store| async move { store.leases().await }).await
+        self.read(|store| async move { store.leases().await }).await
     }
 
     /// Lists the nodes that have written a heartbeat. A missing table counts as empty.
@@ -148,7 +148,7 @@ impl Reader {
     /// The database is unreachable or rejects the statement.
     pub async fn nodes(&self) -> Result<Vec<NodeRecord>, LogError> {
         if self.present("aedile_node").await? {
-            self.ask(|store| async move { store.nodes().await }).await
+            self.read(|store| async move { store.nodes().await }).await
         } else {
             Ok(Vec::new())
         }
@@ -169,7 +169,7 @@ impl Reader {
     /// The database is unreachable or rejects the statement.
     pub async fn runs_before(&self, before: i64, limit: u32) -> Result<Vec<RunRecord>, LogError> {
         if self.present("aedile_run").await? {
-            self.ask(|store| async move { store.runs(before, limit).await })
+            self.read(|store| async move { store.runs(before, limit).await })
                 .await
         } else {
             Ok(Vec::new())
@@ -183,7 +183,7 @@ impl Reader {
     /// The database is unreachable or rejects the statement.
     pub async fn terms(&self, limit: u32) -> Result<Vec<RunRecord>, LogError> {
         if self.present("aedile_run").await? {
-            self.ask(|store| async move { store.terms(limit).await })
+            self.read(|store| async move { store.terms(limit).await })
                 .await
         } else {
             Ok(Vec::new())
@@ -196,7 +196,7 @@ impl Reader {
     /// The database is unreachable or rejects the statement.
     pub async fn divergences(&self) -> Result<Vec<DivergenceRecord>, LogError> {
         if self.present("aedile_divergence").await? {
-            self.ask(|store| async move { store.divergences().await })
+            self.read(|store| async move { store.divergences().await })
                 .await
         } else {
             Ok(Vec::new())

@@ -156,9 +156,9 @@ impl Records {
     /// The database is unreachable or rejects the statement.
     pub async fn clear_divergence(&self, node: &str) -> Result<Option<DivergenceRecord>, LogError> {
         let all = self.store.divergences().await?;
-        let noted = all.into_iter().find(|noted| noted.node == node);
-        Ok(match noted {
-            Some(noted) if self.store.clear_divergence(node).await? => Some(noted),
+        let recorded = all.into_iter().find(|recorded| recorded.node == node);
+        Ok(match recorded {
+            Some(recorded) if self.store.clear_divergence(node).await? => Some(recorded),
             _ => None,
         })
     }

@@ -21,7 +21,7 @@ const KEY: &str = "INTEGER PRIMARY KEY";
 
 /// On MariaDB, waiting for a concurrent `CREATE TABLE` can exceed the session's lock
 /// timeout.
-const MARIADB_PATIENCE: &str = "/*M!100300 SET STATEMENT lock_wait_timeout = 60 FOR */ ";
+const MARIADB_DDL_TIMEOUT: &str = "/*M!100300 SET STATEMENT lock_wait_timeout = 60 FOR */ ";
 
 /// The type suffix of a single-column primary key.
 pub(crate) const KEY_MARK: &str = " PRIMARY KEY";
@@ -163,12 +163,12 @@ impl Table {
             .iter()
             .map(|column| format!("{} {}", column.0, declared(column, backend)))
             .collect();
-        let (patience, options) = match backend {
+        let (prefix, options) = match backend {
             Backend::Sqlite | Backend::Postgres => ("", ""),
-            Backend::Mariadb => (MARIADB_PATIENCE, aedile_sql::mariadb::TABLE_OPTIONS),
+            Backend::Mariadb => (MARIADB_DDL_TIMEOUT, aedile_sql::mariadb::TABLE_OPTIONS),
         };
         format!(
-            "{patience}CREATE TABLE IF NOT EXISTS {} ({}){options}",
+            "{prefix}CREATE TABLE IF NOT EXISTS {} ({}){options}",
             self.name,
             columns.join(", ")
         )

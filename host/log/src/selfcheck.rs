@@ -21,42 +21,43 @@ use tokio::task::JoinHandle;
 use crate::store::Store;
 use crate::verification::{self, Verification};
 use crate::view::View;
-use crate::{LogError, figures};
+use crate::{LogError, metrics};
 
 /// The maximum number of retained views. A snapshot appears several rows after its index,
 /// because encoding and storing it takes time.
-pub(crate) const KEPT: usize = 256;
+pub(crate) const MAX_VIEWS: usize = 256;
 
 /// The maximum number of commands that the retained views span, which bounds their memory.
-const KEPT_COMMANDS: usize = 16_384;
+const MAX_COMMANDS: usize = 16_384;
 
 /// The retry delay after a database error.
-const AGAIN: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// How long shutdown waits for a comparison in progress.
-const LAST: Duration = Duration::from_secs(2);
+const SHUTDOWN_GRACE: Duration = Duration::from_secs(2);
 
 /// The views of the last rows.
 #[derive(Debug, Default)]
-pub(crate) struct Recent {
+pub(crate) struct RecentViews {
     views: VecDeque<(View, usize)>,
     commands: usize,
 }
 
-impl Recent {
+impl RecentViews {
     /// Retains the view after a row. Trimming is deferred until a limit is exceeded
     /// twofold.
     pub(crate) fn push(&mut self, view: &View, commands: usize) {
         self.views.push_back((view.clone(), commands));
         self.commands += commands;
-        if self.views.len() > 2 * KEPT || self.commands > 2 * KEPT_COMMANDS {
+        if self.views.len() > 2 * MAX_VIEWS || self.commands > 2 * MAX_COMMANDS {
             self.trim();
         }
     }
 
     /// Drops the oldest views until the limits are met.
     pub(crate) fn trim(&mut self) {
-        while self.views.len() > KEPT || (self.commands > KEPT_COMMANDS && self.views.len() > 1) {
+        while self.views.len() > MAX_VIEWS || (self.commands > MAX_COMMANDS && self.views.len() > 1)
+        {
             if let Some((_, commands)) = self.views.pop_front() {
                 self.commands -= commands;
             }
@@ -73,7 +74,7 @@ impl Recent {
 
 /// The result of comparing a snapshot with the local view at its index.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Compared {
+pub(crate) enum Comparison {
     /// The same bytes, under these dialects.
     Same(DialectSet),
     /// They differ, first in this section.
@@ -81,23 +82,23 @@ pub(crate) enum Compared {
 }
 
 /// Compare a snapshot with the state that this node has at its index.
-pub(crate) fn compare(ours: &State, index: u64, payload: &[u8]) -> Result<Compared, LogError> {
+pub(crate) fn compare(ours: &State, index: u64, payload: &[u8]) -> Result<Comparison, LogError> {
     let unreadable = |source| LogError::snapshot(index, source);
     let matching = ours.matching_dialects(payload);
     if !matching.is_empty() {
         // Fails if only a dialect other than the configured one matches.
         ours.clone().narrow(matching).map_err(unreadable)?;
-        return Ok(Compared::Same(matching));
+        return Ok(Comparison::Same(matching));
     }
     let theirs = ours.restore(payload).map_err(unreadable)?;
-    Ok(Compared::Differs(
+    Ok(Comparison::Differs(
         ours.first_difference(&theirs).unwrap_or("encoding"),
     ))
 }
 
 /// A failed comparison.
 #[derive(Clone, Debug)]
-pub(crate) enum Found {
+pub(crate) enum Mismatch {
     /// The snapshot of this index differs from this node's state, first in this
     /// section.
     Differs(u64, &'static str),
@@ -108,7 +109,7 @@ pub(crate) enum Found {
 /// The background task that compares snapshots, one at a time.
 pub(crate) struct SelfCheck {
     due: watch::Sender<Option<View>>,
-    pub(crate) found: watch::Receiver<Option<Found>>,
+    pub(crate) found: watch::Receiver<Option<Mismatch>>,
     pub(crate) verified: watch::Receiver<Option<Verification>>,
     task: JoinHandle<()>,
     clock: SharedClock,
@@ -146,7 +147,7 @@ impl SelfCheck {
                                     Ok(()) => { dues.mark_changed(); break }
                                     Err(_) => return,
                                 },
-                                () = timer.sleep(AGAIN) => {}
+                                () = timer.sleep(RETRY_DELAY) => {}
                             }
                         }
                     }
@@ -170,7 +171,12 @@ impl SelfCheck {
     /// Stops the task, waiting briefly for a comparison in progress.
     pub(crate) async fn close(mut self) {
         drop(self.due);
-        if self.clock.timeout(LAST, &mut self.task).await.is_err() {
+        if self
+            .clock
+            .timeout(SHUTDOWN_GRACE, &mut self.task)
+            .await
+            .is_err()
+        {
             self.task.abort();
             let _ = self.task.await;
         }
@@ -183,7 +189,7 @@ async fn check(
     clock: &SharedClock,
     view: &View,
     verifications: &watch::Sender<Option<Verification>>,
-) -> Result<Option<Found>, LogError> {
+) -> Result<Option<Mismatch>, LogError> {
     let Some((index, payload)) = store.snapshot().await? else {
         return Ok(None);
     };
@@ -196,17 +202,17 @@ async fn check(
         .run(move || compare(&state, index, &payload))
         .await;
     match compared {
-        Ok(Ok(Compared::Same(matching))) => {
+        Ok(Ok(Comparison::Same(matching))) => {
             tracing::debug!(index, "another node's snapshot is this node's state");
-            figures::snapshot("compared");
+            metrics::snapshot("compared");
             if let Some(found) = Verification::of(matching, index, clock.unix()) {
                 verification::save(store, Some(found)).await;
                 verifications.send_replace(Some(found));
             }
             Ok(None)
         }
-        Ok(Ok(Compared::Differs(section))) => Ok(Some(Found::Differs(index, section))),
-        Ok(Err(error)) => Ok(Some(Found::Unreadable(index, error.to_string()))),
+        Ok(Ok(Comparison::Differs(section))) => Ok(Some(Mismatch::Differs(index, section))),
+        Ok(Err(error)) => Ok(Some(Mismatch::Unreadable(index, error.to_string()))),
         Err(error) => Err(LogError::Stopped(format!("comparing a snapshot: {error}"))),
     }
 }

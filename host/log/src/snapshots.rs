@@ -16,7 +16,7 @@ use crate::store::Store;
 use crate::view::View;
 
 /// How long shutdown waits for a snapshot in progress.
-const LAST: Duration = Duration::from_secs(5);
+const SHUTDOWN_GRACE: Duration = Duration::from_secs(5);
 
 /// A view, the server it was read from, and the index of the newest snapshot at the time.
 #[derive(Clone, Debug, Default)]
@@ -81,7 +81,12 @@ impl Snapshots {
     /// Stops the task, waiting briefly for a snapshot in progress.
     pub(crate) async fn close(mut self) {
         drop(self.offers);
-        if self.clock.timeout(LAST, &mut self.task).await.is_err() {
+        if self
+            .clock
+            .timeout(SHUTDOWN_GRACE, &mut self.task)
+            .await
+            .is_err()
+        {
             self.task.abort();
             let _ = self.task.await;
         }

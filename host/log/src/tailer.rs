@@ -12,14 +12,14 @@ use crate::applier::{Applier, Progress};
 use crate::forecast::Forecast;
 use crate::pending::Pending;
 use crate::records::DivergenceRecord;
-use crate::selfcheck::{Found, SelfCheck};
+use crate::selfcheck::{Mismatch, SelfCheck};
 use crate::snapshots::Snapshots;
 use crate::store::Store;
 use crate::view::{LogHealth, View};
-use crate::{DialectOptions, LogError, LogOptions, Verification, figures, verification};
+use crate::{DialectOptions, LogError, LogOptions, Verification, metrics, verification};
 
 /// The longest interval between checks for a cleared divergence.
-const CLEARED: Duration = Duration::from_secs(1);
+const DIVERGENCE_POLL: Duration = Duration::from_secs(1);
 
 /// The task that polls and applies the log.
 pub(crate) struct Tailer {
@@ -29,12 +29,12 @@ pub(crate) struct Tailer {
     pub(crate) verified: watch::Sender<Option<Verification>>,
     pub(crate) clock: SharedClock,
     pub(crate) pending: Arc<Pending>,
-    pub(crate) nudge: Arc<Notify>,
+    pub(crate) wake_tailer: Arc<Notify>,
     pub(crate) views: watch::Sender<Arc<View>>,
     pub(crate) health: watch::Sender<LogHealth>,
     pub(crate) snapshots: Option<Snapshots>,
     pub(crate) check: SelfCheck,
-    pub(crate) passes: Arc<Passes>,
+    pub(crate) catch_ups: Arc<CatchUps>,
     /// Incremented each time the log is reloaded.
     pub(crate) reloads: Arc<AtomicU64>,
     pub(crate) cancel: CancellationToken,
@@ -42,15 +42,15 @@ pub(crate) struct Tailer {
 
 /// Numbered requests to catch up. Only a poll that starts after a request can complete it.
 #[derive(Debug, Default)]
-pub(crate) struct Passes {
-    asked: AtomicU64,
+pub(crate) struct CatchUps {
+    requested: AtomicU64,
     done: watch::Sender<u64>,
 }
 
-impl Passes {
+impl CatchUps {
     /// Makes a request and returns its number.
-    pub(crate) fn ask(&self) -> u64 {
-        self.asked.fetch_add(1, Ordering::SeqCst) + 1
+    pub(crate) fn request(&self) -> u64 {
+        self.requested.fetch_add(1, Ordering::SeqCst) + 1
     }
 
     /// Waits until a poll for this request has reached the end of the log.
@@ -60,8 +60,8 @@ impl Passes {
         let _ = done.wait_for(|done| *done >= number).await;
     }
 
-    fn asked(&self) -> u64 {
-        self.asked.load(Ordering::SeqCst)
+    fn requested(&self) -> u64 {
+        self.requested.load(Ordering::SeqCst)
     }
 
     /// The number of the last completed request.
@@ -75,20 +75,20 @@ impl Passes {
 }
 
 /// Marks the client as poisoned if the tailer exits unexpectedly.
-struct Unexpected {
+struct ExitGuard {
     health: watch::Sender<LogHealth>,
     views: watch::Sender<Arc<View>>,
     pending: Arc<Pending>,
     armed: bool,
 }
 
-impl Unexpected {
+impl ExitGuard {
     fn disarm(mut self) {
         self.armed = false;
     }
 }
 
-impl Drop for Unexpected {
+impl Drop for ExitGuard {
     fn drop(&mut self) {
         if !self.armed {
             return;
@@ -103,35 +103,35 @@ impl Drop for Unexpected {
 }
 
 impl Tailer {
-    /// Applies rows until cancellation or a fatal error. `noted` is a divergence recorded
+    /// Applies rows until cancellation or a fatal error. `recorded` is a divergence recorded
     /// before startup.
-    pub(crate) async fn run(mut self, mut applier: Applier, noted: Option<DivergenceRecord>) {
+    pub(crate) async fn run(mut self, mut applier: Applier, recorded: Option<DivergenceRecord>) {
         let mut wait = self.options.poll_min;
-        let unexpected = Unexpected {
+        let exit_guard = ExitGuard {
             health: self.health.clone(),
             views: self.views.clone(),
             pending: self.pending.clone(),
             armed: true,
         };
         let mut forecast = Forecast::new(applier.view.index, applier.snapshot());
-        let mut go_on = true;
-        if let Some(noted) = noted {
-            tracing::error!(health = %diverged(&noted), "the log is not read");
-            go_on = self.sit_out(&mut applier, noted, true).await;
+        let mut running = true;
+        if let Some(recorded) = recorded {
+            tracing::error!(health = %diverged(&recorded), "the log is not read");
+            running = self.wait_until_cleared(&mut applier, recorded, true).await;
         }
         // A poll is never cancelled midway; its statements have timeouts.
-        while go_on && !self.cancel.is_cancelled() {
-            self.pending.overdue(self.clock.boot());
-            match self.look(&mut applier).await {
-                Look::More => {
+        while running && !self.cancel.is_cancelled() {
+            self.pending.expire(self.clock.boot());
+            match self.poll(&mut applier).await {
+                PollOutcome::More => {
                     wait = self.options.poll_min;
                     continue;
                 }
-                Look::Moved => wait = self.options.poll_min,
-                Look::Idle | Look::Unreachable => {}
-                Look::Final => break,
-                Look::Diverged(noted) => {
-                    go_on = self.sit_out(&mut applier, noted, false).await;
+                PollOutcome::Advanced => wait = self.options.poll_min,
+                PollOutcome::Idle | PollOutcome::Unreachable => {}
+                PollOutcome::Final => break,
+                PollOutcome::Diverged(recorded) => {
+                    running = self.wait_until_cleared(&mut applier, recorded, false).await;
                     continue;
                 }
             }
@@ -155,7 +155,7 @@ impl Tailer {
                     () = self.cancel.cancelled() => {}
                     // Leave the change for the next poll to consume.
                     Ok(()) = self.check.found.changed() => self.check.found.mark_changed(),
-                    () = self.nudge.notified() => wait = self.options.poll_min,
+                    () = self.wake_tailer.notified() => wait = self.options.poll_min,
                     // Checked first so that a stream of registrations cannot starve it.
                     () = &mut due => wait = (wait * 2).min(self.options.poll_max),
                     () = self.pending.registered() => {
@@ -166,7 +166,7 @@ impl Tailer {
                 break;
             }
         }
-        unexpected.disarm();
+        exit_guard.disarm();
         self.pending.abandon();
         self.check.close().await;
         if let Some(snapshots) = self.snapshots.take() {
@@ -176,29 +176,29 @@ impl Tailer {
 
     /// Records a divergence, waits until it is cleared, and reloads the log. Returns
     /// `false` if the client must stop.
-    async fn sit_out(
+    async fn wait_until_cleared(
         &mut self,
         applier: &mut Applier,
         record: DivergenceRecord,
-        mut noted: bool,
+        mut recorded: bool,
     ) -> bool {
         self.health.send_replace(diverged(&record));
         self.pending.abandon();
         while !self.cancel.is_cancelled() {
-            let stands = if noted {
+            let is_current = if recorded {
                 let all = self.store.divergences().await;
-                all.map(|all| all.iter().any(|noted| noted.node == record.node))
+                all.map(|all| all.iter().any(|recorded| recorded.node == record.node))
             } else {
                 verification::save(self.store.as_ref(), None).await;
                 self.verified.send_replace(None);
-                self.store.note_divergence(&record).await.map(|()| true)
+                self.store.record_divergence(&record).await.map(|()| true)
             };
-            match stands {
-                Ok(true) => noted = true,
-                Ok(false) => match self.start_anew(applier).await {
+            match is_current {
+                Ok(true) => recorded = true,
+                Ok(false) => match self.reload(applier).await {
                     Ok(()) => return true,
                     Err(error) => match self.failed(applier, error) {
-                        Look::Final => return false,
+                        PollOutcome::Final => return false,
                         // The database is unreachable, so stay diverged until the reload
                         // succeeds.
                         _ => drop(self.health.send_replace(diverged(&record))),
@@ -209,18 +209,18 @@ impl Tailer {
             tokio::select! {
                 biased;
                 () = self.cancel.cancelled() => {}
-                () = self.clock.sleep(self.options.poll_max.min(CLEARED)) => {}
+                () = self.clock.sleep(self.options.poll_max.min(DIVERGENCE_POLL)) => {}
             }
         }
         false
     }
 
     /// Discards the applied state and loads the log again.
-    async fn start_anew(&mut self, applier: &mut Applier) -> Result<(), LogError> {
+    async fn reload(&mut self, applier: &mut Applier) -> Result<(), LogError> {
         let mut fresh = Applier::new(self.clock.workers(), self.dialect);
         fresh.load(self.store.as_ref(), &self.options).await?;
         *applier = fresh;
-        self.pending.begin_anew(applier.view.index);
+        self.pending.reopen(applier.view.index);
         self.check.found.mark_unchanged();
         self.check.verified.mark_unchanged();
         self.reloads.fetch_add(1, Ordering::SeqCst);
@@ -234,21 +234,21 @@ impl Tailer {
     }
 
     /// Handles a new failure from the snapshot comparison, if there is one.
-    fn found(&mut self) -> Option<Look> {
+    fn found(&mut self) -> Option<PollOutcome> {
         if !self.check.found.has_changed().unwrap_or(false) {
             return None;
         }
         let found = self.check.found.borrow_and_update().clone()?;
         Some(match found {
-            Found::Differs(index, section) => {
+            Mismatch::Differs(index, section) => {
                 let what = "differs from this node's own state at that row";
                 self.diverge(index, section, what)
             }
-            Found::Unreadable(index, reason) => self.poisoned(index, reason),
+            Mismatch::Unreadable(index, reason) => self.poisoned(index, reason),
         })
     }
 
-    fn diverge(&self, index: u64, section: &str, what: &str) -> Look {
+    fn diverge(&self, index: u64, section: &str, what: &str) -> PollOutcome {
         let node = &self.options.node;
         let record = DivergenceRecord {
             node: node.clone(),
@@ -263,12 +263,12 @@ impl Tailer {
             found: self.clock.unix(),
         };
         tracing::error!(health = %diverged(&record), "the log is not read any further");
-        Look::Diverged(record)
+        PollOutcome::Diverged(record)
     }
 
-    async fn look(&mut self, applier: &mut Applier) -> Look {
-        if let Some(look) = self.found() {
-            return look;
+    async fn poll(&mut self, applier: &mut Applier) -> PollOutcome {
+        if let Some(poll) = self.found() {
+            return poll;
         }
         if self.check.verified.has_changed().unwrap_or(false) {
             let found = *self.check.verified.borrow_and_update();
@@ -277,10 +277,10 @@ impl Tailer {
                 self.publish(applier);
             }
         }
-        let asked = self.passes.asked();
+        let requested = self.catch_ups.requested();
         let store = self.store.as_ref();
         // This client's own rows need no fetch. The next append or poll finds any others.
-        let (own, step) = match applier.own(store, &self.pending).await {
+        let (own, step) = match applier.apply_appended(store, &self.pending).await {
             Some(step) => (true, step),
             None => {
                 let step = applier.step(store, &self.options, &self.pending);
@@ -289,7 +289,7 @@ impl Tailer {
         };
         match step {
             Ok(Progress::Rows(rows)) => {
-                self.reached();
+                self.mark_reachable();
                 if rows.count > 0 {
                     self.publish(applier);
                     rows.delivery.send();
@@ -302,28 +302,28 @@ impl Tailer {
                     return self.failed(applier, error);
                 }
                 if rows.all {
-                    self.passes.done(asked);
+                    self.catch_ups.done(requested);
                 }
                 match (rows.count, rows.all) {
-                    _ if own && asked != self.passes.last() => Look::More,
-                    _ if own => Look::Moved,
-                    (0, _) => Look::Idle,
-                    (_, true) => Look::Moved,
-                    (_, false) => Look::More,
+                    _ if own && requested != self.catch_ups.last() => PollOutcome::More,
+                    _ if own => PollOutcome::Advanced,
+                    (0, _) => PollOutcome::Idle,
+                    (_, true) => PollOutcome::Advanced,
+                    (_, false) => PollOutcome::More,
                 }
             }
             Ok(Progress::Installed) => {
-                self.reached();
+                self.mark_reachable();
                 self.publish(applier);
                 self.pending.answered(applier.view.index);
                 tracing::info!(index = applier.view.index, "a snapshot was installed");
-                figures::snapshot("installed");
-                Look::More
+                metrics::snapshot("installed");
+                PollOutcome::More
             }
             Ok(Progress::Final(health)) => {
                 tracing::error!(%health, "the log is not read any further");
                 self.health.send_replace(health);
-                Look::Final
+                PollOutcome::Final
             }
             Ok(Progress::Contradicts(index, section)) => {
                 let what = "does not follow from what this node had applied before it";
@@ -333,7 +333,7 @@ impl Tailer {
         }
     }
 
-    fn failed(&self, applier: &Applier, error: LogError) -> Look {
+    fn failed(&self, applier: &Applier, error: LogError) -> PollOutcome {
         let poison = match &error {
             LogError::Row { index, .. }
             | LogError::Snapshot { index, .. }
@@ -362,17 +362,17 @@ impl Tailer {
             *health = LogHealth::Unreachable { since, error };
             true
         });
-        Look::Unreachable
+        PollOutcome::Unreachable
     }
 
-    fn poisoned(&self, index: u64, reason: String) -> Look {
+    fn poisoned(&self, index: u64, reason: String) -> PollOutcome {
         let health = LogHealth::Poisoned { index, reason };
         tracing::error!(%health, "the log is not read any further");
         self.health.send_replace(health);
-        Look::Final
+        PollOutcome::Final
     }
 
-    fn reached(&self) {
+    fn mark_reachable(&self) {
         self.health.send_if_modified(|health| {
             let was = matches!(health, LogHealth::Unreachable { .. });
             if was {
@@ -394,11 +394,11 @@ impl Tailer {
 
 /// The outcome of one poll.
 #[derive(Debug, PartialEq, Eq)]
-enum Look {
+enum PollOutcome {
     /// Rows were applied, and more may be available.
     More,
     /// Rows were applied up to the end of the log.
-    Moved,
+    Advanced,
     Idle,
     Unreachable,
     Final,

@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn forms_of_picomq_are_taken() {
+    fn picomq_url_formats_are_accepted() {
         for (text, shown) in [
             ("sqlite:./data/meta.db", "sqlite:./data/meta.db"),
             ("sqlite:///var/lib/meta.db", "sqlite:/var/lib/meta.db"),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use aedile_clock::SharedClock;
 
-use crate::board::Board;
+use crate::publisher::LeadershipPublisher;
 use crate::store::simulated::{Connected, Database};
 use crate::{Keeper, LeaseError, LeaseOptions};
 
@@ -22,9 +22,10 @@ pub fn start(
 ) -> Result<Keeper, LeaseError> {
     options.validate()?;
     let connector = Box::new(Connected(database));
-    let board = Board::new(clock.clone(), options.name.clone(), holder);
-    let (keeper, keeping, guarding) = Keeper::build(options, clock, board, connector, seed);
-    tokio::spawn(keeping);
-    tokio::spawn(guarding);
+    let publisher = LeadershipPublisher::new(clock.clone(), options.name.clone(), holder);
+    let (keeper, driver_task, watchdog_task) =
+        Keeper::build(options, clock, publisher, connector, seed);
+    tokio::spawn(driver_task);
+    tokio::spawn(watchdog_task);
     Ok(keeper)
 }

@@ -1,7 +1,7 @@
 //! The keeper on a real file, with a connection that misbehaves on demand.
 
-mod bundle;
 mod errors;
+mod group;
 mod suspend;
 
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -101,7 +101,7 @@ impl Session for FaultySession {
     }
 }
 
-struct Trial {
+struct Fixture {
     _directory: TempDir,
     clock: SharedClock,
     switch: Arc<Switch>,
@@ -109,7 +109,7 @@ struct Trial {
     leadership: watch::Receiver<Leadership>,
 }
 
-impl Trial {
+impl Fixture {
     fn start() -> Self {
         let directory = TempDir::new().expect("a directory");
         let url = format!("sqlite:{}", directory.path().join("meta.db").display());
@@ -192,41 +192,41 @@ const TARGET: Duration = Duration::from_millis(50);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn kubernetes_65090_a_renewal_that_hangs_ends_the_term_in_time() {
-    let mut trial = Trial::start();
-    let (waited, shown) = trial.overrun(Fault::Hang).await;
+    let mut fixture = Fixture::start();
+    let (waited, shown) = fixture.overrun(Fault::Hang).await;
     assert!(waited <= TARGET && shown <= TARGET, "{waited:?} {shown:?}");
-    assert!(trial.switch.fired.load(Ordering::Relaxed) >= 2);
-    let now = trial.leadership.borrow().clone();
+    assert!(fixture.switch.fired.load(Ordering::Relaxed) >= 2);
+    let now = fixture.leadership.borrow().clone();
     assert!(matches!(now, Leadership::Unreachable { .. }), "{now:?}");
-    trial.switch.set(Fault::None);
-    trial.lead().await;
-    trial.keeper.stop().await;
+    fixture.switch.set(Fault::None);
+    fixture.lead().await;
+    fixture.keeper.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn river_695_a_keeper_whose_thread_is_blocked_ends_the_term_in_time() {
-    let mut trial = Trial::start();
-    let (waited, shown) = trial.overrun(Fault::Block).await;
+    let mut fixture = Fixture::start();
+    let (waited, shown) = fixture.overrun(Fault::Block).await;
     assert!(waited <= TARGET && shown <= TARGET, "{waited:?} {shown:?}");
-    let now = trial.leadership.borrow().clone();
+    let now = fixture.leadership.borrow().clone();
     assert!(matches!(now, Leadership::Unreachable { .. }), "{now:?}");
-    trial.switch.set(Fault::None);
-    let (term, _) = trial.lead().await;
+    fixture.switch.set(Fault::None);
+    let (term, _) = fixture.lead().await;
     assert_eq!(term.epoch, 2);
-    trial.keeper.stop().await;
+    fixture.keeper.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn etcd_6922_a_keeper_that_dies_reads_as_not_leading() {
-    let mut trial = Trial::start();
-    let (_, authority) = trial.lead().await;
-    trial.switch.set(Fault::Panic);
-    trial
+    let mut fixture = Fixture::start();
+    let (_, authority) = fixture.lead().await;
+    fixture.switch.set(Fault::Panic);
+    fixture
         .clock
         .timeout(LIMIT, authority.ended())
         .await
         .expect("it ends");
-    let now = trial
+    let now = fixture
         .until("loss", |leadership| leadership.holding().is_none())
         .await;
     assert!(
@@ -234,20 +234,20 @@ async fn etcd_6922_a_keeper_that_dies_reads_as_not_leading() {
         "{now:?}"
     );
     // Neither call waits for the dead thread.
-    trial.keeper.set_eligible(Ok(()));
-    trial.keeper.stop().await;
+    fixture.keeper.set_eligible(Ok(()));
+    fixture.keeper.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dropped_keeper_ends_its_term_at_once_and_releases_nothing() {
-    let mut trial = Trial::start();
-    let (_, authority) = trial.lead().await;
-    drop(trial.keeper);
+    let mut fixture = Fixture::start();
+    let (_, authority) = fixture.lead().await;
+    drop(fixture.keeper);
     assert!(!authority.holds());
-    assert!(trial.leadership.borrow().holding().is_none());
-    let mut closed = trial.leadership;
+    assert!(fixture.leadership.borrow().holding().is_none());
+    let mut closed = fixture.leadership;
     // Both threads end: the last sender is gone.
-    trial
+    fixture
         .clock
         .timeout(LIMIT, async { while closed.changed().await.is_ok() {} })
         .await
@@ -256,14 +256,14 @@ async fn a_dropped_keeper_ends_its_term_at_once_and_releases_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stop_is_answered_while_a_request_hangs() {
-    let mut trial = Trial::start();
-    let (_, authority) = trial.lead().await;
-    trial.switch.set(Fault::Hang);
-    while trial.switch.fired.load(Ordering::Relaxed) == 0 {
-        trial.clock.sleep(Duration::from_millis(1)).await;
+    let mut fixture = Fixture::start();
+    let (_, authority) = fixture.lead().await;
+    fixture.switch.set(Fault::Hang);
+    while fixture.switch.fired.load(Ordering::Relaxed) == 0 {
+        fixture.clock.sleep(Duration::from_millis(1)).await;
     }
-    let before = trial.clock.boot();
-    trial.keeper.stop().await;
+    let before = fixture.clock.boot();
+    fixture.keeper.stop().await;
     assert!(!authority.holds());
-    assert!(trial.clock.boot().since(before) < Duration::from_secs(2));
+    assert!(fixture.clock.boot().since(before) < Duration::from_secs(2));
 }

@@ -16,9 +16,9 @@
 //! A holder that becomes ineligible stops renewing. Its term ends when the owner reports
 //! that its ticks have ended, or when its authority expires.
 
-mod sighting;
+mod observed;
+mod schedule;
 mod state;
-mod turn;
 
 #[cfg(test)]
 mod tests;

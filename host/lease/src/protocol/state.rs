@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use aedile_clock::{BootInstant, Mutant, mutant};
 
-use super::sighting::Sightings;
+use super::observed::Observations;
 use super::{Action, Claim, Event, Reply, Request, Row, Rules, Standing};
 
 /// The state of one keeper. Equal states behave identically.
@@ -13,29 +13,29 @@ pub struct State {
     pub(super) rules: Rules,
     pub(super) eligible: Result<(), String>,
     pub(super) role: Role,
-    pub(super) flight: Option<Flight>,
+    pub(super) in_flight: Option<InFlight>,
     pub(super) attempts: u64,
     /// When to send the next request, if the role wants one at all.
     pub(super) next_at: BootInstant,
-    pub(super) sightings: Sightings,
-    pub(super) trouble: Option<Trouble>,
+    pub(super) observations: Observations,
+    pub(super) database_fault: Option<DatabaseFault>,
     /// Consecutive failures and refusals, which determine the backoff.
-    pub(super) setbacks: u32,
+    pub(super) failures: u32,
     /// An acquisition whose reply was lost. The row may still become ours.
-    pub(super) unsettled: Option<Unsettled>,
+    pub(super) in_doubt: Option<InDoubt>,
     /// The last term that ended without a release. Its row may still be ours.
-    pub(super) lost: Option<Lost>,
+    pub(super) lost: Option<LostTerm>,
     /// Do not contend before this instant.
     pub(super) cool_until: BootInstant,
     /// How long a free lease is left to nodes that hold fewer leases.
-    pub(super) modesty: Duration,
+    pub(super) acquire_delay: Duration,
     /// When the lease being left to other nodes was first seen free.
     pub(super) free_since: Option<BootInstant>,
     /// A release notification arrived while a read was in flight.
     pub(super) announced: bool,
     /// The last read was triggered by an event that other nodes saw too, such as startup, a
     /// notification or an expiry.
-    pub(super) in_step: bool,
+    pub(super) in_lockstep: bool,
     pub(super) stopping: Option<BootInstant>,
     pub(super) stopped: bool,
     pub(super) warned: Option<BootInstant>,
@@ -54,29 +54,29 @@ pub(super) enum Role {
     },
     Releasing {
         epoch: u64,
-        give_up: BootInstant,
+        give_up_at: BootInstant,
     },
 }
 
 /// The one request in flight.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Flight {
+pub(super) struct InFlight {
     pub(super) attempt: u64,
     pub(super) request: Request,
     pub(super) sent: BootInstant,
-    pub(super) bound: BootInstant,
+    pub(super) deadline: BootInstant,
 }
 
 /// An acquisition that can still commit while the row is at `epoch` and the database clock
 /// has not passed `not_after_ms`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Unsettled {
+pub(super) struct InDoubt {
     epoch: u64,
     not_after_ms: i64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Lost {
+pub(super) struct LostTerm {
     pub(super) epoch: u64,
     /// The epoch at which the row is ours, or `None` once another holder was seen. It
     /// exceeds the term's epoch if a later acquisition committed but opened no term.
@@ -86,7 +86,7 @@ pub(super) struct Lost {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Trouble {
+pub(super) enum DatabaseFault {
     Unreachable { since: BootInstant, error: String },
     WrongRole(String),
 }
@@ -96,7 +96,7 @@ impl State {
     pub fn new(rules: Rules, now: BootInstant) -> Self {
         let eligible = Err("starting".to_owned());
         Self {
-            sightings: Sightings::new(&rules),
+            observations: Observations::new(&rules),
             random: rules.seed,
             rules,
             published: Standing::Ineligible {
@@ -104,18 +104,18 @@ impl State {
             },
             eligible,
             role: Role::Contending,
-            flight: None,
+            in_flight: None,
             attempts: 0,
             next_at: now,
-            trouble: None,
-            setbacks: 0,
-            unsettled: None,
+            database_fault: None,
+            failures: 0,
+            in_doubt: None,
             lost: None,
             cool_until: now,
-            modesty: Duration::ZERO,
+            acquire_delay: Duration::ZERO,
             free_since: None,
             announced: false,
-            in_step: true,
+            in_lockstep: true,
             stopping: None,
             stopped: false,
             warned: None,
@@ -128,23 +128,23 @@ impl State {
     pub fn step(mut self, event: Event, now: BootInstant) -> (Self, Vec<Action>) {
         let mut actions = Vec::new();
         if !self.stopped {
-            self.end_what_ran_out(now, &mut actions);
-            self.take(event, now, &mut actions);
-            self.turn(now, &mut actions);
+            self.expire_deadlines(now, &mut actions);
+            self.handle_event(event, now, &mut actions);
+            self.advance(now, &mut actions);
             self.publish(now, &mut actions);
         }
         (self, actions)
     }
 
     /// Whether the lease is held or being acquired.
-    pub(crate) fn takes(&self) -> bool {
-        let asks = |flight: &Flight| matches!(flight.request, Request::Acquire { .. });
-        matches!(self.role, Role::Holding { .. }) || self.flight.as_ref().is_some_and(asks)
+    pub(crate) fn holds_or_acquires(&self) -> bool {
+        let asks = |in_flight: &InFlight| matches!(in_flight.request, Request::Acquire { .. });
+        matches!(self.role, Role::Holding { .. }) || self.in_flight.as_ref().is_some_and(asks)
     }
 
     /// Sets how long a free lease is left to other nodes.
-    pub(crate) fn set_modesty(&mut self, modesty: Duration) {
-        self.modesty = modesty;
+    pub(crate) fn set_acquire_delay(&mut self, acquire_delay: Duration) {
+        self.acquire_delay = acquire_delay;
     }
 
     /// When the current authority ends, or `None` if the lease is not held.
@@ -157,14 +157,17 @@ impl State {
 
     /// Deadlines are checked before the event, so a reply that arrives exactly when its
     /// term ends counts as late.
-    fn end_what_ran_out(&mut self, now: BootInstant, actions: &mut Vec<Action>) {
-        if let Some(flight) = self.flight.take_if(|flight| now >= flight.bound) {
+    fn expire_deadlines(&mut self, now: BootInstant, actions: &mut Vec<Action>) {
+        if let Some(in_flight) = self
+            .in_flight
+            .take_if(|in_flight| now >= in_flight.deadline)
+        {
             actions.push(Action::Cancel {
-                attempt: flight.attempt,
+                attempt: in_flight.attempt,
             });
-            let waited = flight.bound.since(flight.sent);
+            let waited = in_flight.deadline.since(in_flight.sent);
             let error = format!("no answer within {} ms", waited.as_millis());
-            self.answered(&flight, Reply::Failed(error), now, actions);
+            self.on_reply(&in_flight, Reply::Failed(error), now, actions);
         }
         if let Role::Holding { epoch, until, .. } = self.role
             && now >= until
@@ -173,29 +176,32 @@ impl State {
         }
     }
 
-    fn take(&mut self, event: Event, now: BootInstant, actions: &mut Vec<Action>) {
+    fn handle_event(&mut self, event: Event, now: BootInstant, actions: &mut Vec<Action>) {
         match event {
             Event::Timer => {}
             Event::Along => {
-                let goes = match self.role {
+                let can_send = match self.role {
                     Role::Holding { ending, .. } => !ending,
                     Role::Contending => now >= self.cool_until,
                     Role::Releasing { .. } => true,
                 };
-                if goes && self.flight.is_none() {
+                if can_send && self.in_flight.is_none() {
                     self.next_at = now;
                 }
             }
             Event::Announced => {
                 if matches!(self.role, Role::Contending) {
-                    self.hurry(now, Duration::from_millis(15));
+                    self.poll_soon(now, Duration::from_millis(15));
                 }
             }
-            Event::Disconnected => self.hurry(now, self.rules.interval / 10),
+            Event::Disconnected => self.poll_soon(now, self.rules.interval / 10),
             Event::Reply { attempt, reply } => {
                 // Ignore replies to cancelled requests.
-                if let Some(flight) = self.flight.take_if(|flight| flight.attempt == attempt) {
-                    self.answered(&flight, reply, now, actions);
+                if let Some(in_flight) = self
+                    .in_flight
+                    .take_if(|in_flight| in_flight.attempt == attempt)
+                {
+                    self.on_reply(&in_flight, reply, now, actions);
                 }
             }
             Event::Ended { epoch } => {
@@ -204,7 +210,7 @@ impl State {
                     self.lose(epoch, actions);
                 }
             }
-            Event::Eligible(eligible) => self.judge(eligible, now),
+            Event::Eligible(eligible) => self.set_eligible(eligible, now),
             Event::OwnerDone { epoch, cool_down } => {
                 self.owner_done(epoch, cool_down, now, actions);
             }
@@ -213,12 +219,12 @@ impl State {
                     let end = now + 3 * self.rules.timeout;
                     self.stopping = Some(end);
                     match (&mut self.role, self.lost) {
-                        (Role::Releasing { give_up, .. }, _) => *give_up = end,
+                        (Role::Releasing { give_up_at, .. }, _) => *give_up_at = end,
                         (Role::Holding { epoch, .. }, _) => {
                             let epoch = *epoch;
                             self.begin_release(epoch, now, actions);
                         }
-                        (Role::Contending, Some(Lost { row: Some(row), .. })) => {
+                        (Role::Contending, Some(LostTerm { row: Some(row), .. })) => {
                             self.begin_release(row, now, actions);
                         }
                         _ => {}
@@ -229,22 +235,22 @@ impl State {
     }
 
     /// Moves the next read forward to now plus jitter.
-    fn hurry(&mut self, now: BootInstant, spread: Duration) {
+    fn poll_soon(&mut self, now: BootInstant, spread: Duration) {
         self.announced = true;
-        self.in_step = true;
-        if self.trouble.is_none() {
-            let soon = now + self.part(spread);
+        self.in_lockstep = true;
+        if self.database_fault.is_none() {
+            let soon = now + self.jitter(spread);
             self.next_at = self.next_at.min(soon).max(self.cool_until);
         }
     }
 
-    fn judge(&mut self, eligible: Result<(), String>, now: BootInstant) {
+    fn set_eligible(&mut self, eligible: Result<(), String>, now: BootInstant) {
         match &mut self.role {
             Role::Holding { ending, .. } => *ending |= eligible.is_err(),
             Role::Contending if self.eligible.is_err() && eligible.is_ok() => {
                 self.next_at = now.max(self.cool_until);
-                self.trouble = None;
-                self.in_step = true;
+                self.database_fault = None;
+                self.in_lockstep = true;
             }
             _ => {}
         }
@@ -260,12 +266,12 @@ impl State {
     ) {
         match self.role {
             Role::Holding { epoch: held, .. } if held == epoch => {
-                let by_wish = if self.contends() {
+                let default_cool_down = if self.contends() {
                     self.rules.interval
                 } else {
                     Duration::ZERO
                 };
-                self.cool_until = now + cool_down.unwrap_or(by_wish);
+                self.cool_until = now + cool_down.unwrap_or(default_cool_down);
                 self.begin_release(epoch, now, actions);
             }
             Role::Releasing { epoch: held, .. } if held == epoch => {}
@@ -273,7 +279,7 @@ impl State {
             // reacquires it under a new epoch; any other node releases it.
             Role::Contending if self.lost.is_some_and(|lost| lost.epoch == epoch) => {
                 let row = self.lost.and_then(|lost| lost.row);
-                self.lost = row.map(|row| Lost {
+                self.lost = row.map(|row| LostTerm {
                     epoch,
                     row: Some(row),
                     owner_done: true,
@@ -300,62 +306,64 @@ impl State {
             actions.push(Action::Close { epoch });
         }
         self.lost = None;
-        self.setbacks = 0;
+        self.failures = 0;
         self.next_at = now;
         self.role = Role::Releasing {
             epoch,
-            give_up: now + 2 * self.rules.timeout,
+            give_up_at: now + 2 * self.rules.timeout,
         };
     }
 
     pub(super) fn lose(&mut self, epoch: u64, actions: &mut Vec<Action>) {
         actions.push(Action::Close { epoch });
         self.role = Role::Contending;
-        self.lost = Some(Lost {
+        self.lost = Some(LostTerm {
             epoch,
             row: Some(epoch),
             owner_done: false,
         });
         // Do not publish the outdated row.
-        self.sightings.last = None;
+        self.observations.last = None;
     }
 
-    fn answered(
+    fn on_reply(
         &mut self,
-        flight: &Flight,
+        in_flight: &InFlight,
         reply: Reply,
         now: BootInstant,
         actions: &mut Vec<Action>,
     ) {
         match &reply {
             Reply::Row(row) => {
-                self.sightings.note(row.clone(), flight.sent, now);
-                self.trouble = None;
+                self.observations.record(row.clone(), in_flight.sent, now);
+                self.database_fault = None;
             }
-            Reply::Refused | Reply::Missing => self.trouble = None,
+            Reply::Refused | Reply::Missing => self.database_fault = None,
             Reply::Busy(error) | Reply::Failed(error) => {
-                let since = match self.trouble.take() {
-                    Some(Trouble::Unreachable { since, .. }) => since,
+                let since = match self.database_fault.take() {
+                    Some(DatabaseFault::Unreachable { since, .. }) => since,
                     _ => now,
                 };
                 let error = error.clone();
-                self.trouble = Some(Trouble::Unreachable { since, error });
+                self.database_fault = Some(DatabaseFault::Unreachable { since, error });
             }
-            Reply::WrongRole(detail) => self.trouble = Some(Trouble::WrongRole(detail.clone())),
+            Reply::WrongRole(detail) => {
+                self.database_fault = Some(DatabaseFault::WrongRole(detail.clone()))
+            }
         }
-        match (&flight.request, &reply) {
+        match (&in_flight.request, &reply) {
             // Acquiring a row that looks free can still fail, so `on_read` decides whether
             // to reset the backoff.
             (Request::Read | Request::Seed { .. }, Reply::Row(_)) => {}
-            (_, Reply::Row(_)) => self.setbacks = 0,
-            _ => self.setbacks = self.setbacks.saturating_add(1),
+            (_, Reply::Row(_)) => self.failures = 0,
+            _ => self.failures = self.failures.saturating_add(1),
         }
-        match (&flight.request, reply) {
+        match (&in_flight.request, reply) {
             (Request::Read | Request::Seed { .. }, Reply::Row(row)) => {
-                self.have_read(&row, now, actions);
+                self.on_read(&row, now, actions);
             }
             (Request::Acquire { .. }, Reply::Row(row)) => {
-                self.have_acquired(&row, flight, now, actions);
+                self.on_acquired(&row, in_flight, now, actions);
             }
             (
                 Request::Acquire {
@@ -363,17 +371,15 @@ impl State {
                 },
                 Reply::Failed(_),
             ) => {
-                let before = self
-                    .unsettled
-                    .map_or(i64::MIN, |before| before.not_after_ms);
-                self.unsettled = Some(Unsettled {
+                let before = self.in_doubt.map_or(i64::MIN, |before| before.not_after_ms);
+                self.in_doubt = Some(InDoubt {
                     epoch: seen.epoch,
                     not_after_ms: before.max(*not_after_ms),
                 });
                 self.back_off(now);
             }
             (Request::Renew { epoch }, Reply::Row(row)) => {
-                self.have_renewed(*epoch, &row, flight, now, actions);
+                self.on_renewed(*epoch, &row, in_flight, now, actions);
             }
             (Request::Renew { epoch }, Reply::Refused | Reply::Missing) => {
                 self.next_at = now;
@@ -386,12 +392,12 @@ impl State {
                 self.next_at = now;
             }
             (Request::Release { epoch }, Reply::Row(_) | Reply::Refused | Reply::Missing) => {
-                self.have_released(*epoch, now, actions);
+                self.on_released(*epoch, now, actions);
             }
             // Only a read proves that the row is missing. An acquisition can get the same
             // error from a user's trigger whose table was dropped.
             (Request::Read, Reply::Missing) => {
-                let epoch = self.sightings.greatest;
+                let epoch = self.observations.max_epoch;
                 self.send(Request::Seed { epoch }, now, actions);
             }
             (_, Reply::WrongRole(_)) if matches!(self.role, Role::Contending) => {
@@ -401,10 +407,10 @@ impl State {
         }
     }
 
-    fn have_read(&mut self, row: &Row, now: BootInstant, actions: &mut Vec<Action>) {
+    fn on_read(&mut self, row: &Row, now: BootInstant, actions: &mut Vec<Action>) {
         let ours = row.holder == self.rules.holder;
-        self.unsettled = self
-            .unsettled
+        self.in_doubt = self
+            .in_doubt
             .filter(|may| row.epoch <= may.epoch && row.now_ms <= may.not_after_ms);
         if !matches!(self.role, Role::Contending) {
             return;
@@ -416,21 +422,21 @@ impl State {
         let in_use = self.lost.is_some_and(|lost| !lost.owner_done);
         let waits = mutant(Mutant::NeverTakesOver) && !ours && !row.holder.is_empty();
         if self.contends() && now >= self.cool_until && !waits {
-            if let Some(claim) = self.sightings.claim(&self.rules) {
-                if self.leaves_to_others(claim, now) {
-                    self.plan_reading(now);
+            if let Some(claim) = self.observations.claim(&self.rules) {
+                if self.defers_to_others(claim, now) {
+                    self.schedule_read(now);
                     return;
                 }
                 let timeout = i64::try_from(self.rules.timeout.as_millis()).unwrap_or(i64::MAX);
                 let request = Request::Acquire {
                     seen: row.clone(),
                     claim,
-                    floor: self.sightings.greatest,
+                    floor: self.observations.max_epoch,
                     not_after_ms: row.now_ms.saturating_add(timeout),
                 };
                 self.send(request, now, actions);
             } else {
-                self.setbacks = 0;
+                self.failures = 0;
                 self.free_since = None;
             }
         } else if ours && row.expires_at_ms > 0 && !in_use {
@@ -438,9 +444,9 @@ impl State {
             self.begin_release(row.epoch, now, actions);
         }
         if matches!(self.role, Role::Contending) {
-            self.plan_reading(now);
+            self.schedule_read(now);
         }
-        if let Some(holder) = self.sightings.native()
+        if let Some(holder) = self.observations.native()
             && !self.rules.take_over
             && self.contends()
             && self
@@ -454,18 +460,18 @@ impl State {
     }
 
     /// Whether a free lease should still be left to other nodes.
-    fn leaves_to_others(&mut self, claim: Claim, now: BootInstant) -> bool {
-        if claim == Claim::Own || self.modesty.is_zero() {
+    fn defers_to_others(&mut self, claim: Claim, now: BootInstant) -> bool {
+        if claim == Claim::Own || self.acquire_delay.is_zero() {
             return false;
         }
         let since = *self.free_since.get_or_insert(now);
-        now < since + self.modesty
+        now < since + self.acquire_delay
     }
 
-    fn have_acquired(
+    fn on_acquired(
         &mut self,
         row: &Row,
-        flight: &Flight,
+        in_flight: &InFlight,
         now: BootInstant,
         actions: &mut Vec<Action>,
     ) {
@@ -475,7 +481,7 @@ impl State {
             return;
         }
         self.next_at = now;
-        self.unsettled = None;
+        self.in_doubt = None;
         if let Role::Releasing { epoch, .. } = &mut self.role {
             // This acquisition replaced the term that was being released.
             let replaced = std::mem::replace(epoch, row.epoch);
@@ -492,7 +498,7 @@ impl State {
             }
             return;
         }
-        let until = self.until(flight);
+        let until = self.until(in_flight);
         // If the reply came too late, the lease is reacquired at the next epoch.
         if now < until {
             self.role = Role::Holding {
@@ -502,21 +508,21 @@ impl State {
             };
             self.lost = None;
             self.free_since = None;
-            self.plan_renewal(flight, now);
+            self.schedule_renewal(in_flight, now);
             let epoch = row.epoch;
             actions.push(Action::Open { epoch, until });
         }
     }
 
-    fn have_renewed(
+    fn on_renewed(
         &mut self,
         asked: u64,
         row: &Row,
-        flight: &Flight,
+        in_flight: &InFlight,
         now: BootInstant,
         actions: &mut Vec<Action>,
     ) {
-        let extended = self.until(flight);
+        let extended = self.until(in_flight);
         let ours = row.holder == self.rules.holder && row.epoch == asked;
         if let Role::Holding { epoch, until, .. } = &mut self.role
             && *epoch == asked
@@ -532,30 +538,25 @@ impl State {
                 until: *until,
             });
         }
-        self.plan_renewal(flight, now);
+        self.schedule_renewal(in_flight, now);
     }
 
     /// Authority is measured from when the request was sent, not from its reply.
-    fn until(&self, flight: &Flight) -> BootInstant {
+    fn until(&self, in_flight: &InFlight) -> BootInstant {
         let mut ttl = self.rules.ttl;
         if mutant(Mutant::OutlivesItsLease) {
             ttl = ttl.saturating_mul(3);
         }
-        flight.sent + ttl.saturating_sub(self.rules.margin)
+        in_flight.sent + ttl.saturating_sub(self.rules.margin)
     }
 
-    pub(super) fn have_released(
-        &mut self,
-        asked: u64,
-        now: BootInstant,
-        actions: &mut Vec<Action>,
-    ) {
+    pub(super) fn on_released(&mut self, asked: u64, now: BootInstant, actions: &mut Vec<Action>) {
         if let Role::Releasing { epoch, .. } = self.role
             && epoch == asked
         {
             self.role = Role::Contending;
-            self.sightings.last = None;
-            self.setbacks = 0;
+            self.observations.last = None;
+            self.failures = 0;
             self.next_at = now.max(self.cool_until);
             actions.push(Action::Released { epoch });
         }

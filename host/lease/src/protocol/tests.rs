@@ -1,7 +1,7 @@
 //! Tests the protocol under event orders that a real database cannot produce on demand.
 
-mod alone;
 mod herd;
+mod single;
 mod time;
 mod world;
 
@@ -210,7 +210,7 @@ fn a_clock_that_ran_ahead_leaves_no_vacancy() {
 }
 
 #[test]
-fn what_an_operator_froze_is_not_taken_for_a_clock_that_ran_ahead() {
+fn a_frozen_row_is_not_mistaken_for_clock_skew() {
     let mut world = world(2);
     let expires_at_ms = world.db_now() + 100_000;
     world.row = Some(Row {
@@ -344,7 +344,7 @@ fn greptimedb_7670_a_stop_waits_until_a_lost_acquisition_can_happen_no_more() {
 }
 
 #[test]
-fn who_gives_up_alone_leads_again_after_an_interval() {
+fn a_sole_node_reacquires_one_interval_after_releasing() {
     let (mut world, epoch) = held(1);
     world.owner_done(0, epoch, None).expect("done");
     world.smooth(INTERVAL - SECOND).expect("smooth");
@@ -354,7 +354,7 @@ fn who_gives_up_alone_leads_again_after_an_interval() {
 }
 
 #[test]
-fn an_ill_node_renews_no_more_and_waits_for_its_ticks() {
+fn an_ineligible_holder_stops_renewing_and_waits_for_its_ticks() {
     let (mut world, epoch) = held(1);
     let before = world.row.clone().expect("a row").expires_at_ms;
     world.run(&Op::Eligible(0, false)).expect("ill");
@@ -466,7 +466,7 @@ fn an_authority_seen_ended_is_never_resumed() {
 }
 
 #[test]
-fn a_standby_is_shown_as_such_and_asked_at_leisure() {
+fn a_standby_is_reported_and_polled_at_the_normal_interval() {
     let state = super::State::new(rules(0), aedile_clock::BootInstant::default());
     let now = aedile_clock::BootInstant::from_boot(SECOND);
     let (state, actions) = state.step(Event::Eligible(Ok(())), now);

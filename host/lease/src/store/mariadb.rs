@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use sqlx::mysql::{MySqlConnectOptions, MySqlConnection, MySqlRow};
 use sqlx::{AssertSqlSafe, ConnectOptions as _, Row as _};
 
-use super::many::Writing;
+use super::batch::BatchBuilder;
 use super::statements::{Dialect, Lease, Statements, render};
 use super::{Connector, Session, StoreError, decode_named};
 use crate::protocol::{Request, Row};
@@ -21,7 +21,7 @@ const DIALECT: Dialect = Dialect {
     text: "LONGTEXT",
     text_key: "VARCHAR(255)",
     options: mariadb::TABLE_OPTIONS,
-    unless_there: ["INSERT IGNORE", ""],
+    insert_ignore: ["INSERT IGNORE", ""],
     returning: false,
 };
 
@@ -34,7 +34,7 @@ pub(super) struct Mariadb {
 struct MariadbSession {
     connection: MySqlConnection,
     /// Session settings to send with the first request; empty afterwards.
-    greeting: String,
+    session_setup: String,
     statements: Statements,
     lease: Lease,
 }
@@ -48,7 +48,7 @@ impl Mariadb {
     /// Session settings that override the server's defaults. Timeouts are shorter than an
     /// attempt, to distinguish a locked row from an unresponsive server. MySQL limits only
     /// lock waits, in whole seconds.
-    fn greeting(&self) -> String {
+    fn session_setup(&self) -> String {
         let limit = self.lease.timeout.as_secs_f64() * 0.8;
         let lock = limit.floor().max(1.0);
         format!(
@@ -80,7 +80,7 @@ impl Connector for Mariadb {
         }
         Ok(Box::new(MariadbSession {
             connection,
-            greeting: self.greeting(),
+            session_setup: self.session_setup(),
             statements,
             lease: self.lease.clone(),
         }))
@@ -88,19 +88,19 @@ impl Connector for Mariadb {
 }
 
 impl MariadbSession {
-    async fn ask(&mut self, request: &Request) -> Result<Option<Row>, StoreError> {
+    async fn send_request(&mut self, request: &Request) -> Result<Option<Row>, StoreError> {
         let text = render(Syntax::Mariadb, &self.statements, &self.lease, request);
         self.fetch(text).await
     }
 
     /// Sends a query and fetches to completion, because an error can follow the rows.
     async fn send(&mut self, text: String) -> Result<Vec<MySqlRow>, StoreError> {
-        let text = format!("{}{text}", self.greeting);
+        let text = format!("{}{text}", self.session_setup);
         let found = sqlx::raw_sql(AssertSqlSafe(text))
             .fetch_all(&mut self.connection)
             .await
             .map_err(classify)?;
-        self.greeting.clear();
+        self.session_setup.clear();
         Ok(found)
     }
 
@@ -113,7 +113,7 @@ impl MariadbSession {
     }
 
     async fn read(&mut self) -> Result<Option<Row>, StoreError> {
-        let found = self.ask(&Request::Read).await?;
+        let found = self.send_request(&Request::Read).await?;
         found.ok_or(StoreError::Missing).map(Some)
     }
 }
@@ -125,17 +125,17 @@ impl Session for MariadbSession {
             Request::Read => self.read().await,
             Request::Seed { .. } => {
                 // `CREATE TABLE` needs an extra privilege, so try the insert first.
-                if let Err(error) = self.ask(request).await {
+                if let Err(error) = self.send_request(request).await {
                     let StoreError::Missing = error else {
                         return Err(error);
                     };
                     self.fetch(self.statements.create.clone()).await?;
-                    self.ask(request).await?;
+                    self.send_request(request).await?;
                 }
                 self.read().await
             }
             Request::Acquire { .. } | Request::Renew { .. } | Request::Release { .. } => {
-                self.ask(request).await
+                self.send_request(request).await
             }
         }
     }
@@ -145,8 +145,8 @@ impl Session for MariadbSession {
         std::future::pending().await
     }
 
-    fn writing(&self) -> Option<Writing> {
-        Some(Writing {
+    fn batch_builder(&self) -> Option<BatchBuilder> {
+        Some(BatchBuilder {
             dialect: DIALECT,
             syntax: Syntax::Mariadb,
             list: "",

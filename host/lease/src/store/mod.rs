@@ -1,7 +1,7 @@
 //! Database backends. Each implements [`Session`], which executes protocol requests as
 //! conditional SQL statements.
 
-pub(crate) mod many;
+pub(crate) mod batch;
 mod mariadb;
 mod postgres;
 pub(crate) mod reserving;
@@ -34,7 +34,7 @@ pub(crate) trait Session: Send {
     async fn announced(&mut self) -> Result<(), StoreError>;
 
     /// The statement builder for named leases, if the backend supports them.
-    fn writing(&self) -> Option<many::Writing> {
+    fn batch_builder(&self) -> Option<batch::BatchBuilder> {
         None
     }
 
@@ -102,7 +102,7 @@ pub(crate) fn connector(
 }
 
 /// Converts an epoch to its column value.
-fn stored(epoch: u64) -> i64 {
+fn to_column(epoch: u64) -> i64 {
     i64::try_from(epoch).unwrap_or(i64::MAX)
 }
 

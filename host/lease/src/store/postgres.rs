@@ -13,7 +13,7 @@ use async_trait::async_trait;
 use sqlx::postgres::{PgConnectOptions, PgListener, PgPoolOptions, PgRow};
 use sqlx::{Acquire as _, AssertSqlSafe, ConnectOptions as _, Connection as _, Row as _};
 
-use super::many::Writing;
+use super::batch::BatchBuilder;
 use super::statements::{Dialect, Lease, Statements, render};
 use super::{Connector, Session, StoreError, decode, decode_named};
 use crate::protocol::{Request, Row};
@@ -29,7 +29,7 @@ const DIALECT: Dialect = Dialect {
     text: "TEXT",
     text_key: "TEXT",
     options: "",
-    unless_there: ["INSERT", " ON CONFLICT DO NOTHING"],
+    insert_ignore: ["INSERT", " ON CONFLICT DO NOTHING"],
     returning: true,
 };
 
@@ -129,7 +129,7 @@ impl Connector for Postgres {
 
 impl PostgresSession {
     /// Send a request with its settings.
-    async fn ask(&mut self, request: &Request) -> Result<Option<PgRow>, StoreError> {
+    async fn send_request(&mut self, request: &Request) -> Result<Option<PgRow>, StoreError> {
         let text = render(Syntax::Postgres, &self.statements, &self.lease, request);
         Ok(self.fetch(text).await?.into_iter().next())
     }
@@ -143,7 +143,7 @@ impl PostgresSession {
     }
 
     async fn read(&mut self) -> Result<Option<Row>, StoreError> {
-        let found = self.ask(&Request::Read).await?;
+        let found = self.send_request(&Request::Read).await?;
         let found = found.ok_or(StoreError::Missing)?;
         if found.try_get("read_only").map_err(classify)? {
             return Err(read_only());
@@ -154,11 +154,11 @@ impl PostgresSession {
     async fn seed(&mut self, seed: &Request) -> Result<Option<Row>, StoreError> {
         // `CREATE TABLE` needs an extra privilege even if the table exists, so try the
         // insert first.
-        match self.ask(seed).await {
+        match self.send_request(seed).await {
             Ok(_) => {}
             Err(StoreError::Missing) => {
                 self.fetch(self.statements.create.clone()).await?;
-                self.ask(seed).await?;
+                self.send_request(seed).await?;
             }
             Err(other) => return Err(other),
         }
@@ -173,7 +173,7 @@ impl Session for PostgresSession {
             Request::Read => self.read().await,
             Request::Seed { .. } => self.seed(request).await,
             Request::Acquire { .. } | Request::Renew { .. } | Request::Release { .. } => {
-                let found = self.ask(request).await?;
+                let found = self.send_request(request).await?;
                 found
                     .as_ref()
                     .map(|found| decode(found, 0))
@@ -195,8 +195,8 @@ impl Session for PostgresSession {
         }
     }
 
-    fn writing(&self) -> Option<Writing> {
-        Some(Writing {
+    fn batch_builder(&self) -> Option<BatchBuilder> {
+        Some(BatchBuilder {
             dialect: DIALECT,
             syntax: Syntax::Postgres,
             list: "",

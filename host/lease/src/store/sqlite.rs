@@ -8,9 +8,9 @@ use sqlx::query::Query;
 use sqlx::sqlite::{SqliteArguments, SqliteConnectOptions, SqliteConnection};
 use sqlx::{AssertSqlSafe, ConnectOptions as _};
 
-use super::many::Writing;
+use super::batch::BatchBuilder;
 use super::statements::{Dialect, Lease, Statements};
-use super::{Connector, Session, StoreError, decode, decode_named, stored};
+use super::{Connector, Session, StoreError, decode, decode_named, to_column};
 use crate::LeaseName;
 use crate::protocol::{Request, Row};
 
@@ -22,7 +22,7 @@ const DIALECT: Dialect = Dialect {
     text: "TEXT",
     text_key: "TEXT",
     options: "",
-    unless_there: ["INSERT", " ON CONFLICT DO NOTHING"],
+    insert_ignore: ["INSERT", " ON CONFLICT DO NOTHING"],
     returning: true,
 };
 
@@ -35,7 +35,7 @@ pub(super) struct Sqlite {
 struct SqliteSession {
     connection: SqliteConnection,
     /// The maximum number of attempts while the file is locked.
-    patience: u128,
+    max_attempts: u128,
     statements: Statements,
     lease: Lease,
 }
@@ -56,8 +56,8 @@ impl Connector for Sqlite {
         let mut connection = self.options.connect().await.map_err(classify)?;
         // Retry every millisecond. SQLite's own handler backs off to 100 ms and would miss
         // the gaps between other clients' short writes.
-        let look_often = sqlx::query("PRAGMA busy_timeout = 1");
-        look_often
+        let short_busy_timeout = sqlx::query("PRAGMA busy_timeout = 1");
+        short_busy_timeout
             .execute(&mut connection)
             .await
             .map_err(classify)?;
@@ -65,7 +65,7 @@ impl Connector for Sqlite {
             connection,
             // Each try takes just over 1 ms, so a locked file is reported before the
             // attempt times out.
-            patience: (self.lease.timeout * 2 / 5).as_millis().max(1),
+            max_attempts: (self.lease.timeout * 2 / 5).as_millis().max(1),
             statements: Statements::new(&self.lease.name, &DIALECT),
             lease: self.lease.clone(),
         };
@@ -138,12 +138,12 @@ impl SqliteSession {
             }
             Request::Renew { epoch } => {
                 let query = self.query(&self.statements.renew);
-                let query = query.bind(holder).bind(stored(*epoch));
+                let query = query.bind(holder).bind(to_column(*epoch));
                 self.fetch(query.bind(self.lease.ttl_ms)).await
             }
             Request::Release { epoch } => {
                 let query = self.query(&self.statements.release);
-                self.fetch(query.bind(holder).bind(stored(*epoch))).await
+                self.fetch(query.bind(holder).bind(to_column(*epoch))).await
             }
             Request::Seed { epoch } => {
                 let create = sqlx::query(AssertSqlSafe(self.statements.create.clone()));
@@ -151,7 +151,7 @@ impl SqliteSession {
                     .execute(&mut self.connection)
                     .await
                     .map_err(classify)?;
-                let seed = self.query(&self.statements.seed).bind(stored(*epoch));
+                let seed = self.query(&self.statements.seed).bind(to_column(*epoch));
                 seed.execute(&mut self.connection).await.map_err(classify)?;
                 self.read().await
             }
@@ -162,10 +162,10 @@ impl SqliteSession {
 #[async_trait]
 impl Session for SqliteSession {
     async fn perform(&mut self, request: &Request) -> Result<Option<Row>, StoreError> {
-        let mut left = self.patience;
+        let mut left = self.max_attempts;
         loop {
             let answer = self.attempt(request).await;
-            if !asks_again(&mut left, &answer) {
+            if !should_retry(&mut left, &answer) {
                 return answer;
             }
         }
@@ -176,8 +176,8 @@ impl Session for SqliteSession {
         std::future::pending().await
     }
 
-    fn writing(&self) -> Option<Writing> {
-        Some(Writing {
+    fn batch_builder(&self) -> Option<BatchBuilder> {
+        Some(BatchBuilder {
             dialect: DIALECT,
             syntax: Syntax::Sqlite,
             list: "VALUES ",
@@ -186,12 +186,12 @@ impl Session for SqliteSession {
     }
 
     async fn rows(&mut self, text: String) -> Result<Vec<(String, Row)>, StoreError> {
-        let mut left = self.patience;
+        let mut left = self.max_attempts;
         let found = loop {
             let text = AssertSqlSafe(text.clone());
             let found = sqlx::raw_sql(text).fetch_all(&mut self.connection).await;
             let found = found.map_err(classify);
-            if !asks_again(&mut left, &found) {
+            if !should_retry(&mut left, &found) {
                 break found?;
             }
         };
@@ -201,7 +201,7 @@ impl Session for SqliteSession {
 }
 
 /// Uses up one attempt. Returns whether the file was locked and attempts remain.
-fn asks_again<T>(left: &mut u128, answer: &Result<T, StoreError>) -> bool {
+fn should_retry<T>(left: &mut u128, answer: &Result<T, StoreError>) -> bool {
     *left -= 1;
     *left > 0 && matches!(answer, Err(StoreError::Busy(_)))
 }
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_acquisition_needs_the_row_as_it_was_seen_and_its_own_time() {
+    async fn an_acquisition_checks_the_observed_row_and_its_deadline() {
         let directory = TempDir::new().expect("a directory");
         let mut session = file(&directory, "me").connect().await.expect("a session");
         assert!(matches!(

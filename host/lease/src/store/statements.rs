@@ -36,7 +36,7 @@ pub(super) struct Dialect {
     /// The table options for `CREATE TABLE`.
     pub(super) options: &'static str,
     /// The prefix and suffix of an insert that ignores an existing row.
-    pub(super) unless_there: [&'static str; 2],
+    pub(super) insert_ignore: [&'static str; 2],
     /// Whether `UPDATE ... RETURNING` is supported. If not, the row is read back, because
     /// the affected-row count depends on client flags and on the previous values.
     pub(super) returning: bool,
@@ -86,7 +86,7 @@ impl Statements {
             text,
             text_key,
             options,
-            unless_there: [insert, unless_there],
+            insert_ignore: [insert, on_conflict],
             returning,
         } = *dialect;
         let key_type = match name {
@@ -116,7 +116,7 @@ impl Statements {
             ),
             seed: format!(
                 "{insert} INTO {table} ({key}, holder, epoch, expires_at_ms) \
-                 VALUES ($1, '', $2, 0){unless_there}"
+                 VALUES ($1, '', $2, 0){on_conflict}"
             ),
             read: format!("SELECT {row} FROM {table} WHERE {key} = $1"),
             acquire: format!(
@@ -153,10 +153,10 @@ impl Lease {
         };
         Some(Acquire {
             holder: &self.holder,
-            floor: super::stored(*floor),
+            floor: super::to_column(*floor),
             ttl_ms: self.ttl_ms,
             seen_holder: &seen.holder,
-            seen_epoch: super::stored(seen.epoch),
+            seen_epoch: super::to_column(seen.epoch),
             not_after_ms: *not_after_ms,
             regardless: matches!(claim, Claim::Own | Claim::Native),
             unchanged: (*claim == Claim::Unchanged).then_some(seen.expires_at_ms),
@@ -177,7 +177,7 @@ pub(super) fn render(
         LeaseName::Named(name) => Literal::Text(name),
     };
     let holder = Literal::Text(&lease.holder);
-    let epoch = |epoch: &u64| Literal::Integer(super::stored(*epoch));
+    let epoch = |epoch: &u64| Literal::Integer(super::to_column(*epoch));
     let (statement, values) = match request {
         Request::Read => (&statements.read, vec![key]),
         Request::Seed { epoch: first } => (&statements.seed, vec![key, epoch(first)]),

@@ -44,16 +44,16 @@ impl Reader {
     /// As [`Reader::view`].
     pub async fn trace<T: PartialEq + Clone>(
         &self,
-        look: impl Fn(&State) -> T,
+        select: impl Fn(&State) -> T,
     ) -> Result<Trace<T>, LogError> {
         self.check_log().await?;
-        let look = &look;
+        let select = &select;
         let page = self.options.fetch;
         let mut attempt = 1;
         loop {
             let found = self
-                .ask(|store| async move {
-                    follow(store.as_ref(), self.dialect.empty_state(), page, look).await
+                .read(|store| async move {
+                    follow(store.as_ref(), self.dialect.empty_state(), page, select).await
                 })
                 .await;
             match found {
@@ -69,7 +69,7 @@ pub(crate) async fn follow<T: PartialEq + Clone>(
     store: &dyn Store,
     empty: State,
     page: u32,
-    look: &impl Fn(&State) -> T,
+    select: &impl Fn(&State) -> T,
 ) -> Result<Trace<T>, LogError> {
     let (since, state) = match store.snapshot().await? {
         None => (0, empty),
@@ -81,7 +81,7 @@ pub(crate) async fn follow<T: PartialEq + Clone>(
             )
         }
     };
-    let first = look(&state);
+    let first = select(&state);
     let mut trace = Trace {
         view: View {
             index: since,
@@ -108,7 +108,7 @@ pub(crate) async fn follow<T: PartialEq + Clone>(
             if found != expected {
                 return Err(LogError::Gap { expected, found });
             }
-            trace.row(&payload, &mut time, look)?;
+            trace.row(&payload, &mut time, select)?;
         }
     }
 }
@@ -119,7 +119,7 @@ impl<T: PartialEq + Clone> Trace<T> {
         &mut self,
         payload: &[u8],
         time: &mut Option<i64>,
-        look: &impl Fn(&State) -> T,
+        select: &impl Fn(&State) -> T,
     ) -> Result<(), LogError> {
         let index = self.view.index + 1;
         let entries = self
@@ -135,7 +135,7 @@ impl<T: PartialEq + Clone> Trace<T> {
             };
             let named = time_of(&command);
             *time = named.max(*time);
-            let now = look(&self.view.state);
+            let now = select(&self.view.state);
             let before = self.changes.last().map_or(&self.first, |last| &last.now);
             if now != *before {
                 self.changes.push(Change {

@@ -9,9 +9,11 @@ use aedile_clock::UnixMillis;
 use async_trait::async_trait;
 use sqlx::{ColumnIndex, Database, Decode, Encode, Executor, Row as _, Type};
 
-use super::connections::{Connections, ask, send};
-use super::statement::{self, Sent, Value};
-use super::{Append, AppendError, FETCH_BYTES, Fetch, Limits, Row, Store, Tip, fault, judge, rows};
+use super::pool::{Pool, run_idempotent, run_once};
+use super::statement::{self, EncodedStatement, Value};
+use super::{
+    Append, AppendError, FETCH_BYTES, Fetch, Row, Store, Timeouts, Tip, classify, fault, rows,
+};
 use crate::records::{
     DivergenceRecord, LeaseRecord, NODE_KEPT, NodeRecord, PICOMQ_LEASE, RUNS_KEPT, RunRecord,
 };
@@ -21,27 +23,27 @@ use crate::{Fence, LogError, Verification};
 
 /// A connection pool with its timeouts and redacted URL.
 pub(super) struct Client<D: Database> {
-    pub(super) connections: Connections<D>,
-    pub(super) limits: Limits,
+    pub(super) pool: Pool<D>,
+    pub(super) timeouts: Timeouts,
     pub(super) url: String,
 }
 
 impl<D: Database> Client<D> {
     /// Converts a driver error from the operation `what`.
     pub(super) fn fail(&self, what: &'static str) -> impl FnOnce(sqlx::Error) -> LogError + '_ {
-        move |error| judge(error, &self.url, what).into_error(&self.url, what)
+        move |error| classify(error, &self.url, what).into_error(&self.url, what)
     }
 
     /// Classifies the error of a failed append.
-    pub(super) fn not_landed(
+    pub(super) fn append_failure(
         &self,
         error: sqlx::Error,
         what: &'static str,
     ) -> Result<Append, AppendError> {
-        match judge(error, &self.url, what) {
-            super::Judged::Taken => Ok(Append::Conflict),
-            super::Judged::Refused(error) => Err(AppendError::Refused(error)),
-            super::Judged::Unknown(error) => Err(AppendError::Unknown(error)),
+        match classify(error, &self.url, what) {
+            super::Classified::Taken => Ok(Append::Conflict),
+            super::Classified::Refused(error) => Err(AppendError::Refused(error)),
+            super::Classified::Unknown(error) => Err(AppendError::Unknown(error)),
         }
     }
 }
@@ -110,37 +112,39 @@ pub(super) trait Dialect: Send + Sync {
         Ok(())
     }
 
-    /// As [`Store::overtaken`].
-    fn overtaken(&self) -> bool {
+    /// As [`Store::is_stale`].
+    fn is_stale(&self) -> bool {
         false
     }
 }
 
 /// Encodes a statement. Call it after checkout, which may detect a pooler.
-pub(super) fn sent<S>(
+pub(super) fn encode_statement<S>(
     store: &S,
     sql: &str,
     values: &[Value],
-) -> Result<Sent<S::Driver>, sqlx::Error>
+) -> Result<EncodedStatement<S::Driver>, sqlx::Error>
 where
     S: Dialect,
     for<'v> i64: Encode<'v, S::Driver> + Type<S::Driver>,
     for<'v> String: Encode<'v, S::Driver> + Type<S::Driver>,
     for<'v> Vec<u8>: Encode<'v, S::Driver> + Type<S::Driver>,
 {
-    match store.client().connections.settings() {
+    match store.client().pool.settings() {
         Some(settings) => Ok(statement::plain::<S::Driver>(settings, sql, values)),
         None => statement::prepared::<S::Driver>(S::BACKEND, sql, values),
     }
 }
 
 /// Fetches rows, retrying if the connection died while idle.
-macro_rules! rows_of {
+macro_rules! fetch_rows {
     ($store:ident, $limit:ident, $sql:expr, $values:expr) => {{
         let client = $store.client();
         let (sql, values): (&str, &[Value]) = ($sql, $values);
-        ask!(client, client.limits.$limit, |connection| async {
-            connection.fetch_all(sent($store, sql, values)?).await
+        run_idempotent!(client, client.timeouts.$limit, |connection| async {
+            connection
+                .fetch_all(encode_statement($store, sql, values)?)
+                .await
         })
     }};
 }
@@ -150,15 +154,17 @@ macro_rules! change {
     ($store:ident, $limit:ident, $what:literal, $sql:expr, $values:expr) => {{
         let client = $store.client();
         let (sql, values): (&str, &[Value]) = ($sql, $values);
-        send!(client, client.limits.$limit, |connection| async {
-            connection.execute(sent($store, sql, values)?).await
+        run_once!(client, client.timeouts.$limit, |connection| async {
+            connection
+                .execute(encode_statement($store, sql, values)?)
+                .await
         })
         .map(|done| S::changed(&done))
         .map_err(client.fail($what))?
     }};
 }
 
-pub(super) use rows_of;
+pub(super) use fetch_rows;
 
 #[async_trait]
 impl<S> Store for S
@@ -180,9 +186,9 @@ where
         let statements = std::iter::once(table.ddl(S::BACKEND)).chain(table.seeding(S::BACKEND));
         for statement in statements {
             // Use the long timeout: this may wait for other nodes creating the table.
-            match rows_of!(self, snapshot, &statement, &[]) {
+            match fetch_rows!(self, snapshot, &statement, &[]) {
                 Ok(_) => {}
-                Err(error) if fault::is_made_meanwhile(&error) => {}
+                Err(error) if fault::is_concurrent_create(&error) => {}
                 Err(error) => return Err(self.client().fail("creating a table")(error)),
             }
         }
@@ -196,7 +202,7 @@ where
     async fn tip(&self) -> Result<Tip, LogError> {
         const SQL: &str = "SELECT (SELECT MAX(idx) FROM meta_log), \
                            (SELECT applied_idx FROM meta_snapshot WHERE id = 0)";
-        let found = rows_of!(self, small, SQL, &[]).and_then(|found| {
+        let found = fetch_rows!(self, small, SQL, &[]).and_then(|found| {
             let row = found.first().ok_or(sqlx::Error::RowNotFound)?;
             Ok((row.try_get(0)?, row.try_get(1)?))
         });
@@ -219,7 +225,7 @@ where
         );
         let bytes = i64::try_from(FETCH_BYTES).unwrap_or(i64::MAX);
         let values = [from.into(), i64::from(limit).into(), bytes.into()];
-        let found = rows_of!(self, fetch, &sql, &values).and_then(|found| {
+        let found = fetch_rows!(self, fetch, &sql, &values).and_then(|found| {
             let fetched = |row: &<S::Driver as Database>::Row| {
                 Ok((
                     row.try_get(0)?,
@@ -235,7 +241,7 @@ where
 
     async fn snapshot(&self) -> Result<Option<Row>, LogError> {
         const SQL: &str = "SELECT applied_idx, payload FROM meta_snapshot WHERE id = 0";
-        let found = rows_of!(self, snapshot, SQL, &[]).and_then(|found| {
+        let found = fetch_rows!(self, snapshot, SQL, &[]).and_then(|found| {
             let row = found.first();
             row.map(|row| Ok((row.try_get(0)?, row.try_get(1)?)))
                 .transpose()
@@ -282,7 +288,7 @@ where
 
     async fn now(&self) -> Result<UnixMillis, LogError> {
         let sql = format!("SELECT {}", S::NOW);
-        let found = rows_of!(self, small, &sql, &[]).and_then(|found| {
+        let found = fetch_rows!(self, small, &sql, &[]).and_then(|found| {
             let row = found.first().ok_or(sqlx::Error::RowNotFound)?;
             row.try_get(0)
         });
@@ -346,7 +352,7 @@ where
     }
 
     async fn nodes(&self) -> Result<Vec<NodeRecord>, LogError> {
-        rows_of!(self, small, rows::NODES, &[])
+        fetch_rows!(self, small, rows::NODES, &[])
             .and_then(|found| found.iter().map(rows::node).collect())
             .map_err(self.client().fail("the nodes"))
     }
@@ -355,7 +361,7 @@ where
         const SQL: &str = "SELECT * FROM aedile_run WHERE id < $1 AND plugin NOT LIKE 'lease:%' \
              ORDER BY id DESC LIMIT $2";
         let values = [Value::Integer(before), i64::from(limit).into()];
-        rows_of!(self, small, SQL, &values)
+        fetch_rows!(self, small, SQL, &values)
             .and_then(|found| found.iter().map(rows::run).collect())
             .map_err(self.client().fail("the run history"))
     }
@@ -363,7 +369,7 @@ where
     async fn terms(&self, limit: u32) -> Result<Vec<RunRecord>, LogError> {
         const SQL: &str = "SELECT * FROM aedile_run WHERE plugin LIKE 'lease:%' \
              ORDER BY id DESC LIMIT $1";
-        rows_of!(self, small, SQL, &[i64::from(limit).into()])
+        fetch_rows!(self, small, SQL, &[i64::from(limit).into()])
             .and_then(|found| found.iter().map(rows::run).collect())
             .map_err(self.client().fail("the history of terms"))
     }
@@ -371,7 +377,7 @@ where
     async fn leases(&self) -> Result<Vec<LeaseRecord>, LogError> {
         let mut leases = Vec::new();
         for statement in rows::LEASES {
-            let found = match rows_of!(self, small, statement, &[]) {
+            let found = match fetch_rows!(self, small, statement, &[]) {
                 // The table may not be there yet.
                 Err(error) if fault::is_missing_table(&error) => continue,
                 other => other
@@ -388,7 +394,7 @@ where
         Ok(leases)
     }
 
-    async fn note_divergence(&self, record: &DivergenceRecord) -> Result<(), LogError> {
+    async fn record_divergence(&self, record: &DivergenceRecord) -> Result<(), LogError> {
         let sql = S::upsert(
             "aedile_divergence",
             &["node", "idx", "section", "reason", "found_ms"],
@@ -405,7 +411,7 @@ where
     }
 
     async fn divergences(&self) -> Result<Vec<DivergenceRecord>, LogError> {
-        rows_of!(self, small, rows::DIVERGENCES, &[])
+        fetch_rows!(self, small, rows::DIVERGENCES, &[])
             .and_then(|found| found.iter().map(rows::divergence).collect())
             .map_err(self.client().fail("the divergences"))
     }
@@ -421,7 +427,7 @@ where
         if Store::columns(self, &AEDILE_DIALECT).await?.is_none() {
             return Ok(None);
         }
-        let found: Option<(String, i64, i64)> = rows_of!(self, small, SQL, &[])
+        let found: Option<(String, i64, i64)> = fetch_rows!(self, small, SQL, &[])
             .and_then(|found| {
                 found
                     .first()
@@ -479,11 +485,11 @@ where
         Ok(())
     }
 
-    fn overtaken(&self) -> bool {
-        Dialect::overtaken(self)
+    fn is_stale(&self) -> bool {
+        Dialect::is_stale(self)
     }
 
     async fn close(&self) {
-        self.client().connections.close().await;
+        self.client().pool.close().await;
     }
 }

@@ -8,7 +8,7 @@ use crate::LogError;
 
 /// A driver error, classified by the statement's effect.
 #[derive(Debug)]
-pub(crate) enum Judged {
+pub(crate) enum Classified {
     /// A row with that index already exists.
     Taken,
     /// The statement had no effect.
@@ -17,7 +17,7 @@ pub(crate) enum Judged {
     Unknown(LogError),
 }
 
-impl Judged {
+impl Classified {
     /// Converts to an error regardless of the effect.
     pub(crate) fn into_error(self, url: &str, what: &'static str) -> LogError {
         match self {
@@ -48,16 +48,16 @@ const MARIADB_READ_ONLY: [u16; 3] = [1290, 1792, 1836];
 const MARIADB_DENIED: u16 = 1142;
 
 /// Classifies a statement's error.
-pub(crate) fn judge(error: sqlx::Error, url: &str, what: &'static str) -> Judged {
+pub(crate) fn classify(error: sqlx::Error, url: &str, what: &'static str) -> Classified {
     let refused = |reason: String| {
-        Judged::Refused(LogError::Database {
+        Classified::Refused(LogError::Database {
             url: url.to_owned(),
             what,
             reason,
         })
     };
     let unreachable = |reason: String| {
-        Judged::Unknown(LogError::Unreachable {
+        Classified::Unknown(LogError::Unreachable {
             url: url.to_owned(),
             reason,
         })
@@ -65,12 +65,12 @@ pub(crate) fn judge(error: sqlx::Error, url: &str, what: &'static str) -> Judged
     match error {
         sqlx::Error::Database(ref database) => {
             if database.is_unique_violation() {
-                return Judged::Taken;
+                return Classified::Taken;
             }
             let code = database.code().unwrap_or_default().into_owned();
             let reason = database.message().to_owned();
             if mariadb::error_number(&**database) == Some(MARIADB_TOO_LARGE) {
-                Judged::Refused(LogError::TooLarge {
+                Classified::Refused(LogError::TooLarge {
                     url: url.to_owned(),
                     what,
                     reason,
@@ -78,7 +78,7 @@ pub(crate) fn judge(error: sqlx::Error, url: &str, what: &'static str) -> Judged
             } else if ends_connection(&**database) || is_io(&code) {
                 unreachable(reason)
             } else if code == "14" {
-                Judged::Refused(LogError::Unreachable {
+                Classified::Refused(LogError::Unreachable {
                     url: url.to_owned(),
                     reason: format!(
                         "{reason}; where its -wal file holds rows, -shm beside it must be there \
@@ -86,12 +86,12 @@ pub(crate) fn judge(error: sqlx::Error, url: &str, what: &'static str) -> Judged
                     ),
                 })
             } else if code == "26" {
-                Judged::Refused(LogError::NotADatabase {
+                Classified::Refused(LogError::NotADatabase {
                     url: url.to_owned(),
                     reason,
                 })
             } else if is_read_only(&**database) {
-                Judged::Refused(LogError::ReadOnly {
+                Classified::Refused(LogError::ReadOnly {
                     url: url.to_owned(),
                     reason,
                 })
@@ -104,7 +104,7 @@ pub(crate) fn judge(error: sqlx::Error, url: &str, what: &'static str) -> Judged
 }
 
 /// Classifies a database error that occurred while connecting.
-pub(crate) fn judge_connect(error: &dyn DatabaseError, url: &str) -> LogError {
+pub(crate) fn classify_connect(error: &dyn DatabaseError, url: &str) -> LogError {
     let reason = error.message().to_owned();
     let url = url.to_owned();
     match error.code().as_deref() {
@@ -143,7 +143,7 @@ pub(crate) fn is_busy(error: &dyn DatabaseError) -> bool {
 
 /// Whether another client concurrently created the table, its row type or its seed row.
 /// PostgreSQL checks `IF NOT EXISTS` before it waits for locks, so it can still fail.
-pub(crate) fn is_made_meanwhile(error: &sqlx::Error) -> bool {
+pub(crate) fn is_concurrent_create(error: &sqlx::Error) -> bool {
     let code = error.as_database_error().and_then(|error| error.code());
     matches!(code.as_deref(), Some("23505" | "42P07" | "42710"))
 }
@@ -158,14 +158,14 @@ pub(crate) fn is_missing_table(error: &sqlx::Error) -> bool {
 
 /// Whether the database is read-only or this role may not write.
 fn is_read_only(error: &dyn DatabaseError) -> bool {
-    takes_no_writes(error)
+    is_read_only_server(error)
         || error.code().as_deref() == Some("42501")
         || mariadb::error_number(error) == Some(MARIADB_DENIED)
 }
 
 /// Whether the database is read-only for all roles. SQLite's READONLY family also covers a
 /// replaced file.
-pub(super) fn takes_no_writes(error: &dyn DatabaseError) -> bool {
+pub(super) fn is_read_only_server(error: &dyn DatabaseError) -> bool {
     let code = error.code().unwrap_or_default();
     code == "25006"
         || is_sqlite(&code, 8)
@@ -189,13 +189,13 @@ mod tests {
     use super::is_pooler;
 
     #[test]
-    fn whoever_keeps_no_settings_for_a_session_is_known() {
-        for says in [
+    fn pooler_errors_are_recognized() {
+        for description in [
             "unsupported startup parameter: options",
             "unsupported startup parameter in options: lock_timeout",
             "Feature not supported: RDS Proxy currently doesn\u{2019}t support command-line options.",
         ] {
-            assert!(is_pooler(says), "{says}");
+            assert!(is_pooler(description), "{description}");
         }
         assert!(!is_pooler(
             "password authentication failed for user \"options\""

@@ -11,15 +11,15 @@ use sqlx::mysql::{MySqlConnection, MySqlQueryResult, MySqlRow};
 use sqlx::{AssertSqlSafe, Row as _};
 
 use super::common::{Client, Dialect};
-use super::connections::{Connections, Session, TakesNoWrites, ask, send};
-use super::{Access, Append, AppendError, Limits, fault, rows, to_column};
+use super::pool::{Pool, ReadOnlyServer, Session, run_idempotent, run_once};
+use super::{Access, Append, AppendError, Timeouts, fault, rows, to_column};
 use crate::schema::{KEY_MARK, Table};
 use crate::url::Backend;
 use crate::{Fence, LogError, LogOptions, MetaUrl};
 
 /// Requests below this size fit any server. Larger ones are first checked against
 /// `max_allowed_packet`.
-const FITS: usize = 512 * 1024;
+const ALWAYS_FITS_BYTES: usize = 512 * 1024;
 
 /// Whether the server is read-only. Privileged users can still write to a replica, but
 /// those writes never reach the primary.
@@ -38,30 +38,29 @@ impl Mariadb {
         clock: &SharedClock,
     ) -> Result<Self, LogError> {
         let shown = url.to_string();
-        let limits = Limits::of(options);
+        let timeouts = Timeouts::of(options);
         let connect = mariadb::options(&url.expose()).map_err(|error| LogError::Url {
             url: shown.clone(),
             reason: error.to_string(),
         })?;
-        let greeting = greeting(access, options.statement_timeout, limits.snapshot);
-        let connections =
-            Connections::<sqlx::MySql>::new(connect, clock, options.connect_timeout, &shown)
-                .greeting(move |connection| {
-                    let greeting = sqlx::raw_sql(AssertSqlSafe(greeting.clone()));
-                    Box::pin(async move {
-                        let row = greeting.fetch_one(connection).await?;
-                        if access == Access::Write && row.try_get(0)? {
-                            return Err(TakesNoWrites.into());
-                        }
-                        Ok(Session::Own)
-                    })
-                });
+        let session_setup = session_setup(access, options.statement_timeout, timeouts.snapshot);
+        let pool = Pool::<sqlx::MySql>::new(connect, clock, options.connect_timeout, &shown)
+            .after_connect(move |connection| {
+                let session_setup = sqlx::raw_sql(AssertSqlSafe(session_setup.clone()));
+                Box::pin(async move {
+                    let row = session_setup.fetch_one(connection).await?;
+                    if access == Access::Write && row.try_get(0)? {
+                        return Err(ReadOnlyServer.into());
+                    }
+                    Ok(Session::Own)
+                })
+            });
         // Connect eagerly, to report a wrong address immediately.
-        connections.lend().await?.give_back();
+        pool.checkout().await?.release();
         Ok(Self {
             client: Client {
-                connections,
-                limits,
+                pool,
+                timeouts,
                 url: shown,
             },
         })
@@ -70,7 +69,7 @@ impl Mariadb {
 
 /// Session settings that override the server's defaults: strict mode, UTC, and lock and
 /// idle-transaction timeouts that match the append timeout.
-fn greeting(access: Access, statement: Duration, longest: Duration) -> String {
+fn session_setup(access: Access, statement: Duration, longest: Duration) -> String {
     let read_only = match access {
         Access::Write => "",
         Access::Read => ", READ ONLY",
@@ -107,7 +106,7 @@ fn append_statement(first: u64, rows: &[Arc<[u8]>], fence: Option<&Fence>) -> St
         let _ = write!(sql, "{comma}({index}, {payload})");
     }
     let (before, last) = (first - 1, first + rows.len() as u64 - 1);
-    let (check, stands, says) = match fence {
+    let (check, is_current, description) = match fence {
         Some(fence) => fence_check(fence),
         None => (String::new(), "1", String::new()),
     };
@@ -117,11 +116,11 @@ fn append_statement(first: u64, rows: &[Arc<[u8]>], fence: Option<&Fence>) -> St
         sql,
         "; {check}SELECT snapshot.applied_idx, predecessor.payload, \
          LAST_INSERT_ID(IFNULL(snapshot.applied_idx, 0) \
-         BETWEEN IF(predecessor.idx IS NULL, {before}, 0) AND {before}), {stands} \
+         BETWEEN IF(predecessor.idx IS NULL, {before}, 0) AND {before}), {is_current} \
          FROM meta_log own LEFT JOIN meta_log predecessor ON predecessor.idx = {before} \
-         LEFT JOIN meta_snapshot snapshot ON snapshot.id = 0 WHERE own.idx = {first}; {says}\
+         LEFT JOIN meta_snapshot snapshot ON snapshot.id = 0 WHERE own.idx = {first}; {description}\
          DELETE FROM meta_log WHERE idx BETWEEN {first} AND {last} \
-         AND NOT (LAST_INSERT_ID() AND {stands}); COMMIT"
+         AND NOT (LAST_INSERT_ID() AND {is_current}); COMMIT"
     );
     sql
 }
@@ -142,8 +141,8 @@ fn fence_check(fence: &Fence) -> (String, &'static str, String) {
         to_column(fence.epoch),
         Mariadb::NOW,
     );
-    let says = format!("SELECT {} FROM {row}; ", rows::LEASE_TEXT);
-    (check, "@aedile_stands", says)
+    let description = format!("SELECT {} FROM {row}; ", rows::LEASE_TEXT);
+    (check, "@aedile_stands", description)
 }
 
 /// Runs a multi-statement transaction and rolls it back on error. Until then it locks the
@@ -167,13 +166,13 @@ type Appended = (Option<i64>, Option<Vec<u8>>, bool, bool, Option<String>);
 
 fn appended(rows: &[MySqlRow]) -> Result<Appended, sqlx::Error> {
     let row = rows.first().ok_or(sqlx::Error::RowNotFound)?;
-    let says = rows.get(1).map(|row| row.try_get(0)).transpose()?;
+    let description = rows.get(1).map(|row| row.try_get(0)).transpose()?;
     Ok((
         row.try_get(0)?,
         row.try_get(1)?,
         row.try_get(2)?,
         row.try_get(3)?,
-        says,
+        description,
     ))
 }
 
@@ -210,7 +209,7 @@ impl Dialect for Mariadb {
         let client = &self.client;
         // Filter by constants only, or the server scans every table.
         let found: Vec<(String, String, String)> =
-            ask!(client, client.limits.small, |connection| sqlx::query_as(
+            run_idempotent!(client, client.timeouts.small, |connection| sqlx::query_as(
                 "SELECT column_name, data_type, column_key FROM information_schema.columns \
                  WHERE table_schema = DATABASE() AND table_name = ? ORDER BY ordinal_position",
             )
@@ -228,7 +227,7 @@ impl Dialect for Mariadb {
 
     async fn writable(&self) -> Result<(), LogError> {
         let client = &self.client;
-        let read_only: bool = ask!(client, client.limits.small, |connection| {
+        let read_only: bool = run_idempotent!(client, client.timeouts.small, |connection| {
             sqlx::query_scalar(READ_ONLY).fetch_one(connection)
         })
         .map_err(client.fail("its role"))?;
@@ -241,7 +240,7 @@ impl Dialect for Mariadb {
         // Needs the INSERT privilege but writes nothing. It names no column, because the
         // schema is validated later.
         const NOTHING: &str = "INSERT INTO meta_log SELECT * FROM meta_log WHERE 1 = 0";
-        match ask!(client, client.limits.small, |connection| {
+        match run_idempotent!(client, client.timeouts.small, |connection| {
             sqlx::query(NOTHING).execute(connection)
         }) {
             Ok(_) => Ok(()),
@@ -261,16 +260,16 @@ impl Dialect for Mariadb {
         let client = &self.client;
         let sql = append_statement(first, rows, fence);
         self.fits(WHAT, sql.len()).await?;
-        let answer = match send!(client, client.limits.append, |connection| transact(
+        let answer = match run_once!(client, client.timeouts.append, |connection| transact(
             connection, sql
         )) {
             Ok(answer) => appended(&answer).map_err(client.fail(WHAT)),
-            Err(error) => return client.not_landed(error, WHAT),
+            Err(error) => return client.append_failure(error, WHAT),
         };
         match answer.map_err(AppendError::Unknown)? {
             (snapshot, before, true, true, _) => rows::landed((snapshot, before)),
-            (_, _, true, false, says) => Ok(Append::FencedOut(
-                says.unwrap_or_else(|| rows::NO_LEASE.to_owned()),
+            (_, _, true, false, description) => Ok(Append::FencedOut(
+                description.unwrap_or_else(|| rows::NO_LEASE.to_owned()),
             )),
             (_, _, false, _, _) => Ok(Append::Conflict),
         }
@@ -278,11 +277,11 @@ impl Dialect for Mariadb {
 
     /// The server may drop the connection instead of reporting an oversized packet.
     async fn fits(&self, what: &'static str, bytes: usize) -> Result<(), LogError> {
-        if bytes < FITS {
+        if bytes < ALWAYS_FITS_BYTES {
             return Ok(());
         }
         let client = &self.client;
-        let limit: i64 = ask!(client, client.limits.small, |connection| {
+        let limit: i64 = run_idempotent!(client, client.timeouts.small, |connection| {
             sqlx::query_scalar("SELECT CAST(@@max_allowed_packet AS SIGNED)").fetch_one(connection)
         })
         .map_err(client.fail("its limits"))?;

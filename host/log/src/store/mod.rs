@@ -1,9 +1,9 @@
 //! Database backends, behind the [`Store`] trait.
 
 mod common;
-mod connections;
 mod fault;
 mod mariadb;
+mod pool;
 mod postgres;
 mod rows;
 #[cfg(feature = "simulation")]
@@ -22,7 +22,7 @@ use crate::schema::Table;
 use crate::url::Backend;
 use crate::{Fence, LogError, LogOptions, MetaUrl, Verification};
 
-pub(crate) use fault::{Judged, judge};
+pub(crate) use fault::{Classified, classify};
 
 /// Whether a connection may write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,7 +35,7 @@ pub(crate) enum Access {
 
 /// Client-side statement timeouts.
 #[derive(Clone, Copy, Debug)]
-struct Limits {
+struct Timeouts {
     /// For statements that touch a few rows.
     small: Duration,
     /// For appends. It exceeds the server-side timeout, so that the server's error arrives
@@ -47,7 +47,7 @@ struct Limits {
     snapshot: Duration,
 }
 
-impl Limits {
+impl Timeouts {
     fn of(options: &LogOptions) -> Self {
         let statement = options.statement_timeout;
         Self {
@@ -96,7 +96,7 @@ pub(crate) struct Fetch {
 
 impl Fetch {
     /// Whether a fetch with these arguments reached the end of the log.
-    pub(crate) fn is_all(&self, from: u64, limit: u32) -> bool {
+    pub(crate) fn reached_end(&self, from: u64, limit: u32) -> bool {
         let new = self.rows.iter().filter(|(index, _)| *index > from);
         let bytes: usize = new.map(|(_, payload)| payload.len()).sum();
         self.rows.len() < limit as usize && bytes < FETCH_BYTES
@@ -106,7 +106,7 @@ impl Fetch {
 /// The state that an append's transaction observed. Together with the appended rows, it is
 /// equivalent to a fetch from the preceding row.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Around {
+pub(crate) struct AppendContext {
     /// Index of the snapshot.
     pub(crate) snapshot: Option<u64>,
     /// The payload of the preceding row, unless it was truncated.
@@ -117,7 +117,7 @@ pub(crate) struct Around {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Append {
     /// All rows were committed.
-    Landed(Around),
+    Landed(AppendContext),
     /// Nothing was committed: the index is taken, is at or below the snapshot, or has no
     /// predecessor.
     Conflict,
@@ -207,7 +207,7 @@ pub(crate) trait Store: Send + Sync {
     async fn leases(&self) -> Result<Vec<LeaseRecord>, LogError>;
 
     /// Records that a node has diverged.
-    async fn note_divergence(&self, record: &DivergenceRecord) -> Result<(), LogError>;
+    async fn record_divergence(&self, record: &DivergenceRecord) -> Result<(), LogError>;
 
     /// Every node that has diverged.
     async fn divergences(&self) -> Result<Vec<DivergenceRecord>, LogError>;
@@ -233,7 +233,7 @@ pub(crate) trait Store: Send + Sync {
     }
 
     /// Whether the store must be reopened because a file opened as immutable has changed.
-    fn overtaken(&self) -> bool {
+    fn is_stale(&self) -> bool {
         false
     }
 

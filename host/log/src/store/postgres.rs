@@ -10,17 +10,17 @@ use async_trait::async_trait;
 use sqlx::postgres::{PgConnection, PgQueryResult, PgRow};
 use sqlx::{AssertSqlSafe, Executor as _, Row as _};
 
-use super::common::{Client, Dialect, rows_of, sent};
-use super::connections::{Connections, Session, Sharing, TakesNoWrites, ask, send};
+use super::common::{Client, Dialect, encode_statement, fetch_rows};
+use super::pool::{Pool, PoolerMode, ReadOnlyServer, Session, run_idempotent, run_once};
 use super::statement::Value;
-use super::{Access, Append, AppendError, Limits, rows, to_column};
+use super::{Access, Append, AppendError, Timeouts, rows, to_column};
 use crate::schema::Table;
 use crate::url::Backend;
 use crate::{Fence, LogError, LogOptions, MetaUrl};
 
 /// Division by zero, raised when an append's index is invalid. A custom code would need a
 /// PL/pgSQL block, which the server would compile for every append.
-const NO_PLACE: &str = "22012";
+const INVALID_INDEX: &str = "22012";
 
 /// Raised by the check of an append whose fence does not hold.
 const FENCED_OUT: &str = "AE002";
@@ -44,11 +44,11 @@ impl Postgres {
         clock: &SharedClock,
     ) -> Result<Self, LogError> {
         let shown = url.to_string();
-        let limits = Limits::of(options);
+        let timeouts = Timeouts::of(options);
         let statement = options.statement_timeout.as_millis();
         // Have the server cancel statements that the client has abandoned. Appends set a
         // shorter timeout.
-        let longest = limits.snapshot.as_millis();
+        let longest = timeouts.snapshot.as_millis();
         let mut settings = vec![
             ("aedile.session", "own".to_owned()),
             ("default_transaction_isolation", "read committed".to_owned()),
@@ -66,7 +66,7 @@ impl Postgres {
             }
         };
         let server = url.postgres()?;
-        let connections = connections(
+        let pool = pool(
             server.clone(),
             settings,
             clock,
@@ -76,14 +76,13 @@ impl Postgres {
         let located = server
             .locate(clock, options.connect_timeout / 2)
             .await
-            .map_err(|error| connections.no_connection(error))?;
+            .map_err(|error| pool.connect_error(error))?;
         // A pooler must not silently drop the URL's options, which may select the schema.
-        let connections = if located.get_options().is_some() {
-            connections.greeting(move |connection| Box::pin(own_session(connection, access)))
+        let pool = if located.get_options().is_some() {
+            pool.after_connect(move |connection| Box::pin(own_session(connection, access)))
         } else {
-            connections
-                .greeting(move |connection| Box::pin(session(connection, access)))
-                .sharing(Sharing {
+            pool.after_connect(move |connection| Box::pin(session(connection, access)))
+                .pooler_mode(PoolerMode {
                     settings: format!(
                         "SET TRANSACTION ISOLATION LEVEL READ COMMITTED{read_only}; \
                          SET LOCAL statement_timeout = {longest}; \
@@ -93,11 +92,11 @@ impl Postgres {
                 })
         };
         // Connect eagerly, to report a wrong address immediately.
-        connections.lend().await?.give_back();
+        pool.checkout().await?.release();
         Ok(Self {
             client: Client {
-                connections,
-                limits,
+                pool,
+                timeouts,
                 url: shown,
             },
             append_timeout: options.statement_timeout,
@@ -107,15 +106,15 @@ impl Postgres {
 
 /// Connections to whichever host is the primary at the time. `settings` apply to sessions
 /// that are not shared through a pooler.
-fn connections(
+fn pool(
     server: PostgresUrl,
     settings: Vec<(&'static str, String)>,
     clock: &SharedClock,
     limit: Duration,
     shown: &str,
-) -> Connections<sqlx::Postgres> {
+) -> Pool<sqlx::Postgres> {
     let captured = (server, settings, clock.clone());
-    Connections::locating(
+    Pool::locating(
         Box::new(move |session| {
             let (server, settings, clock) = captured.clone();
             Box::pin(async move {
@@ -146,7 +145,7 @@ async fn session(connection: &mut PgConnection, access: Access) -> Result<Sessio
          FROM (SELECT current_setting('aedile.session', true) IS NOT DISTINCT FROM 'own' AS own) s";
     let row = sqlx::raw_sql(SQL).fetch_one(connection).await?;
     if access == Access::Write && row.try_get(1)? {
-        return Err(TakesNoWrites.into());
+        return Err(ReadOnlyServer.into());
     }
     Ok(if row.try_get(0)? {
         Session::Own
@@ -263,7 +262,7 @@ impl Dialect for Postgres {
              WHERE a.attrelid = to_regclass($1) AND a.attnum > 0 AND NOT a.attisdropped \
              ORDER BY a.attnum";
         let column = |row: &PgRow| Ok((row.try_get(0)?, row.try_get(1)?));
-        rows_of!(self, small, SQL, &[Value::Text(table.name.to_owned())])
+        fetch_rows!(self, small, SQL, &[Value::Text(table.name.to_owned())])
             .and_then(|found| found.iter().map(column).collect())
             .map_err(self.client.fail("its schema"))
     }
@@ -273,7 +272,7 @@ impl Dialect for Postgres {
              current_setting('default_transaction_read_only')::bool, \
              coalesce(has_table_privilege(to_regclass('meta_log')::oid, 'INSERT'), true)";
         let client = &self.client;
-        let found = rows_of!(self, small, SQL, &[]).and_then(|found| {
+        let found = fetch_rows!(self, small, SQL, &[]).and_then(|found| {
             let row = found.first().ok_or(sqlx::Error::RowNotFound)?;
             Ok((row.try_get(0)?, row.try_get(1)?, row.try_get(2)?))
         });
@@ -299,25 +298,25 @@ impl Dialect for Postgres {
         const WHAT: &str = "an append";
         let client = &self.client;
         let timeout_ms = self.append_timeout.as_millis();
-        match send!(client, client.limits.append, |connection| {
-            let settings = client.connections.settings().unwrap_or_default();
+        match run_once!(client, client.timeouts.append, |connection| {
+            let settings = client.pool.settings().unwrap_or_default();
             let sql = append_statement(settings, first, rows, fence, timeout_ms);
             sqlx::raw_sql(AssertSqlSafe(sql)).fetch_all(connection)
         }) {
             Ok(answer) => {
-                let around = answer.first().map_or(Ok((None, None)), |row: &PgRow| {
+                let context = answer.first().map_or(Ok((None, None)), |row: &PgRow| {
                     Ok((row.try_get(0)?, row.try_get(1)?))
                 });
-                let around = around.map_err(client.fail(WHAT));
-                rows::landed(around.map_err(AppendError::Unknown)?)
+                let context = context.map_err(client.fail(WHAT));
+                rows::landed(context.map_err(AppendError::Unknown)?)
             }
-            Err(sqlx::Error::Database(error)) if error.code().as_deref() == Some(NO_PLACE) => {
+            Err(sqlx::Error::Database(error)) if error.code().as_deref() == Some(INVALID_INDEX) => {
                 Ok(Append::Conflict)
             }
             Err(sqlx::Error::Database(error)) if error.code().as_deref() == Some(FENCED_OUT) => {
                 Ok(Append::FencedOut(error.message().to_owned()))
             }
-            Err(error) => client.not_landed(error, WHAT),
+            Err(error) => client.append_failure(error, WHAT),
         }
     }
 }

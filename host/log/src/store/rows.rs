@@ -3,7 +3,7 @@
 use aedile_clock::UnixMillis;
 use sqlx::{ColumnIndex, Decode, Row as SqlRow, Type};
 
-use super::{Append, AppendError, Around, Fetch, Row, Tip, from_column};
+use super::{Append, AppendContext, AppendError, Fetch, Row, Tip, from_column};
 use crate::LogError;
 use crate::records::{DivergenceRecord, LeaseRecord, NodeRecord, RunRecord};
 
@@ -59,7 +59,7 @@ pub(super) fn landed(
     (snapshot, before): (Option<i64>, Option<Vec<u8>>),
 ) -> Result<Append, AppendError> {
     let snapshot = index("meta_snapshot", snapshot).map_err(AppendError::Unknown)?;
-    Ok(Append::Landed(Around { snapshot, before }))
+    Ok(Append::Landed(AppendContext { snapshot, before }))
 }
 
 pub(super) fn snapshot(row: Option<(i64, Vec<u8>)>) -> Result<Option<Row>, LogError> {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use aedile_clock::{SharedClock, UnixMillis};
 use async_trait::async_trait;
 
-use super::{Append, AppendError, Around, Fetch, Limits, Row, Store, Tip};
+use super::{Append, AppendContext, AppendError, Fetch, Row, Store, Timeouts, Tip};
 use crate::records::{DivergenceRecord, LeaseRecord, NodeRecord, RunRecord};
 use crate::schema::Table;
 use crate::{Fence, Log, LogError, LogOptions, MetaUrl};
@@ -136,7 +136,7 @@ pub async fn open(
     let url: MetaUrl = URL.parse()?;
     let store = Simulated {
         database,
-        limits: Limits::of(&options),
+        timeouts: Timeouts::of(&options),
         clock: clock.clone(),
     };
     Log::start(
@@ -151,7 +151,7 @@ pub async fn open(
 
 struct Simulated {
     database: Arc<dyn Database>,
-    limits: Limits,
+    timeouts: Timeouts,
     clock: SharedClock,
 }
 
@@ -174,31 +174,31 @@ fn error(failure: Failure) -> LogError {
     }
 }
 
-fn odd(reply: Reply) -> LogError {
+fn unexpected_reply(reply: Reply) -> LogError {
     LogError::Stopped(format!("the simulation answered {reply:?}"))
 }
 
 impl Simulated {
     async fn within(&self, limit: Duration, statement: Statement) -> Result<Reply, LogError> {
-        let asked = self.database.carry_out(statement);
-        match self.clock.timeout(limit, asked).await {
+        let request = self.database.carry_out(statement);
+        match self.clock.timeout(limit, request).await {
             Ok(reply) => reply.map_err(error),
             Err(_) => Err(error(Failure::Lost)),
         }
     }
 
-    async fn ask(&self, statement: Statement) -> Result<Reply, LogError> {
-        self.within(self.limits.small, statement).await
+    async fn execute(&self, statement: Statement) -> Result<Reply, LogError> {
+        self.within(self.timeouts.small, statement).await
     }
 
     async fn done(&self, statement: Statement) -> Result<(), LogError> {
-        self.ask(statement).await.map(drop)
+        self.execute(statement).await.map(drop)
     }
 
-    async fn told(&self, limit: Duration, statement: Statement) -> Result<bool, LogError> {
+    async fn update(&self, limit: Duration, statement: Statement) -> Result<bool, LogError> {
         match self.within(limit, statement).await? {
             Reply::Told(changed) => Ok(changed),
-            other => Err(odd(other)),
+            other => Err(unexpected_reply(other)),
         }
     }
 }
@@ -220,31 +220,31 @@ impl Store for Simulated {
     }
 
     async fn tip(&self) -> Result<Tip, LogError> {
-        match self.ask(Statement::Tip).await? {
+        match self.execute(Statement::Tip).await? {
             Reply::Tip(row, snapshot) => Ok(Tip { row, snapshot }),
-            other => Err(odd(other)),
+            other => Err(unexpected_reply(other)),
         }
     }
 
     async fn fetch(&self, from: u64, limit: u32) -> Result<Fetch, LogError> {
         let statement = Statement::Fetch { from, limit };
-        match self.within(self.limits.fetch, statement).await? {
+        match self.within(self.timeouts.fetch, statement).await? {
             Reply::Rows(server, snapshot, rows) => Ok(Fetch {
                 server: Some(server),
                 snapshot,
                 rows,
             }),
-            other => Err(odd(other)),
+            other => Err(unexpected_reply(other)),
         }
     }
 
     async fn snapshot(&self) -> Result<Option<Row>, LogError> {
         match self
-            .within(self.limits.snapshot, Statement::Snapshot)
+            .within(self.timeouts.snapshot, Statement::Snapshot)
             .await?
         {
             Reply::Snapshot(snapshot) => Ok(snapshot),
-            other => Err(odd(other)),
+            other => Err(unexpected_reply(other)),
         }
     }
 
@@ -263,13 +263,15 @@ impl Store for Simulated {
                 epoch: fence.epoch,
             }),
         };
-        let asked = self.database.carry_out(statement);
-        let reply = self.clock.timeout(self.limits.append, asked).await;
+        let request = self.database.carry_out(statement);
+        let reply = self.clock.timeout(self.timeouts.append, request).await;
         match reply.unwrap_or(Err(Failure::Lost)) {
-            Ok(Reply::Landed(snapshot, before)) => Ok(Append::Landed(Around { snapshot, before })),
+            Ok(Reply::Landed(snapshot, before)) => {
+                Ok(Append::Landed(AppendContext { snapshot, before }))
+            }
             Ok(Reply::Conflict) => Ok(Append::Conflict),
-            Ok(Reply::FencedOut(says)) => Ok(Append::FencedOut(says)),
-            Ok(other) => Err(AppendError::Refused(odd(other))),
+            Ok(Reply::FencedOut(description)) => Ok(Append::FencedOut(description)),
+            Ok(other) => Err(AppendError::Refused(unexpected_reply(other))),
             Err(Failure::Lost) => Err(AppendError::Unknown(error(Failure::Lost))),
             Err(failure) => Err(AppendError::Refused(error(failure))),
         }
@@ -282,23 +284,23 @@ impl Store for Simulated {
         payload: Vec<u8>,
         truncate: u64,
     ) -> Result<bool, LogError> {
-        let limit = self.limits.snapshot;
+        let limit = self.timeouts.snapshot;
         let statement = Statement::StoreSnapshot {
             server,
             index,
             payload,
         };
-        if !self.told(limit, statement).await? {
+        if !self.update(limit, statement).await? {
             return Ok(false);
         }
-        self.told(limit, Statement::Truncate(truncate)).await?;
+        self.update(limit, Statement::Truncate(truncate)).await?;
         Ok(true)
     }
 
     async fn now(&self) -> Result<UnixMillis, LogError> {
-        match self.ask(Statement::Now).await? {
+        match self.execute(Statement::Now).await? {
             Reply::Time(now) => Ok(UnixMillis(now)),
-            other => Err(odd(other)),
+            other => Err(unexpected_reply(other)),
         }
     }
 
@@ -323,26 +325,26 @@ impl Store for Simulated {
     }
 
     async fn leases(&self) -> Result<Vec<LeaseRecord>, LogError> {
-        match self.ask(Statement::Leases).await? {
+        match self.execute(Statement::Leases).await? {
             Reply::Leases(leases) => Ok(leases),
-            other => Err(odd(other)),
+            other => Err(unexpected_reply(other)),
         }
     }
 
-    async fn note_divergence(&self, record: &DivergenceRecord) -> Result<(), LogError> {
+    async fn record_divergence(&self, record: &DivergenceRecord) -> Result<(), LogError> {
         self.done(Statement::NoteDivergence(record.clone())).await
     }
 
     async fn divergences(&self) -> Result<Vec<DivergenceRecord>, LogError> {
-        match self.ask(Statement::Divergences).await? {
-            Reply::Divergences(noted) => Ok(noted),
-            other => Err(odd(other)),
+        match self.execute(Statement::Divergences).await? {
+            Reply::Divergences(recorded) => Ok(recorded),
+            other => Err(unexpected_reply(other)),
         }
     }
 
     async fn clear_divergence(&self, node: &str) -> Result<bool, LogError> {
         let statement = Statement::ClearDivergence(node.to_owned());
-        self.told(self.limits.small, statement).await
+        self.update(self.timeouts.small, statement).await
     }
 
     async fn close(&self) {}

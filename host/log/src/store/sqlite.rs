@@ -12,8 +12,8 @@ use sqlx::AssertSqlSafe;
 use sqlx::sqlite::SqliteQueryResult;
 
 use super::common::{Client, Dialect};
-use super::connections::{Connections, ask, send};
-use super::{Access, Append, AppendError, Limits, rows, to_column};
+use super::pool::{Pool, run_idempotent, run_once};
+use super::{Access, Append, AppendError, Timeouts, rows, to_column};
 use crate::schema::Table;
 use crate::url::Backend;
 use crate::{Fence, LogError, LogOptions, MetaUrl};
@@ -24,26 +24,26 @@ const BUSY: Duration = Duration::from_secs(5);
 /// A SQLite file.
 pub(super) struct Sqlite {
     client: Client<sqlx::Sqlite>,
-    still: Option<Still>,
+    immutable_file: Option<ImmutableFile>,
 }
 
 /// A file opened as immutable because no other process had it open. This stops SQLite from
 /// creating sidecar files, but also from noticing later writes.
-struct Still {
+struct ImmutableFile {
     path: PathBuf,
-    mark: Mark,
+    fingerprint: FileFingerprint,
 }
 
 /// File metadata that changes when another process writes.
 #[derive(Debug, PartialEq, Eq)]
-struct Mark {
+struct FileFingerprint {
     bytes: u64,
     modified: Option<SystemTime>,
     /// Whether sidecar files exist, which means that the database is or was open elsewhere.
-    companions: bool,
+    has_sidecars: bool,
 }
 
-impl Mark {
+impl FileFingerprint {
     fn of(path: &Path) -> io::Result<Self> {
         // SQLite keeps its WAL next to a symlink's target, not next to the link.
         let path = &std::fs::canonicalize(path)?;
@@ -51,27 +51,27 @@ impl Mark {
         Ok(Self {
             bytes: file.len(),
             modified: file.modified().ok(),
-            companions: ["-wal", "-shm", "-journal"]
+            has_sidecars: ["-wal", "-shm", "-journal"]
                 .iter()
-                .any(|suffix| beside(path, suffix).exists()),
+                .any(|suffix| sidecar(path, suffix).exists()),
         })
     }
 }
 
 /// The path of a sidecar file, such as the WAL.
-fn beside(path: &Path, suffix: &str) -> PathBuf {
+fn sidecar(path: &Path, suffix: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(suffix);
     PathBuf::from(name)
 }
 
-impl Still {
+impl ImmutableFile {
     /// Fingerprints the file. Returns `None` if it has sidecar files.
     fn find(path: &Path) -> io::Result<Option<Self>> {
-        let mark = Mark::of(path)?;
-        Ok((!mark.companions).then(|| Self {
+        let fingerprint = FileFingerprint::of(path)?;
+        Ok((!fingerprint.has_sidecars).then(|| Self {
             path: path.to_owned(),
-            mark,
+            fingerprint,
         }))
     }
 }
@@ -102,33 +102,41 @@ impl Sqlite {
                 parent.display()
             )));
         }
-        let mut still = None;
+        let mut immutable_file = None;
         let connect = match access {
             Access::Write => sqlite::writable(path),
             Access::Read => {
-                still = Still::find(path).map_err(|error| unreachable(error.to_string()))?;
-                sqlite::read_only(path).immutable(still.is_some())
+                immutable_file =
+                    ImmutableFile::find(path).map_err(|error| unreachable(error.to_string()))?;
+                sqlite::read_only(path).immutable(immutable_file.is_some())
             }
         };
-        let mut limits = Limits::of(options);
-        for limit in [&mut limits.small, &mut limits.append, &mut limits.fetch] {
+        let mut timeouts = Timeouts::of(options);
+        for limit in [
+            &mut timeouts.small,
+            &mut timeouts.append,
+            &mut timeouts.fetch,
+        ] {
             *limit += BUSY;
         }
         let limit = options.connect_timeout + BUSY;
         let client = Client::<sqlx::Sqlite> {
-            connections: Connections::new(connect.busy_timeout(BUSY), clock, limit, &shown),
-            limits,
+            pool: Pool::new(connect.busy_timeout(BUSY), clock, limit, &shown),
+            timeouts,
             url: shown.clone(),
         };
         // Only a query detects a file that is not a database.
-        let looked = async {
-            ask!(client, client.limits.small, |connection| {
+        let probe = async {
+            run_idempotent!(client, client.timeouts.small, |connection| {
                 sqlx::query("SELECT 1 FROM sqlite_master LIMIT 1").fetch_optional(connection)
             })
             .map_err(client.fail("opening it"))
         };
-        match looked.await {
-            Ok(_) => Ok(Self { client, still }),
+        match probe.await {
+            Ok(_) => Ok(Self {
+                client,
+                immutable_file,
+            }),
             Err(LogError::ReadOnly { reason, .. }) if access == Access::Read => {
                 Err(unreachable(reason))
             }
@@ -197,25 +205,29 @@ impl Sqlite {
     async fn fenced_out(&self, fence: &Fence) -> Result<Option<String>, LogError> {
         const WHAT: &str = "the lease of a fence";
         let client = &self.client;
-        let stands: Option<i64> = ask!(client, client.limits.small, |connection| bind_key!(
-            sqlx::query_scalar(AssertSqlSafe(fence_statement(fence, 1))),
-            fence
-        )
-        .bind(fence.holder.clone())
-        .bind(to_column(fence.epoch))
-        .fetch_optional(connection))
-        .map_err(client.fail(WHAT))?;
-        if stands.is_some() {
+        let is_current: Option<i64> =
+            run_idempotent!(client, client.timeouts.small, |connection| bind_key!(
+                sqlx::query_scalar(AssertSqlSafe(fence_statement(fence, 1))),
+                fence
+            )
+            .bind(fence.holder.clone())
+            .bind(to_column(fence.epoch))
+            .fetch_optional(connection))
+            .map_err(client.fail(WHAT))?;
+        if is_current.is_some() {
             return Ok(None);
         }
         let sql = format!("SELECT {} FROM {} = ?1", rows::LEASE_TEXT, lease_row(fence));
-        let says: Option<String> = ask!(client, client.limits.small, |connection| bind_key!(
-            sqlx::query_scalar(AssertSqlSafe(sql.clone())),
-            fence
+        let description: Option<String> = run_idempotent!(
+            client,
+            client.timeouts.small,
+            |connection| bind_key!(sqlx::query_scalar(AssertSqlSafe(sql.clone())), fence)
+                .fetch_optional(connection)
         )
-        .fetch_optional(connection))
         .map_err(client.fail(WHAT))?;
-        Ok(Some(says.unwrap_or_else(|| rows::NO_LEASE.to_owned())))
+        Ok(Some(
+            description.unwrap_or_else(|| rows::NO_LEASE.to_owned()),
+        ))
     }
 }
 
@@ -237,7 +249,7 @@ impl Dialect for Sqlite {
 
     async fn columns(&self, table: &Table) -> Result<Vec<(String, String)>, LogError> {
         let client = &self.client;
-        ask!(client, client.limits.small, |connection| sqlx::query_as(
+        run_idempotent!(client, client.timeouts.small, |connection| sqlx::query_as(
             "SELECT name, type || CASE WHEN pk > 0 THEN ' PRIMARY KEY' ELSE '' END AS type \
              FROM pragma_table_info(?1) ORDER BY cid",
         )
@@ -250,7 +262,7 @@ impl Dialect for Sqlite {
         // Takes the write lock without writing. `BEGIN IMMEDIATE` would succeed on a
         // read-only file.
         let client = &self.client;
-        let taken = ask!(client, client.limits.small, |connection| {
+        let taken = run_idempotent!(client, client.timeouts.small, |connection| {
             sqlx::query("DELETE FROM meta_log WHERE 0").execute(connection)
         });
         match taken {
@@ -281,7 +293,7 @@ impl Dialect for Sqlite {
                 .bind(to_column(fence.epoch));
         }
         let client = &self.client;
-        match send!(client, client.limits.append, |connection| query
+        match run_once!(client, client.timeouts.append, |connection| query
             .fetch_all(connection))
         {
             Ok(landed) if landed.len() == rows.len() => {
@@ -289,18 +301,19 @@ impl Dialect for Sqlite {
             }
             Ok(_) => match fence {
                 Some(fence) => Ok(match self.fenced_out(fence).await? {
-                    Some(says) => Append::FencedOut(says),
+                    Some(description) => Append::FencedOut(description),
                     None => Append::Conflict,
                 }),
                 None => Ok(Append::Conflict),
             },
-            Err(error) => client.not_landed(error, WHAT),
+            Err(error) => client.append_failure(error, WHAT),
         }
     }
 
-    fn overtaken(&self) -> bool {
-        self.still
-            .as_ref()
-            .is_some_and(|still| Mark::of(&still.path).is_ok_and(|mark| mark != still.mark))
+    fn is_stale(&self) -> bool {
+        self.immutable_file.as_ref().is_some_and(|immutable_file| {
+            FileFingerprint::of(&immutable_file.path)
+                .is_ok_and(|fingerprint| fingerprint != immutable_file.fingerprint)
+        })
     }
 }

@@ -40,14 +40,14 @@ impl From<&String> for Value {
 }
 
 /// A prepared statement with its arguments or, if they are `None`, a simple query.
-pub(super) type Sent<D> = (AssertSqlSafe<String>, Option<<D as Database>::Arguments>);
+pub(super) type EncodedStatement<D> = (AssertSqlSafe<String>, Option<<D as Database>::Arguments>);
 
 /// A statement to prepare.
 pub(super) fn prepared<D: Database>(
     backend: Backend,
     sql: &str,
     values: &[Value],
-) -> Result<Sent<D>, sqlx::Error>
+) -> Result<EncodedStatement<D>, sqlx::Error>
 where
     for<'v> i64: Encode<'v, D> + Type<D>,
     for<'v> String: Encode<'v, D> + Type<D>,
@@ -70,7 +70,11 @@ where
 }
 
 /// A PostgreSQL simple query that starts with `settings` and has its values inlined.
-pub(super) fn plain<D: Database>(settings: &str, sql: &str, values: &[Value]) -> Sent<D> {
+pub(super) fn plain<D: Database>(
+    settings: &str,
+    sql: &str,
+    values: &[Value],
+) -> EncodedStatement<D> {
     let sql = substitute(sql, values, |value| {
         Syntax::Postgres.encode(match value {
             Value::Integer(value) => Literal::Integer(*value),
@@ -96,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_parameter_without_a_number_is_given_where_it_stands() {
+    fn positional_parameters_are_listed_in_order_of_use() {
         let values = [Value::Integer(7), Value::Text("x".to_owned())];
         let (sql, given) = unnumbered("a = $1 AND (b = $2 OR c = $1) LIMIT $2", &values);
         assert_eq!(sql, "a = ? AND (b = ? OR c = ?) LIMIT ?");
@@ -115,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_in_plain_text_is_nothing_but_a_value() {
+    fn inlined_values_are_escaped() {
         let values = [
             Value::Integer(i64::MIN),
             Value::Text("'$1".to_owned()),

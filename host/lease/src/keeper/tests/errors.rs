@@ -37,7 +37,7 @@ const PLACES: [Place; 7] = [
 
 /// The injected failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Harm {
+enum Injected {
     /// A closed connection or pool, or a protocol error.
     Lost,
     /// Serialization, a deadlock, a lock or a time limit of the server.
@@ -52,19 +52,19 @@ enum Harm {
     Panic,
 }
 
-const HARMS: [Harm; 5] = [
-    Harm::Lost,
-    Harm::Busy,
-    Harm::WrongRole,
-    Harm::Missing,
-    Harm::Hang,
+const HARMS: [Injected; 5] = [
+    Injected::Lost,
+    Injected::Busy,
+    Injected::WrongRole,
+    Injected::Missing,
+    Injected::Hang,
 ];
 
 /// The failure to inject, its location, and the remaining and fired counts.
 #[derive(Debug)]
 struct Plan {
     place: Place,
-    harm: Harm,
+    injected: Injected,
     left: Mutex<u32>,
     fired: watch::Sender<u32>,
 }
@@ -82,13 +82,13 @@ impl Plan {
             *left -= 1;
         }
         self.fired.send_modify(|fired| *fired += 1);
-        match self.harm {
-            Harm::Lost => Err(StoreError::Lost("injected".to_owned())),
-            Harm::Busy => Err(StoreError::Busy("injected".to_owned())),
-            Harm::WrongRole => Err(StoreError::WrongRole("injected".to_owned())),
-            Harm::Missing => Err(StoreError::Missing),
-            Harm::Hang => std::future::pending().await,
-            Harm::Panic => panic!("injected"),
+        match self.injected {
+            Injected::Lost => Err(StoreError::Lost("injected".to_owned())),
+            Injected::Busy => Err(StoreError::Busy("injected".to_owned())),
+            Injected::WrongRole => Err(StoreError::WrongRole("injected".to_owned())),
+            Injected::Missing => Err(StoreError::Missing),
+            Injected::Hang => std::future::pending().await,
+            Injected::Panic => panic!("injected"),
         }
     }
 }
@@ -134,7 +134,7 @@ impl Session for HarmedSession {
     }
 }
 
-struct Trial {
+struct Fixture {
     _directory: TempDir,
     plan: Arc<Plan>,
     keeper: Keeper,
@@ -142,8 +142,8 @@ struct Trial {
     clock: SharedClock,
 }
 
-impl Trial {
-    fn start(place: Place, harm: Harm, times: u32) -> Self {
+impl Fixture {
+    fn start(place: Place, injected: Injected, times: u32) -> Self {
         let directory = TempDir::new().expect("a directory");
         let url = format!("sqlite:{}", directory.path().join("meta.db").display());
         let mut options = LeaseOptions::new(url, "n").with_ttl(Duration::from_secs(1));
@@ -152,7 +152,7 @@ impl Trial {
         let holder = holder::unique("n").expect("random");
         let plan = Arc::new(Plan {
             place,
-            harm,
+            injected,
             left: Mutex::new(times),
             fired: watch::Sender::new(0),
         });
@@ -174,7 +174,7 @@ impl Trial {
     }
 
     fn name(&self) -> String {
-        format!("{:?} at {:?}", self.plan.harm, self.plan.place)
+        format!("{:?} at {:?}", self.plan.injected, self.plan.place)
     }
 
     /// Waits for a term with a higher epoch.
@@ -204,30 +204,30 @@ impl Trial {
 }
 
 /// Checks that the keeper recovers from `times` consecutive failures at `place`.
-async fn survives(place: Place, harm: Harm, times: u32) {
-    let mut trial = Trial::start(place, harm, times);
-    let (mut term, _) = trial.term_after(0).await;
+async fn survives(place: Place, injected: Injected, times: u32) {
+    let mut fixture = Fixture::start(place, injected, times);
+    let (mut term, _) = fixture.term_after(0).await;
     if matches!(place, Place::Renew | Place::Announced) {
-        trial.fired(times).await;
+        fixture.fired(times).await;
         // If the failure ended the term, a new one is acquired.
-        (term, _) = trial.term_after(0).await;
+        (term, _) = fixture.term_after(0).await;
     }
-    trial.keeper.release(&term).await;
-    trial.fired(1).await;
-    let (next, authority) = trial.term_after(term.epoch).await;
-    assert!(authority.holds(), "{}: {next:?}", trial.name());
-    let name = trial.name();
-    trial.keeper.stop().await;
+    fixture.keeper.release(&term).await;
+    fixture.fired(1).await;
+    let (next, authority) = fixture.term_after(term.epoch).await;
+    assert!(authority.holds(), "{}: {next:?}", fixture.name());
+    let name = fixture.name();
+    fixture.keeper.stop().await;
     assert!(!authority.holds(), "{name}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cockroach_85541_no_error_at_any_place_ends_the_contention() {
-    for harm in HARMS {
+    for injected in HARMS {
         let mut trials = tokio::task::JoinSet::new();
         for place in PLACES {
             for times in [1, 3] {
-                trials.spawn(survives(place, harm, times));
+                trials.spawn(survives(place, injected, times));
             }
         }
         while let Some(ended) = trials.join_next().await {
@@ -239,19 +239,19 @@ async fn cockroach_85541_no_error_at_any_place_ends_the_contention() {
 #[tokio::test(flavor = "multi_thread")]
 async fn cockroach_85541_a_keeper_that_panics_at_any_place_reads_as_not_leading() {
     for place in PLACES {
-        let mut trial = Trial::start(place, Harm::Panic, 1);
+        let mut fixture = Fixture::start(place, Injected::Panic, 1);
         if matches!(place, Place::Release) {
-            let (term, _) = trial.term_after(0).await;
+            let (term, _) = fixture.term_after(0).await;
             // The release does not wait for the dead thread either.
-            trial.keeper.release(&term).await;
+            fixture.keeper.release(&term).await;
         }
-        trial.fired(1).await;
+        fixture.fired(1).await;
         let died = |now: &Leadership| matches!(now, Leadership::Unreachable { error, .. } if error.contains("died"));
-        let shown = trial.leadership.wait_for(died);
-        let shown = trial.clock.timeout(LIMIT, shown).await;
+        let shown = fixture.leadership.wait_for(died);
+        let shown = fixture.clock.timeout(LIMIT, shown).await;
         shown
             .unwrap_or_else(|_| panic!("{place:?}: it is not shown"))
             .expect("the board is there");
-        trial.keeper.stop().await;
+        fixture.keeper.stop().await;
     }
 }

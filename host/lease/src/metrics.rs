@@ -87,7 +87,7 @@ pub(crate) fn cause(event: &Event) -> &'static str {
 }
 
 /// Counts the terms that these actions open or close.
-pub(crate) fn turn(lease: &LeaseName, cause: &'static str, actions: &[Action]) {
+pub(crate) fn transitions(lease: &LeaseName, cause: &'static str, actions: &[Action]) {
     for action in actions {
         let (to, cause) = match action {
             Action::Open { .. } => ("holder", "acquired"),

@@ -8,11 +8,11 @@ use super::{Claim, Row, Rules};
 use crate::{RESERVED, Seen, frozen_by, is_native};
 
 /// No TTL exceeds five minutes, so a more distant expiry indicates a faulty clock.
-const BELIEVED: Duration = Duration::from_secs(301);
+const MAX_PLAUSIBLE_TTL: Duration = Duration::from_secs(301);
 
 /// The row as last read, and how long it has been unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Sighting {
+pub(super) struct ObservedRow {
     pub(super) row: Row,
     /// Upper bound on the time of the first read.
     first: BootInstant,
@@ -21,55 +21,55 @@ pub(super) struct Sighting {
     /// Upper bound on the time of the last read.
     read: BootInstant,
     /// A row that stays unchanged for this long is no longer being renewed.
-    patience: Duration,
+    stale_after: Duration,
 }
 
 /// The accumulated results of reading the row.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Sightings {
-    pub(super) last: Option<Sighting>,
+pub(super) struct Observations {
+    pub(super) last: Option<ObservedRow>,
     /// The highest epoch observed. Every later term must exceed it.
-    pub(super) greatest: u64,
+    pub(super) max_epoch: u64,
     /// The longest TTL that is known without reading a row.
     ttl: Duration,
 }
 
-impl Sightings {
+impl Observations {
     pub(super) fn new(rules: &Rules) -> Self {
         Self {
             last: None,
-            greatest: 0,
+            max_epoch: 0,
             ttl: rules.ttl.max(rules.others_ttl),
         }
     }
 
     /// Records a row that was read between `sent` and `now`.
-    pub(super) fn note(&mut self, row: Row, sent: BootInstant, now: BootInstant) {
-        self.greatest = self.greatest.max(row.epoch);
-        let same = |before: &&Sighting| {
+    pub(super) fn record(&mut self, row: Row, sent: BootInstant, now: BootInstant) {
+        self.max_epoch = self.max_epoch.max(row.epoch);
+        let same = |before: &&ObservedRow| {
             let before = &before.row;
             before.holder == row.holder
                 && before.epoch == row.epoch
                 && before.expires_at_ms == row.expires_at_ms
         };
-        let (first, patience) = match self.last.as_ref().filter(same) {
-            Some(before) => (before.first, before.patience),
-            None => (now, self.patience(&row)),
+        let (first, stale_after) = match self.last.as_ref().filter(same) {
+            Some(before) => (before.first, before.stale_after),
+            None => (now, self.stale_after(&row)),
         };
-        self.last = Some(Sighting {
+        self.last = Some(ObservedRow {
             row,
             first,
             last: sent.max(first),
             read: now,
-            patience,
+            stale_after,
         });
     }
 
     /// How long a row must stay unchanged before it can be claimed ahead of its expiry. The
     /// expiry is considered because the holder's TTL may be longer than ours.
-    fn patience(&self, row: &Row) -> Duration {
+    fn stale_after(&self, row: &Row) -> Duration {
         let left = row.left();
-        if is_native(&row.holder) || left > BELIEVED {
+        if is_native(&row.holder) || left > MAX_PLAUSIBLE_TTL {
             return self.ttl;
         }
         self.ttl.max(left)
@@ -85,7 +85,7 @@ impl Sightings {
         } else if seen.row.holder == RESERVED || (rules.take_over && is_native(&seen.row.holder)) {
             Some(Claim::Native)
         } else if frozen_by(&seen.row.holder).is_none()
-            && seen.last.since(seen.first) >= seen.patience
+            && seen.last.since(seen.first) >= seen.stale_after
         {
             Some(Claim::Unchanged)
         } else {
@@ -94,7 +94,7 @@ impl Sightings {
     }
 
     /// The instant from which the row can be taken unless it changes.
-    pub(super) fn takeable(&self) -> Option<BootInstant> {
+    pub(super) fn claimable_at(&self) -> Option<BootInstant> {
         let seen = self.last.as_ref()?;
         let left = seen.row.left();
         if left.is_zero() {
@@ -104,7 +104,7 @@ impl Sightings {
         // A frozen row is never renewed, so staying unchanged does not make it stale.
         Some(match frozen_by(&seen.row.holder) {
             Some(_) => lapses,
-            None => lapses.min(seen.first + seen.patience),
+            None => lapses.min(seen.first + seen.stale_after),
         })
     }
 
@@ -164,11 +164,11 @@ mod tests {
             others_ttl: Duration::ZERO,
             ..rules(0)
         };
-        let mut sightings = Sightings::new(&rules);
+        let mut observations = Observations::new(&rules);
         for (seconds, row) in rows {
-            sightings.note(row.clone(), at(*seconds), at(*seconds));
+            observations.record(row.clone(), at(*seconds), at(*seconds));
         }
-        sightings.claim(&rules)
+        observations.claim(&rules)
     }
 
     #[test]
@@ -178,12 +178,12 @@ mod tests {
     }
 
     #[test]
-    fn a_native_node_is_told_while_it_holds() {
+    fn a_native_holder_is_reported_until_it_expires() {
         let native = |row| {
-            let mut sightings = Sightings::new(&rules(0));
+            let mut observations = Observations::new(&rules(0));
             let now = BootInstant::from_boot(Duration::from_secs(1));
-            sightings.note(row, now, now);
-            sightings.native().map(str::to_owned)
+            observations.record(row, now, now);
+            observations.native().map(str::to_owned)
         };
         let name = "node-1-1796191747112";
         assert_eq!(native(row(name, 1, 9_000)).as_deref(), Some(name));
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_same_row_of_the_same_term_goes_on_unchanged() {
+    fn any_change_to_the_row_resets_its_staleness() {
         let first = row("b", 1, 9_000);
         let unchanged =
             |seconds, last: &Row| claims(&[(0, first.clone()), (seconds, last.clone())]);

@@ -15,22 +15,22 @@ use crate::{Authority, Leadership, LeaseName, Term};
 const GRACE: Duration = Duration::from_millis(20);
 
 /// The election status, written by the keeper and, if the keeper is late, by its watchdog.
-pub(crate) struct Board {
+pub(crate) struct LeadershipPublisher {
     clock: SharedClock,
     lease: LeaseName,
     holder: String,
-    shown: watch::Sender<Leadership>,
+    status: watch::Sender<Leadership>,
     window: Mutex<Option<(u64, Arc<Window>)>>,
 }
 
-impl Board {
+impl LeadershipPublisher {
     pub(crate) fn new(clock: SharedClock, lease: LeaseName, holder: String) -> Self {
         let reason = "starting".to_owned();
         Self {
             clock,
             lease,
             holder,
-            shown: watch::Sender::new(Leadership::Ineligible { reason }),
+            status: watch::Sender::new(Leadership::Ineligible { reason }),
             window: Mutex::default(),
         }
     }
@@ -38,13 +38,13 @@ impl Board {
     /// A publisher for another lease with the same subscribers.
     pub(crate) fn successor(&self, lease: LeaseName) -> Self {
         Self {
-            shown: self.shown.clone(),
+            status: self.status.clone(),
             ..Self::new(self.clock.clone(), lease, self.holder.clone())
         }
     }
 
     pub(crate) fn subscribe(&self) -> watch::Receiver<Leadership> {
-        self.shown.subscribe()
+        self.status.subscribe()
     }
 
     pub(crate) fn lease(&self) -> &LeaseName {
@@ -77,7 +77,7 @@ impl Board {
     }
 
     pub(crate) fn publish(&self, standing: Standing) {
-        self.shown.send_replace(match standing {
+        self.status.send_replace(match standing {
             Standing::Ineligible { reason } => Leadership::Ineligible { reason },
             Standing::Follower { seen } => Leadership::Follower { seen },
             Standing::Unreachable { since, error } => Leadership::Unreachable { since, error },
@@ -101,15 +101,15 @@ impl Board {
         if let Some((_, window)) = self.lock().take() {
             window.close();
         }
-        self.shown.send_replace(left);
+        self.status.send_replace(left);
     }
 
     /// Publishes the end of each term if the keeper does not. Runs on a separate thread
     /// because the keeper thread may be blocked.
-    pub(crate) async fn guard(&self, stop: CancellationToken) {
-        let mut shown = self.subscribe();
+    pub(crate) async fn watchdog(&self, stop: CancellationToken) {
+        let mut status = self.subscribe();
         loop {
-            let holding = shown
+            let holding = status
                 .borrow_and_update()
                 .holding()
                 .map(|(term, authority)| (term.epoch, authority.clone()));
@@ -130,18 +130,18 @@ impl Board {
                         self.end(*epoch);
                     }
                 }
-                () = shown.another() => {}
+                () = status.another() => {}
             }
         }
     }
 
     fn end(&self, epoch: u64) {
-        self.shown.send_if_modified(|shown| {
-            let late = shown
+        self.status.send_if_modified(|status| {
+            let late = status
                 .holding()
                 .is_some_and(|(term, authority)| term.epoch == epoch && !authority.holds());
             if late {
-                *shown = Leadership::Unreachable {
+                *status = Leadership::Unreachable {
                     since: self.clock.boot(),
                     error: "no renewal was confirmed in time".to_owned(),
                 };
@@ -165,36 +165,36 @@ impl Board {
 
 /// The driver's link to the lease owner: the published status and the awaited releases.
 pub(crate) struct Owner {
-    board: Arc<Board>,
+    publisher: Arc<LeadershipPublisher>,
     waiting: Vec<(u64, oneshot::Sender<()>)>,
 }
 
 impl Owner {
-    pub(crate) fn new(board: Arc<Board>) -> Self {
+    pub(crate) fn new(publisher: Arc<LeadershipPublisher>) -> Self {
         let waiting = Vec::new();
-        Self { board, waiting }
+        Self { publisher, waiting }
     }
 
     pub(crate) fn lease(&self) -> &LeaseName {
-        self.board.lease()
+        self.publisher.lease()
     }
 
     /// Registers `done` to fire when this term is released.
-    pub(crate) fn waits(&mut self, epoch: u64, done: oneshot::Sender<()>) {
+    pub(crate) fn notify_on_release(&mut self, epoch: u64, done: oneshot::Sender<()>) {
         self.waiting.push((epoch, done));
     }
 
     /// Executes an action that concerns the owner, and returns any resulting event.
-    pub(crate) fn carry_out(&mut self, action: Action) -> Option<Event> {
+    pub(crate) fn execute(&mut self, action: Action) -> Option<Event> {
         match action {
-            Action::Open { epoch, until } => self.board.open(epoch, until),
+            Action::Open { epoch, until } => self.publisher.open(epoch, until),
             Action::Extend { epoch, until } => {
-                if !self.board.extend(epoch, until) {
+                if !self.publisher.extend(epoch, until) {
                     return Some(Event::Ended { epoch });
                 }
             }
-            Action::Close { epoch } => self.board.close(epoch),
-            Action::Publish(standing) => self.board.publish(standing),
+            Action::Close { epoch } => self.publisher.close(epoch),
+            Action::Publish(standing) => self.publisher.publish(standing),
             Action::Released { epoch } => {
                 for (_, done) in self.waiting.extract_if(.., |(of, _)| *of == epoch) {
                     // The caller may have stopped waiting.

@@ -6,14 +6,14 @@
 use aedile_sql::{Literal, Syntax};
 
 use super::statements::{Dialect, Statements};
-use super::{Session, StoreError, stored};
+use super::{Session, StoreError, to_column};
 use crate::LeaseName;
 use crate::options::OWN_ROW;
 use crate::protocol::{Claim, Reply, Request, Row};
 
 /// A request about one named lease.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Ask {
+pub(crate) struct NamedRequest {
     pub(crate) name: String,
     pub(crate) holder: String,
     pub(crate) request: Request,
@@ -21,7 +21,7 @@ pub(crate) struct Ask {
 
 /// Builds batched statements for one database.
 #[derive(Clone, Copy)]
-pub(crate) struct Writing {
+pub(crate) struct BatchBuilder {
     pub(super) dialect: Dialect,
     pub(super) syntax: Syntax,
     /// The keyword that precedes a list of row values in an `IN` clause.
@@ -37,24 +37,24 @@ const COLUMNS: &str = "name, holder, epoch, expires_at_ms";
 /// updated; a request whose condition failed has no row.
 pub(crate) async fn perform(
     session: &mut dyn Session,
-    asks: &[Ask],
+    requests: &[NamedRequest],
     ttl_ms: i64,
 ) -> Result<Vec<(String, Row)>, StoreError> {
-    let Some(writing) = session.writing() else {
+    let Some(batch_builder) = session.batch_builder() else {
         return Err(StoreError::Lost("it has no named leases".to_owned()));
     };
-    let Some(Request::Seed { .. }) = asks.first().map(|ask| &ask.request) else {
-        let rows = session.rows(writing.text(asks, ttl_ms)).await?;
+    let Some(Request::Seed { .. }) = requests.first().map(|named| &named.request) else {
+        let rows = session.rows(batch_builder.text(requests, ttl_ms)).await?;
         return Ok(frozen(rows));
     };
     // `CREATE TABLE` needs an extra privilege, so try the insert first.
-    match seed(session, &writing, asks).await {
+    match seed(session, &batch_builder, requests).await {
         Err(StoreError::Missing) => {
             for table in [LeaseName::Named(String::new()), LeaseName::Shared] {
-                let create = Statements::new(&table, &writing.dialect).create;
+                let create = Statements::new(&table, &batch_builder.dialect).create;
                 session.rows(create).await?;
             }
-            seed(session, &writing, asks).await
+            seed(session, &batch_builder, requests).await
         }
         other => other,
     }
@@ -62,11 +62,11 @@ pub(crate) async fn perform(
 
 async fn seed(
     session: &mut dyn Session,
-    writing: &Writing,
-    asks: &[Ask],
+    batch_builder: &BatchBuilder,
+    requests: &[NamedRequest],
 ) -> Result<Vec<(String, Row)>, StoreError> {
-    session.rows(writing.seed(asks)).await?;
-    Ok(frozen(session.rows(writing.read(asks)).await?))
+    session.rows(batch_builder.seed(requests)).await?;
+    Ok(frozen(session.rows(batch_builder.read(requests)).await?))
 }
 
 /// Applies a frozen shared row, which is returned with an empty name, to all other rows.
@@ -82,11 +82,11 @@ fn frozen(mut rows: Vec<(String, Row)>) -> Vec<(String, Row)> {
 }
 
 /// Extracts one request's reply from the batch result.
-pub(crate) fn reply(ask: &Ask, rows: &[(String, Row)]) -> Reply {
-    let reads = matches!(ask.request, Request::Read | Request::Seed { .. });
+pub(crate) fn reply(named: &NamedRequest, rows: &[(String, Row)]) -> Reply {
+    let reads = matches!(named.request, Request::Read | Request::Seed { .. });
     let found = rows
         .iter()
-        .find(|(name, row)| *name == ask.name && (reads || row.holder == ask.holder));
+        .find(|(name, row)| *name == named.name && (reads || row.holder == named.holder));
     match found {
         Some((_, row)) => Reply::Row(row.clone()),
         None if reads => Reply::Missing,
@@ -94,30 +94,30 @@ pub(crate) fn reply(ask: &Ask, rows: &[(String, Row)]) -> Reply {
     }
 }
 
-impl Writing {
+impl BatchBuilder {
     /// Builds the statement for requests of one kind.
-    fn text(&self, asks: &[Ask], ttl_ms: i64) -> String {
-        match asks.first().map(|ask| &ask.request) {
-            Some(Request::Renew { .. }) => self.renew(asks, ttl_ms),
-            Some(Request::Release { .. }) => self.release(asks),
-            Some(Request::Acquire { .. }) => self.acquire(&asks[0], ttl_ms),
-            _ => self.read(asks),
+    fn text(&self, requests: &[NamedRequest], ttl_ms: i64) -> String {
+        match requests.first().map(|named| &named.request) {
+            Some(Request::Renew { .. }) => self.renew(requests, ttl_ms),
+            Some(Request::Release { .. }) => self.release(requests),
+            Some(Request::Acquire { .. }) => self.acquire(&requests[0], ttl_ms),
+            _ => self.read(requests),
         }
     }
 
     /// A condition that matches the terms of these requests.
-    fn terms(&self, asks: &[Ask]) -> String {
-        let terms: Vec<String> = asks
+    fn terms(&self, requests: &[NamedRequest]) -> String {
+        let terms: Vec<String> = requests
             .iter()
-            .map(|ask| {
-                let (Request::Renew { epoch } | Request::Release { epoch }) = ask.request else {
+            .map(|named| {
+                let (Request::Renew { epoch } | Request::Release { epoch }) = named.request else {
                     return "(NULL, NULL, NULL)".to_owned();
                 };
                 format!(
                     "({}, {}, {})",
-                    self.syntax.encode(Literal::Text(&ask.name)),
-                    self.syntax.encode(Literal::Text(&ask.holder)),
-                    self.syntax.encode(Literal::Integer(stored(epoch)))
+                    self.syntax.encode(Literal::Text(&named.name)),
+                    self.syntax.encode(Literal::Text(&named.holder)),
+                    self.syntax.encode(Literal::Integer(to_column(epoch)))
                 )
             })
             .collect();
@@ -142,32 +142,32 @@ impl Writing {
         )
     }
 
-    fn seed(&self, asks: &[Ask]) -> String {
-        let [insert, unless_there] = self.dialect.unless_there;
-        let rows: Vec<String> = asks
+    fn seed(&self, requests: &[NamedRequest]) -> String {
+        let [insert, on_conflict] = self.dialect.insert_ignore;
+        let rows: Vec<String> = requests
             .iter()
-            .map(|ask| {
-                let first = match ask.request {
+            .map(|named| {
+                let first = match named.request {
                     Request::Seed { epoch } => epoch,
                     _ => 0,
                 };
                 format!(
                     "({}, '', {}, 0)",
-                    self.syntax.encode(Literal::Text(&ask.name)),
-                    self.syntax.encode(Literal::Integer(stored(first)))
+                    self.syntax.encode(Literal::Text(&named.name)),
+                    self.syntax.encode(Literal::Integer(to_column(first)))
                 )
             })
             .collect();
         format!(
-            "{insert} INTO {TABLE} ({COLUMNS}) VALUES {}{unless_there}",
+            "{insert} INTO {TABLE} ({COLUMNS}) VALUES {}{on_conflict}",
             rows.join(", ")
         )
     }
 
-    fn read(&self, asks: &[Ask]) -> String {
-        let names: Vec<String> = asks
+    fn read(&self, requests: &[NamedRequest]) -> String {
+        let names: Vec<String> = requests
             .iter()
-            .map(|ask| self.syntax.encode(Literal::Text(&ask.name)))
+            .map(|named| self.syntax.encode(Literal::Text(&named.name)))
             .collect();
         let (now, freeze) = (self.dialect.now, self.freeze());
         format!(
@@ -177,20 +177,20 @@ impl Writing {
         )
     }
 
-    fn renew(&self, asks: &[Ask], ttl_ms: i64) -> String {
-        let (now, terms) = (self.dialect.now, self.terms(asks));
+    fn renew(&self, requests: &[NamedRequest], ttl_ms: i64) -> String {
+        let (now, terms) = (self.dialect.now, self.terms(requests));
         let change = format!(
             "UPDATE {TABLE} SET expires_at_ms = {now} + {ttl_ms} WHERE {terms} \
              AND expires_at_ms >= {now} AND NOT EXISTS (SELECT 1 {})",
             self.freeze()
         );
-        self.changing(&change, &format!("{terms} AND {}", self.since(ttl_ms)))
+        self.with_read_back(&change, &format!("{terms} AND {}", self.since(ttl_ms)))
     }
 
-    fn release(&self, asks: &[Ask]) -> String {
-        let terms = self.terms(asks);
+    fn release(&self, requests: &[NamedRequest]) -> String {
+        let terms = self.terms(requests);
         let change = format!("UPDATE {TABLE} SET expires_at_ms = 0 WHERE {terms}");
-        let change = self.changing(&change, &format!("{terms} AND expires_at_ms = 0"));
+        let change = self.with_read_back(&change, &format!("{terms} AND expires_at_ms = 0"));
         match self.channel {
             Some(channel) => format!(
                 "WITH released AS ({change}) \
@@ -200,20 +200,20 @@ impl Writing {
         }
     }
 
-    fn acquire(&self, ask: &Ask, ttl_ms: i64) -> String {
+    fn acquire(&self, named: &NamedRequest, ttl_ms: i64) -> String {
         let Request::Acquire {
             seen,
             claim,
             floor,
             not_after_ms,
-        } = &ask.request
+        } = &named.request
         else {
             return String::new();
         };
         let (now, greatest) = (self.dialect.now, self.dialect.greatest);
-        let [name, holder, seen_holder] = [&ask.name, &ask.holder, &seen.holder]
+        let [name, holder, seen_holder] = [&named.name, &named.holder, &seen.holder]
             .map(|text| self.syntax.encode(Literal::Text(text)));
-        let [floor, epoch, not_after] = [stored(*floor), stored(seen.epoch), *not_after_ms]
+        let [floor, epoch, not_after] = [to_column(*floor), to_column(seen.epoch), *not_after_ms]
             .map(|number| self.syntax.encode(Literal::Integer(number)));
         let condition = match claim {
             Claim::Own | Claim::Native => String::new(),
@@ -234,7 +234,7 @@ impl Writing {
             "name = {name} AND holder = {holder} AND epoch > {epoch} AND {}",
             self.since(ttl_ms)
         );
-        self.changing(&change, &back)
+        self.with_read_back(&change, &back)
     }
 
     /// A condition that the expiry was written after the timestamp saved in the session.
@@ -244,7 +244,7 @@ impl Writing {
 
     /// Makes an update return its rows: with `RETURNING`, or by selecting the rows that
     /// match `back`, which only this update can have produced.
-    fn changing(&self, change: &str, back: &str) -> String {
+    fn with_read_back(&self, change: &str, back: &str) -> String {
         let now = self.dialect.now;
         if self.dialect.returning {
             format!("{change} RETURNING {COLUMNS}, {now} AS now_ms")

@@ -11,14 +11,18 @@ use std::path::PathBuf;
 use crate::url::Backend;
 use crate::{LogError, MetaUrl};
 
-pub use raw::Raw;
+pub use raw::RawConnection;
+
+// Released names, kept for compatibility.
+#[doc(no_inline)]
+pub use {RawConnection as Raw, ScratchDatabase as Place};
 
 /// The name prefix of scratch databases.
 const PREFIX: &str = "aedile_bench";
 
 /// A temporary file or schema for a benchmark.
 #[derive(Debug)]
-pub struct Place {
+pub struct ScratchDatabase {
     /// The URL of the scratch database.
     pub url: MetaUrl,
     kind: Kind,
@@ -32,7 +36,7 @@ enum Kind {
     Schema { name: String, of: MetaUrl },
 }
 
-impl Place {
+impl ScratchDatabase {
     /// Chooses a random name without creating anything.
     ///
     /// # Errors
@@ -66,7 +70,7 @@ impl Place {
             // SQLite creates the file when it is opened.
             Kind::File(_) => Ok(()),
             Kind::Schema { name, of } => {
-                let mut database = Raw::connect(of).await?;
+                let mut database = RawConnection::connect(of).await?;
                 database.execute(format!("CREATE SCHEMA {name}")).await?;
                 database.close().await
             }
@@ -101,7 +105,7 @@ impl Place {
                     Backend::Mariadb => "",
                     _ => " CASCADE",
                 };
-                let mut database = Raw::connect(&of).await?;
+                let mut database = RawConnection::connect(&of).await?;
                 database
                     .execute(format!("DROP SCHEMA IF EXISTS {name}{all}"))
                     .await?;
@@ -111,7 +115,7 @@ impl Place {
     }
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for ScratchDatabase {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.kind {
             Kind::File(file) => write!(f, "the file {}", file.display()),

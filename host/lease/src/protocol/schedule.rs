@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use aedile_clock::{BootInstant, Mutant, mutant};
 
-use super::state::{Flight, Lost, Role, State, Trouble};
+use super::state::{DatabaseFault, InFlight, LostTerm, Role, State};
 use super::{Action, Request, Standing};
 
 /// The first wait after a failure.
@@ -20,52 +20,52 @@ impl State {
         let mut sooner = |at: BootInstant| {
             wake = Some(wake.map_or(at, |wake: BootInstant| wake.min(at)));
         };
-        if let Some(flight) = &self.flight {
-            sooner(flight.bound);
-        } else if self.wanted().is_some() {
+        if let Some(in_flight) = &self.in_flight {
+            sooner(in_flight.deadline);
+        } else if self.next_request().is_some() {
             sooner(self.next_at);
         }
         match self.role {
             Role::Contending => {}
             Role::Holding { until, .. } => sooner(until),
-            Role::Releasing { give_up, .. } => sooner(give_up),
+            Role::Releasing { give_up_at, .. } => sooner(give_up_at),
         }
         wake
     }
 
     /// The next request of the current role, whether or not it is due.
-    pub(crate) fn wanted(&self) -> Option<Request> {
+    pub(crate) fn next_request(&self) -> Option<Request> {
         match self.role {
             Role::Holding { ending: true, .. } => None,
             Role::Holding { epoch, .. } => Some(Request::Renew { epoch }),
             Role::Releasing { epoch, .. } => Some(Request::Release { epoch }),
             Role::Contending => {
-                (self.contends() || self.unsettled.is_some()).then_some(Request::Read)
+                (self.contends() || self.in_doubt.is_some()).then_some(Request::Read)
             }
         }
     }
 
     /// Enforces the release and shutdown deadlines, then sends the next request if due.
-    pub(super) fn turn(&mut self, now: BootInstant, actions: &mut Vec<Action>) {
-        if let Role::Releasing { epoch, give_up } = self.role
-            && now >= give_up
+    pub(super) fn advance(&mut self, now: BootInstant, actions: &mut Vec<Action>) {
+        if let Role::Releasing { epoch, give_up_at } = self.role
+            && now >= give_up_at
         {
             self.cancel(actions);
-            self.have_released(epoch, now, actions);
+            self.on_released(epoch, now, actions);
             // The row may still be ours, so shutdown retries the release.
-            self.lost = Some(Lost {
+            self.lost = Some(LostTerm {
                 epoch,
                 row: Some(epoch),
                 owner_done: true,
             });
         }
-        if let Some(give_up) = self.stopping {
-            let idle = matches!(self.role, Role::Contending) && self.unsettled.is_none();
+        if let Some(give_up_at) = self.stopping {
+            let idle = matches!(self.role, Role::Contending) && self.in_doubt.is_none();
             let reading = self
-                .flight
+                .in_flight
                 .as_ref()
-                .is_none_or(|flight| matches!(flight.request, Request::Read));
-            if (idle && reading) || now >= give_up {
+                .is_none_or(|in_flight| matches!(in_flight.request, Request::Read));
+            if (idle && reading) || now >= give_up_at {
                 self.cancel(actions);
                 if let Role::Releasing { epoch, .. } = self.role {
                     actions.push(Action::Released { epoch });
@@ -76,24 +76,27 @@ impl State {
                 return;
             }
         }
-        if self.flight.is_none()
+        if self.in_flight.is_none()
             && now >= self.next_at
-            && let Some(request) = self.wanted()
+            && let Some(request) = self.next_request()
         {
             self.send(request, now, actions);
         }
     }
 
     pub(super) fn send(&mut self, request: Request, now: BootInstant, actions: &mut Vec<Action>) {
-        let mut bound = now + self.rules.timeout;
+        let mut deadline = now + self.rules.timeout;
         match self.role {
             Role::Contending => {}
-            Role::Holding { until: end, .. } | Role::Releasing { give_up: end, .. } => {
-                bound = bound.min(end);
+            Role::Holding { until: end, .. }
+            | Role::Releasing {
+                give_up_at: end, ..
+            } => {
+                deadline = deadline.min(end);
             }
         }
         if let Some(end) = self.stopping {
-            bound = bound.min(end);
+            deadline = deadline.min(end);
         }
         self.attempts += 1;
         self.announced = false;
@@ -102,78 +105,78 @@ impl State {
             attempt,
             request: request.clone(),
         });
-        self.flight = Some(Flight {
+        self.in_flight = Some(InFlight {
             attempt,
             request,
             sent: now,
-            bound,
+            deadline,
         });
     }
 
     fn cancel(&mut self, actions: &mut Vec<Action>) {
-        if let Some(flight) = self.flight.take() {
+        if let Some(in_flight) = self.in_flight.take() {
             actions.push(Action::Cancel {
-                attempt: flight.attempt,
+                attempt: in_flight.attempt,
             });
         }
     }
 
     /// Schedules a read after one interval, or earlier if the row becomes claimable.
-    pub(super) fn plan_reading(&mut self, now: BootInstant) {
+    pub(super) fn schedule_read(&mut self, now: BootInstant) {
         let mut next = now + self.interval();
-        if std::mem::take(&mut self.in_step) {
+        if std::mem::take(&mut self.in_lockstep) {
             // Pick a random phase, or nodes woken by the same event would poll in lockstep.
-            next = now + self.part(self.rules.interval);
+            next = now + self.jitter(self.rules.interval);
         }
-        if let Some(takeable) = self.sightings.takeable()
-            && takeable > now
+        if let Some(claimable_at) = self.observations.claimable_at()
+            && claimable_at > now
         {
             let spread = (self.rules.ttl / 50).min(Duration::from_millis(50));
-            let takeable = takeable + self.part(spread);
-            if takeable < next {
-                next = takeable;
-                self.in_step = true;
+            let claimable_at = claimable_at + self.jitter(spread);
+            if claimable_at < next {
+                next = claimable_at;
+                self.in_lockstep = true;
             }
         }
         if self.announced {
             next = now;
-            self.in_step = true;
+            self.in_lockstep = true;
         }
         if let Some(since) = self.free_since {
-            next = next.min(since + self.modesty);
+            next = next.min(since + self.acquire_delay);
         }
         self.next_at = next.max(self.cool_until);
-        if self.unsettled.is_some() && !self.contends() {
+        if self.in_doubt.is_some() && !self.contends() {
             self.next_at = now + self.rules.timeout / 4;
         }
     }
 
-    pub(super) fn plan_renewal(&mut self, flight: &Flight, now: BootInstant) {
+    pub(super) fn schedule_renewal(&mut self, in_flight: &InFlight, now: BootInstant) {
         let mut pause = self.interval();
         if mutant(Mutant::RenewsLate) {
             pause = pause.saturating_mul(10);
         }
-        self.next_at = (flight.sent + pause).max(now);
+        self.next_at = (in_flight.sent + pause).max(now);
     }
 
     /// Backs off exponentially. The cap of a tenth of the TTL bounds what a dead connection
     /// costs beyond its timeout.
     pub(super) fn back_off(&mut self, now: BootInstant) {
-        let doubled = BACKOFF * (1 << self.setbacks.saturating_sub(1).min(10));
+        let doubled = BACKOFF * (1 << self.failures.saturating_sub(1).min(10));
         let wait = doubled.min(self.rules.ttl / 10);
-        self.next_at = now + wait / 2 + self.part(wait / 2);
+        self.next_at = now + wait / 2 + self.jitter(wait / 2);
         // A failure usually hits all nodes at once.
-        self.in_step = true;
+        self.in_lockstep = true;
     }
 
     /// The interval, shortened by up to 10% of jitter.
     pub(super) fn interval(&mut self) -> Duration {
         let spread = self.rules.interval / 10;
-        self.rules.interval - self.part(spread)
+        self.rules.interval - self.jitter(spread)
     }
 
     /// A random fraction of the duration, or zero if jitter is disabled.
-    pub(super) fn part(&mut self, of: Duration) -> Duration {
+    pub(super) fn jitter(&mut self, of: Duration) -> Duration {
         let Some(random) = &mut self.random else {
             return Duration::ZERO;
         };
@@ -219,19 +222,19 @@ impl State {
             }
             Role::Contending => {}
         }
-        match &self.trouble {
-            Some(Trouble::Unreachable { since, error }) => Standing::Unreachable {
+        match &self.database_fault {
+            Some(DatabaseFault::Unreachable { since, error }) => Standing::Unreachable {
                 since: *since,
                 error: error.clone(),
             },
-            Some(Trouble::WrongRole(detail)) => Standing::WrongRole {
+            Some(DatabaseFault::WrongRole(detail)) => Standing::WrongRole {
                 detail: detail.clone(),
             },
             None if now < self.cool_until => Standing::Ineligible {
                 reason: "it has stepped down".to_owned(),
             },
             None => Standing::Follower {
-                seen: self.sightings.seen(),
+                seen: self.observations.seen(),
             },
         }
     }

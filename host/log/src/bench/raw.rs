@@ -12,15 +12,15 @@ use crate::url::Backend;
 use crate::{LogError, LogOptions, MetaUrl};
 
 /// A direct database connection for baseline measurements.
-pub struct Raw {
+pub struct RawConnection {
     url: String,
     connection: Connection,
     next: i64,
 }
 
-impl std::fmt::Debug for Raw {
+impl std::fmt::Debug for RawConnection {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Raw")
+        f.debug_struct("RawConnection")
             .field("url", &self.url)
             .finish_non_exhaustive()
     }
@@ -43,7 +43,7 @@ macro_rules! each {
     };
 }
 
-impl Raw {
+impl RawConnection {
     /// Connects to the database.
     ///
     /// # Errors
@@ -90,7 +90,7 @@ impl Raw {
         done.map_err(|error| refused(&self.url, &error))
     }
 
-    /// Creates the table that [`Raw::insert`] writes to.
+    /// Creates the table that [`RawConnection::insert`] writes to.
     ///
     /// # Errors
     /// The database is unreachable or rejects the statement.

@@ -11,22 +11,22 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use super::Exit;
+use super::ExitGuard;
 use crate::LeaseOptions;
-use crate::board::{Board, Owner};
 use crate::driver::{Command, announced, sleep};
-use crate::figures;
+use crate::metrics;
 use crate::protocol::{Action, Event, Reply, Request, State};
-use crate::store::many::{self, Ask};
+use crate::publisher::{LeadershipPublisher, Owner};
+use crate::store::batch::{self, NamedRequest};
 use crate::store::{Connector, Session};
 
 /// A message from a handle to the group's thread.
 pub(super) enum Message {
     /// Adds a lease.
     Join(u64, Box<Member>),
-    Tell(u64, Command),
+    Command(u64, Command),
     /// The handle was dropped without a stop.
-    Gone(u64),
+    Dropped(u64),
     Close,
 }
 
@@ -36,27 +36,27 @@ pub(super) struct Member {
     pub(super) holder: String,
     pub(super) state: State,
     pub(super) owner: Owner,
-    pub(super) exit: Exit,
+    pub(super) exit: ExitGuard,
 }
 
 /// A publisher for the watchdog to monitor until the token is cancelled.
-type Guarded = (Arc<Board>, CancellationToken);
+type Watched = (Arc<LeadershipPublisher>, CancellationToken);
 
 /// A request that waits for the connection.
-struct Asked {
+struct Queued {
     member: u64,
     attempt: u64,
-    ask: Ask,
+    ask: NamedRequest,
 }
 
 /// The session, if reusable, and each request's member id, attempt and reply.
-type Answers = (Option<Box<dyn Session>>, Vec<(u64, u64, Reply)>);
+type BatchResult = (Option<Box<dyn Session>>, Vec<(u64, u64, Reply)>);
 
 /// The batch in flight, which owns the connection.
-struct Flight {
+struct InFlight {
     /// Members and attempts that still wait for it.
-    asked: Vec<(u64, u64)>,
-    work: Pin<Box<dyn Future<Output = (Answers, Reply)> + Send>>,
+    queued: Vec<(u64, u64)>,
+    work: Pin<Box<dyn Future<Output = (BatchResult, Reply)> + Send>>,
 }
 
 /// Request kinds in priority order. Renewals come first because terms depend on them.
@@ -81,39 +81,39 @@ impl Kind {
     }
 }
 
-pub(super) struct Members {
+pub(super) struct GroupDriver {
     clock: SharedClock,
     connector: Arc<dyn Connector>,
     ttl_ms: i64,
     /// The longest time that a free lease is left to nodes that hold fewer leases.
-    modesty: Duration,
-    line: mpsc::UnboundedReceiver<Message>,
-    guards: mpsc::UnboundedSender<Guarded>,
+    acquire_delay: Duration,
+    mailbox: mpsc::UnboundedReceiver<Message>,
+    watchdogs: mpsc::UnboundedSender<Watched>,
     members: BTreeMap<u64, Member>,
-    queue: Vec<Asked>,
+    queue: Vec<Queued>,
     session: Option<Box<dyn Session>>,
-    flight: Option<Flight>,
+    in_flight: Option<InFlight>,
 }
 
-impl Members {
+impl GroupDriver {
     pub(super) fn new(
         options: &LeaseOptions,
         clock: SharedClock,
         connector: Box<dyn Connector>,
-        line: mpsc::UnboundedReceiver<Message>,
-        guards: mpsc::UnboundedSender<Guarded>,
+        mailbox: mpsc::UnboundedReceiver<Message>,
+        watchdogs: mpsc::UnboundedSender<Watched>,
     ) -> Self {
         Self {
             clock,
             connector: connector.into(),
             ttl_ms: i64::try_from(options.ttl.as_millis()).unwrap_or(i64::MAX),
-            modesty: options.interval / 2,
-            line,
-            guards,
+            acquire_delay: options.interval / 2,
+            mailbox,
+            watchdogs,
             members: BTreeMap::new(),
             queue: Vec::new(),
             session: None,
-            flight: None,
+            in_flight: None,
         }
     }
 
@@ -124,18 +124,18 @@ impl Members {
             self.send();
             let wakes = self.members.values().filter_map(|of| of.state.wake());
             let timer = sleep(self.clock.clone(), wakes.min());
-            let idle = self.flight.is_none();
+            let idle = self.in_flight.is_none();
             tokio::select! {
                 biased;
-                message = self.line.recv() => match message {
+                message = self.mailbox.recv() => match message {
                     None | Some(Message::Close) => return,
-                    Some(message) => self.heed(message),
+                    Some(message) => self.handle_message(message),
                 },
-                (session, replies) = answer(&mut self.flight) => {
-                    self.flight = None;
+                (session, replies) = answer(&mut self.in_flight) => {
+                    self.in_flight = None;
                     self.session = session;
                     for (member, attempt, reply) in replies {
-                        self.leave_some(member);
+                        self.update_acquire_delay(member);
                         self.step(member, Event::Reply { attempt, reply });
                     }
                 }
@@ -161,21 +161,21 @@ impl Members {
         self.members.keys().copied().collect()
     }
 
-    fn heed(&mut self, message: Message) {
+    fn handle_message(&mut self, message: Message) {
         match message {
             Message::Join(id, member) => {
-                let guarded = (member.exit.board.clone(), member.exit.ended.clone());
+                let watched = (member.exit.publisher.clone(), member.exit.ended.clone());
                 // The watchdog thread outlives this one.
-                let _ = self.guards.send(guarded);
+                let _ = self.watchdogs.send(watched);
                 self.members.insert(id, *member);
             }
-            Message::Tell(id, command) => {
+            Message::Command(id, command) => {
                 if let Some(member) = self.members.get_mut(&id) {
                     let event = command.into_event(&mut member.owner);
                     self.step(id, event);
                 }
             }
-            Message::Gone(id) => self.remove(id),
+            Message::Dropped(id) => self.remove(id),
             Message::Close => {}
         }
     }
@@ -196,17 +196,17 @@ impl Members {
             let Some(member) = self.members.get_mut(&id) else {
                 return;
             };
-            let cause = figures::cause(&event);
+            let cause = metrics::cause(&event);
             let (state, actions) = member.state.clone().step(event, self.clock.boot());
             member.state = state;
-            figures::turn(member.owner.lease(), cause, &actions);
+            metrics::transitions(member.owner.lease(), cause, &actions);
             let mut stopped = false;
             for action in actions {
                 match action {
-                    Action::Send { attempt, request } => self.queue.push(Asked {
+                    Action::Send { attempt, request } => self.queue.push(Queued {
                         member: id,
                         attempt,
-                        ask: Ask {
+                        ask: NamedRequest {
                             name: member.name.clone(),
                             holder: member.holder.clone(),
                             request,
@@ -214,14 +214,14 @@ impl Members {
                     }),
                     Action::Cancel { attempt } => {
                         self.queue
-                            .retain(|asked| (asked.member, asked.attempt) != (id, attempt));
-                        self.flight.take_if(|flight| {
-                            flight.asked.retain(|asked| *asked != (id, attempt));
-                            flight.asked.is_empty()
+                            .retain(|queued| (queued.member, queued.attempt) != (id, attempt));
+                        self.in_flight.take_if(|in_flight| {
+                            in_flight.queued.retain(|queued| *queued != (id, attempt));
+                            in_flight.queued.is_empty()
                         });
                     }
                     Action::Stopped => stopped = true,
-                    shown => next = member.owner.carry_out(shown).or(next),
+                    owner_action => next = member.owner.execute(owner_action).or(next),
                 }
             }
             if stopped {
@@ -233,56 +233,69 @@ impl Members {
 
     /// Removes a member and its queued requests.
     fn remove(&mut self, id: u64) {
-        self.queue.retain(|asked| asked.member != id);
+        self.queue.retain(|queued| queued.member != id);
         if let Some(mut member) = self.members.remove(&id) {
             member.exit.stopped = true;
         }
     }
 
     /// The more leases this node has, the longer it leaves a free one to others.
-    fn leave_some(&mut self, id: u64) {
-        let share = self.members.values().filter(|of| of.state.takes()).count();
+    fn update_acquire_delay(&mut self, id: u64) {
+        let share = self
+            .members
+            .values()
+            .filter(|of| of.state.holds_or_acquires())
+            .count();
         let (share, all) = (count(share), count(self.members.len()).max(1));
         if let Some(member) = self.members.get_mut(&id) {
-            member.state.set_modesty(self.modesty * share / all);
+            member
+                .state
+                .set_acquire_delay(self.acquire_delay * share / all);
         }
     }
 
     /// Sends the highest-priority batch if the connection is free.
     fn send(&mut self) {
-        if self.flight.is_some() {
+        if self.in_flight.is_some() {
             return;
         }
-        let kinds = self.queue.iter().map(|asked| Kind::of(&asked.ask.request));
+        let kinds = self
+            .queue
+            .iter()
+            .map(|queued| Kind::of(&queued.ask.request));
         let Some(kind) = kinds.min() else {
             return;
         };
         if matches!(kind, Kind::Renew | Kind::Read) {
             // Let members that are not yet due share the statement.
-            let wants = |of: &Member| of.state.wanted().is_some_and(|of| Kind::of(&of) == kind);
+            let wants = |of: &Member| {
+                of.state
+                    .next_request()
+                    .is_some_and(|of| Kind::of(&of) == kind)
+            };
             let along = self.members.iter().filter(|(_, member)| wants(member));
             for id in along.map(|(id, _)| *id).collect::<Vec<_>>() {
                 self.step(id, Event::Along);
             }
         }
         let most = if kind == Kind::Acquire { 1 } else { usize::MAX };
-        let of_kind = |asked: &mut Asked| Kind::of(&asked.ask.request) == kind;
-        let mut asked: Vec<Asked> = self.queue.extract_if(.., of_kind).take(most).collect();
+        let of_kind = |queued: &mut Queued| Kind::of(&queued.ask.request) == kind;
+        let mut queued: Vec<Queued> = self.queue.extract_if(.., of_kind).take(most).collect();
         // Holder names are random, so nodes try free leases in different orders.
-        asked.sort_by(|one, other| one.ask.holder.cmp(&other.ask.holder));
-        let Some(request) = asked.first().map(|asked| asked.ask.request.clone()) else {
+        queued.sort_by(|one, other| one.ask.holder.cmp(&other.ask.holder));
+        let Some(request) = queued.first().map(|queued| queued.ask.request.clone()) else {
             return;
         };
-        let waiting = asked.iter().map(|of| (of.member, of.attempt)).collect();
+        let waiting = queued.iter().map(|of| (of.member, of.attempt)).collect();
         let work = ask(
             self.connector.clone(),
             self.session.take(),
-            asked,
+            queued,
             self.ttl_ms,
         );
-        self.flight = Some(Flight {
-            asked: waiting,
-            work: Box::pin(figures::timed(self.clock.clone(), &request, work)),
+        self.in_flight = Some(InFlight {
+            queued: waiting,
+            work: Box::pin(metrics::timed(self.clock.clone(), &request, work)),
         });
     }
 }
@@ -296,12 +309,12 @@ fn count(number: usize) -> u32 {
 async fn ask(
     connector: Arc<dyn Connector>,
     session: Option<Box<dyn Session>>,
-    asked: Vec<Asked>,
+    queued: Vec<Queued>,
     ttl_ms: i64,
-) -> (Answers, Reply) {
-    let (of, asks): (Vec<(u64, u64)>, Vec<Ask>) = asked
+) -> (BatchResult, Reply) {
+    let (of, asks): (Vec<(u64, u64)>, Vec<NamedRequest>) = queued
         .into_iter()
-        .map(|asked| ((asked.member, asked.attempt), asked.ask))
+        .map(|queued| ((queued.member, queued.attempt), queued.ask))
         .unzip();
     let all = |reply: Reply| -> Vec<Reply> { vec![reply; asks.len()] };
     let session = match session {
@@ -309,9 +322,9 @@ async fn ask(
         None => connector.connect().await,
     };
     let (session, replies) = match session {
-        Ok(mut session) => match many::perform(session.as_mut(), &asks, ttl_ms).await {
+        Ok(mut session) => match batch::perform(session.as_mut(), &asks, ttl_ms).await {
             Ok(rows) => {
-                let replies = asks.iter().map(|ask| many::reply(ask, &rows)).collect();
+                let replies = asks.iter().map(|ask| batch::reply(ask, &rows)).collect();
                 (Some(session), replies)
             }
             Err(error) => {
@@ -327,27 +340,27 @@ async fn ask(
     ((session, replies.collect()), first)
 }
 
-async fn answer(flight: &mut Option<Flight>) -> Answers {
-    match flight {
-        Some(flight) => flight.work.as_mut().await.0,
+async fn answer(in_flight: &mut Option<InFlight>) -> BatchResult {
+    match in_flight {
+        Some(in_flight) => in_flight.work.as_mut().await.0,
         None => std::future::pending().await,
     }
 }
 
 /// Runs every member's watchdog until the last keeper has exited.
-pub(super) async fn guard(mut boards: mpsc::UnboundedReceiver<Guarded>) {
-    let mut guards = JoinSet::new();
+pub(super) async fn watchdog(mut publishers: mpsc::UnboundedReceiver<Watched>) {
+    let mut watchdogs = JoinSet::new();
     loop {
         tokio::select! {
             biased;
-            next = boards.recv() => match next {
-                Some((board, over)) => {
-                    guards.spawn(async move { board.guard(over).await });
+            next = publishers.recv() => match next {
+                Some((publisher, over)) => {
+                    watchdogs.spawn(async move { publisher.watchdog(over).await });
                 }
                 None => break,
             },
-            Some(_) = guards.join_next(), if !guards.is_empty() => {}
+            Some(_) = watchdogs.join_next(), if !watchdogs.is_empty() => {}
         }
     }
-    while guards.join_next().await.is_some() {}
+    while watchdogs.join_next().await.is_some() {}
 }

@@ -20,10 +20,10 @@ use crate::LogError;
 const CONNECTIONS: usize = 4;
 
 /// The timeout for closing a connection.
-const GOODBYE: Duration = Duration::from_secs(2);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The retry delay for a locked SQLite file.
-const BUSY_AGAIN: Duration = Duration::from_millis(10);
+const BUSY_RETRY_DELAY: Duration = Duration::from_millis(10);
 
 type OptionsOf<D> = <<D as Database>::Connection as Connection>::Options;
 
@@ -33,11 +33,12 @@ type Locator<D> = Box<dyn Fn(Session) -> Located<D> + Send + Sync>;
 type Located<D> = Pin<Box<dyn Future<Output = Result<OptionsOf<D>, sqlx::Error>> + Send>>;
 
 /// A hook that initializes each new connection.
-type Greeting<D> =
-    Box<dyn for<'c> Fn(&'c mut <D as Database>::Connection) -> Greeted<'c> + Send + Sync + 'static>;
+type AfterConnect<D> = Box<
+    dyn for<'c> Fn(&'c mut <D as Database>::Connection) -> SetupFuture<'c> + Send + Sync + 'static,
+>;
 
 /// The future returned by [`AfterConnect`].
-pub(super) type Greeted<'c> =
+pub(super) type SetupFuture<'c> =
     Pin<Box<dyn Future<Output = Result<Session, sqlx::Error>> + Send + 'c>>;
 
 /// Whether a server session is dedicated or pooled.
@@ -53,16 +54,16 @@ pub(super) enum Session {
 /// stale.
 #[derive(Debug, thiserror::Error)]
 #[error("the server takes no writes: it is a replica, or is read-only by default")]
-pub(super) struct TakesNoWrites;
+pub(super) struct ReadOnlyServer;
 
-impl From<TakesNoWrites> for sqlx::Error {
-    fn from(error: TakesNoWrites) -> Self {
+impl From<ReadOnlyServer> for sqlx::Error {
+    fn from(error: ReadOnlyServer) -> Self {
         Self::Configuration(error.into())
     }
 }
 
 /// How to operate behind a connection pooler.
-pub(super) struct Sharing {
+pub(super) struct PoolerMode {
     /// Transaction settings that prefix each query, replacing session settings.
     pub(super) settings: String,
     /// A message to log when a pooler is first detected.
@@ -70,16 +71,16 @@ pub(super) struct Sharing {
 }
 
 /// The connection pool.
-pub(super) struct Connections<D: Database> {
+pub(super) struct Pool<D: Database> {
     locator: Locator<D>,
-    greeting: Option<Greeting<D>>,
-    sharing: Option<Sharing>,
+    setup: Option<AfterConnect<D>>,
+    pooler_mode: Option<PoolerMode>,
     /// Whether a pooler was detected. Never reset, because pooler mode works on any
     /// session.
     shared: AtomicBool,
     idle: Mutex<Vec<D::Connection>>,
     /// Incremented each time all connections are discarded.
-    given_up: AtomicU64,
+    generation: AtomicU64,
     permits: Semaphore,
     clock: SharedClock,
     /// How long to wait for a connection.
@@ -88,17 +89,17 @@ pub(super) struct Connections<D: Database> {
 }
 
 /// A checked-out connection. It is closed on drop unless it is returned to the pool.
-pub(super) struct Lent<'a, D: Database> {
+pub(super) struct PooledConnection<'a, D: Database> {
     connection: D::Connection,
     /// Whether it was used before and may have died since.
     pub(super) used: bool,
     /// The pool's generation at checkout.
     since: u64,
-    home: &'a Connections<D>,
+    pool: &'a Pool<D>,
     _permit: SemaphorePermit<'a>,
 }
 
-impl<D: Database> Connections<D> {
+impl<D: Database> Pool<D> {
     pub(super) fn new(
         options: OptionsOf<D>,
         clock: &SharedClock,
@@ -118,11 +119,11 @@ impl<D: Database> Connections<D> {
     ) -> Self {
         Self {
             locator,
-            greeting: None,
-            sharing: None,
+            setup: None,
+            pooler_mode: None,
             shared: AtomicBool::new(false),
             idle: Mutex::default(),
-            given_up: AtomicU64::new(0),
+            generation: AtomicU64::new(0),
             permits: Semaphore::new(CONNECTIONS),
             clock: clock.clone(),
             limit,
@@ -131,36 +132,39 @@ impl<D: Database> Connections<D> {
     }
 
     /// Sets a hook for initialization that connect options cannot express.
-    pub(super) fn greeting(
+    pub(super) fn after_connect(
         mut self,
-        greeting: impl for<'c> Fn(&'c mut D::Connection) -> Greeted<'c> + Send + Sync + 'static,
+        setup: impl for<'c> Fn(&'c mut D::Connection) -> SetupFuture<'c> + Send + Sync + 'static,
     ) -> Self {
-        self.greeting = Some(Box::new(greeting));
+        self.setup = Some(Box::new(setup));
         self
     }
 
     /// Allows connecting through a pooler.
-    pub(super) fn sharing(mut self, sharing: Sharing) -> Self {
-        self.sharing = Some(sharing);
+    pub(super) fn pooler_mode(mut self, pooler_mode: PoolerMode) -> Self {
+        self.pooler_mode = Some(pooler_mode);
         self
     }
 
     /// The settings to prefix each query with, if a pooler was detected. The caller must
     /// then use simple queries, because a shared session keeps no prepared statements.
     pub(super) fn settings(&self) -> Option<&str> {
-        self.shared().map(|sharing| sharing.settings.as_str())
+        self.shared()
+            .map(|pooler_mode| pooler_mode.settings.as_str())
     }
 
-    fn shared(&self) -> Option<&Sharing> {
-        let sharing = self.sharing.as_ref();
-        sharing.filter(|_| self.shared.load(Ordering::Acquire))
+    fn shared(&self) -> Option<&PoolerMode> {
+        let pooler_mode = self.pooler_mode.as_ref();
+        pooler_mode.filter(|_| self.shared.load(Ordering::Acquire))
     }
 
     /// Switches to pooler mode.
-    fn share(&self) {
-        let Some(sharing) = &self.sharing else { return };
+    fn enter_pooler_mode(&self) {
+        let Some(pooler_mode) = &self.pooler_mode else {
+            return;
+        };
         let known = self.shared.swap(true, Ordering::AcqRel);
-        if let Some(notice) = sharing.notice.filter(|_| !known) {
+        if let Some(notice) = pooler_mode.notice.filter(|_| !known) {
             tracing::info!(url = self.url, "{notice}");
         }
     }
@@ -171,7 +175,7 @@ impl<D: Database> Connections<D> {
 
     /// Checks out a connection, opening one if none is idle. On error, no statement was
     /// sent.
-    pub(super) async fn lend(&self) -> Result<Lent<'_, D>, LogError> {
+    pub(super) async fn checkout(&self) -> Result<PooledConnection<'_, D>, LogError> {
         let permit = match self.clock.timeout(self.limit, self.permits.acquire()).await {
             Ok(Ok(permit)) => permit,
             Ok(Err(_)) => return Err(LogError::Closed),
@@ -179,18 +183,18 @@ impl<D: Database> Connections<D> {
                 return Err(self.unreachable(&format!("every connection is busy: {elapsed}")));
             }
         };
-        let since = self.given_up.load(Ordering::SeqCst);
+        let since = self.generation.load(Ordering::SeqCst);
         let idle = self.idle().pop();
         let used = idle.is_some();
         let connection = match idle {
             Some(connection) => connection,
             None => self.connect().await?,
         };
-        Ok(Lent {
+        Ok(PooledConnection {
             connection,
             used,
             since,
-            home: self,
+            pool: self,
             _permit: permit,
         })
     }
@@ -209,18 +213,19 @@ impl<D: Database> Connections<D> {
                 match D::Connection::connect_with(&options).await {
                     Err(sqlx::Error::Database(error)) if super::fault::is_busy(&*error) => {
                         busy = Some(error);
-                        self.clock.sleep(BUSY_AGAIN).await;
+                        self.clock.sleep(BUSY_RETRY_DELAY).await;
                     }
                     Err(sqlx::Error::Database(error))
-                        if self.sharing.is_some() && super::fault::is_pooler(error.message()) =>
+                        if self.pooler_mode.is_some()
+                            && super::fault::is_pooler(error.message()) =>
                     {
-                        self.share();
+                        self.enter_pooler_mode();
                     }
                     Ok(mut connection) => {
-                        if let Some(greeting) = &self.greeting
-                            && greeting(&mut connection).await? == Session::Shared
+                        if let Some(setup) = &self.setup
+                            && setup(&mut connection).await? == Session::Shared
                         {
-                            self.share();
+                            self.enter_pooler_mode();
                         }
                         break Ok(connection);
                     }
@@ -230,8 +235,8 @@ impl<D: Database> Connections<D> {
         };
         match (self.clock.timeout(self.limit, connect).await, busy) {
             (Ok(Ok(connection)), _) => Ok(connection),
-            (Ok(Err(error)), _) => Err(self.no_connection(error)),
-            (Err(_), Some(busy)) => Err(self.no_connection(sqlx::Error::Database(busy))),
+            (Ok(Err(error)), _) => Err(self.connect_error(error)),
+            (Err(_), Some(busy)) => Err(self.connect_error(sqlx::Error::Database(busy))),
             (Err(elapsed), None) => Err(self.unreachable(&elapsed.to_string())),
         }
     }
@@ -243,11 +248,11 @@ impl<D: Database> Connections<D> {
         }
     }
 
-    pub(super) fn no_connection(&self, error: sqlx::Error) -> LogError {
+    pub(super) fn connect_error(&self, error: sqlx::Error) -> LogError {
         match error {
             // Report the database's message without the driver's prefix.
-            sqlx::Error::Database(error) => super::fault::judge_connect(&*error, &self.url),
-            sqlx::Error::Configuration(error) if error.is::<TakesNoWrites>() => {
+            sqlx::Error::Database(error) => super::fault::classify_connect(&*error, &self.url),
+            sqlx::Error::Configuration(error) if error.is::<ReadOnlyServer>() => {
                 LogError::ReadOnly {
                     url: self.url.clone(),
                     reason: error.to_string(),
@@ -258,14 +263,14 @@ impl<D: Database> Connections<D> {
     }
 
     /// Runs a statement with a timeout.
-    pub(super) async fn bound<T>(
+    pub(super) async fn with_timeout<T>(
         &self,
         limit: Duration,
         statement: impl Future<Output = Result<T, sqlx::Error>>,
     ) -> Result<T, sqlx::Error> {
         match self.clock.timeout(limit, statement).await {
             Ok(answer) => answer,
-            Err(elapsed) => Err(silent(elapsed)),
+            Err(elapsed) => Err(timed_out(elapsed)),
         }
     }
 
@@ -274,7 +279,7 @@ impl<D: Database> Connections<D> {
         self.permits.close();
         let idle = std::mem::take(&mut *self.idle());
         for connection in idle {
-            match self.clock.timeout(GOODBYE, connection.close()).await {
+            match self.clock.timeout(CLOSE_TIMEOUT, connection.close()).await {
                 Ok(Ok(())) => {}
                 Ok(Err(error)) => tracing::debug!(%error, "a connection did not close well"),
                 Err(elapsed) => tracing::debug!(%elapsed, "a connection did not close"),
@@ -284,46 +289,47 @@ impl<D: Database> Connections<D> {
 }
 
 /// The error for a timed-out statement, which may have taken effect.
-fn silent(elapsed: Elapsed) -> sqlx::Error {
+fn timed_out(elapsed: Elapsed) -> sqlx::Error {
     sqlx::Error::Io(std::io::Error::new(
         std::io::ErrorKind::TimedOut,
         elapsed.to_string(),
     ))
 }
 
-impl<D: Database> Lent<'_, D> {
+impl<D: Database> PooledConnection<'_, D> {
     /// Returns the connection to the pool, unless another one has failed since checkout.
-    pub(super) fn give_back(self) {
-        let mut idle = self.home.idle();
-        if self.since == self.home.given_up.load(Ordering::SeqCst) {
+    pub(super) fn release(self) {
+        let mut idle = self.pool.idle();
+        if self.since == self.pool.generation.load(Ordering::SeqCst) {
             idle.push(self.connection);
         }
     }
 
     /// Returns the connection to the pool if the result shows that it is reusable. One to a
     /// read-only server is discarded, because the primary may have changed.
-    pub(super) fn settle<T>(self, answer: Result<T, sqlx::Error>) -> Result<T, sqlx::Error> {
+    pub(super) fn finish<T>(self, answer: Result<T, sqlx::Error>) -> Result<T, sqlx::Error> {
         let good = match &answer {
             Ok(_) => true,
             Err(sqlx::Error::Database(error)) => {
-                !super::fault::ends_connection(&**error) && !super::fault::takes_no_writes(&**error)
+                !super::fault::ends_connection(&**error)
+                    && !super::fault::is_read_only_server(&**error)
             }
             Err(sqlx::Error::RowNotFound | sqlx::Error::ColumnDecode { .. }) => true,
             Err(_) => false,
         };
-        if good && !self.home.permits.is_closed() {
-            self.give_back();
+        if good && !self.pool.permits.is_closed() {
+            self.release();
         } else if !good {
             // The same fault has probably broken the other connections.
-            let mut idle = self.home.idle();
-            self.home.given_up.fetch_add(1, Ordering::SeqCst);
+            let mut idle = self.pool.idle();
+            self.pool.generation.fetch_add(1, Ordering::SeqCst);
             idle.clear();
         }
         answer
     }
 }
 
-impl<D: Database> Deref for Lent<'_, D> {
+impl<D: Database> Deref for PooledConnection<'_, D> {
     type Target = D::Connection;
 
     fn deref(&self) -> &D::Connection {
@@ -331,31 +337,31 @@ impl<D: Database> Deref for Lent<'_, D> {
     }
 }
 
-impl<D: Database> DerefMut for Lent<'_, D> {
+impl<D: Database> DerefMut for PooledConnection<'_, D> {
     fn deref_mut(&mut self) -> &mut D::Connection {
         &mut self.connection
     }
 }
 
 /// Executes a statement at most once.
-macro_rules! send {
+macro_rules! run_once {
     ($store:expr, $limit:expr, |$connection:ident| $statement:expr) => {{
-        let mut lent = $store.connections.lend().await?;
-        let $connection = &mut *lent;
-        let answer = $store.connections.bound($limit, $statement).await;
-        lent.settle(answer)
+        let mut pooled = $store.pool.checkout().await?;
+        let $connection = &mut *pooled;
+        let answer = $store.pool.with_timeout($limit, $statement).await;
+        pooled.finish(answer)
     }};
 }
 
 /// Executes an idempotent statement, retrying if the connection died while idle.
-macro_rules! ask {
+macro_rules! run_idempotent {
     ($store:expr, $limit:expr, |$connection:ident| $statement:expr) => {
         loop {
-            let mut lent = $store.connections.lend().await?;
-            let used = lent.used;
-            let $connection = &mut *lent;
-            let answer = $store.connections.bound($limit, $statement).await;
-            match lent.settle(answer) {
+            let mut pooled = $store.pool.checkout().await?;
+            let used = pooled.used;
+            let $connection = &mut *pooled;
+            let answer = $store.pool.with_timeout($limit, $statement).await;
+            match pooled.finish(answer) {
                 Err(sqlx::Error::Io(error))
                     if used && error.kind() != std::io::ErrorKind::TimedOut => {}
                 other => break other,
@@ -364,4 +370,4 @@ macro_rules! ask {
     };
 }
 
-pub(super) use {ask, send};
+pub(super) use {run_idempotent, run_once};

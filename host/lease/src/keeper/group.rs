@@ -9,10 +9,10 @@ use aedile_clock::SharedClock;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-use super::members::{Member, Members, Message, guard};
-use super::{Exit, Keeper, Line, patience, rules, seed, spawn};
-use crate::board::{Board, Owner};
+use super::group_driver::{GroupDriver, Member, Message, watchdog};
+use super::{ExitGuard, Keeper, Mailbox, reply_timeout, rules, seed, spawn};
 use crate::protocol::State;
+use crate::publisher::{LeadershipPublisher, Owner};
 use crate::store::{self, Connector};
 use crate::{LeaseError, LeaseName, LeaseOptions, holder};
 
@@ -21,8 +21,8 @@ use crate::{LeaseError, LeaseName, LeaseOptions, holder};
 ///
 /// Each lease has a [`Keeper`] that behaves like a standalone one. When a lease becomes
 /// free, the node that holds the fewest leases tries to acquire it first.
-pub struct Bundle {
-    line: mpsc::UnboundedSender<Message>,
+pub struct LeaseGroup {
+    mailbox: mpsc::UnboundedSender<Message>,
     options: LeaseOptions,
     clock: SharedClock,
     next: AtomicU64,
@@ -31,7 +31,7 @@ pub struct Bundle {
     threads: Vec<JoinHandle<()>>,
 }
 
-impl Bundle {
+impl LeaseGroup {
     /// Starts the group's threads. `options.name` is ignored.
     ///
     /// # Errors
@@ -56,27 +56,27 @@ impl Bundle {
         clock: SharedClock,
         connector: Box<dyn Connector>,
     ) -> Result<Self, LeaseError> {
-        let (line, received) = mpsc::unbounded_channel();
-        let (guarded, guards) = mpsc::unbounded_channel();
-        let members = Members::new(&options, clock.clone(), connector, received, guarded);
+        let (mailbox, received) = mpsc::unbounded_channel();
+        let (watched, watchdogs) = mpsc::unbounded_channel();
+        let members = GroupDriver::new(&options, clock.clone(), connector, received, watched);
         let ended = CancellationToken::new();
         let over = ended.clone().drop_guard();
-        let kept = spawn("lease-bundle", move |runtime| {
+        let driver_thread = spawn("lease-bundle", move |runtime| {
             runtime.block_on(members.run());
             // Do not wait for a hung statement.
             runtime.shutdown_background();
             drop(over);
         })?;
-        let guard = spawn("lease-guards", move |runtime| {
-            runtime.block_on(guard(guards));
+        let watchdog = spawn("lease-guards", move |runtime| {
+            runtime.block_on(watchdog(watchdogs));
         })?;
         Ok(Self {
-            line,
+            mailbox,
             options,
             clock,
             next: AtomicU64::new(0),
             ended,
-            threads: vec![kept, guard],
+            threads: vec![driver_thread, watchdog],
         })
     }
 
@@ -93,33 +93,33 @@ impl Bundle {
         options.validate()?;
         let holder = holder::unique(&options.node)?;
         let rules = rules(&options, &holder, seed()?);
-        let patience = patience(&rules);
+        let reply_timeout = reply_timeout(&rules);
         let (name, clock) = (options.name.clone(), self.clock.clone());
-        let board = Arc::new(Board::new(clock, name, holder.clone()));
+        let publisher = Arc::new(LeadershipPublisher::new(clock, name, holder.clone()));
         let ended = CancellationToken::new();
         let id = self.next.fetch_add(1, Ordering::Relaxed);
         let member = Member {
             name: lease.to_owned(),
             holder,
             state: State::new(rules, self.clock.boot()),
-            owner: Owner::new(board.clone()),
-            exit: Exit {
-                board: board.clone(),
+            owner: Owner::new(publisher.clone()),
+            exit: ExitGuard {
+                publisher: publisher.clone(),
                 ended: ended.clone(),
                 stopped: false,
             },
         };
         // If the thread has exited, dropping the member publishes that failure.
-        let _ = self.line.send(Message::Join(id, Box::new(member)));
+        let _ = self.mailbox.send(Message::Join(id, Box::new(member)));
         Ok(Keeper {
             options,
-            board,
-            line: Line::Bundle(self.line.clone(), id),
+            publisher,
+            mailbox: Mailbox::Group(self.mailbox.clone(), id),
             dropped: CancellationToken::new(),
             ended,
             threads: Vec::new(),
             clock: self.clock.clone(),
-            patience,
+            reply_timeout,
             reserves: Arc::default(),
         })
     }
@@ -127,10 +127,10 @@ impl Bundle {
     /// Stops the group's threads. Stop its keepers first, or their leases are left to
     /// expire.
     pub async fn stop(mut self) {
-        let _ = self.line.send(Message::Close);
-        let patience = 6 * self.options.attempt_limit();
+        let _ = self.mailbox.send(Message::Close);
+        let reply_timeout = 6 * self.options.attempt_limit();
         let ended = self.ended.clone();
-        let waited = self.clock.timeout(patience, ended.cancelled()).await;
+        let waited = self.clock.timeout(reply_timeout, ended.cancelled()).await;
         if waited.is_err() {
             tracing::error!("the thread of the named leases hangs; it is left behind");
             return;
@@ -142,9 +142,9 @@ impl Bundle {
     }
 }
 
-impl fmt::Debug for Bundle {
+impl fmt::Debug for LeaseGroup {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Bundle")
+        f.debug_struct("LeaseGroup")
             .field("node", &self.options.node)
             .finish_non_exhaustive()
     }

@@ -9,9 +9,9 @@ use tempfile::TempDir;
 
 use super::LIMIT;
 use crate::protocol::{Request, Row};
-use crate::store::many::Writing;
+use crate::store::batch::BatchBuilder;
 use crate::store::{self, Connector, Session, StoreError};
-use crate::{Bundle, Keeper, LeaseName, LeaseOptions};
+use crate::{Keeper, LeaseGroup, LeaseName, LeaseOptions};
 
 const LEASES: usize = 100;
 
@@ -39,8 +39,8 @@ impl Session for ListeningSession {
         self.0.announced().await
     }
 
-    fn writing(&self) -> Option<Writing> {
-        self.0.writing()
+    fn batch_builder(&self) -> Option<BatchBuilder> {
+        self.0.batch_builder()
     }
 
     async fn rows(&mut self, text: String) -> Result<Vec<(String, Row)>, StoreError> {
@@ -65,9 +65,9 @@ async fn shedlock_1587_a_hundred_leases_of_one_node_are_renewed_by_one_statement
     let inner = store::connector(&all, "").expect("a connector");
     let texts = Texts::default();
     let listening = Box::new(Listening(inner, texts.clone()));
-    let bundle = Bundle::start_on(options, clock.clone(), listening).expect("a bundle");
+    let group = LeaseGroup::start_on(options, clock.clone(), listening).expect("a bundle");
     let keepers: Vec<Keeper> = (0..LEASES)
-        .map(|number| bundle.keeper(&format!("l{number}")).expect("a keeper"))
+        .map(|number| group.keeper(&format!("l{number}")).expect("a keeper"))
         .collect();
     for keeper in &keepers {
         keeper.set_eligible(Ok(()));
@@ -103,5 +103,5 @@ async fn shedlock_1587_a_hundred_leases_of_one_node_are_renewed_by_one_statement
     for keeper in keepers {
         keeper.stop().await;
     }
-    bundle.stop().await;
+    group.stop().await;
 }

@@ -36,7 +36,7 @@ pub(crate) fn apply(
 
 /// The precomputed result of one row.
 #[derive(Debug)]
-struct Known {
+struct Precomputed {
     payload: Arc<[u8]>,
     state: State,
     outcomes: Vec<Outcome>,
@@ -44,9 +44,9 @@ struct Known {
 
 /// The precomputed results of the rows expected to follow a view, in order.
 #[derive(Debug, Default)]
-pub(crate) struct Ahead(VecDeque<Known>);
+pub(crate) struct SpeculativeApply(VecDeque<Precomputed>);
 
-impl Ahead {
+impl SpeculativeApply {
     /// Applies the pending rows that follow `view`. Existing results must be based on it.
     pub(crate) fn prepare(&mut self, view: &View, pending: &Pending) {
         let next = view.index + 1;
@@ -69,7 +69,7 @@ impl Ahead {
             let Ok(outcomes) = apply(&mut state, index, &payload) else {
                 break;
             };
-            self.0.push_back(Known {
+            self.0.push_back(Precomputed {
                 payload,
                 state,
                 outcomes,
@@ -108,7 +108,7 @@ mod tests {
     }
 
     /// Two speculatively applied rows that follow index 5.
-    fn two() -> (View, Pending, Ahead) {
+    fn two() -> (View, Pending, SpeculativeApply) {
         let view = View {
             index: 5,
             state: State::new(),
@@ -117,9 +117,9 @@ mod tests {
         let until = BootInstant::default();
         pending.register(6, put(6), Vec::new(), until);
         pending.register(7, put(7), Vec::new(), until);
-        let mut ahead = Ahead::default();
-        ahead.prepare(&view, &pending);
-        (view, pending, ahead)
+        let mut speculative = SpeculativeApply::default();
+        speculative.prepare(&view, &pending);
+        (view, pending, speculative)
     }
 
     fn value(state: &State) -> Option<&[u8]> {
@@ -127,42 +127,45 @@ mod tests {
     }
 
     #[test]
-    fn rows_that_land_in_order_are_known() {
-        let (view, _, mut ahead) = two();
+    fn rows_committed_in_order_use_precomputed_results() {
+        let (view, _, mut speculative) = two();
         assert_eq!(value(&view.state), None);
         for number in [6, 7] {
-            let (state, outcomes) = ahead.take(&put(number)).expect("known");
+            let (state, outcomes) = speculative.take(&put(number)).expect("known");
             assert_eq!(value(&state), Some(&[number][..]));
             assert_eq!(outcomes.len(), 1);
         }
-        assert!(ahead.take(&put(8)).is_none());
+        assert!(speculative.take(&put(8)).is_none());
     }
 
     #[test]
-    fn nothing_is_known_behind_a_row_of_somebody_else() {
-        let (_, _, mut ahead) = two();
-        assert!(ahead.take(&put(9)).is_none());
-        assert!(ahead.take(&put(7)).is_none(), "it stands on another state");
+    fn another_writers_row_discards_precomputed_results() {
+        let (_, _, mut speculative) = two();
+        assert!(speculative.take(&put(9)).is_none());
+        assert!(
+            speculative.take(&put(7)).is_none(),
+            "it stands on another state"
+        );
     }
 
     #[test]
-    fn a_row_that_took_the_place_of_another_is_worked_out_anew() {
-        let (view, pending, mut ahead) = two();
+    fn a_replaced_row_is_recomputed() {
+        let (view, pending, mut speculative) = two();
         pending.withdraw(6, 2);
         pending.register(6, put(9), Vec::new(), BootInstant::default());
-        ahead.prepare(&view, &pending);
-        let (state, _) = ahead.take(&put(9)).expect("known");
+        speculative.prepare(&view, &pending);
+        let (state, _) = speculative.take(&put(9)).expect("known");
         assert_eq!(value(&state), Some(&[9][..]));
-        assert!(ahead.take(&put(7)).is_none());
+        assert!(speculative.take(&put(7)).is_none());
     }
 
     #[test]
-    fn a_row_that_cannot_be_decoded_is_left_to_whoever_meets_it() {
-        let (view, pending, mut ahead) = two();
+    fn an_undecodable_row_is_left_to_the_applier() {
+        let (view, pending, mut speculative) = two();
         pending.withdraw(6, 1);
         pending.register(6, vec![0xff; 3].into(), Vec::new(), BootInstant::default());
-        ahead.prepare(&view, &pending);
-        assert!(ahead.take(&[0xff; 3]).is_none());
-        assert!(ahead.take(&put(7)).is_none());
+        speculative.prepare(&view, &pending);
+        assert!(speculative.take(&[0xff; 3]).is_none());
+        assert!(speculative.take(&put(7)).is_none());
     }
 }
