@@ -126,7 +126,7 @@ impl Driver {
                 match announced {
                     Ok(()) => Some(Event::Announced),
                     Err(error) => {
-                        tracing::debug!(?error, "the lease's connection was lost while idle");
+                        tracing::debug!(?error, "lost the idle lease connection");
                         self.session = None;
                         Some(Event::Disconnected)
                     }
@@ -151,7 +151,7 @@ impl Driver {
                     .take_if(|in_flight| in_flight.attempt == attempt)
                     .is_some()
                 {
-                    tracing::debug!(attempt, "gave up a request about the lease");
+                    tracing::debug!(attempt, "cancelled a lease request");
                 }
             }
             Action::Stopped => self.stopped = true,

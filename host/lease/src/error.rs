@@ -29,8 +29,8 @@ pub enum LeaseError {
     },
     /// A name is empty, too long or reserved, or contains control characters.
     #[error(
-        "the {what} name {name:?} is not between 1 and {limit} printable characters, or begins \
-         with `frozen by`"
+        "invalid {what} name {name:?}: it must be 1 to {limit} bytes of printable characters \
+         and must not start with `frozen by`"
     )]
     Name {
         /// Which name: `node` or `lease`.
@@ -42,8 +42,9 @@ pub enum LeaseError {
     },
     /// The TTL is too short to retry a renewal before the authority ends.
     #[error(
-        "a lease of {ttl:?} cannot be kept: renewals every {interval:?} with two attempts of \
-         {timeout:?} must end {margin:?} before it lapses; raise the TTL to at least {least:?}"
+        "a lease TTL of {ttl:?} is too short for a renewal interval of {interval:?}, two \
+         attempts of {timeout:?} and a margin of {margin:?}; raise the TTL to at least \
+         {least:?}"
     )]
     Times {
         /// The configured TTL.
@@ -70,12 +71,12 @@ pub enum LeaseError {
         most: Duration,
     },
     /// Freezing or unfreezing failed.
-    #[error("the lease is as it was: {0}")]
+    #[error("failed to update the lease: {0}")]
     Unchanged(String),
     /// The operating system's random number generator failed.
-    #[error("no randomness for the holder's name")]
+    #[error("failed to generate a random lease holder name")]
     Randomness(#[source] getrandom::Error),
     /// A thread or its async runtime could not be created.
-    #[error("the keeper's thread cannot be started")]
+    #[error("failed to start the lease thread")]
     Thread(#[source] std::io::Error),
 }

@@ -160,7 +160,7 @@ impl Freezer {
             }
         }
         Err(LeaseError::Unchanged(
-            "others keep taking it; try again".to_owned(),
+            "other nodes acquired it concurrently on every attempt; try again".to_owned(),
         ))
     }
 
@@ -183,7 +183,7 @@ impl Freezer {
             }
         }
         Err(LeaseError::Unchanged(
-            "others keep freezing it; try again".to_owned(),
+            "it was frozen again concurrently on every attempt; try again".to_owned(),
         ))
     }
 
@@ -228,7 +228,7 @@ async fn read(session: &mut dyn Session) -> Result<Option<Row>, LeaseError> {
 
 fn unchanged(error: StoreError) -> LeaseError {
     LeaseError::Unchanged(match error {
-        StoreError::Missing => "there is no row yet; `aedile run` makes it".to_owned(),
+        StoreError::Missing => "the lease row does not exist; `aedile run` creates it".to_owned(),
         StoreError::WrongRole(text) | StoreError::Busy(text) | StoreError::Lost(text) => text,
     })
 }

@@ -241,7 +241,9 @@ impl Keeper {
             .timeout(self.reply_timeout, ended.cancelled())
             .await;
         if waited.is_err() {
-            tracing::error!("the lease's thread hangs; it is left behind without authority");
+            tracing::error!(
+                "timed out stopping the lease thread; revoking its authority and detaching it"
+            );
             return;
         }
         for thread in self.threads.drain(..) {

@@ -57,7 +57,7 @@ pub(crate) fn timed<T, W: Future<Output = (T, Reply)>>(
         tracing::debug!(
             request = attempt.request,
             took_us,
-            "an answer about the lease"
+            "lease request completed"
         );
         answer
     }

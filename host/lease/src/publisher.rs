@@ -204,7 +204,7 @@ impl Owner {
             Action::WarnNative { holder } => tracing::warn!(
                 %holder,
                 "a PicoMQ node holds the lease and will renew it until it stops; maintenance \
-                 waits for that, unless taking over is allowed"
+                 is paused until then, unless --take-over is set"
             ),
             // The driver handles these.
             Action::Send { .. } | Action::Cancel { .. } | Action::Stopped => {}

@@ -98,7 +98,7 @@ impl Applier {
         if view.is_none() {
             tracing::debug!(
                 index = self.seen,
-                "this snapshot was passed too long ago to be compared"
+                "skipped snapshot comparison: the view at its index is no longer retained"
             );
         }
         view
@@ -110,8 +110,11 @@ impl Applier {
         let snapshot = fetch.snapshot.unwrap_or(0);
         if snapshot < self.seen {
             return Step::WentBack(match fetch.snapshot {
-                Some(_) => format!("the snapshot is at {snapshot} now, it was at {}", self.seen),
-                None => format!("the snapshot is gone, it was at {}", self.seen),
+                Some(_) => format!(
+                    "the snapshot index dropped from {} to {snapshot}",
+                    self.seen
+                ),
+                None => format!("the snapshot at index {} is missing", self.seen),
             });
         }
         self.seen = snapshot;
@@ -145,12 +148,14 @@ impl Applier {
         }
         if snapshot < applied && !same {
             return Step::WentBack(match found {
-                Some(_) => format!("row {applied} has other bytes now"),
+                Some(_) => format!("row {applied} has changed"),
                 None => match rows.first() {
                     Some((index, _)) => {
-                        format!("row {applied} is gone while row {index} is there")
+                        format!("row {applied} is missing although row {index} exists")
                     }
-                    None => format!("the log ends before it now and the snapshot at {snapshot}"),
+                    None => {
+                        format!("the log now ends earlier and the snapshot is at index {snapshot}")
+                    }
                 },
             });
         }
@@ -313,8 +318,8 @@ impl Applier {
         Progress::Final(LogHealth::WentBack {
             applied: self.view.index,
             found: format!(
-                "another server has taken over, and its snapshot at {index} is of other rows \
-                 than those applied here: its section {section:?} differs"
+                "another server has taken over, and its snapshot at index {index} contradicts \
+                 the applied rows in section {section:?}"
             ),
         })
     }

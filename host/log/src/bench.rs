@@ -91,7 +91,7 @@ impl ScratchDatabase {
                         Err(error) if error.kind() != ErrorKind::NotFound => {
                             return Err(LogError::Unreachable {
                                 url: self.url.to_string(),
-                                reason: format!("it cannot be removed: {error}"),
+                                reason: format!("failed to remove the file: {error}"),
                             });
                         }
                         _ => {}

@@ -26,8 +26,8 @@ pub enum LogError {
     },
     /// The database rejected the login.
     #[error(
-        "the metadata database {url} refuses the login: {reason}; correct user, password or \
-         database in the URL"
+        "the metadata database {url} refuses the login: {reason}; check the user, password \
+         and database in the URL"
     )]
     Login {
         /// The URL, without its password.
@@ -48,8 +48,8 @@ pub enum LogError {
     },
     /// A request exceeds the packet size limit of MariaDB or MySQL.
     #[error(
-        "{what} is more than the metadata database {url} takes at once: {reason}; \
-         raise max_allowed_packet on the server"
+        "{what} exceeds the packet size limit of the metadata database {url}: {reason}; raise \
+         max_allowed_packet on the server"
     )]
     TooLarge {
         /// The URL, without its password.
@@ -60,7 +60,7 @@ pub enum LogError {
         reason: String,
     },
     /// The file is not a SQLite database.
-    #[error("{url} is no SQLite database: {reason}")]
+    #[error("{url} is not a SQLite database: {reason}")]
     NotADatabase {
         /// The URL.
         url: String,
@@ -69,8 +69,8 @@ pub enum LogError {
     },
     /// A PicoMQ or Aedile table has an unexpected schema.
     #[error(
-        "table {table} is not what it is in a PicoMQ or Aedile database: found {found}, \
-         expected {expected}; is this the right database?"
+        "table {table} does not match the PicoMQ or Aedile schema: found {found}, expected \
+         {expected}; is this the right database?"
     )]
     ForeignTable {
         /// The table.
@@ -82,7 +82,8 @@ pub enum LogError {
     },
     /// A required table is missing, and this operation does not create tables.
     #[error(
-        "table {table} is missing: this is no metadata database, or no node has started on it yet"
+        "table {table} is missing: this is not a metadata database, or no node has started on \
+         it yet"
     )]
     MissingTable {
         /// The table.
@@ -111,7 +112,7 @@ pub enum LogError {
         source: DecodeError,
     },
     /// A stored log index is out of range.
-    #[error("table {table} holds {value} where an index of the log should stand")]
+    #[error("table {table} contains the invalid log index {value}")]
     Index {
         /// The table.
         table: &'static str,
@@ -120,7 +121,8 @@ pub enum LogError {
     },
     /// Rows are missing, and no snapshot covers them.
     #[error(
-        "the log has a gap: row {expected} is missing, row {found} is there, and no snapshot covers it"
+        "the log has a gap: row {expected} is missing and no snapshot covers it; the next row \
+         is {found}"
     )]
     Gap {
         /// The first missing index.
@@ -152,7 +154,7 @@ pub enum LogError {
         limit: Duration,
     },
     /// A proposal has too many commands.
-    #[error("a proposal of {count} commands is more than the {limit} that one takes")]
+    #[error("a proposal of {count} commands exceeds the limit of {limit}; split it")]
     TooMany {
         /// The number of commands.
         count: usize,
@@ -160,7 +162,7 @@ pub enum LogError {
         limit: usize,
     },
     /// The database refused a statement.
-    #[error("the metadata database {url} refused {what}: {reason}")]
+    #[error("{what} failed on the metadata database {url}: {reason}")]
     Database {
         /// The URL, without its password.
         url: String,

@@ -37,7 +37,7 @@ impl Fence {
     /// The message for a fenced-out append. `now` describes the current lease row.
     pub(crate) fn rejection(&self, now: &str) -> String {
         format!(
-            "fenced out: the term of epoch {} is over, the lease row says {now}",
+            "fenced out: the term of epoch {} has ended (lease row: {now})",
             self.epoch
         )
     }

@@ -462,7 +462,7 @@ impl Log {
         // Pop only after joining, so that a cancelled `close` can be resumed.
         while let Some(task) = tasks.last_mut() {
             if let Err(error) = task.await {
-                tracing::error!(%error, "a task of the log client did not end well");
+                tracing::error!(%error, "a log client task failed");
             }
             tasks.pop();
         }

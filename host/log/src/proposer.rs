@@ -125,7 +125,7 @@ impl Proposer {
             if self.should_stop(first.until) {
                 first
                     .waiter
-                    .not_appended("no place was free in time before it");
+                    .not_appended("timed out waiting for earlier appends");
                 continue;
             }
             self.gather(&queue).await;
@@ -303,7 +303,10 @@ impl Proposer {
                     self.restore(first, rows, &mut drafts);
                     self.wake_tailer.notify_one();
                     if self.should_stop(deadline) {
-                        return give_up(drafts, "every place was taken by others");
+                        return give_up(
+                            drafts,
+                            "timed out after repeated conflicts with other writers",
+                        );
                     }
                     if guessing {
                         backoff = self.pause(backoff, deadline).await;

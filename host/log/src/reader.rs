@@ -68,7 +68,7 @@ impl Reader {
         }
         Err(LogError::Unreachable {
             url: self.url.to_string(),
-            reason: "the file changes while it is read; try again".to_owned(),
+            reason: "the file kept changing during the read; try again".to_owned(),
         })
     }
 

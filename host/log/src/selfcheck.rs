@@ -138,7 +138,7 @@ impl SelfCheck {
                             break;
                         }
                         Err(error) => {
-                            tracing::debug!(%error, "a snapshot could not be compared yet");
+                            tracing::debug!(%error, "failed to compare snapshot; retrying");
                             tokio::select! {
                                 biased;
                                 // A newer snapshot supersedes this one, or the client is
@@ -203,7 +203,7 @@ async fn check(
         .await;
     match compared {
         Ok(Ok(Comparison::Same(matching))) => {
-            tracing::debug!(index, "another node's snapshot is this node's state");
+            tracing::debug!(index, "another node's snapshot matches this node's state");
             metrics::snapshot("compared");
             if let Some(found) = Verification::of(matching, index, clock.unix()) {
                 verification::save(store, Some(found)).await;

@@ -105,7 +105,7 @@ async fn write(
     let index = view.index;
     let encoded = workers.run(move || view.state.encode_snapshot()).await;
     let Ok(payload) = encoded else {
-        tracing::error!(index, "encoding a snapshot failed");
+        tracing::error!(index, "failed to encode snapshot");
         return false;
     };
     let bytes = payload.len();
@@ -114,14 +114,14 @@ async fn write(
         .await
     {
         Ok(stored) => {
-            tracing::debug!(index, bytes, stored, "snapshot");
+            tracing::debug!(index, bytes, stored, "snapshot write completed");
             if stored {
                 own.store(index, Ordering::SeqCst);
             }
             true
         }
         Err(error) => {
-            tracing::warn!(index, %error, "no snapshot was stored");
+            tracing::warn!(index, %error, "failed to store snapshot");
             false
         }
     }

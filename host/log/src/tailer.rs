@@ -96,7 +96,7 @@ impl Drop for ExitGuard {
         let index = self.views.borrow().index + 1;
         self.health.send_replace(LogHealth::Poisoned {
             index,
-            reason: "the applier ended; its last words are in the log".to_owned(),
+            reason: "the log tailer exited unexpectedly; see this node's log output".to_owned(),
         });
         self.pending.abandon();
     }
@@ -116,7 +116,7 @@ impl Tailer {
         let mut forecast = Forecast::new(applier.view.index, applier.snapshot());
         let mut running = true;
         if let Some(recorded) = recorded {
-            tracing::error!(health = %diverged(&recorded), "the log is not read");
+            tracing::error!(health = %diverged(&recorded), "not following the log because of a recorded divergence");
             running = self.wait_until_cleared(&mut applier, recorded, true).await;
         }
         // A poll is never cancelled midway; its statements have timeouts.
@@ -204,7 +204,7 @@ impl Tailer {
                         _ => drop(self.health.send_replace(diverged(&record))),
                     },
                 },
-                Err(error) => tracing::debug!(%error, "diverged, and the database does not answer"),
+                Err(error) => tracing::debug!(%error, "failed to access the divergence record"),
             }
             tokio::select! {
                 biased;
@@ -228,7 +228,7 @@ impl Tailer {
         self.health.send_replace(LogHealth::Healthy);
         tracing::info!(
             index = applier.view.index,
-            "the divergence was cleared; the log was read anew"
+            "the divergence was cleared; reloaded the log"
         );
         Ok(())
     }
@@ -255,14 +255,14 @@ impl Tailer {
             index,
             section: section.to_owned(),
             reason: format!(
-                "the snapshot at index {index} {what}, first in its section \"{section}\"; \
-                 this node does no maintenance until that is settled and cleared: \
-                 aedile log clear-divergence --node {node}"
+                "the snapshot at index {index} {what}, starting in section \"{section}\"; \
+                 maintenance on this node is suspended; fix the cause, then run: aedile log \
+                 clear-divergence --node {node}"
             ),
             // The database fills in its own time.
             found: self.clock.unix(),
         };
-        tracing::error!(health = %diverged(&record), "the log is not read any further");
+        tracing::error!(health = %diverged(&record), "stopped following the log");
         PollOutcome::Diverged(record)
     }
 
@@ -321,12 +321,12 @@ impl Tailer {
                 PollOutcome::More
             }
             Ok(Progress::Final(health)) => {
-                tracing::error!(%health, "the log is not read any further");
+                tracing::error!(%health, "stopped following the log");
                 self.health.send_replace(health);
                 PollOutcome::Final
             }
             Ok(Progress::Contradicts(index, section)) => {
-                let what = "does not follow from what this node had applied before it";
+                let what = "is inconsistent with the rows that this node applied";
                 self.diverge(index, section, what)
             }
             Err(error) => self.failed(applier, error),
@@ -350,7 +350,7 @@ impl Tailer {
             let since = match health {
                 LogHealth::Unreachable { since, .. } => *since,
                 _ => {
-                    tracing::warn!(%error, "the metadata database does not answer");
+                    tracing::warn!(%error, "the metadata database is unreachable");
                     now
                 }
             };
@@ -367,7 +367,7 @@ impl Tailer {
 
     fn poisoned(&self, index: u64, reason: String) -> PollOutcome {
         let health = LogHealth::Poisoned { index, reason };
-        tracing::error!(%health, "the log is not read any further");
+        tracing::error!(%health, "stopped following the log");
         self.health.send_replace(health);
         PollOutcome::Final
     }
@@ -376,7 +376,7 @@ impl Tailer {
         self.health.send_if_modified(|health| {
             let was = matches!(health, LogHealth::Unreachable { .. });
             if was {
-                tracing::info!("the metadata database answers again");
+                tracing::info!("the metadata database is reachable again");
                 *health = LogHealth::Healthy;
             }
             was

@@ -91,16 +91,16 @@ impl fmt::Display for LogHealth {
         match self {
             Self::Healthy => f.write_str("healthy"),
             Self::Unreachable { error, .. } => {
-                write!(f, "the metadata database does not answer: {error}")
+                write!(f, "the metadata database is unreachable: {error}")
             }
             Self::Poisoned { index, reason } => {
                 write!(f, "the log cannot be read at index {index}: {reason}")
             }
             Self::WentBack { applied, found } => write!(
                 f,
-                "the log went back: index {applied} was applied here, but {found}; \
-                 was a backup restored, or did a failover lose rows? Restart this node \
-                 once that is settled"
+                "the log went backwards: this node applied index {applied}, but {found}; \
+                 check for a restored backup or a failover that lost rows, then restart this \
+                 node"
             ),
             Self::Diverged { reason, .. } => {
                 write!(f, "this node has diverged from the cluster: {reason}")

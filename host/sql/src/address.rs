@@ -89,11 +89,11 @@ impl FromStr for DatabaseUrl {
 
 fn sqlite(path: &str) -> Result<DatabaseUrl, UrlError> {
     let reason = if path == ":memory:" || path.starts_with("file::memory:") {
-        "a database in memory cannot be shared between nodes; give a file"
+        "a database in memory cannot be shared between nodes; give a file path"
     } else if path.is_empty() {
         "the path is missing: sqlite:PATH"
     } else if path.contains('?') {
-        "no options are taken after the path"
+        "a SQLite URL accepts no options after the path"
     } else {
         return Ok(DatabaseUrl::Sqlite(path.into()));
     };

@@ -74,7 +74,7 @@ async fn once_the_term_is_over_nothing_lands(kind: Kind) {
         // Released, and run out by the database's clock: anybody may take it.
         ("UPDATE meta_lease SET expires_at_ms = 0", "expiry 0"),
         ("UPDATE meta_lease SET expires_at_ms = 1000", "expiry 1000"),
-        ("DELETE FROM meta_lease", "nothing"),
+        ("DELETE FROM meta_lease", "missing"),
     ] {
         let (_database, log, mut raw) = fresh(kind, LogOptions::default()).await;
         assert_eq!(id(&fenced(&log, &ours()).await), 0);

@@ -231,7 +231,7 @@ async fn a_snapshot_ahead_that_contradicts_the_past_is_not_installed(kind: Kind)
     assert!(matches!(error, LogError::Diverged(_)), "{error}");
     let health = health(&log).await;
     assert_eq!(section(&health), "next stream id");
-    assert!(health.to_string().contains("does not follow"), "{health}");
+    assert!(health.to_string().contains("is inconsistent"), "{health}");
     // The ids that were lost are not answered again by this client.
     let error = log.propose(vec![create_stream()]).await.unwrap_err();
     assert!(matches!(error, LogError::Diverged(_)), "{error}");

@@ -26,7 +26,7 @@ async fn a_backlog_is_worked_off_by_way_of_a_pooler() {
     assert_eq!(outcome["totals"]["cleaned"], 300, "{outcome}");
     assert_eq!(ledger::read(&site.objects()).len(), 30);
     // What differs there is said, once.
-    assert_eq!(log.matches("a pooler stands before").count(), 1, "{log}");
+    assert_eq!(log.matches("pooler detected").count(), 1, "{log}");
     assert!(!log.contains("WARN") && !log.contains("ERROR"), "{log}");
 
     let status = binary::json_for(0, &["status", "--json", "--meta-url", &url]);

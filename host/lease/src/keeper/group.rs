@@ -132,7 +132,7 @@ impl LeaseGroup {
         let ended = self.ended.clone();
         let waited = self.clock.timeout(reply_timeout, ended.cancelled()).await;
         if waited.is_err() {
-            tracing::error!("the thread of the named leases hangs; it is left behind");
+            tracing::error!("timed out stopping the lease group's thread; detaching it");
             return;
         }
         for thread in self.threads.drain(..) {

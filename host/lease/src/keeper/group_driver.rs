@@ -144,7 +144,7 @@ impl GroupDriver {
                     let event = match announced {
                         Ok(()) => Event::Announced,
                         Err(error) => {
-                            tracing::debug!(?error, "the named leases' connection was lost while idle");
+                            tracing::debug!(?error, "lost the lease group's idle connection");
                             self.session = None;
                             Event::Disconnected
                         }

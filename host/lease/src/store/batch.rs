@@ -41,7 +41,9 @@ pub(crate) async fn perform(
     ttl_ms: i64,
 ) -> Result<Vec<(String, Row)>, StoreError> {
     let Some(batch_builder) = session.batch_builder() else {
-        return Err(StoreError::Lost("it has no named leases".to_owned()));
+        return Err(StoreError::Lost(
+            "this backend does not support named leases".to_owned(),
+        ));
     };
     let Some(Request::Seed { .. }) = requests.first().map(|named| &named.request) else {
         let rows = session.rows(batch_builder.text(requests, ttl_ms)).await?;

@@ -41,7 +41,7 @@ pub(crate) trait Session: Send {
     /// Executes a statement on named leases and returns each row with its name.
     async fn rows(&mut self, text: String) -> Result<Vec<(String, Row)>, StoreError> {
         Err(StoreError::Lost(format!(
-            "nothing carries this out: {text}"
+            "this backend cannot execute the statement: {text}"
         )))
     }
 }
@@ -89,7 +89,7 @@ pub(crate) fn connector(
             Ok(mariadb) => {
                 tracing::info!(
                     interval = ?options.interval,
-                    "MariaDB and MySQL announce nothing: a released lease is found by looking"
+                    "MariaDB and MySQL have no notifications; polling for lease releases"
                 );
                 Ok(Box::new(mariadb))
             }

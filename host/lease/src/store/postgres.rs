@@ -82,7 +82,9 @@ impl Postgres {
             Err(sqlx::Error::PoolTimedOut) => match options.connect().await {
                 Ok(connection) => {
                     connection.close().await.map_err(classify)?;
-                    Err(StoreError::Lost("connecting took too long".to_owned()))
+                    Err(StoreError::Lost(
+                        "timed out connecting to the database".to_owned(),
+                    ))
                 }
                 Err(error) => Err(classify(error)),
             },

@@ -33,7 +33,7 @@ pub trait Database: Send + Sync + 'static {
 impl From<Failure> for StoreError {
     fn from(failure: Failure) -> Self {
         match failure {
-            Failure::WrongRole => Self::WrongRole("it takes no writes".to_owned()),
+            Failure::WrongRole => Self::WrongRole("the database is read-only".to_owned()),
             Failure::Lost => Self::Lost("the connection was lost".to_owned()),
         }
     }

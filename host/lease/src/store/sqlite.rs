@@ -216,7 +216,7 @@ fn classify(error: sqlx::Error) -> StoreError {
         .map(|code| code & 0xff);
     match code {
         Some(5 | 6) => StoreError::Busy(text),
-        Some(8) => StoreError::WrongRole("the file takes no writes".to_owned()),
+        Some(8) => StoreError::WrongRole("the database file is read-only".to_owned()),
         Some(1) if text.contains("no such table") => StoreError::Missing,
         _ => StoreError::Lost(text),
     }

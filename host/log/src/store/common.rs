@@ -206,7 +206,7 @@ where
             let row = found.first().ok_or(sqlx::Error::RowNotFound)?;
             Ok((row.try_get(0)?, row.try_get(1)?))
         });
-        rows::tip(found.map_err(self.client().fail("reading the log's end"))?)
+        rows::tip(found.map_err(self.client().fail("reading the last log index"))?)
     }
 
     async fn fetch(&self, from: u64, limit: u32) -> Result<Fetch, LogError> {
@@ -294,7 +294,7 @@ where
         });
         found
             .map(UnixMillis)
-            .map_err(self.client().fail("the time"))
+            .map_err(self.client().fail("reading the clock"))
     }
 
     async fn heartbeat(&self, record: &NodeRecord) -> Result<(), LogError> {
@@ -317,11 +317,17 @@ where
             record.applied_index.into(),
             Value::Text(record.status.to_string()),
         ];
-        change!(self, small, "a heartbeat", &sql, &values);
+        change!(self, small, "writing a heartbeat", &sql, &values);
         // Rows would pile up if each start has a new node name, as in containers.
         let sql = format!("DELETE FROM aedile_node WHERE seen_ms < {} - $1", S::NOW);
         let kept = i64::try_from(NODE_KEPT.as_millis()).unwrap_or(i64::MAX);
-        change!(self, small, "the rows of nodes", &sql, &[kept.into()]);
+        change!(
+            self,
+            small,
+            "deleting expired heartbeats",
+            &sql,
+            &[kept.into()]
+        );
         Ok(())
     }
 
@@ -345,16 +351,16 @@ where
             (&record.summary).into(),
             Value::Text(record.detail.to_string()),
         ];
-        change!(self, small, "a run record", ADD, &values);
+        change!(self, small, "recording a run", ADD, &values);
         let values = [(&record.plugin).into(), i64::from(RUNS_KEPT).into()];
-        change!(self, small, "the run history", DROP, &values);
+        change!(self, small, "accessing the run history", DROP, &values);
         Ok(())
     }
 
     async fn nodes(&self) -> Result<Vec<NodeRecord>, LogError> {
         fetch_rows!(self, small, rows::NODES, &[])
             .and_then(|found| found.iter().map(rows::node).collect())
-            .map_err(self.client().fail("the nodes"))
+            .map_err(self.client().fail("listing nodes"))
     }
 
     async fn runs(&self, before: i64, limit: u32) -> Result<Vec<RunRecord>, LogError> {
@@ -363,7 +369,7 @@ where
         let values = [Value::Integer(before), i64::from(limit).into()];
         fetch_rows!(self, small, SQL, &values)
             .and_then(|found| found.iter().map(rows::run).collect())
-            .map_err(self.client().fail("the run history"))
+            .map_err(self.client().fail("accessing the run history"))
     }
 
     async fn terms(&self, limit: u32) -> Result<Vec<RunRecord>, LogError> {
@@ -371,7 +377,7 @@ where
              ORDER BY id DESC LIMIT $1";
         fetch_rows!(self, small, SQL, &[i64::from(limit).into()])
             .and_then(|found| found.iter().map(rows::run).collect())
-            .map_err(self.client().fail("the history of terms"))
+            .map_err(self.client().fail("reading the lease history"))
     }
 
     async fn leases(&self) -> Result<Vec<LeaseRecord>, LogError> {
@@ -383,7 +389,7 @@ where
                 other => other
                     .and_then(|found| found.iter().map(rows::lease).collect::<Result<Vec<_>, _>>()),
             };
-            leases.extend(found.map_err(self.client().fail("the leases"))?);
+            leases.extend(found.map_err(self.client().fail("listing leases"))?);
         }
         // Where Aedile elects on a row of its own, that row takes over the name.
         if let [picomq, others @ ..] = &mut leases[..]
@@ -406,14 +412,14 @@ where
             (&record.section).into(),
             (&record.reason).into(),
         ];
-        change!(self, small, "remembering a divergence", &sql, &values);
+        change!(self, small, "recording a divergence", &sql, &values);
         Ok(())
     }
 
     async fn divergences(&self) -> Result<Vec<DivergenceRecord>, LogError> {
         fetch_rows!(self, small, rows::DIVERGENCES, &[])
             .and_then(|found| found.iter().map(rows::divergence).collect())
-            .map_err(self.client().fail("the divergences"))
+            .map_err(self.client().fail("listing divergences"))
     }
 
     async fn clear_divergence(&self, node: &str) -> Result<bool, LogError> {

@@ -24,7 +24,7 @@ impl Classified {
             Self::Taken => LogError::Database {
                 url: url.to_owned(),
                 what,
-                reason: "a row with that key is there already".to_owned(),
+                reason: "a row with that key already exists".to_owned(),
             },
             Self::Refused(error) | Self::Unknown(error) => error,
         }
@@ -81,8 +81,8 @@ pub(crate) fn classify(error: sqlx::Error, url: &str, what: &'static str) -> Cla
                 Classified::Refused(LogError::Unreachable {
                     url: url.to_owned(),
                     reason: format!(
-                        "{reason}; where its -wal file holds rows, -shm beside it must be there \
-                         or the directory be writable"
+                        "{reason}; reading a non-empty -wal file requires the -shm file or a \
+                         writable directory"
                     ),
                 })
             } else if code == "26" {
@@ -112,7 +112,7 @@ pub(crate) fn classify_connect(error: &dyn DatabaseError, url: &str) -> LogError
         Some("26") => LogError::NotADatabase { url, reason },
         Some("14") => LogError::ReadOnly {
             url,
-            reason: format!("{reason}, or the write-ahead log that is kept beside it"),
+            reason: format!("{reason}, or its write-ahead log"),
         },
         _ if is_read_only(error) => LogError::ReadOnly { url, reason },
         // Wrong user, wrong password or unknown database (42000 on MariaDB).

@@ -215,7 +215,7 @@ impl Dialect for Mariadb {
             )
             .bind(table.name)
             .fetch_all(connection))
-            .map_err(client.fail("its schema"))?;
+            .map_err(client.fail("reading the schema"))?;
         let is_key = |key: &str| key == "PRI";
         let alone = found.iter().filter(|(.., key)| is_key(key)).count() == 1;
         let described = found.into_iter().map(|(name, kind, key)| {
@@ -230,11 +230,11 @@ impl Dialect for Mariadb {
         let read_only: bool = run_idempotent!(client, client.timeouts.small, |connection| {
             sqlx::query_scalar(READ_ONLY).fetch_one(connection)
         })
-        .map_err(client.fail("its role"))?;
+        .map_err(client.fail("checking write access"))?;
         if read_only {
             return Err(LogError::ReadOnly {
                 url: client.url.clone(),
-                reason: "the server has read_only set, as a replica has".to_owned(),
+                reason: "the server has read_only set and may be a replica".to_owned(),
             });
         }
         // Needs the INSERT privilege but writes nothing. It names no column, because the
@@ -246,7 +246,7 @@ impl Dialect for Mariadb {
             Ok(_) => Ok(()),
             // Creating the table will test write access.
             Err(error) if fault::is_missing_table(&error) => Ok(()),
-            Err(error) => Err(client.fail("writing")(error)),
+            Err(error) => Err(client.fail("checking write access")(error)),
         }
     }
 
@@ -284,7 +284,7 @@ impl Dialect for Mariadb {
         let limit: i64 = run_idempotent!(client, client.timeouts.small, |connection| {
             sqlx::query_scalar("SELECT CAST(@@max_allowed_packet AS SIGNED)").fetch_one(connection)
         })
-        .map_err(client.fail("its limits"))?;
+        .map_err(client.fail("reading max_allowed_packet"))?;
         // Allow for statement and protocol overhead.
         if i64::try_from(bytes + 1024).is_ok_and(|bytes| bytes <= limit) {
             return Ok(());
@@ -292,7 +292,7 @@ impl Dialect for Mariadb {
         Err(LogError::TooLarge {
             url: client.url.clone(),
             what,
-            reason: format!("{bytes} bytes, and it takes {limit}"),
+            reason: format!("{bytes} bytes, and the limit is {limit}"),
         })
     }
 }

@@ -53,7 +53,7 @@ pub(super) enum Session {
 /// A writing client connected to a read-only server, such as a replica, whose log may be
 /// stale.
 #[derive(Debug, thiserror::Error)]
-#[error("the server takes no writes: it is a replica, or is read-only by default")]
+#[error("the server is a replica or is read-only by default")]
 pub(super) struct ReadOnlyServer;
 
 impl From<ReadOnlyServer> for sqlx::Error {
@@ -281,8 +281,8 @@ impl<D: Database> Pool<D> {
         for connection in idle {
             match self.clock.timeout(CLOSE_TIMEOUT, connection.close()).await {
                 Ok(Ok(())) => {}
-                Ok(Err(error)) => tracing::debug!(%error, "a connection did not close well"),
-                Err(elapsed) => tracing::debug!(%elapsed, "a connection did not close"),
+                Ok(Err(error)) => tracing::debug!(%error, "failed to close a connection"),
+                Err(elapsed) => tracing::debug!(%elapsed, "timed out closing a connection"),
             }
         }
     }

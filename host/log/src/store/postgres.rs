@@ -26,9 +26,9 @@ const INVALID_INDEX: &str = "22012";
 const FENCED_OUT: &str = "AE002";
 
 /// Logged once when a connection pooler is detected.
-const POOLED: &str = "a pooler stands before PostgreSQL: requests go as plain text, and in \
-     transaction mode nothing is announced: a released lease is found by looking, within a \
-     quarter of its TTL";
+const POOLED: &str = "connection pooler detected; using the simple query protocol. Transaction \
+    pooling drops notifications, so a released lease is detected by polling, \
+    within a quarter of its TTL";
 
 /// A PostgreSQL server, possibly behind a pooler.
 pub(super) struct Postgres {
@@ -159,8 +159,8 @@ async fn own_session(
     connection: &mut PgConnection,
     access: Access,
 ) -> Result<Session, sqlx::Error> {
-    const DROPPED: &str =
-        "a pooler drops the `options` of the URL: set on the role or the database what they set";
+    const DROPPED: &str = "a connection pooler drops the URL's `options`; apply those settings to the role or \
+         the database instead";
     match session(connection, access).await? {
         Session::Own => Ok(Session::Own),
         Session::Shared => Err(sqlx::Error::Configuration(DROPPED.into())),
@@ -264,7 +264,7 @@ impl Dialect for Postgres {
         let column = |row: &PgRow| Ok((row.try_get(0)?, row.try_get(1)?));
         fetch_rows!(self, small, SQL, &[Value::Text(table.name.to_owned())])
             .and_then(|found| found.iter().map(column).collect())
-            .map_err(self.client.fail("its schema"))
+            .map_err(self.client.fail("reading the schema"))
     }
 
     async fn writable(&self) -> Result<(), LogError> {
@@ -276,7 +276,7 @@ impl Dialect for Postgres {
             let row = found.first().ok_or(sqlx::Error::RowNotFound)?;
             Ok((row.try_get(0)?, row.try_get(1)?, row.try_get(2)?))
         });
-        let (recovery, read_only, may) = found.map_err(client.fail("its role"))?;
+        let (recovery, read_only, may) = found.map_err(client.fail("checking write access"))?;
         let reason = match (recovery, read_only, may) {
             (true, ..) => "it is a replica in recovery",
             (_, true, _) => "transactions are read-only by default",

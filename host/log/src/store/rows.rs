@@ -27,7 +27,7 @@ pub(super) const LEASE_TEXT: &str =
     "'holder ' || holder || ', epoch ' || epoch || ', expiry ' || expires_at_ms";
 
 /// The description of a missing lease row.
-pub(super) const NO_LEASE: &str = "nothing: it is gone";
+pub(super) const NO_LEASE: &str = "missing";
 
 fn index(table: &'static str, value: Option<i64>) -> Result<Option<u64>, LogError> {
     value.map(|value| from_column(table, value)).transpose()

@@ -175,7 +175,7 @@ fn error(failure: Failure) -> LogError {
 }
 
 fn unexpected_reply(reply: Reply) -> LogError {
-    LogError::Stopped(format!("the simulation answered {reply:?}"))
+    LogError::Stopped(format!("unexpected reply from the simulation: {reply:?}"))
 }
 
 impl Simulated {

@@ -98,7 +98,7 @@ impl Sqlite {
             && !parent.is_dir()
         {
             return Err(unreachable(format!(
-                "the directory {} is not there; create it first",
+                "the directory {} does not exist; create it first",
                 parent.display()
             )));
         }
@@ -130,7 +130,7 @@ impl Sqlite {
             run_idempotent!(client, client.timeouts.small, |connection| {
                 sqlx::query("SELECT 1 FROM sqlite_master LIMIT 1").fetch_optional(connection)
             })
-            .map_err(client.fail("opening it"))
+            .map_err(client.fail("opening the file"))
         };
         match probe.await {
             Ok(_) => Ok(Self {
@@ -203,7 +203,7 @@ impl Sqlite {
     /// Describes the lease row if the fence's term has ended. A term never resumes, so this
     /// can be checked after the append.
     async fn fenced_out(&self, fence: &Fence) -> Result<Option<String>, LogError> {
-        const WHAT: &str = "the lease of a fence";
+        const WHAT: &str = "checking the fence";
         let client = &self.client;
         let is_current: Option<i64> =
             run_idempotent!(client, client.timeouts.small, |connection| bind_key!(
@@ -255,7 +255,7 @@ impl Dialect for Sqlite {
         )
         .bind(table.name)
         .fetch_all(connection))
-        .map_err(client.fail("its schema"))
+        .map_err(client.fail("reading the schema"))
     }
 
     async fn writable(&self) -> Result<(), LogError> {
@@ -271,7 +271,7 @@ impl Dialect for Sqlite {
             Err(sqlx::Error::Database(error)) if error.message().contains("no such table") => {
                 Ok(())
             }
-            Err(error) => Err(client.fail("writing")(error)),
+            Err(error) => Err(client.fail("checking write access")(error)),
         }
     }
 

@@ -23,7 +23,7 @@ const LOOK: Duration = Duration::from_millis(100);
 
 /// What a node says when a snapshot that it did not write is its own state, byte
 /// for byte.
-const SAME: &str = "another node's snapshot is this node's state";
+const SAME: &str = "another node's snapshot matches this node's state";
 
 /// What was found.
 #[derive(Debug)]
