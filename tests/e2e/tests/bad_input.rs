@@ -318,12 +318,7 @@ async fn a_store_that_is_missing_or_denied_is_told_apart() {
         ("AWS_SECRET_ACCESS_KEY", "not the secret"),
     ];
     tokio::task::block_in_place(|| {
-        place.refuses_with(
-            5,
-            &at,
-            &wrong,
-            &["records", "denied access", "credentials"],
-        );
+        place.refuses_with(5, &at, &wrong, &["records", "denied access", "credentials"]);
     });
 }
 

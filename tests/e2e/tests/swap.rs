@@ -198,7 +198,8 @@ async fn a_flipped_byte_is_refused_until_it_is_mended(kind: Kind) {
             panic!("{plugin:?}");
         };
         assert!(
-            reason.contains("was damaged or replaced") && reason.contains("deploy the same file again"),
+            reason.contains("was damaged or replaced")
+                && reason.contains("deploy the same file again"),
             "{reason}"
         );
     }
