@@ -1,12 +1,17 @@
-//! The one source of time in Aedile, and of what else a simulation has to hold in
-//! its hand: chance, the threads for long work, and the order in which waiters wake.
+//! Time for Aedile, and the other sources of nondeterminism that a simulation must control:
+//! randomness, blocking work ([`Workers`]) and wake order ([`watch`]).
 //!
-//! Every crate that waits or measures takes a [`SharedClock`], so that tests
-//! control time with a [`ManualClock`]. Two readings are kept apart: the
-//! boot-time clock, which never steps and counts suspend (`CLOCK_BOOTTIME` on
-//! Linux; the monotonic clock elsewhere), judges how long something lasted; the
-//! wall clock is only for display. Neither decides what has lapsed in the
-//! database: that is the database's own clock.
+//! Code that waits or measures time takes a [`SharedClock`]. Use [`SystemClock`] in
+//! production and [`ManualClock`] in tests.
+//!
+//! # Choosing a reading
+//!
+//! - [`Clock::boot`] measures durations. It never jumps. On Linux it is `CLOCK_BOOTTIME`,
+//!   which includes suspend; elsewhere it is the monotonic clock.
+//! - [`Clock::unix`] is the wall clock, for display only.
+//!
+//! Neither decides whether something in the database has expired. The database's own clock
+//! does.
 
 mod manual;
 mod mutant;
@@ -31,7 +36,7 @@ pub use workers::Workers;
 /// A clock shared by the parts of a process.
 pub type SharedClock = Arc<dyn Clock>;
 
-/// A future that ends when a clock reaches an instant.
+/// A future that completes when a clock reaches an instant.
 pub type Sleep = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// Time since the machine booted, suspend included.
@@ -89,39 +94,38 @@ pub trait Clock: Send + Sync + fmt::Debug + 'static {
     /// The wall clock.
     fn unix(&self) -> UnixMillis;
 
-    /// A future that ends once [`Clock::boot`] has reached `at`.
+    /// Returns a future that completes once [`Clock::boot`] has reached `at`.
     fn sleep_until(&self, at: BootInstant) -> Sleep;
 
-    /// How long the present thread has computed: what differs between two readings on
-    /// it is the processor's time. Here it is all time; a clock of a machine knows
-    /// better.
+    /// The CPU time of the current thread. Only the difference between two readings on the
+    /// same thread is meaningful. The default implementation returns elapsed time.
     fn computed(&self) -> Duration {
         self.boot().since_boot()
     }
 
-    /// Where work runs that would hold others up.
+    /// The executor for blocking work.
     fn workers(&self) -> Workers {
         Workers::Threads
     }
 
-    /// Fill with random bytes, the system's own.
+    /// Fills `bytes` with random data, by default from the operating system.
     fn random(&self, bytes: &mut [u8]) {
-        // It fails only where there is none; what must not repeat would, so that
-        // must not go unseen.
+        // This fails only if the system has no generator. Continuing would silently repeat
+        // values that must be unique.
         getrandom::fill(bytes).expect("the system has a random generator");
     }
 }
 
 impl dyn Clock {
-    /// Sleep this long.
+    /// Sleeps for `duration`.
     pub fn sleep(&self, duration: Duration) -> Sleep {
         self.sleep_until(self.boot() + duration)
     }
 
-    /// Run `future` for at most this long.
+    /// Runs `future` with a timeout.
     ///
     /// # Errors
-    /// [`Elapsed`] if the time ran out first; the future is dropped then.
+    /// Drops the future and returns [`Elapsed`] if the timeout expires first.
     pub async fn timeout<F: Future>(
         &self,
         limit: Duration,
@@ -136,7 +140,7 @@ impl dyn Clock {
     }
 }
 
-/// A time limit that ran out.
+/// The error returned when a timeout expires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Elapsed(pub Duration);
 

@@ -1,11 +1,11 @@
-//! A clock that a test moves by hand.
+//! A manually advanced clock for tests.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use crate::{BootInstant, Clock, Sleep, UnixMillis, watch};
 
-/// A clock that stands still until it is moved. Clones share one time.
+/// A clock that moves only when it is advanced. Clones share the same time.
 #[derive(Clone, Debug)]
 pub struct ManualClock {
     boot: Arc<watch::Sender<BootInstant>>,
@@ -13,7 +13,7 @@ pub struct ManualClock {
 }
 
 impl ManualClock {
-    /// A clock that begins at this wall time, one hour after boot.
+    /// Creates a clock at the given wall time, one hour after boot.
     pub fn new(unix: UnixMillis) -> Self {
         let start = BootInstant::from_boot(Duration::from_secs(3600));
         Self {
@@ -22,13 +22,13 @@ impl ManualClock {
         }
     }
 
-    /// Move both clocks forward and wake what was to sleep no longer than that.
+    /// Advances both clocks and wakes the sleepers that are due.
     pub fn advance(&self, by: Duration) {
         self.step_wall(i64::try_from(by.as_millis()).unwrap_or(i64::MAX));
         self.boot.send_modify(|now| *now = *now + by);
     }
 
-    /// Step the wall clock alone, as a time service or an operator does.
+    /// Steps only the wall clock, as NTP or an operator might.
     pub fn step_wall(&self, by_ms: i64) {
         let mut unix = self.unix.lock().unwrap_or_else(PoisonError::into_inner);
         unix.0 = unix.0.saturating_add(by_ms);
@@ -48,7 +48,7 @@ impl Clock for ManualClock {
         let mut boot = self.boot.subscribe();
         Box::pin(async move {
             if boot.wait_for(|now| *now >= at).await.is_err() {
-                // The clock is gone: its time never comes.
+                // The clock was dropped, so the deadline can never be reached.
                 std::future::pending::<()>().await;
             }
         })

@@ -1,42 +1,42 @@
-//! What can be broken on purpose, to see that the simulation notices.
+//! Deliberate bugs, used to check that the simulation detects them.
 //!
-//! Each is one line where it breaks, `if mutant(Mutant::…)`. That is a constant
-//! `false` unless the build has both the feature `mutants` and [`FAULT_INJECTION`].
+//! Each is injected by one `if mutant(Mutant::…)`. The condition is a constant `false`
+//! unless the build has both the `mutants` feature and [`FAULT_INJECTION`].
 
 /// Whether this build was made with `--cfg aedile_fault_injection`. Features that
 /// disable a safety check have no effect without it, so neither `--all-features`
 /// nor another crate in the dependency graph can turn them on.
 pub const FAULT_INJECTION: bool = cfg!(aedile_fault_injection);
 
-/// Something that is broken.
+/// A bug that can be injected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Mutant {
-    /// The guard lets the bytes of live objects go.
+    /// The guard allows live objects to be deleted.
     DeletesLive,
-    /// A mark may leave the queue while its bytes are there.
+    /// A mark can leave the queue before its object is deleted.
     CleansFirst,
-    /// The applier leaves out the deletion of streams.
+    /// The applier skips stream deletions.
     SkipsCommands,
     /// An authority lasts longer than its lease.
     OutlivesItsLease,
-    /// A follower does not take a lapsed lease.
+    /// A follower does not take over an expired lease.
     NeverTakesOver,
-    /// A plugin may write the keys of others.
+    /// A plugin can write keys that it does not own.
     WritesForeignKeys,
-    /// A revision whose first ticks fail stays.
+    /// A revision whose first ticks fail is not rolled back.
     KeepsBadRevisions,
-    /// A new term does not touch what earlier ones left in the queue.
+    /// A new term ignores the marks that earlier terms left in the queue.
     ForgetsTheQueue,
-    /// An expiry goes into the log also when nothing has lapsed.
+    /// An expire command is appended even if nothing has expired.
     WritesWhenIdle,
-    /// A row goes to another place after a lost reply.
+    /// A row is appended again at another index after a lost reply.
     AppendsTwice,
     /// A holder renews too late.
     RenewsLate,
-    /// A composite that is deleted deeply leaves its parts.
+    /// A deep delete of a composite leaves its parts behind.
     LeavesParts,
-    /// The lease is given back before the last tick has ended.
+    /// The lease is released before the last tick has ended.
     ReleasesEarly,
     /// Every store passes verification.
     TrustsAnyStore,
@@ -44,7 +44,7 @@ pub enum Mutant {
     IgnoresClockJumps,
 }
 
-/// Whether this is broken: never, but in the simulation's own build.
+/// Whether the bug is active. Always `false` outside the simulation build.
 #[cfg(not(feature = "mutants"))]
 #[inline(always)]
 pub const fn mutant(_: Mutant) -> bool {
@@ -61,12 +61,12 @@ mod chosen {
         static CHOSEN: Cell<Option<Mutant>> = const { Cell::new(None) };
     }
 
-    /// Whether this is broken on this thread.
+    /// Whether the bug is active on this thread.
     pub fn mutant(which: Mutant) -> bool {
         super::FAULT_INJECTION && CHOSEN.get() == Some(which)
     }
 
-    /// Break this on this thread from now on, or nothing.
+    /// Selects the active bug for this thread. `None` disables injection.
     pub fn choose(which: Option<Mutant>) {
         CHOSEN.set(which);
     }

@@ -1,4 +1,4 @@
-//! The machine's own clocks.
+//! The operating system's clocks.
 #![expect(
     clippy::disallowed_methods,
     reason = "this is the one place that reads the machine's time"
@@ -10,10 +10,10 @@ use rustix::time::{ClockId, clock_gettime};
 
 use crate::{BootInstant, Clock, Sleep, UnixMillis};
 
-/// Timers do not count suspend, so a long sleep reads the clock again this often.
-const SLICE: Duration = Duration::from_secs(1);
+/// How often a long sleep rereads the clock, because timers do not count suspend.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The machine's clocks.
+/// A [`Clock`] backed by the operating system.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SystemClock;
 
@@ -53,7 +53,7 @@ impl Clock for SystemClock {
                 if left.is_zero() {
                     return;
                 }
-                tokio::time::sleep(left.min(SLICE)).await;
+                tokio::time::sleep(left.min(RECHECK_INTERVAL)).await;
             }
         })
     }

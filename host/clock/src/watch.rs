@@ -1,8 +1,7 @@
-//! The latest value of something, for many to see.
+//! A channel that retains only the latest value and wakes receivers in FIFO order.
 //!
-//! As tokio's channel of this name, with one difference: whoever waits first is
-//! woken first. Tokio's wakes its waiters in an order that is drawn at random, and on
-//! a stable compiler from a seed that nobody can set, so that no run would repeat.
+//! It mirrors `tokio::sync::watch`. Tokio wakes receivers in a random order that cannot be
+//! seeded on stable Rust, which would make simulation runs irreproducible.
 
 use std::fmt;
 use std::ops::Deref;
@@ -14,7 +13,7 @@ use tokio::task::coop::cooperative;
 
 struct Shared<T> {
     value: RwLock<T>,
-    /// Grows with each change, under the value's lock.
+    /// Incremented on each change, under the value's lock.
     version: AtomicU64,
     senders: AtomicUsize,
     changed: Notify,
@@ -30,7 +29,7 @@ impl<T> Shared<T> {
     }
 }
 
-/// A look at the value. No change can be made while it lasts.
+/// A borrow of the value. Senders block while it is held.
 #[derive(Debug)]
 pub struct Ref<'a, T>(RwLockReadGuard<'a, T>);
 
@@ -42,30 +41,30 @@ impl<T> Deref for Ref<'_, T> {
     }
 }
 
-/// All senders are gone: nothing will change any more.
+/// The error returned once all senders have been dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Closed;
 
 impl fmt::Display for Closed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("nobody will change the value any more")
+        f.write_str("the watch channel is closed")
     }
 }
 
 impl std::error::Error for Closed {}
 
-/// Changes the value. Clones change the same one.
+/// The sending half of the channel. Clones update the same value.
 pub struct Sender<T> {
     shared: Arc<Shared<T>>,
 }
 
-/// Sees the value, and waits for changes that it has not seen.
+/// The receiving half of the channel. Tracks which version it has seen.
 pub struct Receiver<T> {
     shared: Arc<Shared<T>>,
     seen: u64,
 }
 
-/// A value, and the first that sees it.
+/// Creates a channel with an initial value.
 pub fn channel<T>(value: T) -> (Sender<T>, Receiver<T>) {
     let sender = Sender::new(value);
     let receiver = sender.subscribe();
@@ -73,7 +72,7 @@ pub fn channel<T>(value: T) -> (Sender<T>, Receiver<T>) {
 }
 
 impl<T> Sender<T> {
-    /// A value that nobody sees yet.
+    /// Creates a channel without receivers.
     pub fn new(value: T) -> Self {
         Self {
             shared: Arc::new(Shared {
@@ -85,32 +84,32 @@ impl<T> Sender<T> {
         }
     }
 
-    /// One more that sees it, the present value as seen.
+    /// Creates a receiver that has already seen the current value.
     pub fn subscribe(&self) -> Receiver<T> {
         let shared = self.shared.clone();
         let seen = shared.version.load(Ordering::SeqCst);
         Receiver { shared, seen }
     }
 
-    /// Look at the value.
+    /// Borrows the current value.
     pub fn borrow(&self) -> Ref<'_, T> {
         Ref(self.shared.read())
     }
 
-    /// How many see it.
+    /// Returns the number of receivers.
     pub fn receiver_count(&self) -> usize {
         let senders = self.shared.senders.load(Ordering::SeqCst);
         Arc::strong_count(&self.shared).saturating_sub(senders)
     }
 
-    /// Put another in its place, which is returned.
+    /// Replaces the value, notifies receivers and returns the previous value.
     pub fn send_replace(&self, value: T) -> T {
         let mut value = value;
         self.send_modify(|held| std::mem::swap(held, &mut value));
         value
     }
 
-    /// Change it.
+    /// Modifies the value in place and notifies receivers.
     pub fn send_modify(&self, change: impl FnOnce(&mut T)) {
         self.send_if_modified(|value| {
             change(value);
@@ -118,8 +117,8 @@ impl<T> Sender<T> {
         });
     }
 
-    /// Change it, perhaps: nobody is told unless `change` says that it did. Tells
-    /// what that said.
+    /// Runs `change` on the value and notifies receivers only if it returns `true`. Returns
+    /// that result.
     pub fn send_if_modified(&self, change: impl FnOnce(&mut T) -> bool) -> bool {
         let shared = &self.shared;
         let mut value = shared.value.write().unwrap_or_else(PoisonError::into_inner);
@@ -163,22 +162,22 @@ impl<T: fmt::Debug> fmt::Debug for Sender<T> {
 }
 
 impl<T> Receiver<T> {
-    /// Look at the value. A change that was not seen stays one.
+    /// Borrows the current value without marking it as seen.
     pub fn borrow(&self) -> Ref<'_, T> {
         Ref(self.shared.read())
     }
 
-    /// Look at the value, and take it as seen.
+    /// Borrows the current value and marks it as seen.
     pub fn borrow_and_update(&mut self) -> Ref<'_, T> {
         let value = self.shared.read();
         self.seen = self.shared.version.load(Ordering::SeqCst);
         Ref(value)
     }
 
-    /// Whether there is a change that was not seen.
+    /// Whether there is an unseen change.
     ///
     /// # Errors
-    /// [`Closed`], also if there is.
+    /// [`Closed`] if all senders were dropped, even if a change is unseen.
     pub fn has_changed(&self) -> Result<bool, Closed> {
         if self.shared.is_closed() {
             return Err(Closed);
@@ -186,26 +185,25 @@ impl<T> Receiver<T> {
         Ok(self.shared.version.load(Ordering::SeqCst) != self.seen)
     }
 
-    /// Take the present value as one that was not seen.
+    /// Marks the current value as unseen.
     pub fn mark_changed(&mut self) {
         self.seen = self.shared.version.load(Ordering::SeqCst).wrapping_sub(1);
     }
 
-    /// Take it as seen.
+    /// Marks the current value as seen.
     pub fn mark_unchanged(&mut self) {
         self.seen = self.shared.version.load(Ordering::SeqCst);
     }
 
-    /// Wait for a change that was not seen, and take it as seen. Dropping the future
-    /// loses none.
+    /// Waits for an unseen change and marks it as seen. Cancel safe.
     ///
     /// # Errors
-    /// [`Closed`] if there is none and none will come.
+    /// [`Closed`] if all senders were dropped and no change is unseen.
     pub async fn changed(&mut self) -> Result<(), Closed> {
         let (shared, seen) = (&self.shared, &mut self.seen);
         cooperative(async {
             loop {
-                // From here on a change is heard of.
+                // Register before checking, so that no change is missed.
                 let notified = shared.changed.notified();
                 let closed = shared.is_closed();
                 let version = shared.version.load(Ordering::SeqCst);
@@ -222,18 +220,18 @@ impl<T> Receiver<T> {
         .await
     }
 
-    /// As [`Receiver::changed`], for one wait among several: where nothing will
-    /// change any more it never ends, instead of ending each time at once.
+    /// Like [`Receiver::changed`], but stays pending once the channel is closed, so that a
+    /// `select!` loop does not spin.
     pub async fn another(&mut self) {
         if self.changed().await.is_err() {
             std::future::pending::<()>().await;
         }
     }
 
-    /// Wait until the value is so, and take it as seen.
+    /// Waits until the value satisfies the predicate and marks it as seen.
     ///
     /// # Errors
-    /// [`Closed`] if it is not and nothing will change any more.
+    /// [`Closed`] if all senders were dropped and the final value does not satisfy it.
     pub async fn wait_for(
         &mut self,
         mut is_so: impl FnMut(&T) -> bool,
@@ -241,7 +239,7 @@ impl<T> Receiver<T> {
         let (shared, seen) = (&*self.shared, &mut self.seen);
         cooperative(async {
             loop {
-                // From here on a change is heard of.
+                // Register before checking, so that no change is missed.
                 let notified = shared.changed.notified();
                 let closed = shared.is_closed();
                 {

@@ -1,20 +1,20 @@
-//! Where long work runs.
+//! Execution of blocking work.
 
 use tokio::task::JoinHandle;
 
-/// Where work runs that would hold others up.
+/// An executor for blocking work.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Workers {
-    /// On threads that are kept for it.
+    /// Tokio's blocking thread pool.
     #[default]
     Threads,
-    /// In a task of the caller's runtime: a simulation has but one thread, on
-    /// which nothing comes in between.
+    /// A task on the caller's runtime, which keeps a simulation single-threaded and
+    /// deterministic.
     Tasks,
 }
 
 impl Workers {
-    /// Run it. A panic is the handle's error.
+    /// Spawns `work`. A panic is returned as the handle's error.
     pub fn run<T: Send + 'static>(
         self,
         work: impl FnOnce() -> T + Send + 'static,

@@ -5,16 +5,16 @@ use crate::{NodeId, ObjectId, StreamId};
 /// What happens to the bytes of an object in the destroyed queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Operation {
-    /// The object's bytes go. Of a composite: only its own.
+    /// Delete the object. The parts of a composite are kept.
     Delete,
-    /// Only the catalog forgets the object; a composite links its bytes.
+    /// Remove only the catalog entry, because a composite links the object's data.
     KeepData,
-    /// The object's bytes go, and those of every object it links.
+    /// Delete the object and every object it links.
     DeepDelete,
 }
 
 impl Operation {
-    /// The byte that stands for the operation in commands and snapshots.
+    /// The operation's byte in commands and snapshots.
     pub const fn code(self) -> u8 {
         match self {
             Self::Delete => 0,
@@ -23,7 +23,7 @@ impl Operation {
         }
     }
 
-    /// The operation of a byte; `None` if no operation has it.
+    /// Decodes an operation byte. Returns `None` if it is unknown.
     pub const fn from_code(code: u8) -> Option<Self> {
         match code {
             0 => Some(Self::Delete),
@@ -54,7 +54,7 @@ pub struct CommitRange {
     pub start_offset: u64,
     /// Offset after the last one held.
     pub end_offset: u64,
-    /// Bytes of this part.
+    /// The size of the range in bytes.
     pub size: u64,
 }
 
@@ -63,7 +63,7 @@ pub struct CommitRange {
 pub struct CommitStreamObject {
     /// The new object.
     pub object: ObjectId,
-    /// Its bytes.
+    /// The object's size in bytes.
     pub object_size: u64,
     /// The stream it belongs to.
     pub stream: StreamId,
@@ -75,30 +75,29 @@ pub struct CommitStreamObject {
     pub attributes: u32,
 }
 
-/// What a `CommitStreamSetObject` asks for.
+/// The payload of [`Command::CommitStreamSetObject`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommitRequest {
     /// The new stream-set object, or [`NOOP`](crate::NOOP).
     pub object: ObjectId,
-    /// Its bytes.
+    /// The object's size in bytes.
     pub object_size: u64,
     /// Its attribute bits.
     pub attributes: u32,
-    /// What it holds of which streams; ignored without an object.
+    /// The stream ranges in the object. Ignored if there is no object.
     pub ranges: Vec<CommitRange>,
-    /// The stream objects that come with it.
+    /// The stream objects committed by the same request.
     pub stream_objects: Vec<CommitStreamObject>,
-    /// The stream-set objects whose data the new ones hold; they leave the
-    /// catalog and are marked.
+    /// The stream-set objects being replaced. They are removed from the catalog and marked.
     pub compacted: Vec<ObjectId>,
 }
 
-/// What a `CompactStreamObject` asks for.
+/// The payload of [`Command::CompactStreamObject`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CompactRequest {
     /// The new stream object, or [`NOOP`](crate::NOOP) to add none.
     pub object: ObjectId,
-    /// Its bytes.
+    /// The object's size in bytes.
     pub object_size: u64,
     /// The stream.
     pub stream: StreamId,
@@ -110,8 +109,8 @@ pub struct CompactRequest {
     pub end_offset: u64,
     /// Attribute bits of the new object.
     pub attributes: u32,
-    /// The objects that leave the catalog. Each is marked, whatever it is:
-    /// also one that is unknown or that another stream holds live.
+    /// The objects to remove from the catalog. Every one is marked, even if it is unknown
+    /// or live in another stream.
     pub sources: Vec<ObjectId>,
     /// One operation for each source; empty means all `Delete`.
     pub operations: Vec<Operation>,
@@ -123,14 +122,14 @@ pub struct CompactRequest {
 pub enum Command {
     /// Type 1: a new stream at the next stream id.
     CreateStream {
-        /// The node that asks.
+        /// The sending node.
         node: NodeId,
         /// Its registered epoch.
         node_epoch: i64,
     },
     /// Type 2: the node opens the stream at an epoch.
     OpenStream {
-        /// The node that asks.
+        /// The sending node.
         node: NodeId,
         /// Its registered epoch.
         node_epoch: i64,
@@ -141,7 +140,7 @@ pub enum Command {
     },
     /// Type 3: the stream's start offset moves up. Only `retention` marks objects.
     TrimStream {
-        /// The node that asks.
+        /// The sending node.
         node: NodeId,
         /// Its registered epoch.
         node_epoch: i64,
@@ -154,7 +153,7 @@ pub enum Command {
     },
     /// Type 4: the node closes the stream.
     CloseStream {
-        /// The node that asks.
+        /// The sending node.
         node: NodeId,
         /// Its registered epoch.
         node_epoch: i64,
@@ -163,9 +162,9 @@ pub enum Command {
         /// The stream's epoch.
         epoch: i64,
     },
-    /// Type 5: the closed stream goes; its stream objects are marked.
+    /// Type 5: deletes a closed stream and marks its stream objects.
     DeleteStream {
-        /// The node that asks.
+        /// The sending node.
         node: NodeId,
         /// Its registered epoch.
         node_epoch: i64,
@@ -176,11 +175,11 @@ pub enum Command {
     },
     /// Type 6: reserves consecutive object ids for uploads.
     PrepareObject {
-        /// The node that asks.
+        /// The sending node.
         node: NodeId,
         /// Its registered epoch.
         node_epoch: i64,
-        /// How many ids.
+        /// The number of ids.
         count: u32,
         /// Milliseconds that the reservation lasts; negative counts as 0.
         ttl_ms: i64,
@@ -190,43 +189,43 @@ pub enum Command {
     /// Type 7: puts uploaded objects into the catalog and takes compacted
     /// stream-set objects out of it.
     CommitStreamSetObject {
-        /// The node that asks.
+        /// The sending node.
         node: NodeId,
         /// Its registered epoch.
         node_epoch: i64,
         /// Unix milliseconds.
         now_ms: i64,
-        /// What is committed.
+        /// The objects to commit.
         request: CommitRequest,
     },
     /// Type 8: replaces stream objects of one stream by a new one, or by none.
     CompactStreamObject {
-        /// The node that asks.
+        /// The sending node.
         node: NodeId,
         /// Its registered epoch.
         node_epoch: i64,
         /// Unix milliseconds.
         now_ms: i64,
-        /// What is compacted.
+        /// The objects to compact.
         request: CompactRequest,
     },
-    /// Type 9: reservations whose deadline has come end. Marks nothing.
+    /// Type 9: removes expired reservations. Marks nothing.
     ExpirePreparedObjects {
         /// Unix milliseconds.
         now_ms: i64,
     },
-    /// Type 10: a node announces itself.
+    /// Type 10: registers a node.
     RegisterNode {
         /// The node.
         node: NodeId,
-        /// Its epoch; must not go back.
+        /// The node's epoch, which must not decrease.
         node_epoch: i64,
-        /// Where it answers; empty keeps what is known.
+        /// The node's HTTP address. An empty string keeps the stored address.
         http_address: String,
         /// Its share of placed streams.
         slots: u32,
     },
-    /// Type 11: marks leave the destroyed queue.
+    /// Type 11: removes marks from the destroyed queue.
     CleanDestroyedObjects {
         /// The marked objects; others are ignored.
         objects: Vec<ObjectId>,
@@ -256,10 +255,10 @@ pub enum Command {
         stream: StreamId,
         /// The node that has it open.
         from: NodeId,
-        /// The node that shall own it.
+        /// The destination node.
         to: NodeId,
     },
-    /// Type 16: the closed stream's owner becomes the transfer's target.
+    /// Type 16: assigns the closed stream to the transfer's destination.
     CompleteTransfer {
         /// The stream.
         stream: StreamId,
@@ -268,11 +267,11 @@ pub enum Command {
     },
     /// Type 17: up to 4096 new streams at consecutive ids.
     CreateStreams {
-        /// The node that asks.
+        /// The sending node.
         node: NodeId,
         /// Its registered epoch.
         node_epoch: i64,
-        /// How many streams.
+        /// The number of streams.
         count: u32,
     },
     /// Type 18: chooses a node for a stream that was never opened.

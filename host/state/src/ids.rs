@@ -1,4 +1,4 @@
-//! The identifiers of the catalog, each a type of its own.
+//! Identifier newtypes.
 
 use std::fmt;
 

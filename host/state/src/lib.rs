@@ -1,33 +1,32 @@
-//! The state machine of PicoMQ's metadata log: commands, their encoding,
-//! [`State::apply`], the snapshot, and queries over the state.
+//! The state machine of PicoMQ's metadata log.
 //!
-//! It is pure: no clock, no I/O, no randomness, no dependency that has any.
-//! It does not know where rows come from (`aedile-log` does) nor what is done
-//! about what it holds (plugins do).
+//! Decode log rows with [`codec`], apply them with [`State::apply`], then query the
+//! [`State`] or encode it as a snapshot. A [`Dialect`] selects the layouts and rules of
+//! a PicoMQ version, [`State::apply_row`] detects it, and [`Registry`] resolves stream
+//! names.
 //!
-//! What always holds, and the tests that try to break it:
+//! The crate and its dependencies use no clock, I/O or randomness. `aedile-log` reads
+//! the rows, and plugins act on the state.
 //!
-//! 1. The same commands give the same answers and the same snapshot bytes as
-//!    in PicoMQ: `all_captures_conform` in `tests/conformance`.
-//! 2. A command that is rejected leaves the state as it was:
-//!    `a_rejected_command_changes_nothing`.
-//! 3. Equal states give equal snapshot bytes, and a decoded snapshot encodes
-//!    to the same bytes: `a_snapshot_survives_a_decode`.
-//! 4. [`Changes::None`] is answered exactly when the state is as before:
-//!    `changes_tell_whether_the_state_changed`; so the twin of an expire or a
-//!    clean is known as one: `a_twin_changes_nothing`.
-//! 5. No payload makes a decoder panic, or allocate for more than the payload
-//!    holds: `random_bytes_never_panic`, `declared_lengths_are_not_trusted`.
-//! 6. Every index beside the snapshot's own lists agrees with them:
-//!    `derived_indexes_agree`.
-//! 7. A clone costs the same whatever the state holds, and never changes with
-//!    the original: `a_clone_shares_and_stays`.
-//! 8. A state never contradicts one that it came from: `no_state_contradicts_its_past`.
+//! # Guarantees
 //!
-//! In reading order: `command` and `codec` (what a row holds), `outcome` (what
-//! is answered), `records`, `map` and `state` (what is known), `apply` (the rules, a
-//! file per family), `snapshot`, `succession`, `query`. A [`Dialect`] selects layouts and
-//! rules, `detect` finds it, and [`Registry`] reads stream names.
+//! Each is followed by the tests that check it.
+//!
+//! 1. Commands produce the same results and snapshot bytes as in PicoMQ:
+//!    `all_captures_conform` in `tests/conformance`.
+//! 2. A rejected command leaves the state unchanged: `a_rejected_command_changes_nothing`.
+//! 3. Equal states have equal snapshots, and snapshots round-trip:
+//!    `a_snapshot_survives_a_decode`.
+//! 4. [`Changes::None`] is returned exactly when the state is unchanged, which identifies
+//!    duplicate expire and clean commands: `changes_tell_whether_the_state_changed`,
+//!    `a_twin_changes_nothing`.
+//! 5. Decoders never panic or allocate for more elements than the payload contains:
+//!    `random_bytes_never_panic`, `declared_lengths_are_not_trusted`.
+//! 6. Derived indexes are consistent with the snapshot's lists: `derived_indexes_agree`.
+//! 7. Cloning takes constant time, and clones are independent: `a_clone_shares_and_stays`.
+//! 8. A state never contradicts its predecessors: `no_state_contradicts_its_past`.
+//!
+//! # Example
 //!
 //! ```
 //! use aedile_state::{Changes, Command, NodeId, State, StreamId, Value, codec};

@@ -1,10 +1,8 @@
-//! The ordered map of which a state is made.
+//! A persistent ordered map: a copy-on-write B+ tree.
 //!
-//! A B+ tree whose nodes are shared: a clone costs the same whatever the map
-//! holds, and a change copies only the nodes on its way down that a clone still
-//! has. Two things it does that a general one does not, and a large catalog
-//! lives on: entries that arrive in order fill their nodes to the brim, and
-//! those of a snapshot become whole nodes without a search for each.
+//! Cloning takes constant time, and a mutation copies only the shared nodes on its path.
+//! Two optimizations matter for large catalogs: in-order inserts fill nodes completely, and
+//! sorted input such as a snapshot is bulk-loaded.
 
 mod iter;
 
@@ -20,24 +18,23 @@ use iter::Iter;
 /// Entries in a full node.
 pub(crate) const WIDTH: usize = 32;
 
-/// A node's entries: keys beside what belongs to them, so that a search reads
-/// keys alone. In a branch a key is the lower bound of its child; of the first
-/// child it says nothing.
+/// A node's entries. Keys are stored separately so that a search reads only keys. In a
+/// branch, each key is its child's lower bound, except the first, which is unused.
 #[derive(Clone, Debug)]
 struct Table<K, T> {
     keys: ArrayVec<K, WIDTH>,
     items: ArrayVec<T, WIDTH>,
 }
 
-/// All children of a branch are of one height.
+/// All children of a branch have the same height.
 #[derive(Clone, Debug)]
 enum Node<K, V> {
     Leaf(Arc<Table<K, V>>),
     Branch(Arc<Table<K, Self>>),
 }
 
-/// A node's upper part that found no room in it, and its lower bound.
-type Upper<K, V> = Option<(K, Node<K, V>)>;
+/// The new right sibling of a node that was split, with its lower bound.
+type Split<K, V> = Option<(K, Node<K, V>)>;
 
 /// An ordered map that is cheap to clone.
 #[derive(Clone)]
@@ -82,8 +79,8 @@ impl<K, T> Table<K, T> {
         (self.keys.remove(at), self.items.remove(at))
     }
 
-    /// Puts an entry in. A full table answers its upper half; at the end of the
-    /// map just the new entry, since more will follow it.
+    /// Inserts an entry. A full table splits and returns its upper half. At the end of the
+    /// map it returns only the new entry, since more are likely to follow.
     fn insert(&mut self, at: usize, key: K, item: T, last: bool) -> Option<Self> {
         if !self.keys.is_full() {
             self.put(at, key, item);
@@ -113,9 +110,9 @@ impl<K, T> Table<K, T> {
 }
 
 impl<K: Ord + Clone, V: Clone> Table<K, Node<K, V>> {
-    /// After a removal below a child: an empty one leaves, a small one joins a
-    /// neighbour that has room for more than both.
-    fn tidy(&mut self, at: usize) {
+    /// Rebalances after a removal: drops an empty child, or merges a small one with a
+    /// neighbour if the result has spare capacity.
+    fn rebalance(&mut self, at: usize) {
         let size = |child: usize| self.items.get(child).map(Node::size);
         match size(at) {
             Some(0) => drop(self.take(at)),
@@ -152,8 +149,8 @@ impl<K, V> Node<K, V> {
 }
 
 impl<K: Ord + Clone, V: Clone> Node<K, V> {
-    /// `last`: no key of the map is above this node.
-    fn insert(&mut self, key: K, value: V, last: bool) -> (Option<V>, Upper<K, V>) {
+    /// `last` is set if this is the rightmost node of its level.
+    fn insert(&mut self, key: K, value: V, last: bool) -> (Option<V>, Split<K, V>) {
         match self {
             Self::Leaf(leaf) => {
                 let leaf = Arc::make_mut(leaf);
@@ -161,7 +158,7 @@ impl<K: Ord + Clone, V: Clone> Node<K, V> {
                     Ok(at) => (Some(std::mem::replace(&mut leaf.items[at], value)), None),
                     Err(at) => {
                         let upper = leaf.insert(at, key, value, last);
-                        (None, upper.map(|upper| upper.hang(Self::Leaf)))
+                        (None, upper.map(|upper| upper.into_node(Self::Leaf)))
                     }
                 }
             }
@@ -171,7 +168,7 @@ impl<K: Ord + Clone, V: Clone> Node<K, V> {
                 let last = last && at + 1 == branch.keys.len();
                 let (before, above) = branch.items[at].insert(key, value, last);
                 let upper = above.and_then(|(key, node)| branch.insert(at + 1, key, node, last));
-                (before, upper.map(|upper| upper.hang(Self::Branch)))
+                (before, upper.map(|upper| upper.into_node(Self::Branch)))
             }
         }
     }
@@ -189,13 +186,13 @@ impl<K: Ord + Clone, V: Clone> Node<K, V> {
                 let branch = Arc::make_mut(branch);
                 let at = branch.child(key);
                 let removed = branch.items[at].remove(key)?;
-                branch.tidy(at);
+                branch.rebalance(at);
                 Some(removed)
             }
         }
     }
 
-    /// Takes over all of the next node, whose lower bound is told.
+    /// Merges in the right sibling `upper`, whose lower bound is `bound`.
     fn append(&mut self, bound: K, upper: Self) {
         match (self, upper) {
             (Self::Leaf(lower), Self::Leaf(upper)) => {
@@ -203,18 +200,18 @@ impl<K: Ord + Clone, V: Clone> Node<K, V> {
             }
             (Self::Branch(lower), Self::Branch(upper)) => {
                 let mut upper = Arc::unwrap_or_clone(upper);
-                // As a first child it had no bound that holds.
+                // The first child's key was unused until this merge.
                 upper.keys[0] = bound;
                 Arc::make_mut(lower).append(upper);
             }
-            _ => unreachable!("all children of a branch are of one height"),
+            _ => unreachable!("all children of a branch have the same height"),
         }
     }
 }
 
 impl<K: Clone, T> Table<K, T> {
     /// This table as a node, with its lower bound.
-    fn hang<V>(self, node: fn(Arc<Self>) -> Node<K, V>) -> (K, Node<K, V>) {
+    fn into_node<V>(self, node: fn(Arc<Self>) -> Node<K, V>) -> (K, Node<K, V>) {
         (self.keys[0].clone(), node(Arc::new(self)))
     }
 }
@@ -233,7 +230,7 @@ impl<K, V> SortedMap<K, V> {
         self.len
     }
 
-    /// Whether both are the same nodes: then they are equal.
+    /// Whether both maps share their root, which implies equality.
     pub(crate) fn ptr_eq(&self, other: &Self) -> bool {
         self.root.is(&other.root)
     }
@@ -278,8 +275,8 @@ impl<K: Ord + Clone, V: Clone> SortedMap<K, V> {
         self.get(key).is_some()
     }
 
-    /// A value to change. What a clone shares on the way to it is copied, also
-    /// where there is no such key.
+    /// Returns a mutable reference to a value. Shared nodes on the path are copied even if
+    /// the key is absent.
     pub(crate) fn get_mut<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<&mut V>
     where
         K: Borrow<Q>,
@@ -299,12 +296,12 @@ impl<K: Ord + Clone, V: Clone> SortedMap<K, V> {
         }
     }
 
-    /// Answers the value that the key had.
+    /// Inserts an entry and returns the previous value.
     pub(crate) fn insert(&mut self, key: K, value: V) -> Option<V> {
         let (before, upper) = self.root.insert(key, value, true);
         if let Some((bound, upper)) = upper {
             let mut root = Table::default();
-            // Any will do as the first bound.
+            // The first key of a branch is unused, so any value works.
             root.put(0, bound.clone(), self.root.clone());
             root.put(1, bound, upper);
             self.root = Node::Branch(Arc::new(root));
@@ -313,7 +310,7 @@ impl<K: Ord + Clone, V: Clone> SortedMap<K, V> {
         before
     }
 
-    /// Answers the value that the key had; without one nothing is copied.
+    /// Removes an entry and returns its value. Copies nothing if the key is absent.
     pub(crate) fn remove<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<V>
     where
         K: Borrow<Q>,
@@ -331,7 +328,7 @@ impl<K: Ord + Clone, V: Clone> SortedMap<K, V> {
         Some(removed)
     }
 
-    /// Entries of the range in order; none if it ends before it begins.
+    /// Iterates over a range in key order. An inverted range is empty.
     pub(crate) fn range<Q, R>(&self, range: R) -> impl Iterator<Item = (&K, &V)>
     where
         K: Borrow<Q>,
@@ -360,7 +357,7 @@ impl<K: Ord + Clone, V: Clone> SortedMap<K, V> {
 
 #[cfg(test)]
 impl<K, V> SortedMap<K, V> {
-    /// How many leaves the entries take.
+    /// The number of leaves.
     pub(crate) fn leaves(&self) -> usize {
         fn below<K, V>(node: &Node<K, V>) -> usize {
             match node {
@@ -372,8 +369,8 @@ impl<K, V> SortedMap<K, V> {
     }
 }
 
-/// Of entries with one key the last counts. Those in order become full nodes at
-/// once; from the first that is not, each is inserted.
+/// Bulk-loads the sorted prefix of the input and inserts the rest one by one. For duplicate
+/// keys the last entry wins.
 impl<K: Ord + Clone, V: Clone> FromIterator<(K, V)> for SortedMap<K, V> {
     fn from_iter<I: IntoIterator<Item = (K, V)>>(entries: I) -> Self {
         let mut entries = entries.into_iter();
@@ -387,7 +384,7 @@ impl<K: Ord + Clone, V: Clone> FromIterator<(K, V)> for SortedMap<K, V> {
                 break;
             }
             if leaf.keys.is_full() {
-                leaves.push(std::mem::take(&mut leaf).hang(Node::Leaf));
+                leaves.push(std::mem::take(&mut leaf).into_node(Node::Leaf));
             }
             leaf.keys.push(key);
             leaf.items.push(value);
@@ -396,7 +393,7 @@ impl<K: Ord + Clone, V: Clone> FromIterator<(K, V)> for SortedMap<K, V> {
         if len == 0 {
             return Self::default();
         }
-        leaves.push(leaf.hang(Node::Leaf));
+        leaves.push(leaf.into_node(Node::Leaf));
         let mut map = Self {
             root: root(leaves),
             len,
@@ -408,7 +405,7 @@ impl<K: Ord + Clone, V: Clone> FromIterator<(K, V)> for SortedMap<K, V> {
     }
 }
 
-/// Hangs nodes of one height, at least one, below branches up to a single one.
+/// Builds a tree over one or more nodes of equal height and returns its root.
 fn root<K: Clone, V>(mut nodes: Vec<(K, Node<K, V>)>) -> Node<K, V> {
     loop {
         let mut children = nodes.into_iter();
@@ -423,7 +420,7 @@ fn root<K: Clone, V>(mut nodes: Vec<(K, Node<K, V>)>) -> Node<K, V> {
                 branch.keys.push(key);
                 branch.items.push(item);
             }
-            nodes.push(branch.hang(Node::Branch));
+            nodes.push(branch.into_node(Node::Branch));
         }
     }
 }

@@ -1,27 +1,27 @@
-//! What `apply` answers.
+//! The results of applying commands.
 
 use crate::{NodeId, Stream, StreamId};
 
-/// The answer to one command.
+/// The result of applying one command.
 pub type Outcome = Result<Applied, Rejection>;
 
 /// A command that was accepted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Applied {
-    /// The answer, as PicoMQ gives it.
+    /// The command's return value.
     pub value: Value,
     /// Whether the command changed the state.
     pub changes: Changes,
 }
 
-/// The answer of an accepted command, as PicoMQ gives it.
+/// The return value of an accepted command, identical to PicoMQ's.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Value {
-    /// Nothing to tell.
+    /// No value.
     Unit,
-    /// A stream, object or node id; a negative node id as its sign extension.
+    /// A stream, object or node id. A negative node id is sign-extended.
     Id(u64),
-    /// How many reservations ended.
+    /// The number of reservations that expired.
     Count(u64),
     /// The opened stream; a negative epoch shows as 0.
     Stream(Stream),
@@ -29,20 +29,20 @@ pub enum Value {
     Bytes(Option<Vec<u8>>),
 }
 
-/// Whether an accepted command changed the state. A twin of a command that
-/// was already applied changes nothing, and that is how it is known as one.
+/// Whether an accepted command changed the state. This identifies duplicates, which change
+/// nothing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Changes {
-    /// The state is as before, bit for bit.
+    /// The state is unchanged.
     None,
-    /// The command did all that it asked for.
+    /// The command took full effect.
     All,
-    /// A clean for which only some objects were in the destroyed queue: one
-    /// flag per object of the command, in its order. Both values occur.
+    /// A clean command found some, but not all, of its objects in the destroyed queue.
+    /// Contains one flag per object, in command order.
     Items(Box<[bool]>),
 }
 
-/// Why a command was not accepted. The state is then as before.
+/// The reason a command was rejected. The state is unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Rejection {
@@ -63,7 +63,7 @@ pub enum Rejection {
     StreamFenced {
         /// The stream.
         stream: StreamId,
-        /// The epoch that decided.
+        /// The epoch that caused the rejection.
         epoch: i64,
     },
     /// Code 4: the epoch given is not the stream's.
@@ -71,7 +71,7 @@ pub enum Rejection {
     ExpiredEpoch {
         /// The stream.
         stream: StreamId,
-        /// The epoch that decided.
+        /// The epoch that caused the rejection.
         epoch: i64,
     },
     /// Code 5: the node is not registered at the epoch given.
@@ -83,10 +83,10 @@ pub enum Rejection {
     /// Code 6: already done.
     #[error("already done")]
     Redundant,
-    /// Code 99: the request does not fit the state.
+    /// Code 99: the request is inconsistent with the state.
     #[error("{what}")]
     Unexpected {
-        /// What did not fit.
+        /// A description of the inconsistency.
         what: &'static str,
     },
     /// Code 7: no live node with slots can take the stream.
@@ -95,7 +95,7 @@ pub enum Rejection {
 }
 
 impl Rejection {
-    /// PicoMQ's stable number of the error.
+    /// PicoMQ's stable error code.
     pub const fn code(&self) -> u32 {
         match self {
             Self::StreamNotExist { .. } => 1,

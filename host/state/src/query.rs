@@ -1,4 +1,4 @@
-//! Reading the state. Each query takes logarithmic time, or walks lazily.
+//! State queries. Lookups take logarithmic time and iterators are lazy.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -10,7 +10,7 @@ use crate::records::{
 use crate::state::{State, StreamObject, StreamObjectKey, StreamRow, StreamSetObject};
 use crate::{NodeId, ObjectId, Operation, StreamId};
 
-/// How much the state holds.
+/// The sizes of the state's collections.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Counts {
@@ -93,7 +93,7 @@ fn stream_set_object(id: ObjectId, object: &StreamSetObject) -> ObjectRef {
 }
 
 impl State {
-    /// How much the state holds.
+    /// Returns the sizes of the state's collections.
     pub fn counts(&self) -> Counts {
         Counts {
             streams: self.streams.len(),
@@ -115,13 +115,12 @@ impl State {
         StreamId(self.next_stream_id)
     }
 
-    /// The id that the next reservation gets: no object has had it or a
-    /// greater one.
+    /// The id of the next reservation. No id from this one on has been allocated.
     pub fn next_object_id(&self) -> ObjectId {
         ObjectId(self.next_object_id)
     }
 
-    /// The place in the destroyed queue that the next mark gets.
+    /// The sequence number of the next mark in the destroyed queue.
     pub fn next_mark_seq(&self) -> u64 {
         self.next_destroyed_seq
     }
@@ -265,8 +264,8 @@ impl State {
             .map(|(&id, &deadline)| (id, deadline))
     }
 
-    /// Reservations whose deadline has come, as (deadline, id), the earliest
-    /// first. An expire at `now_ms` ends exactly these.
+    /// Expired reservations as (deadline, id), earliest first. An expire command at
+    /// `now_ms` removes exactly these.
     pub fn lapsed(&self, now_ms: i64) -> impl Iterator<Item = (i64, ObjectId)> + '_ {
         self.prepared_by_deadline
             .range(..=(now_ms, ObjectId(u64::MAX)))
@@ -325,8 +324,8 @@ impl State {
             .map(|(key, object)| stream_object(key, object))
     }
 
-    /// Of these streams those of which a stream-set object holds a range, each
-    /// with one such object. Looks at every stream-set object once.
+    /// Maps each of `streams` that has a range in a stream-set object to one such object.
+    /// Scans all stream-set objects once.
     pub fn in_stream_sets(&self, streams: &BTreeSet<StreamId>) -> BTreeMap<StreamId, ObjectId> {
         let mut found = BTreeMap::new();
         for (&id, object) in &self.stream_sets {
@@ -339,8 +338,8 @@ impl State {
         found
     }
 
-    /// An object's mark: its place in the destroyed queue and what is to
-    /// happen to its bytes. [Disputed marks](Self::disputed_marks) are left out.
+    /// An object's sequence number and operation in the destroyed queue. [Disputed
+    /// marks](Self::disputed_marks) are omitted.
     pub fn mark(&self, id: ObjectId) -> Option<(u64, Operation)> {
         self.stored_mark(id)
             .filter(|&(_, operation)| !self.is_disputed(id, operation))
@@ -352,8 +351,8 @@ impl State {
         (object == id).then_some((seq, operation))
     }
 
-    /// The destroyed queue in order, after the place given.
-    /// [Disputed marks](Self::disputed_marks) are left out.
+    /// The destroyed queue in order, after the given sequence number. [Disputed
+    /// marks](Self::disputed_marks) are omitted.
     pub fn marks_after(
         &self,
         last: Option<u64>,
@@ -364,7 +363,7 @@ impl State {
             .filter(|&(_, object, operation)| !self.is_disputed(object, operation))
     }
 
-    /// Live objects whose attributes say that they are composites, by id.
+    /// The ids of live composites, in order.
     pub fn composites(&self) -> impl Iterator<Item = ObjectId> + '_ {
         self.composites.keys().copied()
     }
@@ -391,8 +390,9 @@ impl State {
             .take_while(move |(key, _)| key.starts_with(prefix))
     }
 
-    /// Whether so many bytes at a live object's key are not that object's. False where that
-    /// cannot be told: a composite's size is that of what it links.
+    /// Whether a stored size of `bytes` contradicts the catalog entry of a live object.
+    /// `false` if the sizes are not comparable: a composite's catalog size is that of its
+    /// linked data.
     pub fn has_other_size(&self, id: ObjectId, bytes: u64) -> bool {
         self.object(id).is_some_and(|object| {
             object.size > 0 && object.size != bytes && !is_composite(object.attributes)
@@ -418,7 +418,7 @@ impl State {
             let before = target.checked_sub(1).map(ObjectId);
             picked.extend(self.live_after(before).next());
         }
-        // Ids that cluster leave some targets with the same object.
+        // If ids are clustered, several targets resolve to the same object.
         let mut rest = self.live_after(None);
         while picked.len() < k {
             match rest.next() {

@@ -1,4 +1,4 @@
-//! What the catalog knows of a stream, a node and an object.
+//! Catalog records for streams, nodes and objects.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -36,9 +36,9 @@ pub struct Stream {
 pub struct Node {
     /// The epoch it last registered with.
     pub epoch: i64,
-    /// Where it answers HTTP.
+    /// The node's HTTP address.
     pub http_address: Arc<str>,
-    /// Its share of placed streams; 0 takes none.
+    /// The node's weight in stream placement. 0 excludes it.
     pub slots: u32,
 }
 
@@ -76,16 +76,16 @@ pub struct Range {
     pub end_offset: u64,
 }
 
-/// A live object as the queries show it.
+/// A live object, as returned by queries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ObjectRef {
     /// The object.
     pub id: ObjectId,
     /// Which of the two catalogs holds it.
     pub kind: ObjectKind,
-    /// The node that committed it; only of stream-set objects.
+    /// The node that committed the object. Set only for stream-set objects.
     pub node: Option<NodeId>,
-    /// Bytes. Of a composite: those of all the blocks it links.
+    /// The size in bytes. For a composite, the total size of its linked blocks.
     pub size: u64,
     /// Attribute bits.
     pub attributes: u32,
@@ -93,7 +93,7 @@ pub struct ObjectRef {
     pub committed_ms: i64,
     /// Unix milliseconds of the oldest data in it.
     pub data_ms: i64,
-    /// What it holds, in the order of the commit. A stream object has one.
+    /// The object's ranges in commit order. A stream object has exactly one.
     pub ranges: Ranges,
 }
 

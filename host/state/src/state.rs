@@ -1,5 +1,5 @@
-//! The state: persistent maps, so that a clone costs the same whatever they
-//! hold and shares all that does not change afterwards.
+//! The state, built from persistent maps: clones take constant time and share unchanged
+//! data.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,7 +29,7 @@ pub(crate) struct NodeRow {
     pub(crate) details: NodeDetails,
 }
 
-/// Where a stream object stands: ordered by stream, then offset, then id.
+/// The key of a stream object, ordered by stream, offset and id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct StreamObjectKey {
     pub(crate) stream: StreamId,
@@ -37,7 +37,7 @@ pub(crate) struct StreamObjectKey {
     pub(crate) object: ObjectId,
 }
 
-/// A stream object without what its key says.
+/// A stream object without its key fields.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct StreamObject {
     pub(crate) end_offset: u64,
@@ -47,7 +47,7 @@ pub(crate) struct StreamObject {
     /// 0 in dialects without retention.
     pub(crate) last_write_ms: i64,
     pub(crate) attributes: u32,
-    /// As the snapshot had it; `apply` only ever writes `Stream`.
+    /// Preserved from the snapshot; `apply` only ever writes `Stream`.
     pub(crate) kind: ObjectKind,
 }
 
@@ -62,7 +62,7 @@ pub(crate) struct StreamSetObject {
     pub(crate) retention: Option<Arc<RetentionFields>>,
     pub(crate) node: NodeId,
     pub(crate) attributes: u32,
-    /// As the snapshot had it; `apply` only ever writes `StreamSet`.
+    /// Preserved from the snapshot; `apply` only ever writes `StreamSet`.
     pub(crate) kind: ObjectKind,
 }
 
@@ -73,7 +73,7 @@ pub(crate) struct RetentionFields {
     pub(crate) last_write_ms: i64,
 }
 
-/// A set of (stream, node) pairs that also knows how many each node has.
+/// A set of (stream, node) pairs with a count per node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct StreamsByNode {
     pairs: SortedMap<(StreamId, NodeId), ()>,
@@ -139,8 +139,8 @@ impl FromIterator<(StreamId, NodeId)> for StreamsByNode {
 
 /// The metadata of a cluster after some number of log rows.
 ///
-/// Equality is that of everything that can decide a later answer, which is
-/// the snapshot's content and the placement index behind it.
+/// Equality covers everything that can affect a later result: the snapshot's content and
+/// the placement index.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct State {
     /// Selects the rules and the snapshot layout.
@@ -157,7 +157,7 @@ pub struct State {
     /// Derived: streams that a node has open.
     pub(crate) opened: StreamsByNode,
     /// Derived: streams placed on a node and never opened. A placement on a
-    /// node registered as −1 stands here and not in the snapshot. In dialects
+    /// node registered as −1 is recorded here but not in the snapshot. In dialects
     /// with senders: every closed stream that has a node.
     pub(crate) placed: StreamsByNode,
     pub(crate) transfers: SortedMap<StreamId, (NodeId, NodeId)>,

@@ -1,4 +1,4 @@
-//! Whether one state can have come from another.
+//! Detection of diverged histories.
 
 use crate::records::Node;
 use crate::{NodeId, State, Stream};
@@ -7,14 +7,12 @@ use crate::{NodeId, State, Stream};
 type Contradicts = fn(&State, &State) -> bool;
 
 impl State {
-    /// The section of the snapshot in which `later` cannot have come from this
-    /// state, whatever the commands between them were; `None` if nothing speaks
-    /// against it. Ids and places in the destroyed queue are handed out once and
-    /// in order, nodes stay, and epochs and start offsets only grow. Linear in
-    /// what `later` holds of streams, reservations and marks.
+    /// The first snapshot section in which no sequence of commands could lead from this
+    /// state to `later`, or `None` if no contradiction is found.
     ///
-    /// It finds a history that parted from this one: the ids that were handed
-    /// out since then were handed out again, to others.
+    /// Ids and mark sequence numbers are allocated once and in order, nodes are never
+    /// removed, and epochs and start offsets only grow. A diverged history is detected
+    /// because it reuses ids. Linear in the streams, reservations and marks of `later`.
     pub fn first_contradiction(&self, later: &Self) -> Option<&'static str> {
         let checks: [(&'static str, Contradicts); 7] = [
             ("next stream id", |a, b| {
@@ -28,7 +26,8 @@ impl State {
                 b.streams_after(None).any(|row| stream(a, row))
             }),
             ("nodes", |a, b| {
-                a.nodes_after(None).any(|(id, node)| older(b, id, node))
+                a.nodes_after(None)
+                    .any(|(id, node)| node_regressed(b, id, node))
             }),
             ("reservations", |a, b| {
                 b.reservations_after(None)
@@ -58,7 +57,7 @@ fn stream(earlier: &State, later: Stream) -> bool {
     }
 }
 
-/// Whether the later state does not know a node, or an older epoch of it.
-fn older(later: &State, id: NodeId, node: &Node) -> bool {
+/// Whether the node is missing from `later` or has an older epoch there.
+fn node_regressed(later: &State, id: NodeId, node: &Node) -> bool {
     later.node(id).is_none_or(|now| now.epoch < node.epoch)
 }

@@ -313,7 +313,7 @@ async fn unreadable(kind: Kind, payload: &[u8], word: &str) {
 async fn what_is_no_snapshot_is_said_to_be_none(kind: Kind) {
     let mut cut = State::new().encode_snapshot();
     cut.pop();
-    unreadable(kind, &cut, "cut short").await;
+    unreadable(kind, &cut, "truncated").await;
 }
 
 async fn a_snapshot_of_another_version_is_said_to_be_one(kind: Kind) {

@@ -1,12 +1,11 @@
-//! Objects entering and leaving the catalog, with all that is derived from
-//! them.
+//! Inserts and removes catalog objects, keeping the derived indexes up to date.
 
 use crate::ObjectId;
 use crate::records::is_composite;
 use crate::state::{State, StreamObject, StreamObjectKey, StreamSetObject};
 
 impl State {
-    /// Puts a stream object at its key, over one that is there.
+    /// Inserts a stream object, replacing any with the same key.
     pub(super) fn insert_stream_object(&mut self, key: StreamObjectKey, object: StreamObject) {
         self.stream_object_ids
             .insert(key.object, (key.stream, key.start_offset));
@@ -24,7 +23,7 @@ impl State {
         }
     }
 
-    /// Puts a stream-set object at its id, over one that is there.
+    /// Inserts a stream-set object, replacing any with the same id.
     pub(super) fn insert_stream_set(&mut self, id: ObjectId, object: StreamSetObject) {
         let (size, attributes) = (object.size, object.attributes);
         if let Some(before) = self.stream_sets.insert(id, object) {
@@ -46,8 +45,8 @@ impl State {
         }
     }
 
-    /// Called once the object has left its map: whether the id is still that
-    /// of a composite is read from what remains.
+    /// Call after removing the object from its map: the remaining entries determine whether
+    /// the id still belongs to a composite.
     fn account_out(&mut self, id: ObjectId, size: u64, attributes: u32) {
         self.live_bytes -= u128::from(size);
         if is_composite(attributes)

@@ -1,6 +1,5 @@
-//! Committing uploads. One request can carry many objects and ranges that
-//! build on each other, so the checks run against the state as it would be by
-//! then: an overlay of what the request itself has changed so far.
+//! Upload commits. The objects and ranges of one request can depend on each other, so
+//! checks run against an overlay of the request's changes so far.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -49,8 +48,7 @@ impl State {
             let (key, object) = stream_object(times, object);
             self.insert_stream_object(key, object);
         }
-        // Whatever was accepted and is not empty changed something: a new
-        // object, or one less.
+        // An accepted request that is not empty always adds or removes an object.
         let empty = request.object == NOOP
             && request.stream_objects.is_empty()
             && request.compacted.is_empty();
@@ -95,15 +93,14 @@ impl State {
             .iter()
             .try_fold(now_ms, |oldest, id| match self.stream_sets.get(id) {
                 Some(object) => Ok(oldest.min(object.data_ms)),
-                None => unexpected("a compacted object is no stream-set object"),
+                None => unexpected("a compacted object is not a stream-set object"),
             })
     }
 
-    /// All further checks, in order. Answers the end offsets that the request
-    /// moves streams to.
+    /// Runs the remaining checks in order. Returns the streams' new end offsets.
     fn check_commit(&self, request: &CommitRequest) -> Result<BTreeMap<StreamId, u64>, Rejection> {
         let compacted: BTreeSet<ObjectId> = request.compacted.iter().copied().collect();
-        let mut ends = Ends {
+        let mut ends = EndOffsets {
             state: self,
             moved: BTreeMap::new(),
             compact: !compacted.is_empty(),
@@ -111,7 +108,7 @@ impl State {
         let mut added: BTreeMap<ObjectId, (StreamId, u64)> = BTreeMap::new();
         if request.object != NOOP {
             if self.stream_object_ids.contains_key(&request.object) {
-                return unexpected("the object is a stream object already");
+                return unexpected("the object is already a stream object");
             }
             for range in &request.ranges {
                 ends.advance(range.stream, range.start_offset, range.end_offset)?;
@@ -125,14 +122,14 @@ impl State {
                 self.stream_sets.contains_key(&id) && !compacted.contains(&id)
             };
             if stream_set {
-                return unexpected("a stream object is a stream-set object already");
+                return unexpected("a stream object's id already belongs to a stream-set object");
             }
             let place = (object.stream, object.start_offset);
             let known = added
                 .insert(id, place)
                 .or_else(|| self.stream_object_ids.get(&id).copied());
             if known.is_some_and(|known| known != place) {
-                return unexpected("a stream object stands at another place already");
+                return unexpected("a stream object already exists at another position");
             }
             ends.advance(object.stream, object.start_offset, object.end_offset)?;
         }
@@ -140,15 +137,15 @@ impl State {
     }
 }
 
-/// The streams' end offsets as the request moves them.
-struct Ends<'a> {
+/// Stream end offsets, including the request's changes so far.
+struct EndOffsets<'a> {
     state: &'a State,
     moved: BTreeMap<StreamId, u64>,
-    /// Compacted data is in its streams already: no offset moves.
+    /// Compacted data is already part of its streams, so no offset moves.
     compact: bool,
 }
 
-impl Ends<'_> {
+impl EndOffsets<'_> {
     fn advance(&mut self, stream: StreamId, start: u64, end: u64) -> Result<(), Rejection> {
         let row = self.state.existing_stream(stream)?;
         if self.compact {
@@ -162,7 +159,7 @@ impl Ends<'_> {
     }
 }
 
-/// Compacted data must lie within what its stream holds.
+/// Checks that compacted data lies within its stream's offsets.
 pub(super) fn check_within(row: StreamRow, start: u64, end: u64) -> Result<(), Rejection> {
     if row.end_offset < end {
         return unexpected("a range ends above its stream's end offset");

@@ -1,4 +1,4 @@
-//! Replacing stream objects of one stream by a larger one, or by none.
+//! Compaction: replaces objects of one stream with a larger object, or with none.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ impl State {
         let &CompactRequest { object, stream, .. } = request;
 
         let mut changed = self.end_reservation(object);
-        // A new object among its own sources would leave at once.
+        // A new object listed among its own sources would be removed immediately.
         if object != NOOP && !request.sources.contains(&object) {
             let key = StreamObjectKey {
                 stream,
@@ -59,7 +59,7 @@ impl State {
         }
         check_within(row, request.start_offset, request.end_offset)?;
         if object != NOOP && self.is_live(object) {
-            return unexpected("the new object is in the catalog already");
+            return unexpected("the new object is already in the catalog");
         }
         let (sources, operations) = (request.sources.len(), request.operations.len());
         if sources != 0 && operations != 0 && operations != sources {
@@ -68,8 +68,8 @@ impl State {
         Ok(())
     }
 
-    /// Marks every source, live elsewhere or not. Says whether the queue is
-    /// another one afterwards: a source named twice can end as it began.
+    /// Marks every source, even one that is live elsewhere. Returns whether the queue
+    /// changed: a source listed twice can end up with its original operation.
     fn mark_sources(&mut self, sources: &[ObjectId], operations: &[Operation]) -> bool {
         let operations = operations
             .iter()

@@ -1,4 +1,4 @@
-//! The replicated map of keys.
+//! The replicated key-value map.
 
 use std::sync::Arc;
 

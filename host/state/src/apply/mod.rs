@@ -1,6 +1,5 @@
-//! Applying a command: first every check, in the order that decides which
-//! error is answered, then the changes, which cannot fail. So an error leaves
-//! the state as before without a copy to fall back to.
+//! Command application. All checks run first, and their order determines which error is
+//! returned. The mutations that follow cannot fail, so no rollback is needed.
 
 mod catalog;
 mod commit;
@@ -19,10 +18,10 @@ use crate::{
 };
 
 impl State {
-    /// Applies one command. On an error the state is as before.
+    /// Applies one command. On error the state is unchanged.
     ///
-    /// The same state and command give the same state and answer everywhere,
-    /// PicoMQ included. A command that names no sender is assumed to have a live one.
+    /// The result is deterministic and matches PicoMQ's. A command that names no sender is
+    /// assumed to have a live one.
     pub fn apply(&mut self, command: &Command) -> Outcome {
         if let Some(alternative) = &mut self.detection.alternative {
             let _ = alternative.apply(command);
@@ -30,7 +29,7 @@ impl State {
         self.apply_command(command)
     }
 
-    /// Applies one entry of a log row. On an error the state is as before.
+    /// Applies one entry of a log row. On error the state is unchanged.
     pub fn apply_entry(&mut self, entry: &Entry) -> Outcome {
         if let Some(alternative) = &mut self.detection.alternative {
             let _ = alternative.apply_entry(entry);
@@ -172,7 +171,7 @@ impl State {
         }
     }
 
-    /// A node may ask for something only at the epoch that it registered.
+    /// Checks that the node is registered at `epoch`.
     fn check_node(&self, node: NodeId, epoch: i64) -> Result<(), Rejection> {
         match self.live_node(node) {
             Some(known) if known.epoch == epoch => Ok(()),
@@ -192,7 +191,7 @@ fn unexpected<T>(what: &'static str) -> Result<T, Rejection> {
     Err(Rejection::Unexpected { what })
 }
 
-/// The answer of a command that changed the state.
+/// The result of a command that changed the state.
 fn changed(value: Value) -> Applied {
     Applied {
         value,
@@ -200,7 +199,7 @@ fn changed(value: Value) -> Applied {
     }
 }
 
-/// The answer of a command that found all as it wants it.
+/// The result of a command that was a no-op.
 fn unchanged(value: Value) -> Applied {
     Applied {
         value,

@@ -4,8 +4,8 @@ use crate::state::State;
 use crate::{Applied, Changes, ObjectId, Operation, Value};
 
 impl State {
-    /// Marks an object. One that is marked already keeps its place and gets
-    /// the new operation. Answers the operation it had.
+    /// Marks an object and returns its previous operation. An object that is already marked
+    /// keeps its position and gets the new operation.
     pub(super) fn mark_destroyed(
         &mut self,
         object: ObjectId,

@@ -1,4 +1,4 @@
-//! Object ids that are promised to an upload.
+//! Object ids reserved for uploads.
 
 use super::{changed, changed_if, unexpected};
 use crate::state::State;
@@ -11,7 +11,7 @@ impl State {
         }
         let first = self.next_object_id;
         self.next_object_id = first.wrapping_add(u64::from(count));
-        // As PicoMQ: a range of ids that wraps round holds none of them.
+        // As in PicoMQ, an id range that wraps around is empty.
         for id in first..self.next_object_id {
             self.prepared.insert(ObjectId(id), deadline_ms);
             self.prepared_by_deadline
@@ -29,8 +29,7 @@ impl State {
         changed_if(!lapsed.is_empty(), Value::Count(lapsed.len() as u64))
     }
 
-    /// Ends a reservation that an upload has made good; that there is none is
-    /// no error. Says whether there was one.
+    /// Removes the reservation of a committed upload, if any. Returns whether it existed.
     pub(super) fn end_reservation(&mut self, object: ObjectId) -> bool {
         match self.prepared.remove(&object) {
             Some(deadline) => {

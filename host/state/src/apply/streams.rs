@@ -1,4 +1,4 @@
-//! The life of a stream: create, place, open, trim, close, delete.
+//! The stream lifecycle: create, place, open, trim, close, delete.
 
 use super::{changed, changed_if, unchanged, unexpected};
 use crate::records::StreamState;
@@ -33,7 +33,7 @@ impl State {
         }
         let first = self.next_stream_id;
         self.next_stream_id = first.wrapping_add(u64::from(count));
-        // As PicoMQ: a range of ids that wraps round holds none of them.
+        // As in PicoMQ, an id range that wraps around is empty.
         for id in first..self.next_stream_id {
             self.streams.insert(StreamId(id), CREATED);
         }
@@ -67,7 +67,7 @@ impl State {
         if node != NodeId::NONE {
             self.streams.insert(stream, StreamRow { node, ..row });
         }
-        // A node registered as −1 leaves the row as it was and still counts.
+        // Placement on a node registered as −1 leaves the row unchanged but still counts.
         let changed = self.placed.insert(node, stream);
         Ok(changed_if(
             changed || node != NodeId::NONE,

@@ -1,5 +1,4 @@
-//! Moving an open stream to another node: asked for first, completed once the
-//! stream is closed.
+//! Stream transfers: requested while the stream is open, completed once it is closed.
 
 use super::{changed, unchanged, unexpected};
 use crate::records::StreamState;
@@ -28,7 +27,7 @@ impl State {
             return Err(Rejection::NodeEpochMismatch { node: to });
         }
         if row.state != StreamState::Opened || row.node != from {
-            return unexpected("the stream is not open on the node that it is to leave");
+            return unexpected("the stream is not open on the source node");
         }
         self.transfers.insert(stream, (from, to));
         Ok(changed(Value::Unit))

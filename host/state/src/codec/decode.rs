@@ -1,4 +1,4 @@
-//! Bytes to commands.
+//! Command decoding.
 
 use super::{DecodeError, Reader};
 use crate::{
@@ -9,11 +9,11 @@ use crate::{
 /// Bytes of the smallest command: a type and an empty list.
 const SMALLEST_COMMAND: usize = 5;
 
-/// Commands to reserve memory for at once: the decoded form is larger than
-/// the bytes, so a payload must earn the rest by holding them.
+/// The maximum number of commands to preallocate. A decoded command is larger than its
+/// encoding, so the vector grows further only as commands are actually read.
 const RESERVE: usize = 256;
 
-/// The commands of one log row's payload.
+/// Decodes the commands in a log row's payload.
 pub fn decode_batch(payload: &[u8]) -> Result<Vec<Command>, DecodeError> {
     batch(payload, body)
 }
@@ -25,7 +25,7 @@ pub(super) fn batch<T>(
 ) -> Result<Vec<T>, DecodeError> {
     let mut reader = Reader::new(payload);
     reader.version()?;
-    let declared = reader.u32("command count cut short")?;
+    let declared = reader.u32("truncated command count")?;
     let mut commands = Vec::with_capacity(
         (declared as usize)
             .min(payload.len() / SMALLEST_COMMAND)
@@ -38,7 +38,7 @@ pub(super) fn batch<T>(
     Ok(commands)
 }
 
-/// A command in its single form.
+/// Decodes a single command, as written by [`encode_command`](super::encode_command).
 pub fn decode_command(payload: &[u8]) -> Result<Command, DecodeError> {
     let mut reader = Reader::new(payload);
     reader.version()?;
@@ -48,55 +48,60 @@ pub fn decode_command(payload: &[u8]) -> Result<Command, DecodeError> {
 }
 
 pub(super) fn node(reader: &mut Reader<'_>) -> Result<NodeId, DecodeError> {
-    reader.i32("node id cut short").map(NodeId)
+    reader.i32("truncated node id").map(NodeId)
 }
 
 pub(super) fn node_epoch(reader: &mut Reader<'_>) -> Result<i64, DecodeError> {
-    reader.i64("node epoch cut short")
+    reader.i64("truncated node epoch")
 }
 
 pub(super) fn stream(reader: &mut Reader<'_>) -> Result<StreamId, DecodeError> {
-    reader.u64("stream id cut short").map(StreamId)
+    reader.u64("truncated stream id").map(StreamId)
 }
 
 fn epoch(reader: &mut Reader<'_>) -> Result<i64, DecodeError> {
-    reader.i64("stream epoch cut short")
+    reader.i64("truncated stream epoch")
 }
 
 fn object(reader: &mut Reader<'_>) -> Result<ObjectId, DecodeError> {
-    reader.u64("object id cut short").map(ObjectId)
+    reader.u64("truncated object id").map(ObjectId)
 }
 
 fn objects(reader: &mut Reader<'_>) -> Result<Vec<ObjectId>, DecodeError> {
-    list(reader, 8, "more object ids declared than there are", object)
+    list(
+        reader,
+        8,
+        "more object ids declared than the payload contains",
+        object,
+    )
 }
 
 fn now_ms(reader: &mut Reader<'_>) -> Result<i64, DecodeError> {
-    reader.i64("time cut short")
+    reader.i64("truncated time")
 }
 
 fn size(reader: &mut Reader<'_>) -> Result<u64, DecodeError> {
-    reader.u64("object size cut short")
+    reader.u64("truncated object size")
 }
 
 fn offset(reader: &mut Reader<'_>) -> Result<u64, DecodeError> {
-    reader.u64("offset cut short")
+    reader.u64("truncated offset")
 }
 
 fn attributes(reader: &mut Reader<'_>) -> Result<u32, DecodeError> {
-    reader.u32("attributes cut short")
+    reader.u32("truncated attributes")
 }
 
 pub(super) fn count(reader: &mut Reader<'_>) -> Result<u32, DecodeError> {
-    reader.u32("count cut short")
+    reader.u32("truncated count")
 }
 
 pub(super) fn key(reader: &mut Reader<'_>) -> Result<String, DecodeError> {
-    reader.text("key cut short or not UTF-8").map(str::to_owned)
+    reader.text("truncated or non-UTF-8 key").map(str::to_owned)
 }
 
 pub(super) fn value(reader: &mut Reader<'_>) -> Result<Vec<u8>, DecodeError> {
-    reader.blob("value cut short").map(<[u8]>::to_vec)
+    reader.blob("truncated value").map(<[u8]>::to_vec)
 }
 
 fn list<T>(
@@ -105,7 +110,7 @@ fn list<T>(
     what: &'static str,
     mut read: impl FnMut(&mut Reader<'_>) -> Result<T, DecodeError>,
 ) -> Result<Vec<T>, DecodeError> {
-    let declared = reader.u32("list length cut short")?;
+    let declared = reader.u32("truncated list length")?;
     let count = reader.count(u64::from(declared), element, what)?;
     let mut items = Vec::with_capacity(count);
     for _ in 0..count {
@@ -116,15 +121,15 @@ fn list<T>(
 
 fn operation(reader: &mut Reader<'_>) -> Result<Operation, DecodeError> {
     let at = reader.position();
-    let code = reader.u8("operation cut short")?;
+    let code = reader.u8("truncated operation")?;
     Operation::from_code(code).ok_or(DecodeError::Corrupt {
         at,
-        what: "no such operation",
+        what: "unknown operation",
     })
 }
 
 fn body(reader: &mut Reader<'_>) -> Result<Command, DecodeError> {
-    fields(reader.u8("command type cut short")?, reader)
+    fields(reader.u8("truncated command type")?, reader)
 }
 
 /// The command of this type, from the bytes after the type and the sender.
@@ -164,7 +169,7 @@ pub(super) fn fields(code: u8, reader: &mut Reader<'_>) -> Result<Command, Decod
             node: node(reader)?,
             node_epoch: node_epoch(reader)?,
             count: count(reader)?,
-            ttl_ms: reader.i64("time to live cut short")?,
+            ttl_ms: reader.i64("truncated time to live")?,
             now_ms: now_ms(reader)?,
         },
         7 => Command::CommitStreamSetObject {
@@ -185,8 +190,8 @@ pub(super) fn fields(code: u8, reader: &mut Reader<'_>) -> Result<Command, Decod
         10 => Command::RegisterNode {
             node: node(reader)?,
             node_epoch: node_epoch(reader)?,
-            http_address: reader.text("address cut short or not UTF-8")?.to_owned(),
-            slots: reader.u32("slots cut short")?,
+            http_address: reader.text("truncated or non-UTF-8 address")?.to_owned(),
+            slots: reader.u32("truncated slots")?,
         },
         11 => Command::CleanDestroyedObjects {
             objects: objects(reader)?,
@@ -229,11 +234,11 @@ fn commit(reader: &mut Reader<'_>) -> Result<CommitRequest, DecodeError> {
         ranges: list(
             reader,
             40,
-            "more stream ranges declared than there are",
+            "more stream ranges declared than the payload contains",
             |reader| {
                 Ok(CommitRange {
                     stream: stream(reader)?,
-                    epoch: reader.u64("stream epoch cut short")?,
+                    epoch: reader.u64("truncated stream epoch")?,
                     start_offset: offset(reader)?,
                     end_offset: offset(reader)?,
                     size: size(reader)?,
@@ -243,7 +248,7 @@ fn commit(reader: &mut Reader<'_>) -> Result<CommitRequest, DecodeError> {
         stream_objects: list(
             reader,
             44,
-            "more stream objects declared than there are",
+            "more stream objects declared than the payload contains",
             |reader| {
                 Ok(CommitStreamObject {
                     object: object(reader)?,
@@ -264,7 +269,7 @@ fn compact(reader: &mut Reader<'_>) -> Result<CompactRequest, DecodeError> {
         object: object(reader)?,
         object_size: size(reader)?,
         stream: stream(reader)?,
-        stream_epoch: reader.u64("stream epoch cut short")?,
+        stream_epoch: reader.u64("truncated stream epoch")?,
         start_offset: offset(reader)?,
         end_offset: offset(reader)?,
         attributes: attributes(reader)?,
@@ -272,7 +277,7 @@ fn compact(reader: &mut Reader<'_>) -> Result<CompactRequest, DecodeError> {
         operations: list(
             reader,
             1,
-            "more operations declared than there are",
+            "more operations declared than the payload contains",
             operation,
         )?,
     })

@@ -1,9 +1,9 @@
-//! Commands to bytes.
+//! Command encoding.
 
 use super::VERSION;
 use crate::{Command, CommitRequest, CompactRequest, NodeId, ObjectId, StreamId};
 
-/// The payload of one log row that holds these commands.
+/// Encodes commands as the payload of one log row.
 pub fn encode_batch(commands: &[Command]) -> Vec<u8> {
     let mut out = Vec::with_capacity(5 + commands.len() * 48);
     out.push(VERSION);
@@ -14,15 +14,15 @@ pub fn encode_batch(commands: &[Command]) -> Vec<u8> {
     out
 }
 
-/// The single form of a command: the version byte, then the command.
+/// Encodes a single command, preceded by the version byte.
 pub fn encode_command(command: &Command) -> Vec<u8> {
     let mut out = vec![VERSION];
     body(&mut out, command);
     out
 }
 
-/// Appends a length. Lists and texts are bounded far below 2^32 by the memory
-/// that holds them and by the databases' limit for a row (1 GB).
+/// Appends a length. Memory and the databases' 1 GB row limit keep lists and strings far
+/// below 2^32.
 pub(crate) fn put_len(out: &mut Vec<u8>, len: usize) {
     let len = u32::try_from(len).expect("a list or text in a payload is shorter than 2^32");
     out.extend_from_slice(&len.to_le_bytes());

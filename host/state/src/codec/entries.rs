@@ -101,7 +101,7 @@ fn sender(reader: &mut Reader<'_>) -> Result<Sender, DecodeError> {
 
 #[inline]
 fn entry(layout: Layout, reader: &mut Reader<'_>) -> Result<Entry, DecodeError> {
-    let code = reader.u8("command type cut short")?;
+    let code = reader.u8("truncated command type")?;
     if !layout.has_type(code) {
         return Err(DecodeError::UnknownCommand(code));
     }
@@ -112,12 +112,12 @@ fn entry(layout: Layout, reader: &mut Reader<'_>) -> Result<Entry, DecodeError> 
     let action = match code {
         10 if layout >= Layout::Kafka => Action::RegisterNode(Box::new(Registration {
             identity: sender(reader)?,
-            http_address: reader.text("address cut short or not UTF-8")?.to_owned(),
+            http_address: reader.text("truncated or non-UTF-8 address")?.to_owned(),
             slots: count(reader)?,
             protocol_addresses: reader.text_map()?,
             wal: if layout >= Layout::Fence {
                 reader
-                    .text("WAL location cut short or not UTF-8")?
+                    .text("truncated or non-UTF-8 WAL location")?
                     .to_owned()
             } else {
                 String::new()
@@ -125,7 +125,7 @@ fn entry(layout: Layout, reader: &mut Reader<'_>) -> Result<Entry, DecodeError> 
         })),
         18 if layout >= Layout::Epochs => {
             let stream = stream(reader)?;
-            match reader.u8("target flag cut short")? {
+            match reader.u8("truncated target flag")? {
                 0 => Action::Common(Command::PlaceStream { stream }),
                 _ => Action::PlaceStreamOn {
                     stream,
@@ -149,7 +149,7 @@ fn entry(layout: Layout, reader: &mut Reader<'_>) -> Result<Entry, DecodeError> 
         23 => Action::FenceNode {
             target: sender(reader)?,
             heartbeats: if layout >= Layout::Proposer {
-                reader.u64("heartbeat count cut short")?
+                reader.u64("truncated heartbeat count")?
             } else {
                 0
             },

@@ -1,24 +1,24 @@
-//! Why a payload could not be decoded or encoded.
+//! Codec errors.
 
 use crate::{Dialect, DialectSet};
 
-/// Why a log row's payload or a snapshot's could not be decoded.
+/// An error decoding a log row or snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum DecodeError {
-    /// A version byte that this code does not know: a newer program wrote it.
-    #[error("version byte {0} is not known (this program reads version 0)")]
+    /// An unknown version byte, written by a newer program.
+    #[error("unknown version byte {0} (this program reads version 0)")]
     UnsupportedVersion(u8),
-    /// A command type that this code does not know.
-    #[error("command type {0} is not known")]
+    /// An unknown command type.
+    #[error("unknown command type {0}")]
     UnknownCommand(u8),
-    /// The bytes are not a payload: truncated, trailing, out of range, or no
+    /// The payload is truncated, or has trailing bytes, an out-of-range value or invalid
     /// UTF-8.
-    #[error("decoding fails at byte {at}: {what}")]
+    #[error("decoding failed at byte {at}: {what}")]
     Corrupt {
         /// Position of the field, in bytes from the payload's start.
         at: usize,
-        /// What is wrong there.
+        /// A description of the problem.
         what: &'static str,
     },
     /// The payload is in this unsupported development format of PicoMQ.
@@ -34,7 +34,7 @@ pub enum DecodeError {
     },
 }
 
-/// Why a row could not be encoded.
+/// An error encoding a log row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum EncodeError {

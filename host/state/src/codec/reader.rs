@@ -1,5 +1,5 @@
-//! A cursor over a payload. Every read is checked; no length that the payload
-//! declares decides an allocation beyond the bytes that are there.
+//! A bounds-checked cursor over a payload. Declared lengths are checked against the
+//! remaining bytes before anything is allocated.
 
 use std::collections::BTreeMap;
 
@@ -89,9 +89,9 @@ impl<'a> Reader<'a> {
         std::str::from_utf8(bytes).map_err(|_| DecodeError::Corrupt { at: start, what })
     }
 
-    /// A map of strings, in any order; of two equal keys the later one counts.
+    /// Reads a map of strings in any order. For duplicate keys the last entry wins.
     pub(crate) fn text_map(&mut self) -> Result<BTreeMap<String, String>, DecodeError> {
-        const WHAT: &str = "map cut short or not UTF-8";
+        const WHAT: &str = "truncated or non-UTF-8 map";
         let mut map = BTreeMap::new();
         for _ in 0..self.u32(WHAT)? {
             map.insert(self.text(WHAT)?.to_owned(), self.text(WHAT)?.to_owned());
@@ -99,9 +99,8 @@ impl<'a> Reader<'a> {
         Ok(map)
     }
 
-    /// A declared element count of which each takes at least `smallest` bytes.
-    /// One that cannot fit in the bytes left is corrupt, so the count that
-    /// comes back is safe to allocate for.
+    /// Checks that a declared number of elements, each at least `smallest` bytes long, fits
+    /// in the remaining input. The returned count is safe to allocate for.
     pub(crate) fn count(
         &self,
         declared: u64,
@@ -119,7 +118,7 @@ impl<'a> Reader<'a> {
         if self.at == self.bytes.len() {
             Ok(())
         } else {
-            self.corrupt("bytes after the end")
+            self.corrupt("trailing bytes")
         }
     }
 }

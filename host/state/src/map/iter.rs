@@ -1,33 +1,33 @@
-//! Walking the entries in order.
+//! In-order iteration.
 
 use super::{Node, Table};
 
 /// Entries in order.
 pub(crate) struct Iter<'a, K, V> {
-    /// What is left of each branch above the leaf.
-    above: Vec<std::slice::Iter<'a, Node<K, V>>>,
+    /// The unvisited children of each ancestor of the current leaf.
+    ancestors: Vec<std::slice::Iter<'a, Node<K, V>>>,
     entries: std::iter::Zip<std::slice::Iter<'a, K>, std::slice::Iter<'a, V>>,
 }
 
 impl<'a, K, V> Iter<'a, K, V> {
-    /// From the entry on that the functions lead to: to a child of a branch, and
-    /// to a place in a leaf.
+    /// Starts at the entry selected by the two functions: one picks a child in each branch,
+    /// the other a position in the leaf.
     pub(super) fn from(
         mut node: &'a Node<K, V>,
         child: impl Fn(&Table<K, Node<K, V>>) -> usize,
         place: impl Fn(&Table<K, V>) -> usize,
     ) -> Self {
-        let mut above = Vec::new();
+        let mut ancestors = Vec::new();
         loop {
             match node {
                 Node::Leaf(leaf) => {
                     let at = place(leaf);
                     let entries = leaf.keys[at..].iter().zip(leaf.items[at..].iter());
-                    return Self { above, entries };
+                    return Self { ancestors, entries };
                 }
                 Node::Branch(branch) => {
                     let at = child(branch);
-                    above.push(branch.items[at + 1..].iter());
+                    ancestors.push(branch.items[at + 1..].iter());
                     node = &branch.items[at];
                 }
             }
@@ -38,9 +38,9 @@ impl<'a, K, V> Iter<'a, K, V> {
     #[cold]
     fn next_leaf(&mut self) -> Option<()> {
         let mut node = loop {
-            match self.above.last_mut()?.next() {
+            match self.ancestors.last_mut()?.next() {
                 Some(node) => break node,
-                None => drop(self.above.pop()),
+                None => drop(self.ancestors.pop()),
             }
         };
         loop {
@@ -52,7 +52,7 @@ impl<'a, K, V> Iter<'a, K, V> {
                 Node::Branch(branch) => {
                     let mut children = branch.items.iter();
                     node = children.next()?;
-                    self.above.push(children);
+                    self.ancestors.push(children);
                 }
             }
         }
@@ -62,7 +62,7 @@ impl<'a, K, V> Iter<'a, K, V> {
 impl<K, V> Clone for Iter<'_, K, V> {
     fn clone(&self) -> Self {
         Self {
-            above: self.above.clone(),
+            ancestors: self.ancestors.clone(),
             entries: self.entries.clone(),
         }
     }

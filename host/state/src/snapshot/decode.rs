@@ -1,5 +1,4 @@
-//! Bytes to a state. Nothing is allocated for more entries than there are
-//! bytes for.
+//! Snapshot decoding. Entry counts are checked against the input before allocating.
 
 use std::sync::Arc;
 
@@ -23,7 +22,7 @@ pub(crate) fn prefix(payload: &[u8]) -> Result<Prefix<'_>, DecodeError> {
     let mut reader = Reader::new(payload);
     reader.version()?;
     Ok(Prefix {
-        next_stream_id: reader.u64("next stream id cut short")?,
+        next_stream_id: reader.u64("truncated next stream id")?,
         streams: section(&mut reader, 37, stream)?,
         rest: reader,
     })
@@ -36,16 +35,16 @@ pub(crate) fn finish(dialect: Dialect, mut prefix: Prefix<'_>) -> Result<State, 
         streams: prefix.streams,
         nodes: section(reader, 20, |reader| node(dialect, reader))?,
         next_producer_id: if dialect.has_protocols() {
-            reader.u64("next producer id cut short")?
+            reader.u64("truncated next producer id")?
         } else {
             0
         },
-        next_object_id: reader.u64("next object id cut short")?,
+        next_object_id: reader.u64("truncated next object id")?,
         prepared: section(reader, 16, reservation)?,
         stream_sets: section(reader, 45, |reader| stream_set(dialect, reader))?,
         stream_objects: section(reader, 65, |reader| stream_object(dialect, reader))?,
         marks: section(reader, 17, mark)?,
-        next_destroyed_seq: reader.u64("next place in the queue cut short")?,
+        next_destroyed_seq: reader.u64("truncated next mark sequence number")?,
         kv: section(reader, 8, key)?,
         transfers: section(reader, 16, transfer)?,
         epochs: if dialect.has_senders() {
@@ -60,15 +59,18 @@ pub(crate) fn finish(dialect: Dialect, mut prefix: Prefix<'_>) -> Result<State, 
     Ok(state)
 }
 
-/// Reads a section: the count of its entries, which must fit in the bytes that
-/// are there, and each entry.
+/// Reads a section: an entry count, which must fit the remaining input, then the entries.
 fn section<K: Ord + Clone, V: Clone>(
     reader: &mut Reader<'_>,
     smallest: usize,
     entry: impl Fn(&mut Reader<'_>) -> Result<(K, V), DecodeError>,
 ) -> Result<SortedMap<K, V>, DecodeError> {
-    let declared = reader.u64("entry count cut short")?;
-    let count = reader.count(declared, smallest, "more entries declared than there are")?;
+    let declared = reader.u64("truncated entry count")?;
+    let count = reader.count(
+        declared,
+        smallest,
+        "more entries declared than the payload contains",
+    )?;
     (0..count).map(|_| entry(reader)).collect()
 }
 
@@ -77,42 +79,42 @@ fn out_of_range<T>(at: usize, what: &'static str) -> Result<T, DecodeError> {
 }
 
 fn stream(reader: &mut Reader<'_>) -> Result<(StreamId, StreamRow), DecodeError> {
-    let id = StreamId(reader.u64("stream id cut short")?);
-    let epoch = reader.i64("stream epoch cut short")?;
-    let start_offset = reader.u64("start offset cut short")?;
-    let end_offset = reader.u64("end offset cut short")?;
+    let id = StreamId(reader.u64("truncated stream id")?);
+    let epoch = reader.i64("truncated stream epoch")?;
+    let start_offset = reader.u64("truncated start offset")?;
+    let end_offset = reader.u64("truncated end offset")?;
     let at = reader.position();
-    let state = match reader.u8("stream state cut short")? {
+    let state = match reader.u8("truncated stream state")? {
         0 => StreamState::Closed,
         1 => StreamState::Opened,
-        _ => return out_of_range(at, "no such stream state"),
+        _ => return out_of_range(at, "unknown stream state"),
     };
     let row = StreamRow {
         epoch,
         start_offset,
         end_offset,
         state,
-        node: NodeId(reader.i32("node id cut short")?),
+        node: NodeId(reader.i32("truncated node id")?),
     };
     Ok((id, row))
 }
 
 fn node(dialect: Dialect, reader: &mut Reader<'_>) -> Result<(NodeId, NodeRow), DecodeError> {
-    let id = NodeId(reader.i32("node id cut short")?);
+    let id = NodeId(reader.i32("truncated node id")?);
     let node = Node {
-        epoch: reader.i64("node epoch cut short")?,
-        http_address: Arc::from(reader.text("address cut short or not UTF-8")?),
-        slots: reader.u32("slots cut short")?,
+        epoch: reader.i64("truncated node epoch")?,
+        http_address: Arc::from(reader.text("truncated or non-UTF-8 address")?),
+        slots: reader.u32("truncated slots")?,
     };
     let mut details = NodeDetails::default();
     if dialect.has_protocols() {
         details.protocol_addresses = Arc::new(reader.text_map()?);
     }
     if dialect.has_senders() {
-        details.wal = Arc::from(reader.text("WAL location cut short or not UTF-8")?);
-        details.heartbeats = reader.u64("heartbeat count cut short")?;
+        details.wal = Arc::from(reader.text("truncated or non-UTF-8 WAL location")?);
+        details.heartbeats = reader.u64("truncated heartbeat count")?;
         let at = reader.position();
-        details.fenced = match reader.u8("fenced flag cut short")? {
+        details.fenced = match reader.u8("truncated fenced flag")? {
             0 => false,
             1 => true,
             _ => return out_of_range(at, "the fenced flag is neither 0 nor 1"),
@@ -122,25 +124,25 @@ fn node(dialect: Dialect, reader: &mut Reader<'_>) -> Result<(NodeId, NodeRow), 
 }
 
 fn epoch(reader: &mut Reader<'_>) -> Result<((StreamId, i64), u64), DecodeError> {
-    let stream = StreamId(reader.u64("stream id cut short")?);
-    let epoch = reader.i64("stream epoch cut short")?;
-    Ok(((stream, epoch), reader.u64("start offset cut short")?))
+    let stream = StreamId(reader.u64("truncated stream id")?);
+    let epoch = reader.i64("truncated stream epoch")?;
+    Ok(((stream, epoch), reader.u64("truncated start offset")?))
 }
 
 fn last_write(dialect: Dialect, reader: &mut Reader<'_>) -> Result<i64, DecodeError> {
     if dialect.has_retention() {
-        reader.i64("last write time cut short")
+        reader.i64("truncated last write time")
     } else {
         Ok(0)
     }
 }
 
 fn reservation(reader: &mut Reader<'_>) -> Result<(ObjectId, i64), DecodeError> {
-    let id = ObjectId(reader.u64("object id cut short")?);
-    Ok((id, reader.i64("deadline cut short")?))
+    let id = ObjectId(reader.u64("truncated object id")?);
+    Ok((id, reader.i64("truncated deadline")?))
 }
 
-/// An object up to its ranges.
+/// The fields of an object that precede its ranges.
 struct Object {
     id: ObjectId,
     kind: ObjectKind,
@@ -151,28 +153,28 @@ struct Object {
 }
 
 fn object(reader: &mut Reader<'_>) -> Result<Object, DecodeError> {
-    let id = ObjectId(reader.u64("object id cut short")?);
+    let id = ObjectId(reader.u64("truncated object id")?);
     let at = reader.position();
-    let kind = match reader.u8("object type cut short")? {
+    let kind = match reader.u8("truncated object type")? {
         0 => ObjectKind::StreamSet,
         1 => ObjectKind::Stream,
-        _ => return out_of_range(at, "no such object type"),
+        _ => return out_of_range(at, "unknown object type"),
     };
     Ok(Object {
         id,
         kind,
-        size: reader.u64("object size cut short")?,
-        attributes: reader.u32("attributes cut short")?,
-        committed_ms: reader.i64("commit time cut short")?,
-        data_ms: reader.i64("data time cut short")?,
+        size: reader.u64("truncated object size")?,
+        attributes: reader.u32("truncated attributes")?,
+        committed_ms: reader.i64("truncated commit time")?,
+        data_ms: reader.i64("truncated data time")?,
     })
 }
 
 fn range(reader: &mut Reader<'_>) -> Result<Range, DecodeError> {
     Ok(Range {
-        stream: StreamId(reader.u64("stream id cut short")?),
-        start_offset: reader.u64("start offset cut short")?,
-        end_offset: reader.u64("end offset cut short")?,
+        stream: StreamId(reader.u64("truncated stream id")?),
+        start_offset: reader.u64("truncated start offset")?,
+        end_offset: reader.u64("truncated end offset")?,
     })
 }
 
@@ -180,10 +182,14 @@ fn stream_set(
     dialect: Dialect,
     reader: &mut Reader<'_>,
 ) -> Result<(ObjectId, StreamSetObject), DecodeError> {
-    let node = NodeId(reader.i32("node id cut short")?);
+    let node = NodeId(reader.i32("truncated node id")?);
     let object = object(reader)?;
-    let declared = reader.u32("range count cut short")?;
-    let count = reader.count(declared.into(), 24, "more ranges declared than there are")?;
+    let declared = reader.u32("truncated range count")?;
+    let count = reader.count(
+        declared.into(),
+        24,
+        "more ranges declared than the payload contains",
+    )?;
     let mut ranges = Vec::with_capacity(count);
     for _ in 0..count {
         ranges.push(range(reader)?);
@@ -192,7 +198,7 @@ fn stream_set(
     if dialect.has_retention() {
         let mut range_sizes = vec![0; count].into_boxed_slice();
         for size in &mut range_sizes {
-            *size = reader.u64("range size cut short")?;
+            *size = reader.u64("truncated range size")?;
         }
         let last_write_ms = last_write(dialect, reader)?;
         retention = Some(Arc::new(RetentionFields {
@@ -219,8 +225,8 @@ fn stream_object(
 ) -> Result<(StreamObjectKey, StreamObject), DecodeError> {
     let object = object(reader)?;
     let at = reader.position();
-    if reader.u32("range count cut short")? != 1 {
-        return out_of_range(at, "a stream object has exactly one range");
+    if reader.u32("truncated range count")? != 1 {
+        return out_of_range(at, "a stream object must have exactly one range");
     }
     let range = range(reader)?;
     let key = StreamObjectKey {
@@ -241,25 +247,25 @@ fn stream_object(
 }
 
 fn mark(reader: &mut Reader<'_>) -> Result<(u64, (ObjectId, Operation)), DecodeError> {
-    let seq = reader.u64("place in the queue cut short")?;
-    let object = ObjectId(reader.u64("object id cut short")?);
+    let seq = reader.u64("truncated mark sequence number")?;
+    let object = ObjectId(reader.u64("truncated object id")?);
     let at = reader.position();
-    let code = reader.u8("operation cut short")?;
+    let code = reader.u8("truncated operation")?;
     match Operation::from_code(code) {
         Some(operation) => Ok((seq, (object, operation))),
-        None => out_of_range(at, "no such operation"),
+        None => out_of_range(at, "unknown operation"),
     }
 }
 
 fn key(reader: &mut Reader<'_>) -> Result<(Arc<str>, Arc<[u8]>), DecodeError> {
-    let key = reader.text("key cut short or not UTF-8")?;
-    let value = reader.blob("value cut short")?;
+    let key = reader.text("truncated or non-UTF-8 key")?;
+    let value = reader.blob("truncated value")?;
     Ok((Arc::from(key), Arc::from(value)))
 }
 
 fn transfer(reader: &mut Reader<'_>) -> Result<(StreamId, (NodeId, NodeId)), DecodeError> {
-    let stream = StreamId(reader.u64("stream id cut short")?);
-    let from = NodeId(reader.i32("node id cut short")?);
-    let to = NodeId(reader.i32("node id cut short")?);
+    let stream = StreamId(reader.u64("truncated stream id")?);
+    let from = NodeId(reader.i32("truncated node id")?);
+    let to = NodeId(reader.i32("truncated node id")?);
     Ok((stream, (from, to)))
 }

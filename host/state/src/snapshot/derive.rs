@@ -1,4 +1,4 @@
-//! What a state knows beside the lists of its snapshot, from these.
+//! Rebuilds the indexes that a snapshot does not store.
 
 use crate::map::SortedMap;
 use crate::records::{StreamState, is_composite};
@@ -29,7 +29,7 @@ impl State {
         self.account_all();
     }
 
-    /// The composites and the bytes.
+    /// Rebuilds the composite index and the total of live bytes.
     fn account_all(&mut self) {
         let sets = self
             .stream_sets
@@ -52,8 +52,8 @@ impl State {
     }
 }
 
-/// A map of entries that come in another order. Sorted first, it is built in
-/// a fraction of the time. The sort is stable: of one key the last entry counts.
+/// Builds a map from unordered entries. Sorting first allows a much faster bulk load. The
+/// sort is stable, so the last of duplicate keys wins.
 fn index<K: Ord + Clone, V: Clone>(entries: impl Iterator<Item = (K, V)>) -> SortedMap<K, V> {
     let mut entries: Vec<_> = entries.collect();
     entries.sort_by(|(a, _), (b, _)| a.cmp(b));

@@ -1,4 +1,4 @@
-//! A state to bytes.
+//! Snapshot encoding.
 
 use crate::ObjectId;
 use crate::codec::{Layout, VERSION, put_blob, put_len, put_locations};
@@ -56,7 +56,7 @@ fn capacity(state: &State) -> usize {
         + state.transfers.len() * 16
 }
 
-/// Builds one record on the stack, so that the payload grows once a record.
+/// Builds a record on the stack, so that the payload grows only once per record.
 struct Record<const N: usize> {
     bytes: [u8; N],
     at: usize,

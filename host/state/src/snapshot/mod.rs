@@ -9,16 +9,16 @@ use crate::codec::DecodeError;
 use crate::{Dialect, State};
 
 impl State {
-    /// The snapshot's payload. Equal states give equal bytes.
+    /// Encodes the state as a snapshot. Equal states give equal bytes.
     pub fn encode_snapshot(&self) -> Vec<u8> {
         encode::encode(self)
     }
 
-    /// The state of a snapshot's payload, with all that is derived from it.
-    /// Reads `base`; [`restore`](Self::restore) detects the dialect.
+    /// Decodes a `base` snapshot and rebuilds the derived indexes. Use
+    /// [`restore`](Self::restore) to detect the dialect.
     ///
-    /// Accepts what PicoMQ accepts: also lists out of order, which are then in
-    /// order when the state is encoded again.
+    /// Accepts the same input as PicoMQ, including unsorted lists, which are sorted when
+    /// the state is encoded again.
     pub fn decode_snapshot(payload: &[u8]) -> Result<Self, DecodeError> {
         decode::finish(Dialect::Base, decode::prefix(payload)?)
     }
@@ -54,9 +54,9 @@ pub(crate) fn first_difference(a: &State, b: &State) -> Option<&'static str> {
 }
 
 impl State {
-    /// The first section of the snapshot in which the states differ, by name;
-    /// `None` if their snapshots are the same bytes. What both states share
-    /// still is compared entry by entry: linear in the state's size.
+    /// The name of the first snapshot section in which the states differ, or `None` if
+    /// their snapshots are identical. Linear in the size of the state, even if the two
+    /// share most of their entries.
     pub fn first_difference(&self, other: &Self) -> Option<&'static str> {
         first_difference(&self.under(other.dialect), other)
     }

@@ -1,12 +1,11 @@
-//! Aims a random command at what the state holds, so that it has a chance to
-//! be accepted: most that are not aimed fail at their first check.
+//! Adapts random commands to the state. Otherwise most would fail their first check.
 
 use std::collections::BTreeMap;
 
 use super::*;
 use crate::{Stream, StreamState};
 
-/// The `id`-th of the ids, round and round; itself if there are none.
+/// The id at index `id`, wrapping around, or `id` itself if the list is empty.
 fn pick(id: ObjectId, mut from: impl Iterator<Item = ObjectId> + Clone) -> ObjectId {
     match from.clone().count() {
         0 => id,
@@ -72,7 +71,7 @@ fn is_open(stream: Stream) -> bool {
     stream.state == StreamState::Opened
 }
 
-/// The command, nearer to one that the state accepts.
+/// Adjusts the command so that the state is more likely to accept it.
 pub(super) fn aimed(state: &State, mut command: Command) -> Command {
     let row = |stream: &StreamId| state.stream(*stream);
     match &mut command {

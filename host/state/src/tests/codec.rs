@@ -59,7 +59,7 @@ fn errors_tell_class_and_position() {
     );
     assert_eq!(
         decode_batch(&[0, 1, 0]),
-        Err(corrupt(1, "command count cut short"))
+        Err(corrupt(1, "truncated command count"))
     );
     assert_eq!(
         decode_batch(&[0, 1, 0, 0, 0, 19]),
@@ -67,19 +67,19 @@ fn errors_tell_class_and_position() {
     );
     assert_eq!(
         decode_batch(&[0, 0, 0, 0, 0, 7]),
-        Err(corrupt(5, "bytes after the end"))
+        Err(corrupt(5, "trailing bytes"))
     );
     assert_eq!(
         decode_command(&[0, 9, 1]),
-        Err(corrupt(2, "time cut short"))
+        Err(corrupt(2, "truncated time"))
     );
     let key = [0, 14, 2, 0, 0, 0, b'a', 0xff];
     assert_eq!(
         decode_command(&key),
-        Err(corrupt(2, "key cut short or not UTF-8"))
+        Err(corrupt(2, "truncated or non-UTF-8 key"))
     );
     let error = decode_batch(&[0, 1, 0, 0, 0, 19]).unwrap_err();
-    assert_eq!(error.to_string(), "command type 19 is not known");
+    assert_eq!(error.to_string(), "unknown command type 19");
 }
 
 /// Payloads of a few bytes that declare gigabytes: refused without the memory
@@ -128,7 +128,7 @@ fn declared_lengths_are_not_trusted() {
     for at in [9, 17, 33, 41, 49, 57, 73, 81] {
         let mut bytes = empty.clone();
         bytes[at..at + 8].copy_from_slice(&most);
-        let refused = corrupt(at + 8, "more entries declared than there are");
+        let refused = corrupt(at + 8, "more entries declared than the payload contains");
         assert_eq!(State::decode_snapshot(&bytes), Err(refused));
     }
 }

@@ -1,5 +1,5 @@
-//! Commits: what one request builds up by itself, and every way in which its
-//! middle can fail. `World::apply` checks that a failure leaves no trace.
+//! Commits: dependencies within a request, and failures partway through one. `World::apply`
+//! checks that a failure leaves the state unchanged.
 
 use super::*;
 use crate::ObjectKind;
@@ -247,7 +247,7 @@ fn without_an_object_ranges_are_ignored() {
     );
 }
 
-/// After the expiry, the commit of a slow upload is accepted still.
+/// A slow upload can still commit after its reservation has expired.
 #[test]
 fn a_late_commit_is_accepted() {
     let mut world = World::new();

@@ -203,7 +203,7 @@ fn operations_alone_say_nothing() {
     assert_eq!(world.compact(5, request), unit(Changes::None));
 }
 
-/// A dead id can come back: neither reservation nor mark is looked at.
+/// A destroyed id can be reused: neither reservations nor marks are checked.
 #[test]
 fn a_dead_id_can_come_back() {
     let (mut world, stream) = three();
@@ -221,8 +221,7 @@ fn a_dead_id_can_come_back() {
     assert!(world.state.is_live(ObjectId(0)) && world.state.mark(ObjectId(0)).is_some());
 }
 
-/// Also the id that means no object can be reserved, by a snapshot at least;
-/// a compaction without an object ends that reservation.
+/// A snapshot can reserve `NOOP`. A compaction without an object removes that reservation.
 #[test]
 fn a_reservation_of_none_ends() {
     let (mut world, stream) = three();

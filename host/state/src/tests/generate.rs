@@ -1,4 +1,4 @@
-//! Random commands over few ids, so that they meet.
+//! Random commands over a small id space, so that they interact.
 
 use std::collections::BTreeMap;
 
@@ -262,7 +262,7 @@ pub(super) fn sequence(length: usize) -> BoxedStrategy<Vec<Command>> {
         .boxed()
 }
 
-/// The properties are worth something only if the sequences get somewhere.
+/// The property tests are meaningful only if the sequences reach non-trivial states.
 #[test]
 fn every_command_is_accepted_and_every_rejection_occurs() {
     use proptest::strategy::ValueTree;

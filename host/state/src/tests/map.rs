@@ -1,4 +1,4 @@
-//! The state's map beside the standard library's.
+//! Compares `SortedMap` with `BTreeMap`.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -7,20 +7,20 @@ use proptest::prelude::*;
 
 use crate::map::{SortedMap, WIDTH};
 
-/// Something that is done to a map.
+/// A map operation.
 #[derive(Clone, Debug)]
 enum Step {
     /// Insert keys one after another, up or down.
     Run(u16, u16, bool),
     Insert(u16),
     Remove(u16),
-    /// Remove every key of a range but each so manieth.
+    /// Remove all keys of a range except every nth.
     Thin(u16, u16, u16),
     Change(u16),
 }
 
 fn step() -> impl Strategy<Value = Step> {
-    // Few enough keys that steps meet, many enough for a third level.
+    // Few enough keys that operations collide, but enough for a third tree level.
     let key = || 0..5000_u16;
     prop_oneof![
         (key(), 1..1500_u16, any::<bool>())
@@ -33,7 +33,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// Both maps, and the number of steps, which the next value tells.
+/// Both maps, and a step counter that supplies the next value.
 #[derive(Clone, Default)]
 struct Pair {
     ours: SortedMap<u16, usize>,
@@ -85,8 +85,7 @@ impl Pair {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(100))]
 
-    /// Whatever is done to it, the map holds what the standard library's does;
-    /// and a clone what it held when it was made.
+    /// The map always matches `BTreeMap`, and a clone keeps its original contents.
     #[test]
     fn it_does_as_the_standard_map(
         steps in prop::collection::vec(step(), 1..20),
@@ -110,7 +109,7 @@ proptest! {
         }
         let rebuilt: SortedMap<_, _> = pair.theirs.clone().into_iter().collect();
         prop_assert_eq!(&rebuilt, &pair.ours);
-        // A map that was built whole can be worked on as well.
+        // A bulk-loaded map supports the same operations.
         pair.ours = rebuilt;
         for step in &steps {
             pair.take(step);
@@ -137,7 +136,7 @@ fn a_range_that_ends_before_it_begins_is_empty() {
     assert_eq!(map.range(backwards).count(), 0);
 }
 
-/// What arrives in order takes no more room than what is built at once.
+/// In-order inserts use no more space than a bulk load.
 #[test]
 fn keys_in_order_fill_their_nodes() {
     let count = WIDTH as u64 * 100;
@@ -148,15 +147,15 @@ fn keys_in_order_fill_their_nodes() {
     assert_eq!(grown.leaves(), 100);
     let built: SortedMap<_, _> = (0..count).map(|key| (key, ())).collect();
     assert_eq!(built.leaves(), 100);
-    // Thinned out evenly, it gives most of the room back.
+    // Evenly spread removals free most of the space.
     for key in (0..count).filter(|key| key % 16 != 0) {
         grown.remove(&key);
     }
     assert!(grown.leaves() <= 25, "{} leaves", grown.leaves());
 }
 
-/// A node with less than a quarter joins a neighbour, where that leaves a quarter free:
-/// else a key that comes and goes would have them join and split each time.
+/// A node under a quarter full merges only if that leaves a quarter free. Otherwise
+/// inserting and removing one key would merge and split each time.
 #[test]
 fn small_nodes_join_where_there_is_room() {
     let width = WIDTH as u64;
@@ -184,7 +183,7 @@ fn keys_in_a_gap_share_nodes() {
     assert!(map.leaves() <= 16, "{} leaves", map.leaves());
 }
 
-/// A clone that nobody changed is equal without a look at what it holds.
+/// An unmodified clone compares equal without comparing entries.
 #[test]
 fn a_clone_is_known_for_one() {
     #[derive(Clone)]

@@ -1,4 +1,4 @@
-//! Tests, a file per family, over a world that is quick to set up.
+//! Shared fixtures. The tests are in one file per command family.
 
 mod aim;
 mod codec;
@@ -178,7 +178,7 @@ impl World {
     }
 }
 
-/// A commit of nothing, to build on.
+/// An empty commit request, for use as a template.
 fn nothing() -> CommitRequest {
     CommitRequest {
         object: NOOP,
@@ -190,7 +190,7 @@ fn nothing() -> CommitRequest {
     }
 }
 
-/// A compaction of nothing, to build on.
+/// An empty compaction request, for use as a template.
 fn no_compaction(stream: StreamId) -> CompactRequest {
     CompactRequest {
         object: NOOP,

@@ -32,7 +32,7 @@ fn the_lowest_share_of_slots_wins() {
         Changes::None
     );
 
-    // Opened elsewhere, a stream leaves its place and counts where it is open.
+    // A stream opened on another node counts for that node only.
     let open = Command::OpenStream {
         node: NodeId(2),
         node_epoch: EPOCH,
@@ -57,9 +57,8 @@ fn without_a_node_there_is_no_place() {
     assert_eq!(code(&place(&mut world, StreamId(9))), 1);
 }
 
-/// PicoMQ takes a node registered as −1 for a node and for no node at once:
-/// the placement counts, but the row does not show it and a decoded snapshot
-/// has forgotten it.
+/// PicoMQ treats node −1 as both a node and "no node": the placement counts, but appears in
+/// neither the row nor the snapshot.
 #[test]
 fn a_node_registered_as_none_counts_until_a_decode() {
     let mut world = World::new();
@@ -74,7 +73,7 @@ fn a_node_registered_as_none_counts_until_a_decode() {
     assert_eq!(world.state.encode_snapshot(), bytes);
     assert_ne!(State::decode_snapshot(&bytes).unwrap(), world.state);
 
-    // The row shows no node, so it is placed again; both places count.
+    // The row shows no node, so the stream is placed again. Both placements count.
     assert_eq!(node(place(&mut world, stream)), 1);
     assert_eq!(world.state.placed_streams().count(), 2);
     world.delete(stream, -1).unwrap();

@@ -202,7 +202,7 @@ proptest! {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(300))]
 
-    /// Damage that still decodes gives a state that can be worked on.
+    /// A corrupted payload that still decodes gives a usable state.
     #[test]
     fn damaged_payloads_never_panic(
         commands in sequence(30),
@@ -210,7 +210,7 @@ proptest! {
         damage in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..4),
         cut in any::<prop::sample::Index>(),
     ) {
-        // A reservation of up to 2^32 ids would be made good, not refused.
+        // A reservation of up to 2^32 ids would be executed, not rejected.
         let small = |command: &Command| {
             !matches!(command, Command::PrepareObject { count, .. } if *count > 1000)
         };

@@ -67,8 +67,7 @@ fn a_clean_tells_which_objects_were_queued() {
     assert_eq!(clean(&mut world, &[2]), Changes::None);
 }
 
-/// automq#3477: one id that was missing failed the command about all of them, which
-/// was sent again for months.
+/// automq#3477: one missing id failed a whole batch, which was then retried for months.
 #[test]
 fn automq_3477_an_id_that_is_unknown_or_done_spoils_nothing_for_the_others() {
     let mut world = World::new();
@@ -81,14 +80,14 @@ fn automq_3477_an_id_that_is_unknown_or_done_spoils_nothing_for_the_others() {
     mark(&mut world, stream, &marks(&[object, 900, 7])).unwrap();
     let queue: Vec<u64> = world.queue().into_iter().map(|(id, _)| id).collect();
     assert_eq!(queue, [7, object, 900]);
-    // Queued, unknown, cleaned before: the others leave, whatever stands beside them.
+    // Unknown and already cleaned ids do not prevent the removal of queued ones.
     assert_eq!(clean(&mut world, &[7]), Changes::All);
     assert_eq!(
         clean(&mut world, &[object, 901, 7, 900]),
         Changes::Items([true, false, false, true].into())
     );
     assert_eq!(world.queue(), []);
-    // Sent again, it says that there is nothing to do, and is no failure.
+    // A retry is a successful no-op.
     assert_eq!(clean(&mut world, &[object, 901, 7, 900]), Changes::None);
 }
 
@@ -155,8 +154,8 @@ fn a_twin_changes_nothing() {
     }
 }
 
-/// A place in the queue that a snapshot has handed out already is taken over,
-/// as PicoMQ does; nothing panics and no query shows the object that lost it.
+/// As in PicoMQ, a sequence number already used in the snapshot is overwritten. Nothing
+/// panics, and no query returns the displaced object.
 #[test]
 fn a_queue_that_went_back_does_not_panic() {
     let mut world = World::new();

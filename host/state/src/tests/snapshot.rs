@@ -55,7 +55,7 @@ fn every_list_survives() {
     assert_eq!(restored.first_difference(&state), None);
 }
 
-/// Of a million objects, each growth would copy it all.
+/// Each reallocation would copy the whole payload, which can hold millions of objects.
 #[test]
 fn the_payload_is_allocated_once() {
     let bytes = full().state.encode_snapshot();
@@ -75,7 +75,7 @@ fn every_cut_is_corrupt() {
     let longer = [&bytes[..], &[0]].concat();
     let after = DecodeError::Corrupt {
         at: bytes.len(),
-        what: "bytes after the end",
+        what: "trailing bytes",
     };
     assert_eq!(State::decode_snapshot(&longer), Err(after));
 }
@@ -118,7 +118,7 @@ fn a_stream_object_has_one_range() {
     let at = 57 + 37;
     let refused = DecodeError::Corrupt {
         at,
-        what: "a stream object has exactly one range",
+        what: "a stream object must have exactly one range",
     };
     assert_eq!(
         State::decode_snapshot(&snapshot(&[], &object(1, 2))),
@@ -131,7 +131,7 @@ fn a_stream_object_has_one_range() {
         kind,
         Err(DecodeError::Corrupt {
             at: 57 + 8,
-            what: "no such object type"
+            what: "unknown object type"
         })
     );
 }
@@ -156,7 +156,7 @@ fn a_stream_state_is_closed_or_opened() {
     assert!(State::decode_snapshot(&stream(1)).is_ok());
     let refused = DecodeError::Corrupt {
         at: 17 + 32,
-        what: "no such stream state",
+        what: "unknown stream state",
     };
     assert_eq!(State::decode_snapshot(&stream(2)), Err(refused));
 }

@@ -1,6 +1,5 @@
-//! The other way to be atomic: change a copy step by step, in the order in
-//! which PicoMQ does, and drop it on an error. Commits and compactions, which
-//! check everything first, must answer and end the same.
+//! A reference model that mutates a copy in PicoMQ's order and discards it on error.
+//! Commits and compactions, which validate first, must give the same result and state.
 
 use proptest::prelude::*;
 
@@ -225,7 +224,7 @@ impl Steps {
     }
 }
 
-/// The state and answer that steps on a copy give; `None` for other commands.
+/// The model's state and result. `None` for commands that it does not cover.
 fn by_steps(state: &State, command: &Command) -> Option<(Step, State)> {
     let (node, node_epoch, now_ms) = match *command {
         Command::CommitStreamSetObject {

@@ -95,8 +95,8 @@ fn many_streams_are_created_at_once_within_a_bound() {
     assert_eq!(world.state.counts().streams, 4097);
 }
 
-/// As in PicoMQ's release builds: one id can be the last, a range of ids that
-/// passes the last holds none of them, and neither panics.
+/// As in PicoMQ's release builds, the maximum id can be allocated, an id range that
+/// overflows is empty, and neither panics.
 #[test]
 fn ids_wrap_round() {
     let mut world = World::new();

@@ -1,4 +1,4 @@
-//! States that parted from a common past.
+//! States that diverged from a common ancestor.
 
 use super::*;
 
@@ -30,7 +30,7 @@ fn what_was_handed_out_again_is_noticed() {
         contradiction(|world| _ = world.prepare(1, 5, 0), nothing),
         Some("next object id")
     );
-    // The same ids, to another deadline, in a history that has grown past.
+    // The same ids with a different deadline, in a longer history.
     assert_eq!(
         contradiction(
             |world| _ = world.prepare(1, 5, 0),
@@ -75,7 +75,7 @@ fn what_was_handed_out_again_is_noticed() {
         ),
         Some("nodes")
     );
-    // A place in the queue that went to another object.
+    // A sequence number that was assigned to another object.
     let mark = |world: &mut World, objects: &[u64]| {
         world.ok(Command::CompactStreamObject {
             node: NODE,
