@@ -1,9 +1,8 @@
-//! Where plugins compute that take long: threads that everybody else's come before.
+//! A low-priority thread pool for compilation and CPU-heavy ticks.
 //!
-//! A tick begins as a task of its caller's runtime, where most end within a
-//! millisecond. One that has computed for more than a moment goes on here. What it
-//! asks the host for still belongs to that runtime: connections that are made
-//! meanwhile outlive it.
+//! A tick starts on its caller's runtime, where most finish within a millisecond. A
+//! long-running tick moves to this pool. Its host calls still use the caller's runtime,
+//! because the connections they open outlive the tick.
 
 use std::future::{Future, poll_fn};
 use std::io;
@@ -17,27 +16,26 @@ use tokio_util::context::TokioContext;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::Instrument as _;
 
-/// The threads.
+/// The thread pool. Absent in a simulation.
 #[derive(Debug)]
 pub(crate) struct Background(Option<Runtime>);
 
 impl Background {
-    /// Start them.
     pub(crate) fn start() -> io::Result<Self> {
         let runtime = Builder::new_multi_thread()
             .thread_name("aedile-plugins")
-            .on_thread_start(step_back)
+            .on_thread_start(lower_priority)
             .build()?;
         Ok(Self(Some(runtime)))
     }
 
-    /// None: everything runs where it is asked for.
+    /// Runs everything on the caller's runtime instead of a pool.
     #[cfg(feature = "simulation")]
     pub(crate) fn none() -> Self {
         Self(None)
     }
 
-    /// Run something that blocks its thread.
+    /// Spawns blocking work.
     pub(crate) fn compile<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
@@ -48,7 +46,7 @@ impl Background {
         }
     }
 
-    /// Await a tick here until it turns out to be long, then there.
+    /// Polls `tick` in place until `is_long` returns true, then moves it to the pool.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
         mut tick: Pin<Box<dyn Future<Output = T> + Send>>,
@@ -71,24 +69,24 @@ impl Background {
 
 impl Drop for Background {
     fn drop(&mut self) {
-        // Whoever drops an engine may be a task, which must not wait for threads.
+        // The engine may be dropped in an async task, which must not block on threads.
         if let Some(runtime) = self.0.take() {
             runtime.shutdown_background();
         }
     }
 }
 
-/// Have this thread come after the process's others. Where the system does not do that
-/// for a thread by itself, it is like any other.
-fn step_back() {
+/// Lowers the current thread's priority. Does nothing on systems without per-thread
+/// priorities.
+fn lower_priority() {
     #[cfg(target_os = "linux")]
     {
-        /// Two thirds of what another thread gets: enough for those that wake to come
-        /// first, and not so little that a tick starves on a busy machine.
-        const STEPS: i32 = 2;
+        /// Gives about two thirds of a normal CPU share: waking threads run first, but a
+        /// tick does not starve on a busy machine.
+        const NICE_INCREMENT: i32 = 2;
         let this = Some(rustix::thread::gettid());
         if let Ok(now) = rustix::process::getpriority_process(this) {
-            let _ = rustix::process::setpriority_process(this, (now + STEPS).min(19));
+            let _ = rustix::process::setpriority_process(this, (now + NICE_INCREMENT).min(19));
         }
     }
 }

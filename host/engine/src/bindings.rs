@@ -1,4 +1,4 @@
-//! Bindings to `wit/`, and the types that a [`Host`](crate::Host) deals in.
+//! Generated bindings for `wit/`, including the types used by [`Host`](crate::Host).
 
 // The generator writes no documentation for modules and traits.
 #[allow(missing_docs, missing_debug_implementations, unreachable_pub)]

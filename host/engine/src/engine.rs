@@ -1,4 +1,4 @@
-//! The engine: what all plugins share.
+//! The engine shared by all plugins.
 
 use std::fmt;
 use std::io;
@@ -10,35 +10,35 @@ use wasmtime::component::{HasSelf, Linker};
 
 use crate::background::Background;
 use crate::bindings::generated::{Plugin as World, PluginPre};
+use crate::cache::{CompiledModule, ModuleCache};
 use crate::error::{EngineError, LoadError};
 use crate::grant::Grants;
 use crate::load::{self, Inspection};
-use crate::modules::{Known, Modules};
 use crate::options::EngineOptions;
 use crate::plugin::Plugin;
-use crate::run::{Context, Turns};
-use crate::text::line;
+use crate::run::{Context, CpuPermits};
+use crate::text::sanitize;
 use crate::ticker::Ticker;
 
-/// Compiles plugins and interrupts them. A clone is another handle.
+/// Validates, compiles and preempts plugins. Clones share the same engine.
 #[derive(Clone)]
 pub struct Engine {
     shared: Arc<Shared>,
 }
 
-/// What plugins keep alive.
+/// Engine state, kept alive by every loaded plugin.
 pub(crate) struct Shared {
-    /// Ends before the engine that it advances; none in a simulation.
+    /// Declared first so that it is dropped before `wasm`. `None` in a simulation.
     _ticker: Option<Ticker>,
     pub(crate) wasm: wasmtime::Engine,
     linker: Arc<Linker<Context>>,
     pub(crate) options: EngineOptions,
     pub(crate) clock: SharedClock,
     compilations: Arc<Semaphore>,
-    modules: Arc<Modules>,
-    /// Of the ticks that compute for long.
-    pub(crate) turns: Turns,
-    /// Where they do, and where modules are compiled.
+    modules: Arc<ModuleCache>,
+    /// Limits how many CPU-heavy ticks run at once.
+    pub(crate) permits: CpuPermits,
+    /// Runs CPU-heavy ticks and compilations.
     pub(crate) background: Background,
 }
 
@@ -51,27 +51,28 @@ impl fmt::Debug for Engine {
 }
 
 impl Engine {
-    /// Start an engine, with the thread that interrupts plugins. The clock
-    /// measures budgets, so it must move by itself.
+    /// Creates an engine and starts its threads. `clock` measures time limits, so it must
+    /// advance on its own.
     ///
     /// # Errors
-    /// An option out of its range, or a machine that cannot run it.
+    /// Fails if an option is out of range, or Wasmtime or a thread cannot start.
     pub fn new(options: EngineOptions, clock: SharedClock) -> Result<Self, EngineError> {
         let threads = |wasm: &_| Ok((Some(Ticker::start(wasm)?), Background::start()?));
         Self::build(options, clock, threads)
     }
 
-    /// An engine without threads of its own: a plugin that calls no host function is
-    /// not interrupted. Ticks then depend on nothing but their input.
+    /// Creates a deterministic engine without threads, for simulation. A plugin that makes
+    /// no host calls is never interrupted.
     ///
     /// # Errors
-    /// As [`Engine::new`].
+    /// See [`Engine::new`].
     #[cfg(feature = "simulation")]
     pub fn uninterrupted(options: EngineOptions, clock: SharedClock) -> Result<Self, EngineError> {
         Self::build(options, clock, |_| Ok((None, Background::none())))
     }
 
-    /// One more of those, with a clock of its own. What was compiled is shared.
+    /// Creates an [uninterrupted](Self::uninterrupted) engine that has its own clock and
+    /// shares this engine's compiled modules.
     #[cfg(feature = "simulation")]
     #[must_use]
     pub fn with_clock(&self, clock: SharedClock) -> Self {
@@ -85,7 +86,7 @@ impl Engine {
                 clock,
                 compilations: shared.compilations.clone(),
                 modules: shared.modules.clone(),
-                turns: shared.turns.clone(),
+                permits: shared.permits.clone(),
                 background: Background::none(),
             }),
         }
@@ -97,7 +98,7 @@ impl Engine {
         threads: impl FnOnce(&wasmtime::Engine) -> io::Result<(Option<Ticker>, Background)>,
     ) -> Result<Self, EngineError> {
         options.validate()?;
-        let setup = |error: wasmtime::Error| EngineError::Setup(line(&format!("{error:#}")));
+        let setup = |error: wasmtime::Error| EngineError::Setup(sanitize(&format!("{error:#}")));
         let wasm = wasmtime::Engine::new(&config(options.count_fuel)).map_err(setup)?;
         let mut linker = Linker::new(&wasm);
         World::add_to_linker::<_, HasSelf<Context>>(&mut linker, |context| context)
@@ -113,28 +114,31 @@ impl Engine {
                 clock,
                 compilations,
                 modules: Arc::default(),
-                turns: Turns::new(),
+                permits: CpuPermits::new(),
                 background,
             }),
         })
     }
 
-    /// What a module is, without compiling it.
+    /// Validates and describes a module without compiling it.
     ///
     /// # Errors
-    /// Why it would be refused, its grants apart.
+    /// Fails if the module is invalid or exceeds the [`EngineOptions`]. The operator's
+    /// grants are not checked.
     pub fn inspect(&self, bytes: &[u8]) -> Result<Inspection, LoadError> {
         let digest = load::digest(bytes);
-        if let Some(known) = self.shared.modules.get(&digest) {
-            return Ok(known.inspection);
+        if let Some(cached) = self.shared.modules.get(&digest) {
+            return Ok(cached.inspection);
         }
-        load::examine(bytes, digest, &self.shared.options).map(|examined| examined.inspection)
+        load::validate(bytes, digest, &self.shared.options).map(|validated| validated.inspection)
     }
 
-    /// Check a module, compile it and link it. Nothing of it runs.
+    /// Validates, compiles and links a module without running any of its code. Recently
+    /// loaded modules are cached by digest.
     ///
     /// # Errors
-    /// Why it is refused.
+    /// Fails if [`Engine::inspect`] would, if an import is not in `grants`, or if compiling
+    /// or linking fails or times out.
     pub async fn load(
         &self,
         bytes: impl Into<Arc<[u8]>>,
@@ -143,14 +147,14 @@ impl Engine {
         let bytes = bytes.into();
         let shared = self.shared.clone();
         let digest = load::digest(&bytes);
-        if let Some(Known { inspection, pre }) = shared.modules.get(&digest) {
+        if let Some(CompiledModule { inspection, pre }) = shared.modules.get(&digest) {
             inspection.check_grants(grants)?;
             return Ok(Plugin::new(shared, inspection, pre));
         }
         let grants = grants.clone();
         let limit = shared.options.compile_timeout;
         let compile = async {
-            let place = shared
+            let permit = shared
                 .compilations
                 .clone()
                 .acquire_owned()
@@ -160,15 +164,15 @@ impl Engine {
             let task = shared.background.compile({
                 let shared = shared.clone();
                 move || {
-                    // Held by the compilation itself: one that is given up keeps it.
-                    let _place = place;
+                    // A compilation that times out keeps running, so it keeps its permit.
+                    let _permit = permit;
                     build(&shared, &bytes, digest, &grants)
                 }
             });
             match task.await {
                 Ok(built) => built,
                 Err(failed) => Err(LoadError::CompilerPanic {
-                    detail: line(&failed.to_string()),
+                    detail: sanitize(&failed.to_string()),
                 }),
             }
         };
@@ -177,7 +181,7 @@ impl Engine {
             .timeout(limit, compile)
             .await
             .map_err(|_| LoadError::CompileTimeout { limit })??;
-        shared.modules.keep(Known {
+        shared.modules.insert(CompiledModule {
             inspection: inspection.clone(),
             pre: pre.clone(),
         });
@@ -191,19 +195,19 @@ fn build(
     digest: String,
     grants: &Grants,
 ) -> Result<(Inspection, PluginPre<Context>), LoadError> {
-    let examined = load::examine(bytes, digest, &shared.options)?;
-    examined.inspection.check_grants(grants)?;
-    let component = wasmtime::component::Component::from_binary(&shared.wasm, &examined.component)
+    let validated = load::validate(bytes, digest, &shared.options)?;
+    validated.inspection.check_grants(grants)?;
+    let component = wasmtime::component::Component::from_binary(&shared.wasm, &validated.component)
         .map_err(|error| LoadError::Compile {
-            detail: line(&format!("{error:#}")),
+            detail: sanitize(&format!("{error:#}")),
         })?;
-    // The types of every import and export are compared here, by name.
+    // Linking type-checks every import and export.
     let pre = shared
         .linker
         .instantiate_pre(&component)
         .and_then(PluginPre::new)
         .map_err(|error| load::mismatch(&error))?;
-    Ok((examined.inspection, pre))
+    Ok((validated.inspection, pre))
 }
 
 fn config(count_fuel: bool) -> wasmtime::Config {
@@ -211,9 +215,8 @@ fn config(count_fuel: bool) -> wasmtime::Config {
     config
         .epoch_interruption(true)
         .consume_fuel(count_fuel)
-        // A module comes optimised from its own compiler. Doing it again makes no
-        // tick faster, but takes up to eight times as long to compile, most on
-        // code that is made for that.
+        // Modules are already optimised by their toolchain. Optimising again does not speed
+        // up ticks, and compiles up to eight times slower on adversarial code.
         .cranelift_opt_level(wasmtime::OptLevel::None)
         // The same module gives the same results on every machine.
         .cranelift_nan_canonicalization(true)

@@ -1,4 +1,4 @@
-//! Why an engine does not start and why a module is refused.
+//! Errors from creating an engine and loading modules.
 
 use std::time::Duration;
 
@@ -6,125 +6,125 @@ use crate::grant::Grant;
 use crate::manifest::ManifestError;
 use crate::options::OptionsError;
 
-/// Why an engine does not start.
+/// An error creating an [`Engine`](crate::Engine).
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum EngineError {
     /// An option is out of its range.
     #[error(transparent)]
     Options(#[from] OptionsError),
-    /// This machine or build cannot run what the engine needs.
-    #[error("the Wasm engine does not start: {0}")]
+    /// Wasmtime does not support this machine or build.
+    #[error("failed to start the Wasm engine: {0}")]
     Setup(String),
     /// The threads that run and interrupt plugins did not start.
-    #[error("the threads for plugins did not start")]
+    #[error("failed to start the plugin threads")]
     Threads(#[source] std::io::Error),
 }
 
-/// Why a module is refused. The text says what it is and what to do.
+/// The reason a module was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum LoadError {
-    /// It is not Wasm.
-    #[error("it is not a Wasm module or component: {found}")]
+    /// The input is not a Wasm binary.
+    #[error("not a Wasm module or component: {found}")]
     NotWasm {
-        /// What it seems to be.
+        /// A description of the input.
         found: String,
     },
-    /// It is larger than allowed.
+    /// The module exceeds the size limit.
     #[error(
-        "it has {size} bytes; at most {limit} are allowed (strip debug sections, or optimise for size)"
+        "the module has {size} bytes; at most {limit} are allowed (strip debug sections, or optimise for size)"
     )]
     TooLarge {
         /// Its size in bytes.
         size: usize,
-        /// The bound in bytes.
+        /// The limit in bytes.
         limit: usize,
     },
-    /// It would cost too much to compile.
-    #[error("it would cost too much to compile: {what} is {found}, at most {limit} is allowed")]
+    /// The module exceeds a limit on compilation cost.
+    #[error("the module is too complex to compile: {what} is {found}, at most {limit} is allowed")]
     TooComplex {
-        /// What there is too much of.
+        /// The quantity that exceeds its limit.
         what: &'static str,
-        /// How much there is.
+        /// The measured value.
         found: u64,
-        /// The bound.
+        /// The limit.
         limit: u64,
     },
-    /// It asks for more memory at its start than allowed.
+    /// The module's initial memory exceeds the limit.
     #[error(
-        "it asks for {found} bytes of memory at its start; at most {limit} are allowed \
-         (C: lower the stack, as by -Wl,-z,stack-size=65536)"
+        "the module requests {found} bytes of initial memory; at most {limit} are allowed \
+         (C: reduce the stack size, for example with -Wl,-z,stack-size=65536)"
     )]
     InitialMemory {
-        /// What it asks for, in bytes.
+        /// The requested memory in bytes.
         found: u64,
-        /// The bound in bytes.
+        /// The limit in bytes.
         limit: u64,
     },
-    /// It uses a feature of Wasm that is off, as garbage collection or threads,
-    /// or it is broken.
-    #[error("it is not valid here: {detail}")]
+    /// The module is malformed or uses a disabled Wasm feature, such as garbage collection
+    /// or threads.
+    #[error("the module is invalid or uses an unsupported feature: {detail}")]
     Invalid {
-        /// What the validator says.
+        /// The validator's message.
         detail: String,
     },
     /// A core module for WASI preview 1.
     #[error(
-        "it is a core module for WASI preview 1 (it imports `{import}`), which is not served; \
+        "the module targets WASI preview 1 (it imports `{import}`), which is not supported; \
          rebuild it without WASI: cargo build --release --target wasm32-unknown-unknown"
     )]
     Preview1 {
         /// The first such import.
         import: String,
     },
-    /// A core module that does not say which world it is for.
+    /// A core module without WIT metadata.
     #[error(
-        "it is a core module without WIT metadata, so it was not built for the world \
+        "the core module has no WIT metadata, so it was not built for the world \
          `aedile:maintenance/plugin`: build it with bindings for that world \
          (in Rust, the crate `aedile-plugin`)"
     )]
     NoWorld,
-    /// A core module that cannot be made a component.
-    #[error("it is a core module that cannot be made a component: {detail}")]
+    /// A core module that cannot be converted to a component.
+    #[error("cannot convert the core module to a component: {detail}")]
     Wrap {
-        /// What is wrong.
+        /// The cause.
         detail: String,
     },
-    /// It imports what the world does not have.
+    /// The module has an import outside the plugin world.
     #[error(
-        "it imports `{import}`, which is not part of the world `aedile:maintenance/plugin`{}",
+        "the module imports `{import}`, which is not part of the world `aedile:maintenance/plugin`{}",
         import_hint(import)
     )]
     ForeignImport {
         /// The first such import.
         import: String,
     },
-    /// It is built for a version of the package that is not served.
+    /// The module targets an unsupported version of the WIT package.
     #[error(
-        "it is built for `{found}`; this host serves {served}: rebuild it with the WIT files of \
-         that version, or run a host that serves its version"
+        "the module is built for `{found}`; this host supports {served}: rebuild it with the WIT files of \
+         that version, or run a host that supports its version"
     )]
     WrongVersion {
         /// Its import or export, with the version.
         found: String,
-        /// The version served.
+        /// The version that this host supports.
         served: &'static str,
     },
-    /// It does not export what a plugin exports.
+    /// A required export is missing.
     #[error(
-        "it does not export `{missing}`, so it is no plugin (it exports {found}): \
+        "the module does not export `{missing}`, so it is not a plugin (it exports {found}): \
          build it for the world `aedile:maintenance/plugin`"
     )]
     MissingExport {
-        /// What is missing.
+        /// The missing export.
         missing: String,
-        /// What it exports instead.
+        /// The module's actual exports.
         found: String,
     },
-    /// It calls a function that this host does not have.
+    /// The module imports a function that this host does not provide.
     #[error(
-        "it calls `{function}` of `{interface}`, which this host does not have: it is built for a \
+        "the module calls `{function}` of `{interface}`, which this host does not have: it is built for a \
          newer host; upgrade this one, or build it against the WIT files of {served}"
     )]
     UnknownFunction {
@@ -132,56 +132,58 @@ pub enum LoadError {
         interface: String,
         /// The function.
         function: String,
-        /// The version served.
+        /// The version that this host supports.
         served: &'static str,
     },
-    /// It imports what it was not granted.
+    /// An import requires a grant that was not given.
     #[error(
-        "it imports `{grant}`, which is not granted; add \"{grant}\" to the plugin's `grants`{}",
-        destructive(grant)
+        "the module imports `{grant}`, which is not granted; add \"{grant}\" to the plugin's `grants`{}",
+        destructive_hint(grant)
     )]
     NotGranted {
-        /// What is not granted.
+        /// The missing grant.
         grant: Grant,
     },
-    /// It imports what its own manifest does not ask for.
+    /// An import requires a grant that the module's manifest does not request.
     #[error(
-        "it imports `{grant}`, which its manifest does not ask for; add \"{grant}\" to the manifest's `grants`"
+        "the module imports `{grant}`, which its manifest does not request; add \"{grant}\" to the manifest's `grants`"
     )]
     NotRequested {
-        /// What it does not ask for.
+        /// The grant missing from the manifest.
         grant: Grant,
     },
-    /// Its manifest is missing or wrong.
+    /// The manifest is missing or invalid.
     #[error(transparent)]
     Manifest(#[from] ManifestError),
     /// A function or type differs from the one in `wit/`.
     #[error(
-        "its imports or exports do not fit `wit/` of {served}: {detail}; rebuild it with the WIT \
+        "the module's imports or exports do not match `wit/` of {served}: {detail}; rebuild it with the WIT \
          files of that version"
     )]
     Mismatch {
-        /// What differs.
+        /// The linker's message.
         detail: String,
-        /// The version served.
+        /// The version that this host supports.
         served: &'static str,
     },
-    /// The compiler refuses it.
-    #[error("it does not compile: {detail}")]
+    /// Compilation failed.
+    #[error("failed to compile the module: {detail}")]
     Compile {
-        /// What the compiler says.
+        /// The compiler's message.
         detail: String,
     },
-    /// Compiling took too long.
-    #[error("it was not compiled within {limit:?}; make it smaller, or raise the compile timeout")]
+    /// Compilation timed out.
+    #[error(
+        "compilation timed out after {limit:?}; make the module smaller or raise the compile timeout"
+    )]
     CompileTimeout {
-        /// The bound.
+        /// The limit.
         limit: Duration,
     },
-    /// The compiler failed on it in a way that it should not.
-    #[error("the compiler failed on it: {detail}")]
+    /// The compiler panicked.
+    #[error("the compiler panicked on this module: {detail}")]
     CompilerPanic {
-        /// What it said.
+        /// The panic message.
         detail: String,
     },
 }
@@ -190,16 +192,16 @@ fn import_hint(import: &str) -> &'static str {
     if import.starts_with("wasi:http") || import.starts_with("wasi:sockets") {
         ": a plugin has no network (componentize-js: disable the features http and fetch-event)"
     } else if import.starts_with("wasi:") {
-        ": WASI is not served (Rust: build for wasm32-unknown-unknown; componentize-js: disable \
+        ": WASI is not supported (Rust: build for wasm32-unknown-unknown; componentize-js: disable \
          its features; componentize-py: --stub-wasi)"
     } else {
         ""
     }
 }
 
-fn destructive(grant: &Grant) -> &'static str {
+fn destructive_hint(grant: &Grant) -> &'static str {
     if grant.destructive() {
-        " if you mean it: the grant is destructive, it can take live data out of the catalog"
+        " only if you trust the plugin: the grant is destructive and can remove live data from the catalog"
     } else {
         ""
     }

@@ -1,4 +1,4 @@
-//! What a plugin may import.
+//! Grants: permissions to import host functions.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -78,14 +78,13 @@ const DESTRUCTIVE: [(&str, &str); 5] = [
     ("storage", "delete-orphan"),
 ];
 
-/// A part of the host that a plugin may import: the whole of `state` or of
-/// `metrics`, or one function of `commands` or `storage`. `job` and `logging`
-/// need no grant.
+/// Permission to import all of `state` or `metrics`, or one function of `commands` or
+/// `storage`. `job` and `logging` need no grant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Grant {
     /// Read the pinned view.
     State,
-    /// Publish figures.
+    /// Publish metrics.
     Metrics,
     /// One function of `commands`, by its name in `wit/`.
     Commands(&'static str),
@@ -93,11 +92,11 @@ pub enum Grant {
     Storage(&'static str),
 }
 
-/// A text that names no grant.
+/// The error returned when parsing an unknown grant name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("`{text}` is no grant; grants are {}", all_grants())]
+#[error("`{text}` is not a grant; valid grants are {}", all_grants())]
 pub struct UnknownGrant {
-    /// The text.
+    /// The input, truncated to 64 characters.
     pub text: String,
 }
 
@@ -110,7 +109,7 @@ fn all_grants() -> String {
 }
 
 impl Grant {
-    /// Every grant there is.
+    /// Iterates over all grants.
     pub fn all() -> impl Iterator<Item = Self> {
         INTERFACES.into_iter().flat_map(|(interface, functions)| {
             let whole = functions.first().filter(|_| {
@@ -127,8 +126,7 @@ impl Grant {
         })
     }
 
-    /// The grant that a function needs; none for those that are always there
-    /// and for those that do not exist.
+    /// The grant that a function requires. `None` if it needs none or does not exist.
     pub(crate) fn of(interface: &str, function: &str) -> Option<Self> {
         let (_, functions) = INTERFACES
             .into_iter()
@@ -143,8 +141,8 @@ impl Grant {
         }
     }
 
-    /// Whether it can take live data out of the catalog, move it, or delete bytes
-    /// that no mark names: an operator should give it knowingly.
+    /// Whether the grant can remove live data from the catalog, move it, or delete unmarked
+    /// objects. Operators should give such grants explicitly.
     pub fn destructive(&self) -> bool {
         match self {
             Self::State | Self::Metrics => false,
@@ -186,17 +184,17 @@ impl FromStr for Grant {
 pub struct Grants(BTreeSet<Grant>);
 
 impl Grants {
-    /// Every grant there is.
+    /// The set of all grants.
     pub fn all() -> Self {
         Grant::all().collect()
     }
 
-    /// Whether `grant` is among them.
+    /// Whether the set contains `grant`.
     pub fn contains(&self, grant: &Grant) -> bool {
         self.0.contains(grant)
     }
 
-    /// In order.
+    /// Iterates over the grants in sorted order.
     pub fn iter(&self) -> impl Iterator<Item = &Grant> {
         self.0.iter()
     }

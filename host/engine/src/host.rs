@@ -1,4 +1,4 @@
-//! What the engine asks of its owner while a tick runs.
+//! The interface that an embedder implements to serve host calls.
 
 use std::any::Any;
 
@@ -9,33 +9,36 @@ use crate::wit::{
     Reservation, Stored, Stream, StreamAt, StreamCursor, StreamObject, Sweep, Transfer, Trim,
 };
 
-/// Why a host call ends the tick instead of answering the plugin.
+/// A host call failure that ends the tick instead of being returned to the plugin.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Fatal {
     /// The term is over; the tick ends with [`TickEnd::LeaseLost`](crate::TickEnd::LeaseLost).
     #[error("the lease was lost")]
     LeaseLost,
-    /// The host itself is broken; the tick ends with
+    /// An internal host failure; the tick ends with
     /// [`TickEnd::HostError`](crate::TickEnd::HostError).
     #[error("the host failed: {0}")]
     Failed(String),
 }
 
-/// An answer for the plugin, or the end of its tick.
+/// The result of a host call. The inner result goes to the plugin; [`Fatal`] ends the tick.
 pub type Call<T> = Result<Result<T, HostError>, Fatal>;
 
-/// One tick's access to the state, the log and the store. What each function
-/// means is written in `wit/`; the engine has checked grant, authority and
-/// limits before it calls one.
+/// One tick's access to the state, the log and the store.
 ///
-/// The functions of `state` read memory and must not block. Those of `commands`
-/// and `storage` may wait; the engine awaits what it began, also past the end
-/// of the term, for as long as [`Limits::grace`](crate::Limits::grace) says:
-/// a host that sends in portions asks its own authority before each.
+/// Each method implements the function of the same name in `wit/`. The engine checks
+/// grants, authority and limits before calling it.
 ///
-/// A host is handed back in [`Tick::host`](crate::Tick::host); `Any` lets its
-/// owner turn the box into its own type again.
+/// # Implementing
+///
+/// The `state` methods read memory and must not block. The `commands` and `storage` methods
+/// may wait. If the term ends during such a call, the engine still awaits it for up to
+/// [`Limits::grace`](crate::Limits::grace), so a host that works in batches must check its
+/// authority before each batch.
+///
+/// The host is returned in [`Tick::host`](crate::Tick::host) and can be downcast through
+/// [`Any`].
 #[async_trait]
 pub trait Host: Any + Send {
     /// A line of the plugin's log: control characters are escaped, at most 4 KiB.
@@ -49,7 +52,7 @@ pub trait Host: Any + Send {
     fn lapsed_reservations(&mut self, limit: usize) -> Vec<Reservation>;
     /// `state.lapsed-count`.
     fn lapsed_count(&mut self, limit: usize) -> u32;
-    /// `state.destroyed`: what is neither parked nor backed off.
+    /// `state.destroyed`: the marks that are neither parked nor deferred.
     fn destroyed(&mut self, after: Option<u64>, limit: usize) -> Vec<Mark>;
     /// `state.objects`.
     fn objects(&mut self, after: Option<u64>, limit: usize) -> Vec<Object>;
@@ -72,8 +75,8 @@ pub trait Host: Any + Send {
     fn nodes(&mut self, after: Option<i32>, limit: usize) -> Vec<Node>;
     /// `state.kv-get`.
     fn kv_get(&mut self, key: &str) -> Option<Vec<u8>>;
-    /// `state.kv-scan`. A page of more than `bytes` is cut by the engine, so
-    /// collecting may end there, after one entry at least.
+    /// `state.kv-scan`. The engine truncates a page to `bytes`, so the host may stop
+    /// collecting at that size, provided that it has at least one entry.
     fn kv_scan(
         &mut self,
         prefix: &str,

@@ -1,28 +1,29 @@
-//! Runs one tick of a Wasm plugin within its limits and grants.
+//! A sandbox for Aedile's WebAssembly plugins.
 //!
-//! It is the only crate that sees wasmtime. It knows nothing of logs, leases,
-//! stores or schedules: those are behind the trait [`Host`], and [`Control`]
-//! says whether the term still stands.
+//! Create an [`Engine`], compile a module with [`Engine::load`], and run it with
+//! [`Plugin::tick`]. Each tick takes a [`Host`], which provides the state, log and store,
+//! and a [`Control`], which reports whether the lease is still held. Scheduling is left to
+//! the caller. This is the only Aedile crate that uses Wasmtime.
 //!
-//! What always holds (each has a test in `tests/engine`):
+//! # Guarantees
 //!
-//! 1. A plugin imports only what it was granted; what it imports is checked by
-//!    name before anything is compiled ([`Engine::load`]).
-//! 2. A tick ends, in one [`TickEnd`], within its [`Limits`]: memory, CPU, wall
-//!    time, bytes a call, log, commands, requests to the store.
-//! 3. Every host call asks for authority right before it reaches the [`Host`]
-//!    and right after; past the end of the term the plugin is interrupted.
-//! 4. A host call in flight is awaited, for [`Limits::grace`] at most; when
-//!    [`Plugin::tick`] returns, nothing of the tick runs on.
-//! 5. A trap, a loop, a bomb or a panicking host costs one tick of one plugin:
-//!    each tick has a fresh store and instance.
-//! 6. What a module costs before it runs is bounded by [`EngineOptions`].
-//! 7. Ticks that compute for long take turns, fewer than there are cores, on threads
-//!    that the system runs behind all others.
+//! Each is tested in `tests/engine`.
 //!
-//! Reading order: [`Host`] and `tick.rs` (what goes in and out), `load/` (from
-//! bytes to a plugin), `run/` (one tick), `run/interface/` (one file for each
-//! interface of `wit/`).
+//! 1. A plugin can import only what its [`Grants`] allow. Imports are checked by name
+//!    before compilation.
+//! 2. Every tick ends with a [`TickEnd`] within its [`Limits`] on memory, CPU time, wall
+//!    time, bytes per call, log output, commands and storage requests.
+//! 3. Authority is checked immediately before and after each call to the [`Host`]. The
+//!    plugin is interrupted when the term ends.
+//! 4. An in-flight host call is awaited for at most [`Limits::grace`]. No part of a tick
+//!    is still running when [`Plugin::tick`] returns.
+//! 5. Each tick has a fresh store and instance, so a trap, an infinite loop, memory
+//!    exhaustion or a host panic affects only that tick.
+//! 6. [`EngineOptions`] bounds the cost of loading a module.
+//! 7. CPU-heavy ticks run on low-priority threads and leave one core free on a multi-core
+//!    machine.
+//!
+//! # Example
 //!
 //! ```no_run
 //! # use std::sync::Arc;
@@ -51,6 +52,7 @@
 
 mod background;
 mod bindings;
+mod cache;
 mod engine;
 mod error;
 mod grant;
@@ -58,7 +60,6 @@ mod host;
 mod limits;
 mod load;
 mod manifest;
-mod modules;
 mod options;
 mod plugin;
 mod run;
@@ -79,9 +80,9 @@ pub use options::{EngineOptions, OptionsError};
 pub use plugin::Plugin;
 pub use tick::{Control, Metrics, Tick, TickEnd, TickInput, Usage};
 
-/// Target of the spans that tell what a tick spent its time on: `tick` for each, and
-/// one below it for each host call that it waited for.
+/// The `tracing` target of tick spans: one `tick` span, with a child for each asynchronous
+/// host call.
 pub const TRACES: &str = "traces";
 
-/// The version of the package `aedile:maintenance` that this host serves.
+/// The version of the `aedile:maintenance` package that this host supports.
 pub const SERVED: &str = "aedile:maintenance@0.1.0";

@@ -1,38 +1,36 @@
-//! What one tick may use.
+//! Per-tick resource limits.
 
 use std::fmt;
 use std::time::Duration;
 
-/// What one tick of one plugin may use. Each bound has its own name in
-/// [`LimitName`], which is how a tick that exceeds it ends.
+/// Resource limits for one tick. A tick that is ended by a limit reports its [`LimitName`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Limits {
     /// Bytes of linear memory, summed over the memories; 64 KiB to 4 GiB.
     pub memory: usize,
     /// Elements of tables, summed over the tables; up to 10 million.
     pub table_elements: usize,
-    /// Time that the plugin's own code and the host's in-memory answers take;
-    /// waiting for commands and storage is not charged. 10 ms to 1 h.
+    /// CPU time of the plugin's code and of in-memory host calls. Waiting for commands and
+    /// storage is not charged. 10 ms to 1 h.
     pub cpu: Duration,
     /// Time from start to end, waiting included; at least `cpu`, up to 24 h.
     pub wall: Duration,
-    /// How long a host call in flight may go on when its tick has to end. A
-    /// call that takes longer is dropped half-way: its outcome is unknown.
-    /// Up to 10 min.
+    /// How long an in-flight host call may continue once its tick must end. After that the
+    /// call is cancelled and its outcome is unknown. Up to 10 min.
     pub grace: Duration,
     /// Bytes that one host call may carry in each direction; 4 KiB to 64 MiB.
     pub host_call_bytes: usize,
-    /// Bytes of log lines, 32 more counted for each; what exceeds them is
-    /// dropped and counted. Up to 16 MiB.
+    /// Bytes of log output, counting 32 extra per line. Further lines are dropped and
+    /// counted. Up to 16 MiB.
     pub log_bytes: usize,
-    /// Commands proposed. An item of a list is a command; of `clean-destroyed`
-    /// every thousand ids are.
+    /// Commands proposed. Each list item counts as one, except that `clean-destroyed`
+    /// counts one per thousand ids.
     pub commands: u64,
-    /// Requests to the store: an id to delete, a page, a head or a read.
+    /// Storage requests. Each deleted id, listed page, head and read counts as one.
     pub storage_operations: u64,
-    /// Bytes that the keys which it may write hold in the replicated state, keys and
-    /// values. Kept by the host that answers its calls: it refuses the put that would
-    /// exceed it, and the tick goes on.
+    /// Total bytes of the keys and values that the plugin may write in the replicated
+    /// state. The [`Host`](crate::Host) enforces this by rejecting the put; the tick
+    /// continues.
     pub kv_bytes: u64,
     /// Component handles alive at a time.
     pub handles: usize,
@@ -60,19 +58,19 @@ impl Default for Limits {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{limit} is {value}; it must be {range}")]
 pub struct LimitsError {
-    /// Which limit.
+    /// The name of the limit.
     pub limit: &'static str,
-    /// What it was set to.
+    /// The configured value.
     pub value: String,
-    /// What it may be.
+    /// The allowed range.
     pub range: &'static str,
 }
 
 impl Limits {
-    /// Check the ranges.
+    /// Checks that every limit is in range.
     ///
     /// # Errors
-    /// The first limit that is out of its range.
+    /// Returns the first limit that is out of range.
     pub fn validate(&self) -> Result<(), LimitsError> {
         let check = |ok: bool, limit, value: String, range| {
             if ok {
@@ -157,7 +155,7 @@ pub enum LimitName {
 }
 
 impl LimitName {
-    /// The name in words joined by hyphens, as for a metric's label.
+    /// The name in kebab case, as used in metric labels.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Memory => "memory",

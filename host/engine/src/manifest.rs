@@ -1,4 +1,4 @@
-//! What a plugin says about itself without being run.
+//! The manifest embedded in a plugin's module.
 
 use std::time::Duration;
 
@@ -12,62 +12,64 @@ pub const MANIFEST_SECTION: &str = "aedile:manifest";
 /// Longest manifest, in bytes.
 const MAX_BYTES: usize = 256 << 10;
 
-/// What a plugin says about itself: JSON in the custom section
-/// [`MANIFEST_SECTION`]. `plugins/README.md` describes the fields.
+/// A plugin's metadata, stored as JSON in the custom section [`MANIFEST_SECTION`].
+/// `plugins/README.md` describes the fields.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Manifest {
-    /// Its name: 1 to 64 of `a-z`, `0-9` and `-`, beginning with a letter.
+    /// The plugin's name: 1 to 64 characters of `a-z`, `0-9` and `-`, starting with a
+    /// letter.
     pub name: String,
-    /// Its version: semantic, at most 64 bytes.
+    /// A semantic version of at most 64 bytes.
     pub version: String,
-    /// One line for people; may be empty.
+    /// A one-line description. May be empty.
     pub description: String,
-    /// What it wants to import.
+    /// The grants that the plugin requests.
     pub grants: Vec<Grant>,
-    /// How often it wants to run.
+    /// The default schedule.
     pub schedule: Schedule,
     /// JSON Schema of its configuration.
     pub config_schema: Option<serde_json::Value>,
 }
 
-/// How often a plugin wants to run.
+/// A plugin's default schedule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Schedule {
-    /// From one tick's start to the next; above zero.
+    /// The time between the starts of consecutive ticks. Greater than zero.
     pub interval: Duration,
-    /// Up to this much is added at random.
+    /// The maximum random delay added to the interval.
     pub jitter: Duration,
 }
 
-/// What is wrong with a manifest.
+/// An error reading a manifest.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ManifestError {
-    /// There is none.
+    /// The module has no manifest.
     #[error(
-        "it has no manifest: add the custom section `{MANIFEST_SECTION}` (in Rust, \
+        "the module has no manifest: add the custom section `{MANIFEST_SECTION}` (in Rust, \
          `aedile_plugin::export!` does) with JSON as plugins/README.md describes"
     )]
     Missing,
-    /// There are several, and they differ.
-    #[error("it has {0} custom sections `{MANIFEST_SECTION}`; exactly one is wanted")]
+    /// The module has more than one manifest.
+    #[error("the module has {0} custom sections `{MANIFEST_SECTION}`; exactly one is required")]
     Several(usize),
-    /// It is too large.
+    /// The manifest exceeds the size limit.
     #[error("the manifest has {0} bytes; at most {MAX_BYTES} are allowed")]
     TooLarge(usize),
-    /// It is not the JSON that is wanted: the text names field, line and column.
-    #[error("the manifest is wrong: {0}")]
+    /// The JSON is malformed or has the wrong shape. The message gives field, line and
+    /// column.
+    #[error("the manifest is invalid: {0}")]
     Json(String),
-    /// A field has a value that it must not have.
-    #[error("the manifest's `{field}` is wrong: {reason}")]
+    /// A field has an invalid value.
+    #[error("the manifest's `{field}` is invalid: {reason}")]
     Field {
         /// The field.
         field: &'static str,
-        /// What it is and what it must be.
+        /// The value and the rule that it violates.
         reason: String,
     },
-    /// It asks for a grant that does not exist.
-    #[error("the manifest's `grants` is wrong: {0}")]
+    /// The manifest requests an unknown grant.
+    #[error("the manifest's `grants` is invalid: {0}")]
     Grant(UnknownGrant),
 }
 
@@ -93,16 +95,16 @@ struct RawSchedule {
 }
 
 impl Manifest {
-    /// Read the section's bytes.
+    /// Parses the contents of the manifest section.
     ///
     /// # Errors
-    /// The first mistake, with the field that it is in.
+    /// Returns the first problem found, naming its field.
     pub fn parse(bytes: &[u8]) -> Result<Self, ManifestError> {
         if bytes.len() > MAX_BYTES {
             return Err(ManifestError::TooLarge(bytes.len()));
         }
         let raw: Raw = serde_json::from_slice(bytes)
-            .map_err(|error| ManifestError::Json(crate::text::line(&error.to_string())))?;
+            .map_err(|error| ManifestError::Json(crate::text::sanitize(&error.to_string())))?;
         check_name(&raw.name)?;
         check_version(&raw.version)?;
         let mut grants = Vec::with_capacity(raw.grants.len());
@@ -114,7 +116,7 @@ impl Manifest {
         }
         let interval = duration("schedule.interval", &raw.schedule.interval)?;
         if interval.is_zero() {
-            return Err(wrong(
+            return Err(invalid_field(
                 "schedule.interval",
                 "it must be above zero".to_owned(),
             ));
@@ -126,7 +128,7 @@ impl Manifest {
         Ok(Self {
             name: raw.name,
             version: raw.version,
-            description: crate::text::line(&raw.description),
+            description: crate::text::sanitize(&raw.description),
             grants,
             schedule: Schedule { interval, jitter },
             config_schema: raw.config_schema,
@@ -134,29 +136,29 @@ impl Manifest {
     }
 }
 
-fn wrong(field: &'static str, reason: String) -> ManifestError {
+fn invalid_field(field: &'static str, reason: String) -> ManifestError {
     ManifestError::Field { field, reason }
 }
 
 fn check_name(name: &str) -> Result<(), ManifestError> {
-    let fits = (1..=64).contains(&name.len())
+    let valid = (1..=64).contains(&name.len())
         && name.starts_with(|first: char| first.is_ascii_lowercase())
         && name
             .bytes()
             .all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-');
-    if fits {
+    if valid {
         return Ok(());
     }
-    Err(wrong(
+    Err(invalid_field(
         "name",
         format!(
             "`{}` must be 1 to 64 characters of a-z, 0-9 and `-`, and begin with a letter",
-            crate::text::line_of(name, 64)
+            crate::text::sanitize_to(name, 64)
         ),
     ))
 }
 
-/// `major.minor.patch`, then perhaps `-pre` and `+build`.
+/// Accepts `major.minor.patch` with optional `-pre` and `+build` suffixes.
 fn check_version(version: &str) -> Result<(), ManifestError> {
     let (rest, build) = match version.split_once('+') {
         Some((rest, build)) => (rest, Some(build)),
@@ -182,37 +184,37 @@ fn check_version(version: &str) -> Result<(), ManifestError> {
             })
         })
     };
-    let fits = version.len() <= 64
+    let valid = version.len() <= 64
         && numbers.len() == 3
         && numbers.iter().all(number)
         && words(pre)
         && words(build);
-    if fits {
+    if valid {
         return Ok(());
     }
-    Err(wrong(
+    Err(invalid_field(
         "version",
         format!(
-            "`{}` must be major.minor.patch, as 1.2.3 or 1.2.3-beta.1, of at most 64 characters",
-            crate::text::line_of(version, 64)
+            "`{}` must be major.minor.patch, such as 1.2.3 or 1.2.3-beta.1, of at most 64 characters",
+            crate::text::sanitize_to(version, 64)
         ),
     ))
 }
 
-/// A whole number and a unit.
+/// Parses an unambiguous duration of at most 366 days.
 fn duration(field: &'static str, text: &str) -> Result<Duration, ManifestError> {
-    let most = Duration::from_secs(366 * 86_400);
+    let max = Duration::from_secs(366 * 86_400);
     crate::value::duration(text)
         .ok()
         .filter(|_| crate::value::duration_warning(text).is_none())
-        .filter(|duration| *duration <= most)
+        .filter(|duration| *duration <= max)
         .ok_or_else(|| {
-            wrong(
+            invalid_field(
                 field,
                 format!(
                     "`{}` must be a duration such as 250ms, 5m, 1h30m or 7d, \
                      and at most 366d",
-                    crate::text::line_of(text, 64)
+                    crate::text::sanitize_to(text, 64)
                 ),
             )
         })
@@ -277,19 +279,19 @@ mod tests {
             (
                 "storage.delete",
                 "storage.destroy",
-                "`storage.destroy` is no grant",
+                "`storage.destroy` is not a grant",
             ),
             (
                 "5m",
                 "0s",
-                "`schedule.interval` is wrong: it must be above zero",
+                "`schedule.interval` is invalid: it must be above zero",
             ),
             ("5m", "5", "must be a duration"),
             ("5m", "5M", "`schedule.interval`"),
             ("5m", "99999999999999999999d", "`schedule.interval`"),
             ("250ms", "400d", "`schedule.jitter`"),
             ("\"5m\"", "5", "invalid type"),
-            ("{", "[", "manifest is wrong"),
+            ("{", "[", "manifest is invalid"),
         ] {
             let text = GOOD.replacen(old, new, 1);
             assert_ne!(text, GOOD);

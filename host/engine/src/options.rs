@@ -1,45 +1,44 @@
-//! How an engine is set up.
+//! Engine configuration.
 
 use std::time::Duration;
 
-/// How an engine is set up. Its bounds keep what a module can cost before it
-/// has run at all.
+/// Engine configuration, including limits on the cost of loading a module.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EngineOptions {
-    /// Whether the instructions of a tick are counted, in wasmtime's unit of
-    /// fuel: [`Usage::fuel`](crate::Usage::fuel). The count is the same on every
-    /// machine; it slows plugins down, so it is for measuring them. Default:
-    /// false.
+    /// Whether to count instructions as Wasmtime fuel, reported in
+    /// [`Usage::fuel`](crate::Usage::fuel). The count is machine-independent, but slows
+    /// plugins down, so enable it only for measurements. Default: false.
     pub count_fuel: bool,
-    /// Longest time for one compilation, the wait for a free place included. A
-    /// compilation that takes longer cannot be killed, but it keeps its place,
-    /// so that no more than `compilations` ever run on. 1 s to 10 min.
+    /// Timeout for one compilation, including the wait for a free slot; 1 s to 10 min. A
+    /// compilation that times out cannot be killed and keeps its slot, so no more than
+    /// `compilations` ever run at once.
     pub compile_timeout: Duration,
-    /// Compilations at a time; 1 to 16.
+    /// Maximum concurrent compilations; 1 to 16.
     pub compilations: usize,
     /// Size of a module or component, in bytes; up to 256 MiB.
     pub module_bytes: usize,
     /// Functions, summed over the nested modules.
     pub functions: u64,
-    /// Size of one function's body, in bytes. That of CPython's interpreter loop
-    /// is 417 KiB, with a flow of 35 million.
+    /// Size of one function body, in bytes. For reference, CPython's interpreter loop is
+    /// 417 KiB, with a control-flow complexity of 35 million.
     pub function_bytes: u64,
-    /// Local variables, summed over all functions: a few bytes can declare
-    /// fifty thousand, and each costs the compiler.
+    /// Local variables, summed over all functions. A few bytes can declare fifty thousand,
+    /// and each adds compile time.
     pub locals: u64,
     /// Parameters of a function: a call passes them all with two bytes of code.
     pub params: u64,
-    /// Results of a function, and parameters and results of a block: a call or
-    /// a branch of two bytes makes or passes them all. Compilers use one.
+    /// Results of a function, and parameters and results of a block. A two-byte call or
+    /// branch handles all of them. Toolchains normally emit one.
     pub results: u64,
-    /// Flow of one function: for each block, branch and call through a table, the
-    /// local variables that it may carry and how deep it is nested; for a loop,
-    /// eight times the loops before it, and for a call through a table, four
-    /// times the calls before it; a branch table counts four times for each of
-    /// its entries, and the square of them. The compiler's time and memory grow
-    /// with it, and it can be the square of the bytes.
+    /// Control-flow complexity of one function. Compile time and memory grow with it, and
+    /// it can be quadratic in the function's size.
+    ///
+    /// Each block, branch and indirect call costs the number of locals plus its nesting
+    /// depth. A loop adds 8 per preceding loop, and an indirect call 4 per preceding one. A
+    /// branch table adds four times the base cost per entry, plus the square of its entry
+    /// count.
     pub function_flow: u64,
-    /// Flow, summed over all functions.
+    /// Control-flow complexity, summed over all functions.
     pub flow: u64,
     /// Types, summed over the nested modules and components.
     pub types: u64,
@@ -48,11 +47,9 @@ pub struct EngineOptions {
     pub items: u64,
     /// Nested modules and components.
     pub nested: u64,
-    /// Smallest memory that a module may ask for at its start, in bytes, summed
-    /// over its memories.
+    /// Maximum initial memory in bytes, summed over the module's memories.
     pub initial_memory: u64,
-    /// Smallest number of table elements that a module may ask for at its
-    /// start, summed over its tables.
+    /// Maximum initial table elements, summed over the module's tables.
     pub initial_table_elements: u64,
 }
 
@@ -83,17 +80,17 @@ impl Default for EngineOptions {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("engine option {option} must be {range}")]
 pub struct OptionsError {
-    /// Which option.
+    /// The name of the option.
     pub option: &'static str,
-    /// What it may be.
+    /// The allowed range.
     pub range: &'static str,
 }
 
 impl EngineOptions {
-    /// Check the ranges.
+    /// Checks that every option is in range.
     ///
     /// # Errors
-    /// The first option that is out of its range.
+    /// Returns the first option that is out of range.
     pub fn validate(&self) -> Result<(), OptionsError> {
         let time = Duration::from_secs(1)..=Duration::from_secs(600);
         if !time.contains(&self.compile_timeout) {

@@ -12,11 +12,11 @@ use crate::limits::Limits;
 use crate::load::Inspection;
 use crate::manifest::Manifest;
 use crate::run::{self, Context, Returned};
-use crate::text::line;
+use crate::text::sanitize;
 use crate::tick::{Control, Tick, TickEnd, TickInput};
 use crate::wit::{Failure, Report};
 
-/// A plugin that is compiled and linked. A clone is another handle.
+/// A compiled and linked plugin. Clones share the compiled code.
 #[derive(Clone)]
 pub struct Plugin {
     inner: Arc<Inner>,
@@ -53,7 +53,7 @@ impl Plugin {
         }
     }
 
-    /// What it says about itself.
+    /// The plugin's manifest.
     pub fn manifest(&self) -> &Manifest {
         &self.inner.inspection.manifest
     }
@@ -63,20 +63,21 @@ impl Plugin {
         &self.inner.inspection.digest
     }
 
-    /// What it imports: all that it can do.
+    /// The grants that the plugin's imports require. It can use nothing else.
     pub fn imports(&self) -> &[Grant] {
         &self.inner.inspection.imports
     }
 
-    /// What is known of its module.
+    /// The description of the plugin's module.
     pub fn inspection(&self) -> &Inspection {
         &self.inner.inspection
     }
 
-    /// Have it check a configuration. It may use `job` and `logging` only.
+    /// Calls the plugin's `validate-config` export, which may use only `job` and `logging`.
+    /// The inner result is the plugin's verdict.
     ///
     /// # Errors
-    /// How the call ended if it gave no answer: a trap or a limit.
+    /// Fails if the plugin traps or exceeds a limit.
     pub async fn validate_config(
         &self,
         json: &str,
@@ -97,20 +98,23 @@ impl Plugin {
         let call = run::Call::ValidateConfig(json.to_owned());
         match self.run(call, input, None, limits, control).await.end? {
             Returned::Config(Ok(())) => Ok(Ok(())),
-            Returned::Config(Err(text)) => Ok(Err(line(&text))),
+            Returned::Config(Err(text)) => Ok(Err(sanitize(&text))),
             Returned::Tick(_) => Err(TickEnd::HostError(
-                "the engine mixed up two exports".to_owned(),
+                "the engine called the wrong export".to_owned(),
             )),
         }
     }
 
-    /// Run one tick in a fresh instance. It returns when nothing of the tick
-    /// runs any more, at the latest at [`Limits::wall`] + [`Limits::grace`] as
-    /// long as the host does not block its thread.
+    /// Runs one tick in a fresh instance.
     ///
-    /// Await it to its end. If it is dropped, the instance goes within milliseconds,
-    /// with the host call that it waits for: what that was about may have happened or
-    /// not.
+    /// Returns once all of the tick's work has stopped: at the latest after
+    /// [`Limits::wall`] + [`Limits::grace`], provided that the host does not block its
+    /// thread.
+    ///
+    /// # Cancellation
+    ///
+    /// Await the future to completion. Dropping it destroys the instance within
+    /// milliseconds and cancels any in-flight host call, whose outcome is then unknown.
     pub async fn tick(
         &self,
         input: TickInput,
@@ -118,22 +122,22 @@ impl Plugin {
         limits: &Limits,
         control: Control,
     ) -> Tick {
-        let ran = self
+        let outcome = self
             .run(run::Call::Tick, input, Some(host), limits, control)
             .await;
-        let end = match ran.end {
+        let end = match outcome.end {
             Ok(Returned::Tick(Ok(report))) => reported(report),
             Ok(Returned::Tick(Err(failure))) => failed(failure),
             Ok(Returned::Config(_)) => {
-                TickEnd::HostError("the engine mixed up two exports".to_owned())
+                TickEnd::HostError("the engine called the wrong export".to_owned())
             }
             Err(end) => end,
         };
         Tick {
             end,
-            usage: ran.usage,
-            metrics: ran.metrics,
-            host: ran.host,
+            usage: outcome.usage,
+            metrics: outcome.metrics,
+            host: outcome.host,
         }
     }
 
@@ -144,14 +148,14 @@ impl Plugin {
         host: Option<Box<dyn Host>>,
         limits: &Limits,
         control: Control,
-    ) -> run::Ran {
+    ) -> run::CallOutcome {
         let context = Context::new(
             self.inner.shared.clock.clone(),
             input,
             host,
             limits.clone(),
             control,
-            self.inner.shared.turns.place(),
+            self.inner.shared.permits.slot(),
         );
         run::run(&self.inner.shared, &self.inner.pre, call, context).await
     }
@@ -159,7 +163,7 @@ impl Plugin {
 
 fn reported(report: Report) -> TickEnd {
     let report = Report {
-        summary: line(&report.summary),
+        summary: sanitize(&report.summary),
         ..report
     };
     if report.more {
@@ -173,10 +177,10 @@ fn failed(failure: Failure) -> TickEnd {
     match failure {
         Failure::Retry(retry) => TickEnd::Retry {
             after: Duration::from_millis(retry.after_ms),
-            reason: line(&retry.reason),
+            reason: sanitize(&retry.reason),
         },
         Failure::Reject(reason) => TickEnd::Reject {
-            reason: line(&reason),
+            reason: sanitize(&reason),
         },
     }
 }

@@ -1,26 +1,29 @@
-//! Text from a plugin, made fit for logs and screens.
+//! Sanitises plugin-supplied text for logs and terminals.
 
 use std::fmt::Write as _;
 
 /// Longest line, in bytes.
 pub(crate) const LINE_BYTES: usize = 4 << 10;
 
-/// One line of at most [`LINE_BYTES`].
-pub(crate) fn line(text: &str) -> String {
-    line_of(text, LINE_BYTES)
+/// Longest import or export name in a message, in bytes.
+pub(crate) const NAME_BYTES: usize = 128;
+
+/// Escapes `text` and truncates it to [`LINE_BYTES`].
+pub(crate) fn sanitize(text: &str) -> String {
+    sanitize_to(text, LINE_BYTES)
 }
 
-/// One line of at most `most` bytes, an ellipsis included if it was cut.
-/// Control characters are escaped, and so are those that reorder or break
-/// lines on a screen: a plugin forges neither lines nor terminal commands.
-pub(crate) fn line_of(text: &str, most: usize) -> String {
+/// Escapes `text` and truncates it to `max` bytes, including the ellipsis. Control,
+/// bidirectional and line-breaking characters are escaped so that a plugin cannot forge log
+/// lines or terminal commands.
+pub(crate) fn sanitize_to(text: &str, max: usize) -> String {
     const ELLIPSIS: char = '…';
-    let mut out = String::with_capacity(text.len().min(most));
-    let mut room = 0;
+    let mut out = String::with_capacity(text.len().min(max));
+    let mut ellipsis_at = 0;
     for character in text.chars() {
         let before = out.len();
-        if out.len() + ELLIPSIS.len_utf8() <= most {
-            room = out.len();
+        if out.len() + ELLIPSIS.len_utf8() <= max {
+            ellipsis_at = out.len();
         }
         match character {
             '\\' => out.push_str("\\\\"),
@@ -33,9 +36,9 @@ pub(crate) fn line_of(text: &str, most: usize) -> String {
             }
             _ => out.push(character),
         }
-        if out.len() > most {
-            out.truncate(room.min(before));
-            if out.len() + ELLIPSIS.len_utf8() <= most {
+        if out.len() > max {
+            out.truncate(ellipsis_at.min(before));
+            if out.len() + ELLIPSIS.len_utf8() <= max {
                 out.push(ELLIPSIS);
             }
             break;
@@ -59,28 +62,28 @@ mod tests {
     #[test]
     fn lines_cannot_be_forged() {
         assert_eq!(
-            line("a\nERROR b\r\x1b[2J\0\u{85}\u{2028}\u{202e}\\n"),
+            sanitize("a\nERROR b\r\x1b[2J\0\u{85}\u{2028}\u{202e}\\n"),
             "a\\nERROR b\\r\\u{1b}[2J\\u{0}\\u{85}\\u{2028}\\u{202e}\\\\n"
         );
-        assert_eq!(line("straße ✓"), "straße ✓");
+        assert_eq!(sanitize("straße ✓"), "straße ✓");
     }
 
     #[test]
     fn a_line_is_cut_between_characters_and_never_grows_past_its_bound() {
-        for most in 0..20 {
+        for max in 0..20 {
             for text in [
                 "aaaaaaaaaaaaaaaaaaaaaaaa",
                 "ßßßßßßßßßßßßß",
                 "\x1b\x1b\x1b\x1b",
                 "✓✓✓✓✓✓✓✓",
             ] {
-                let cut = line_of(text, most);
-                assert!(cut.len() <= most, "{most}: {cut}");
+                let cut = sanitize_to(text, max);
+                assert!(cut.len() <= max, "{max}: {cut}");
             }
         }
-        assert_eq!(line_of("abcdef", 6), "abcdef");
-        assert_eq!(line_of("abcdefg", 6), "abc…");
-        assert_eq!(line_of("abc\n", 5), "abc\\n");
-        assert_eq!(line_of("abc\nd", 5), "ab…");
+        assert_eq!(sanitize_to("abcdef", 6), "abcdef");
+        assert_eq!(sanitize_to("abcdefg", 6), "abc…");
+        assert_eq!(sanitize_to("abc\n", 5), "abc\\n");
+        assert_eq!(sanitize_to("abc\nd", 5), "ab…");
     }
 }

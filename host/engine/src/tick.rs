@@ -1,4 +1,4 @@
-//! One execution of a plugin: what goes in and what comes out.
+//! The inputs and results of a tick.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,7 +11,7 @@ use crate::host::Host;
 use crate::limits::LimitName;
 use crate::wit::Report;
 
-/// What a tick is told.
+/// The input that a plugin reads through the `job` interface.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TickInput {
     /// Time of the tick by the database's clock, in milliseconds since the Unix epoch.
@@ -24,18 +24,18 @@ pub struct TickInput {
     pub epoch: u64,
     /// Configuration: JSON text, an object.
     pub config: String,
-    /// Seed for the plugin's choices.
+    /// Seed for the plugin's random number generator.
     pub seed: u64,
 }
 
-/// What a tick heeds while it runs.
+/// Signals that stop a running tick.
 #[derive(Clone)]
 pub struct Control {
-    /// Whether the term still stands. Asked every 10 ms while the plugin's code
-    /// runs and before and after every host call; it must be cheap.
+    /// Returns whether the lease is still held. Must be cheap: it is called every 10 ms,
+    /// and before and after every host call.
     pub authority: Arc<dyn Fn() -> bool + Send + Sync>,
-    /// Cancelled: the plugin is asked to return soon (`job.should-stop`). It
-    /// does not end the tick.
+    /// Cancel this to ask the plugin to return soon (`job.should-stop`). It does not abort
+    /// the tick.
     pub stop: CancellationToken,
 }
 
@@ -48,14 +48,14 @@ impl fmt::Debug for Control {
     }
 }
 
-/// A tick that has ended. Nothing of it runs on.
+/// The result of a finished tick.
 #[must_use]
 pub struct Tick {
-    /// How it ended.
+    /// The outcome.
     pub end: TickEnd,
-    /// What it used.
+    /// The resources used.
     pub usage: Usage,
-    /// Figures that the plugin set.
+    /// The metrics that the plugin recorded.
     pub metrics: Metrics,
     /// The host that was passed in; none if it panicked.
     pub host: Option<Box<dyn Host>>,
@@ -72,39 +72,39 @@ impl fmt::Debug for Tick {
     }
 }
 
-/// How a tick ended. Texts that come from the plugin are one line, escaped and
-/// cut to 4 KiB.
+/// The outcome of a tick. Plugin-supplied text is escaped and truncated to one line of 4
+/// KiB.
 #[derive(Clone, Debug, PartialEq)]
 pub enum TickEnd {
-    /// It did its work and nothing is waiting.
+    /// The tick succeeded and no work remains.
     Done(Report),
-    /// It did its work and more is waiting.
+    /// The tick succeeded and more work remains.
     More(Report),
-    /// It asks to be called again later.
+    /// The plugin requested a retry.
     Retry {
-        /// How long to wait at least; zero leaves it to the caller.
+        /// The minimum delay. Zero lets the caller choose.
         after: Duration,
-        /// Why.
+        /// The plugin's explanation.
         reason: String,
     },
-    /// Trying again is of no use until an operator acts.
+    /// The plugin failed in a way that requires operator action.
     Reject {
-        /// Why, and what to do.
+        /// The cause and its remedy.
         reason: String,
     },
-    /// Its code trapped.
+    /// The plugin trapped.
     Trap {
-        /// The trap, the plugin's own last words if it left any, and a hint.
+        /// The trap, with a hint and the plugin's last error log line if available.
         message: String,
     },
-    /// It exceeded a limit.
+    /// The plugin exceeded a limit.
     Limit {
-        /// Which.
+        /// The limit.
         which: LimitName,
-        /// By what.
+        /// How the limit was exceeded.
         detail: String,
     },
-    /// The term ended first.
+    /// The term ended before the tick finished.
     LeaseLost,
     /// The host failed or panicked: not the plugin's fault.
     HostError(String),
@@ -116,8 +116,8 @@ impl fmt::Display for TickEnd {
             Self::Done(report) if report.summary.is_empty() => f.write_str("done"),
             Self::Done(report) => write!(f, "done: {}", report.summary),
             Self::More(report) => write!(f, "done for now: {}", report.summary),
-            Self::Retry { after, reason } if after.is_zero() => write!(f, "to retry: {reason}"),
-            Self::Retry { after, reason } => write!(f, "to retry in {after:?}: {reason}"),
+            Self::Retry { after, reason } if after.is_zero() => write!(f, "retry: {reason}"),
+            Self::Retry { after, reason } => write!(f, "retry in {after:?}: {reason}"),
             Self::Reject { reason } => write!(f, "rejected: {reason}"),
             Self::Trap { message } => write!(f, "trapped: {message}"),
             Self::Limit { which, detail } => write!(f, "limit `{which}` exceeded: {detail}"),
@@ -127,7 +127,7 @@ impl fmt::Display for TickEnd {
     }
 }
 
-/// What a tick used.
+/// The resources used by a tick.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
     /// Time that counts against [`Limits::cpu`](crate::Limits::cpu).
@@ -139,7 +139,7 @@ pub struct Usage {
     /// Instructions, as [`EngineOptions::count_fuel`](crate::EngineOptions::count_fuel)
     /// counts them; 0 where they are not counted.
     pub fuel: u64,
-    /// Log lines passed on.
+    /// Log lines forwarded to the host.
     pub log_lines: u64,
     /// Log lines dropped past [`Limits::log_bytes`](crate::Limits::log_bytes).
     pub log_dropped: u64,
@@ -149,13 +149,13 @@ pub struct Usage {
     pub storage_operations: u64,
 }
 
-/// Figures that a tick set, by name.
+/// The metrics recorded by a tick, by name.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Metrics {
-    /// What is to be added to counters.
+    /// Counter increments.
     pub counters: BTreeMap<String, u64>,
     /// Gauges, each with its last value.
     pub gauges: BTreeMap<String, f64>,
-    /// Calls dropped: a bad name, a value that is no number, or too many names.
+    /// Calls dropped because of an invalid name, a non-finite value or too many names.
     pub dropped: u64,
 }

@@ -7,8 +7,8 @@ use std::time::Duration;
 /// Time between two interruptions.
 pub(crate) const PERIOD: Duration = Duration::from_millis(10);
 
-/// Advances an engine's epoch until it is dropped. It is a thread of its own,
-/// so that a blocked executor does not stop it.
+/// Advances an engine's epoch until dropped. Uses a dedicated thread so that a blocked
+/// executor cannot stop it.
 #[derive(Debug)]
 pub(crate) struct Ticker {
     /// Dropped to end the thread.

@@ -1,7 +1,7 @@
-//! From bytes to a component that may be compiled.
+//! Module validation before compilation.
 //!
-//! All that can be known without compiling is checked here, cheapest first:
-//! size, kind, cost, validity, world, manifest, grants.
+//! Checks run cheapest first: size, kind, compilation cost, validity, world, manifest,
+//! grants.
 
 mod metadata;
 mod scan;
@@ -17,10 +17,10 @@ use crate::error::LoadError;
 use crate::grant::{Grant, Grants};
 use crate::manifest::{Manifest, ManifestError};
 use crate::options::EngineOptions;
-use crate::text::line;
+use crate::text::sanitize;
 use scan::Scan;
 
-/// Which of the two forms a module has.
+/// The binary format of a module.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// A component.
@@ -29,38 +29,38 @@ pub enum Kind {
     Core,
 }
 
-/// What is known of a module without compiling it.
+/// A description of a module, obtained without compiling it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Inspection {
-    /// SHA-256 of its bytes, in lower-case hex.
+    /// SHA-256 of the module, in lower-case hex.
     pub digest: String,
-    /// Its form.
+    /// The binary format.
     pub kind: Kind,
-    /// Its size in bytes.
+    /// The module's size in bytes.
     pub size: usize,
     /// Size of the component that is compiled, in bytes.
     pub component_size: usize,
     /// The version of `aedile:maintenance` that it is built for.
     pub world: String,
-    /// What it imports, and so all that it can do; sorted.
+    /// The grants that the module's imports require, sorted. It can use nothing else.
     pub imports: Vec<Grant>,
-    /// The functions that it imports, as `state.objects`; sorted, with those
-    /// that need no grant.
+    /// All imported functions, such as `state.objects`, sorted. Includes those that need no
+    /// grant.
     pub functions: Vec<String>,
-    /// What it says about itself.
+    /// The embedded manifest.
     pub manifest: Manifest,
-    /// Memory that it takes at its start, in bytes.
+    /// The initial memory in bytes.
     pub minimum_memory: u64,
 }
 
-/// A module that may be compiled.
-pub(crate) struct Examined<'a> {
+/// A module that passed validation.
+pub(crate) struct Validated<'a> {
     pub(crate) inspection: Inspection,
     pub(crate) component: Cow<'a, [u8]>,
 }
 
 impl Inspection {
-    /// Whether all that it imports is granted.
+    /// Checks that every import is granted.
     pub(crate) fn check_grants(&self, grants: &Grants) -> Result<(), LoadError> {
         match self.imports.iter().find(|grant| !grants.contains(grant)) {
             Some(missing) => Err(LoadError::NotGranted { grant: *missing }),
@@ -74,12 +74,12 @@ pub(crate) fn digest(bytes: &[u8]) -> String {
     hex::encode(Sha256::digest(bytes))
 }
 
-/// Check everything that can be checked without compiling.
-pub(crate) fn examine<'a>(
+/// Runs all checks that do not require compilation.
+pub(crate) fn validate<'a>(
     bytes: &'a [u8],
     digest: String,
     options: &EngineOptions,
-) -> Result<Examined<'a>, LoadError> {
+) -> Result<Validated<'a>, LoadError> {
     if bytes.len() > options.module_bytes {
         return Err(LoadError::TooLarge {
             size: bytes.len(),
@@ -120,13 +120,13 @@ pub(crate) fn examine<'a>(
         manifest,
         minimum_memory: uploaded.memory,
     };
-    Ok(Examined {
+    Ok(Validated {
         inspection,
         component,
     })
 }
 
-/// What the eight bytes of the header say.
+/// Identifies the format from the eight-byte header.
 fn kind(bytes: &[u8]) -> Result<Kind, LoadError> {
     let not_wasm = |found: String| Err(LoadError::NotWasm { found });
     let text = bytes.trim_ascii_start();
@@ -134,13 +134,13 @@ fn kind(bytes: &[u8]) -> Result<Kind, LoadError> {
         [0, b'a', b's', b'm', 1, 0, 0, 0, ..] => Ok(Kind::Core),
         [0, b'a', b's', b'm', 0x0d, 0, 1, 0, ..] => Ok(Kind::Component),
         [0, b'a', b's', b'm', version @ ..] => not_wasm(format!(
-            "it is Wasm of a version that is not known (header {})",
+            "unknown Wasm version (header {})",
             hex::encode(version.get(..4).unwrap_or(version))
         )),
         [] => not_wasm("it is empty".to_owned()),
-        _ if text.starts_with(b"(module") || text.starts_with(b"(component") => {
-            not_wasm("it is Wasm text; compile it first, as with `wasm-tools parse`".to_owned())
-        }
+        _ if text.starts_with(b"(module") || text.starts_with(b"(component") => not_wasm(
+            "it is Wasm text; compile it first, for example with `wasm-tools parse`".to_owned(),
+        ),
         [0x7f, b'E', b'L', b'F', ..] => not_wasm(
             "it is a native program; build it with --target wasm32-unknown-unknown".to_owned(),
         ),
@@ -151,11 +151,10 @@ fn kind(bytes: &[u8]) -> Result<Kind, LoadError> {
     }
 }
 
-/// A difference between the component and the host that comparing names does
-/// not show: a type.
+/// Converts a link error. Names were already checked, so it is a type mismatch.
 pub(crate) fn mismatch(error: &wasmtime::Error) -> LoadError {
     LoadError::Mismatch {
-        detail: line(&format!("{error:#}")),
+        detail: sanitize(&format!("{error:#}")),
         served: SERVED,
     }
 }

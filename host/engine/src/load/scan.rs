@@ -1,9 +1,9 @@
-//! One pass over the bytes: what compiling them would cost, whether they are
-//! valid, and what they import and export.
+//! Estimates a module's compilation cost, validates it, and collects its imports and
+//! exports.
 //!
-//! The bounds are on what grows faster than the bytes do. A few bytes can
-//! declare fifty thousand locals or a type of a thousand parameters, and nested
-//! components instantiate one another, each level multiplying the one below.
+//! The limits cover costs that grow faster than the module's size. A few bytes can declare
+//! fifty thousand locals or a thousand parameters, and nested components multiply their
+//! instances at each level.
 
 use wasmparser::types::Types;
 use wasmparser::{
@@ -14,41 +14,41 @@ use wasmparser::{
 use crate::error::LoadError;
 use crate::manifest::MANIFEST_SECTION;
 use crate::options::EngineOptions;
-use crate::text::line;
+use crate::text::sanitize;
 
-/// Instantiations of nested components. Sixteen, however they are nested, make
-/// fewer than four hundred instances.
+/// Maximum instantiations of nested components. Sixteen yield fewer than four hundred
+/// instances, however they are nested.
 const COMPONENT_INSTANCES: u64 = 16;
 
-/// Component and instance types within the types of one section.
+/// Maximum nested component and instance types in one section.
 const NESTED_TYPES: u64 = 200;
 
-/// What each loop costs for every loop before it in the same function: the
-/// compiler relates them to one another.
-const LOOP: u64 = 8;
+/// The cost of a loop per preceding loop in the function: compile time is quadratic in the
+/// number of loops.
+const LOOP_COST: u64 = 8;
 
-/// What each use of a table of functions costs for every one before it in the
-/// same function: the compiler makes blocks of it, to fill the table's entry on
-/// its first use. 8192 calls of five bytes each took 4 s, 32768 took 105 s.
-const THROUGH_TABLE: u64 = 4;
+/// The cost of a function table access per preceding access in the function. Each expands
+/// to blocks that lazily initialise the entry: 8192 five-byte calls took 4 s to compile,
+/// and 32768 took 105 s.
+const INDIRECT_CALL_COST: u64 = 4;
 
-/// What each entry of a branch table costs for each variable that it may carry.
-/// 4096 entries of one byte, with 500 variables, took 49 s and 213 MiB.
-const ENTRY: u64 = 4;
+/// The cost of a branch table entry per variable it may carry. 4096 one-byte entries with
+/// 500 variables took 49 s and 213 MiB to compile.
+const BRANCH_ENTRY_COST: u64 = 4;
 
-/// What one pass over a module or component found.
+/// The result of scanning a module or component.
 pub(super) struct Scan {
     /// Imports of nested and outer core modules: module name and item name.
     pub(super) core_imports: Vec<(String, String)>,
-    /// Names of what the outermost component imports.
+    /// Import names of the outermost component.
     pub(super) imports: Vec<String>,
-    /// Names of what the outermost component exports.
+    /// Export names of the outermost component.
     pub(super) exports: Vec<String>,
     /// Contents of the sections that carry a manifest.
     pub(super) manifests: Vec<Vec<u8>>,
     /// Contents of the sections with WIT metadata.
     pub(super) metadata: Vec<Vec<u8>>,
-    /// Bytes of memory taken at the start.
+    /// The initial memory in bytes.
     pub(super) memory: u64,
     /// Types of the outermost component.
     pub(super) types: Types,
@@ -159,7 +159,7 @@ impl<'o> Pass<'o> {
             }
             Payload::CoreTypeSection(section) => self.types(section.count()),
             Payload::ComponentTypeSection(section) => {
-                shallow(self.bytes, section.range())?;
+                check_type_depth(self.bytes, section.range())?;
                 self.types(section.count())
             }
             Payload::ImportSection(section) => {
@@ -237,7 +237,7 @@ impl<'o> Pass<'o> {
                     add(
                         &mut self.cost.table_elements,
                         table.map_err(invalid)?.ty.initial,
-                        "the number of table elements at its start",
+                        "the number of initial table elements",
                         options.initial_table_elements,
                     )?;
                 }
@@ -293,15 +293,15 @@ impl<'o> Pass<'o> {
         self.flow(body, locals)
     }
 
-    /// Blocks and branches. Parameters are few enough to be left out.
+    /// Adds a function's control-flow cost. Parameters are few enough to ignore.
     fn flow(&mut self, body: &FunctionBody<'_>, locals: u64) -> Result<(), LoadError> {
-        let (mut flow, mut depth, mut loops, mut through_table) = (0_u64, 0_u64, 0_u64, 0_u64);
+        let (mut flow, mut depth, mut loops, mut indirect_calls) = (0_u64, 0_u64, 0_u64, 0_u64);
         for operator in body.get_operators_reader().map_err(invalid)? {
             let mut cost = locals;
             match operator.map_err(invalid)? {
                 Operator::Loop { blockty } => {
                     self.block(blockty)?;
-                    cost += LOOP * loops;
+                    cost += LOOP_COST * loops;
                     loops += 1;
                     depth += 1;
                 }
@@ -315,7 +315,7 @@ impl<'o> Pass<'o> {
                 }
                 Operator::BrTable { targets } => {
                     let entries = u64::from(targets.len()) + 1;
-                    let each = ENTRY.saturating_mul(locals + depth) + entries;
+                    let each = BRANCH_ENTRY_COST.saturating_mul(locals + depth) + entries;
                     cost = cost.saturating_add(entries.saturating_mul(each));
                 }
                 Operator::CallIndirect { .. }
@@ -323,8 +323,8 @@ impl<'o> Pass<'o> {
                 | Operator::CallRef { .. }
                 | Operator::ReturnCallRef { .. }
                 | Operator::TableGet { .. } => {
-                    cost += THROUGH_TABLE * through_table;
-                    through_table += 1;
+                    cost += INDIRECT_CALL_COST * indirect_calls;
+                    indirect_calls += 1;
                 }
                 Operator::Else
                 | Operator::BrIf { .. }
@@ -335,15 +335,15 @@ impl<'o> Pass<'o> {
             add(
                 &mut flow,
                 cost.saturating_add(depth),
-                "the flow of a function (blocks, branches and calls through tables, by local \
-                 variables and by those before)",
+                "the control-flow complexity of a function (blocks, branches and indirect calls, \
+                 weighted by local variables and nesting)",
                 self.options.function_flow,
             )?;
         }
         add(
             &mut self.cost.flow,
             flow,
-            "the flow of all functions",
+            "the control-flow complexity of all functions",
             self.options.flow,
         )
     }
@@ -424,32 +424,30 @@ fn validate(bytes: &[u8]) -> Result<Types, LoadError> {
         allocations = function.into_allocations();
     }
     outermost.ok_or_else(|| LoadError::Invalid {
-        detail: "it ends too early".to_owned(),
+        detail: "unexpected end of file".to_owned(),
     })
 }
 
-/// Whether the types of a section are nested no deeper than a stack can take:
-/// the parser reads a type within a type by calling itself, without a bound.
+/// Bounds the nesting depth of a section's types, because the parser recurses without a
+/// limit and could overflow the stack.
 ///
-/// Each level is announced by the byte 1 (a type) and 0x41 or 0x42 (of a
-/// component or an instance), so counting such pairs, some of which are
-/// something else, gives a bound without reading the types.
-pub(super) fn shallow(bytes: &[u8], section: std::ops::Range<usize>) -> Result<(), LoadError> {
+/// Each level starts with the byte 1 (type) followed by 0x41 (component) or 0x42
+/// (instance). Counting these pairs gives an upper bound without parsing.
+pub(super) fn check_type_depth(
+    bytes: &[u8],
+    section: std::ops::Range<usize>,
+) -> Result<(), LoadError> {
     let pairs = bytes
         .get(section)
         .unwrap_or_default()
         .windows(2)
         .filter(|pair| matches!(pair, [1, 0x41 | 0x42]))
         .count();
-    at_most(
-        pairs as u64,
-        "the number of types within types",
-        NESTED_TYPES,
-    )
+    at_most(pairs as u64, "the number of nested types", NESTED_TYPES)
 }
 
 pub(super) fn invalid(error: wasmparser::BinaryReaderError) -> LoadError {
     LoadError::Invalid {
-        detail: line(&error.to_string()),
+        detail: sanitize(&error.to_string()),
     }
 }

@@ -1,5 +1,5 @@
-//! Whether a component is one of our world, by the names that it imports and
-//! exports. Their types are compared when it is linked.
+//! Checks a component's import and export names against the plugin world. Types are checked
+//! at link time.
 
 use std::collections::BTreeSet;
 
@@ -10,10 +10,7 @@ use super::scan::Scan;
 use crate::SERVED;
 use crate::error::LoadError;
 use crate::grant::{Grant, INTERFACES};
-use crate::text::line_of;
-
-/// Longest name in a message.
-const NAME_BYTES: usize = 128;
+use crate::text::{NAME_BYTES, sanitize_to};
 
 /// The package of the world.
 pub(super) const PACKAGE: &str = "aedile:maintenance";
@@ -31,15 +28,15 @@ pub(super) fn check(scan: &Scan) -> Result<World, LoadError> {
     let mut functions = BTreeSet::new();
     for name in &scan.imports {
         let foreign = || LoadError::ForeignImport {
-            import: line_of(name, NAME_BYTES),
+            import: sanitize_to(name, NAME_BYTES),
         };
-        let (interface, _) = ours(name)?.ok_or_else(foreign)?;
+        let (interface, _) = parse_name(name)?.ok_or_else(foreign)?;
         let item = types.component_item_for_import(name).map(|item| item.ty);
         for function in instance_functions(types, item).ok_or_else(foreign)? {
-            if !known(interface, &function) {
+            if !is_host_function(interface, &function) {
                 return Err(LoadError::UnknownFunction {
-                    interface: line_of(interface, NAME_BYTES),
-                    function: line_of(&function, NAME_BYTES),
+                    interface: sanitize_to(interface, NAME_BYTES),
+                    function: sanitize_to(&function, NAME_BYTES),
                     served: SERVED,
                 });
             }
@@ -48,17 +45,17 @@ pub(super) fn check(scan: &Scan) -> Result<World, LoadError> {
         }
     }
     Ok(World {
-        version: exported(scan)?,
+        version: exported_version(scan)?,
         grants: grants.into_iter().collect(),
         functions: functions.into_iter().collect(),
     })
 }
 
 /// The version of the exported interface `maintenance`.
-fn exported(scan: &Scan) -> Result<String, LoadError> {
+fn exported_version(scan: &Scan) -> Result<String, LoadError> {
     let mut wrong = None;
     for name in &scan.exports {
-        let (interface, version) = match ours(name) {
+        let (interface, version) = match parse_name(name) {
             Ok(Some(parts)) => parts,
             Ok(None) => continue,
             Err(error) => {
@@ -81,7 +78,7 @@ fn exported(scan: &Scan) -> Result<String, LoadError> {
             None => Ok(version.to_owned()),
             Some(missing) => Err(LoadError::MissingExport {
                 missing: format!("{name}.{missing}"),
-                found: listed(&functions),
+                found: format_names(&functions),
             }),
         };
     }
@@ -89,30 +86,30 @@ fn exported(scan: &Scan) -> Result<String, LoadError> {
         let (_, version) = SERVED.split_once('@').unwrap_or_default();
         LoadError::MissingExport {
             missing: format!("{PACKAGE}/maintenance@{version}"),
-            found: listed(&scan.exports),
+            found: format_names(&scan.exports),
         }
     }))
 }
 
-/// The interface and version of a name of our package; none for other names.
-fn ours(name: &str) -> Result<Option<(&str, &str)>, LoadError> {
+/// Splits a name in [`PACKAGE`] into interface and version. `None` for other packages.
+fn parse_name(name: &str) -> Result<Option<(&str, &str)>, LoadError> {
     let Some((PACKAGE, rest)) = name.split_once('/') else {
         return Ok(None);
     };
     let (interface, version) = rest.split_once('@').unwrap_or((rest, ""));
     let (_, served) = SERVED.split_once('@').unwrap_or_default();
-    if track(version).is_none() || track(version) != track(served) {
+    if semver_track(version).is_none() || semver_track(version) != semver_track(served) {
         return Err(LoadError::WrongVersion {
-            found: line_of(name, NAME_BYTES),
+            found: sanitize_to(name, NAME_BYTES),
             served: SERVED,
         });
     }
     Ok(Some((interface, version)))
 }
 
-/// The part of a version within which versions are compatible: `1` of 1.2.3,
-/// `0.1` of 0.1.2, all of 0.0.1. A pre-release is compatible with nothing else.
-fn track(version: &str) -> Option<String> {
+/// The semver compatibility prefix: `1` for 1.2.3, `0.1` for 0.1.2, all of 0.0.1. A
+/// pre-release is compatible only with itself.
+fn semver_track(version: &str) -> Option<String> {
     if version.contains(['-', '+']) {
         return Some(version.to_owned());
     }
@@ -147,20 +144,20 @@ fn instance_functions(types: &Types, item: Option<ComponentEntityType>) -> Optio
         .collect()
 }
 
-fn known(interface: &str, function: &str) -> bool {
+fn is_host_function(interface: &str, function: &str) -> bool {
     INTERFACES
         .iter()
         .any(|(name, functions)| *name == interface && functions.contains(&function))
 }
 
-fn listed(names: &[String]) -> String {
+fn format_names(names: &[String]) -> String {
     if names.is_empty() {
         return "nothing".to_owned();
     }
     let mut text = names
         .iter()
         .take(8)
-        .map(|name| format!("`{}`", line_of(name, NAME_BYTES)))
+        .map(|name| format!("`{}`", sanitize_to(name, NAME_BYTES)))
         .collect::<Vec<_>>()
         .join(", ");
     if names.len() > 8 {
@@ -183,10 +180,14 @@ mod tests {
             ("1.0.0", "2.0.0", false),
             ("0.1.0-rc.1", "0.1.0", false),
         ] {
-            assert_eq!(track(left) == track(right), same, "{left} {right}");
+            assert_eq!(
+                semver_track(left) == semver_track(right),
+                same,
+                "{left} {right}"
+            );
         }
         for broken in ["", "1", "0.1", "a.b.c", "0.1.0.0"] {
-            assert_eq!(track(broken), None, "{broken}");
+            assert_eq!(semver_track(broken), None, "{broken}");
         }
     }
 }

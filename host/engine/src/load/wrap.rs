@@ -1,11 +1,11 @@
-//! From a core module with WIT metadata to a component.
+//! Converts a core module with WIT metadata to a component.
 
 use wit_component::ComponentEncoder;
 
 use super::metadata;
 use super::scan::Scan;
 use crate::error::LoadError;
-use crate::text::line;
+use crate::text::sanitize;
 
 /// Module names that WASI had before components.
 const PREVIEW1: [&str; 2] = ["wasi_snapshot_preview1", "wasi_unstable"];
@@ -17,7 +17,7 @@ pub(super) fn wrap(module: &[u8], scan: &Scan) -> Result<Vec<u8>, LoadError> {
         .find(|(namespace, _)| PREVIEW1.contains(&namespace.as_str()))
     {
         return Err(LoadError::Preview1 {
-            import: line(&format!("{namespace}.{name}")),
+            import: sanitize(&format!("{namespace}.{name}")),
         });
     }
     if scan.metadata.is_empty() {
@@ -26,7 +26,7 @@ pub(super) fn wrap(module: &[u8], scan: &Scan) -> Result<Vec<u8>, LoadError> {
     for metadata in &scan.metadata {
         metadata::check(metadata)?;
     }
-    // The encoder is made for the output of tools, not for hostile bytes.
+    // The encoder expects toolchain output and may panic on malicious input.
     let encoded = std::panic::catch_unwind(|| {
         ComponentEncoder::default()
             .validate(true)
@@ -35,10 +35,10 @@ pub(super) fn wrap(module: &[u8], scan: &Scan) -> Result<Vec<u8>, LoadError> {
     });
     match encoded {
         Ok(encoded) => encoded.map_err(|error| LoadError::Wrap {
-            detail: line(&format!("{error:#}")),
+            detail: sanitize(&format!("{error:#}")),
         }),
         Err(_) => Err(LoadError::Wrap {
-            detail: "its WIT metadata is broken".to_owned(),
+            detail: "its WIT metadata is malformed".to_owned(),
         }),
     }
 }

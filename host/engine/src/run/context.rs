@@ -1,4 +1,4 @@
-//! What a running tick has at hand.
+//! Per-tick state, stored in the Wasmtime store.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -8,52 +8,52 @@ use std::time::Duration;
 use aedile_clock::{BootInstant, SharedClock};
 use tracing::Instrument as _;
 
-use super::end::Ended;
+use super::abort::AbortReason;
 use super::meter::Meter;
+use super::permits::PermitSlot;
 use super::quota::Quota;
-use super::turns::Place;
 use crate::TRACES;
 use crate::host::{Call, Host};
 use crate::limits::{LimitName, Limits};
 use crate::tick::{Control, Metrics, TickInput, Usage};
 use crate::wit::HostError;
 
-/// A host call under way.
+/// An in-flight host call.
 pub(crate) type Pending<'a, T> = Pin<Box<dyn Future<Output = Call<T>> + Send + 'a>>;
 
-/// Why a tick has to end. Set once; the first reason stays.
+/// Signals that a tick must end. The first reason set wins.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Cut(Arc<OnceLock<Ended>>);
+pub(crate) struct AbortSignal(Arc<OnceLock<AbortReason>>);
 
-impl Cut {
-    pub(crate) fn set(&self, reason: Ended) {
+impl AbortSignal {
+    pub(crate) fn set(&self, reason: AbortReason) {
         let _ = self.0.set(reason);
     }
 
-    pub(crate) fn get(&self) -> Option<&Ended> {
+    pub(crate) fn get(&self) -> Option<&AbortReason> {
         self.0.get()
     }
 }
 
-/// What a running tick has at hand.
+/// The state available to host calls during a tick.
 pub(crate) struct Context {
     pub(crate) clock: SharedClock,
     pub(crate) input: TickInput,
-    /// None while a configuration is checked.
+    /// `None` during `validate-config`.
     pub(crate) host: Option<Box<dyn Host>>,
     pub(crate) limits: Limits,
     pub(crate) control: Control,
     pub(crate) meter: Meter,
     pub(crate) quota: Quota,
-    pub(crate) cut: Cut,
-    pub(crate) place: Place,
+    pub(crate) abort: AbortSignal,
+    pub(crate) slot: PermitSlot,
     pub(crate) started: BootInstant,
     pub(crate) usage: Usage,
     pub(crate) metrics: Metrics,
     /// Bytes of log lines so far.
     pub(crate) logged: usize,
     /// The last line logged as an error.
-    pub(crate) last_words: Option<String>,
+    pub(crate) last_error: Option<String>,
 }
 
 impl Context {
@@ -63,18 +63,18 @@ impl Context {
         host: Option<Box<dyn Host>>,
         limits: Limits,
         control: Control,
-        place: Place,
+        slot: PermitSlot,
     ) -> Self {
         Self {
             meter: Meter::new(clock.clone()),
             quota: Quota::new(&limits),
-            cut: Cut::default(),
-            place,
+            abort: AbortSignal::default(),
+            slot,
             started: clock.boot(),
             usage: Usage::default(),
             metrics: Metrics::default(),
             logged: 0,
-            last_words: None,
+            last_error: None,
             clock,
             input,
             host,
@@ -83,74 +83,80 @@ impl Context {
         }
     }
 
-    /// How long it has run.
+    /// The wall time since the tick started.
     pub(crate) fn elapsed(&self) -> Duration {
         self.clock.boot().since(self.started)
     }
 
-    /// Whether the tick may go on.
-    pub(crate) fn standing(&self) -> Result<(), Ended> {
-        if let Some(reason) = self.cut.get() {
+    /// Checks the abort signal, the authority and the time limits.
+    pub(crate) fn check_runnable(&self) -> Result<(), AbortReason> {
+        if let Some(reason) = self.abort.get() {
             return Err(reason.clone());
         }
         if !(self.control.authority)() {
-            return Err(Ended::LeaseLost);
+            return Err(AbortReason::LeaseLost);
         }
         if self.meter.has_spent(self.limits.cpu) {
-            return Err(Ended::limit(
+            return Err(AbortReason::Limit(
                 LimitName::Cpu,
-                format!("its code ran for {:?}", self.limits.cpu),
+                format!("the plugin used {:?} of CPU time", self.limits.cpu),
             ));
         }
         if self.elapsed() >= self.limits.wall {
-            return Err(over_wall(&self.limits));
+            return Err(wall_limit_exceeded(&self.limits));
         }
         Ok(())
     }
 
-    /// Ask the host for something in memory.
+    /// Makes a synchronous, in-memory host call.
     pub(crate) fn read<T>(
         &mut self,
         function: &'static str,
         call: impl FnOnce(&mut dyn Host) -> T,
-    ) -> Result<T, Ended> {
-        self.standing()?;
-        let host = self.host.as_deref_mut().ok_or(Ended::Barred(function))?;
+    ) -> Result<T, AbortReason> {
+        self.check_runnable()?;
+        let host = self
+            .host
+            .as_deref_mut()
+            .ok_or(AbortReason::UnavailableInValidation(function))?;
         let answer = call(host);
-        self.standing()?;
+        self.check_runnable()?;
         Ok(answer)
     }
 
-    /// Ask the host for something that it may have to wait for. The wait is not
-    /// charged. What comes after the end of the term does not reach the plugin.
-    pub(crate) async fn ask<T>(
+    /// Makes an asynchronous host call without charging CPU time. A result that arrives
+    /// after the term has ended is not passed to the plugin.
+    pub(crate) async fn call_host<T>(
         &mut self,
         function: &'static str,
         call: impl for<'a> FnOnce(&'a mut dyn Host) -> Pending<'a, T> + Send,
-    ) -> Result<Result<T, HostError>, Ended> {
-        self.standing()?;
+    ) -> Result<Result<T, HostError>, AbortReason> {
+        self.check_runnable()?;
         let meter = self.meter.clone();
-        let host = self.host.as_deref_mut().ok_or(Ended::Barred(function))?;
-        self.place.leave();
+        let host = self
+            .host
+            .as_deref_mut()
+            .ok_or(AbortReason::UnavailableInValidation(function))?;
+        self.slot.release();
         let span = tracing::info_span!(target: TRACES, "call", otel.name = function);
         let answer = meter.free(call(host)).instrument(span).await;
-        self.standing()?;
+        self.check_runnable()?;
         Ok(answer?.map_err(|error| match error {
             HostError::InvalidArgument(text) => {
-                HostError::InvalidArgument(crate::text::line(&text))
+                HostError::InvalidArgument(crate::text::sanitize(&text))
             }
-            HostError::Unavailable(text) => HostError::Unavailable(crate::text::line(&text)),
+            HostError::Unavailable(text) => HostError::Unavailable(crate::text::sanitize(&text)),
         }))
     }
 
     /// Count commands about to be proposed.
-    pub(crate) fn count_commands(&mut self, more: u64) -> Result<(), Ended> {
+    pub(crate) fn count_commands(&mut self, more: u64) -> Result<(), AbortReason> {
         let sum = self.usage.commands.saturating_add(more);
         if sum > self.limits.commands {
-            return Err(Ended::limit(
+            return Err(AbortReason::Limit(
                 LimitName::Commands,
                 format!(
-                    "it was to propose {sum} commands; {} are allowed",
+                    "the plugin tried to propose {sum} commands; {} are allowed",
                     self.limits.commands
                 ),
             ));
@@ -160,13 +166,15 @@ impl Context {
     }
 
     /// Count requests about to be sent to the store.
-    pub(crate) fn count_storage(&mut self, more: u64) -> Result<(), Ended> {
+    pub(crate) fn count_storage(&mut self, more: u64) -> Result<(), AbortReason> {
         let sum = self.usage.storage_operations.saturating_add(more);
         let limit = self.limits.storage_operations;
         if sum > limit {
-            return Err(Ended::limit(
+            return Err(AbortReason::Limit(
                 LimitName::StorageOperations,
-                format!("it was to send {sum} requests to the store; {limit} are allowed"),
+                format!(
+                    "the plugin tried to send {sum} requests to the store; {limit} are allowed"
+                ),
             ));
         }
         self.usage.storage_operations = sum;
@@ -174,10 +182,10 @@ impl Context {
     }
 }
 
-/// The end of a tick that ran too long.
-pub(crate) fn over_wall(limits: &Limits) -> Ended {
-    Ended::limit(
+/// The abort reason for exceeding the wall time limit.
+pub(crate) fn wall_limit_exceeded(limits: &Limits) -> AbortReason {
+    AbortReason::Limit(
         LimitName::Wall,
-        format!("it took longer than {:?}", limits.wall),
+        format!("the tick took longer than {:?}", limits.wall),
     )
 }

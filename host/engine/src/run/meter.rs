@@ -1,4 +1,4 @@
-//! How long a plugin's own code ran.
+//! CPU time accounting.
 
 use std::future::{Future, poll_fn};
 use std::pin::pin;
@@ -8,34 +8,33 @@ use std::time::Duration;
 
 use aedile_clock::SharedClock;
 
-/// Sums up the time inside [`Meter::charged`], without the time inside
-/// [`Meter::free`]. Only time spent in a poll counts, so that waiting and
-/// yielding are free.
+/// Accumulates the time spent in [`Meter::charged`], excluding [`Meter::free`]. Only polls
+/// are timed, so waiting and yielding are not charged.
 #[derive(Clone, Debug)]
 pub(crate) struct Meter {
     clock: SharedClock,
     inner: Arc<Inner>,
 }
 
-/// Only the thread that polls the tick changes it; atomics because that thread
-/// changes from poll to poll.
+/// Written only by the thread polling the tick. Atomic because that thread can change
+/// between polls.
 #[derive(Debug, Default)]
 struct Inner {
-    /// The processor's time.
-    cpu: Count,
-    /// All time: never less, and much quicker to read.
-    wall: Count,
+    /// Thread CPU time.
+    cpu: Stopwatch,
+    /// Elapsed time: an upper bound on `cpu` that is much cheaper to read.
+    wall: Stopwatch,
 }
 
-/// What passed of a time while it ran, in nanoseconds.
+/// Accumulated running time, in nanoseconds.
 #[derive(Debug, Default)]
-struct Count {
+struct Stopwatch {
     spent: AtomicU64,
-    /// The time at which it began to run, plus one; zero while it stands still.
+    /// The start time plus one, or zero while stopped.
     since: AtomicU64,
 }
 
-impl Count {
+impl Stopwatch {
     fn start(&self, now: Duration) {
         self.since.store(nanos(now) + 1, Ordering::Release);
     }
@@ -99,7 +98,8 @@ impl Meter {
         self.inner.cpu.total(|| self.clock.computed())
     }
 
-    /// Whether so much was charged. It is asked around every host call.
+    /// Whether `limit` has been reached. Called around every host call, so it checks the
+    /// cheaper clock first.
     pub(crate) fn has_spent(&self, limit: Duration) -> bool {
         let wall = self.inner.wall.total(|| self.clock.boot().since_boot());
         wall >= limit && self.spent() >= limit

@@ -1,17 +1,16 @@
-//! One call of a plugin: a fresh store, watched from both sides.
+//! Runs one plugin export in a fresh store.
 //!
-//! From inside, an epoch callback every 10 ms and a check around every host
-//! call. From outside, a watch that looks as often while the plugin waits in a
-//! host call, where no epoch reaches it. Either sets the reason; the tick ends
-//! with the first.
+//! While guest code runs, limits are checked by an epoch callback every 10 ms and around
+//! every host call. Epochs cannot interrupt a pending host call, so a watchdog polls at the
+//! same rate. The first abort reason wins.
 
+mod abort;
 mod context;
-mod end;
 mod interface;
 mod meter;
 mod page;
+mod permits;
 mod quota;
-mod turns;
 
 use std::future::Future;
 use std::panic::AssertUnwindSafe;
@@ -25,14 +24,14 @@ use crate::bindings::generated::PluginPre;
 use crate::engine::Shared;
 use crate::host::Host;
 use crate::limits::Limits;
-use crate::text::line;
+use crate::text::sanitize;
 use crate::tick::{Control, Metrics, TickEnd, Usage};
 use crate::ticker::PERIOD;
 use crate::wit::{Failure, Report};
+use abort::{AbortReason, classify};
 pub(crate) use context::Context;
-use context::{Cut, over_wall};
-use end::{Ended, classify};
-pub(crate) use turns::{Place, Turns};
+use context::{AbortSignal, wall_limit_exceeded};
+pub(crate) use permits::{CpuPermits, PermitSlot};
 
 /// Which export to call.
 pub(crate) enum Call {
@@ -40,40 +39,44 @@ pub(crate) enum Call {
     ValidateConfig(String),
 }
 
-/// What an export returned.
+/// The return value of an export.
 pub(crate) enum Returned {
     Tick(Result<Report, Failure>),
     Config(Result<(), String>),
 }
 
-/// A call that has ended.
-pub(crate) struct Ran {
+/// The outcome of a call.
+pub(crate) struct CallOutcome {
     pub(crate) end: Result<Returned, TickEnd>,
     pub(crate) usage: Usage,
     pub(crate) metrics: Metrics,
     pub(crate) host: Option<Box<dyn Host>>,
 }
 
-/// Run one call to its end. A panic of the host ends only this. Where the future is
-/// dropped, the plugin gets no further host call, and its instance goes within
-/// milliseconds.
+/// Runs one call to completion, catching host panics. If the future is dropped, the plugin
+/// can make no further host calls and its instance is freed within milliseconds.
 pub(crate) async fn run(
     shared: &Arc<Shared>,
     pre: &PluginPre<Context>,
     call: Call,
     context: Context,
-) -> Ran {
-    let (started, place) = (context.started, context.place.clone());
-    let _cut = CutWhenDropped(context.cut.clone());
-    // Nothing that it may leave half done is used afterwards.
-    let ran = AssertUnwindSafe(in_store(shared.clone(), pre.clone(), call, context));
-    let ran = ran.catch_unwind().boxed();
-    let ran = match shared.background.run(ran, || place.is_long()).await {
-        Ok(Ok(ran)) => Ok(ran),
-        Ok(Err(payload)) => Err(format!("it panicked: {}", panic_text(payload.as_ref()))),
-        Err(ended) => Err(line(&format!("its thread ended: {ended}"))),
+) -> CallOutcome {
+    let (started, slot) = (context.started, context.slot.clone());
+    let _abort = AbortOnDrop(context.abort.clone());
+    // No state that a panic could leave inconsistent is used afterwards.
+    let outcome = AssertUnwindSafe(run_in_store(shared.clone(), pre.clone(), call, context));
+    let outcome = outcome.catch_unwind().boxed();
+    let outcome = match shared.background.run(outcome, || slot.is_long()).await {
+        Ok(Ok(outcome)) => Ok(outcome),
+        Ok(Err(payload)) => Err(format!(
+            "a host call panicked: {}",
+            panic_text(payload.as_ref())
+        )),
+        Err(reason) => Err(sanitize(&format!(
+            "the plugin's task ended unexpectedly: {reason}"
+        ))),
     };
-    ran.unwrap_or_else(|reason| Ran {
+    outcome.unwrap_or_else(|reason| CallOutcome {
         end: Err(TickEnd::HostError(reason)),
         usage: Usage {
             wall: shared.clock.boot().since(started),
@@ -84,13 +87,13 @@ pub(crate) async fn run(
     })
 }
 
-/// Ends what may still run elsewhere when nobody awaits it any more.
-struct CutWhenDropped(Cut);
+/// Aborts a call that is still running on another thread when its caller is dropped.
+struct AbortOnDrop(AbortSignal);
 
-impl Drop for CutWhenDropped {
+impl Drop for AbortOnDrop {
     fn drop(&mut self) {
-        // Of no meaning for a call that has ended.
-        self.0.set(Ended::LeaseLost);
+        // This has no effect if the call has already finished.
+        self.0.set(AbortReason::LeaseLost);
     }
 }
 
@@ -99,47 +102,47 @@ fn panic_text(payload: &(dyn std::any::Any + Send)) -> String {
         .downcast_ref::<&str>()
         .copied()
         .or_else(|| payload.downcast_ref::<String>().map(String::as_str));
-    line(text.unwrap_or("without a message"))
+    sanitize(text.unwrap_or("without a message"))
 }
 
-async fn in_store(
+async fn run_in_store(
     shared: Arc<Shared>,
     pre: PluginPre<Context>,
     call: Call,
     context: Context,
-) -> Ran {
-    let watch = Watch {
+) -> CallOutcome {
+    let watchdog = Watchdog {
         shared: shared.clone(),
         limits: context.limits.clone(),
         control: context.control.clone(),
-        cut: context.cut.clone(),
-        place: context.place.clone(),
+        abort: context.abort.clone(),
+        slot: context.slot.clone(),
     };
     let meter = context.meter.clone();
     let mut store = Store::new(&shared.wasm, context);
     store.limiter(|context| &mut context.quota);
-    let limits = &watch.limits;
+    let limits = &watchdog.limits;
     store.set_hostcall_fuel(limits.host_call_bytes);
     store.set_max_component_handles(limits.handles);
-    // Counted, never short: what bounds a tick is its time.
+    // Fuel is only counted. Time limits bound the tick.
     let counts = shared.options.count_fuel && store.set_fuel(u64::MAX).is_ok();
     store.set_epoch_deadline(1);
     store.epoch_deadline_callback(|store| {
         let context = store.data();
-        context.standing()?;
-        let next = context.place.next(context.meter.spent());
+        context.check_runnable()?;
+        let next = context.slot.yield_now(context.meter.spent());
         Ok(UpdateDeadline::YieldCustom(1, Box::pin(next)))
     });
-    let returned = watch
-        .over(meter.charged(invoke(&mut store, &pre, call)))
+    let returned = watchdog
+        .supervise(meter.charged(invoke(&mut store, &pre, call)))
         .await;
     let left = if counts { store.get_fuel().ok() } else { None };
     let context = store.into_data();
-    context.place.leave();
+    context.slot.release();
     let end = match returned {
         Ok(Ok(returned)) => Ok(returned),
-        Ok(Err(error)) => Err(classify(&error, context.last_words.as_deref())),
-        Err(ended) => Err(ended.into()),
+        Ok(Err(error)) => Err(classify(&error, context.last_error.as_deref())),
+        Err(reason) => Err(reason.into()),
     };
     let usage = Usage {
         cpu: context.meter.spent(),
@@ -148,7 +151,7 @@ async fn in_store(
         fuel: left.map_or(0, |left| u64::MAX - left),
         ..context.usage
     };
-    Ran {
+    CallOutcome {
         end,
         usage,
         metrics: context.metrics,
@@ -172,24 +175,24 @@ async fn invoke(
     }
 }
 
-/// Watches a call from outside.
-struct Watch {
+/// Enforces the wall time limit and the authority while a call is pending.
+struct Watchdog {
     shared: Arc<Shared>,
     limits: Limits,
     control: Control,
-    cut: Cut,
-    place: Place,
+    abort: AbortSignal,
+    slot: PermitSlot,
 }
 
-impl Watch {
-    /// Await `call`. Once it has to end, a host call in flight has the grace
-    /// period to end; then the call is dropped, and the reason returned. A plugin
-    /// that waits for its turn has none in flight.
-    async fn over<F: Future>(&self, call: F) -> Result<F::Output, Ended> {
+impl Watchdog {
+    /// Awaits `call`. After an abort, an in-flight host call gets the grace period; then
+    /// `call` is dropped and the reason returned. A plugin waiting for a CPU permit has no
+    /// host call in flight and is dropped immediately.
+    async fn supervise<F: Future>(&self, call: F) -> Result<F::Output, AbortReason> {
         let clock = &self.shared.clock;
         let started = clock.boot();
         let mut call = pin!(call);
-        let mut cut_at = None;
+        let mut aborted_at = None;
         loop {
             tokio::select! {
                 biased;
@@ -198,15 +201,15 @@ impl Watch {
             }
             let now = clock.boot();
             if now.since(started) >= self.limits.wall {
-                self.cut.set(over_wall(&self.limits));
+                self.abort.set(wall_limit_exceeded(&self.limits));
             } else if !(self.control.authority)() {
-                self.cut.set(Ended::LeaseLost);
+                self.abort.set(AbortReason::LeaseLost);
             }
-            let Some(reason) = self.cut.get() else {
+            let Some(reason) = self.abort.get() else {
                 continue;
             };
-            let since = *cut_at.get_or_insert(now);
-            if now.since(since) >= self.limits.grace || self.place.waits() {
+            let since = *aborted_at.get_or_insert(now);
+            if now.since(since) >= self.limits.grace || self.slot.is_waiting() {
                 return Err(reason.clone());
             }
         }

@@ -1,15 +1,14 @@
-//! Memory and tables.
+//! Memory and table limits.
 
 use wasmtime::ResourceLimiter;
 
-use super::end::Ended;
+use super::abort::AbortReason;
 use crate::limits::{LimitName, Limits};
 
-/// Core instances, memories and tables of one tick: more than any module that
-/// loads can ask for sensibly.
-const COUNT: usize = 1000;
+/// Maximum core instances, memories and tables per tick, well above any legitimate need.
+const MAX_INSTANCES: usize = 1000;
 
-/// What a tick has taken of memory and tables, and what it may.
+/// A tick's memory and table usage, and its limits.
 #[derive(Debug)]
 pub(crate) struct Quota {
     memory: usize,
@@ -38,8 +37,8 @@ fn grown(sum: usize, current: usize, desired: usize, limit: usize) -> Option<usi
         .filter(|sum| *sum <= limit)
 }
 
-// An error ends the tick and says which limit it was. `Ok(false)` would let the
-// plugin see a failed allocation, and most answer that with a bare trap.
+// An error ends the tick and names the limit. `Ok(false)` would show the plugin a failed
+// allocation, which most turn into an uninformative trap.
 impl ResourceLimiter for Quota {
     fn memory_growing(
         &mut self,
@@ -56,10 +55,10 @@ impl ResourceLimiter for Quota {
                 self.peak = self.peak.max(sum);
                 Ok(true)
             }
-            None => Err(Ended::limit(
+            None => Err(AbortReason::Limit(
                 LimitName::Memory,
                 format!(
-                    "its memory was to grow from {current} to {desired} bytes; it may have {} in all",
+                    "the plugin tried to grow a memory from {current} to {desired} bytes; the total limit is {}",
                     self.memory_limit
                 ),
             )
@@ -81,10 +80,10 @@ impl ResourceLimiter for Quota {
                 self.elements = sum;
                 Ok(true)
             }
-            None => Err(Ended::limit(
+            None => Err(AbortReason::Limit(
                 LimitName::TableElements,
                 format!(
-                    "a table was to grow from {current} to {desired} elements; {} are allowed in all",
+                    "the plugin tried to grow a table from {current} to {desired} elements; the total limit is {}",
                     self.element_limit
                 ),
             )
@@ -93,14 +92,14 @@ impl ResourceLimiter for Quota {
     }
 
     fn instances(&self) -> usize {
-        COUNT
+        MAX_INSTANCES
     }
 
     fn tables(&self) -> usize {
-        COUNT
+        MAX_INSTANCES
     }
 
     fn memories(&self) -> usize {
-        COUNT
+        MAX_INSTANCES
     }
 }

@@ -1,4 +1,4 @@
-//! `commands`: each function is a grant of its own.
+//! The `commands` interface. Each function requires its own grant.
 
 use crate::bindings::generated::aedile::maintenance::commands::{
     Compaction, Host, Put, StreamAt, Transfer, Trim,
@@ -12,7 +12,7 @@ const IDS_PER_COMMAND: usize = 1000;
 type Answers = wasmtime::Result<Result<Vec<Answer>, HostError>>;
 
 impl Context {
-    /// Propose commands: `length` items, which count as `commands`.
+    /// Proposes `length` items, counted as `commands` against the command limit.
     async fn propose(
         &mut self,
         function: &'static str,
@@ -20,13 +20,13 @@ impl Context {
         commands: usize,
         call: impl for<'a> FnOnce(&'a mut dyn crate::Host) -> Pending<'a, Vec<Answer>> + Send,
     ) -> Answers {
-        if let Err(error) = self.list_fits(length) {
+        if let Err(error) = self.check_list_len(length) {
             return Ok(Err(error));
         }
         self.count_commands(commands as u64)?;
-        let mut answers = self.ask(function, call).await?;
+        let mut answers = self.call_host(function, call).await?;
         if let Ok(answers) = &mut answers {
-            self.cut_texts(answers.iter_mut().filter_map(|answer| match answer {
+            self.truncate_messages(answers.iter_mut().filter_map(|answer| match answer {
                 Answer::Rejected(text) => Some(text),
                 _ => None,
             }));
@@ -39,12 +39,12 @@ impl Host for Context {
     async fn expire_reservations(&mut self) -> wasmtime::Result<Result<Answer, HostError>> {
         self.count_commands(1)?;
         let mut answer = self
-            .ask("commands.expire-reservations", |host| {
+            .call_host("commands.expire-reservations", |host| {
                 host.expire_reservations()
             })
             .await?;
         if let Ok(Answer::Rejected(text)) = &mut answer {
-            self.cut_texts(std::iter::once(text));
+            self.truncate_messages(std::iter::once(text));
         }
         Ok(answer)
     }

@@ -1,4 +1,4 @@
-//! `job`: what the tick was told, and its budget. Always there.
+//! The `job` interface: the tick's input and remaining budget. Requires no grant.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use crate::bindings::generated::aedile::maintenance::job::Host;
 use crate::run::context::Context;
 
 /// A budget counts as nearly used up when less than a tenth is left.
-const NEARLY: u32 = 10;
+const LOW_BUDGET_DIVISOR: u32 = 10;
 
 fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
@@ -57,9 +57,9 @@ impl Host for Context {
 
     fn should_stop(&mut self) -> wasmtime::Result<bool> {
         Ok(self.control.stop.is_cancelled()
-            || self.cut.get().is_some()
-            || self.cpu_left() < self.limits.cpu / NEARLY
-            || self.wall_left() < self.limits.wall / NEARLY
+            || self.abort.get().is_some()
+            || self.cpu_left() < self.limits.cpu / LOW_BUDGET_DIVISOR
+            || self.wall_left() < self.limits.wall / LOW_BUDGET_DIVISOR
             || !(self.control.authority)())
     }
 

@@ -1,23 +1,23 @@
-//! `logging`: lines for the operator. Always there.
+//! The `logging` interface. Requires no grant.
 
 use crate::bindings::generated::aedile::maintenance::logging::{Host, Level};
 use crate::run::context::Context;
-use crate::text::line;
+use crate::text::sanitize;
 
-/// What a line costs besides its text, in bytes: an empty one is not free.
+/// Bytes charged per line in addition to its text, so that empty lines count too.
 const LINE_OVERHEAD: usize = 32;
 
 impl Host for Context {
     fn log(&mut self, level: Level, message: String) -> wasmtime::Result<()> {
-        let line = line(&message);
+        let line = sanitize(&message);
         if level == Level::Error {
-            self.last_words = Some(line.clone());
+            self.last_error = Some(line.clone());
         }
         let Some(host) = &mut self.host else {
             return Ok(());
         };
-        // The first line that does not fit ends the log: dropping just the long
-        // ones would leave a text with holes.
+        // Drop everything after the first line that does not fit. Dropping only long lines
+        // would leave gaps in the log.
         self.logged = self.logged.saturating_add(line.len() + LINE_OVERHEAD);
         if self.logged > self.limits.log_bytes {
             self.logged = usize::MAX;

@@ -1,24 +1,24 @@
-//! `metrics`: figures under the plugin's name.
+//! The `metrics` interface: per-plugin counters and gauges.
 
 use crate::bindings::generated::aedile::maintenance::metrics::Host;
 use crate::run::context::Context;
 
-/// Names that one tick may use.
-const NAMES: usize = 64;
+/// Maximum distinct metric names per tick.
+const MAX_NAMES: usize = 64;
 
 /// Longest name, in bytes.
 const NAME_BYTES: usize = 64;
 
 impl Context {
-    /// Whether a figure may be set; counts it as dropped if not.
-    fn takes(&mut self, name: &str, known: bool, other_kind: bool) -> bool {
+    /// Whether a metric may be recorded. If not, counts it as dropped.
+    fn admit_metric(&mut self, name: &str, known: bool, other_kind: bool) -> bool {
         let metrics = &mut self.metrics;
         let names = metrics.counters.len() + metrics.gauges.len();
-        let takes = well_formed(name) && !other_kind && (known || names < NAMES);
-        if !takes {
+        let admitted = well_formed(name) && !other_kind && (known || names < MAX_NAMES);
+        if !admitted {
             metrics.dropped = metrics.dropped.saturating_add(1);
         }
-        takes
+        admitted
     }
 }
 
@@ -38,7 +38,7 @@ impl Host for Context {
     fn count(&mut self, name: String, by: u64) -> wasmtime::Result<()> {
         let known = self.metrics.counters.contains_key(&name);
         let other_kind = self.metrics.gauges.contains_key(&name);
-        if self.takes(&name, known, other_kind) {
+        if self.admit_metric(&name, known, other_kind) {
             let counter = self.metrics.counters.entry(name).or_default();
             *counter = counter.saturating_add(by);
         }
@@ -48,7 +48,7 @@ impl Host for Context {
     fn gauge(&mut self, name: String, value: f64) -> wasmtime::Result<()> {
         let known = self.metrics.gauges.contains_key(&name);
         let other_kind = self.metrics.counters.contains_key(&name) || !value.is_finite();
-        if self.takes(&name, known, other_kind) {
+        if self.admit_metric(&name, known, other_kind) {
             self.metrics.gauges.insert(name, value);
         }
         Ok(())

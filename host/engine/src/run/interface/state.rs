@@ -5,16 +5,12 @@ use crate::bindings::generated::aedile::maintenance::state::{
 };
 use crate::run::context::Context;
 use crate::run::page::page_len;
-use crate::text::line_of;
+use crate::text::sanitize_to;
 
-/// What records take in the plugin's memory, in bytes, rounded up.
+/// The size of a record in guest memory, in bytes, rounded up.
 const RECORD: usize = 64;
-/// What a text or a list takes besides its contents.
+/// The size of the pointer and length of a string or list.
 const SLICE: usize = 8;
-
-fn record(what: &'static str) -> impl Fn() -> String {
-    move || what.to_owned()
-}
 
 impl Context {
     fn records<T>(
@@ -23,8 +19,7 @@ impl Context {
         items: Vec<T>,
         limit: usize,
     ) -> wasmtime::Result<Vec<T>> {
-        let name = record(what);
-        Ok(self.page(items, limit, |_| RECORD, |_| name())?)
+        Ok(self.page(items, limit, |_| RECORD, |_| what.to_owned())?)
     }
 }
 
@@ -65,8 +60,7 @@ impl Host for Context {
     fn object_ids(&mut self, after: Option<u64>, limit: u32) -> wasmtime::Result<Vec<u64>> {
         let limit = page_len(limit);
         let items = self.read("state.object-ids", |host| host.object_ids(after, limit))?;
-        let name = record("an id");
-        Ok(self.page(items, limit, |_| 8, |_| name())?)
+        Ok(self.page(items, limit, |_| 8, |_| "an id".to_owned())?)
     }
 
     fn get_object(&mut self, id: u64) -> wasmtime::Result<Option<Object>> {
@@ -111,7 +105,7 @@ impl Host for Context {
         let value = self.read("state.kv-get", |host| host.kv_get(&key))?;
         match value {
             Some(value) if value.len() > self.limits.host_call_bytes => {
-                Err(self.too_large(&value_of(&key), value.len()).into())
+                Err(self.too_large(&describe_entry(&key), value.len()).into())
             }
             value => Ok(value),
         }
@@ -131,7 +125,7 @@ impl Host for Context {
             items,
             limit,
             |entry| 2 * SLICE + entry.key.len() + entry.value.len(),
-            |entry| value_of(&entry.key),
+            |entry| describe_entry(&entry.key),
         )?)
     }
 
@@ -145,10 +139,15 @@ impl Host for Context {
         let items = self.read("state.kv-keys", |host| {
             host.kv_keys(&prefix, after.as_deref(), limit, bytes)
         })?;
-        Ok(self.page(items, limit, |key| SLICE + key.len(), |key| value_of(key))?)
+        Ok(self.page(
+            items,
+            limit,
+            |key| SLICE + key.len(),
+            |key| describe_entry(key),
+        )?)
     }
 }
 
-fn value_of(key: &str) -> String {
-    format!("the entry of the key `{}`", line_of(key, 128))
+fn describe_entry(key: &str) -> String {
+    format!("the entry of the key `{}`", sanitize_to(key, 128))
 }

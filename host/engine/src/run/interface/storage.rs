@@ -1,18 +1,18 @@
-//! `storage`: each function is a grant of its own.
+//! The `storage` interface. Each function requires its own grant.
 
 use crate::bindings::generated::aedile::maintenance::storage::{
     DeleteOutcome, Host, Refusal, Stored, Sweep,
 };
 use crate::run::context::Context;
 use crate::run::page::page_len;
-use crate::text::line_of;
+use crate::text::sanitize_to;
 use crate::wit::HostError;
 
-/// What the record of a key takes besides the key, in bytes, rounded up.
+/// The size of a listing entry without its key, in bytes, rounded up.
 const RECORD: usize = 64;
 
-/// Requests to the store that a portion of a sweep counts as.
-const PORTION: u64 = 16;
+/// Storage requests charged for one batch of an orphan sweep.
+const SWEEP_BATCH_COST: u64 = 16;
 
 /// The text of an outcome that has one.
 fn text(outcome: &mut DeleteOutcome) -> Option<&mut String> {
@@ -34,13 +34,15 @@ impl Host for Context {
         &mut self,
         ids: Vec<u64>,
     ) -> wasmtime::Result<Result<Vec<DeleteOutcome>, HostError>> {
-        if let Err(error) = self.list_fits(ids.len()) {
+        if let Err(error) = self.check_list_len(ids.len()) {
             return Ok(Err(error));
         }
         self.count_storage(ids.len() as u64)?;
-        let mut outcomes = self.ask("storage.delete", |host| host.delete(ids)).await?;
+        let mut outcomes = self
+            .call_host("storage.delete", |host| host.delete(ids))
+            .await?;
         if let Ok(outcomes) = &mut outcomes {
-            self.cut_texts(outcomes.iter_mut().filter_map(text));
+            self.truncate_messages(outcomes.iter_mut().filter_map(text));
         }
         Ok(outcomes)
     }
@@ -54,14 +56,14 @@ impl Host for Context {
         self.count_storage(1)?;
         let limit = page_len(limit);
         let page = self
-            .ask("storage.list", |host| host.list(prefix, after, limit))
+            .call_host("storage.list", |host| host.list(prefix, after, limit))
             .await?;
         match page {
             Ok(items) => Ok(Ok(self.page(
                 items,
                 limit,
                 |stored| RECORD + stored.key.len(),
-                |stored| format!("the key `{}`", line_of(&stored.key, 128)),
+                |stored| format!("the key `{}`", sanitize_to(&stored.key, 128)),
             )?)),
             Err(error) => Ok(Err(error)),
         }
@@ -69,7 +71,7 @@ impl Host for Context {
 
     async fn head(&mut self, id: u64) -> wasmtime::Result<Result<Option<Stored>, HostError>> {
         self.count_storage(1)?;
-        Ok(self.ask("storage.head", |host| host.head(id)).await?)
+        Ok(self.call_host("storage.head", |host| host.head(id)).await?)
     }
 
     async fn read(
@@ -78,16 +80,16 @@ impl Host for Context {
         offset: u64,
         length: u32,
     ) -> wasmtime::Result<Result<Option<Vec<u8>>, HostError>> {
-        let most = self.limits.host_call_bytes;
-        if usize::try_from(length).map_or(true, |length| length > most) {
-            // Fewer bytes than asked for mean that the object ends.
+        let max = self.limits.host_call_bytes;
+        if usize::try_from(length).map_or(true, |length| length > max) {
+            // Do not clamp the length: a short read signals the end of the object.
             return Ok(Err(HostError::InvalidArgument(format!(
-                "length {length}; at most {most} bytes in one call"
+                "cannot read {length} bytes; at most {max} bytes are allowed in one call"
             ))));
         }
         self.count_storage(1)?;
         let mut answer = self
-            .ask("storage.read", |host| host.read(id, offset, length))
+            .call_host("storage.read", |host| host.read(id, offset, length))
             .await?;
         if let Ok(Some(bytes)) = &mut answer {
             bytes.truncate(length as usize);
@@ -96,12 +98,12 @@ impl Host for Context {
     }
 
     async fn find_orphans(&mut self) -> wasmtime::Result<Result<Sweep, HostError>> {
-        self.count_storage(PORTION)?;
+        self.count_storage(SWEEP_BATCH_COST)?;
         let mut sweep = self
-            .ask("storage.find-orphans", |host| host.find_orphans())
+            .call_host("storage.find-orphans", |host| host.find_orphans())
             .await?;
         if let Ok(sweep) = &mut sweep {
-            self.cut_texts(sweep.held.iter_mut());
+            self.truncate_messages(sweep.held.iter_mut());
         }
         Ok(sweep)
     }
@@ -110,15 +112,15 @@ impl Host for Context {
         &mut self,
         ids: Vec<u64>,
     ) -> wasmtime::Result<Result<Vec<DeleteOutcome>, HostError>> {
-        if let Err(error) = self.list_fits(ids.len()) {
+        if let Err(error) = self.check_list_len(ids.len()) {
             return Ok(Err(error));
         }
         self.count_storage(ids.len() as u64)?;
         let mut outcomes = self
-            .ask("storage.delete-orphan", |host| host.delete_orphan(ids))
+            .call_host("storage.delete-orphan", |host| host.delete_orphan(ids))
             .await?;
         if let Ok(outcomes) = &mut outcomes {
-            self.cut_texts(outcomes.iter_mut().filter_map(text));
+            self.truncate_messages(outcomes.iter_mut().filter_map(text));
         }
         Ok(outcomes)
     }

@@ -1,0 +1,85 @@
+//! Maps Wasmtime errors to tick outcomes.
+
+use wasmtime::Trap;
+
+use crate::host::Fatal;
+use crate::limits::LimitName;
+use crate::text::sanitize;
+use crate::tick::TickEnd;
+
+/// The reason the host aborted a tick. It unwinds the plugin as an uncatchable error.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum AbortReason {
+    #[error("the lease was lost")]
+    LeaseLost,
+    #[error("limit `{0}` exceeded: {1}")]
+    Limit(LimitName, String),
+    #[error("the host failed: {0}")]
+    Host(String),
+    #[error("`{0}` is not available during configuration validation")]
+    UnavailableInValidation(&'static str),
+}
+
+impl From<Fatal> for AbortReason {
+    fn from(fatal: Fatal) -> Self {
+        match fatal {
+            Fatal::LeaseLost => Self::LeaseLost,
+            Fatal::Failed(text) => Self::Host(sanitize(&text)),
+        }
+    }
+}
+
+impl From<AbortReason> for TickEnd {
+    fn from(reason: AbortReason) -> Self {
+        match reason {
+            AbortReason::LeaseLost => Self::LeaseLost,
+            AbortReason::Limit(which, detail) => Self::Limit { which, detail },
+            AbortReason::Host(text) => Self::HostError(text),
+            AbortReason::UnavailableInValidation(_) => Self::Trap {
+                message: reason.to_string(),
+            },
+        }
+    }
+}
+
+/// Classifies the error that ended a tick. `last_error` is the plugin's last error log
+/// line, usually a panic message.
+pub(crate) fn classify(error: &wasmtime::Error, last_error: Option<&str>) -> TickEnd {
+    if let Some(reason) = error.downcast_ref::<AbortReason>() {
+        return reason.clone().into();
+    }
+    let root = error.root_cause().to_string();
+    // Wasmtime has no types for these errors. `tests/engine` checks their wording.
+    if root.starts_with("too much data is being copied") {
+        return TickEnd::Limit {
+            which: LimitName::HostCallBytes,
+            detail: "the plugin passed or returned too much data in one call".to_owned(),
+        };
+    }
+    if root.starts_with("resource limit exceeded") {
+        return TickEnd::Limit {
+            which: LimitName::Instances,
+            detail: sanitize(&root),
+        };
+    }
+    if root.contains("handle limit exceeded") {
+        return TickEnd::Limit {
+            which: LimitName::Handles,
+            detail: sanitize(&root),
+        };
+    }
+    let mut message = match error.downcast_ref::<Trap>() {
+        Some(trap) => trap.to_string(),
+        None => sanitize(&root),
+    };
+    if let Some(Trap::MemoryOutOfBounds) = error.downcast_ref::<Trap>() {
+        message.push_str(
+            " (possibly a stack overflow caused by deep recursion or large local variables)",
+        );
+    }
+    if let Some(logged) = last_error {
+        message.push_str("; its last error: ");
+        message.push_str(logged);
+    }
+    TickEnd::Trap { message }
+}
