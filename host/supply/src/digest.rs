@@ -1,8 +1,8 @@
-//! The one digest by which modules are named.
+//! Module digests.
 
 use sha2::{Digest, Sha256};
 
-/// SHA-256 in lower-case hex: the name of a module.
+/// Returns the SHA-256 of `bytes` in lower-case hex. This digest identifies a module.
 #[must_use]
 pub fn sha256_hex(bytes: &[u8]) -> String {
     hex::encode(Sha256::digest(bytes))

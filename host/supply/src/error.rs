@@ -1,4 +1,4 @@
-//! What can go wrong between a module's author and its deployment.
+//! The crate's error type.
 
 use std::io;
 use std::path::PathBuf;
@@ -7,31 +7,33 @@ use thiserror::Error;
 
 use crate::sign::KeyId;
 
-/// Why a module, a signature, a bundle or a registry is refused or not to be had.
+/// An error fetching, publishing or verifying a module.
 ///
-/// The text says what was wrong, where, and what to do.
+/// Use [`SupplyError::kind`] to decide how to handle it.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum SupplyError {
-    /// An item of the trusted keys is none.
+    /// A trusted key is invalid.
     #[error(
-        "trusted key {place}: {reason}; give a public key as minisign prints it (RW…), or a file with one"
+        "trusted key {place}: {reason}; specify a minisign public key (RW…) or the path of a key file"
     )]
     BadKey {
         /// The item, or its file and line.
         place: String,
-        /// What is wrong with it.
+        /// The cause.
         reason: String,
     },
     /// A signature is required, but no key is trusted.
     #[error("a signature is required but no key is trusted; set trusted-keys as well")]
     NoKeys,
-    /// A text is no signature of minisign.
-    #[error("{place} is no minisign signature: {reason}; make one with `minisign -S -m MODULE`")]
+    /// A signature is not in minisign's format.
+    #[error(
+        "{place} is not a minisign signature: {reason}; create one with `minisign -S -m MODULE`"
+    )]
     BadSignature {
-        /// Whose.
+        /// The source of the signature.
         place: String,
-        /// What is wrong with it.
+        /// The cause.
         reason: String,
     },
     /// A signature is required and there is none.
@@ -43,128 +45,128 @@ pub enum SupplyError {
         trusted: String,
     },
     /// The signature is by a key that is not trusted.
-    #[error("the module is signed with the key {key}, which is not trusted; trusted are {trusted}")]
+    #[error(
+        "the module is signed with the key {key}, which is not trusted; the trusted keys are {trusted}"
+    )]
     UnknownKey {
         /// The key of the signature.
         key: KeyId,
         /// Ids of the trusted keys.
         trusted: String,
     },
-    /// The signature does not fit the module.
+    /// The signature does not match the module.
     #[error(
-        "the signature with the key {key} does not fit the module: one of the two was changed; sign these very bytes"
+        "the signature with the key {key} does not match the module: one of them was modified; sign this exact module again"
     )]
     WrongSignature {
         /// The key of the signature.
         key: KeyId,
     },
-    /// The signature is of minisign's old form.
+    /// The signature uses minisign's legacy format.
     #[error(
-        "the signature with the key {key} is of minisign's legacy form, over the bytes instead of their hash; sign again without -l"
+        "the signature with the key {key} uses minisign's legacy format, which signs the bytes instead of their hash; sign again without -l"
     )]
     LegacySignature {
         /// The key of the signature.
         key: KeyId,
     },
-    /// A reference into a registry is none.
-    #[error(
-        "`{text}` is no reference into a registry: {reason}; write oci://REGISTRY/REPOSITORY:TAG"
-    )]
+    /// An OCI reference is invalid.
+    #[error("`{text}` is not a valid OCI reference: {reason}; write oci://REGISTRY/REPOSITORY:TAG")]
     BadReference {
-        /// The text, without what may be a secret.
+        /// The reference, with possible credentials redacted.
         text: String,
-        /// What is wrong with it.
+        /// The cause.
         reason: String,
     },
     /// Credentials cannot be used.
-    #[error("credentials for the registry {registry}: {reason}")]
+    #[error("cannot load credentials for the registry {registry}: {reason}")]
     BadCredentials {
         /// The registry.
         registry: String,
-        /// What is wrong with them.
+        /// The cause.
         reason: String,
     },
-    /// The registry does not answer, or says that it cannot now. Worth a retry.
-    #[error("the registry {registry} does not serve the request: {reason}; try again later")]
+    /// The registry is unreachable or temporarily failing, or the TLS handshake failed.
+    #[error("request to the registry {registry} failed: {reason}")]
     Unavailable {
         /// The registry.
         registry: String,
-        /// What happened.
+        /// The cause, followed by its remedy.
         reason: String,
     },
-    /// The registry refuses access.
+    /// The registry denied access.
     #[error(
-        "the registry {registry} refuses access to `{repository}`: {reason}; log in with `docker login`, or set registry-user and registry-password"
+        "the registry {registry} denied access to `{repository}`: {reason}; log in with `docker login`, or set registry-user and registry-password"
     )]
     Denied {
         /// The registry.
         registry: String,
         /// The repository in it.
         repository: String,
-        /// What it said.
+        /// The registry's message.
         reason: String,
     },
-    /// The registry has nothing by that name.
+    /// The artifact does not exist in the registry.
     #[error("{reference} does not exist: {reason}; check repository and tag")]
     NotFound {
-        /// What was asked for.
+        /// The requested reference.
         reference: String,
-        /// What the registry said.
+        /// The registry's message.
         reason: String,
     },
-    /// The registry answers with what the protocol does not allow.
-    #[error("the registry {registry} gives an answer that cannot be used: {reason}")]
+    /// The registry sent an unexpected response.
+    #[error("the registry {registry} sent an unexpected response: {reason}")]
     BadAnswer {
         /// The registry.
         registry: String,
-        /// What is wrong with it.
+        /// The cause.
         reason: String,
     },
-    /// An artifact is not laid out as a Wasm module.
-    #[error("{reference} is not laid out as a Wasm module: found {found}; expected {expected}")]
+    /// An artifact does not use the Wasm OCI layout.
+    #[error("{reference} is not a Wasm OCI artifact: found {found}; expected {expected}")]
     Layout {
         /// The artifact.
         reference: String,
-        /// What was found: media types.
+        /// The media types found.
         found: String,
-        /// What was expected: media types.
+        /// The media types expected.
         expected: String,
     },
-    /// What is to be pushed is no module.
-    #[error("it is no Wasm module: {reason}")]
+    /// The input to a push is not a Wasm module.
+    #[error("not a Wasm module: {reason}")]
     NotWasm {
-        /// Why not.
+        /// The cause.
         reason: String,
     },
     /// A module is larger than allowed.
     #[error("{place} has {size} bytes; the limit is {limit}")]
     TooLarge {
-        /// What.
+        /// The item that is too large.
         place: String,
-        /// Its size, or the least that it has.
+        /// Its size in bytes, or a lower bound.
         size: u64,
         /// The limit.
         limit: u64,
     },
-    /// Bytes are not those that their digest names.
+    /// Content does not match its digest.
     #[error("{place} has the digest {found}, expected {expected}: it was changed or damaged")]
     WrongDigest {
-        /// What.
+        /// The item that failed verification.
         place: String,
-        /// The digest of what is there.
+        /// The actual digest.
         found: String,
-        /// The digest by which it was asked for.
+        /// The expected digest.
         expected: String,
     },
-    /// A file is no bundle, or a damaged one.
-    #[error("{} is no usable bundle: {reason}; export it again", path.display())]
+    /// A file is not a bundle, or is corrupt.
+    #[error("{} is not a valid bundle: {reason}; export it again", path.display())]
     BadBundle {
         /// The file.
         path: PathBuf,
-        /// What is wrong with it.
+        /// The cause.
         reason: String,
     },
-    /// A bundle of a version that this program does not know.
+    /// A bundle has an unsupported format version.
     #[error(
         "{} is a bundle of version {found}; this program reads version {known}: use the aedile that wrote it, or a newer one", path.display()
     )]
@@ -173,7 +175,7 @@ pub enum SupplyError {
         path: PathBuf,
         /// Its version.
         found: u64,
-        /// The version that is known.
+        /// The supported version.
         known: u64,
     },
     /// A file cannot be read or written.
@@ -181,31 +183,31 @@ pub enum SupplyError {
     File {
         /// The file.
         path: PathBuf,
-        /// What was tried, as `read`.
+        /// The failed operation: `read` or `written`.
         action: &'static str,
-        /// Why not.
+        /// The cause.
         source: io::Error,
     },
 }
 
-/// What the caller can do about a [`SupplyError`].
+/// The category of a [`SupplyError`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SupplyErrorKind {
-    /// Correct the configuration or the command line.
+    /// The configuration or command line is invalid.
     Configuration,
-    /// The module, signature, artifact or bundle is not acceptable. Trying again
-    /// gives the same.
+    /// The module, signature, artifact or bundle was rejected. Retrying will not help.
     Refused,
-    /// Try again later; until then what runs goes on.
+    /// The registry could not be used. Running plugins are unaffected. A retry may succeed,
+    /// unless the message reports a TLS problem that must be fixed first.
     Unavailable,
-    /// Get access first.
+    /// Credentials are missing or insufficient.
     Denied,
-    /// Ask for something that exists.
+    /// The requested artifact does not exist.
     Missing,
 }
 
 impl SupplyError {
-    /// What the caller can do.
+    /// Returns the error's category.
     #[must_use]
     pub fn kind(&self) -> SupplyErrorKind {
         match self {

@@ -1,23 +1,28 @@
-//! Where a plugin's module comes from, and whether it may be trusted.
+//! Distribution and verification of Aedile plugin modules.
 //!
-//! Three things, each usable alone: minisign signatures and the keys that are
-//! trusted ([`Trust`]), modules in OCI registries (`Registry`, with the feature
-//! `oci`), and bundles, one file that carries a plugin to a site without a
-//! network ([`Bundle`]). It is not a cache and not a resolver of versions: it
-//! knows nothing of the log, of leases or of what runs.
+//! The crate has three independent parts:
 //!
-//! What holds:
-//! 1. A module is named by the SHA-256 of its bytes, whatever way it came:
+//! - [`Trust`] verifies minisign signatures against a set of [`TrustedKeys`].
+//! - `Registry` (feature `oci`) pushes modules to OCI registries and pulls them.
+//! - [`Bundle`] packs a plugin into one file for air-gapped sites.
+//!
+//! It does not cache modules or resolve version ranges, and has no access to the log,
+//! the lease or running plugins.
+//!
+//! # Guarantees
+//!
+//! Each is followed by the tests that check it.
+//!
+//! 1. A module is identified by its SHA-256, whatever its source:
 //!    `what_is_pulled_is_what_was_pushed`, `a_changed_byte_is_found`.
-//! 2. With trusted keys, a signature that does not verify is an error, never
-//!    the same as none: `a_wrong_signature_is_never_taken_for_none`.
-//! 3. A tag is resolved once; what is pulled is told by digest:
+//! 2. If any key is trusted, an invalid signature is an error, even when signatures are
+//!    optional: `a_wrong_signature_is_never_taken_for_none`.
+//! 3. A pull resolves its tag once and returns a reference pinned by digest:
 //!    `istio_37463_a_tag_that_moves_changes_nothing_that_was_pulled`.
-//! 4. A bundle is checked whole before a byte of it is handed on:
+//! 4. A bundle is fully verified before any of its content is returned:
 //!    `every_flipped_byte_of_a_bundle_is_found`.
 //!
-//! Read in this order: `sign` (keys, then the rule), `oci` (reference, layout,
-//! registry), `bundle`, `error`.
+//! # Example
 //!
 //! ```
 //! use aedile_supply::{Trust, TrustedKeys, Verdict};

@@ -1,5 +1,4 @@
-//! Modules through a real registry: what is pulled is what was pushed, and
-//! everything else is refused by what was found.
+//! Push and pull against a real OCI registry.
 
 use std::net::{Ipv4Addr, TcpListener};
 use std::sync::Arc;
@@ -10,6 +9,7 @@ use aedile_supply::{
     Credentials, OciReference, Package, Pulled, Registry, RegistryOptions, SupplyError,
     SupplyErrorKind, Trust, TrustedKeys, Verdict, sha256_hex,
 };
+use aedile_tests_support::certificates::Certificates;
 use aedile_tests_support::registry::{self, Registry as Server};
 use aedile_tests_support::signer::Signer;
 use oci_client::client::{ClientConfig, ClientProtocol};
@@ -35,7 +35,7 @@ fn at(server: &Server, rest: &str) -> OciReference {
     server.reference(rest).parse().expect("a reference")
 }
 
-/// A core module of this content; nothing here looks further into it.
+/// A package with a core module header followed by `content`, which is never parsed.
 fn package(content: &str) -> Package {
     Package {
         module: [b"\0asm\x01\0\0\0", content.as_bytes()].concat(),
@@ -86,7 +86,7 @@ async fn what_is_pulled_is_what_was_pushed() {
                 .expect("it holds");
             assert!(matches!(verdict, Verdict::Signed { .. }), "{verdict}");
         }
-        // The same again is the same.
+        // Pushing is idempotent.
         assert_eq!(client.push(&tag, &package).await.expect("pushed"), pinned);
     }
 }
@@ -102,11 +102,11 @@ async fn istio_37463_a_tag_that_moves_changes_nothing_that_was_pulled() {
     let second = client.pull(&tag).await.expect("pulled");
     assert_ne!(first.digest, second.digest);
     assert_ne!(first.reference, second.reference);
-    // What was noted of the first still names the first.
+    // The pinned reference still resolves to the first module.
     assert_eq!(client.pull(&first.reference).await.expect("there"), first);
 }
 
-/// Push a manifest that is not ours, as other tools do.
+/// Pushes an arbitrary manifest, as another tool might.
 async fn push_foreign(server: &Server, rest: &str, kind: &str, manifest: &Value) -> OciReference {
     let config = ClientConfig {
         protocol: ClientProtocol::Http,
@@ -176,7 +176,7 @@ async fn higress_4528_a_layout_that_is_not_ours_is_named_by_its_types() {
             "{text}"
         );
     }
-    // An index of several platforms is none either.
+    // A multi-platform index is rejected too.
     let index = "application/vnd.oci.image.index.v1+json";
     let manifest = json!({ "schemaVersion": 2, "mediaType": index, "manifests": [] });
     let reference = push_foreign(&server, "index:1", index, &manifest).await;
@@ -233,7 +233,7 @@ async fn a_module_over_the_limit_is_not_fetched() {
         .push(&tag, &package)
         .await
         .expect("pushed");
-    // That it is not fetched: what is there could not be.
+    // Remove the blob, so that an attempt to fetch it would give a different error.
     std::fs::remove_file(server.blob(&sha256_hex(&package.module))).expect("gone");
     let small = client(RegistryOptions {
         max_module: 14,
@@ -256,24 +256,56 @@ async fn istio_53279_a_registry_that_is_down_says_so_and_is_worth_a_retry() {
     let down = refused(&client, &at(&server, "kv-ttl:1")).await;
     assert_eq!(down.kind(), SupplyErrorKind::Unavailable, "{down}");
     assert!(down.to_string().contains(server.address()), "{down}");
-    // One that takes the connection and says nothing.
+    // A server that accepts the connection and never responds.
     let silent = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
     let address = silent.local_addr().expect("an address");
     let reference: OciReference = format!("oci://{address}/kv-ttl:1").parse().expect("one");
     let hangs = refused(&client, &reference).await;
     assert_eq!(hangs.kind(), SupplyErrorKind::Unavailable, "{hangs}");
-    // TLS is spoken unless it is said not to be.
-    let server = Server::start();
-    let tls = with_tls();
-    let error = refused(&tls, &at(&server, "kv-ttl:1")).await;
-    assert_eq!(error.kind(), SupplyErrorKind::Unavailable, "{error}");
+    for error in [down, hangs] {
+        assert!(error.to_string().contains("try again"), "{error}");
+    }
 }
 
-fn with_tls() -> Registry {
-    client(RegistryOptions {
-        plain_http: false,
-        ..options()
-    })
+/// Checks that pull and push over TLS fail with `remedy` and do not suggest a retry.
+async fn assert_tls_failure(server: &Server, remedy: &str) {
+    let client = client(RegistryOptions::default());
+    let tag = at(server, "kv-ttl:1");
+    let push = client
+        .push(&tag, &package("x"))
+        .await
+        .expect_err("TLS fails");
+    for error in [push, refused(&client, &tag).await] {
+        // The kind determines the exit code.
+        assert_eq!(error.kind(), SupplyErrorKind::Unavailable, "{error}");
+        let text = error.to_string();
+        assert!(
+            text.contains(remedy) && !text.contains("try again"),
+            "{text}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_plain_http_registry_is_reported_with_the_missing_flag() {
+    assert_tls_failure(&Server::start(), "--plain-http").await;
+}
+
+#[tokio::test]
+async fn an_unknown_ca_is_reported_with_how_to_trust_it() {
+    let certificates = Certificates::generate();
+    let server = Server::start_with_tls(
+        &certificates.path("server.crt"),
+        &certificates.path("server.key"),
+    );
+    assert_tls_failure(&server, "SSL_CERT_FILE").await;
+}
+
+#[tokio::test]
+async fn a_ca_certificate_used_by_the_server_is_reported_as_invalid() {
+    let certificates = Certificates::generate();
+    let server = Server::start_with_tls(&certificates.path("ca.crt"), &certificates.path("ca.key"));
+    assert_tls_failure(&server, "not a CA certificate").await;
 }
 
 #[tokio::test]
@@ -302,7 +334,7 @@ async fn a_registry_with_users_lets_in_who_has_the_password() {
     }
     let known = client(as_user(registry::PASSWORD));
     let pinned = known.push(&tag, &package("x")).await.expect("let in");
-    // What `docker login` notes does as well.
+    // Credentials saved by `docker login` work too.
     let directory = tempfile::tempdir().expect("a directory");
     let path = directory.path().join("config.json");
     let auth = "YW5uYTpvcGVuIHNlc2FtZQ==";

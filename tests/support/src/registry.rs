@@ -45,6 +45,18 @@ impl Registry {
         Self::with("auth:\n  htpasswd:\n    realm: tests\n    path: {dir}/users\n")
     }
 
+    /// Start one that serves TLS with these PEM files.
+    ///
+    /// # Panics
+    /// As [`Registry::start`].
+    #[must_use]
+    pub fn start_with_tls(certificate: &str, key: &str) -> Self {
+        Self::with(&format!(
+            "  tls:\n    certificate: {certificate}\n    key: {key}\n"
+        ))
+    }
+
+    /// `more` is appended to the configuration, which ends in the `http` section.
     fn with(more: &str) -> Self {
         let directory = tempfile::tempdir().expect("a directory");
         let dir = directory.path().display().to_string();
@@ -72,7 +84,7 @@ impl Registry {
             let read = lines.read_line(&mut log).expect("its log is UTF-8");
             assert!(read > 0, "the registry ended: {log}");
             if let Some((_, rest)) = log[from..].split_once("listening on ") {
-                let address = rest.split(['"', ' ', '\n']).next().unwrap_or_default();
+                let address = rest.split(['"', ',', ' ', '\n']).next().unwrap_or_default();
                 break address.to_owned();
             }
         };

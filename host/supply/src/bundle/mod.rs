@@ -1,10 +1,8 @@
-//! Bundles: one file that carries a plugin to a site without a network.
+//! Bundles: single files that carry a plugin to an air-gapped site.
 //!
-//! A tar archive of a module, the record of how it is to run, its signature if
-//! it has one, and `bundle.json`, which comes first and names size and SHA-256
-//! of each of the others. Any tool can open it; the same content gives the same
-//! bytes. It is read whole and checked whole: what is handed on is what was
-//! written, or nothing is.
+//! A bundle is a reproducible, standard tar archive of the module, its deployment record
+//! and an optional signature. Its first entry, `bundle.json`, lists the size and SHA-256 of
+//! the others. The whole archive is verified before any content is returned.
 
 mod read;
 mod write;
@@ -13,7 +11,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// The version of the form that is written and read.
+/// The bundle format version.
 const VERSION: u64 = 1;
 
 const INDEX: &str = "bundle.json";
@@ -21,28 +19,28 @@ const RECORD: &str = "record.json";
 const MODULE: &str = "module.wasm";
 const SIGNATURE: &str = "module.wasm.minisig";
 
-/// The longest index, record and signature. A record holds a configuration.
-const LONGEST_TEXT: u64 = 4 * 1024 * 1024;
+/// Maximum size of the index, the signature and the record, which includes a configuration.
+const MAX_TEXT_BYTES: u64 = 4 * 1024 * 1024;
 
-/// A plugin that travels.
+/// A plugin packaged for offline transfer.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Bundle {
-    /// How it is to run: a JSON object whose form is the caller's.
+    /// The deployment record: a JSON object whose schema the caller defines.
     pub record: serde_json::Value,
-    /// Its module, as it was uploaded.
+    /// The module, as uploaded.
     pub module: Vec<u8>,
-    /// Its signature in minisign's format, if it is signed.
+    /// The minisign signature, if any.
     pub signature: Option<String>,
 }
 
-/// The first entry.
+/// The contents of `bundle.json`.
 #[derive(Debug, Serialize, Deserialize)]
 struct Index {
     v: u64,
     files: BTreeMap<String, Entry>,
 }
 
-/// What the index says of another entry.
+/// The expected size and digest of an archive entry.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Entry {

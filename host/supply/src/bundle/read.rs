@@ -1,4 +1,4 @@
-//! Reading a bundle: everything is checked before anything is handed on.
+//! Bundle reading and verification.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -7,11 +7,11 @@ use std::path::Path;
 
 use tar::{Archive, EntryType};
 
-use super::{Bundle, INDEX, Index, LONGEST_TEXT, MODULE, RECORD, SIGNATURE, VERSION};
+use super::{Bundle, INDEX, Index, MAX_TEXT_BYTES, MODULE, RECORD, SIGNATURE, VERSION};
 use crate::{SupplyError, check_signature_text, sha256_hex};
 
-/// Why a bundle is refused, before its path is known.
-pub(super) enum Fault {
+/// A decoding error, before the bundle's path is attached.
+pub(super) enum DecodeError {
     Io(io::Error),
     Version(u64),
     Bad(String),
@@ -19,13 +19,12 @@ pub(super) enum Fault {
 }
 
 impl Bundle {
-    /// Read one with a module of at most `largest` bytes.
+    /// Reads and verifies a bundle whose module is at most `max_module` bytes.
     ///
     /// # Errors
-    /// If the file cannot be read, is no bundle, is of another version, holds
-    /// anything besides a bundle's entries, or anything in it is not what its
-    /// index names.
-    pub fn read(path: &Path, largest: u64) -> Result<Self, SupplyError> {
+    /// Fails if the file is unreadable, is not a bundle of a supported version, has
+    /// unexpected entries, or does not match its index.
+    pub fn read(path: &Path, max_module: u64) -> Result<Self, SupplyError> {
         let failed = |source| SupplyError::File {
             path: path.to_owned(),
             action: "read",
@@ -38,42 +37,42 @@ impl Bundle {
                 reason: "it is not a regular file".to_owned(),
             });
         }
-        Self::read_from(BufReader::new(file), path, largest)
+        Self::read_from(BufReader::new(file), path, max_module)
     }
 
-    /// The same from elsewhere; `path` names it in an error.
+    /// Like [`Bundle::read`], but from a reader. `path` is used only in error messages.
     ///
     /// # Errors
-    /// As [`Bundle::read`].
-    pub fn read_from(from: impl Read, path: &Path, largest: u64) -> Result<Self, SupplyError> {
-        Self::decode(from, largest).map_err(|fault| match fault {
-            Fault::Io(source) => SupplyError::File {
+    /// See [`Bundle::read`].
+    pub fn read_from(from: impl Read, path: &Path, max_module: u64) -> Result<Self, SupplyError> {
+        Self::decode(from, max_module).map_err(|error| match error {
+            DecodeError::Io(source) => SupplyError::File {
                 path: path.to_owned(),
                 action: "read",
                 source,
             },
-            Fault::Other(error) => error,
-            Fault::Version(found) => SupplyError::BundleVersion {
+            DecodeError::Other(error) => error,
+            DecodeError::Version(found) => SupplyError::BundleVersion {
                 path: path.to_owned(),
                 found,
                 known: VERSION,
             },
-            Fault::Bad(reason) => SupplyError::BadBundle {
+            DecodeError::Bad(reason) => SupplyError::BadBundle {
                 path: path.to_owned(),
                 reason,
             },
         })
     }
 
-    pub(super) fn decode(from: impl Read, largest: u64) -> Result<Self, Fault> {
-        let mut files = entries(from, largest)?;
+    pub(super) fn decode(from: impl Read, max_module: u64) -> Result<Self, DecodeError> {
+        let mut files = entries(from, max_module)?;
         let record = files
             .remove(RECORD)
             .ok_or_else(|| bad(format!("it has no {RECORD}")))?;
         let record: serde_json::Value = serde_json::from_slice(&record)
-            .map_err(|error| bad(format!("{RECORD} is no JSON: {error}")))?;
+            .map_err(|error| bad(format!("{RECORD} is not valid JSON: {error}")))?;
         if !record.is_object() {
-            return Err(bad(format!("{RECORD} is no JSON object")));
+            return Err(bad(format!("{RECORD} is not a JSON object")));
         }
         let module = files
             .remove(MODULE)
@@ -83,7 +82,7 @@ impl Bundle {
             Some(bytes) => {
                 let text = String::from_utf8(bytes)
                     .map_err(|_| bad(format!("{SIGNATURE} is not UTF-8")))?;
-                check_signature_text(&text, SIGNATURE).map_err(Fault::Other)?;
+                check_signature_text(&text, SIGNATURE).map_err(DecodeError::Other)?;
                 Some(text)
             }
         };
@@ -95,14 +94,14 @@ impl Bundle {
     }
 }
 
-/// The entries after the index, each as the index names it.
-fn entries(from: impl Read, largest: u64) -> Result<BTreeMap<String, Vec<u8>>, Fault> {
-    // Not even a lying index makes more than this be read.
-    let most = largest.saturating_add(4 * LONGEST_TEXT);
-    let mut archive = Archive::new(from.take(most));
+/// Reads the entries that follow the index and verifies each against it.
+fn entries(from: impl Read, max_module: u64) -> Result<BTreeMap<String, Vec<u8>>, DecodeError> {
+    // Bound the input regardless of the sizes that the archive declares.
+    let max_bytes = max_module.saturating_add(4 * MAX_TEXT_BYTES);
+    let mut archive = Archive::new(from.take(max_bytes));
     let mut index: Option<Index> = None;
     let mut files = BTreeMap::new();
-    for entry in archive.entries().map_err(Fault::Io)? {
+    for entry in archive.entries().map_err(DecodeError::Io)? {
         let mut entry = entry.map_err(not_a_tar)?;
         let name = entry
             .path()
@@ -116,18 +115,18 @@ fn entries(from: impl Read, largest: u64) -> Result<BTreeMap<String, Vec<u8>>, F
             )));
         }
         let limit = match name.as_str() {
-            MODULE => largest,
-            INDEX | RECORD | SIGNATURE => LONGEST_TEXT,
+            MODULE => max_module,
+            INDEX | RECORD | SIGNATURE => MAX_TEXT_BYTES,
             _ => {
                 return Err(bad(format!(
-                    "`{}` does not belong into a bundle",
+                    "`{}` does not belong in a bundle",
                     name.escape_debug()
                 )));
             }
         };
         let size = entry.size();
         if size > limit {
-            return Err(Fault::Other(SupplyError::TooLarge {
+            return Err(DecodeError::Other(SupplyError::TooLarge {
                 place: format!("{name} in the bundle"),
                 size,
                 limit,
@@ -144,7 +143,7 @@ fn entries(from: impl Read, largest: u64) -> Result<BTreeMap<String, Vec<u8>>, F
             Some(index) => {
                 check(index, &name, &bytes)?;
                 if files.insert(name.clone(), bytes).is_some() {
-                    return Err(bad(format!("{name} is in it twice")));
+                    return Err(bad(format!("{name} appears twice")));
                 }
             }
         }
@@ -152,31 +151,31 @@ fn entries(from: impl Read, largest: u64) -> Result<BTreeMap<String, Vec<u8>>, F
     let index = index.ok_or_else(|| bad(format!("it has no {INDEX}")))?;
     match index.files.keys().find(|name| !files.contains_key(*name)) {
         Some(name) => Err(bad(format!(
-            "`{}`, which its index names, is not in it",
+            "`{}` is listed in the index but missing",
             name.escape_debug()
         ))),
         None => Ok(files),
     }
 }
 
-fn parse(bytes: &[u8]) -> Result<Index, Fault> {
-    let not_one = |error: serde_json::Error| bad(format!("{INDEX} is not one: {error}"));
-    let value: serde_json::Value = serde_json::from_slice(bytes).map_err(not_one)?;
+fn parse(bytes: &[u8]) -> Result<Index, DecodeError> {
+    let invalid = |error: serde_json::Error| bad(format!("{INDEX} is invalid: {error}"));
+    let value: serde_json::Value = serde_json::from_slice(bytes).map_err(invalid)?;
     match value.get("v").and_then(serde_json::Value::as_u64) {
-        Some(VERSION) => serde_json::from_value(value).map_err(not_one),
-        Some(other) => Err(Fault::Version(other)),
-        None => Err(bad(format!("{INDEX} says no version"))),
+        Some(VERSION) => serde_json::from_value(value).map_err(invalid),
+        Some(other) => Err(DecodeError::Version(other)),
+        None => Err(bad(format!("{INDEX} has no version"))),
     }
 }
 
-fn check(index: &Index, name: &str, bytes: &[u8]) -> Result<(), Fault> {
+fn check(index: &Index, name: &str, bytes: &[u8]) -> Result<(), DecodeError> {
     let named = index
         .files
         .get(name)
-        .ok_or_else(|| bad(format!("{name} is not named by its index")))?;
+        .ok_or_else(|| bad(format!("{name} is not listed in the index")))?;
     let found = sha256_hex(bytes);
     if named.sha256 != found {
-        return Err(Fault::Other(SupplyError::WrongDigest {
+        return Err(DecodeError::Other(SupplyError::WrongDigest {
             place: format!("{name} in the bundle"),
             found,
             expected: named.sha256.escape_debug().to_string(),
@@ -185,20 +184,20 @@ fn check(index: &Index, name: &str, bytes: &[u8]) -> Result<(), Fault> {
     if named.size == bytes.len() as u64 {
         Ok(())
     } else {
-        Err(bad(format!("{name} has another size than its index says")))
+        Err(bad(format!("the size of {name} does not match the index")))
     }
 }
 
 /// The archive itself is malformed, or ends early.
-fn not_a_tar(error: io::Error) -> Fault {
+fn not_a_tar(error: io::Error) -> DecodeError {
     match error.kind() {
         io::ErrorKind::Other | io::ErrorKind::UnexpectedEof | io::ErrorKind::InvalidData => {
-            bad(format!("it is no whole tar archive: {error}"))
+            bad(format!("it is not a complete tar archive: {error}"))
         }
-        _ => Fault::Io(error),
+        _ => DecodeError::Io(error),
     }
 }
 
-fn bad(reason: impl Into<String>) -> Fault {
-    Fault::Bad(reason.into())
+fn bad(reason: impl Into<String>) -> DecodeError {
+    DecodeError::Bad(reason.into())
 }

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 use serde_json::json;
 use tar::{Builder, EntryType, Header};
 
-use super::read::Fault;
+use super::read::DecodeError;
 use super::*;
 use crate::{SupplyError, SupplyErrorKind, sha256_hex};
 
@@ -30,7 +30,7 @@ fn read(bytes: &[u8]) -> Result<Bundle, SupplyError> {
     Bundle::read(file.path(), LARGEST)
 }
 
-/// An archive of these entries, whatever they are.
+/// Builds an archive without validating its entries.
 fn archive(entries: &[(&str, EntryType, &[u8])]) -> Vec<u8> {
     let mut archive = Builder::new(Vec::new());
     for (name, kind, bytes) in entries {
@@ -88,7 +88,7 @@ fn every_flipped_byte_of_a_bundle_is_found() {
         let mut changed = whole.clone();
         changed[at] ^= 0x20;
         if let Ok(read) = read(&changed) {
-            // Only the padding of the archive says nothing.
+            // Only padding can change undetected.
             assert_eq!(read, bundle, "byte {at}");
         }
     }
@@ -98,7 +98,7 @@ fn every_flipped_byte_of_a_bundle_is_found() {
     assert!(read(&changed).is_err());
 }
 
-/// Up to where the first entry reaches, with its padding.
+/// The offset just past the first entry and its padding.
 fn index_len(whole: &[u8]) -> usize {
     let size = std::str::from_utf8(&whole[124..135]).expect("octal");
     let size = usize::from_str_radix(size.trim_matches(['\0', ' ']), 8).expect("octal");
@@ -108,7 +108,7 @@ fn index_len(whole: &[u8]) -> usize {
 #[test]
 fn every_bundle_that_was_cut_short_is_found() {
     let whole = bytes(&sample());
-    // An archive ends with 1024 zeros, which say nothing.
+    // The 1024 zeros that end an archive carry no data.
     for end in (0..whole.len() - 1024).step_by(37) {
         assert!(read(&whole[..end]).is_err(), "cut at {end}");
     }
@@ -134,8 +134,8 @@ fn what_does_not_belong_is_refused_by_name() {
             "`../escape` does not belong",
         ),
         (with(&[("/etc/passwd", file, b"x")]), "does not belong"),
-        (with(&[(MODULE, file, module)]), "in it twice"),
-        (with(&[(SIGNATURE, file, b"x")]), "not named by its index"),
+        (with(&[(MODULE, file, module)]), "appears twice"),
+        (with(&[(SIGNATURE, file, b"x")]), "not listed in the index"),
         (
             with(&[("link", EntryType::Symlink, b"")]),
             "not a plain file",
@@ -143,11 +143,11 @@ fn what_does_not_belong_is_refused_by_name() {
         (archive(&both), "does not begin with bundle.json"),
         (
             archive(&[start, both[0]]),
-            "`module.wasm`, which its index names, is not in it",
+            "`module.wasm` is listed in the index but missing",
         ),
         (archive(&[]), "it has no bundle.json"),
-        (b"not a tar at all".to_vec(), "no whole tar archive"),
-        (vec![0x55; 2048], "no whole tar archive"),
+        (b"not a tar at all".to_vec(), "not a complete tar archive"),
+        (vec![0x55; 2048], "not a complete tar archive"),
     ] {
         let error = read(&bytes).expect_err(expect);
         assert!(error.to_string().contains(expect), "{expect}: {error}");
@@ -176,7 +176,7 @@ fn a_module_over_the_limit_is_not_read() {
         module: vec![7; 3000],
         ..sample()
     };
-    let Err(Fault::Other(error)) = Bundle::decode(&bytes(&bundle)[..], 2999) else {
+    let Err(DecodeError::Other(error)) = Bundle::decode(&bytes(&bundle)[..], 2999) else {
         panic!("it is too large");
     };
     assert!(

@@ -9,10 +9,10 @@ use super::{Bundle, Entry, INDEX, Index, MODULE, RECORD, SIGNATURE, VERSION};
 use crate::{SupplyError, sha256_hex};
 
 impl Bundle {
-    /// Write it to a new file, which appears whole or not at all.
+    /// Writes the bundle to a new file atomically.
     ///
     /// # Errors
-    /// If there is a file of that name already, or it cannot be written.
+    /// Fails if the file already exists or cannot be written.
     pub fn write(&self, path: &Path) -> Result<(), SupplyError> {
         let failed = |source| SupplyError::File {
             path: path.to_owned(),
@@ -31,10 +31,10 @@ impl Bundle {
         Ok(())
     }
 
-    /// Write it to something that is open.
+    /// Writes the bundle to `out`.
     ///
     /// # Errors
-    /// Those of what is written to.
+    /// Returns any error from the writer.
     pub fn encode(&self, out: &mut dyn Write) -> io::Result<()> {
         let mut record = serde_json::to_vec_pretty(&self.record)?;
         record.push(b'\n');
@@ -63,7 +63,7 @@ impl Bundle {
     }
 }
 
-/// No time, owner or mode of this machine: the same content, the same bytes.
+/// Appends an entry with a fixed time, owner and mode, so that archives are reproducible.
 fn append(archive: &mut Builder<&mut dyn Write>, name: &str, bytes: &[u8]) -> io::Result<()> {
     let mut header = Header::new_ustar();
     header.set_entry_type(EntryType::Regular);

@@ -1,4 +1,4 @@
-//! Who we are to a registry.
+//! Registry credentials.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,7 +12,7 @@ use serde::Deserialize;
 
 use crate::SupplyError;
 
-/// A user of a registry, with its password or token.
+/// A user name and its password or token for a registry.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Credentials {
     /// The user.
@@ -29,10 +29,10 @@ impl fmt::Debug for Credentials {
     }
 }
 
-/// What is read of the file that `docker login` and its like write.
+/// The relevant fields of Docker's `config.json`.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-struct File {
+struct DockerConfig {
     auths: BTreeMap<String, Entry>,
     creds_store: Option<String>,
     cred_helpers: BTreeMap<String, String>,
@@ -45,12 +45,12 @@ struct Entry {
 }
 
 impl Credentials {
-    /// What a file of `docker login` holds for a registry; none if there is no
-    /// such file or it does not name the registry.
+    /// Reads a registry's credentials from Docker's `config.json`. Returns `None` if the
+    /// file does not exist or has no entry for the registry.
     ///
     /// # Errors
-    /// If the file is malformed, or leaves the registry to a credential helper:
-    /// no other program is run.
+    /// Fails if the file is malformed or delegates the registry to a credential helper.
+    /// Credential helpers are never run.
     pub fn from_docker_config(path: &Path, registry: &str) -> Result<Option<Self>, SupplyError> {
         let bad = |reason: String| SupplyError::BadCredentials {
             registry: registry.to_owned(),
@@ -61,15 +61,22 @@ impl Credentials {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(bad(format!("{}: {error}", path.display()))),
         };
-        // The message of the parser could repeat a part of the file.
-        let file: File = serde_json::from_str(&text)
-            .map_err(|_| bad(format!("{} is not the JSON of docker", path.display())))?;
+        // Discard the parser's message, which could quote a secret.
+        let file: DockerConfig = serde_json::from_str(&text).map_err(|_| {
+            bad(format!(
+                "{} is not a valid Docker configuration file",
+                path.display()
+            ))
+        })?;
         let named = names(registry);
         let entry = named.iter().find_map(|name| file.auths.get(name));
         if let Some(auth) = entry.and_then(|entry| entry.auth.as_deref()) {
-            return decode(auth)
-                .map(Some)
-                .ok_or_else(|| bad(format!("its `auth` in {} is malformed", path.display())));
+            return decode(auth).map(Some).ok_or_else(|| {
+                bad(format!(
+                    "the `auth` field in {} is malformed",
+                    path.display()
+                ))
+            });
         }
         let helper = named
             .iter()
@@ -77,7 +84,7 @@ impl Credentials {
             .or(file.creds_store.as_ref().filter(|_| entry.is_some()));
         match helper {
             Some(helper) => Err(bad(format!(
-                "{} leaves them to the helper `{}`, which is not run; set registry-user and registry-password",
+                "{} uses the credential helper `{}`, which is not supported; set registry-user and registry-password",
                 path.display(),
                 helper.escape_debug()
             ))),
@@ -90,7 +97,7 @@ impl Credentials {
     }
 }
 
-/// The names under which a registry may stand in the file.
+/// The keys under which Docker may store a registry's entry.
 fn names(registry: &str) -> Vec<String> {
     let mut names = vec![registry.to_owned(), format!("https://{registry}")];
     if registry == "docker.io" {
@@ -146,7 +153,10 @@ mod tests {
     fn what_cannot_be_used_is_said_without_its_content() {
         for (file, expect) in [
             (r#"{"auths":{"ghcr.io":{"auth":"hunter2!"}}}"#, "malformed"),
-            (r#"{"auths":"hunter2"}"#, "not the JSON of docker"),
+            (
+                r#"{"auths":"hunter2"}"#,
+                "not a valid Docker configuration file",
+            ),
             (
                 r#"{"auths":{"ghcr.io":{}},"credsStore":"pass"}"#,
                 "helper `pass`",

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::surface::{self, Surface};
+use super::component::{self, ComponentInterface};
 use crate::digest::is_sha256_hex;
 use crate::{SupplyError, sha256_hex};
 
@@ -16,8 +16,8 @@ pub(super) const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
 const CONFIG: &str = "application/vnd.wasm.config.v0+json";
 const LAYER: &str = "application/wasm";
 
-/// What a registry is asked for. The kinds that are refused are among them, so
-/// that they can be named.
+/// The manifest types to request. Unsupported types are included so that an error can name
+/// the type found.
 pub(super) const ACCEPTED: [&str; 4] = [
     MANIFEST,
     "application/vnd.oci.image.index.v1+json",
@@ -25,29 +25,29 @@ pub(super) const ACCEPTED: [&str; 4] = [
     "application/vnd.docker.distribution.manifest.list.v2+json",
 ];
 
-/// The annotation of a manifest that holds the module's minisign signature. The
-/// layout has one layer, so that a signature can be no second one.
+/// The manifest annotation that holds the module's minisign signature. The layout allows
+/// only one layer, so the signature cannot be a layer.
 pub const SIGNATURE_ANNOTATION: &str = "dev.aedile.signature.minisign";
 
 const TITLE: &str = "org.opencontainers.image.title";
 const VERSION: &str = "org.opencontainers.image.version";
 const DESCRIPTION: &str = "org.opencontainers.image.description";
 
-/// The most entries that are named of a foreign layout.
-const NAMED: usize = 8;
+/// Maximum number of layers listed in a layout error.
+const MAX_LISTED_LAYERS: usize = 8;
 
 /// A module to be pushed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Package {
-    /// Its bytes.
+    /// The module's bytes.
     pub module: Vec<u8>,
     /// Name of the plugin.
     pub title: String,
-    /// Its version.
+    /// The plugin's version.
     pub version: String,
-    /// What it does; may be empty.
+    /// The plugin's description. May be empty.
     pub description: String,
-    /// Its signature in minisign's format, if it is signed.
+    /// The minisign signature, if any.
     pub signature: Option<String>,
 }
 
@@ -67,13 +67,13 @@ impl Package {
         };
         let module_digest = format!("sha256:{}", sha256_hex(&self.module));
         let mut config = json!({
-            // Readers insist on a time; the digest is not to depend on one.
+            // Readers require a timestamp. A fixed one keeps the digest reproducible.
             "created": "1970-01-01T00:00:00Z",
             "architecture": "wasm",
             "os": "wasip1",
             "layerDigests": [module_digest],
         });
-        if let Some(Surface { imports, exports }) = surface::of(&self.module)? {
+        if let Some(ComponentInterface { imports, exports }) = component::interface(&self.module)? {
             config["os"] = json!("wasip2");
             config["component"] = json!({ "imports": imports, "exports": exports });
         }
@@ -110,9 +110,9 @@ impl Package {
     }
 }
 
-/// What a manifest says of a module.
+/// A module as described by an OCI manifest.
 #[derive(Debug)]
-pub(super) struct Described {
+pub(super) struct ModuleDescriptor {
     /// `sha256:` and hex.
     pub(super) digest: String,
     pub(super) size: u64,
@@ -138,20 +138,20 @@ struct Descriptor {
     size: u64,
 }
 
-/// Read a manifest, and refuse any other layout by the types found.
-pub(super) fn read(bytes: &[u8], reference: &str) -> Result<Described, SupplyError> {
+/// Parses a manifest. Other layouts are rejected with the media types found.
+pub(super) fn read(bytes: &[u8], reference: &str) -> Result<ModuleDescriptor, SupplyError> {
     let layout = |found: String| SupplyError::Layout {
         reference: reference.to_owned(),
         found,
         expected: format!("a manifest {MANIFEST} with the config {CONFIG} and one layer {LAYER}"),
     };
     let value: Value = serde_json::from_slice(bytes)
-        .map_err(|_| layout("a manifest that is no JSON".to_owned()))?;
-    // Its own type may be left out of a manifest.
+        .map_err(|_| layout("a manifest that is not valid JSON".to_owned()))?;
+    // A manifest's `mediaType` is optional.
     match value.get("mediaType") {
         None => {}
         Some(Value::String(kind)) if kind == MANIFEST => {}
-        Some(kind) => return Err(layout(format!("a manifest {}", short(kind)))),
+        Some(kind) => return Err(layout(format!("a manifest {}", describe_media_type(kind)))),
     }
     let manifest: Manifest = serde_json::from_value(value)
         .map_err(|_| layout("a manifest without config and layers".to_owned()))?;
@@ -159,10 +159,10 @@ pub(super) fn read(bytes: &[u8], reference: &str) -> Result<Described, SupplyErr
     if manifest.config.media_type != CONFIG || layers.len() != 1 || layers[0].media_type != LAYER {
         let mut types: Vec<_> = layers
             .iter()
-            .take(NAMED)
-            .map(|layer| plain(&layer.media_type))
+            .take(MAX_LISTED_LAYERS)
+            .map(|layer| sanitize(&layer.media_type))
             .collect();
-        if layers.len() > NAMED {
+        if layers.len() > MAX_LISTED_LAYERS {
             types.push("…".to_owned());
         }
         let listed = match layers.len() {
@@ -170,7 +170,7 @@ pub(super) fn read(bytes: &[u8], reference: &str) -> Result<Described, SupplyErr
             1 => format!("one layer {}", types[0]),
             n => format!("{n} layers {}", types.join(", ")),
         };
-        let config = plain(&manifest.config.media_type);
+        let config = sanitize(&manifest.config.media_type);
         return Err(layout(format!("the config {config} and {listed}")));
     }
     let layer = &layers[0];
@@ -178,28 +178,28 @@ pub(super) fn read(bytes: &[u8], reference: &str) -> Result<Described, SupplyErr
     if !is_sha256_hex(hex) {
         return Err(layout(format!(
             "a layer with the digest {}",
-            plain(&layer.digest)
+            sanitize(&layer.digest)
         )));
     }
-    let note = |name: &str| manifest.annotations.get(name).cloned();
-    Ok(Described {
+    let annotation = |name: &str| manifest.annotations.get(name).cloned();
+    Ok(ModuleDescriptor {
         digest: layer.digest.clone(),
         size: layer.size,
-        signature: note(SIGNATURE_ANNOTATION),
-        title: note(TITLE),
-        version: note(VERSION),
+        signature: annotation(SIGNATURE_ANNOTATION),
+        title: annotation(TITLE),
+        version: annotation(VERSION),
     })
 }
 
-fn short(value: &Value) -> String {
+fn describe_media_type(value: &Value) -> String {
     match value {
-        Value::String(text) => plain(text),
-        _ => "whose type is no text".to_owned(),
+        Value::String(text) => sanitize(text),
+        _ => "whose type is not a string".to_owned(),
     }
 }
 
-/// A foreign text for a message.
-fn plain(text: &str) -> String {
+/// Truncates and escapes untrusted text for an error message.
+fn sanitize(text: &str) -> String {
     let mut shown: String = text.chars().take(120).collect();
     if shown.len() < text.len() {
         shown.push('…');
@@ -277,7 +277,7 @@ mod tests {
                 json!({ "mediaType": ACCEPTED[2] }),
                 format!("a manifest {};", ACCEPTED[2]),
             ),
-            (json!({ "mediaType": 7 }), "no text".to_owned()),
+            (json!({ "mediaType": 7 }), "not a string".to_owned()),
             (json!([]), "without config and layers".to_owned()),
             (of("a\u{1b}[2J", &[LAYER]), "a\\u{1b}[2J".to_owned()),
         ] {

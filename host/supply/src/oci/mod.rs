@@ -1,15 +1,14 @@
-//! Modules in OCI registries, in the layout that the CNCF describes for Wasm.
+//! Modules in OCI registries, using the CNCF Wasm artifact layout.
 //!
-//! A registry is a way in and out, never a part of what runs: a deploy pulls
-//! once, keeps the bytes with the cluster's own, and notes where they came from
-//! by digest.
+//! Running plugins never depend on a registry: a deploy pulls once, stores the module with
+//! the cluster's data and records its origin by digest.
 
+mod component;
 mod credentials;
-mod fault;
+mod error;
 mod layout;
 mod reference;
 mod registry;
-mod surface;
 
 pub use credentials::Credentials;
 pub use layout::{Package, SIGNATURE_ANNOTATION};

@@ -1,4 +1,4 @@
-//! Where a module lies in a registry.
+//! OCI references.
 
 use std::fmt;
 use std::str::FromStr;
@@ -12,8 +12,8 @@ const SCHEME: &str = "oci://";
 
 /// `oci://REGISTRY/REPOSITORY`, with `:TAG`, `@sha256:DIGEST` or both.
 ///
-/// The registry and one of tag and digest have to be said: a default would be
-/// a guess about what is to run.
+/// The registry and a tag or digest are required, because a default could select the wrong
+/// module.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OciReference(Reference);
 
@@ -42,7 +42,7 @@ impl OciReference {
         self.0.digest()
     }
 
-    /// Whether it names one content for ever.
+    /// Whether the reference includes a digest, and so names immutable content.
     #[must_use]
     pub fn is_pinned(&self) -> bool {
         self.digest().is_some()
@@ -68,7 +68,7 @@ impl FromStr for OciReference {
 
     fn from_str(text: &str) -> Result<Self, SupplyError> {
         let bad = |reason: &str| SupplyError::BadReference {
-            text: shown(text),
+            text: redact(text),
             reason: reason.to_owned(),
         };
         let rest = text
@@ -79,17 +79,17 @@ impl FromStr for OciReference {
         };
         if registry.contains('@') {
             return Err(bad(
-                "credentials do not belong into it; set registry-user and registry-password",
+                "it must not contain credentials; set registry-user and registry-password",
             ));
         }
         if !registry.contains(['.', ':']) && registry != "localhost" {
             return Err(bad(
-                "its first part is no registry: that is a host with a dot or a port",
+                "its first part is not a registry: expected a host with a dot or a port",
             ));
         }
         let parsed: Reference = rest.parse().map_err(|error| bad(&format!("{error}")))?;
         if parsed.registry() != registry {
-            return Err(bad("its first part is no registry"));
+            return Err(bad("its first part is not a registry"));
         }
         if let Some(digest) = parsed.digest() {
             let hex = digest.strip_prefix("sha256:").unwrap_or_default();
@@ -101,15 +101,14 @@ impl FromStr for OciReference {
         } else if parsed.tag().is_none()
             || rest.rsplit('/').next() == parsed.repository().rsplit('/').next()
         {
-            return Err(bad("it says neither a tag nor a digest"));
+            return Err(bad("it has neither a tag nor a digest"));
         }
         Ok(Self(parsed))
     }
 }
 
-/// The text without what stands before an `@`, unless a digest follows: it may
-/// be a secret.
-fn shown(text: &str) -> String {
+/// Redacts possible credentials: the text before an `@` that does not start a digest.
+fn redact(text: &str) -> String {
     let text = text.escape_debug().to_string();
     let start = text.find("://").map_or(0, |at| at + 3);
     let digest = text.rfind('@').filter(|&at| text[at..].starts_with("@sha"));
@@ -156,12 +155,15 @@ mod tests {
         for (text, expect) in [
             ("ghcr.io/a/b:1", "does not begin with oci://"),
             ("oci://kv-ttl:1", "names no registry"),
-            ("oci://pico/kv-ttl:1", "is no registry"),
+            ("oci://pico/kv-ttl:1", "is not a registry"),
             ("oci://ghcr.io/pico/kv-ttl", "neither a tag nor a digest"),
-            ("oci://ghcr.io/Pico/kv-ttl:1", "no reference"),
-            ("oci://ghcr.io/pico/kv-ttl:", "no reference"),
-            ("oci://ghcr.io/pico/kv-ttl@sha256:12", "no reference"),
-            ("oci://ghcr.io/:1", "no reference"),
+            ("oci://ghcr.io/Pico/kv-ttl:1", "not a valid OCI reference"),
+            ("oci://ghcr.io/pico/kv-ttl:", "not a valid OCI reference"),
+            (
+                "oci://ghcr.io/pico/kv-ttl@sha256:12",
+                "not a valid OCI reference",
+            ),
+            ("oci://ghcr.io/:1", "not a valid OCI reference"),
             ("oci://", "names no registry"),
             ("oci://ghcr.io/a\u{1b}[2J:1", "\\u{1b}[2J"),
         ] {
@@ -183,9 +185,9 @@ mod tests {
             "{text}"
         );
         assert!(text.contains("registry-password"), "{text}");
-        for spilt in ["", "@sha256:0a"] {
-            let spilt = format!("oci://me:a/hunter2@ghcr.io/a{spilt}");
-            let text = parse(&spilt).expect_err("refused").to_string();
+        for input in ["", "@sha256:0a"] {
+            let input = format!("oci://me:a/hunter2@ghcr.io/a{input}");
+            let text = parse(&input).expect_err("refused").to_string();
             assert!(!text.contains("hunter2"), "{text}");
         }
     }

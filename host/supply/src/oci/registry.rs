@@ -1,4 +1,4 @@
-//! Pull and push.
+//! The registry client.
 
 use std::io;
 use std::path::PathBuf;
@@ -14,23 +14,25 @@ use oci_client::client::{ClientConfig, ClientProtocol};
 use oci_client::secrets::RegistryAuth;
 use tokio::io::AsyncWrite;
 
-use super::{Credentials, OciReference, Package, fault, layout};
+use super::error::{classify, transient};
+use super::{Credentials, OciReference, Package, layout};
 use crate::{SupplyError, check_signature_text, sha256_hex};
 
-/// How a registry is reached.
+/// Connection options for a [`Registry`].
 #[derive(Clone, Debug)]
 pub struct RegistryOptions {
-    /// Speak plain HTTP instead of TLS. For a registry on this machine.
+    /// Use plain HTTP instead of TLS. Intended for local registries.
     pub plain_http: bool,
-    /// Who we are; with none, what `docker_config` says, else nobody.
+    /// Explicit credentials. Without them the client tries `docker_config`, then anonymous
+    /// access.
     pub credentials: Option<Credentials>,
     /// The file that `docker login` writes.
     pub docker_config: Option<PathBuf>,
-    /// The largest module that is pulled, in bytes.
+    /// The maximum size of a pulled module, in bytes.
     pub max_module: u64,
-    /// How long a connection may take to be made.
+    /// The timeout for establishing a connection.
     pub connect_timeout: Duration,
-    /// How long a pull or push may take as a whole.
+    /// The timeout for a whole pull or push.
     pub timeout: Duration,
 }
 
@@ -47,7 +49,7 @@ impl Default for RegistryOptions {
     }
 }
 
-/// A client of registries.
+/// A client for OCI registries.
 pub struct Registry {
     client: Client,
     options: RegistryOptions,
@@ -62,31 +64,30 @@ impl std::fmt::Debug for Registry {
     }
 }
 
-/// A module as it was pulled.
+/// A module pulled from a registry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pulled {
-    /// Where it lies, by digest: the same content for ever.
+    /// The artifact's reference, pinned by digest.
     pub reference: OciReference,
-    /// Its bytes.
+    /// The module's bytes.
     pub module: Vec<u8>,
-    /// Their SHA-256 in hex.
+    /// The module's SHA-256 in hex.
     pub digest: String,
-    /// The minisign signature that lies with it, if one does. Well formed, not
-    /// verified.
+    /// The attached minisign signature, if any. It is well formed but not verified.
     pub signature: Option<String>,
-    /// What the artifact calls itself. The module's manifest decides.
+    /// The artifact's title annotation. The plugin's own manifest is authoritative.
     pub title: Option<String>,
-    /// The version that it gives itself. The module's manifest decides.
+    /// The artifact's version annotation. The plugin's own manifest is authoritative.
     pub version: Option<String>,
 }
 
 impl Registry {
-    /// A client.
+    /// Creates a client.
     ///
     /// # Errors
-    /// If no client can be made on this machine, as without root certificates.
+    /// Fails if the HTTP client cannot be built, for example without root certificates.
     pub fn new(options: RegistryOptions, clock: SharedClock) -> Result<Self, SupplyError> {
-        // A second installation is refused, which is as well.
+        // This fails only if a provider is already installed, which is fine.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let protocol = if options.plain_http {
             ClientProtocol::Http
@@ -95,7 +96,7 @@ impl Registry {
         };
         let config = ClientConfig {
             protocol,
-            // Some registries refuse chunks; a module fits into one request.
+            // Some registries reject chunked uploads, and a module fits in one request.
             use_monolithic_push: true,
             platform_resolver: None,
             connect_timeout: Some(options.connect_timeout),
@@ -105,7 +106,7 @@ impl Registry {
         };
         let client = Client::try_from(config).map_err(|error| SupplyError::BadAnswer {
             registry: "(any)".to_owned(),
-            reason: format!("no client can be made: {error}"),
+            reason: format!("failed to create the HTTP client: {error}"),
         })?;
         Ok(Self {
             client,
@@ -114,19 +115,17 @@ impl Registry {
         })
     }
 
-    /// Pull a module. A tag is resolved here, once: what comes back names the
-    /// content by digest.
+    /// Pulls a module. A tag is resolved once, and the result is pinned by digest.
     ///
     /// # Errors
-    /// If the registry cannot be reached or refuses, has nothing there, has
-    /// something that is not laid out as a Wasm module, or gives bytes that are
-    /// not those of the digest.
+    /// Fails if the registry is unreachable or denies access, or if the artifact is
+    /// missing, is not a Wasm artifact, is too large or does not match its digest.
     pub async fn pull(&self, reference: &OciReference) -> Result<Pulled, SupplyError> {
-        self.within(reference, self.do_pull(reference)).await
+        self.with_timeout(reference, self.do_pull(reference)).await
     }
 
     async fn do_pull(&self, reference: &OciReference) -> Result<Pulled, SupplyError> {
-        let failed = |error| fault::of(&error, reference);
+        let failed = |error| classify(&error, reference);
         let auth = self.auth(reference)?;
         let (manifest, _) = self
             .client
@@ -134,66 +133,66 @@ impl Registry {
             .await
             .map_err(failed)?;
         let pinned = reference.pinned(&format!("sha256:{}", sha256_hex(&manifest)));
-        if let Some(asked) = reference
+        if let Some(requested) = reference
             .digest()
-            .filter(|asked| Some(*asked) != pinned.digest())
+            .filter(|requested| Some(*requested) != pinned.digest())
         {
             return Err(SupplyError::WrongDigest {
-                place: format!("the manifest that {} gives", reference.registry()),
+                place: format!("the manifest returned by {}", reference.registry()),
                 found: pinned.digest().unwrap_or_default().to_owned(),
-                expected: asked.to_owned(),
+                expected: requested.to_owned(),
             });
         }
-        let described = layout::read(&manifest, &reference.to_string())?;
+        let descriptor = layout::read(&manifest, &reference.to_string())?;
         let limit = self.options.max_module;
-        if described.size > limit {
+        if descriptor.size > limit {
             return Err(SupplyError::TooLarge {
                 place: format!("the module at {reference}"),
-                size: described.size,
+                size: descriptor.size,
                 limit,
             });
         }
-        let mut module = Bounded::new(described.size);
-        let layer = described.digest.as_str();
+        let mut module = BoundedBuffer::new(descriptor.size);
+        let layer = descriptor.digest.as_str();
         let pulled = self.client.pull_blob(reference.inner(), layer, &mut module);
         let pulled = pulled.await;
         if module.exceeded {
             return Err(SupplyError::BadAnswer {
                 registry: reference.registry().to_owned(),
                 reason: format!(
-                    "it sends more for {layer} than the {} bytes that its manifest names",
-                    described.size
+                    "layer {layer} exceeds the {} bytes declared in its manifest",
+                    descriptor.size
                 ),
             });
         }
         pulled.map_err(failed)?;
         let digest = sha256_hex(&module.bytes);
-        if format!("sha256:{digest}") != described.digest {
+        if format!("sha256:{digest}") != descriptor.digest {
             return Err(SupplyError::WrongDigest {
                 place: format!("the module at {reference}"),
                 found: format!("sha256:{digest}"),
-                expected: described.digest,
+                expected: descriptor.digest,
             });
         }
-        if let Some(signature) = &described.signature {
+        if let Some(signature) = &descriptor.signature {
             check_signature_text(signature, &format!("the signature at {reference}"))?;
         }
         Ok(Pulled {
             reference: pinned,
             module: module.bytes,
             digest,
-            signature: described.signature,
-            title: described.title,
-            version: described.version,
+            signature: descriptor.signature,
+            title: descriptor.title,
+            version: descriptor.version,
         })
     }
 
-    /// Push a module under a tag; what comes back names it by digest. What the
-    /// registry has of it already is not sent again.
+    /// Pushes a module under a tag and returns its reference pinned by digest. Blobs that
+    /// the registry already has are not uploaded.
     ///
     /// # Errors
-    /// If the reference names no tag or a digest, or the registry cannot be
-    /// reached, refuses, or stores something else.
+    /// Fails if the reference has a digest or no tag, or if the registry is unreachable,
+    /// denies access or stores different content.
     pub async fn push(
         &self,
         reference: &OciReference,
@@ -208,7 +207,7 @@ impl Registry {
         if let Some(signature) = &package.signature {
             check_signature_text(signature, "the signature to be pushed")?;
         }
-        self.within(reference, self.do_push(reference, package))
+        self.with_timeout(reference, self.do_push(reference, package))
             .await
     }
 
@@ -217,7 +216,7 @@ impl Registry {
         reference: &OciReference,
         package: &Package,
     ) -> Result<OciReference, SupplyError> {
-        let failed = |error| fault::of(&error, reference);
+        let failed = |error| classify(&error, reference);
         let blobs = package.blobs()?;
         let auth = self.auth(reference)?;
         self.client
@@ -228,9 +227,9 @@ impl Registry {
             (&blobs.module_digest, module),
             (&blobs.config_digest, Bytes::from(blobs.config)),
         ] {
-            // Whoever may push and not ask sends it anew.
-            let there = self.client.blob_exists(reference.inner(), digest).await;
-            if !there.unwrap_or(false) {
+            // Push-only credentials may fail this check. Upload the blob in that case.
+            let exists = self.client.blob_exists(reference.inner(), digest).await;
+            if !exists.unwrap_or(false) {
                 self.client
                     .push_blob(reference.inner(), bytes, digest)
                     .await
@@ -262,7 +261,7 @@ impl Registry {
         Ok(credentials.map_or(RegistryAuth::Anonymous, Credentials::auth))
     }
 
-    async fn within<T>(
+    async fn with_timeout<T>(
         &self,
         reference: &OciReference,
         work: impl Future<Output = Result<T, SupplyError>>,
@@ -271,23 +270,18 @@ impl Registry {
         self.clock
             .timeout(limit, work)
             .await
-            .unwrap_or_else(|elapsed| {
-                Err(SupplyError::Unavailable {
-                    registry: reference.registry().to_owned(),
-                    reason: elapsed.to_string(),
-                })
-            })
+            .unwrap_or_else(|elapsed| Err(transient(reference, &elapsed.to_string())))
     }
 }
 
-/// Takes as many bytes as were announced and not one more.
-struct Bounded {
+/// A buffer that rejects writes beyond the declared size.
+struct BoundedBuffer {
     bytes: Vec<u8>,
     limit: u64,
     exceeded: bool,
 }
 
-impl Bounded {
+impl BoundedBuffer {
     fn new(limit: u64) -> Self {
         Self {
             bytes: Vec::new(),
@@ -297,7 +291,7 @@ impl Bounded {
     }
 }
 
-impl AsyncWrite for Bounded {
+impl AsyncWrite for BoundedBuffer {
     fn poll_write(
         mut self: Pin<&mut Self>,
         _: &mut Context<'_>,
@@ -305,7 +299,7 @@ impl AsyncWrite for Bounded {
     ) -> Poll<io::Result<usize>> {
         if (self.bytes.len() + bytes.len()) as u64 > self.limit {
             self.exceeded = true;
-            return Poll::Ready(Err(io::Error::other("more than was announced")));
+            return Poll::Ready(Err(io::Error::other("the blob exceeds its declared size")));
         }
         self.bytes.extend_from_slice(bytes);
         Poll::Ready(Ok(bytes.len()))

@@ -1,4 +1,4 @@
-//! The keys that are trusted.
+//! Trusted public keys.
 
 use std::fmt;
 use std::path::Path;
@@ -11,19 +11,18 @@ use serde::{Serialize, Serializer};
 use super::read_text;
 use crate::SupplyError;
 
-/// The longest file of keys.
-const LONGEST_FILE: u64 = 64 * 1024;
+/// Maximum size of a key file, in bytes.
+const MAX_FILE_BYTES: u64 = 64 * 1024;
 
-/// How many keys may be trusted. Each one more is one more verification.
-const MOST_KEYS: usize = 64;
+/// Maximum number of trusted keys. Each can add one verification.
+const MAX_KEYS: usize = 64;
 
-/// The number by which minisign tells keys apart. It is a hint, not a proof:
-/// anyone can make a key with a given id.
+/// A minisign key id. It is only a lookup hint: anyone can create a key with a given id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct KeyId(u64);
 
 impl KeyId {
-    /// The id inside a line of a key or of a signature.
+    /// Extracts the id from the base64 line of a key or signature.
     pub(super) fn of(line: &str) -> Option<Self> {
         let bytes = STANDARD.decode(line.trim()).ok()?;
         let id = bytes.get(2..10)?.try_into().ok()?;
@@ -51,16 +50,16 @@ pub(super) struct TrustedKey {
     pub(super) key: PublicKey,
 }
 
-/// The keys whose signatures count.
+/// The public keys whose signatures are accepted.
 #[derive(Clone, Debug, Default)]
 pub struct TrustedKeys(Vec<TrustedKey>);
 
 impl TrustedKeys {
-    /// Keys from a text: items with commas between them, each a public key as
-    /// minisign prints it, or the path of a file with such keys, one a line.
+    /// Parses a comma-separated list. Each item is a minisign public key, or the path of a
+    /// file with one key per line.
     ///
     /// # Errors
-    /// If an item is neither, or a file cannot be read or holds no key.
+    /// Fails if a key is invalid, or a file is unreadable or contains no key.
     pub fn parse(text: &str) -> Result<Self, SupplyError> {
         let mut keys = Self::default();
         for item in text
@@ -77,11 +76,14 @@ impl TrustedKeys {
         Ok(keys)
     }
 
-    /// The keys of a file: lines that are keys, comments of minisign, and empty
-    /// ones.
+    /// Adds the keys in a file, skipping comments and blank lines.
     fn read(&mut self, path: &Path) -> Result<(), SupplyError> {
-        let text = read_text(path, LONGEST_FILE)?
-            .ok_or_else(|| bad(&path.display().to_string(), "the file is not a short text"))?;
+        let text = read_text(path, MAX_FILE_BYTES)?.ok_or_else(|| {
+            bad(
+                &path.display().to_string(),
+                "the file is larger than 64 KiB or not UTF-8",
+            )
+        })?;
         let mut any = false;
         for (number, line) in text.lines().enumerate() {
             let line = line.trim();
@@ -103,7 +105,7 @@ impl TrustedKeys {
         if self.0.iter().any(|known| known.key == key.key) {
             return Ok(());
         }
-        if self.0.len() == MOST_KEYS {
+        if self.0.len() == MAX_KEYS {
             return Err(bad(place, "more than 64 keys"));
         }
         self.0.push(key);
@@ -116,18 +118,18 @@ impl TrustedKeys {
         self.0.is_empty()
     }
 
-    /// Their ids, in the order given.
+    /// The key ids, in configuration order.
     pub fn ids(&self) -> impl Iterator<Item = KeyId> + '_ {
         self.0.iter().map(|key| key.id)
     }
 
-    /// Those with an id.
+    /// The keys that have this id.
     pub(super) fn with_id(&self, id: KeyId) -> impl Iterator<Item = &PublicKey> {
         let found = self.0.iter().filter(move |key| key.id == id);
         found.map(|key| &key.key)
     }
 
-    /// Their ids for a message.
+    /// Formats the key ids for an error message.
     pub(super) fn listed(&self) -> String {
         let ids: Vec<_> = self.ids().map(|id| id.to_string()).collect();
         ids.join(", ")
@@ -143,7 +145,7 @@ fn key(line: &str) -> Result<TrustedKey, &'static str> {
     Ok(TrustedKey { id, key })
 }
 
-/// Whether an item was meant for a key, so that the error speaks of one.
+/// Whether an invalid item should be reported as a bad key rather than a missing file.
 fn looks_like_a_key(item: &str) -> bool {
     item.starts_with("RW") && (40..80).contains(&item.len()) && !Path::new(item).exists()
 }

@@ -1,9 +1,8 @@
-//! Signatures in minisign's format: Ed25519 over the BLAKE2b hash of a module,
-//! with a trusted comment that is signed too.
+//! Minisign signatures: Ed25519 over the module's BLAKE2b hash, plus a signed comment.
 //!
-//! A signature says who vouches for these bytes. The name of the plugin is in
-//! the bytes (its manifest), so that a signed module cannot pose as another. It
-//! does not say which version is wanted: that is the revision's.
+//! The signed bytes include the manifest and so the plugin's name, which prevents a signed
+//! module from posing as another plugin. A signature does not select which version runs;
+//! the revision does.
 
 mod keys;
 mod trust;
@@ -15,9 +14,8 @@ pub use trust::{Trust, Verdict};
 
 use crate::SupplyError;
 
-/// The longest text that is taken for a signature. Minisign's have 300 bytes
-/// and the trusted comment.
-const LONGEST: usize = 4096;
+/// Maximum size of a signature. Minisign writes about 300 bytes plus the trusted comment.
+const MAX_SIGNATURE_BYTES: usize = 4096;
 
 /// A signature that was parsed and not yet verified.
 struct Signature {
@@ -31,21 +29,21 @@ impl Signature {
             place: place.to_owned(),
             reason: reason.to_owned(),
         };
-        if text.len() > LONGEST {
+        if text.len() > MAX_SIGNATURE_BYTES {
             return Err(bad("it is longer than 4096 bytes"));
         }
         let lines: Vec<&str> = text.lines().collect();
         if lines.len() < 4 {
-            return Err(bad("it has fewer than the four lines of one"));
+            return Err(bad("it has fewer than four lines"));
         }
         if lines[4..].iter().any(|line| !line.trim().is_empty()) {
-            return Err(bad("something follows its fourth line"));
+            return Err(bad("unexpected text follows its fourth line"));
         }
         let inner = minisign_verify::Signature::decode(text).map_err(|error| match error {
             minisign_verify::Error::UnsupportedAlgorithm => {
                 bad("its algorithm is not Ed25519 as minisign writes it")
             }
-            _ => bad("a line of it is malformed"),
+            _ => bad("one of its lines is malformed"),
         })?;
         let key = KeyId::of(lines[1]).ok_or_else(|| bad("its second line is malformed"))?;
         Ok(Self { key, inner })
@@ -65,30 +63,30 @@ impl Signature {
     }
 }
 
-/// Read a signature from a file, as minisign writes it beside a module. It is
-/// well formed; whether it holds is [`Trust::check`]'s to say.
+/// Reads a `.minisig` file and checks its format. Use [`Trust::check`] to verify it.
 ///
 /// # Errors
-/// If the file cannot be read or is no signature.
+/// Fails if the file is unreadable or is not a minisign signature.
 pub fn read_signature(path: &Path) -> Result<String, SupplyError> {
-    let text = read_text(path, LONGEST as u64)?.ok_or_else(|| SupplyError::BadSignature {
-        place: path.display().to_string(),
-        reason: "it is not a short text".to_owned(),
-    })?;
+    let text =
+        read_text(path, MAX_SIGNATURE_BYTES as u64)?.ok_or_else(|| SupplyError::BadSignature {
+            place: path.display().to_string(),
+            reason: "it is longer than 4096 bytes or not UTF-8".to_owned(),
+        })?;
     Signature::parse(&text, &path.display().to_string())?;
     Ok(text)
 }
 
-/// Whether a text from elsewhere, as from an annotation, is a signature.
+/// Checks that `text` is a well-formed signature, without verifying it.
 ///
 /// # Errors
-/// If it is none; `place` names it then.
+/// Returns [`SupplyError::BadSignature`], with `place` as the signature's source.
 pub fn check_signature_text(text: &str, place: &str) -> Result<(), SupplyError> {
     Signature::parse(text, place).map(drop)
 }
 
-/// A short text; none if it is longer or not UTF-8.
-fn read_text(path: &Path, longest: u64) -> Result<Option<String>, SupplyError> {
+/// Reads a text file. Returns `None` if it exceeds `max_bytes` bytes or is not UTF-8.
+fn read_text(path: &Path, max_bytes: u64) -> Result<Option<String>, SupplyError> {
     use std::io::Read as _;
     let failed = |source| SupplyError::File {
         path: path.to_owned(),
@@ -97,10 +95,10 @@ fn read_text(path: &Path, longest: u64) -> Result<Option<String>, SupplyError> {
     };
     let file = std::fs::File::open(path).map_err(failed)?;
     let mut bytes = Vec::new();
-    file.take(longest + 1)
+    file.take(max_bytes + 1)
         .read_to_end(&mut bytes)
         .map_err(failed)?;
-    if bytes.len() as u64 > longest {
+    if bytes.len() as u64 > max_bytes {
         return Ok(None);
     }
     Ok(String::from_utf8(bytes).ok())

@@ -1,4 +1,4 @@
-//! The rule: what a signature, or its absence, means for a module.
+//! The signature policy.
 
 use std::fmt;
 
@@ -7,12 +7,12 @@ use serde::Serialize;
 use super::{KeyId, Signature, TrustedKeys};
 use crate::SupplyError;
 
-/// Which signatures count, and whether one must be there.
+/// A signature policy: the trusted keys, and whether a signature is required.
 ///
 /// | trusted keys | signature | required | outcome |
 /// |---|---|---|---|
 /// | none | any | – | [`Verdict::Unchecked`] |
-/// | some | of one of them, over these bytes | – | [`Verdict::Signed`] |
+/// | some | valid, by a trusted key | – | [`Verdict::Signed`] |
 /// | some | any other | – | an error |
 /// | some | none | no | [`Verdict::Unsigned`] |
 /// | some | none | yes | an error |
@@ -22,7 +22,7 @@ pub struct Trust {
     required: bool,
 }
 
-/// What is known of who vouches for a module.
+/// The result of a successful [`Trust::check`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "verdict", rename_all = "kebab-case")]
 pub enum Verdict {
@@ -30,10 +30,10 @@ pub enum Verdict {
     Signed {
         /// The key.
         key: KeyId,
-        /// The comment that was signed with them.
+        /// The signature's trusted comment.
         comment: String,
     },
-    /// It is not signed, and need not be.
+    /// The module is unsigned, and no signature is required.
     Unsigned,
     /// No key is trusted, so nothing was checked.
     Unchecked,
@@ -55,10 +55,10 @@ impl fmt::Display for Verdict {
 }
 
 impl Trust {
-    /// Trust these keys, and take nothing that is not signed if `required`.
+    /// Creates a policy that trusts `keys` and, if `required`, rejects unsigned modules.
     ///
     /// # Errors
-    /// If a signature is required and no key is trusted: nothing could run.
+    /// Fails if `required` is set without any key, since no module could be accepted.
     pub fn new(keys: TrustedKeys, required: bool) -> Result<Self, SupplyError> {
         if required && keys.is_empty() {
             return Err(SupplyError::NoKeys);
@@ -66,23 +66,23 @@ impl Trust {
         Ok(Self { keys, required })
     }
 
-    /// The keys.
+    /// The trusted keys.
     #[must_use]
     pub fn keys(&self) -> &TrustedKeys {
         &self.keys
     }
 
-    /// Whether a signature must be there.
+    /// Whether a signature is required.
     #[must_use]
     pub fn required(&self) -> bool {
         self.required
     }
 
-    /// Judge a module with the signature that came with it, if one did.
+    /// Checks a module and its optional signature against the policy.
     ///
     /// # Errors
-    /// As the table above says. A signature that does not hold is an error even
-    /// if none is required: it is never the same as none.
+    /// See the table on [`Trust`]. An invalid signature is an error even if signatures are
+    /// optional.
     pub fn check(&self, module: &[u8], signature: Option<&str>) -> Result<Verdict, SupplyError> {
         if self.keys.is_empty() {
             return Ok(Verdict::Unchecked);
@@ -96,7 +96,7 @@ impl Trust {
                 Ok(Verdict::Unsigned)
             };
         };
-        let signature = Signature::parse(text, "what came with the module")?;
+        let signature = Signature::parse(text, "the module's signature")?;
         let key = signature.key;
         let mut known = false;
         for candidate in self.keys.with_id(key) {

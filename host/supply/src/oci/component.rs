@@ -1,4 +1,4 @@
-//! What a component imports and exports, by name: the layout lists it.
+//! Reads a component's import and export names for the OCI config blob.
 
 use wasmparser::{Parser, Payload};
 
@@ -6,13 +6,13 @@ use crate::SupplyError;
 
 /// The names at the top level of a component.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Surface {
+pub(super) struct ComponentInterface {
     pub(super) imports: Vec<String>,
     pub(super) exports: Vec<String>,
 }
 
-/// The names of a component; none for a core module.
-pub(super) fn of(module: &[u8]) -> Result<Option<Surface>, SupplyError> {
+/// Returns a component's imports and exports, or `None` for a core module.
+pub(super) fn interface(module: &[u8]) -> Result<Option<ComponentInterface>, SupplyError> {
     let broken = |error: wasmparser::BinaryReaderError| SupplyError::NotWasm {
         reason: error.to_string(),
     };
@@ -21,10 +21,10 @@ pub(super) fn of(module: &[u8]) -> Result<Option<Surface>, SupplyError> {
     }
     if !Parser::is_component(module) {
         return Err(SupplyError::NotWasm {
-            reason: "it does not begin as Wasm does".to_owned(),
+            reason: "the Wasm header is missing".to_owned(),
         });
     }
-    let mut surface = Surface::default();
+    let mut names = ComponentInterface::default();
     let mut depth = 0usize;
     for payload in Parser::new(0).parse_all(module) {
         match payload.map_err(broken)? {
@@ -33,17 +33,17 @@ pub(super) fn of(module: &[u8]) -> Result<Option<Surface>, SupplyError> {
             Payload::ComponentImportSection(section) if depth == 1 => {
                 for import in section {
                     let name = import.map_err(broken)?.name.name;
-                    surface.imports.push(name.to_owned());
+                    names.imports.push(name.to_owned());
                 }
             }
             Payload::ComponentExportSection(section) if depth == 1 => {
                 for export in section {
                     let name = export.map_err(broken)?.name.name;
-                    surface.exports.push(name.to_owned());
+                    names.exports.push(name.to_owned());
                 }
             }
             _ => {}
         }
     }
-    Ok(Some(surface))
+    Ok(Some(names))
 }
