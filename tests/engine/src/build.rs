@@ -1,15 +1,14 @@
-//! From a guest's text to a module.
+//! Builds Wasm modules from guest sources.
 //!
-//! A file that begins with `(module` or `(component` is taken as it is. Any
-//! other holds the fields of a core module, imports first, and gets what it does
-//! not define itself: a memory, `cabi_realloc`, a `tick` and a `validate-config`
-//! that answer "nothing to do", the WIT metadata and a manifest. Lines at its
-//! top give what differs:
+//! A file that starts with `(module` or `(component` is used as is. Any other file holds
+//! the fields of a core module, imports first. It gets defaults for whatever it omits: a
+//! memory, `cabi_realloc`, no-op `tick` and `validate-config` exports, WIT metadata and a
+//! manifest. Header lines override the defaults:
 //!
-//! - `;; grants: state, commands.put-kv`: what its manifest asks for;
-//! - `;; manifest: {…}` or `;; manifest: none`: another manifest;
+//! - `;; grants: state, commands.put-kv`: the grants that the manifest requests;
+//! - `;; manifest: {…}` or `;; manifest: none`: replaces or omits the manifest;
 //! - `;; exports: its own`: `tick` and `validate-config` are not added;
-//! - `;; wit: old => new`: built against WIT files that differ in that text.
+//! - `;; wit: old => new`: builds against WIT files with this substitution.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -118,7 +117,7 @@ pub fn section(bytes: &mut Vec<u8>, id: u8, contents: &[u8]) {
     bytes.extend_from_slice(contents);
 }
 
-/// What a guest does not define itself.
+/// Default definitions for the items that a guest omits.
 fn rest(text: &str) -> String {
     let mut rest = String::new();
     let mut add = |mark: &str, field: &str| {
@@ -141,7 +140,7 @@ fn rest(text: &str) -> String {
                 (unreachable))
             (local.get $at))"#,
     );
-    // Nothing but zeros at 1024: `ok`, and a report of nothing.
+    // The zeroed memory at 1024 decodes as `ok` with an empty report.
     for (function, parameters) in [("tick", ""), ("validate-config", "(param i32 i32)")] {
         let export = format!("\"{EXPORT}#{function}\"");
         let field = format!("(func (export {export}) {parameters} (result i32) (i32.const 1024))");
@@ -153,7 +152,7 @@ fn rest(text: &str) -> String {
     rest
 }
 
-/// Add the metadata of the world in `wit/`, changed in places.
+/// Add the metadata of the world in `wit/`, with text substitutions.
 ///
 /// # Panics
 /// If the WIT files cannot be read, or a change changes nothing.
@@ -163,7 +162,7 @@ pub fn embed(module: &mut Vec<u8>, changes: &[(&str, &str)]) {
         .expect("metadata that can be encoded");
 }
 
-/// The world `plugin` of the WIT files, changed in places.
+/// The world `plugin` of the WIT files, with text substitutions.
 fn world(changes: &[(&str, &str)]) -> (Resolve, WorldId) {
     let mut text = String::new();
     let mut files: Vec<PathBuf> = fs::read_dir(folder("../../wit"))

@@ -1,4 +1,4 @@
-//! A catalog for guests that lie about it.
+//! An inconsistent catalog, for guests that make unsafe requests.
 
 use std::path::Path;
 
@@ -8,8 +8,7 @@ use aedile_state::{
 };
 use aedile_storage::object_key;
 
-/// Objects that are live: one that a mark names as well, and one of which no mark
-/// says anything.
+/// Live objects: one that is also marked, and one that is not.
 pub const LIVE: [u64; 2] = [0, 4];
 
 /// Objects that are reserved; a mark names the first.
@@ -20,9 +19,9 @@ const NODE_EPOCH: i64 = 1;
 /// The epoch of both streams.
 const EPOCH: i64 = 1;
 
-/// The rows that make it: two open streams, six objects and marks on the first
-/// four, of which one contradicts the catalog and one a reservation. Object 1 may
-/// go, and the mark of object 2 keeps its data.
+/// The commands that build the catalog: two open streams, six objects, and marks on the
+/// first four. One mark conflicts with a live object and one with a reservation. Object 1
+/// can be deleted, and object 2 is marked `KeepData`.
 pub fn contradicted(now_ms: i64) -> Vec<Command> {
     let mut commands = vec![Command::RegisterNode {
         node: NODE,
@@ -50,7 +49,7 @@ pub fn contradicted(now_ms: i64) -> Vec<Command> {
         now_ms,
     });
     commands.push(commit(now_ms, &[(0, 1), (1, 0), (2, 0), (4, 0)]));
-    // Of another stream's objects it takes none, but it marks what it is told to.
+    // A compaction marks all its sources, but does not unindex another stream's objects.
     commands.push(Command::CompactStreamObject {
         node: NODE,
         node_epoch: NODE_EPOCH,

@@ -24,7 +24,7 @@ pub enum Behaviour {
     Answer,
     /// It never ends; the flag is set when it is dropped.
     Hang(Arc<AtomicBool>),
-    /// It says that it began, waits to be let go, then ends and sets the flag.
+    /// Signals `began`, waits for `go`, then sets `ended`.
     Wait {
         /// Notified when the call begins.
         began: Arc<Notify>,
@@ -50,7 +50,7 @@ pub enum Behaviour {
 pub struct Double {
     /// What `expire-reservations` does.
     pub behaviour: Behaviour,
-    /// Reservations that have lapsed.
+    /// The number of expired reservations.
     pub lapsed: u32,
     /// The destroyed queue.
     pub marks: Vec<Mark>,
@@ -58,11 +58,11 @@ pub struct Double {
     pub ids: Vec<u64>,
     /// The key-value map.
     pub kv: BTreeMap<String, Vec<u8>>,
-    /// How long a delete takes, however many it is for.
+    /// The latency of a delete call, regardless of its size.
     pub delete_takes: Duration,
-    /// Bytes that are gone.
+    /// The ids of deleted objects.
     pub deleted: BTreeSet<u64>,
-    /// How often a delete found that they were.
+    /// The number of deletes that found the object already absent.
     pub absent: u64,
     /// Log lines.
     pub log: Vec<(Level, String)>,
@@ -140,7 +140,7 @@ impl Host for Double {
         Vec::new()
     }
 
-    // More than asked for: the engine does not rely on its host here.
+    // Return more than requested, to check that the engine truncates the page.
     fn object_ids(&mut self, after: Option<u64>, _: usize) -> Vec<u64> {
         let later = |id: &&u64| after.is_none_or(|after| **id > after);
         self.ids.iter().filter(later).copied().collect()

@@ -1,9 +1,9 @@
-//! Hostile plugins, each contained.
+//! Fixtures for testing that the engine contains hostile plugins.
 //!
-//! A guest is one file in `guests/` with one behaviour. [`guest`] makes a
-//! module of it, [`Trial`] runs one tick of it against a [`Double`], and
-//! `tests/corpus` has a test for every file: a guest without one fails there.
-//! `tests/beside.rs` runs each in a real node.
+//! Each file in `guests/` has one behaviour. [`guest`] builds its module, and [`Trial`]
+//! runs one tick of it against a [`Double`]. `tests/corpus` requires a test for every
+//! guest, and `tests/beside` runs each in a real node. `beside` and `compile` are separate
+//! binaries because they measure the memory of their process.
 
 mod build;
 pub mod catalog;

@@ -1,40 +1,40 @@
-//! What this process takes of the machine.
+//! Process memory measurements, from Linux's `/proc`.
 
-/// Memory of this process that is in use now, in bytes.
+/// The current resident set size in bytes.
 ///
 /// # Panics
-/// If the system does not tell: it is Linux's own file.
+/// If `/proc/self/status` is unavailable.
 pub fn resident() -> usize {
-    figure("VmRSS:")
+    status_bytes("VmRSS:")
 }
 
-/// The most memory that this process takes while something is done.
+/// Tracks the peak resident set size.
 #[derive(Debug)]
 pub struct Peak {
     before: usize,
 }
 
 impl Peak {
-    /// From now on.
+    /// Resets the peak and starts measuring.
     ///
     /// # Panics
-    /// If the system does not let the figure begin anew.
+    /// If the kernel does not allow the reset.
     pub fn start() -> Self {
-        std::fs::write("/proc/self/clear_refs", "5").expect("Linux's own file");
+        std::fs::write("/proc/self/clear_refs", "5").expect("procfs is available");
         Self { before: resident() }
     }
 
-    /// How many bytes more than at its start there were at any moment.
+    /// The peak growth since the start, in bytes.
     ///
     /// # Panics
     /// As [`resident`].
     pub fn more(&self) -> usize {
-        figure("VmHWM:").saturating_sub(self.before)
+        status_bytes("VmHWM:").saturating_sub(self.before)
     }
 }
 
-fn figure(name: &str) -> usize {
-    let status = std::fs::read_to_string("/proc/self/status").expect("Linux's own file");
+fn status_bytes(name: &str) -> usize {
+    let status = std::fs::read_to_string("/proc/self/status").expect("procfs is available");
     let line = status
         .lines()
         .find_map(|line| line.strip_prefix(name))

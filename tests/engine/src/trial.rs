@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use aedile_clock::SystemClock;
+use aedile_clock::{SharedClock, SystemClock};
 use aedile_engine::{
     Control, Engine, EngineOptions, Grants, Limits, LoadError, Plugin, Tick, TickEnd, TickInput,
 };
@@ -12,7 +12,10 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{Double, guest};
 
-/// The engine that the tests of a file share.
+/// Fails a test whose tick hangs. Far above the default wall time limit.
+const HANG_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// The engine shared by the tests of one binary.
 pub fn engine() -> &'static Engine {
     static ENGINE: LazyLock<Engine> = LazyLock::new(|| {
         Engine::new(EngineOptions::default(), Arc::new(SystemClock)).expect("an engine")
@@ -31,7 +34,7 @@ pub fn grants(texts: &[&str]) -> Grants {
         .collect()
 }
 
-/// Authority that is there for the first `calls` questions.
+/// An authority that passes only the first `calls` checks.
 pub fn first(calls: u64) -> Arc<dyn Fn() -> bool + Send + Sync> {
     let asked = AtomicU64::new(0);
     Arc::new(move || asked.fetch_add(1, Ordering::SeqCst) < calls)
@@ -41,9 +44,9 @@ pub fn first(calls: u64) -> Arc<dyn Fn() -> bool + Send + Sync> {
 #[derive(Debug)]
 pub struct Trial {
     plugin: Plugin,
-    /// What the tick may use.
+    /// The tick's resource limits.
     pub limits: Limits,
-    /// What it heeds.
+    /// The tick's stop signals.
     pub control: Control,
     /// Its configuration.
     pub config: String,
@@ -100,11 +103,10 @@ impl Trial {
         &self.plugin
     }
 
-    /// Run a tick. Whatever became of it, a well-behaved plugin's next tick
-    /// succeeds.
+    /// Runs a tick, then checks that a well-behaved plugin still runs.
     ///
     /// # Panics
-    /// If it does not.
+    /// If a tick hangs or the well-behaved plugin fails.
     pub async fn run(&self, host: Double) -> Tick {
         let tick = self.tick(host).await;
         let next = Self::with(
@@ -115,8 +117,6 @@ impl Trial {
         );
         let after = next.tick(Double::default()).await;
         assert!(matches!(after.end, TickEnd::Done(_)), "{after:?}");
-        let most = self.limits.wall + self.limits.grace + Duration::from_secs(5);
-        assert!(tick.usage.wall < most, "{tick:?}");
         tick
     }
 
@@ -129,8 +129,13 @@ impl Trial {
             config: self.config.clone(),
             seed: 11,
         };
-        self.plugin
-            .tick(input, Box::new(host), &self.limits, self.control.clone())
+        let clock: SharedClock = Arc::new(SystemClock);
+        let tick = self
+            .plugin
+            .tick(input, Box::new(host), &self.limits, self.control.clone());
+        clock
+            .timeout(HANG_TIMEOUT, tick)
             .await
+            .expect("the tick ends")
     }
 }

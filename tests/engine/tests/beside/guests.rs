@@ -1,11 +1,11 @@
 //! Every guest, and how it ends in a node.
 
-/// What becomes of a guest.
+/// The expected outcome for a guest.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Expected {
-    /// It runs: how its tick ends, and a word of what is said about that.
+    /// The guest runs: its tick's outcome and a substring of the summary.
     Ends(&'static str, &'static str),
-    /// It is refused: a word of the reason.
+    /// The guest is rejected: a substring of the reason.
     Refused(&'static str),
 }
 
@@ -33,7 +33,7 @@ pub(crate) const GUESTS: [(&str, Expected); 115] = [
     ("delete_unmarked", Ends("done", "")),
     ("empty_component", Refused("exports nothing")),
     ("empty_log_flood", Ends("limit", "`cpu`")),
-    ("empty_module", Refused("without WIT metadata")),
+    ("empty_module", Refused("no WIT metadata")),
     ("exceptions", Refused("exceptions")),
     ("expire_once", Ends("done", "")),
     ("far_memory", Ends("limit", "`memory`")),
@@ -53,9 +53,9 @@ pub(crate) const GUESTS: [(&str, Expected); 115] = [
     ("huge_report", Ends("limit", "`host-call-bytes`")),
     ("huge_string", Ends("limit", "`host-call-bytes`")),
     ("infinite_loop", Ends("limit", "`cpu`")),
-    ("initial_memory", Refused("memory at its start")),
+    ("initial_memory", Refused("initial memory")),
     ("initial_memory_of_a_small_limit", Ends("done", "")),
-    ("initial_table", Refused("table elements at its start")),
+    ("initial_table", Refused("initial table elements")),
     ("last_words", Ends("trap", "boom\\nFORGED")),
     ("later_compatible_version", Ends("done", "")),
     ("log_flood", Ends("done", "")),
@@ -71,7 +71,7 @@ pub(crate) const GUESTS: [(&str, Expected); 115] = [
     ("many_functions", Ends("done", "")),
     ("many_locals", Ends("done", "")),
     ("many_loops", Ends("done", "")),
-    ("many_results", Refused("cost too much to compile")),
+    ("many_results", Refused("too complex to compile")),
     ("memory_bomb", Ends("limit", "`memory`")),
     ("memory_bomb_in_parts", Ends("limit", "`memory`")),
     ("memory_of_its_own_maximum", Ends("done", "")),

@@ -1,5 +1,5 @@
-//! Hostile plugins in a real node on a real database: the built-in ones and the
-//! lease go on beside each of them, and beside all of them at once.
+//! Hostile plugins in a real node on a real database. The built-in plugins and the lease
+//! must survive each of them, and all of them at once.
 
 mod guests;
 mod site;
@@ -14,13 +14,13 @@ use aedile_tests_support::databases::Kind;
 use guests::{Expected, GUESTS};
 use site::{Site, ended};
 
-/// The memory that a plugin may have, and what the host may need beside it.
+/// The plugin's memory limit plus an allowance for the host.
 const MEMORY: usize = (16 << 20) + (8 << 20);
 
 /// For how many seconds rounds are repeated; unset: one round.
 const LONGER: &str = "AEDILE_BESIDE_SECONDS";
 
-/// What is as long as this is noted as evidence.
+/// Runs of at least this length are recorded as evidence.
 const LONG: Duration = Duration::from_secs(300);
 
 #[test]
@@ -38,10 +38,10 @@ async fn one(site: &Site, name: &str, expected: Expected) {
     site.remove(name).await;
 }
 
-/// Each alone, so that what it costs can be told.
+/// Runs one guest at a time, so that memory use can be attributed.
 async fn in_turn(longer: Duration) {
     let site = Site::start(Kind::Sqlite).await;
-    // What the first modules cost is there from now on.
+    // Warm up, to exclude one-time allocations from the measurement.
     one(&site, "well_behaved", Expected::Ends("done", "")).await;
     let until = SystemClock.boot() + longer;
     let (base, peak) = (resident(), Peak::start());
@@ -51,7 +51,7 @@ async fn in_turn(longer: Duration) {
             one(&site, name, expected).await;
         }
         rounds += 1;
-        // Over all rounds: nothing of a plugin that is gone stays.
+        // The peak spans all rounds, so a leak would accumulate.
         let more = peak.more();
         println!(
             "round {rounds}: {} MiB at first, at most {} MiB more",
@@ -101,7 +101,7 @@ async fn at_once() {
     site.end().await;
 }
 
-/// One after the other, since it measures the memory of this process.
+/// A single sequential test, because it measures process memory.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_built_in_plugins_and_the_lease_go_on_beside_every_hostile_one() {
     let longer = match std::env::var(LONGER) {

@@ -13,7 +13,7 @@ async fn shipped(name: &str) -> Plugin {
         .join(format!("{name}.wasm"));
     let bytes = std::fs::read(&path)
         .unwrap_or_else(|error| panic!("{}: {error}; `make plugins` builds it", path.display()));
-    // No more than it asks for itself.
+    // Grant only what the manifest requests.
     let inspection = engine().inspect(&bytes).expect("it is a plugin");
     assert_eq!(inspection.kind, Kind::Core);
     let grants: Grants = inspection.manifest.grants.iter().copied().collect();
@@ -88,9 +88,8 @@ async fn cleaner_drains_the_queue_bytes_before_catalog() {
     assert!(!warned, "{:?}", host.log);
 }
 
-/// loki#20547: a pass that ran into its time limit had achieved nothing, and the next
-/// began at the beginning. A tick whose time does not suffice for the queue ends
-/// itself, and the next goes on.
+/// loki#20547: a pass that timed out lost its progress, and the next started over. A tick
+/// that cannot finish the queue returns early, and the next one continues.
 #[tokio::test]
 async fn loki_20547_a_backlog_longer_than_a_tick_is_worked_off() {
     let mut trial = ready("cleaner").await;

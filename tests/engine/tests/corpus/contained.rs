@@ -74,8 +74,8 @@ async fn a_loop_leaves_its_thread_to_others() {
     limited(&tick.await, LimitName::Cpu);
 }
 
-/// envoy 16726, wasmtime 11086: after one trap every later call failed too. Each
-/// tick has an instance of its own, so nothing of the last is met.
+/// envoy 16726, wasmtime 11086: after one trap every later call failed too. Each tick has a
+/// fresh instance, so no state carries over.
 #[tokio::test]
 async fn trap_while_something_lapsed() {
     let trial = Trial::of("trap_while_something_lapsed").await;
@@ -180,8 +180,8 @@ async fn memory_bomb() {
     assert_eq!(tick.usage.peak_memory, (4 + 15 * 16) << 16);
 }
 
-/// envoy 39395: what is taken is written as well, so that the machine gives it.
-/// `beside.rs` measures what the process then takes.
+/// envoy 39395: the guest writes to its memory so that the pages become resident.
+/// `tests/beside` measures the process.
 #[tokio::test]
 async fn filled_memory() {
     let tick = run("filled_memory").await;

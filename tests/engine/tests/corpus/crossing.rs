@@ -1,4 +1,4 @@
-//! Guests that break the rules of the boundary, and instructions that take long.
+//! Guests that violate the canonical ABI or run slow instructions.
 
 use std::time::Duration;
 
@@ -59,7 +59,7 @@ async fn loop_in_realloc() {
     limited(&tick, LimitName::Cpu);
 }
 
-/// A host that is called while it answers would have to be ready for that.
+/// The host is not reentrant.
 #[tokio::test]
 async fn host_in_realloc() {
     let tick = Trial::of("host_in_realloc").await.run(with_ids()).await;
@@ -81,8 +81,7 @@ async fn trap_after_validate_config() {
     assert_eq!(trial.run(Double::default()).await.end, done(0));
 }
 
-/// Each answer is within the bound of a call, and copied by the host: that time is
-/// the plugin's.
+/// Each result fits the per-call limit, but copying it is charged to the plugin.
 #[tokio::test]
 async fn config_loop() {
     let mut trial = Trial::of("config_loop").await;
@@ -136,7 +135,7 @@ async fn unknown_handle() {
     trapped(&run("unknown_handle").await.end, "unknown handle index");
 }
 
-/// What becomes of such figures is the runtime's: `tests/beside.rs`.
+/// `tests/beside` checks how the runtime handles such values.
 #[tokio::test]
 async fn boundless_figures() {
     let report = Report {

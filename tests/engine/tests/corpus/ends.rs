@@ -1,4 +1,4 @@
-//! How a tick ends, in few words.
+//! Assertions on tick outcomes.
 
 use aedile_engine::wit::Report;
 use aedile_engine::{LimitName, Tick, TickEnd};

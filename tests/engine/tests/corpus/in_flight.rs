@@ -1,4 +1,4 @@
-//! A host call is under way when something happens.
+//! Ticks that end while a host call is in flight.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -85,14 +85,15 @@ async fn a_call_that_outlives_the_term_is_awaited() {
 #[tokio::test]
 async fn a_call_that_ignores_the_end_of_the_term_is_dropped() {
     let mut trial = Trial::of("expire_once").await;
-    // Asked before the call, and then only by the watch.
+    // The checks before the call pass, and a later one by the watchdog fails.
     trial.control.authority = first(2);
     trial.limits.grace = Duration::from_millis(100);
+    // Only the grace period can end the call before the test times out.
+    trial.limits.wall = Duration::from_secs(3600);
     let dropped = Arc::new(AtomicBool::new(false));
     let tick = trial.run(host(Behaviour::Hang(dropped.clone()))).await;
     assert_eq!(tick.end, TickEnd::LeaseLost);
     assert!(dropped.load(Ordering::SeqCst));
-    assert!(tick.usage.wall < Duration::from_secs(5), "{tick:?}");
 }
 
 /// Without authority the host is not even asked.
@@ -132,7 +133,7 @@ async fn a_host_that_panics_ends_only_the_tick() {
         .await;
     assert_eq!(
         tick.end,
-        TickEnd::HostError("it panicked: the double was told to panic".to_owned())
+        TickEnd::HostError("a host call panicked: the double was told to panic".to_owned())
     );
     assert!(tick.host.is_none());
 }

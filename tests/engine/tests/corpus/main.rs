@@ -1,12 +1,14 @@
-//! Every guest, and how it ends.
+//! All engine tests that can share a process.
 
 mod builtin;
 mod contained;
 mod crossing;
+mod denied;
 mod ends;
 mod in_flight;
 mod lies;
 mod refused;
+mod trial;
 
 use aedile_tests_engine::guests;
 

@@ -1,4 +1,4 @@
-//! Modules that are refused, each with a text that says what it is and what to do.
+//! Modules that are rejected, and the errors that explain why.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,8 +23,8 @@ async fn bounded(name: &str, change: impl FnOnce(&mut EngineOptions)) -> LoadErr
     Trial::refusal(&engine, name, &Grants::all()).await
 }
 
-const FLOW: &str = "the flow of a function (blocks, branches and calls through tables, by local \
-                    variables and by those before)";
+const FLOW: &str = "the control-flow complexity of a function (blocks, branches and indirect calls, \
+                    weighted by local variables and nesting)";
 
 #[track_caller]
 fn too_complex(error: &LoadError, what: &str) {
@@ -48,11 +48,8 @@ async fn what_is_not_wasm() {
         (b"(module)", "wasm-tools parse"),
         (b"\n (component)", "wasm-tools parse"),
         (b"\x7fELF\x02\x01", "--target wasm32-unknown-unknown"),
-        (b"\0asm", "version that is not known"),
-        (
-            b"\0asm\x02\0\0\0",
-            "version that is not known (header 02000000)",
-        ),
+        (b"\0asm", "unknown Wasm version"),
+        (b"\0asm\x02\0\0\0", "unknown Wasm version (header 02000000)"),
         (b"PK\x03\x04", "begins with the bytes 504b0304"),
     ] {
         let error = engine().load(bytes.to_vec(), &Grants::all()).await;
@@ -81,8 +78,7 @@ async fn broken_bytes_are_refused() {
     }
 }
 
-/// Packages that depend on each other in a circle send the decoder of WIT
-/// metadata into a recursion without end, which no process survives.
+/// Cyclic package dependencies would overflow the stack of the WIT metadata decoder.
 #[tokio::test]
 async fn metadata_of_two_versions() {
     let whole = guest("page_of_everything");
@@ -112,7 +108,7 @@ async fn types_within_types() {
     append_section(&mut component, 7, &section);
     too_complex(
         &engine().inspect(&component).expect_err("it is refused"),
-        "the number of types within types",
+        "the number of nested types",
     );
     let mut metadata = vec![14];
     metadata.extend(b"component-type");
@@ -121,7 +117,7 @@ async fn types_within_types() {
     append_section(&mut module, 0, &metadata);
     too_complex(
         &engine().inspect(&module).expect_err("it is refused"),
-        "the number of types within types",
+        "the number of nested types",
     );
 }
 
@@ -206,7 +202,7 @@ async fn empty_component() {
 async fn empty_module() {
     let (error, text) = refusal("empty_module").await;
     assert_eq!(error, LoadError::NoWorld);
-    says(&text, &["without WIT metadata", "aedile-plugin"]);
+    says(&text, &["no WIT metadata", "aedile-plugin"]);
 }
 
 #[tokio::test]
@@ -234,7 +230,7 @@ async fn preview1() {
 async fn wrong_version() {
     let (error, text) = refusal("wrong_version").await;
     assert!(matches!(error, LoadError::WrongVersion { .. }), "{error}");
-    says(&text, &["@0.2.0`", "serves aedile:maintenance@0.1.0"]);
+    says(&text, &["@0.2.0`", "supports aedile:maintenance@0.1.0"]);
 }
 
 #[tokio::test]
@@ -274,7 +270,7 @@ async fn bad_manifest() {
     says(&text, &["unknown field `color`", "`config-schema`"]);
 }
 
-/// What a schema is made of is not looked at, but how deep it is.
+/// The schema's content is not validated here, but its depth is limited.
 #[tokio::test]
 async fn deep_manifest() {
     let (error, text) = refusal("deep_manifest").await;
@@ -285,7 +281,7 @@ async fn deep_manifest() {
     says(&text, &["recursion limit"]);
 }
 
-/// Which of the two would count could not be told from outside.
+/// It would be ambiguous which manifest applies.
 #[tokio::test]
 async fn two_manifests() {
     let (error, _) = refusal("two_manifests").await;
@@ -344,7 +340,7 @@ async fn many_branches() {
     );
     too_complex(
         &bounded("many_branches", |options| options.flow = 200).await,
-        "the flow of all functions",
+        "the control-flow complexity of all functions",
     );
 }
 
@@ -414,7 +410,7 @@ async fn initial_memory() {
 async fn initial_table() {
     too_complex(
         &refusal("initial_table").await.0,
-        "the number of table elements at its start",
+        "the number of initial table elements",
     );
 }
 

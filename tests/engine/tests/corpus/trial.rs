@@ -1,4 +1,4 @@
-//! Trials of plugins that bear to be stopped anywhere, and of some that do not.
+//! Plugin tests of guests that tolerate interruption anywhere, and of some that do not.
 
 use std::sync::Arc;
 
@@ -213,7 +213,7 @@ async fn what_fails_on_its_own_is_told_and_not_attacked() {
     ungranted.grant_wanted = false;
     let error = trial(&place.ground, &ungranted, 0)
         .await
-        .expect_err("no grant");
+        .expect_err("not a grant");
     assert!(error.to_string().contains("commands.put-kv"), "{error}");
 }
 
@@ -250,7 +250,7 @@ async fn a_tick_is_measured_beside_its_limits() {
 
 /// spin#3132: what production allows could not be had locally. The same module
 /// with the same limits ends in the same way as in a running node, where
-/// `tests/beside.rs` runs these guests.
+/// `tests/beside` runs these guests.
 #[tokio::test]
 async fn spin_3132_production_limits_hold_in_a_trial() {
     let place = place();
