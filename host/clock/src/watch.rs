@@ -340,7 +340,7 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn no_change_is_missed_by_whoever_begins_to_wait() {
+    async fn a_new_waiter_misses_no_change() {
         let (sender, receiver) = channel(0_u32);
         let waits: Vec<_> = (0..4)
             .map(|_| {

@@ -31,7 +31,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn both_bring_the_result_and_contain_a_panic() {
+    async fn both_executors_return_results_and_catch_panics() {
         for workers in [Workers::Threads, Workers::Tasks] {
             assert_eq!(workers.run(|| 7).await.expect("an answer"), 7);
             let failed = workers.run(|| panic!("on purpose")).await;

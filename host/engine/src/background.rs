@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_long_tick_goes_on_behind_all_others_and_asks_where_it_began() {
+    async fn a_long_tick_moves_to_the_pool_and_keeps_its_runtime_context() {
         let background = Background::start().expect("threads");
         let long = Arc::new(AtomicBool::new(false));
         let turns_out = long.clone();
@@ -124,7 +124,7 @@ mod tests {
 
     #[cfg(target_os = "linux")]
     #[tokio::test]
-    async fn its_threads_are_less_urgent() {
+    async fn pool_threads_have_lower_priority() {
         let background = Background::start().expect("threads");
         let priority = || rustix::process::getpriority_process(Some(rustix::thread::gettid()));
         let ours = priority().expect("a priority");

@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_that_names_no_grant_is_answered_with_those_there_are() {
+    fn an_unknown_grant_error_lists_the_valid_grants() {
         for text in [
             "",
             "job",

@@ -309,7 +309,7 @@ async fn a_ca_certificate_used_by_the_server_is_reported_as_invalid() {
 }
 
 #[tokio::test]
-async fn a_registry_with_users_lets_in_who_has_the_password() {
+async fn an_authenticated_registry_requires_the_password() {
     let server = Server::start_with_users();
     let tag = at(&server, "team/kv-ttl:1");
     let as_user = |password: &str| RegistryOptions {

@@ -58,7 +58,7 @@ fn largest(engine: &Engine, case: Case) -> (usize, Vec<u8>) {
 
 /// A single sequential test, because it measures process memory.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_made_to_compile_for_ever_costs_a_bounded_time_and_memory() {
+async fn adversarial_modules_have_bounded_compile_cost() {
     let clock: SharedClock = Arc::new(SystemClock);
     let options = EngineOptions {
         // The complexity limits, not the timeout, must bound the work.

@@ -107,7 +107,7 @@ mod tests {
     use futures_util::FutureExt as _;
 
     #[tokio::test]
-    async fn who_computes_for_long_waits_and_others_do_not() {
+    async fn only_long_ticks_wait_for_a_permit() {
         let permits = CpuPermits::with_count(1);
         let (one, two, short) = (permits.slot(), permits.slot(), permits.slot());
         one.yield_now(LONG_TICK_THRESHOLD).await;
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_tick_that_ends_gives_its_turn_back() {
+    async fn a_finished_tick_releases_its_permit() {
         let permits = CpuPermits::with_count(1);
         let slot = permits.slot();
         slot.yield_now(LONG_TICK_THRESHOLD).await;

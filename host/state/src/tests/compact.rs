@@ -194,7 +194,7 @@ fn a_request_that_ends_as_it_began_changed_nothing() {
 
 /// Operations without sources are ignored.
 #[test]
-fn operations_alone_say_nothing() {
+fn operations_without_sources_are_ignored() {
     let (mut world, stream) = three();
     let request = CompactRequest {
         operations: vec![Operation::DeepDelete],
@@ -223,7 +223,7 @@ fn a_dead_id_can_come_back() {
 
 /// A snapshot can reserve `NOOP`. A compaction without an object removes that reservation.
 #[test]
-fn a_reservation_of_none_ends() {
+fn compaction_removes_a_noop_reservation() {
     let (mut world, stream) = three();
     world.state.prepared.insert(NOOP, 9);
     world.state.prepared_by_deadline.insert((9, NOOP), ());

@@ -87,7 +87,7 @@ proptest! {
 
     /// The map always matches `BTreeMap`, and a clone keeps its original contents.
     #[test]
-    fn it_does_as_the_standard_map(
+    fn behaves_like_btree_map(
         steps in prop::collection::vec(step(), 1..20),
         probes in prop::collection::vec((0..7000_u16, 0..7000_u16), 20),
     ) {

@@ -46,7 +46,7 @@ fn the_lowest_share_of_slots_wins() {
 }
 
 #[test]
-fn without_a_node_there_is_no_place() {
+fn placement_fails_without_nodes() {
     let mut world = World::new();
     world.register(NODE, EPOCH, 0).unwrap();
     let stream = world.create();

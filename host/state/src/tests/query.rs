@@ -46,7 +46,7 @@ fn objects_of_both_kinds_come_in_the_order_of_ids() {
 }
 
 #[test]
-fn ranges_are_equal_by_what_they_are() {
+fn ranges_compare_by_content() {
     let range = |start_offset| Range {
         stream: StreamId(0),
         start_offset,

@@ -19,7 +19,7 @@ fn contradiction(lost: fn(&mut World), instead: fn(&mut World)) -> Option<&'stat
 }
 
 #[test]
-fn what_was_handed_out_again_is_noticed() {
+fn reused_ids_are_detected() {
     let nothing = |_: &mut World| {};
     assert_eq!(contradiction(nothing, nothing), None);
     assert_eq!(

@@ -115,7 +115,7 @@ fn every_bundle_that_was_cut_short_is_found() {
 }
 
 #[test]
-fn what_does_not_belong_is_refused_by_name() {
+fn unexpected_entries_are_rejected_by_name() {
     let module: &[u8] = b"\0asm";
     let record: &[u8] = b"{}";
     let good = index(&[(MODULE, module), (RECORD, record)]);
@@ -187,7 +187,7 @@ fn a_module_over_the_limit_is_not_read() {
 }
 
 #[test]
-fn a_signature_that_is_none_is_refused() {
+fn a_malformed_signature_is_rejected() {
     let bundle = Bundle {
         signature: Some("hello".to_owned()),
         ..sample()

@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_used_is_said_without_its_content() {
+    fn credential_errors_do_not_leak_secrets() {
         for (file, expect) in [
             (r#"{"auths":{"ghcr.io":{"auth":"hunter2!"}}}"#, "malformed"),
             (

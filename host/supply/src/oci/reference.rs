@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_reference_is_refused_with_the_reason() {
+    fn invalid_references_are_rejected_with_a_reason() {
         for (text, expect) in [
             ("ghcr.io/a/b:1", "does not begin with oci://"),
             ("oci://kv-ttl:1", "names no registry"),

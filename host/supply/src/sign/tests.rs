@@ -48,7 +48,7 @@ fn a_signature_of_a_trusted_key_holds() {
 }
 
 #[test]
-fn the_table_of_the_rule() {
+fn verdicts_follow_the_policy_table() {
     let none = Trust::default();
     assert_eq!(none.check(MODULE, None).expect("ok"), Verdict::Unchecked);
     assert_eq!(
@@ -123,7 +123,7 @@ fn a_required_signature_needs_a_key() {
 }
 
 #[test]
-fn keys_that_are_none_are_named() {
+fn invalid_keys_are_named() {
     let dir = tempfile::tempdir().expect("a directory");
     let file = |name: &str, text: &str| {
         let path = dir.path().join(name);
@@ -178,7 +178,7 @@ fn a_comment_cannot_write_to_the_terminal() {
 
 proptest! {
     #[test]
-    fn no_text_makes_it_panic_and_none_but_the_right_one_holds(text in "\\PC{0,200}", at in 0usize..400, byte in any::<u8>()) {
+    fn arbitrary_signatures_neither_panic_nor_verify(text in "\\PC{0,200}", at in 0usize..400, byte in any::<u8>()) {
         let rule = trust(KEY, false);
         prop_assert!(rule.check(MODULE, Some(&text)).is_err());
         let _ = TrustedKeys::parse(&text);

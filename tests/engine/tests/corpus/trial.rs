@@ -90,7 +90,7 @@ async fn tried(tick: &str) -> Trial {
 }
 
 #[tokio::test]
-async fn a_plugin_that_bears_everything_passes() {
+async fn a_crash_safe_plugin_passes() {
     // What is done is looked up, and the mark comes last.
     let trial = tried("(if (i32.eqz (call $has_b)) (then (call $put_a) (call $put_b)))").await;
     assert!(trial.passed(), "{trial:#?}");
@@ -195,7 +195,7 @@ async fn attacks_are_spread_where_there_are_too_many() {
 }
 
 #[tokio::test]
-async fn what_fails_on_its_own_is_told_and_not_attacked() {
+async fn a_failing_plugin_is_reported_without_fault_injection() {
     let place = place();
     for (name, words) in [
         ("trap_in_tick", "trap"),
@@ -213,7 +213,7 @@ async fn what_fails_on_its_own_is_told_and_not_attacked() {
     ungranted.grant_wanted = false;
     let error = trial(&place.ground, &ungranted, 0)
         .await
-        .expect_err("not a grant");
+        .expect_err("no grant");
     assert!(error.to_string().contains("commands.put-kv"), "{error}");
 }
 
