@@ -255,7 +255,7 @@ async fn wadm_770_what_is_wanted_and_what_runs_are_both_shown() {
         (
             "a newer WIT",
             Module::of("noter", "2.0.0", &[], &guest("wrong_version")).bytes,
-            "this host serves",
+            "this host supports",
         ),
         (
             "preview 1",
