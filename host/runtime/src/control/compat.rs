@@ -112,17 +112,22 @@ pub(crate) fn require_confirmed(state: &State) -> Result<(), String> {
 
 /// A cluster's dialect and how well it is established.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct DialectStatus {
     /// The dialect in use; `None` for an empty log without a configured one.
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub name: Option<&'static str>,
     /// The dialects that fit the data.
     pub candidates: Vec<&'static str>,
     /// Index of the last snapshot that matched a replayed state.
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub verified_index: Option<u64>,
     /// When it matched, in Unix milliseconds.
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub verified_at: Option<i64>,
     /// What waits for verification, and why; `None` if nothing does.
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub restriction: Option<String>,
 }
 

@@ -14,8 +14,10 @@ const STREAMS: usize = 100;
 
 /// A live object.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Live {
     /// `stream-set` or `stream`.
+    #[cfg_attr(feature = "openapi", schema(schema_with = crate::model::schema::object_kind))]
     pub kind: &'static str,
     /// Its size in bytes, as the catalog states it.
     pub size: u64,
@@ -29,15 +31,18 @@ pub struct Live {
 
 /// Its place in the destroyed queue.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Mark {
     /// The place; marks are handed out in order.
     pub place: u64,
     /// What is to happen to its bytes.
+    #[cfg_attr(feature = "openapi", schema(schema_with = crate::model::schema::mark_operation))]
     pub operation: &'static str,
 }
 
 /// Why its bytes are still there.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Aside {
     /// The reason.
     pub reason: String,
@@ -47,6 +52,7 @@ pub struct Aside {
 
 /// All that is known of an object.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = Object))]
 pub struct Explained {
     /// The object.
     pub object: u64,
@@ -55,19 +61,25 @@ pub struct Explained {
     /// It in a sentence.
     pub answer: String,
     /// What the catalog has of it; none if it is not live.
+    #[cfg_attr(feature = "openapi", schema(required, inline))]
     pub live: Option<Live>,
     /// Until when it is reserved, in Unix milliseconds.
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub reserved_until: Option<i64>,
     /// Its place in the destroyed queue.
+    #[cfg_attr(feature = "openapi", schema(required, inline))]
     pub mark: Option<Mark>,
     /// Why its bytes are still there although it is marked.
+    #[cfg_attr(feature = "openapi", schema(required, inline))]
     pub aside: Option<Aside>,
     /// By whom it is held, and why: nothing deletes it.
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub held: Option<String>,
     /// Whether its mark is too young for its bytes to go.
     pub young: bool,
     /// What the store answered when it was to be deleted, as far as the run
     /// history tells; the newest first.
+    #[cfg_attr(feature = "openapi", schema(inline))]
     pub deletions: Vec<Deletion>,
 }
 

@@ -90,6 +90,7 @@ impl Terms {
 
 /// One term of a lease, or one period for which it was frozen.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = Term))]
 pub struct TermStatus {
     /// Lease name. `shared` is the row that PicoMQ nodes also contend for.
     pub lease: String,
@@ -102,11 +103,13 @@ pub struct TermStatus {
     /// Start time, in Unix milliseconds by the clock of the record's writer.
     pub began: i64,
     /// End time. Unset if the term is current or its end was not recorded.
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub ended: Option<i64>,
     /// `leads` or `frozen` while current. Afterwards, why it ended: `stopped`,
     /// `stepped-down`, `unfit`, `lost`, `unreachable`, `wrong-role`, `unfrozen` or
     /// `ran-out`. `silent` means that no end was recorded because the node was killed or
     /// disconnected.
+    #[cfg_attr(feature = "openapi", schema(schema_with = crate::model::schema::term_state))]
     pub state: String,
     /// Details of why the term ended.
     pub reason: String,

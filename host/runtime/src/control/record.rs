@@ -6,6 +6,7 @@ use super::{LARGEST, VERSION};
 
 /// The action that created a revision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Action {
@@ -165,17 +166,21 @@ impl From<ModuleRef> for RawModule {
 
 /// A revision's schedule. Unset values default to those in the manifest.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct Schedule {
     /// From one tick's start to the next, in milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub interval_ms: Option<u64>,
     /// Maximum random delay added to the interval, in milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub jitter_ms: Option<u64>,
     /// A cron expression to use instead of an interval. It follows the database clock, in
     /// UTC unless it names a time zone.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub cron: Option<String>,
     /// Tick only when an operator requests it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -184,31 +189,40 @@ pub struct Schedule {
 
 /// The limits that differ from the defaults.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct LimitChanges {
     /// Bytes of linear memory.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub memory: Option<u64>,
     /// CPU time per tick, in milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub cpu_ms: Option<u64>,
     /// Wall-clock time per tick, in milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub wall_ms: Option<u64>,
     /// Bytes that one host call may carry in each direction.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub host_call_bytes: Option<u64>,
     /// Bytes of log output per tick.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub log_bytes: Option<u64>,
     /// Commands per tick.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub commands: Option<u64>,
     /// Object store requests per tick.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub storage_operations: Option<u64>,
     /// Bytes that the plugin's keys may occupy in the replicated state.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub kv_bytes: Option<u64>,
 }
 
@@ -228,13 +242,16 @@ impl LimitChanges {
 
 /// The contents of a revision: a plugin's complete settings, and who changed them and why.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Record {
     /// The action that created the revision.
+    #[cfg_attr(feature = "openapi", schema(inline))]
     pub action: Action,
     /// The author.
     pub who: String,
     /// The reason; may be empty.
     #[serde(default)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub why: String,
     /// Time of the change, in Unix milliseconds by the database clock. Set when the
     /// revision is written.
@@ -242,8 +259,10 @@ pub struct Record {
     /// The revision whose settings were copied: the target of a rollback, or the promoted
     /// canary.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub of: Option<u64>,
     /// The module.
+    #[cfg_attr(feature = "openapi", schema(schema_with = crate::model::schema::module_ref))]
     pub module: ModuleRef,
     /// The version in the module's manifest. Empty for a built-in module.
     pub version: String,
@@ -256,12 +275,16 @@ pub struct Record {
     /// Key prefixes that the plugin may write below, in addition to its own.
     pub kv_prefixes: Vec<String>,
     /// When the plugin ticks.
+    #[cfg_attr(feature = "openapi", schema(inline))]
     pub schedule: Schedule,
     /// The plugin's configuration.
+    #[cfg_attr(feature = "openapi", schema(value_type = Object))]
     pub config: serde_json::Map<String, serde_json::Value>,
     /// Resource limits that differ from the defaults.
+    #[cfg_attr(feature = "openapi", schema(inline))]
     pub limits: LimitChanges,
     /// The named lease whose holder runs the plugin. Unset for the shared lease.
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub lease: Option<String>,
     /// Number of dry-run ticks before the revision is promoted; 0 if it is not a canary.
     pub canary: u32,

@@ -6,6 +6,7 @@ use serde::Serialize;
 
 /// Counts of the streams, objects and keys in a view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Counted {
     /// Index of the last applied log row.
     pub index: u64,

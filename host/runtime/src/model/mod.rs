@@ -9,6 +9,8 @@ pub(crate) mod plan;
 pub(crate) mod report;
 pub mod runs;
 pub(crate) mod schedule;
+#[cfg(feature = "openapi")]
+pub(crate) mod schema;
 pub(crate) mod settings;
 pub mod status;
 pub(crate) mod tick;

@@ -6,12 +6,14 @@ use super::report::{LeftObject, Problem};
 
 /// An object that a pass would delete from the store.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct PlannedDelete {
     /// Object id.
     pub id: u64,
     /// Its key in the store.
     pub key: String,
     /// Size in bytes. Unset if the object is already absent from the store.
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub bytes: Option<u64>,
     /// The mark's operation (`delete` or `deep-delete`), or `orphan` for an unmarked
     /// object. A part has the operation of its composite.
@@ -19,6 +21,7 @@ pub struct PlannedDelete {
     /// The composite that the object is deleted with. Unset if it is deleted for its own
     /// mark.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub part_of: Option<u64>,
     /// Why the object can be deleted.
     pub reason: String,
@@ -28,6 +31,7 @@ pub struct PlannedDelete {
 
 /// A mark that a pass would remove from the destroyed queue.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct PlannedClean {
     /// Object id.
     pub id: u64,
@@ -37,6 +41,7 @@ pub struct PlannedClean {
 
 /// A reservation that a pass would expire.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct PlannedExpiry {
     /// The reserved object.
     pub id: u64,
@@ -46,6 +51,7 @@ pub struct PlannedExpiry {
 
 /// Any other command that a pass would propose.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct PlannedCommand {
     /// The plugin that proposes it.
     pub plugin: String,
@@ -57,6 +63,7 @@ pub struct PlannedCommand {
 
 /// An orphan that a pass would not delete yet.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct PlannedOrphan {
     /// Object id.
     pub id: u64,
@@ -75,6 +82,7 @@ pub struct PlannedOrphan {
 
 /// Results of the orphan sweep in a dry run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct PlannedOrphans {
     /// Keys of any kind in the store.
     pub listed: u64,
@@ -87,13 +95,16 @@ pub struct PlannedOrphans {
     /// The grace period in milliseconds.
     pub grace_ms: u64,
     /// Why orphan deletion is blocked, if it is.
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub held: Option<String>,
     /// Up to 100,000 of the kept orphans, sorted by id.
+    #[cfg_attr(feature = "openapi", schema(inline))]
     pub orphans: Vec<PlannedOrphan>,
 }
 
 /// How a plugin's ticks ended in the dry run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct PlannedTicks {
     /// Plugin name.
     pub plugin: String,
@@ -104,11 +115,13 @@ pub struct PlannedTicks {
     /// Number of ticks run.
     pub ticks: u64,
     /// The error, if the plugin failed.
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub failure: Option<String>,
 }
 
 /// The totals of a plan.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct PlanTotals {
     /// Objects that would be deleted.
     pub deletes: u64,
@@ -128,26 +141,33 @@ pub struct PlanTotals {
     pub refused: u64,
     /// Marks that are protected by a hold.
     #[serde(default)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub held: u64,
     /// Marks that are still inside the undelete window.
     #[serde(default)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub waiting: u64,
 }
 
 /// The changes that a pass would make, as computed by a dry run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Plan {
     /// The log index that the plan is based on.
     pub index: u64,
     /// Time by the database's clock, in Unix milliseconds.
     pub now: i64,
     /// Objects that would be deleted, in order.
+    #[cfg_attr(feature = "openapi", schema(inline))]
     pub deletes: Vec<PlannedDelete>,
     /// Marks that would leave the destroyed queue.
+    #[cfg_attr(feature = "openapi", schema(inline))]
     pub cleans: Vec<PlannedClean>,
     /// Reservations that would expire.
+    #[cfg_attr(feature = "openapi", schema(inline))]
     pub expires: Vec<PlannedExpiry>,
     /// Other commands.
+    #[cfg_attr(feature = "openapi", schema(inline))]
     pub commands: Vec<PlannedCommand>,
     /// Objects that need an operator, such as composites whose links are unreadable.
     pub parked: Vec<LeftObject>,
@@ -157,15 +177,20 @@ pub struct Plan {
     pub refused: Vec<LeftObject>,
     /// Marked objects that are protected by a hold.
     #[serde(default)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub held: Vec<LeftObject>,
     /// Why the store may not belong to this cluster. Nothing is deleted while this is set.
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub store_suspect: Option<String>,
     /// Results of the orphan sweep. Unset unless the `orphans` plugin runs.
+    #[cfg_attr(feature = "openapi", schema(required, inline))]
     pub orphans: Option<PlannedOrphans>,
     /// The plugins' ticks.
+    #[cfg_attr(feature = "openapi", schema(inline))]
     pub plugins: Vec<PlannedTicks>,
     /// Plugins that failed to load.
     pub problems: Vec<Problem>,
     /// Totals.
+    #[cfg_attr(feature = "openapi", schema(inline))]
     pub totals: PlanTotals,
 }

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 /// An object that is not deleted, with the reason.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct LeftObject {
     /// Object id.
     pub id: u64,
@@ -34,10 +35,12 @@ pub(crate) fn operation_name(operation: Operation) -> &'static str {
 
 /// A plugin whose module or settings failed to load.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = Problematic))]
 pub struct Problem {
     /// The file, or the name of a built-in plugin.
     pub origin: String,
     /// The plugin's name, if it is known.
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub plugin: Option<String>,
     /// The cause and the remedy.
     pub text: String,
@@ -47,6 +50,7 @@ pub struct Problem {
 
 /// An unreadable record of parked objects.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ParkedProblem {
     /// The record's key.
     pub key: String,

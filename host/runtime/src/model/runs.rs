@@ -6,6 +6,7 @@ use serde::Serialize;
 
 /// One entry in a plugin's run history.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Run {
     /// Run id, in the form `plugin.epoch.started.node`.
     pub run: String,
@@ -88,6 +89,7 @@ impl Choice {
 
 /// The result of one attempt to delete an object.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Deletion {
     /// The store's response, or `refused` if the host did not send the request.
     pub outcome: String,

@@ -8,6 +8,7 @@ use crate::model::report::{LeftObject, ParkedProblem, Problem};
 
 /// A node's role in the election for a lease.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum Role {
     /// The node has not read the lease yet.
@@ -29,6 +30,7 @@ pub enum Role {
 
 /// A plugin's scheduling state on one node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum PluginState {
     /// Loaded, and waiting for this node to become the leader.
@@ -53,6 +55,7 @@ pub enum PluginState {
 
 /// The desired (latest) revision of a deployed plugin, and its rollout state on this node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Wanted {
     /// Revision number.
     pub number: u64,
@@ -62,11 +65,13 @@ pub struct Wanted {
     pub version: String,
     /// Rollout state on this node.
     #[serde(flatten)]
+    #[cfg_attr(feature = "openapi", schema(inline))]
     pub state: WantedState,
 }
 
 /// The rollout state of a revision on one node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(tag = "state", rename_all = "kebab-case")]
 pub enum WantedState {
     /// The revision is in effect. It does not tick if it disables the plugin.
@@ -107,6 +112,7 @@ pub enum WantedState {
         /// Canary ticks whose plan differed from the current version's.
         differing: u32,
         /// The last difference.
+        #[cfg_attr(feature = "openapi", schema(required))]
         last: Option<String>,
     },
 }
@@ -129,6 +135,7 @@ impl WantedState {
 
 /// An automatic rollback.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct RolledBack {
     /// The revision that was rolled back.
     pub number: u64,
@@ -146,6 +153,7 @@ pub struct RolledBack {
 
 /// The limits that a plugin runs with.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = Limits))]
 pub struct EffectiveLimits {
     /// Bytes of linear memory.
     pub memory: u64,
@@ -164,6 +172,7 @@ pub struct EffectiveLimits {
     /// Bytes that the plugin's keys may occupy in the replicated state. Unset if the node
     /// has no such limit.
     #[serde(default)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub kv_bytes: Option<u64>,
 }
 
@@ -186,17 +195,20 @@ impl From<&aedile_engine::Limits> for EffectiveLimits {
 
 /// The contents of this node's stop file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct StopFile {
     /// Path of the file.
     pub path: String,
     /// The plugins that it stops; `*` stops all.
     pub plugins: Vec<String>,
     /// Why the file cannot be used, or a name in it that matches no plugin.
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub problem: Option<String>,
 }
 
 /// How the last tick of a plugin ended.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct LastTick {
     /// Start time, in Unix milliseconds by this node's clock.
     pub started: i64,
@@ -204,19 +216,23 @@ pub struct LastTick {
     pub took_ms: u64,
     /// One of `done`, `more`, `retry`, `reject`, `trap`, `limit`, `lease-lost` or
     /// `host-error`.
+    #[cfg_attr(feature = "openapi", schema(schema_with = crate::model::schema::tick_outcome))]
     pub outcome: String,
     /// The plugin's summary, or the error.
     pub summary: String,
     /// CPU time in milliseconds.
     #[serde(default)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub cpu_ms: u64,
     /// Peak linear memory in bytes.
     #[serde(default)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub peak_memory: u64,
 }
 
 /// The status of one plugin on one node.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct PluginStatus {
     /// Plugin name.
     pub name: String,
@@ -228,28 +244,37 @@ pub struct PluginStatus {
     pub origin: String,
     /// The named lease whose holder runs the plugin. Unset for the shared lease.
     #[serde(default)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub lease: Option<String>,
     /// The running revision. Unset for a plugin file or an unchanged built-in plugin.
     #[serde(default)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub revision: Option<u64>,
     /// The desired revision. Unset if nothing has been deployed.
     #[serde(default)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub wanted: Option<Wanted>,
     /// The revision that was rolled back automatically. Cleared by the next deploy.
     #[serde(default)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub rolled_back_from: Option<RolledBack>,
     /// Human-readable schedule.
     #[serde(default)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub schedule: String,
     /// The limits in effect.
     #[serde(default)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub limits: EffectiveLimits,
     /// Scheduling state.
+    #[cfg_attr(feature = "openapi", schema(inline))]
     pub state: PluginState,
     /// The last tick on this node.
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub last: Option<LastTick>,
     /// When the next tick is due, in Unix milliseconds by this node's clock. Unset while
     /// this node is not the leader.
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub next: Option<i64>,
     /// Ticks since the process started.
     pub ticks: u64,
@@ -257,12 +282,14 @@ pub struct PluginStatus {
     pub failed: u64,
     /// CPU time since the process started, in milliseconds.
     #[serde(default)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub cpu_ms: u64,
     /// Consecutive failed ticks.
     pub failures: u32,
     /// Modules loaded since the process started, including the first.
     pub loads: u64,
     /// The error from the last failed tick.
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub error: Option<String>,
     /// Counters and gauges of the plugin.
     pub metrics: std::collections::BTreeMap<String, f64>,
@@ -270,6 +297,7 @@ pub struct PluginStatus {
 
 /// Counts of pending maintenance work.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Backlog {
     /// Marks in the destroyed queue.
     pub destroyed: u64,
@@ -285,14 +313,17 @@ pub struct Backlog {
     pub backed_off: u64,
     /// Marks that this node knows to be protected by a hold.
     #[serde(default)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub held: u64,
     /// Marks that are still inside the undelete window.
     #[serde(default)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub waiting: u64,
 }
 
 /// The delay between marking an object as destroyed and deleting it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct UndeleteWindow {
     /// Length of the window in milliseconds.
     pub min_age_ms: u64,
@@ -302,6 +333,7 @@ pub struct UndeleteWindow {
 
 /// Results of the last complete orphan sweep in this term.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = Orphans))]
 pub struct OrphanStatus {
     /// Completion time, in Unix milliseconds by the database clock.
     pub at: i64,
@@ -316,17 +348,20 @@ pub struct OrphanStatus {
     /// Orphans that were past the grace period.
     pub ripe: u64,
     /// Why orphan deletion is blocked, if it is.
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub held: Option<String>,
 }
 
 /// This node's role for a named lease.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct NamedLease {
     /// Lease name.
     pub name: String,
     /// The holder name that this node uses for the lease.
     pub holder: String,
     /// This node's role.
+    #[cfg_attr(feature = "openapi", schema(inline))]
     pub role: Role,
     /// The current leader, or why this node does not contend.
     pub detail: String,
@@ -334,11 +369,13 @@ pub struct NamedLease {
     pub epoch: u64,
     /// Milliseconds for which this node may still act as leader. Unset unless it is the
     /// leader.
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub authority_ms: Option<u64>,
 }
 
 /// The status of one node.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Status {
     /// Name of this node.
     pub node: String,
@@ -350,8 +387,10 @@ pub struct Status {
     pub started: i64,
     /// Heartbeat interval in milliseconds.
     #[serde(default)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub heartbeat_ms: u64,
     /// This node's role for the shared lease.
+    #[cfg_attr(feature = "openapi", schema(inline))]
     pub role: Role,
     /// The current leader, or why this node does not contend.
     pub detail: String,
@@ -359,21 +398,26 @@ pub struct Status {
     pub epoch: u64,
     /// Milliseconds for which this node may still act as leader. Unset unless it is the
     /// leader.
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub authority_ms: Option<u64>,
     /// The named leases that plugins use.
     #[serde(default)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub named_leases: Vec<NamedLease>,
     /// Terms that this process has held.
     pub terms: u64,
     /// Index of the last applied log row.
     pub applied_index: u64,
     /// The current problem with the metadata log, if any.
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub log: Option<String>,
     /// The current problem with the object store, if any: it appears to belong to another
     /// cluster, which blocks all deletion, or its last health check failed.
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub store_suspect: Option<String>,
     /// Notes about the store's configuration, for example that it retains deleted objects.
     #[serde(default)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub store_notes: Vec<String>,
     /// Plugins, sorted by name.
     pub plugins: Vec<PluginStatus>,
@@ -381,11 +425,13 @@ pub struct Status {
     pub problems: Vec<Problem>,
     /// The contents of this node's stop file, if it exists.
     #[serde(default)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub stop_file: Option<StopFile>,
     /// Pending maintenance work.
     pub backlog: Backlog,
     /// Results of the orphan sweep. Unset until one completes in this term.
     #[serde(default)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub orphans: Option<OrphanStatus>,
     /// Counts of parked objects, as (reason, count) pairs.
     pub parked_reasons: Vec<(String, u64)>,
@@ -393,6 +439,7 @@ pub struct Status {
     pub parked: Vec<LeftObject>,
     /// Unreadable records of parked objects.
     #[serde(default)]
+    #[cfg_attr(feature = "openapi", schema(required, inline))]
     pub parked_problems: Vec<ParkedProblem>,
     /// Up to 100 marks that contradict the catalog.
     pub conflicts: Vec<LeftObject>,
@@ -400,9 +447,11 @@ pub struct Status {
     pub failing: Vec<LeftObject>,
     /// Up to 100 marks that are protected by a hold.
     #[serde(default)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub held: Vec<LeftObject>,
     /// The undelete window, if enabled.
     #[serde(default)]
+    #[cfg_attr(feature = "openapi", schema(required, inline))]
     pub undelete_window: Option<UndeleteWindow>,
 }
 
@@ -427,12 +476,15 @@ pub fn is_gone(record: &NodeRecord, now: i64) -> bool {
 
 /// The status of a lease row.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = Lease))]
 pub struct LeaseStatus {
     /// Lease name. `shared` is the row that PicoMQ nodes also contend for.
     pub name: String,
     /// The current holder. Unset if the lease is free or frozen.
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub holder: Option<String>,
     /// Who froze the lease, if it is frozen.
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub frozen: Option<String>,
     /// The most recent holder. Empty if the lease has never been held.
     pub last_holder: String,

@@ -32,11 +32,14 @@ const VERSION: u32 = 1;
 
 /// What can be held.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(tag = "kind", content = "id", rename_all = "kebab-case")]
 pub enum Target {
     /// One object.
+    #[cfg_attr(feature = "openapi", schema(value_type = u64))]
     Object(#[serde(serialize_with = "number")] ObjectId),
     /// Every object that holds a part of a stream.
+    #[cfg_attr(feature = "openapi", schema(value_type = u64))]
     Stream(#[serde(serialize_with = "number_of_stream")] StreamId),
 }
 
@@ -169,11 +172,13 @@ impl FromStr for Target {
 
 /// A hold.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Hold {
     /// Its key.
     pub key: String,
     /// What is held.
     #[serde(flatten)]
+    #[cfg_attr(feature = "openapi", schema(inline))]
     pub target: Target,
     /// Who holds it; empty if the value cannot be read.
     pub who: String,
@@ -182,6 +187,7 @@ pub struct Hold {
     /// Since when, in Unix milliseconds by the database's clock.
     pub since: i64,
     /// Until when; none: until it is removed.
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub until: Option<i64>,
 }
 

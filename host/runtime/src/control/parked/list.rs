@@ -9,24 +9,31 @@ use crate::model::report::operation_name;
 
 /// A parked object, with what only the catalog and the store know.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Listed {
     /// The object.
     #[serde(flatten)]
+    #[cfg_attr(feature = "openapi", schema(inline))]
     pub object: ParkedObject,
     /// Its key in the store.
     pub key: String,
     /// What its mark wants: `delete`, `deep-delete`, `keep-data`; `none` if it is gone.
+    #[cfg_attr(feature = "openapi", schema(schema_with = crate::model::schema::parked_operation))]
     pub operation: &'static str,
 }
 
 /// All that is parked.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = Parked))]
 pub struct ParkedList {
     /// The objects.
+    #[cfg_attr(feature = "openapi", schema(inline))]
     pub parked: Vec<Listed>,
     /// What operators have asked for and no holder has carried out yet.
+    #[cfg_attr(feature = "openapi", schema(inline))]
     pub requests: Vec<Request>,
     /// What cannot be read.
+    #[cfg_attr(feature = "openapi", schema(inline))]
     pub problems: Vec<ParkedProblem>,
 }
 

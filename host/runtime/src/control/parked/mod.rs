@@ -48,6 +48,7 @@ const REQUEST_PREFIX: &str = "aedile/parked/request/";
 
 /// A parked object.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ParkedObject {
     /// The object.
     pub id: u64,

@@ -7,6 +7,7 @@ use super::{REQUEST_PREFIX, VERSION};
 
 /// What is asked for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(tag = "ask", rename_all = "kebab-case", deny_unknown_fields)]
 pub enum Asked {
     /// Try these objects again, from the beginning of the curve.
@@ -26,10 +27,13 @@ pub enum Asked {
 
 /// A request, as it lies in the key-value map.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Request {
+    #[cfg_attr(feature = "openapi", schema(minimum = 1))]
     version: u32,
     /// What is asked for.
     #[serde(flatten)]
+    #[cfg_attr(feature = "openapi", schema(inline))]
     pub asked: Asked,
     /// Who asks, for the log.
     pub by: String,
