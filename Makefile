@@ -56,13 +56,13 @@ plugins:
 # The page of the contract and the bindings of the guest layers, from wit/; the
 # pages of metrics and of settings, from their tables.
 generated:
-	cargo run --quiet -p aedile-tests-workspace --bin generate
+	cargo run --quiet -p xtask --bin generate
 	sdk/generate.sh
 
 # docs/evidence.md, and the public bugs of docs/safety.md, from what tests,
 # benchmarks and long runs left.
 evidence:
-	cargo run --quiet -p aedile-tests-workspace --bin evidence
+	cargo run --quiet -p xtask --bin evidence
 
 # Every decoder with inputs that are guided by the code they reach: ten minutes
 # each, or FUZZ="60 uri row". `make test` runs a bounded number of inputs.

@@ -37,6 +37,7 @@ mod swap_ticks;
 mod swaps;
 mod takeover;
 mod traces;
+mod transcript;
 mod trim_api;
 mod unheard;
 mod upgrade;

@@ -27,7 +27,7 @@ fn assert_superset(now: &Value, then: &Value) {
     }
 }
 
-fn unpack(into: &std::path::Path) {
+pub(crate) fn unpack(into: &std::path::Path) {
     tar::Archive::new(&fixture("upgrade/format-1.tar")[..])
         .unpack(into)
         .unwrap();

@@ -1,5 +1,5 @@
 //! The descriptions of the contract in `sdk/` are what the contract gives. Those
-//! for C are compared in `tests/workspace`.
+//! for C are compared in `xtask`.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -3,7 +3,7 @@
 
 use std::fs;
 
-use aedile_tests_workspace::{files, root, text};
+use xtask::{files, root, text};
 
 /// What begins an item at the depth where it stands: the keywords of WIT, and
 /// functions, fields and cases, which have none.

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use aedile_tests_workspace::issues::{self, cases};
-use aedile_tests_workspace::named::Functions;
-use aedile_tests_workspace::text;
+use xtask::issues::{self, cases};
+use xtask::named::Functions;
+use xtask::text;
 
 /// The names between backticks in table rows. `name_*` stands for every test
 /// that begins so.

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
 
-use aedile_tests_workspace::{root, text};
 use cargo_metadata::{DependencyKind, Metadata, MetadataCommand};
+use xtask::{root, text};
 
 /// What each crate of the host may depend on among the others. A crate that is
 /// not here fails the test: its place has to be decided.

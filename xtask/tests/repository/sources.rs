@@ -1,6 +1,6 @@
 //! The size of source files.
 
-use aedile_tests_workspace::{files, text};
+use xtask::{files, text};
 
 /// The most lines of a source file.
 const MOST: usize = 700;

@@ -5,8 +5,8 @@ use std::fs;
 use std::io;
 
 use aedile_tests_evidence::Found;
-use aedile_tests_workspace::root;
 use serde_json::{Map, Value, json};
+use xtask::root;
 
 /// Where it is summed up.
 const SUMMARY: &str = "tests/mutants.json";

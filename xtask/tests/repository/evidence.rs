@@ -1,7 +1,7 @@
 //! The page of evidence is what its sources give.
 
-use aedile_tests_workspace::evidence::{self, claims};
-use aedile_tests_workspace::text;
+use xtask::evidence::{self, claims};
+use xtask::text;
 
 #[test]
 fn the_page_of_evidence_is_up_to_date() {

@@ -1,8 +1,8 @@
 //! The committed modules are those of the committed sources.
 
-use aedile_tests_workspace::{files, read, sha256, text};
 use toml::Table;
 use wasmparser::{Parser, Payload};
+use xtask::{files, read, sha256, text};
 
 const FOLDER: &str = "host/builtins/modules";
 

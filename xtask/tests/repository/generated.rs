@@ -1,7 +1,7 @@
 //! What is generated from the contract and from the tables of metrics and of
 //! settings is what they give.
 
-use aedile_tests_workspace::{configuration, contract, files, metrics, read, text};
+use xtask::{configuration, contract, files, metrics, read, text};
 
 #[test]
 fn what_is_generated_is_up_to_date() {

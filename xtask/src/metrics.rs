@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 // The table alone: the crate that it belongs to takes minutes to build.
-#[path = "../../../host/admin/src/metrics/table.rs"]
+#[path = "../../host/admin/src/metrics/table.rs"]
 pub mod table;
 
 /// Where the page lies.

@@ -3,7 +3,7 @@
 
 use std::fs;
 
-use aedile_tests_workspace::{configuration, contract, metrics, root};
+use xtask::{configuration, contract, metrics, root};
 
 fn main() -> std::io::Result<()> {
     for (path, bytes) in contract::generated() {

@@ -16,9 +16,8 @@ use sha2::{Digest, Sha256};
 #[must_use]
 pub fn root() -> PathBuf {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));
-    here.ancestors()
-        .nth(2)
-        .expect("the crate lies two folders below the top")
+    here.parent()
+        .expect("xtask is in the repository")
         .to_path_buf()
 }
 

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use aedile_tests_workspace::{evidence, issues, root};
+use xtask::{evidence, issues, root};
 
 fn main() -> std::io::Result<()> {
     for (path, text) in [

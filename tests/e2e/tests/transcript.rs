@@ -1,0 +1,112 @@
+//! Commands keep the exit codes and JSON fields that they had in Aedile 4f33a1e.
+//!
+//! The transcript is a session on a copy of the format 1 fixture. A line starting with `$` is
+//! a command; the next line holds what the released binary returned: its exit code, then every
+//! JSON field as `path:type`. `tests/compat/README.md` explains how to record it.
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use std::collections::BTreeSet;
+use std::fmt::Write as _;
+use std::net::TcpListener;
+use std::time::Duration;
+
+use aedile_tests_e2e::binary::{self, Node};
+use aedile_tests_e2e::{tools, wait};
+use aedile_tests_support::registry::Registry;
+use aedile_tests_support::signer::Signer;
+use serde_json::Value;
+
+const TRANSCRIPT: &str = "tests/compat/released/commands.txt";
+
+fn collect_fields(path: &str, value: &Value, fields: &mut BTreeSet<String>) {
+    let kind = match value {
+        Value::Null => "null",
+        Value::Bool(_) => "bool",
+        Value::Number(_) => "number",
+        Value::String(_) => "string",
+        Value::Array(items) => {
+            for item in items {
+                collect_fields(&format!("{path}[]"), item, fields);
+            }
+            "array"
+        }
+        Value::Object(members) => {
+            for (key, member) in members {
+                collect_fields(&format!("{path}.{}", key.replace(' ', "+")), member, fields);
+            }
+            "object"
+        }
+    };
+    fields.insert(format!("{path}:{kind}"));
+}
+
+/// A field that was null must still exist, but may have a value.
+fn is_kept(released: &str, fields: &BTreeSet<String>) -> bool {
+    let prefix = released.trim_end_matches("null");
+    fields.iter().any(|field| field.starts_with(prefix))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn commands_keep_their_exit_codes_and_json_fields() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    crate::upgrade::unpack(dir);
+    let (registry, signer) = (Registry::start(), Signer::new());
+    signer.sign_file(&dir.join("kv_ttl.wasm"), "kv-ttl");
+    let busy = TcpListener::bind("127.0.0.1:0").unwrap();
+    let command = |line: &str| {
+        let line = line
+            .replace("REGISTRY", &registry.reference("kv-ttl:1"))
+            .replace("KEY", &signer.public_key())
+            .replace("BUSY", &busy.local_addr().unwrap().to_string());
+        let mut command = binary::unconfigured(binary::path());
+        command
+            .current_dir(dir)
+            .env("AEDILE_META_URL", "sqlite:meta.db")
+            .env(
+                "AEDILE_STORAGE",
+                format!("-2@file://{}/objects", dir.display()),
+            )
+            .args(line.split(' '));
+        command
+    };
+
+    let transcript = tools::text(TRANSCRIPT);
+    let mut lines = transcript.lines().peekable();
+    let (mut recorded, mut lost, mut nodes) = (String::new(), Vec::new(), Vec::new());
+    while let Some(line) = lines.next() {
+        writeln!(recorded, "{line}").unwrap();
+        let args = line.strip_prefix("$ ").unwrap();
+        if let Some(args) = args.strip_suffix(" &") {
+            nodes.push(Node::of(command(args), "node", dir));
+            wait::until("the node leads", Duration::from_secs(120), async || {
+                let shown = tools::passes(&mut command("lease show --json"));
+                shown.contains("background").then_some(())
+            })
+            .await;
+            continue;
+        }
+        let output = command(args).output().unwrap();
+        let mut fields = BTreeSet::new();
+        if let Ok(json) = serde_json::from_slice(&output.stdout) {
+            collect_fields("", &json, &mut fields);
+        }
+        let code = output.status.code().unwrap().to_string();
+        let words: Vec<_> = [&code].into_iter().chain(&fields).cloned().collect();
+        writeln!(recorded, "{}", words.join(" ")).unwrap();
+
+        let released = lines.next_if(|line| !line.starts_with('$'));
+        let mut released = released.unwrap_or_default().split(' ');
+        if released.next() == Some(&code) {
+            let missing = released.filter(|field| !is_kept(field, &fields));
+            lost.extend(missing.map(|field| format!("{line}: no field {field}")));
+        } else {
+            let stderr = String::from_utf8_lossy(&output.stderr);
+            lost.push(format!("{line}: unexpected exit code {code}: {stderr}"));
+        }
+    }
+    if let Some(path) = std::env::var_os("AEDILE_RECORD_TRANSCRIPT") {
+        std::fs::write(path, recorded).unwrap();
+    }
+    assert!(lost.is_empty(), "{}", lost.join("\n"));
+}
