@@ -239,7 +239,7 @@ def implement(crate: Crate, path: str, trait: Json) -> Iterator[str]:
 
 
 def uses(crate: Crate, path: str, item: Json) -> Iterator[str]:
-    kind, inner = tagged(item["inner"]) if item else ("foreign", None)
+    kind, inner = tagged(item["inner"] if item else "foreign")
     match kind:
         case "function":
             yield call(crate, path, inner)
