@@ -1,37 +1,37 @@
-//! Follows leadership and runs the plugins: guards, schedules, sources, history.
+//! Runs maintenance plugins on a PicoMQ cluster while this node holds the lease.
 //!
-//! The runtime joins the parts below it: it follows the leadership that
-//! `aedile-lease` reports, loads plugins from the binary and from a directory,
-//! runs their ticks in `aedile-engine` for as long as this node's term stands,
-//! and is the host that those ticks talk to. It constructs no adapter: log,
-//! keeper, store and engine are handed to it.
+//! The caller supplies the log, lease keeper, object store and Wasm engine as [`Parts`].
+//! The runtime loads plugins from the binary, the log and a directory, schedules their
+//! ticks, and checks every call that they make. [`Runtime::start`] runs a node,
+//! [`Runtime::run_until_idle`] a single pass, and [`plan()`] a dry run.
 //!
-//! What it must keep, and the test that tries to break it:
+//! # Guarantees
 //!
-//! 1. **Live data is never deleted.** Whether an object's bytes may go is
-//!    decided by one pure function, [`guard::judge`], from a view that has
-//!    caught up with the log's tail just before each chunk is sent
-//!    (`what_is_protected_never_goes`, and for the wrong bucket
-//!    `in_the_wrong_directory_nothing_goes_and_nothing_is_forgotten`).
-//! 2. **Bytes before catalog.** A mark whose bytes must go leaves the queue only
-//!    after the store confirmed, in this term, that they are gone
-//!    (`a_mark_leaves_the_queue_only_after_its_bytes`).
-//! 3. **A call outside the term does nothing.** Every call reads the authority
-//!    again; what was sent is joined before the lease is released
-//!    (`past_its_authority_a_holder_sends_nothing`).
-//! 4. **One plugin's failure is its own**, and so is one object's
-//!    (`one_plugin_that_always_fails_is_quarantined_and_the_others_go_on`,
-//!    `one_undeletable_object_does_not_hold_up_the_others`).
-//! 5. **A plan is what a pass does.** The dry run and the live run are one host
-//!    over two backends
-//!    (`a_pass_does_what_its_plan_says_and_the_second_appends_nothing`).
-//! 6. **Idle costs nothing** (`an_idle_holder_leaves_the_log_alone`).
+//! 1. **Live data is never deleted.** The pure function [`guard::judge`] decides whether a
+//!    marked object can be deleted, on a view that catches up with the log before each batch.
+//! 2. **Objects are deleted before their marks.** A mark that requires deletion leaves the
+//!    queue only after the store has confirmed, in this term, that the object is gone.
+//! 3. **Calls outside a term have no effect.** Every call rechecks the lease authority, and
+//!    requests in flight finish before the lease is released.
+//! 4. **Failures are isolated.** A failing plugin or object does not block the others.
+//! 5. **A plan matches the pass.** Dry runs and live runs differ only in their backend.
+//! 6. **An idle node appends nothing to the log.**
 //!
-//! Read in this order: [`guard`] (what may go), `host` (what a plugin's call
-//! does), `term` (one term of leadership), [`source`] (where plugins come
-//! from), [`control`] (what operators deploy through the log), `leader` (which
-//! follows the leadership of one lease), `named` (the leases that plugins name),
-//! `supervisor` (all of it), [`mod@plan`], and `runtime`, which ties them
+//! # Layers
+//!
+//! Each layer imports only those listed before it. `src/tests/layers.rs` enforces this.
+//!
+//! | Modules | Responsibility |
+//! |---|---|
+//! | `model` | Options, schedules, errors, status and report types |
+//! | [`control`] | Revisions, holds, parked objects and lease requests |
+//! | `backend` | Live and dry-run execution of commands and deletions |
+//! | [`guard`] | Safety checks that no plugin can bypass |
+//! | [`source`], `host` | Loading plugins, and serving their calls |
+//! | `scheduler` | Ticks, backoff, canaries and automatic rollback |
+//! | `node`, [`mod@plan`], [`trial`] | A running node, dry runs and plugin tests |
+//!
+//! # Example
 //! together.
 //!
 //! ```no_run
@@ -83,5 +83,9 @@ pub use node::observer::Observer;
 #[cfg(feature = "bench")]
 pub use node::runtime::bench;
 pub use node::runtime::{Parts, Runtime, RuntimeHandle};
-pub use plan::{Candidate, Plan, PlanParts, TrialError, plan, plan_with, try_out};
+pub use plan::{Candidate, Plan, PlanParts, PreflightError, plan, plan_with, preflight};
 pub use source::{PluginSettings, Problem, ScheduleSettings};
+
+// Released names.
+#[doc(no_inline)]
+pub use plan::{TrialError, try_out};

@@ -10,9 +10,9 @@ use super::{
 use crate::model::settings::PluginSettings;
 
 /// Maximum length of an author's name, in characters.
-const WHO: usize = 128;
+const MAX_AUTHOR_CHARS: usize = 128;
 /// Longest reason, in characters.
-const WHY: usize = 500;
+const MAX_REASON_CHARS: usize = 500;
 
 /// Why a change cannot be made. Nothing was written.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -74,13 +74,13 @@ pub fn current<E: From<ChangeError>>(
 /// The error for an unreadable revision. A change based on one would silently discard its
 /// settings.
 pub fn unreadable(name: &str, damaged: &Damaged) -> ChangeError {
-    let way = match damaged.damage {
+    let remedy = match damaged.damage {
         Damage::Version(_) => "use the version of Aedile that wrote it".to_owned(),
         _ => format!(
             "roll back to a readable revision with `aedile plugin rollback {name} --to REVISION`"
         ),
     };
-    ChangeError::Unreadable(format!("{damaged}; {way}"))
+    ChangeError::Unreadable(format!("{damaged}; {remedy}"))
 }
 
 impl Current {
@@ -198,7 +198,7 @@ pub fn back(state: &State, name: &str, to: Option<u64>) -> Result<Back, ChangeEr
         // There are no current settings whose revocations must be preserved.
         _ => target.record.back_to(&target),
     };
-    let kept_back: Vec<&str> = target
+    let revoked: Vec<&str> = target
         .record
         .grants
         .iter()
@@ -206,11 +206,11 @@ pub fn back(state: &State, name: &str, to: Option<u64>) -> Result<Back, ChangeEr
         .map(String::as_str)
         .collect();
     let mut notes = Vec::new();
-    if !kept_back.is_empty() {
+    if !revoked.is_empty() {
         notes.push(format!(
             "grants revoked since that revision are not restored: {0}. To restore them: aedile \
              plugin grant {name} {0}",
-            kept_back.join(" ")
+            revoked.join(" ")
         ));
     }
     if !record.enabled {
@@ -228,9 +228,9 @@ pub fn back(state: &State, name: &str, to: Option<u64>) -> Result<Back, ChangeEr
 /// # Errors
 /// The name is blank, too long or contains control characters.
 pub fn check_who(who: &str) -> Result<(), String> {
-    if who.trim().is_empty() || who.chars().count() > WHO || !plain(who) {
+    if who.trim().is_empty() || who.chars().count() > MAX_AUTHOR_CHARS || !is_printable(who) {
         return Err(format!(
-            "the name must be 1 to {WHO} characters on one line"
+            "the name must be 1 to {MAX_AUTHOR_CHARS} characters on one line"
         ));
     }
     Ok(())
@@ -241,14 +241,14 @@ pub fn check_who(who: &str) -> Result<(), String> {
 /// # Errors
 /// The reason is too long or contains control characters.
 pub fn check_why(why: &str) -> Result<(), String> {
-    if why.chars().count() > WHY || !plain(why) {
+    if why.chars().count() > MAX_REASON_CHARS || !is_printable(why) {
         return Err(format!(
-            "the reason must be at most {WHY} characters on one line"
+            "the reason must be at most {MAX_REASON_CHARS} characters on one line"
         ));
     }
     Ok(())
 }
 
-fn plain(text: &str) -> bool {
+fn is_printable(text: &str) -> bool {
     !text.chars().any(char::is_control)
 }

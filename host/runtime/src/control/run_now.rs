@@ -23,7 +23,7 @@ pub struct RunRequest {
 }
 
 #[derive(Serialize, Deserialize)]
-struct Form {
+struct StoredRequest {
     v: u64,
     who: String,
     at_ms: i64,
@@ -32,14 +32,14 @@ struct Form {
 /// The command that queues a run request. `nonce` distinguishes requests made in the same
 /// millisecond.
 pub fn run_now(plugin: &str, who: &str, at_ms: i64, nonce: u64) -> Command {
-    let form = Form {
+    let stored = StoredRequest {
         v: VERSION,
         who: who.to_owned(),
         at_ms,
     };
     Command::PutKvIfAbsent {
         key: format!("{PREFIX}{plugin}/run/{:020}-{nonce:016x}", at_ms.max(0)),
-        value: serde_json::to_vec(&form).unwrap_or_default(),
+        value: serde_json::to_vec(&stored).unwrap_or_default(),
     }
 }
 
@@ -92,7 +92,7 @@ pub fn run_requests(state: &State) -> Vec<RunRequest> {
             if !is_name(plugin) || !rest.starts_with("run/") {
                 return None;
             }
-            let form = serde_json::from_slice(value).unwrap_or(Form {
+            let stored = serde_json::from_slice(value).unwrap_or(StoredRequest {
                 v: VERSION,
                 who: String::new(),
                 at_ms: 0,
@@ -100,8 +100,8 @@ pub fn run_requests(state: &State) -> Vec<RunRequest> {
             Some(RunRequest {
                 key: key.to_owned(),
                 plugin: plugin.to_owned(),
-                who: form.who,
-                at_ms: form.at_ms,
+                who: stored.who,
+                at_ms: stored.at_ms,
             })
         })
         .collect()

@@ -18,7 +18,7 @@ pub struct RecordError {
     pub reason: String,
 }
 
-fn wrong(field: &'static str, reason: impl ToString) -> RecordError {
+fn invalid(field: &'static str, reason: impl ToString) -> RecordError {
     RecordError {
         field,
         reason: reason.to_string(),
@@ -33,13 +33,13 @@ impl Record {
     pub fn settings(&self) -> Result<PluginSettings, RecordError> {
         for text in &self.grants {
             text.parse::<Grant>()
-                .map_err(|error| wrong("grants", error))?;
+                .map_err(|error| invalid("grants", error))?;
         }
         for prefix in &self.kv_prefixes {
-            check_prefix(prefix).map_err(|reason| wrong("kv_prefixes", reason))?;
+            check_prefix(prefix).map_err(|reason| invalid("kv_prefixes", reason))?;
         }
         if let Some(lease) = &self.lease {
-            check_lease(lease).map_err(|reason| wrong("lease", reason))?;
+            check_lease(lease).map_err(|reason| invalid("lease", reason))?;
         }
         let schedule = &self.schedule;
         let ways = [
@@ -48,7 +48,7 @@ impl Record {
             schedule.on_demand,
         ];
         if ways.into_iter().filter(|way| *way).count() > 1 {
-            return Err(wrong(
+            return Err(invalid(
                 "schedule",
                 "set only one of an interval, a cron expression and on demand",
             ));
@@ -56,7 +56,8 @@ impl Record {
         let interval = schedule.interval_ms.map(Duration::from_millis);
         let jitter = schedule.jitter_ms.map(Duration::from_millis);
         for time in [interval, jitter] {
-            check_interval(time.unwrap_or_default()).map_err(|reason| wrong("schedule", reason))?;
+            check_interval(time.unwrap_or_default())
+                .map_err(|reason| invalid("schedule", reason))?;
         }
         Ok(PluginSettings {
             enabled: self.enabled && !self.removed,
@@ -95,19 +96,19 @@ impl Schedule {
 impl LimitChanges {
     /// The limits in `set` that differ from the defaults.
     pub fn of(set: &Limits) -> Self {
-        let plain = Limits::default();
-        let size = |set: usize, plain: usize| (set != plain).then_some(set as u64);
-        let count = |set: u64, plain: u64| (set != plain).then_some(set);
-        let time = |set: Duration, plain: Duration| (set != plain).then(|| millis(set));
+        let default = Limits::default();
+        let size = |set: usize, default: usize| (set != default).then_some(set as u64);
+        let count = |set: u64, default: u64| (set != default).then_some(set);
+        let time = |set: Duration, default: Duration| (set != default).then(|| millis(set));
         Self {
-            memory: size(set.memory, plain.memory),
-            cpu_ms: time(set.cpu, plain.cpu),
-            wall_ms: time(set.wall, plain.wall),
-            host_call_bytes: size(set.host_call_bytes, plain.host_call_bytes),
-            log_bytes: size(set.log_bytes, plain.log_bytes),
-            commands: count(set.commands, plain.commands),
-            storage_operations: count(set.storage_operations, plain.storage_operations),
-            kv_bytes: count(set.kv_bytes, plain.kv_bytes),
+            memory: size(set.memory, default.memory),
+            cpu_ms: time(set.cpu, default.cpu),
+            wall_ms: time(set.wall, default.wall),
+            host_call_bytes: size(set.host_call_bytes, default.host_call_bytes),
+            log_bytes: size(set.log_bytes, default.log_bytes),
+            commands: count(set.commands, default.commands),
+            storage_operations: count(set.storage_operations, default.storage_operations),
+            kv_bytes: count(set.kv_bytes, default.kv_bytes),
         }
     }
 
@@ -141,7 +142,9 @@ impl LimitChanges {
         if let Some(bytes) = self.kv_bytes {
             limits.kv_bytes = bytes;
         }
-        limits.validate().map_err(|error| wrong("limits", error))?;
+        limits
+            .validate()
+            .map_err(|error| invalid("limits", error))?;
         Ok(limits)
     }
 }
@@ -167,7 +170,7 @@ pub fn grant_command(name: &str, grants: &[Grant]) -> String {
 }
 
 /// Plugins whose work PicoMQ nodes also do while they hold the shared lease.
-const STAY: [&str; 2] = ["cleaner", "expiry"];
+const SHARED_LEASE_ONLY: [&str; 2] = ["cleaner", "expiry"];
 
 /// Validates the name of a named lease.
 ///
@@ -192,7 +195,7 @@ pub fn check_lease(lease: &str) -> Result<(), String> {
 /// # Errors
 /// The plugin must use the shared lease.
 pub fn stays_shared(plugin: &str) -> Result<(), String> {
-    if STAY.contains(&plugin) {
+    if SHARED_LEASE_ONLY.contains(&plugin) {
         return Err(format!(
             "`{plugin}` must use the shared lease, because PicoMQ nodes do the same work while \
              they hold it; remove `lease` from its settings"

@@ -37,7 +37,7 @@ pub struct StepDown {
 }
 
 #[derive(Default, Serialize, Deserialize)]
-struct Form {
+struct StoredRequest {
     v: u64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     lease: Option<String>,
@@ -61,7 +61,7 @@ pub async fn ask_to_step_down(
     cool_down: Duration,
 ) -> Result<i64, ControlError> {
     let at = log.database_now().await?.0;
-    let form = Form {
+    let stored = StoredRequest {
         v: VERSION,
         lease: lease.map(str::to_owned),
         epoch,
@@ -73,7 +73,7 @@ pub async fn ask_to_step_down(
     };
     let request = Command::PutKvIfAbsent {
         key: format!("{PREFIX}{:020}-{:016x}", at.max(0), nonce(clock)),
-        value: serde_json::to_vec(&form).unwrap_or_default(),
+        value: serde_json::to_vec(&stored).unwrap_or_default(),
     };
     propose(log, request).await?;
     Ok(at)
@@ -84,14 +84,14 @@ pub(crate) fn step_downs(state: &State) -> Vec<StepDown> {
     state
         .kv_scan(PREFIX, None)
         .map(|(key, value)| {
-            let form: Form = serde_json::from_slice(value).unwrap_or_default();
-            let known = form.v == VERSION;
+            let stored: StoredRequest = serde_json::from_slice(value).unwrap_or_default();
+            let known = stored.v == VERSION;
             StepDown {
                 key: key.to_owned(),
-                lease: form.lease,
-                epoch: if known { form.epoch } else { 0 },
-                who: form.who,
-                cool_down: Duration::from_millis(form.cool_down_ms).min(LONGEST_COOL_DOWN),
+                lease: stored.lease,
+                epoch: if known { stored.epoch } else { 0 },
+                who: stored.who,
+                cool_down: Duration::from_millis(stored.cool_down_ms).min(LONGEST_COOL_DOWN),
             }
         })
         .collect()

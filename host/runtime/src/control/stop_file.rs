@@ -13,23 +13,23 @@ use std::time::Duration;
 use aedile_clock::{SharedClock, watch};
 use tokio_util::sync::CancellationToken;
 
-const LOOK: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Largest file that is read, in bytes.
-const LARGEST: u64 = 64 << 10;
+const MAX_BYTES: u64 = 64 << 10;
 /// Matches every plugin.
 const ALL: &str = "*";
 
 /// The parsed stop file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Stops {
+pub(crate) struct StopList {
     pub(crate) names: BTreeSet<String>,
     /// Why all or part of the file is ignored.
     pub(crate) problem: Option<String>,
     /// Whether the file exists.
-    pub(crate) there: bool,
+    pub(crate) exists: bool,
 }
 
-impl Stops {
+impl StopList {
     /// Whether the plugin is stopped on this node.
     pub(crate) fn stops(&self, name: &str) -> bool {
         self.names.contains(name) || self.names.contains(ALL)
@@ -45,7 +45,7 @@ impl Stops {
                     "the stop file {} is ignored: {error}",
                     path.display()
                 )),
-                there: true,
+                exists: true,
                 ..Self::default()
             },
         }
@@ -53,7 +53,7 @@ impl Stops {
 
     fn parse(text: &str) -> Self {
         let mut stops = Self {
-            there: true,
+            exists: true,
             ..Self::default()
         };
         for line in text.lines() {
@@ -90,14 +90,14 @@ fn text(path: &Path) -> io::Result<Option<String>> {
         return Err(io::Error::other("it is not a regular file"));
     }
     trusted(&metadata)?;
-    if metadata.len() > LARGEST {
+    if metadata.len() > MAX_BYTES {
         return Err(io::Error::other(format!(
-            "it has {} bytes; the limit is {LARGEST}",
+            "it has {} bytes; the limit is {MAX_BYTES}",
             metadata.len()
         )));
     }
     let mut text = String::new();
-    file.by_ref().take(LARGEST).read_to_string(&mut text)?;
+    file.by_ref().take(MAX_BYTES).read_to_string(&mut text)?;
     Ok(Some(text))
 }
 
@@ -139,25 +139,25 @@ fn trusted(_: &std::fs::Metadata) -> io::Result<()> {
 }
 
 /// Reads the stop file, if one is configured.
-pub(crate) fn look(path: Option<&Path>) -> Stops {
-    path.map(Stops::read).unwrap_or_default()
+pub(crate) fn read(path: Option<&Path>) -> StopList {
+    path.map(StopList::read).unwrap_or_default()
 }
 
 /// Polls the file and publishes changes until `stop` is cancelled.
 pub(crate) async fn follow(
     path: PathBuf,
-    stops: Arc<watch::Sender<Arc<Stops>>>,
+    stops: Arc<watch::Sender<Arc<StopList>>>,
     clock: SharedClock,
     stop: CancellationToken,
 ) {
     loop {
         let path = path.clone();
-        let read = tokio::task::spawn_blocking(move || Stops::read(&path)).await;
+        let read = tokio::task::spawn_blocking(move || StopList::read(&path)).await;
         if let Ok(now) = read {
             stops.send_if_modified(|before| {
                 let changed = **before != now;
                 if changed {
-                    say(before, &now);
+                    log_changes(before, &now);
                     *before = Arc::new(now);
                 }
                 changed
@@ -166,12 +166,12 @@ pub(crate) async fn follow(
         tokio::select! {
             biased;
             () = stop.cancelled() => return,
-            () = clock.sleep(LOOK) => {}
+            () = clock.sleep(POLL_INTERVAL) => {}
         }
     }
 }
 
-fn say(before: &Stops, now: &Stops) {
+fn log_changes(before: &StopList, now: &StopList) {
     if let Some(problem) = &now.problem
         && before.problem.as_ref() != Some(problem)
     {
@@ -194,38 +194,38 @@ mod tests {
 
     #[test]
     fn names_stars_and_comments_are_read() {
-        let stops = Stops::parse("# why\ncleaner, kv-ttl # both\n\n");
+        let stops = StopList::parse("# why\ncleaner, kv-ttl # both\n\n");
         assert!(stops.stops("cleaner") && stops.stops("kv-ttl") && !stops.stops("expiry"));
         assert_eq!(stops.problem, None);
-        assert!(Stops::parse("*\n").stops("anything"));
-        assert!(!Stops::parse("").stops("cleaner"));
-        let wrong = Stops::parse("cleaner\nClean_er!\n");
+        assert!(StopList::parse("*\n").stops("anything"));
+        assert!(!StopList::parse("").stops("cleaner"));
+        let wrong = StopList::parse("cleaner\nClean_er!\n");
         assert!(wrong.stops("cleaner"));
         assert!(wrong.problem.expect("named").contains("`Clean_er!`"));
     }
 
     #[test]
-    fn a_file_that_others_may_write_is_not_heeded() {
+    fn a_stop_file_writable_by_others_is_ignored() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("stop");
-        assert_eq!(Stops::read(&path), Stops::default());
+        assert_eq!(StopList::read(&path), StopList::default());
         std::fs::write(&path, "*\n").expect("written");
-        for (mode, heeded) in [(0o600, true), (0o644, true), (0o664, false), (0o646, false)] {
+        for (mode, honoured) in [(0o600, true), (0o644, true), (0o664, false), (0o646, false)] {
             std::fs::set_permissions(&path, std::fs::Permissions::from_mode(mode)).expect("set");
-            let stops = Stops::read(&path);
-            assert_eq!(stops.stops("cleaner"), heeded, "{mode:o}");
-            assert_eq!(stops.problem.is_some(), !heeded, "{mode:o}: {stops:?}");
-            assert!(stops.there);
+            let stops = StopList::read(&path);
+            assert_eq!(stops.stops("cleaner"), honoured, "{mode:o}");
+            assert_eq!(stops.problem.is_some(), !honoured, "{mode:o}: {stops:?}");
+            assert!(stops.exists);
         }
     }
 
     #[test]
-    fn what_is_no_file_is_not_heeded() {
+    fn a_directory_or_oversized_stop_file_is_ignored() {
         let dir = tempfile::tempdir().expect("a directory");
-        let stops = Stops::read(dir.path());
+        let stops = StopList::read(dir.path());
         assert!(stops.problem.expect("named").contains("is ignored"));
         std::fs::write(dir.path().join("large"), vec![b'#'; 70_000]).expect("written");
-        let stops = Stops::read(&dir.path().join("large"));
+        let stops = StopList::read(&dir.path().join("large"));
         assert!(stops.problem.expect("named").contains("70000 bytes"));
     }
 }

@@ -1,4 +1,4 @@
-//! What is read of the control range, and what a record becomes.
+//! Reading revisions and converting them to settings.
 
 use std::time::Duration;
 
@@ -65,7 +65,7 @@ fn a_record_is_read_back_as_it_was_written() {
 }
 
 #[test]
-fn a_later_form_and_a_damaged_value_are_told_apart_and_neither_panics() {
+fn newer_formats_are_distinguished_from_damaged_values() {
     let good = String::from_utf8(deployed('a').encode().expect("small")).expect("text");
     let wrong = |from: &str, to: &str| {
         let text = good.replacen(from, to, 1);
@@ -76,12 +76,12 @@ fn a_later_form_and_a_damaged_value_are_told_apart_and_neither_panics() {
         (
             "\"v\":1",
             "\"v\":2",
-            "it has the form 2, and this version of Aedile knows 1",
+            "format version 2, but this version of Aedile supports 1",
         ),
         ("\"v\":1,", "", "missing field `v`"),
         ("\"v\":1", "\"v\":\"x\"", "invalid type"),
         ("\"deploy\"", "\"burn\"", "unknown variant `burn`"),
-        ("a123", "A123", "no SHA-256 in lower-case"),
+        ("a123", "A123", "not a SHA-256 digest in lower-case"),
         ("\"size\":7", "\"size\":-7", "invalid value"),
         ("\"size\":7,", "", "neither embedded nor a digest"),
         (
@@ -113,13 +113,13 @@ fn a_later_form_and_a_damaged_value_are_told_apart_and_neither_panics() {
     for bytes in [&b""[..], b"{", b"null", b"\xff\xfe", b"[[[["] {
         assert!(Record::decode(bytes).is_err());
     }
-    // What changes nothing of what a node does may be added to the form.
+    // Unknown fields within the same format version are ignored.
     let more = good.replacen("\"v\":1", "\"v\":1,\"ticket\":\"OPS-7\"", 1);
     assert_eq!(Record::decode(more.as_bytes()), Ok(deployed('a')));
 }
 
 #[test]
-fn only_what_aedile_spells_so_is_a_revision() {
+fn only_canonical_keys_are_revisions() {
     let mut state = State::default();
     assert_eq!(append(&mut state, "kv-ttl", &deployed('a')), 1);
     assert_eq!(append(&mut state, "kv-ttl", &deployed('b')), 2);
@@ -155,7 +155,7 @@ fn only_what_aedile_spells_so_is_a_revision() {
     assert!(
         damaged
             .iter()
-            .all(|text| text.contains("no key of Aedile's")),
+            .all(|text| text.contains("not a valid revision key")),
         "{damaged:?}"
     );
     assert_eq!(damaged.len(), 4);
@@ -173,7 +173,7 @@ fn a_newest_revision_that_cannot_be_read_is_named_and_does_not_hide_the_older() 
 }
 
 #[test]
-fn who_and_why_and_when_are_no_setting_and_all_else_is() {
+fn same_setting_ignores_only_audit_fields() {
     let one = deployed('a');
     let mut other = one.clone().by(Action::Set, "bob", "because");
     other.at_ms = 9;
@@ -252,7 +252,7 @@ fn a_record_becomes_what_the_plugin_runs_with() {
                 record.schedule.interval_ms = Some(1);
                 record.schedule.on_demand = true;
             },
-            "one of the three",
+            "only one of",
         ),
         (
             |record| record.schedule.jitter_ms = Some(u64::MAX),
@@ -269,7 +269,7 @@ fn a_record_becomes_what_the_plugin_runs_with() {
 
 /// claudette 580: an update that asks for more rights ran without a new consent.
 #[test]
-fn what_a_newer_module_asks_for_besides_is_lacking_until_it_is_granted() {
+fn new_grants_need_explicit_approval() {
     let mut record = deployed('a');
     let wanted: Vec<Grant> = ["state", "commands.put-kv", "commands.trim-stream"]
         .map(|text| text.parse().expect("a grant"))
@@ -279,7 +279,7 @@ fn what_a_newer_module_asks_for_besides_is_lacking_until_it_is_granted() {
         grant_command("kv-ttl", &missing),
         "aedile plugin grant kv-ttl commands.put-kv commands.trim-stream"
     );
-    // No spelling grants several: each is named, or it is not given.
+    // There are no wildcards: every grant must be named.
     for text in ["*", "commands.*", "commands", "all", ""] {
         record.grants.push(text.to_owned());
         assert_eq!(lacking(&wanted, &record), missing);
@@ -303,16 +303,16 @@ fn a_rollback_goes_to_what_ran_before_and_never_back_and_forth() {
     let third = deployed('b').back_to(&target);
     assert_eq!((third.of, third.action), (Some(1), Action::Rollback));
     append(&mut state, name, &third);
-    // Not to the version that was just left, and there is none before the first.
+    // A second rollback does not return to the version that was just left.
     assert_eq!(before(&state, name, 3), None);
     append(&mut state, name, &deployed('c'));
     assert_eq!(before(&state, name, 4).map(|found| found.number), Some(3));
-    // Disabled in between: the same setting otherwise, so it goes further.
+    // A revision that differs only in being disabled is skipped.
     let mut rests = deployed('c');
     rests.enabled = false;
     append(&mut state, name, &rests);
     assert_eq!(before(&state, name, 5).map(|found| found.number), Some(3));
-    // A canary never ran by itself, nor did what was removed.
+    // Canaries and removals never ran live, so they are skipped.
     let mut canary = deployed('d');
     canary.canary = 5;
     let sixth = append(&mut state, name, &canary);

@@ -25,12 +25,12 @@ pub(crate) fn check_interval(interval: Duration) -> Result<(), String> {
 
 /// A fixed interval with random jitter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Rhythm {
+pub(crate) struct Interval {
     pub(crate) interval: Duration,
     pub(crate) jitter: Duration,
 }
 
-impl Rhythm {
+impl Interval {
     /// The remaining delay after a tick that lasted `took`.
     pub(crate) fn wait(&self, took: Duration, entropy: &Entropy) -> Duration {
         let jitter = entropy.up_to(self.jitter);
@@ -40,7 +40,7 @@ impl Rhythm {
 
 /// Circuit breaker settings for a failing plugin.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Policy {
+pub(crate) struct FailurePolicy {
     /// Failures in a row after which the circuit opens.
     pub(crate) failures: u32,
     /// How long it stays open before one tick is tried.
@@ -62,7 +62,7 @@ pub(crate) enum Failure {
 
 /// A plugin's circuit breaker state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Record {
+pub(crate) struct CircuitBreaker {
     /// Failures in a row.
     pub(crate) failures: u32,
     /// Consecutive failures that count towards quarantine.
@@ -73,7 +73,7 @@ pub(crate) struct Record {
     pub(crate) error: Option<String>,
 }
 
-impl Record {
+impl CircuitBreaker {
     /// Records a successful tick, which closes the circuit.
     pub(crate) fn succeeded(&mut self) {
         *self = Self::default();
@@ -86,7 +86,7 @@ impl Record {
         &mut self,
         failure: Failure,
         error: String,
-        policy: &Policy,
+        policy: &FailurePolicy,
         entropy: &Entropy,
     ) -> Duration {
         self.failures = self.failures.saturating_add(1);
@@ -114,7 +114,7 @@ impl Record {
 mod tests {
     use super::*;
 
-    const POLICY: Policy = Policy {
+    const POLICY: FailurePolicy = FailurePolicy {
         failures: 3,
         quarantine: Duration::from_secs(300),
         reject_wait: Duration::from_secs(600),
@@ -128,8 +128,8 @@ mod tests {
     #[test]
     fn faults_double_and_open_the_circuit() {
         let entropy = Entropy::new(Some(1));
-        let mut record = Record::default();
-        let fail = |record: &mut Record| {
+        let mut record = CircuitBreaker::default();
+        let fail = |record: &mut CircuitBreaker| {
             record.failed(Failure::Fault, "trap".to_owned(), &POLICY, &entropy)
         };
         assert!(between(fail(&mut record), 1));
@@ -140,14 +140,14 @@ mod tests {
         // A failure after the quarantine reopens the circuit; a success resets it.
         assert!(between(fail(&mut record), 300));
         record.succeeded();
-        assert_eq!(record, Record::default());
+        assert_eq!(record, CircuitBreaker::default());
         assert!(between(fail(&mut record), 1));
     }
 
     #[test]
-    fn asking_for_patience_is_no_fault() {
+    fn requested_retries_never_cause_quarantine() {
         let entropy = Entropy::new(Some(1));
-        let mut record = Record::default();
+        let mut record = CircuitBreaker::default();
         for _ in 0..50 {
             let wait = record.failed(
                 Failure::Retry(Duration::from_secs(7)),
@@ -171,29 +171,29 @@ mod tests {
     #[test]
     fn a_reject_waits_longer() {
         let entropy = Entropy::new(Some(1));
-        let mut record = Record::default();
+        let mut record = CircuitBreaker::default();
         let wait = record.failed(Failure::Reject, "set `keep`".to_owned(), &POLICY, &entropy);
         assert!(between(wait, 600));
         assert_eq!(record.error.as_deref(), Some("set `keep`"));
     }
 
     #[test]
-    fn the_rhythm_counts_the_tick_itself() {
+    fn the_interval_includes_the_tick_duration() {
         let entropy = Entropy::new(Some(1));
-        let rhythm = Rhythm {
+        let period = Interval {
             interval: Duration::from_secs(10),
             jitter: Duration::from_secs(2),
         };
         for _ in 0..100 {
-            let wait = rhythm.wait(Duration::from_secs(4), &entropy);
+            let wait = period.wait(Duration::from_secs(4), &entropy);
             assert!(wait >= Duration::from_secs(6) && wait <= Duration::from_secs(8));
         }
         assert_eq!(
-            rhythm.wait(Duration::from_secs(60), &entropy),
+            period.wait(Duration::from_secs(60), &entropy),
             Duration::ZERO
         );
         // An embedder may set anything.
-        let endless = Rhythm {
+        let endless = Interval {
             interval: Duration::MAX,
             jitter: Duration::MAX,
         };

@@ -7,13 +7,13 @@ use chrono::{DateTime, TimeDelta, TimeZone as _};
 use chrono_tz::Tz;
 
 use crate::model::entropy::Entropy;
-use crate::model::schedule::Rhythm;
+use crate::model::schedule::Interval;
 
 /// When a plugin is due.
 #[derive(Clone, Debug)]
 pub(crate) enum Timetable {
     /// At an interval, from one tick's start to the next.
-    Every(Rhythm),
+    Every(Interval),
     /// By a cron expression.
     Cron(Cron),
     /// When an operator asks.
@@ -25,7 +25,7 @@ impl Timetable {
     /// an interval.
     pub(crate) fn wait(&self, took: Duration, entropy: &Entropy) -> Option<Duration> {
         match self {
-            Self::Every(rhythm) => Some(rhythm.wait(took, entropy)),
+            Self::Every(period) => Some(period.wait(took, entropy)),
             Self::Cron(_) | Self::OnDemand => None,
         }
     }
@@ -33,13 +33,13 @@ impl Timetable {
     /// A human-readable description.
     pub(crate) fn text(&self) -> String {
         match self {
-            Self::Every(rhythm) => {
-                let every = humantime::format_duration(rhythm.interval);
-                match rhythm.jitter.is_zero() {
+            Self::Every(period) => {
+                let every = humantime::format_duration(period.interval);
+                match period.jitter.is_zero() {
                     true => format!("every {every}"),
                     false => format!(
                         "every {every} + up to {}",
-                        humantime::format_duration(rhythm.jitter)
+                        humantime::format_duration(period.jitter)
                     ),
                 }
             }
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mistake_is_named_with_an_example() {
+    fn cron_errors_include_an_example() {
         for text in [
             "",
             "* * * *",

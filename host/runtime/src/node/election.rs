@@ -1,4 +1,4 @@
-//! Keeps a node on the lease rows that the cluster's dialect calls for.
+//! Contends for the lease rows that the cluster's dialect requires.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use aedile_lease::{Keeper, LeaseName, LeaseOptions};
 use crate::control::compat::{LeasePolicy, picomq_lease};
 use crate::model::error::chain;
 use crate::model::status::lease_statuses;
-use crate::node::shared::Shared;
+use crate::node::context::NodeContext;
 
 /// The keeper that elects a leader and, on request, one that occupies PicoMQ's row.
 #[derive(Debug)]
@@ -17,8 +17,8 @@ pub(crate) struct Election {
     occupier: Option<Keeper>,
 }
 
-fn policy(shared: &Shared) -> LeasePolicy {
-    LeasePolicy::of(shared.log.view().state.dialect())
+fn policy(context: &NodeContext) -> LeasePolicy {
+    LeasePolicy::of(context.deps.log.view().state.dialect())
 }
 
 impl Election {
@@ -30,17 +30,17 @@ impl Election {
     }
 
     /// Whether the keeper contends for `meta_lease` although the dialect forbids it.
-    pub(crate) fn is_misplaced(&self, shared: &Shared) -> bool {
-        self.keeper.options().name == LeaseName::Shared && policy(shared) != LeasePolicy::Shared
+    pub(crate) fn is_misplaced(&self, context: &NodeContext) -> bool {
+        self.keeper.options().name == LeaseName::Shared && policy(context) != LeasePolicy::Shared
     }
 
     /// Moves a misplaced keeper to Aedile's own row. Its term must have ended.
-    pub(crate) async fn relocate(&mut self, shared: &Shared) -> Result<(), String> {
-        if !self.is_misplaced(shared) {
+    pub(crate) async fn relocate(&mut self, context: &NodeContext) -> Result<(), String> {
+        if !self.is_misplaced(context) {
             return Ok(());
         }
         // An operator's freeze must keep stopping this node after the move.
-        let leases = lease_statuses(&shared.log)
+        let leases = lease_statuses(&context.deps.log)
             .await
             .map_err(|error| chain(&error))?;
         if let Some(row) = picomq_lease(&leases)
@@ -50,7 +50,7 @@ impl Election {
                 by,
                 "meta_lease is frozen, which stops PicoMQ's own sweeps and failover; run `aedile lease unfreeze`"
             );
-            let freezer = shared.freezer.clone().on(LeaseName::own_row());
+            let freezer = context.deps.freezer.clone().on(LeaseName::own_row());
             let length = Duration::from_millis(row.left_ms);
             freezer
                 .freeze(by, Some(length))
@@ -61,10 +61,10 @@ impl Election {
             .move_to_own_row()
             .await
             .map_err(|error| chain(&error))?;
-        let dialect = shared.log.view().state.dialect();
+        let dialect = context.deps.log.view().state.dialect();
         tracing::info!(%dialect, "electing on Aedile's own lease row");
         if self.keeper.options().take_over {
-            match policy(shared).check_take_over() {
+            match policy(context).check_take_over() {
                 Ok(None) => {}
                 Ok(Some(warning)) => tracing::warn!("{warning}"),
                 Err(error) => tracing::error!(%error, "ignoring --take-over"),
@@ -74,43 +74,43 @@ impl Election {
     }
 
     /// Decides whether giving up `meta_lease` now would reserve it for Aedile nodes.
-    pub(crate) fn update_reservation(&self, shared: &Shared) {
-        let yields = shared.store_access.borrow().problem().is_some();
-        let protects = shared.protects_data() && (self.keeper.options().take_over || yields);
+    pub(crate) fn update_reservation(&self, context: &NodeContext) {
+        let yields = context.store_health.access.borrow().problem().is_some();
+        let protects = context.protects_data() && (self.keeper.options().take_over || yields);
         // Until a node has registered, this may be a PicoMQ that needs its row for failover.
-        let unknown = shared.log.view().state.counts().nodes == 0;
-        let reserve = protects && !unknown && !self.is_misplaced(shared);
+        let unknown = context.deps.log.view().state.counts().nodes == 0;
+        let reserve = protects && !unknown && !self.is_misplaced(context);
         for keeper in self.occupier.iter().chain([&self.keeper]) {
             keeper.set_reserving(reserve);
         }
     }
 
     /// Contends for PicoMQ's row while this node is fit, where that is requested and allowed.
-    pub(crate) async fn occupy(&mut self, shared: &Shared, fit: bool) {
+    pub(crate) async fn occupy(&mut self, context: &NodeContext, eligible: bool) {
         let options = self.keeper.options();
-        let wanted = fit
+        let wanted = eligible
             && options.take_over
             && options.name == LeaseName::own_row()
-            && policy(shared) == LeasePolicy::OnRequest;
+            && policy(context) == LeasePolicy::OnRequest;
         if wanted && self.occupier.is_none() {
             let options = LeaseOptions {
                 name: LeaseName::Shared,
                 ..options.clone()
             };
-            match Keeper::start(options, shared.clock.clone()) {
+            match Keeper::start(options, context.deps.clock.clone()) {
                 Ok(keeper) => self.occupier.insert(keeper).set_eligible(Ok(())),
                 Err(error) => tracing::error!(%error, "cannot contend for PicoMQ's lease"),
             }
         }
-        self.update_reservation(shared);
+        self.update_reservation(context);
         if let Some(occupier) = self.occupier.take_if(|_| !wanted) {
             occupier.stop().await;
         }
     }
 
     /// Gives up every row. The ticks must have ended.
-    pub(crate) async fn stop(mut self, shared: &Shared) {
-        self.occupy(shared, false).await;
+    pub(crate) async fn stop(mut self, context: &NodeContext) {
+        self.occupy(context, false).await;
         self.keeper.stop().await;
     }
 }

@@ -1,4 +1,4 @@
-//! The one small row that says that this node is up, and what it runs.
+//! Writes the heartbeat row, which shows that this node is alive and what it runs.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,90 +9,94 @@ use tokio_util::sync::CancellationToken;
 
 use crate::model::error::chain;
 use crate::model::status::{Role, Status, StopFile};
-use crate::node::shared::Shared;
+use crate::node::context::NodeContext;
+use crate::node::status::StatusBuilder;
 
-/// Least time between two rows, however much changes.
-const LEAST: Duration = Duration::from_secs(2);
-/// How long a row may take to be written.
-const WRITE: Duration = Duration::from_secs(2);
+/// Minimum time between heartbeats.
+const MIN_INTERVAL: Duration = Duration::from_secs(2);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Writes the heartbeat row: regularly, and soon after role or plugins changed.
+/// Writes a heartbeat periodically, and soon after the role or the plugins change.
 #[derive(Debug)]
 pub(crate) struct Heartbeat {
-    shared: Arc<Shared>,
+    context: Arc<NodeContext>,
     last: Option<BootInstant>,
-    written: Option<Key>,
-    /// Rows in a row that could not be written.
+    written: Option<Summary>,
+    /// Consecutive failed writes.
     failures: u32,
 }
 
-/// What is worth a row at once. Of the detail, only why the node does not contend.
-type Key = (
-    Role,
-    String,
-    u64,
-    Vec<(String, Role, u64)>,
-    Vec<PluginKey>,
-    usize,
-    Option<StopFile>,
-    Option<String>,
-);
+/// The parts of the status whose change triggers an early heartbeat.
+#[derive(Debug, PartialEq)]
+struct Summary {
+    role: Role,
+    ineligible_reason: Option<String>,
+    epoch: u64,
+    named_leases: Vec<(String, Role, u64)>,
+    plugins: Vec<PluginSummary>,
+    problems: usize,
+    stop_file: Option<StopFile>,
+    store_suspect: Option<String>,
+}
 
-/// What is worth a row at once of one plugin: name, digest, whether it does well,
-/// the revision that runs, and the one that is wanted and how far it is.
-type PluginKey = (
-    String,
-    String,
-    bool,
-    Option<u64>,
-    Option<(u64, &'static str)>,
-);
+#[derive(Debug, PartialEq)]
+struct PluginSummary {
+    name: String,
+    digest: String,
+    healthy: bool,
+    revision: Option<u64>,
+    desired: Option<(u64, &'static str)>,
+}
 
 impl Heartbeat {
-    pub(crate) fn new(shared: Arc<Shared>) -> Self {
+    pub(crate) fn new(context: Arc<NodeContext>) -> Self {
         Self {
-            shared,
+            context,
             last: None,
             written: None,
             failures: 0,
         }
     }
 
-    /// Write rows until `stop`, then the last one. A task of its own: a database
-    /// that hangs must not keep the supervisor from following the leadership.
+    /// Writes heartbeats until `stop`, then a final one. Runs as a separate task, so that a
+    /// hung database cannot block the supervisor.
     pub(crate) async fn run(mut self, stop: CancellationToken) {
-        let mut changes = self.shared.book.changes();
-        let mut leadership = self.shared.leadership.clone();
+        let mut changes = self.context.plugins.health.changes();
+        let mut leadership = self.context.leases.leadership.clone();
         while !stop.is_cancelled() {
-            self.tell_terms().await;
+            self.write_lease_history().await;
             self.beat_if_due().await;
             tokio::select! {
                 biased;
                 () = stop.cancelled() => break,
                 () = changes.another() => {}
                 () = leadership.another() => {}
-                () = self.shared.clock.sleep(LEAST) => {}
+                () = self.context.deps.clock.sleep(MIN_INTERVAL) => {}
             }
         }
-        self.tell_terms().await;
+        self.write_lease_history().await;
         self.last().await;
     }
 
-    async fn tell_terms(&self) {
-        let shared = &self.shared;
-        shared.terms_told.write(&shared.log, &shared.clock).await;
+    async fn write_lease_history(&self) {
+        let context = &self.context;
+        context
+            .leases
+            .history
+            .write(&context.deps.log, &context.deps.clock)
+            .await;
     }
 
     async fn beat_if_due(&mut self) {
-        let since = self
-            .last
-            .map_or(Duration::MAX, |last| self.shared.clock.boot().since(last));
-        if since < LEAST {
+        let since = self.last.map_or(Duration::MAX, |last| {
+            self.context.deps.clock.boot().since(last)
+        });
+        if since < MIN_INTERVAL {
             return;
         }
-        let status = self.shared.status();
-        let due = since >= due_after(self.failures, self.shared.options.heartbeat);
-        if due || (self.failures == 0 && self.written.as_ref() != Some(&key(&status))) {
+        let status = StatusBuilder::new(&self.context).build();
+        let due = since >= due_after(self.failures, self.context.deps.options.heartbeat);
+        if due || (self.failures == 0 && self.written.as_ref() != Some(&summarize(&status))) {
             self.beat(status).await;
             self.check_clock().await;
         }
@@ -101,18 +105,18 @@ impl Heartbeat {
     /// Followers read the database clock too, so that one that takes over after a
     /// jump knows the time from before it.
     async fn check_clock(&self) {
-        let Shared { clock, log, .. } = &*self.shared;
+        let (clock, log) = (&self.context.deps.clock, &self.context.deps.log);
         if self.failures == 0 {
-            let (view, guard) = (log.view(), &self.shared.clock_guard);
+            let (view, guard) = (log.view(), &self.context.clock_guard);
             let check = guard.check(clock, &view.state, log.database_now());
             // The next heartbeat tries again.
-            let _ = clock.timeout(WRITE, check).await;
+            let _ = clock.timeout(WRITE_TIMEOUT, check).await;
         }
     }
 
-    /// The last row: this node has stopped.
+    /// Reports that this node has stopped.
     async fn last(&mut self) {
-        let mut status = self.shared.status();
+        let mut status = StatusBuilder::new(&self.context).build();
         status.role = Role::Stopped;
         status.detail.clear();
         status.authority_ms = None;
@@ -120,29 +124,30 @@ impl Heartbeat {
     }
 
     async fn beat(&mut self, status: Status) {
-        self.last = Some(self.shared.clock.boot());
-        self.written = Some(key(&status));
+        self.last = Some(self.context.deps.clock.boot());
+        self.written = Some(summarize(&status));
         let text = match serde_json::to_value(&status) {
             Ok(text) => text,
             Err(error) => {
-                tracing::warn!(%error, "the heartbeat's status cannot be written as JSON");
+                tracing::warn!(%error, "failed to serialize the heartbeat");
                 return;
             }
         };
         let record = NodeRecord {
-            node: self.shared.options.node.clone(),
-            started: self.shared.started,
+            node: self.context.deps.options.node.clone(),
+            started: self.context.started,
             // The database fills in its own time.
-            seen: self.shared.clock.unix(),
-            version: self.shared.options.version.clone(),
+            seen: self.context.deps.clock.unix(),
+            version: self.context.deps.options.version.clone(),
             applied_index: status.applied_index,
             status: text,
         };
-        let records = self.shared.log.records();
+        let records = self.context.deps.log.records();
         let error = match self
-            .shared
+            .context
+            .deps
             .clock
-            .timeout(WRITE, records.heartbeat(&record))
+            .timeout(WRITE_TIMEOUT, records.heartbeat(&record))
             .await
         {
             Ok(Ok(())) => {
@@ -153,55 +158,42 @@ impl Heartbeat {
             Err(elapsed) => elapsed.to_string(),
         };
         self.failures = self.failures.saturating_add(1);
-        tracing::warn!(%error, "no heartbeat was written");
+        tracing::warn!(%error, "failed to write the heartbeat");
     }
 }
 
-/// How long after the last row the next is due: regularly, and after a failure
-/// sooner, but less and less so: a database that refuses it is not pestered.
+/// The delay until the next heartbeat. Failures are retried early, with exponential
+/// backoff.
 fn due_after(failures: u32, heartbeat: Duration) -> Duration {
     match failures {
         0 => heartbeat,
-        failures => (LEAST * (1 << failures.min(16).saturating_sub(1))).min(heartbeat),
+        failures => (MIN_INTERVAL * (1 << failures.min(16).saturating_sub(1))).min(heartbeat),
     }
 }
 
-fn key(status: &Status) -> Key {
-    let plugins = status
-        .plugins
-        .iter()
-        .map(|plugin| {
-            let well = plugin.failures == 0;
-            let wanted = plugin
-                .wanted
-                .as_ref()
-                .map(|wanted| (wanted.number, wanted.state.as_str()));
-            (
-                plugin.name.clone(),
-                plugin.digest.clone(),
-                well,
-                plugin.revision,
-                wanted,
-            )
-        })
-        .collect();
-    let stop_file = status.stop_file.clone();
+fn summarize(status: &Status) -> Summary {
+    let plugins = status.plugins.iter().map(|plugin| PluginSummary {
+        name: plugin.name.clone(),
+        digest: plugin.digest.clone(),
+        healthy: plugin.failures == 0,
+        revision: plugin.revision,
+        desired: plugin
+            .wanted
+            .as_ref()
+            .map(|wanted| (wanted.number, wanted.state.as_str())),
+    });
     let named = status.named_leases.iter();
     let named = named.map(|lease| (lease.name.clone(), lease.role, lease.epoch));
-    let reason = match status.role {
-        Role::Ineligible => status.detail.clone(),
-        _ => String::new(),
-    };
-    (
-        status.role,
-        reason,
-        status.epoch,
-        named.collect(),
-        plugins,
-        status.problems.len(),
-        stop_file,
-        status.store_suspect.clone(),
-    )
+    Summary {
+        role: status.role,
+        ineligible_reason: (status.role == Role::Ineligible).then(|| status.detail.clone()),
+        epoch: status.epoch,
+        named_leases: named.collect(),
+        plugins: plugins.collect(),
+        problems: status.problems.len(),
+        stop_file: status.stop_file.clone(),
+        store_suspect: status.store_suspect.clone(),
+    }
 }
 
 #[cfg(test)]
@@ -209,7 +201,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_failed_row_is_tried_again_soon_then_less_and_less_often() {
+    fn failed_heartbeats_back_off() {
         let regular = Duration::from_secs(30);
         let waits: Vec<u64> = (0..8)
             .map(|failures| due_after(failures, regular).as_secs())

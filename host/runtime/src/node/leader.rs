@@ -1,4 +1,4 @@
-//! Leads while this node holds one lease, and says whether it is fit to.
+//! Decides whether this node is eligible for a lease, and runs a term while it holds it.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
@@ -12,26 +12,26 @@ use tokio_util::sync::CancellationToken;
 
 use crate::control::SHARED_LEASE;
 use crate::control::lease_history::record;
+use crate::node::context::NodeContext;
 use crate::node::election::Election;
-use crate::node::shared::Shared;
-use crate::scheduler::{Lead, LeaderIdentity, lead};
+use crate::scheduler::{LeaderIdentity, TermContext, run_term};
 
-/// How often fitness is looked at when nothing else happens.
-pub(crate) const LOOK: Duration = Duration::from_secs(1);
+/// How often eligibility is checked when nothing changes.
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How often it is said that the leases are frozen.
-const REMIND: Duration = Duration::from_secs(600);
+/// How often the warning about a freeze is repeated.
+const FREEZE_REMINDER: Duration = Duration::from_secs(600);
 
-/// A term that is being led.
-struct Leading {
+/// The term in progress.
+struct ActiveTerm {
     term: Term,
-    lead: Arc<Lead>,
+    tasks: Arc<TermContext>,
     task: JoinHandle<()>,
-    /// Cancelled when the task ends, however it does.
+    /// Cancelled when the task ends, even by a panic.
     done: CancellationToken,
 }
 
-impl std::fmt::Debug for Leading {
+impl std::fmt::Debug for ActiveTerm {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Leading")
             .field("term", &self.term)
@@ -39,50 +39,70 @@ impl std::fmt::Debug for Leading {
     }
 }
 
-/// Why a term ends: a word, and more about it.
-type Cause = (&'static str, String);
+/// Why a term ends.
+#[derive(Debug)]
+pub(crate) enum EndCause {
+    Stopped,
+    Ineligible(String),
+    Lost(String),
+    Unreachable(String),
+    WrongRole(String),
+}
+
+impl EndCause {
+    /// The outcome and summary that the lease history stores.
+    fn into_history(self) -> (String, String) {
+        let (outcome, summary) = match self {
+            Self::Stopped => ("stopped", String::new()),
+            Self::Ineligible(reason) => ("unfit", reason),
+            Self::Lost(reason) => ("lost", reason),
+            Self::Unreachable(reason) => ("unreachable", reason),
+            Self::WrongRole(reason) => ("wrong-role", reason),
+        };
+        (outcome.to_owned(), summary)
+    }
+}
 
 /// Follows the leadership of one lease.
 #[derive(Debug)]
 pub(crate) struct Leader {
-    shared: Arc<Shared>,
+    context: Arc<NodeContext>,
     election: Election,
-    /// Its name; none of the shared one.
+    /// The named lease; `None` for the shared lease.
     lease: Option<String>,
-    leading: Option<Leading>,
-    /// The last term that was led to its end: it does not begin again.
-    over: Option<Term>,
-    /// Not a contender before this: its plugins were all quarantined.
+    leading: Option<ActiveTerm>,
+    /// The last term that ended, which must not be started again.
+    last_term: Option<Term>,
+    /// Do not contend before this time, because every plugin was quarantined.
     cool_down: Option<BootInstant>,
     eligible: Option<Result<(), String>>,
-    /// Since when it is frozen, as was last said.
+    /// When the current freeze was last logged.
     frozen: Option<BootInstant>,
 }
 
 impl Leader {
-    pub(crate) fn new(shared: Arc<Shared>, keeper: Keeper, lease: Option<String>) -> Self {
+    pub(crate) fn new(context: Arc<NodeContext>, keeper: Keeper, lease: Option<String>) -> Self {
         Self {
-            shared,
+            context,
             election: Election::new(keeper),
             lease,
             leading: None,
-            over: None,
+            last_term: None,
             cool_down: None,
             eligible: None,
             frozen: None,
         }
     }
 
-    /// Follow it until `stop`. When this returns, the ticks have been joined and the
-    /// lease is released.
+    /// Runs until `stop`. On return, the ticks have been joined and the lease is released.
     pub(crate) async fn run(mut self, stop: CancellationToken) {
-        let clock = self.shared.clock.clone();
+        let clock = self.context.deps.clock.clone();
         let mut leadership = self.leadership();
-        let mut health = self.shared.log.health();
-        let mut set = self.shared.set.subscribe();
-        let mut stops = self.shared.stops.subscribe();
+        let mut health = self.context.deps.log.health();
+        let mut set = self.context.plugins.set.subscribe();
+        let mut stops = self.context.plugins.stops.subscribe();
         loop {
-            self.judge().await;
+            self.update_eligibility().await;
             let now = leadership.borrow_and_update().clone();
             self.follow(now).await;
             tokio::select! {
@@ -93,10 +113,10 @@ impl Leader {
                 () = set.another() => {}
                 () = stops.another() => {}
                 () = self.ended() => {}
-                () = clock.sleep(LOOK) => {}
+                () = clock.sleep(POLL_INTERVAL) => {}
             }
         }
-        self.end_term(("stopped", String::new())).await;
+        self.end_term(EndCause::Stopped).await;
         self.stop().await;
     }
 
@@ -104,12 +124,12 @@ impl Leader {
         self.election.keeper.leadership()
     }
 
-    /// Stop the keeper. The term has ended.
+    /// Stops the keeper. The term must have ended.
     pub(crate) async fn stop(self) {
-        self.election.stop(&self.shared).await;
+        self.election.stop(&self.context).await;
     }
 
-    /// Ends when the term's task does; never if no term is led.
+    /// Completes when the term's task ends. Never completes outside a term.
     pub(crate) fn ended(&self) -> impl Future<Output = ()> + use<> {
         let leading = self.leading.as_ref().map(|now| now.done.clone());
         async move {
@@ -124,51 +144,54 @@ impl Leader {
         if self.eligible.as_ref() != Some(&eligible) {
             let lease = self.lease.as_deref().unwrap_or(SHARED_LEASE);
             match &eligible {
-                Err(reason) if self.shared.options.contends => {
+                Err(reason) if self.context.deps.options.contends => {
                     tracing::warn!(lease, %reason, "this node does not contend for the lease");
                 }
-                Err(reason) => tracing::info!(lease, %reason, "this node follows"),
+                Err(reason) => tracing::info!(lease, %reason, "this node runs as a follower only"),
                 Ok(()) => {}
             }
             self.election.keeper.set_eligible(eligible.clone());
             self.eligible = Some(eligible);
-            self.shared.book.touch();
+            self.context.plugins.health.notify_changed();
         }
     }
 
-    /// Whether this node is fit to lead; a term is ended when it is not.
-    pub(crate) async fn judge(&mut self) {
-        let eligible = self.relocate().await.and_then(|()| self.fitness());
-        self.election.occupy(&self.shared, eligible.is_ok()).await;
-        let unfit = eligible.as_ref().err().cloned();
+    /// Re-evaluates eligibility, and ends the term if this node is no longer eligible.
+    pub(crate) async fn update_eligibility(&mut self) {
+        let eligible = self
+            .relocate()
+            .await
+            .and_then(|()| self.check_eligibility());
+        self.election.occupy(&self.context, eligible.is_ok()).await;
+        let ineligible = eligible.as_ref().err().cloned();
         self.set_eligible(eligible);
-        if let Some(reason) = unfit {
-            self.end_term(("unfit", reason)).await;
+        if let Some(reason) = ineligible {
+            self.end_term(EndCause::Ineligible(reason)).await;
         }
     }
 
     /// Leave `meta_lease` to PicoMQ once the log shows a dialect that needs it.
     async fn relocate(&mut self) -> Result<(), String> {
-        if self.election.is_misplaced(&self.shared) {
+        if self.election.is_misplaced(&self.context) {
             let reason = "leaving meta_lease to PicoMQ".to_owned();
             self.election.keeper.set_eligible(Err(reason.clone()));
-            self.end_term(("unfit", reason)).await;
-            self.election.relocate(&self.shared).await?;
+            self.end_term(EndCause::Ineligible(reason)).await;
+            self.election.relocate(&self.context).await?;
             self.eligible = None;
         }
         Ok(())
     }
 
-    fn fitness(&mut self) -> Result<(), String> {
-        if !self.shared.options.contends {
-            return Err("it never contends: it was started with --no-lease".to_owned());
+    fn check_eligibility(&mut self) -> Result<(), String> {
+        if !self.context.deps.options.contends {
+            return Err("the node was started with --no-lease".to_owned());
         }
-        let now = self.shared.clock.boot();
-        match &*self.shared.log.health().borrow() {
+        let now = self.context.deps.clock.boot();
+        match &*self.context.deps.log.health().borrow() {
             LogHealth::Healthy => {}
             LogHealth::Unreachable { error, since } => {
-                // A short outage is the lease's own to judge.
-                if now.since(*since) > self.shared.options.catch_up * 2 {
+                // Lease renewal handles short outages.
+                if now.since(*since) > self.context.deps.options.catch_up * 2 {
                     return Err(format!("the metadata log cannot be reached: {error}"));
                 }
             }
@@ -179,30 +202,30 @@ impl Leader {
             }
             other => return Err(format!("the metadata log is not usable: {other}")),
         }
-        if !self.shared.caught_up.load(Ordering::Relaxed) {
+        if !self.context.caught_up.load(Ordering::Relaxed) {
             return Err("not caught up with the log".to_owned());
         }
-        if let Some(obstacle) = self.shared.log.write_obstacle() {
+        if let Some(obstacle) = self.context.deps.log.write_obstacle() {
             return Err(obstacle);
         }
-        self.shared.store_access.borrow().eligibility()?;
+        self.context.store_health.access.borrow().eligibility()?;
         if self.lease.is_some()
-            && let Leadership::WrongRole { detail } = &*self.shared.leadership.borrow()
+            && let Leadership::WrongRole { detail } = &*self.context.leases.leadership.borrow()
         {
             return Err(detail.clone());
         }
         let lease = self.lease.as_deref();
-        let set = self.shared.set.borrow().clone();
+        let set = self.context.plugins.set.borrow().clone();
         let mut led = set
             .plugins
             .iter()
             .filter(|(_, loaded)| loaded.is_led_by(lease))
             .peekable();
         if led.peek().is_none() {
-            return Err("no plugin is there to run".to_owned());
+            return Err("no plugin is enabled".to_owned());
         }
-        // Another node may lead what is stopped here only.
-        let stops = self.shared.stops.borrow().clone();
+        // Another node may be able to run plugins that are stopped only here.
+        let stops = self.context.plugins.stops.borrow().clone();
         if led.all(|(name, _)| stops.stops(name)) {
             return Err("the stop file stops every plugin on this node".to_owned());
         }
@@ -210,48 +233,49 @@ impl Leader {
             return Err("every plugin is quarantined; another node may try".to_owned());
         }
         self.cool_down = None;
-        // A holder whose work is dead does not renew for ever.
-        if self.leading.is_some() && self.shared.book.dead(&set, lease) {
-            self.cool_down = Some(now + self.shared.options.quarantine);
+        // A leader that can do no work must not keep renewing the lease.
+        if self.leading.is_some() && self.context.plugins.health.all_quarantined(&set, lease) {
+            self.cool_down = Some(now + self.context.deps.options.quarantine);
             return Err("every plugin is quarantined; another node may try".to_owned());
         }
         Ok(())
     }
 
     pub(crate) async fn follow(&mut self, leadership: Leadership) {
-        self.heed_frozen(&leadership);
+        self.log_freeze(&leadership);
         match leadership {
             Leadership::Holder { term, authority } => {
                 if let Some(now) = self.leading.as_ref().filter(|now| now.term == term) {
                     if now.done.is_cancelled() {
-                        self.end_term(("lost", "its authority ended".to_owned()))
+                        self.end_term(EndCause::Lost("its authority ended".to_owned()))
                             .await;
                     }
                     return;
                 }
-                let next = format!("it leads again, at epoch {}", term.epoch);
-                self.end_term(("lost", next)).await;
-                if self.over.as_ref() == Some(&term) || !authority.holds() {
+                let next = format!("the node reacquired the lease at epoch {}", term.epoch);
+                self.end_term(EndCause::Lost(next)).await;
+                if self.last_term.as_ref() == Some(&term) || !authority.holds() {
                     return;
                 }
                 self.begin(term, authority);
             }
-            other => self.end_term(why(&other)).await,
+            other => self.end_term(end_cause(&other)).await,
         }
     }
 
-    /// Say it loudly that nobody is to lead.
-    fn heed_frozen(&mut self, leadership: &Leadership) {
-        let now = self.shared.clock.boot();
+    /// Logs the start and end of a freeze, with periodic reminders.
+    fn log_freeze(&mut self, leadership: &Leadership) {
+        let now = self.context.deps.clock.boot();
         let by = match leadership {
             Leadership::Follower { seen: Some(seen) } => seen.frozen(),
             Leadership::Holder { .. } => None,
             _ => return,
         };
         match (by, self.frozen) {
-            // Once for all leases.
+            // A freeze covers all leases, so only the shared lease logs it.
             (Some(by), last)
-                if self.lease.is_none() && last.is_none_or(|last| now.since(last) >= REMIND) =>
+                if self.lease.is_none()
+                    && last.is_none_or(|last| now.since(last) >= FREEZE_REMINDER) =>
             {
                 self.frozen = Some(now);
                 tracing::warn!(
@@ -268,84 +292,89 @@ impl Leader {
     }
 
     fn begin(&mut self, term: Term, authority: Authority) {
-        let shared = &self.shared;
+        let context = &self.context;
         let lease = self.lease.as_deref().unwrap_or(SHARED_LEASE);
         tracing::info!(epoch = term.epoch, holder = %term.holder, lease, "leading");
-        shared.terms_told.note(self.record(&term));
+        context.leases.history.note(self.record(&term));
         let soft = CancellationToken::new();
         let hard = CancellationToken::new();
-        let guards = shared.guards(&term, authority, hard.clone());
-        // What others cleaned meanwhile is nothing to remember.
-        let view = shared.log.view();
-        shared
-            .aside
+        let guards = context.guards(&term, authority, hard.clone());
+        // Forget deferred objects that other leaders have since cleaned.
+        let view = context.deps.log.view();
+        context
+            .deferred
             .retain(|id| view.state.mark(aedile_state::ObjectId(id)).is_some());
         if mutant(Mutant::ForgetsTheQueue) {
             let left = view.state.marks_after(None).map(|(_, id, _)| id.0);
-            shared.aside.give_up(left, shared.clock.boot());
+            context.deferred.give_up(left, context.deps.clock.boot());
         }
-        shared.began_term(self.lease.clone(), guards.clone());
-        let leading = Arc::new(Lead {
+        context
+            .leases
+            .begin_term(self.lease.clone(), guards.clone());
+        let leading = Arc::new(TermContext {
             lease: self.lease.clone(),
-            clock: shared.clock.clone(),
+            clock: context.deps.clock.clone(),
             guards,
             identity: Arc::new(LeaderIdentity {
-                node: shared.options.node.clone(),
+                node: context.deps.options.node.clone(),
                 epoch: term.epoch,
             }),
-            book: shared.book.clone(),
-            stops: shared.stops.subscribe(),
-            builtins: shared.set.borrow().builtins.clone(),
-            roll_back_after: shared.options.roll_back_after,
+            health: context.plugins.health.clone(),
+            stops: context.plugins.stops.subscribe(),
+            builtins: context.plugins.set.borrow().builtins.clone(),
+            roll_back_after: context.deps.options.roll_back_after,
             soft,
             hard,
-            leave: OnceLock::new(),
+            step_down: OnceLock::new(),
         });
         let done = CancellationToken::new();
         let ended = done.clone().drop_guard();
-        let work = lead(leading.clone(), shared.set.subscribe());
+        let work = run_term(leading.clone(), context.plugins.set.subscribe());
         let task = tokio::spawn(async move {
             work.await;
             drop(ended);
         });
-        self.leading = Some(Leading {
+        self.leading = Some(ActiveTerm {
             term,
-            lead: leading,
+            tasks: leading,
             task,
             done,
         });
-        shared.book.touch();
+        context.plugins.health.notify_changed();
     }
 
     fn record(&self, term: &Term) -> RunRecord {
-        let (node, now) = (&self.shared.options.node, self.shared.clock.unix());
+        let (node, now) = (
+            &self.context.deps.options.node,
+            self.context.deps.clock.unix(),
+        );
         record(self.lease.as_deref(), node, &term.holder, term.epoch, now)
     }
 
     /// Stop the ticks, wait for the last to end, then release.
-    pub(crate) async fn end_term(&mut self, cause: Cause) {
+    pub(crate) async fn end_term(&mut self, cause: EndCause) {
         let Some(leading) = self.leading.take() else {
             return;
         };
         let lease = self.lease.as_deref().unwrap_or(SHARED_LEASE);
         let epoch = leading.term.epoch;
-        tracing::info!(epoch, lease, "the term ends; stopping its ticks");
-        leading.lead.soft.cancel();
+        tracing::info!(epoch, lease, "term is ending; stopping its ticks");
+        leading.tasks.soft.cancel();
         if mutant(Mutant::ReleasesEarly) {
             self.election.keeper.release(&leading.term).await;
         }
         if let Err(error) = leading.task.await {
-            // What it had in flight is still tracked: nothing may be left behind.
-            tracing::error!(%error, "the task of the term died");
-            leading.lead.hard.cancel();
-            leading.lead.guards.in_flight.close();
-            leading.lead.guards.in_flight.wait().await;
+            // Its requests in flight must still finish before the lease is released.
+            tracing::error!(%error, "term task failed");
+            leading.tasks.hard.cancel();
+            leading.tasks.guards.in_flight.close();
+            leading.tasks.guards.in_flight.wait().await;
         }
         tracing::info!(epoch, lease, "all ticks have stopped");
         let mut end = self.record(&leading.term);
-        (end.outcome, end.summary) = (cause.0.to_owned(), cause.1);
-        self.election.update_reservation(&self.shared);
-        match leading.lead.leave.get() {
+        (end.outcome, end.summary) = cause.into_history();
+        self.election.update_reservation(&self.context);
+        match leading.tasks.step_down.get() {
             Some(request) => {
                 end.outcome = "stepped-down".to_owned();
                 end.summary = format!("asked by {}", request.who);
@@ -358,22 +387,21 @@ impl Leader {
             None => self.election.keeper.release(&leading.term).await,
         }
         tracing::info!(epoch, lease, cause = end.outcome, "no longer leading");
-        self.shared.terms_told.note(end);
-        self.over = Some(leading.term);
-        self.shared.ended_term(&self.lease);
+        self.context.leases.history.note(end);
+        self.last_term = Some(leading.term);
+        self.context.leases.end_term(&self.lease);
+        self.context.plugins.health.notify_changed();
     }
 }
 
-/// Why a term is over that this took the place of.
-fn why(now: &Leadership) -> Cause {
+/// Why a term ended, given the leadership state that replaced it.
+fn end_cause(now: &Leadership) -> EndCause {
     match now {
-        Leadership::Unreachable { error, .. } => ("unreachable", error.clone()),
-        Leadership::WrongRole { detail } => ("wrong-role", detail.clone()),
-        Leadership::Ineligible { reason } => ("unfit", reason.clone()),
-        _ => (
-            "lost",
-            "its renewal was refused: another took the lease, it was frozen, or it had lapsed"
-                .to_owned(),
+        Leadership::Unreachable { error, .. } => EndCause::Unreachable(error.clone()),
+        Leadership::WrongRole { detail } => EndCause::WrongRole(detail.clone()),
+        Leadership::Ineligible { reason } => EndCause::Ineligible(reason.clone()),
+        _ => EndCause::Lost(
+            "the renewal was refused: the lease was taken, frozen or expired".to_owned(),
         ),
     }
 }

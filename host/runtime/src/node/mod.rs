@@ -1,12 +1,15 @@
 //! A running node: elections, terms, heartbeats and status.
 
+mod context;
 mod election;
 mod heartbeat;
 mod leader;
-mod named;
+mod lease_state;
+mod named_leases;
 pub(crate) mod observer;
 mod pass;
 pub(crate) mod runtime;
-mod shared;
-mod store_access;
+mod status;
+mod store_health;
+mod store_monitor;
 mod supervisor;

@@ -1,4 +1,4 @@
-//! A look at a running node, for whoever shows it to people.
+//! Access to a running node for status pages and metrics.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -14,28 +14,29 @@ use crate::control::compat::DialectStatus;
 use crate::control::hold::Target;
 use crate::control::{self, Record};
 use crate::model::status::{Status, UndeleteWindow};
-use crate::node::shared::Shared;
+use crate::node::context::NodeContext;
+use crate::node::status::StatusBuilder;
 
-/// How often the store is asked whether it can be used, and how long it may take.
-const STORE_EVERY: Duration = Duration::from_secs(30);
-const STORE_LIMIT: Duration = Duration::from_secs(5);
+/// Interval and timeout of the store health check.
+const STORE_CHECK_INTERVAL: Duration = Duration::from_secs(30);
+const STORE_CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Looks at a running node. Clones look at the same one; what they see is in
-/// memory, so that any number of them costs the database nothing.
+/// A cloneable handle for inspecting a running node. Status queries read memory and put no
+/// load on the database.
 #[derive(Clone, Debug)]
 pub struct Observer {
-    shared: Arc<Shared>,
+    context: Arc<NodeContext>,
     status: watch::Receiver<Arc<Status>>,
 }
 
 impl Observer {
-    pub(crate) fn new(shared: Arc<Shared>, status: watch::Receiver<Arc<Status>>) -> Self {
-        Self { shared, status }
+    pub(crate) fn new(context: Arc<NodeContext>, status: watch::Receiver<Arc<Status>>) -> Self {
+        Self { context, status }
     }
 
-    /// What the runtime knows about itself now.
+    /// The node's current status.
     pub fn status(&self) -> Status {
-        self.shared.status()
+        StatusBuilder::new(&self.context).build()
     }
 
     /// The status as it changes, at most five times a second.
@@ -43,29 +44,29 @@ impl Observer {
         self.status.clone()
     }
 
-    /// Whether the runtime has not ended.
+    /// Whether the runtime is still running.
     pub fn is_running(&self) -> bool {
         self.status.has_changed().is_ok()
     }
 
-    /// Whether it has caught up with the log since it began.
+    /// Whether the node has caught up with the log at least once.
     pub fn has_caught_up(&self) -> bool {
-        self.shared.caught_up.load(Ordering::Relaxed)
+        self.context.caught_up.load(Ordering::Relaxed)
     }
 
-    /// Where the node stands to the lease, now and from now on.
+    /// Watches the node's role for the shared lease.
     pub fn leadership(&self) -> watch::Receiver<Leadership> {
-        self.shared.leadership.clone()
+        self.context.leases.leadership.clone()
     }
 
-    /// What freezes the leases.
+    /// The handle for freezing and unfreezing the leases.
     pub fn freezer(&self) -> &Freezer {
-        &self.shared.freezer
+        &self.context.deps.freezer
     }
 
     /// The metadata log.
     pub fn log(&self) -> &Log {
-        &self.shared.log
+        &self.context.deps.log
     }
 
     /// The cluster's dialect and its last verification.
@@ -75,78 +76,81 @@ impl Observer {
 
     /// The held objects and streams whose data has disappeared from the store.
     pub fn lost_holds(&self) -> Vec<Target> {
-        self.shared.lost_holds.list()
+        self.context.lost_holds.list()
     }
 
-    /// Time.
+    /// The node's clock.
     pub fn clock(&self) -> &SharedClock {
-        &self.shared.clock
+        &self.context.deps.clock
     }
 
     /// The jump of the database clock for which age-based decisions are paused.
     pub fn clock_jump(&self) -> Option<crate::backend::ClockJump> {
-        self.shared.clock_guard.jump()
+        self.context.clock_guard.jump()
     }
 
     /// When this node started, as its heartbeat row records it.
     pub fn started(&self) -> aedile_clock::UnixMillis {
-        self.shared.started
+        self.context.started
     }
 
-    /// The last runs of this process, newest first, known before the database has
-    /// them.
+    /// This process's recent runs, newest first, including those not yet written to the
+    /// database.
     pub fn runs(&self) -> Vec<Arc<RunRecord>> {
-        self.shared.book.runs()
+        self.context.plugins.health.runs()
     }
 
-    /// What a built-in plugin runs with here by itself: while nobody has deployed
-    /// anything under its name.
+    /// This node's settings for a built-in plugin. `None` if the plugin is not built in or
+    /// runs a deployed revision.
     pub fn by_itself(&self, name: &str) -> Option<Record> {
-        let set = self.shared.set.borrow().clone();
-        let ours = self.shared.options.builtin_names().contains(name);
+        let set = self.context.plugins.set.borrow().clone();
+        let ours = self.context.deps.options.builtin_names().contains(name);
         let loaded = set
             .plugins
             .get(name)
-            .filter(|loaded| ours && loaded.revision.is_none() && !loaded.shadow)?;
+            .filter(|loaded| ours && loaded.revision.is_none() && !loaded.canary_only)?;
         let grants = &loaded.manifest().grants;
         let grants = grants.iter().map(ToString::to_string).collect();
         Some(control::by_itself(loaded.settings.clone(), grants))
     }
 
-    /// Why an object's bytes are still there although it is marked, as far as this
-    /// node knows, and whether that waits for an operator.
+    /// Why the deletion of a marked object is deferred or parked, and whether it needs an
+    /// operator.
     pub fn set_aside(&self, id: ObjectId) -> Option<(String, bool)> {
-        self.shared.set_aside(id)
+        StatusBuilder::new(&self.context).deferral(id)
     }
 
-    /// Why an operator's hold keeps an object's bytes although it is marked, as far as
-    /// this node knows.
+    /// The hold that protects a marked object, if this node knows of one.
     pub fn held(&self, id: ObjectId) -> Option<String> {
-        self.shared.why_held(id)
+        StatusBuilder::new(&self.context).hold_reason(id)
     }
 
-    /// How long marks wait before their objects may go; none if they do not.
+    /// The undelete window, if enabled.
     pub fn undelete_window(&self) -> Option<UndeleteWindow> {
-        self.shared.window(&self.shared.log.view())
+        StatusBuilder::new(&self.context).window()
     }
 
-    /// The place in the destroyed queue of the first mark whose object is to go now:
-    /// neither parked, nor held, nor too young.
+    /// The sequence number of the oldest mark that is due for deletion: not parked, held or
+    /// inside the undelete window.
     pub fn oldest_due(&self) -> Option<u64> {
-        self.shared.oldest_due()
+        StatusBuilder::new(&self.context).oldest_due()
     }
 
-    /// What the store said when it was last asked whether it can be used; none before.
+    /// The result of the last store health check; `None` before the first.
     pub fn store_said(&self) -> Option<Result<(), String>> {
-        self.shared.store_said()
+        self.context.store_health.last_check()
     }
 
-    /// Ask the store every half minute whether it can be used, with one small question,
-    /// for as long as this is awaited. What it says is part of the status.
+    /// Checks the store's health with one small request every 30 seconds, for as long as
+    /// the future is polled. The result appears in the status.
     pub async fn follow_store(&self) -> Infallible {
+        let deps = &self.context.deps;
         loop {
-            self.shared.ask_store(STORE_LIMIT).await;
-            self.shared.clock.sleep(STORE_EVERY).await;
+            self.context
+                .store_health
+                .check(&deps.store, &deps.clock, STORE_CHECK_TIMEOUT)
+                .await;
+            deps.clock.sleep(STORE_CHECK_INTERVAL).await;
         }
     }
 }

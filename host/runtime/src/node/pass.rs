@@ -13,26 +13,30 @@ use crate::control::lease_history::record;
 use crate::guard::{Guards, keep};
 use crate::model::error::RuntimeError;
 use crate::model::report::{Outcome, PassTotals};
+use crate::node::context::NodeContext;
 use crate::node::election::Election;
-use crate::node::shared::{Shared, frozen};
-use crate::scheduler::{LeaderIdentity, Runs, drain, left_over};
+use crate::node::lease_state::{PICOMQ_HOLDER_HINT, frozen};
+use crate::scheduler::{LeaderIdentity, RunRecorder, drain, left_over};
 
 /// Acquire the lease, drain, release.
 pub(crate) async fn run(
-    shared: &Arc<Shared>,
+    context: &Arc<NodeContext>,
     election: &mut Election,
     wait: Option<Duration>,
     stop: &CancellationToken,
 ) -> Result<Outcome, RuntimeError> {
-    if let Some(reason) = shared.log.write_obstacle() {
+    if let Some(reason) = context.deps.log.write_obstacle() {
         return Err(RuntimeError::Unavailable { reason });
     }
     // A pass that cannot use the store must not displace PicoMQ.
     if election.keeper.options().take_over
-        && let Some(reason) =
-            crate::guard::verify_store(&shared.log, &shared.store, &shared.options)
-                .await?
-                .refusal()
+        && let Some(reason) = crate::guard::verify_store(
+            &context.deps.log,
+            &context.deps.store,
+            &context.deps.options,
+        )
+        .await?
+        .refusal()
     {
         return Ok(Outcome::LeftOver {
             totals: PassTotals::default(),
@@ -44,42 +48,42 @@ pub(crate) async fn run(
         });
     }
     election
-        .relocate(shared)
+        .relocate(context)
         .await
         .map_err(|reason| RuntimeError::Unavailable { reason })?;
-    election.occupy(shared, true).await;
+    election.occupy(context, true).await;
     let keeper = &election.keeper;
-    let held = Held::begin(shared, keeper, wait, stop).await?;
-    let (node, clock) = (&shared.options.node, &shared.clock);
+    let held = AcquiredTerm::begin(context, keeper, wait, stop).await?;
+    let (node, clock) = (&context.deps.options.node, &context.deps.clock);
     let term = held.term.clone();
-    let told = || record(None, node, &term.holder, term.epoch, clock.unix());
-    shared.terms_told.note(told());
-    let outcome = lead(shared, &held.guards, &held.term, stop).await;
-    election.update_reservation(shared);
+    let new_record = || record(None, node, &term.holder, term.epoch, clock.unix());
+    context.leases.history.note(new_record());
+    let outcome = lead(context, &held.guards, &held.term, stop).await;
+    election.update_reservation(context);
     held.end(keeper).await;
-    let mut end = told();
+    let mut end = new_record();
     (end.outcome, end.summary) = match &outcome {
         Err(RuntimeError::LeaseLost) => ("lost".to_owned(), String::new()),
         _ => ("stopped".to_owned(), "a single pass".to_owned()),
     };
-    shared.terms_told.note(end);
-    shared.terms_told.write(&shared.log, clock).await;
+    context.leases.history.note(end);
+    context.leases.history.write(&context.deps.log, clock).await;
     outcome
 }
 
-/// A term, and the guards that stand in it.
+/// An acquired term and its guards.
 #[derive(Debug)]
-pub(crate) struct Held {
+pub(crate) struct AcquiredTerm {
     pub(crate) guards: Arc<Guards<Live>>,
     term: Term,
     /// Nothing is sent once it is cancelled.
     hard: CancellationToken,
 }
 
-impl Held {
+impl AcquiredTerm {
     /// Catch up, contend and wait for the term.
     pub(crate) async fn begin(
-        shared: &Shared,
+        context: &NodeContext,
         keeper: &Keeper,
         wait: Option<Duration>,
         stop: &CancellationToken,
@@ -88,15 +92,15 @@ impl Held {
         tokio::select! {
             biased;
             () = stopped() => return Err(RuntimeError::Stopped),
-            caught_up = shared.log.catch_up(shared.options.catch_up) => {
+            caught_up = context.deps.log.catch_up(context.deps.options.catch_up) => {
                 caught_up.map_err(RuntimeError::Log)?;
             }
         }
         keeper.set_eligible(Ok(()));
-        let (term, authority) = acquire(shared, wait, stop).await?;
-        // Asked to stop, the pass sends nothing more.
+        let (term, authority) = acquire(context, wait, stop).await?;
+        // Once asked to stop, the pass sends no further requests.
         let hard = stop.child_token();
-        let guards = shared.guards(&term, authority, hard.clone());
+        let guards = context.guards(&term, authority, hard.clone());
         Ok(Self { guards, term, hard })
     }
 
@@ -111,12 +115,12 @@ impl Held {
 
 /// Wait for the lease.
 async fn acquire(
-    shared: &Shared,
+    context: &NodeContext,
     wait: Option<Duration>,
     stop: &CancellationToken,
 ) -> Result<(Term, Authority), RuntimeError> {
-    let mut leadership = shared.leadership.clone();
-    let began = shared.clock.boot();
+    let mut leadership = context.leases.leadership.clone();
+    let began = context.deps.clock.boot();
     let mut warned = None;
     loop {
         let now = leadership.borrow_and_update().clone();
@@ -127,14 +131,10 @@ async fn acquire(
             Leadership::Holder { .. } => "the authority has just ended".to_owned(),
             Leadership::Ineligible { reason } => reason,
             Leadership::Follower { seen: Some(seen) } if seen.frozen().is_some() => {
-                frozen(seen.frozen().unwrap_or_default())
+                frozen_message(seen.frozen().unwrap_or_default())
             }
             Leadership::Follower { seen: Some(seen) } if !seen.holder.is_empty() => {
-                let native = if seen.native {
-                    " (a PicoMQ node: it renews for ever, and only --take-over takes the lease from it)"
-                } else {
-                    ""
-                };
+                let native = if seen.native { PICOMQ_HOLDER_HINT } else { "" };
                 format!("{} holds it{native}", seen.holder)
             }
             Leadership::Follower { .. } => "the lease is free; acquiring it".to_owned(),
@@ -145,7 +145,7 @@ async fn acquire(
             tracing::info!(%reason, "waiting for the lease");
             warned = Some(reason.clone());
         }
-        let waited = shared.clock.boot().since(began);
+        let waited = context.deps.clock.boot().since(began);
         let left = match wait {
             Some(wait) if waited >= wait => return Err(RuntimeError::NoLease { waited, reason }),
             Some(wait) => wait - waited,
@@ -155,21 +155,21 @@ async fn acquire(
             biased;
             () = stop.cancelled() => return Err(RuntimeError::Stopped),
             changed = leadership.changed() => if changed.is_err() {
-                return Err(RuntimeError::NoLease { waited, reason: "the keeper is gone".to_owned() });
+                return Err(RuntimeError::NoLease { waited, reason: "the lease keeper has stopped".to_owned() });
             },
-            () = shared.clock.sleep(left) => {}
+            () = context.deps.clock.sleep(left) => {}
         }
     }
 }
 
 async fn lead(
-    shared: &Arc<Shared>,
+    context: &Arc<NodeContext>,
     guards: &Arc<Guards<Live>>,
     term: &Term,
     stop: &CancellationToken,
 ) -> Result<Outcome, RuntimeError> {
-    let set = shared.unstopped();
-    let all = shared.set.borrow().clone();
+    let set = context.plugins.for_single_pass();
+    let all = context.plugins.set.borrow().clone();
     for (name, loaded) in &all.plugins {
         if let Some(lease) = loaded
             .settings
@@ -180,12 +180,12 @@ async fn lead(
             tracing::info!(
                 plugin = name,
                 lease,
-                "left to the nodes that keep running: it has a lease of its own"
+                "skipping plugin: a single pass does not acquire named leases"
             );
         }
     }
     let identity = Arc::new(LeaderIdentity {
-        node: shared.options.node.clone(),
+        node: context.deps.options.node.clone(),
         epoch: term.epoch,
     });
     let control = || {
@@ -199,39 +199,39 @@ async fn lead(
             stop,
         }
     };
-    if let Err(trouble) = keep(guards).await.and(guards.keep_stays().await) {
-        match trouble {
+    if let Err(error) = keep(guards).await.and(guards.keep_stays().await) {
+        match error {
             BackendError::LeaseLost if stop.is_cancelled() => return Err(RuntimeError::Stopped),
             BackendError::LeaseLost => return Err(RuntimeError::LeaseLost),
             BackendError::Unavailable(reason) => {
-                tracing::warn!(%reason, "what operators ask of parked and held objects is not done");
+                tracing::warn!(%reason, "failed to update parked and held objects");
             }
         }
     }
-    let until = shared.log.view().state.next_mark_seq();
+    let until = context.deps.log.view().state.next_mark_seq();
     let mut ticks = 0;
     let mut runs = std::collections::HashMap::new();
     let drained = drain(guards, &set, &identity, control, async |loaded, ticked| {
         ticks += 1;
         runs.entry(loaded.name().to_owned())
             .or_insert_with(|| {
-                let (log, clock) = (shared.log.clone(), shared.clock.clone());
-                Runs::new(log, clock, identity.clone(), shared.book.clone())
+                let (log, clock) = (context.deps.log.clone(), context.deps.clock.clone());
+                RunRecorder::new(log, clock, identity.clone(), context.plugins.health.clone())
             })
             .note(loaded, ticked)
             .await;
     })
     .await;
-    // Fenced out, the last tick may still have come to its end.
+    // The last tick can end normally even though its write was fenced out.
     let over = guards.backend.stop.is_cancelled() && !stop.is_cancelled();
-    let went = match drained {
+    let result = match drained {
         Ok(_) if over => return Err(RuntimeError::LeaseLost),
-        Ok(went) => went,
+        Ok(result) => result,
         Err(_) if stop.is_cancelled() => return Err(RuntimeError::Stopped),
         Err(_) => return Err(RuntimeError::LeaseLost),
     };
     let counters = &guards.counters;
-    let view = shared.log.view();
+    let view = context.deps.log.view();
     let left = left_over(guards, &view.state, until);
     let totals = PassTotals {
         held: left.held.len() as u64,
@@ -243,16 +243,16 @@ async fn lead(
         expired: counters.expired.load(Ordering::Relaxed),
         commands: counters.commands.load(Ordering::Relaxed),
     };
-    let plugins: Vec<(String, String)> = went
+    let plugins: Vec<(String, String)> = result
         .into_iter()
-        .filter_map(|went| Some((went.loaded.name().to_owned(), went.failure?)))
+        .filter_map(|result| Some((result.loaded.name().to_owned(), result.failure?)))
         .chain(
             set.problems
                 .iter()
                 .map(|problem| (problem.origin.clone(), problem.text.clone())),
         )
         .chain(guards.orphans.found().and_then(|found| {
-            let text = format!("no orphan is deleted: {}", found.held?);
+            let text = format!("orphan deletion is blocked: {}", found.held?);
             Some(("orphans".to_owned(), text))
         }))
         .collect();

@@ -1,4 +1,4 @@
-//! Follows the leadership of every lease, and shows how this node does.
+//! The node's main loop: follows every lease and publishes the status.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -9,22 +9,24 @@ use aedile_lease::Keeper;
 use tokio_util::sync::CancellationToken;
 
 use crate::model::status::Status;
+use crate::node::context::NodeContext;
 use crate::node::heartbeat::Heartbeat;
-use crate::node::leader::{LOOK, Leader};
-use crate::node::named::Named;
-use crate::node::shared::Shared;
-use crate::node::store_access::{self, StoreAccess};
+use crate::node::leader::{EndCause, Leader, POLL_INTERVAL};
+use crate::node::named_leases::NamedLeases;
+use crate::node::status::StatusBuilder;
+use crate::node::store_health::StoreAccess;
+use crate::node::store_monitor;
 
-/// Least time between two published statuses.
-const PUBLISH: Duration = Duration::from_millis(200);
+/// Minimum time between status updates.
+const PUBLISH_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Follows the leadership until it is told to stop.
+/// Owns the node's leaders and background tasks.
 #[derive(Debug)]
 pub(crate) struct Supervisor {
-    shared: Arc<Shared>,
-    /// Of the shared lease.
+    context: Arc<NodeContext>,
+    /// The leader for the shared lease.
     leader: Leader,
-    named: Named,
+    named: NamedLeases,
     takes_over: bool,
     status: watch::Sender<Arc<Status>>,
     published: Option<BootInstant>,
@@ -32,15 +34,15 @@ pub(crate) struct Supervisor {
 
 impl Supervisor {
     pub(crate) fn new(
-        shared: Arc<Shared>,
+        context: Arc<NodeContext>,
         keeper: Keeper,
         status: watch::Sender<Arc<Status>>,
     ) -> Self {
         Self {
             takes_over: keeper.options().take_over,
-            named: Named::new(shared.clone(), keeper.options().clone()),
-            leader: Leader::new(shared.clone(), keeper, None),
-            shared,
+            named: NamedLeases::new(context.clone(), keeper.options().clone()),
+            leader: Leader::new(context.clone(), keeper, None),
+            context,
             status,
             published: None,
         }
@@ -49,29 +51,37 @@ impl Supervisor {
     /// Run until `stop`. When this returns, the ticks have been joined, the leases
     /// are released and the keepers have stopped.
     pub(crate) async fn run(mut self, stop: CancellationToken) {
-        let clock = self.shared.clock.clone();
+        let clock = self.context.deps.clock.clone();
         let mut leadership = self.leader.leadership();
-        let mut health = self.shared.log.health();
-        let mut changes = self.shared.book.changes();
-        let mut set = self.shared.set.subscribe();
-        let mut stops = self.shared.stops.subscribe();
-        let over = CancellationToken::new();
-        let heartbeat = tokio::spawn(Heartbeat::new(self.shared.clone()).run(over.clone()));
-        let (shared, takes_over) = (self.shared.clone(), self.takes_over);
+        let mut health = self.context.deps.log.health();
+        let mut changes = self.context.plugins.health.changes();
+        let mut set = self.context.plugins.set.subscribe();
+        let mut stops = self.context.plugins.stops.subscribe();
+        let shutdown = CancellationToken::new();
+        let heartbeat = tokio::spawn(Heartbeat::new(self.context.clone()).run(shutdown.clone()));
+        let (context, takes_over) = (self.context.clone(), self.takes_over);
         if takes_over {
-            shared.store_access.send_replace(StoreAccess::Unverified);
+            context
+                .store_health
+                .access
+                .send_replace(StoreAccess::Unverified);
         }
-        let monitors = tokio::spawn(over.clone().run_until_cancelled_owned(async move {
-            let holds = shared
-                .lost_holds
-                .follow(&shared.log, &shared.store, &shared.clock);
-            futures_util::future::join(holds, store_access::follow(&shared, takes_over)).await
+        let monitors = tokio::spawn(shutdown.clone().run_until_cancelled_owned(async move {
+            let holds = context.lost_holds.follow(
+                &context.deps.log,
+                &context.deps.store,
+                &context.deps.clock,
+            );
+            futures_util::future::join(holds, store_monitor::follow(&context, takes_over)).await
         }));
-        self.shared.book.install(&set.borrow_and_update().clone());
+        self.context
+            .plugins
+            .health
+            .install(&set.borrow_and_update().clone());
         self.join_log(&stop).await;
         loop {
-            self.named.adjust();
-            self.leader.judge().await;
+            self.named.reconcile();
+            self.leader.update_eligibility().await;
             let now = leadership.borrow_and_update().clone();
             self.leader.follow(now).await;
             self.publish();
@@ -79,30 +89,29 @@ impl Supervisor {
                 biased;
                 () = stop.cancelled() => break,
                 changed = leadership.changed() => if changed.is_err() {
-                    tracing::error!("the lease's keeper is gone; stopping");
+                    tracing::error!("the lease keeper ended unexpectedly; stopping");
                     break;
                 },
-                // A log that has ended for good says no more.
+                // Stays pending once the log has closed.
                 () = health.another() => {}
                 () = set.another() => {
                     let set = set.borrow_and_update().clone();
-                    self.shared.book.install(&set);
+                    self.context.plugins.health.install(&set);
                 }
                 () = changes.another() => {}
-                () = stops.another() => self.shared.book.touch(),
+                () = stops.another() => self.context.plugins.health.notify_changed(),
                 () = self.leader.ended() => {}
-                () = clock.sleep(LOOK) => {}
+                () = clock.sleep(POLL_INTERVAL) => {}
             }
         }
-        // Whether the lease is reserved depends on holds, also one added a moment ago.
+        // Holds decide whether the lease is reserved, so pick up any that were just added.
         if self.takes_over {
-            let _ = self.shared.log.catch_up(LOOK).await;
+            let _ = self.context.deps.log.catch_up(POLL_INTERVAL).await;
         }
-        let stopped = ("stopped", String::new());
-        tokio::join!(self.leader.end_term(stopped), self.named.stop());
-        over.cancel();
+        tokio::join!(self.leader.end_term(EndCause::Stopped), self.named.stop());
+        shutdown.cancel();
         if let Err(error) = heartbeat.await {
-            tracing::error!(%error, "the heartbeat's task died");
+            tracing::error!(%error, "heartbeat task failed");
         }
         if let Err(error) = monitors.await {
             tracing::error!(%error, "the task that monitors holds and the store failed");
@@ -111,22 +120,26 @@ impl Supervisor {
     }
 
     fn publish(&mut self) {
-        let now = self.shared.clock.boot();
-        if self.published.is_none_or(|last| now.since(last) >= PUBLISH) {
+        let now = self.context.deps.clock.boot();
+        if self
+            .published
+            .is_none_or(|last| now.since(last) >= PUBLISH_INTERVAL)
+        {
             self.published = Some(now);
-            self.status.send_replace(Arc::new(self.shared.status()));
+            self.status
+                .send_replace(Arc::new(StatusBuilder::new(&self.context).build()));
         }
     }
 
     /// Catch up with the log once before contending.
     async fn join_log(&mut self, stop: &CancellationToken) {
-        while !stop.is_cancelled() && !self.shared.caught_up.load(Ordering::Relaxed) {
-            let wait = self.shared.options.catch_up;
+        while !stop.is_cancelled() && !self.context.caught_up.load(Ordering::Relaxed) {
+            let wait = self.context.deps.options.catch_up;
             tokio::select! {
                 biased;
                 () = stop.cancelled() => return,
-                caught = self.shared.log.catch_up(wait) => match caught {
-                    Ok(_) => self.shared.caught_up.store(true, Ordering::Relaxed),
+                caught = self.context.deps.log.catch_up(wait) => match caught {
+                    Ok(_) => self.context.caught_up.store(true, Ordering::Relaxed),
                     Err(error) => {
                         let error = crate::model::error::chain(&error);
                         let reason = format!("not caught up with the log: {error}");
@@ -136,7 +149,7 @@ impl Supervisor {
                         tokio::select! {
                             biased;
                             () = stop.cancelled() => return,
-                            () = self.shared.clock.sleep(LOOK) => {}
+                            () = self.context.deps.clock.sleep(POLL_INTERVAL) => {}
                         }
                     }
                 }

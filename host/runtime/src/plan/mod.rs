@@ -1,10 +1,14 @@
-//! What a pass would do now, computed without writing anything.
+//! Dry runs: compute what a pass would do, without writing anything.
 
+mod preflight;
 mod run;
-mod trial;
 
+pub use preflight::{Candidate, PreflightError, preflight};
 pub use run::{PlanParts, plan, plan_from, plan_with};
-pub use trial::{Candidate, TrialError, try_out};
+
+// Released names.
+#[doc(no_inline)]
+pub use self::{PreflightError as TrialError, preflight::preflight as try_out};
 
 pub use crate::model::plan::{
     Plan, PlanTotals, PlannedClean, PlannedCommand, PlannedDelete, PlannedExpiry, PlannedOrphan,

@@ -1,4 +1,4 @@
-//! The dry run: the pass's own loop over a scratch copy of the state.
+//! Runs the loop of a live pass on a scratch copy of the state.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,19 +16,19 @@ use crate::guard::{DeferredDeletes, Guards, StoreTrust, Tries, Window};
 use crate::model::entropy::Entropy;
 use crate::model::error::RuntimeError;
 use crate::model::options::RuntimeOptions;
-use crate::scheduler::{LeaderIdentity, Went, drain, left_over};
-use crate::source::{LOADING, Origin, Sources};
+use crate::scheduler::{LeaderIdentity, PluginPass, drain, left_over};
+use crate::source::{DeploySource, LOAD_TIMEOUT, Sources};
 
-/// The adapters of a dry run: none of them writes.
+/// The adapters of a dry run, which only reads from them.
 #[derive(Debug)]
 pub struct PlanParts {
-    /// Time.
+    /// The clock.
     pub clock: aedile_clock::SharedClock,
     /// The Wasm engine.
     pub engine: Arc<Engine>,
     /// The metadata log, read only.
     pub reader: Reader,
-    /// The object store; only looked at.
+    /// The object store.
     pub store: Store,
 }
 
@@ -108,24 +108,24 @@ async fn dry_run(
         store.clone(),
     )
     .await?;
-    let origin = Origin {
+    let origin = DeploySource {
         state: &run.guards.backend.latest().state,
         store,
-        bound: LOADING,
+        bound: LOAD_TIMEOUT,
     };
     let (_, mut set) = Sources::open(options, engine, clock, origin).await?;
-    // What a pass here would leave out.
-    let stops = stop_file::look(options.stop_file.as_deref());
+    // A live pass on this node would skip these too.
+    let stops = stop_file::read(options.stop_file.as_deref());
     set.plugins.retain(|name, _| !stops.stops(name));
-    let went = drain(&run.guards, &set, &run.identity, control, async |_, _| {})
+    let result = drain(&run.guards, &set, &run.identity, control, async |_, _| {})
         .await
         .map_err(|_| RuntimeError::LeaseLost)?;
-    let mut plan = run.end(&went);
+    let mut plan = run.end(&result);
     plan.problems = set.problems;
     Ok(plan)
 }
 
-/// Nothing ends a dry run's ticks but their own limits.
+/// A dry run needs no lease, so only resource limits interrupt its ticks.
 pub(super) fn control() -> Control {
     Control {
         authority: Arc::new(|| true),
@@ -133,13 +133,13 @@ pub(super) fn control() -> Control {
     }
 }
 
-/// A dry run on the state of this moment.
+/// A dry run on the current state.
 pub(super) struct DryRun {
     pub(super) guards: Arc<Guards<Dry>>,
     pub(super) identity: LeaderIdentity,
     index: u64,
     now: i64,
-    /// The place in the queue that was next when it began.
+    /// The next mark sequence number at the start.
     until: u64,
 }
 
@@ -187,7 +187,7 @@ impl DryRun {
         })
     }
 
-    pub(super) fn end(self, went: &[Went]) -> Plan {
+    pub(super) fn end(self, result: &[PluginPass]) -> Plan {
         let guards = &self.guards;
         let end = guards.backend.latest();
         let left = left_over(guards, &end.state, self.until);
@@ -205,14 +205,14 @@ impl DryRun {
             held: left.held,
             store_suspect: guards.doubt(&end.state),
             orphans: orphans(guards),
-            plugins: went
+            plugins: result
                 .iter()
-                .map(|went| PlannedTicks {
-                    plugin: went.loaded.name().to_owned(),
-                    version: went.loaded.manifest().version.clone(),
-                    digest: went.loaded.plugin.digest().to_owned(),
-                    ticks: went.ticks,
-                    failure: went.failure.clone(),
+                .map(|result| PlannedTicks {
+                    plugin: result.loaded.name().to_owned(),
+                    version: result.loaded.manifest().version.clone(),
+                    digest: result.loaded.plugin.digest().to_owned(),
+                    ticks: result.ticks,
+                    failure: result.failure.clone(),
                 })
                 .collect(),
             problems: Vec::new(),
@@ -233,11 +233,11 @@ fn orphans(guards: &Guards<Dry>) -> Option<PlannedOrphans> {
     let reason = |counted: Duration| match &found.held {
         Some(_) => "held".to_owned(),
         None if counted < grace => format!(
-            "an orphan for {}, of {}",
+            "orphaned for {} of the {} grace period",
             humantime::format_duration(Duration::from_secs(counted.as_secs())),
             humantime::format_duration(grace)
         ),
-        None => "it was not asked for".to_owned(),
+        None => "the plugin did not request its deletion".to_owned(),
     };
     let orphans = guards
         .orphans

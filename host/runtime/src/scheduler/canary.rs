@@ -1,8 +1,8 @@
-//! A new version on trial: it plans on the same view as the old one, and what
-//! both would do is compared. Nothing of it is applied.
+//! Canary ticks: compares dry runs of a new revision and the current one.
 //!
-//! Both plan in a dry run, and only then the old one ticks: so what differs is
-//! what the versions make of the same view and time, and nothing else.
+//! Both use the same view, time and seed, and run before the current version's live tick.
+//! Any difference is therefore caused by the revision. Nothing that the canary does is
+//! applied.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,16 +13,16 @@ use aedile_log::View;
 use aedile_state::Command;
 
 use super::tick::tick_seeded;
-use super::{LeaderIdentity, TickResult};
+use super::{LeaderIdentity, PluginHealthRegistry};
 use crate::backend::{Backend as _, BackendError, Dry, Live, Noted};
 use crate::guard::{DeferredDeletes, Guards, StoreTrust, Tries};
 use crate::model::schedule::Failure;
-use crate::source::{LoadedPlugin, Trial};
+use crate::source::{Canary, LoadedPlugin};
 
-/// Most differences that are named.
-const NAMED: usize = 3;
+/// Maximum number of differences listed in a summary.
+const MAX_LISTED: usize = 3;
 
-/// How a revision on trial does on this node.
+/// A canary's progress on this node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Progress {
     revision: u64,
@@ -32,46 +32,46 @@ pub(crate) struct Progress {
     last: Option<String>,
 }
 
-/// What one tick on trial came to.
+/// The result of one canary tick.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
-    /// There are more to come.
-    On {
-        /// What the new version would have done else; none if nothing.
+    /// More ticks are required.
+    Continue {
+        /// How the canary's plan differed, if it did.
         difference: Option<String>,
     },
-    /// It was the last.
+    /// The last required tick succeeded.
     Passed {
-        /// The figures of the trial, for people.
+        /// A summary of all canary ticks.
         summary: String,
-        /// What the new version would have done else; none if nothing.
+        /// How the canary's plan differed, if it did.
         difference: Option<String>,
     },
     /// The new version failed.
     Failed(String),
-    /// It says nothing: the view, or the store, was not to be had.
-    Nothing,
+    /// The tick does not count, because the log or the store was unavailable.
+    Inconclusive,
 }
 
 impl Progress {
-    /// A trial begins, goes on, or is over.
-    pub(crate) fn of(&mut self, trial: Option<&Trial>) {
-        let revision = trial.map_or(0, |trial| trial.revision);
+    /// Resets the progress if the canary has changed.
+    pub(crate) fn track(&mut self, canary: Option<&Canary>) {
+        let revision = canary.map_or(0, |canary| canary.revision);
         if self.revision != revision {
             *self = Self {
                 revision,
-                of: trial.map_or(0, |trial| trial.ticks),
+                of: canary.map_or(0, |canary| canary.ticks),
                 ..Self::default()
             };
         }
     }
 
     /// Ticks done, those that differed, and the last difference.
-    pub(crate) fn figures(&self) -> (u32, u32, Option<String>) {
+    pub(crate) fn counts(&self) -> (u32, u32, Option<String>) {
         (self.done, self.differing, self.last.clone())
     }
 
-    /// Take note of a comparison.
+    /// Records one comparison.
     fn compared(&mut self, difference: Option<String>) -> Step {
         self.done = self.done.saturating_add(1);
         if difference.is_some() {
@@ -79,17 +79,17 @@ impl Progress {
             self.last.clone_from(&difference);
         }
         if self.done < self.of {
-            return Step::On { difference };
+            return Step::Continue { difference };
         }
         let ticks = match self.done {
-            1 => "1 tick".to_owned(),
-            done => format!("{done} ticks"),
+            1 => "1 canary tick".to_owned(),
+            done => format!("{done} canary ticks"),
         };
         let summary = match (&self.last, self.differing) {
             (Some(last), differing) => {
-                format!("{ticks} on trial, {differing} of them differ; the last: {last}")
+                format!("{ticks}, {differing} with differences; the last: {last}")
             }
-            (None, _) => format!("{ticks} on trial, none of them differs"),
+            (None, _) => format!("{ticks}, no differences"),
         };
         Step::Passed {
             summary,
@@ -98,43 +98,43 @@ impl Progress {
     }
 }
 
-/// What a dry run would do, each thing with how often.
+/// The actions that a dry run would take, with their counts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Intent(BTreeMap<String, u64>);
+pub(crate) struct Actions(BTreeMap<String, u64>);
 
-impl Intent {
+impl Actions {
     fn of(noted: Noted) -> Self {
-        let mut intent = Self::default();
+        let mut actions = Self::default();
         for delete in noted.deletes {
-            intent.add(format!("delete {}", delete.key));
+            actions.add(format!("delete {}", delete.key));
         }
         for expiry in noted.expires {
-            intent.add(format!("expire reservation {}", expiry.id));
+            actions.add(format!("expire reservation {}", expiry.id));
         }
         for command in noted.proposed {
             match command {
                 Command::CleanDestroyedObjects { objects } => {
                     for object in objects {
-                        intent.add(format!("clean {object}"));
+                        actions.add(format!("clean {object}"));
                     }
                 }
-                // Those that lapsed are listed one by one.
+                // Expired reservations were listed individually above.
                 Command::ExpirePreparedObjects { .. } => {}
                 Command::PutKv { key, value } | Command::PutKvIfAbsent { key, value } => {
-                    intent.add(format!("put {key} = {}", text(&value)));
+                    actions.add(format!("put {key} = {}", text(&value)));
                 }
-                Command::DeleteKv { key } => intent.add(format!("delete key {key}")),
-                other => intent.add(format!("{other:?}")),
+                Command::DeleteKv { key } => actions.add(format!("delete key {key}")),
+                other => actions.add(format!("{other:?}")),
             }
         }
-        intent
+        actions
     }
 
     fn add(&mut self, what: String) {
         *self.0.entry(what).or_default() += 1;
     }
 
-    /// What `self` has beyond the other.
+    /// The actions in `self` but not in `other`.
     fn beyond<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = (&'a str, u64)> {
         self.0.iter().filter_map(|(what, times)| {
             let more = times.saturating_sub(other.0.get(what).copied().unwrap_or(0));
@@ -142,13 +142,12 @@ impl Intent {
         })
     }
 
-    /// What the new version would do else than the old one, for people; none if
-    /// nothing.
+    /// Describes how the plans differ, if they do.
     fn difference(old: &Self, new: &Self) -> Option<String> {
         let side = |word: &str, all: Vec<(&str, u64)>| {
             let total: u64 = all.iter().map(|(_, times)| times).sum();
-            let named: Vec<&str> = all.iter().take(NAMED).map(|(what, _)| *what).collect();
-            let more = match all.len() > NAMED {
+            let named: Vec<&str> = all.iter().take(MAX_LISTED).map(|(what, _)| *what).collect();
+            let more = match all.len() > MAX_LISTED {
                 true => ", …",
                 false => "",
             };
@@ -165,7 +164,7 @@ impl Intent {
     }
 }
 
-/// A value, for people: long ones by what tells them apart.
+/// Formats a value for display. Long or binary values are shown as a length and a hash.
 fn text(value: &[u8]) -> String {
     match std::str::from_utf8(value) {
         Ok(text) if text.len() <= 64 => text.escape_debug().to_string(),
@@ -178,19 +177,19 @@ fn text(value: &[u8]) -> String {
     }
 }
 
-/// Let both versions plan on one view, and compare.
+/// Makes a dry run of both versions on one view and compares the plans.
 pub(crate) async fn step(
     guards: &Arc<Guards<Live>>,
     loaded: &LoadedPlugin,
-    trial: &Trial,
+    canary: &Canary,
     identity: &LeaderIdentity,
     control: impl Fn() -> Control,
-    progress: impl FnOnce(&mut dyn FnMut(&mut Progress) -> Step) -> Option<Step>,
+    health: &PluginHealthRegistry,
 ) -> Step {
     let backend = &guards.backend;
     let pinned = async { Ok::<_, BackendError>((backend.fresh().await?, backend.now().await?)) };
     let Ok((view, now)) = pinned.await else {
-        return Step::Nothing;
+        return Step::Inconclusive;
     };
     let seed = crate::model::entropy::tick_seed(loaded.plugin.digest(), view.index);
     let plan = async |loaded: &LoadedPlugin| {
@@ -200,35 +199,27 @@ pub(crate) async fn step(
             Box::new(host)
         })
         .await;
-        (ticked, Intent::of(scratch.backend.take_noted()))
+        (ticked, Actions::of(scratch.backend.take_noted()))
     };
-    let (ticked, new) = plan(&trial.loaded).await;
-    match failure(&ticked) {
-        Some(Ok(error)) => return Step::Failed(error),
-        Some(Err(())) => return Step::Nothing,
+    let (ticked, new) = plan(&canary.loaded).await;
+    match ticked.end.failure {
+        Some(Failure::Reject | Failure::Fault) => return Step::Failed(ticked.end.text),
+        Some(Failure::Retry(_)) => return Step::Inconclusive,
+        None if ticked.end.lost => return Step::Inconclusive,
         None => {}
     }
-    let old = if loaded.shadow {
-        Intent::default()
+    let old = if loaded.canary_only {
+        Actions::default()
     } else {
         plan(loaded).await.1
     };
-    let difference = Intent::difference(&old, &new);
-    progress(&mut |progress| progress.compared(difference.clone())).unwrap_or(Step::Nothing)
+    let difference = Actions::difference(&old, &new);
+    health
+        .canary(loaded.name(), |progress| progress.compared(difference))
+        .unwrap_or(Step::Inconclusive)
 }
 
-/// How a tick on trial failed: with an error of its own, or without saying
-/// anything about the version.
-fn failure(ticked: &TickResult) -> Option<Result<String, ()>> {
-    match ticked.end.failure {
-        None if ticked.end.lost => Some(Err(())),
-        None => None,
-        Some(Failure::Retry(_)) => Some(Err(())),
-        Some(Failure::Reject | Failure::Fault) => Some(Ok(ticked.end.text.clone())),
-    }
-}
-
-/// A dry run over a view, with the rules of the term.
+/// Guards for a dry run on `view`, configured like those of the term.
 fn scratch(guards: &Guards<Live>, view: &Arc<View>, now: UnixMillis) -> Arc<Guards<Dry>> {
     let backend = &guards.backend;
     let dry = Dry::new(
@@ -255,21 +246,21 @@ fn scratch(guards: &Guards<Live>, view: &Arc<View>, now: UnixMillis) -> Arc<Guar
 mod tests {
     use super::*;
 
-    fn intent(all: &[&str]) -> Intent {
-        let mut intent = Intent::default();
+    fn actions(all: &[&str]) -> Actions {
+        let mut actions = Actions::default();
         for what in all {
-            intent.add((*what).to_owned());
+            actions.add((*what).to_owned());
         }
-        intent
+        actions
     }
 
     #[test]
     fn what_differs_is_counted_and_named() {
-        let old = intent(&["a", "b", "b"]);
-        assert_eq!(Intent::difference(&old, &old), None);
-        let new = intent(&["a", "b", "c", "d", "e", "f"]);
+        let old = actions(&["a", "b", "b"]);
+        assert_eq!(Actions::difference(&old, &old), None);
+        let new = actions(&["a", "b", "c", "d", "e", "f"]);
         assert_eq!(
-            Intent::difference(&old, &new).as_deref(),
+            Actions::difference(&old, &new).as_deref(),
             Some("4 more (c, d, e, …), 1 fewer (b)")
         );
     }
@@ -281,14 +272,14 @@ mod tests {
             ..Progress::default()
         };
         let on = progress.compared(None);
-        assert_eq!(on, Step::On { difference: None });
+        assert_eq!(on, Step::Continue { difference: None });
         let _ = progress.compared(Some("1 more (x)".to_owned()));
         let Step::Passed { summary, .. } = progress.compared(None) else {
             panic!("it was the last");
         };
         assert_eq!(
             summary,
-            "3 ticks on trial, 1 of them differ; the last: 1 more (x)"
+            "3 canary ticks, 1 with differences; the last: 1 more (x)"
         );
     }
 }

@@ -1,5 +1,5 @@
-//! One pass: every plugin ticks until nothing is left to do, and each object is
-//! tried once. The live pass and the dry run are this one loop.
+//! Ticks every plugin until no work remains, trying each object once. Live passes and dry
+//! runs share this loop.
 
 use std::sync::Arc;
 
@@ -12,21 +12,21 @@ use crate::guard::{DeferReason, Guards};
 use crate::model::report::{LeftObject, left};
 use crate::source::{LoadedPlugin, PluginSet};
 
-/// Ticks of one plugin after which a pass gives up on it.
-const TICKS: u64 = 100_000;
-/// Rounds over all plugins: what one does may give another work, but two that
-/// feed each other must not go on for ever.
-const ROUNDS: usize = 8;
+/// A pass gives up on a plugin after this many ticks.
+const MAX_TICKS: u64 = 100_000;
+/// One plugin can create work for another, so all run in rounds. The limit stops two
+/// plugins from feeding each other forever.
+const MAX_ROUNDS: usize = 8;
 
-/// Why a mark is left that nothing speaks against.
-const UNTAKEN: &str = "no plugin that ran took it off the queue";
+/// The reason given for a mark that nothing blocks but no plugin handled.
+const UNHANDLED: &str = "no plugin that ran took it off the queue";
 
-/// How one plugin's ticks went.
+/// One plugin's result in a pass.
 #[derive(Clone, Debug)]
-pub(crate) struct Went {
+pub(crate) struct PluginPass {
     pub(crate) loaded: Arc<LoadedPlugin>,
     pub(crate) ticks: u64,
-    /// Why it was given up; none if it came to its end.
+    /// Why the pass gave up on the plugin, if it did.
     pub(crate) failure: Option<String>,
 }
 
@@ -37,47 +37,51 @@ pub(crate) async fn drain<B: Backend + std::fmt::Debug>(
     identity: &LeaderIdentity,
     control: impl Fn() -> Control,
     mut after: impl AsyncFnMut(&LoadedPlugin, &TickResult),
-) -> Result<Vec<Went>, BackendError> {
-    let mut all: Vec<Went> = set
+) -> Result<Vec<PluginPass>, BackendError> {
+    let mut all: Vec<PluginPass> = set
         .plugins
         .values()
-        // One that stands for its trial alone does nothing.
-        .filter(|loaded| loaded.settings.enabled && !loaded.shadow)
-        .map(|loaded| Went {
+        // A canary without a live version does not tick.
+        .filter(|loaded| loaded.settings.enabled && !loaded.canary_only)
+        .map(|loaded| PluginPass {
             loaded: loaded.clone(),
             ticks: 0,
             failure: None,
         })
         .collect();
-    // With a refused store only the audit runs. A store that cannot be looked at
-    // is for the ticks to report.
+    // If the store is refused, only the audit runs. The ticks themselves report an
+    // unreachable store.
     let refused = matches!(guards.in_doubt().await, Ok(true));
-    let runs = |went: &Went| went.failure.is_none() && (!refused || audit::is_audit(&went.loaded));
+    let runs = |result: &PluginPass| {
+        result.failure.is_none() && (!refused || audit::is_audit(&result.loaded))
+    };
     let mut damage = vec![None; all.len()];
-    for _ in 0..ROUNDS {
+    for _ in 0..MAX_ROUNDS {
         let mut effects = 0;
-        for (went, damage) in all
+        for (result, damage) in all
             .iter_mut()
             .zip(&mut damage)
-            .filter(|(went, _)| runs(went))
+            .filter(|(result, _)| runs(result))
         {
             loop {
                 guards.authority()?;
-                let ticked = tick(guards, &went.loaded, identity, control()).await;
-                went.ticks += 1;
+                let ticked = tick(guards, &result.loaded, identity, control()).await;
+                result.ticks += 1;
                 effects += ticked.effects;
-                *damage = audit::damage(&went.loaded, &ticked);
-                after(&went.loaded, &ticked).await;
+                *damage = audit::damage(&result.loaded, &ticked);
+                after(&result.loaded, &ticked).await;
                 if ticked.end.lost {
                     return Err(BackendError::LeaseLost);
                 }
                 if ticked.end.failure.is_some() {
-                    went.failure = Some(ticked.end.text.clone());
+                    result.failure = Some(ticked.end.text.clone());
                 } else if ticked.should_continue() {
-                    if went.ticks < TICKS {
+                    if result.ticks < MAX_TICKS {
                         continue;
                     }
-                    went.failure = Some(format!("it still asks for more after {TICKS} ticks"));
+                    result.failure = Some(format!(
+                        "the plugin still reports more work after {MAX_TICKS} ticks"
+                    ));
                 }
                 break;
             }
@@ -86,31 +90,30 @@ pub(crate) async fn drain<B: Backend + std::fmt::Debug>(
             break;
         }
     }
-    for (went, damage) in all.iter_mut().zip(damage) {
-        went.failure = went.failure.take().or(damage);
+    for (result, damage) in all.iter_mut().zip(damage) {
+        result.failure = result.failure.take().or(damage);
     }
     Ok(all)
 }
 
-/// What a pass has left, by kind.
+/// The objects that remain after a pass, by reason.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Left {
+pub(crate) struct Remaining {
     pub(crate) parked: Vec<LeftObject>,
     pub(crate) conflicts: Vec<LeftObject>,
     pub(crate) failed: Vec<LeftObject>,
     pub(crate) refused: Vec<LeftObject>,
-    /// Marks that an operator holds.
+    /// Marks that are protected by a hold.
     pub(crate) held: Vec<LeftObject>,
-    /// Marks that are too young.
+    /// Marks that are still inside the undelete window.
     pub(crate) waiting: u64,
 }
 
-/// Sort what is left: every mark of the view, and every refusal. A mark below
-/// `until`, the place that was next when the pass began, was there for a plugin
-/// to take.
-pub(crate) fn left_over<B: Backend>(guards: &Guards<B>, state: &State, until: u64) -> Left {
-    let mut left_over = Left::default();
-    // A doubt about the store is reported once, not for each object.
+/// Classifies the remaining marks and the refusals. Marks with a sequence number below
+/// `until` existed when the pass began, so a plugin should have handled them.
+pub(crate) fn left_over<B: Backend>(guards: &Guards<B>, state: &State, until: u64) -> Remaining {
+    let mut left_over = Remaining::default();
+    // A suspect store is reported once, not for each object.
     let doubt = guards.trust.doubt().is_some();
     let aside: std::collections::HashMap<u64, DeferReason> =
         guards.aside.list().into_iter().collect();
@@ -142,7 +145,7 @@ pub(crate) fn left_over<B: Backend>(guards: &Guards<B>, state: &State, until: u6
                 left_over.failed.push(left(id.0, operation, why.text()));
             }
             None if seq < until && !doubt => {
-                left_over.failed.push(left(id.0, operation, UNTAKEN));
+                left_over.failed.push(left(id.0, operation, UNHANDLED));
             }
             None => {}
         }

@@ -4,7 +4,7 @@ use crate::backend::metrics::labels;
 use crate::scheduler::TickResult;
 use crate::source::LoadedPlugin;
 
-/// A tick has ended.
+/// Records the metrics of a finished tick.
 pub(crate) fn tick(loaded: &LoadedPlugin, ticked: &TickResult) {
     let (name, version) = (loaded.name(), loaded.manifest().version.to_string());
     let of = |more: &[(&'static str, &'static str)]| labels(name, &version, more);
@@ -14,7 +14,7 @@ pub(crate) fn tick(loaded: &LoadedPlugin, ticked: &TickResult) {
     )
     .increment(1);
     metrics::histogram!("aedile_plugin_tick_duration_seconds", of(&[])).record(ticked.took);
-    for (figure, count) in [
+    for (metric, count) in [
         (
             "aedile_plugin_storage_requests_total",
             ticked.usage.storage_operations,
@@ -24,7 +24,7 @@ pub(crate) fn tick(loaded: &LoadedPlugin, ticked: &TickResult) {
             ticked.usage.log_dropped,
         ),
     ] {
-        metrics::counter!(figure, of(&[])).increment(count);
+        metrics::counter!(metric, of(&[])).increment(count);
     }
     for (call, outcome, count) in ticked.noted.looks() {
         let labels = of(&[("call", call), ("outcome", outcome)]);

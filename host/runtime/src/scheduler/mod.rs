@@ -1,22 +1,22 @@
-//! One term of leadership: the plugins' ticks, from the first to the join.
+//! Runs plugin ticks: on their schedules during a term, or until idle in a single pass.
 
 pub(crate) mod audit;
-mod book;
-#[cfg(test)]
-mod book_tests;
-mod calendar;
 mod canary;
+mod cron;
 mod drain;
-mod follow;
-mod lead;
+mod health;
+#[cfg(test)]
+mod health_tests;
 mod metrics;
+mod plugin_task;
 mod probation;
 mod requests;
 mod runs;
+mod term;
 mod tick;
 
-pub(crate) use book::Book;
-pub(crate) use drain::{Went, drain, left_over};
-pub(crate) use lead::{Lead, lead};
-pub(crate) use runs::Runs;
+pub(crate) use drain::{PluginPass, drain, left_over};
+pub(crate) use health::PluginHealthRegistry;
+pub(crate) use runs::RunRecorder;
+pub(crate) use term::{TermContext, run_term};
 pub(crate) use tick::{LeaderIdentity, TickResult, tick, tick_on};

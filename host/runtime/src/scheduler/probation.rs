@@ -1,9 +1,8 @@
-//! The first ticks of a revision: whether it is a good one, and what happens if
-//! it is not.
+//! Probation and automatic rollback of new revisions.
 //!
-//! The first tick that ends well marks the revision as good, once for the whole
-//! cluster; later failures are the failure policy's. One whose first ticks all
-//! fail is taken back, by a revision like any other.
+//! The first successful tick marks a revision as healthy for the whole cluster. Later
+//! failures only cause backoff and quarantine. If its first ticks all fail, the leader
+//! writes a rollback revision.
 
 use std::collections::BTreeSet;
 
@@ -16,23 +15,21 @@ use crate::backend::{Backend, BackendError};
 use crate::control::{self, Action, ModuleRef, Record, Revision, Written};
 use crate::guard::Guards;
 use crate::model::schedule::Failure;
-use crate::source::SELF;
+use crate::source::AUTOMATIC_AUTHOR;
 
-/// Where it is noted that a revision has ticked well.
-const GOOD: &str = "aedile/plugin-good/";
+/// Key prefix of the markers of healthy revisions.
+const HEALTHY_PREFIX: &str = "aedile/plugin-good/";
 
-/// Most revisions that are looked through for a good one.
+/// How many revisions to search for a rollback target.
 const DEPTH: u64 = 1000;
 
-/// What a tick means for its revision.
+/// The state of a revision's probation after a tick.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// It is not decided yet.
-    Open,
-    /// It ticks well.
-    Good,
+    Undecided,
+    Healthy,
     /// Its first ticks all failed, the last one with this error.
-    Bad(String),
+    Failed(String),
 }
 
 /// How the first ticks of a revision went.
@@ -43,80 +40,76 @@ pub(crate) struct Probation {
 }
 
 impl Probation {
-    /// Take note of a tick. After so many failures before the first good one the
-    /// revision is bad.
+    /// Records a tick. The revision is bad once it fails `after` times without a success.
     pub(crate) fn judge(&mut self, ticked: &TickResult, after: u32) -> Verdict {
         match ticked.end.failure {
-            None if ticked.end.lost => Verdict::Open,
+            None if ticked.end.lost => Verdict::Undecided,
             None => {
                 self.good = true;
-                Verdict::Good
+                Verdict::Healthy
             }
             // A store that throttles is not the version's fault.
-            Some(Failure::Retry(_)) => Verdict::Open,
+            Some(Failure::Retry(_)) => Verdict::Undecided,
             Some(Failure::Reject | Failure::Fault) => {
                 self.failures = self.failures.saturating_add(1);
                 let stays = after == 0 || mutant(Mutant::KeepsBadRevisions);
                 if self.good || stays || self.failures < after {
-                    return Verdict::Open;
+                    return Verdict::Undecided;
                 }
-                Verdict::Bad(ticked.end.text.clone())
+                Verdict::Failed(ticked.end.text.clone())
             }
         }
     }
 }
 
-fn good_key(name: &str, number: u64) -> String {
-    format!("{GOOD}{name}/{number:010}")
+fn healthy_key(name: &str, number: u64) -> String {
+    format!("{HEALTHY_PREFIX}{name}/{number:010}")
 }
 
-/// Whether a revision is known to tick well.
-pub(crate) fn is_good(state: &State, name: &str, number: u64) -> bool {
-    state.kv_get(&good_key(name, number)).is_some()
+/// Whether a revision has been marked as healthy.
+pub(crate) fn is_healthy(state: &State, name: &str, number: u64) -> bool {
+    state.kv_get(&healthy_key(name, number)).is_some()
 }
 
-/// Note that a revision ticks well, unless that is known.
-pub(crate) async fn mark_good<B: Backend>(guards: &Guards<B>, name: &str, number: u64) {
-    if is_good(&guards.backend.latest().state, name, number) {
+/// Marks a revision as healthy, unless it already is.
+pub(crate) async fn mark_healthy<B: Backend>(guards: &Guards<B>, name: &str, number: u64) {
+    if is_healthy(&guards.backend.latest().state, name, number) {
         return;
     }
     let mark = Command::PutKvIfAbsent {
-        key: good_key(name, number),
+        key: healthy_key(name, number),
         value: b"1".to_vec(),
     };
-    match guards.propose(control_self(), vec![mark]).await {
+    match guards.propose("aedile", vec![mark]).await {
         Ok(answers) if !answers.contains(&Answer::Unknown) => {
-            tracing::info!(plugin = name, revision = number, "the revision ticks well");
+            tracing::info!(
+                plugin = name,
+                revision = number,
+                "revision marked as healthy"
+            );
         }
         Ok(_) | Err(BackendError::LeaseLost) => {}
         Err(BackendError::Unavailable(reason)) => {
-            tracing::warn!(plugin = name, revision = number, %reason, "not noted that the revision ticks well");
+            tracing::warn!(plugin = name, revision = number, %reason, "failed to mark revision as healthy");
         }
     }
 }
 
-/// Who proposes it, where a dry run would tell.
-fn control_self() -> &'static str {
-    "aedile"
-}
-
-/// A revision to go back to: the newest older one that ticked well, else the
-/// newest older one that was to run and was not itself taken back. With neither,
-/// what is built in, if there is something: `builtin` are the grants that it runs
-/// with.
+/// Chooses the target of an automatic rollback. In order of preference: the latest healthy
+/// revision, the latest enabled revision that was not itself rolled back, or the built-in
+/// module, whose grants are `builtin`.
 ///
-/// No revision comes back with a grant or a prefix that an operator took away since, nor
-/// does what is built in.
-pub(crate) fn before(
+/// A target never restores a grant or prefix that an operator has since revoked.
+pub(crate) fn rollback_target(
     state: &State,
     name: &str,
     bad: &Revision,
     builtin: Option<&[String]>,
 ) -> Option<Record> {
     let mut rights = Rights::default();
-    rights.older(&bad.record);
-    let mut second: Option<Revision> = None;
-    let mut taken_back = false;
+    rights.visit(&bad.record);
+    let mut fallback: Option<Revision> = None;
+    let mut rolled_back = false;
     for number in (1..bad.number)
         .rev()
         .take(usize::try_from(DEPTH).unwrap_or(usize::MAX))
@@ -125,53 +118,53 @@ pub(crate) fn before(
             continue;
         };
         let record = &revision.record;
-        let by_itself = is_by_itself(record);
-        if record.removed && by_itself {
-            // An earlier one was taken back to what is built in: so is this one.
+        let automatic = is_automatic_rollback(record);
+        if record.removed && automatic {
+            // An earlier rollback went to the built-in module, so the search ends there.
             break;
         }
         if record.removed {
-            // Nothing older than a removal comes back.
-            return second.map(|revision| back_to(&revision));
+            // Never go back past a removal.
+            return fallback.map(|revision| back_to(&revision));
         }
-        rights.older(record);
-        let skip = std::mem::replace(&mut taken_back, by_itself);
-        let fit = record.enabled
+        rights.visit(record);
+        let skip = std::mem::replace(&mut rolled_back, automatic);
+        let eligible = record.enabled
             && record.canary == 0
             && !rights.exceeded_by(record)
-            && !record.same_setting(&plain(bad));
-        if !fit || skip {
+            && !record.same_setting(&without_canary(bad));
+        if !eligible || skip {
             continue;
         }
-        if is_good(state, name, number) {
+        if is_healthy(state, name, number) {
             return Some(back_to(&revision));
         }
-        if second.is_none() {
-            second = Some(revision);
+        if fallback.is_none() {
+            fallback = Some(revision);
         }
     }
-    if let Some(second) = second {
-        return Some(back_to(&second));
+    if let Some(fallback) = fallback {
+        return Some(back_to(&fallback));
     }
     builtin.filter(|wants| rights.allow(wants)).map(|_| {
         let mut record = Record::new(Action::Rollback, ModuleRef::Embedded, String::new());
-        // As this node is configured, as if nothing had been deployed.
+        // A removal makes each node use its local settings again.
         record.removed = true;
         record
     })
 }
 
-/// What revisions may do, looked at from the newest to older ones.
+/// Tracks revoked grants and prefixes while walking from the latest revision to older ones.
 #[derive(Default)]
 struct Rights {
-    /// Every grant and every prefix so far.
+    /// Rights that a visited revision has and that are not revoked.
     seen: BTreeSet<Right>,
-    /// Those of them that were taken away since.
+    /// Rights that were revoked.
     taken: BTreeSet<Right>,
-    /// Somebody took something away.
+    /// Whether a visited revision is a revocation.
     revoked: bool,
-    /// What the next one has and the last one had not was taken away. Not so where the
-    /// last one brought another module, which wants less.
+    /// Whether a right that the last visited revision dropped counts as revoked. It does
+    /// not if that revision changed the module, which may simply need fewer rights.
     taking: bool,
 }
 
@@ -187,8 +180,8 @@ impl Rights {
         grants.chain(record.kv_prefixes.iter().cloned().map(Right::Prefix))
     }
 
-    /// Look at the next older one.
-    fn older(&mut self, record: &Record) {
+    /// Visits the next older revision.
+    fn visit(&mut self, record: &Record) {
         for right in Self::of(record) {
             if self.taking && !self.seen.contains(&right) {
                 self.taken.insert(right);
@@ -201,15 +194,15 @@ impl Rights {
             record.action,
             Action::Deploy | Action::Import | Action::Reset
         );
-        self.taking = !other && !is_by_itself(record);
+        self.taking = !other && !is_automatic_rollback(record);
     }
 
     fn exceeded_by(&self, record: &Record) -> bool {
         Self::of(record).any(|right| self.taken.contains(&right))
     }
 
-    /// Whether what is built in may run with these grants. A newer binary may want more
-    /// than any revision had.
+    /// Whether the built-in module may run with `grants`. A newer binary may request grants
+    /// that no revision had.
     fn allow(&self, grants: &[String]) -> bool {
         grants.iter().cloned().map(Right::Grant).all(|grant| {
             self.seen.contains(&grant) || !(self.revoked || self.taken.contains(&grant))
@@ -217,13 +210,12 @@ impl Rights {
     }
 }
 
-/// Whether a node took a revision back.
-fn is_by_itself(record: &Record) -> bool {
-    record.action == Action::Rollback && record.who.starts_with(SELF)
+fn is_automatic_rollback(record: &Record) -> bool {
+    record.action == Action::Rollback && record.who.starts_with(AUTOMATIC_AUTHOR)
 }
 
-/// The setting without its trial.
-fn plain(revision: &Revision) -> Record {
+/// The revision's settings without its canary.
+fn without_canary(revision: &Revision) -> Record {
     Record {
         canary: 0,
         ..revision.record.clone()
@@ -233,52 +225,51 @@ fn plain(revision: &Revision) -> Record {
 fn back_to(revision: &Revision) -> Record {
     Record {
         of: Some(revision.number),
-        ..plain(revision)
+        ..without_canary(revision)
     }
 }
 
-/// Take a revision back, or let it take over, as this node.
+/// Writes automatic rollbacks and promotions in this node's name.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Reviser<'a> {
+pub(crate) struct RevisionWriter<'a> {
     pub(crate) log: &'a aedile_log::Log,
     pub(crate) node: &'a str,
     pub(crate) name: &'a str,
-    /// The grants of the binary's own module of this name; none if it has none.
+    /// The grants of the built-in module of this name, if there is one.
     pub(crate) builtin: Option<&'a [String]>,
 }
 
-impl Reviser<'_> {
-    /// The newest revision, if it is this one: anything newer decides by itself.
+impl RevisionWriter<'_> {
+    /// Revision `number`, unless a newer one has superseded it.
     fn newest(&self, number: u64) -> Option<Revision> {
         let state = &self.log.view().state;
         let newest = control::latest(state, self.name)?.ok()?;
         (newest.number == number).then_some(newest)
     }
 
-    /// Take it back.
     pub(crate) async fn roll_back(&self, number: u64, why: &str) {
         let Some(bad) = self.newest(number) else {
             return;
         };
-        // What it went back to by itself stays: two would take turns for ever.
-        if is_by_itself(&bad.record) {
+        // Never roll back an automatic rollback: two revisions could alternate forever.
+        if is_automatic_rollback(&bad.record) {
             return;
         }
         let state = self.log.view().state.clone();
-        let Some(record) = before(&state, self.name, &bad, self.builtin) else {
+        let Some(record) = rollback_target(&state, self.name, &bad, self.builtin) else {
             tracing::error!(
                 plugin = self.name,
                 revision = number,
                 error = why,
-                "the first ticks of the revision fail, and there is none to go back to that does \
-                 without the grants that were revoked"
+                "new revision is failing and cannot be rolled back: there is no eligible \
+                 target without revoked grants; deploy a fix or disable the plugin"
             );
             return;
         };
         self.write(number, record, Action::Rollback, why).await;
     }
 
-    /// Let a revision on trial take over.
+    /// Promotes a canary.
     pub(crate) async fn promote(&self, number: u64, why: &str) {
         let Some(canary) = self.newest(number) else {
             return;
@@ -288,17 +279,17 @@ impl Reviser<'_> {
     }
 
     async fn write(&self, number: u64, record: Record, action: Action, why: &str) {
-        let who = format!("{SELF}{}", self.node);
+        let who = format!("{AUTOMATIC_AUTHOR}{}", self.node);
         let record = record.by(action, &who, why);
         let (plugin, of) = (self.name, record.of);
         match control::write(self.log, self.name, number, record).await {
             Ok(Written::Written { number: next }) => {
-                tracing::warn!(plugin, revision = number, %action, of, next, why, "revised by itself");
+                tracing::warn!(plugin, revision = number, %action, of, next, why, "wrote an automatic revision");
             }
             Ok(Written::Lost { .. } | Written::Unchanged { .. }) => {}
             Err(error) => {
                 let error = crate::model::error::chain(&error);
-                tracing::warn!(plugin, revision = number, %action, %error, "not revised");
+                tracing::warn!(plugin, revision = number, %action, %error, "failed to write an automatic revision");
             }
         }
     }
@@ -310,7 +301,7 @@ mod tests {
     use crate::control::{StoredModule, revision_key};
 
     fn tick(failure: Option<Failure>, lost: bool) -> TickResult {
-        TickResult::so("why", failure, lost)
+        TickResult::for_test("why", failure, lost)
     }
 
     #[test]
@@ -318,26 +309,26 @@ mod tests {
         let (good, bad) = (tick(None, false), tick(Some(Failure::Fault), false));
         let throttled = tick(Some(Failure::Retry(std::time::Duration::ZERO)), false);
         let mut probation = Probation::default();
-        assert_eq!(probation.judge(&bad, 3), Verdict::Open);
-        assert_eq!(probation.judge(&throttled, 3), Verdict::Open);
-        assert_eq!(probation.judge(&tick(None, true), 3), Verdict::Open);
-        assert_eq!(probation.judge(&bad, 3), Verdict::Open);
-        assert_eq!(probation.judge(&bad, 3), Verdict::Bad("why".to_owned()));
+        assert_eq!(probation.judge(&bad, 3), Verdict::Undecided);
+        assert_eq!(probation.judge(&throttled, 3), Verdict::Undecided);
+        assert_eq!(probation.judge(&tick(None, true), 3), Verdict::Undecided);
+        assert_eq!(probation.judge(&bad, 3), Verdict::Undecided);
+        assert_eq!(probation.judge(&bad, 3), Verdict::Failed("why".to_owned()));
         let mut probation = Probation::default();
-        assert_eq!(probation.judge(&good, 3), Verdict::Good);
+        assert_eq!(probation.judge(&good, 3), Verdict::Healthy);
         for _ in 0..10 {
-            assert_eq!(probation.judge(&bad, 3), Verdict::Open);
+            assert_eq!(probation.judge(&bad, 3), Verdict::Undecided);
         }
         let mut never = Probation::default();
         for _ in 0..10 {
-            assert_eq!(never.judge(&bad, 0), Verdict::Open);
+            assert_eq!(never.judge(&bad, 0), Verdict::Undecided);
         }
     }
 
-    /// What the built-in module wants.
+    /// The grant that the built-in module requests.
     const DELETE: &str = "storage.delete";
 
-    /// A history of revisions, and which of them ticked well.
+    /// A revision history with health markers.
     #[derive(Default)]
     struct History {
         state: State,
@@ -359,7 +350,7 @@ mod tests {
             value["v"] = 1.into();
             self.put(revision_key("kv", self.newest), value.to_string());
             if good {
-                self.put(good_key("kv", self.newest), "1".to_owned());
+                self.put(healthy_key("kv", self.newest), "1".to_owned());
             }
         }
 
@@ -368,20 +359,20 @@ mod tests {
             let _ = self.state.apply(&Command::PutKv { key, value });
         }
 
-        /// What the newest is taken back to.
-        fn before(&self, builtin: bool) -> Option<Record> {
+        /// The rollback target of the latest revision.
+        fn rollback_target(&self, builtin: bool) -> Option<Record> {
             let bad = control::latest(&self.state, "kv")?.ok()?;
             let grants = [DELETE.to_owned()];
-            before(&self.state, "kv", &bad, builtin.then_some(&grants))
+            rollback_target(&self.state, "kv", &bad, builtin.then_some(&grants))
         }
 
         fn of(&self) -> Option<u64> {
-            self.before(false)?.of
+            self.rollback_target(false)?.of
         }
     }
 
     #[test]
-    fn it_goes_back_to_the_newest_good_one() {
+    fn rollback_prefers_the_latest_healthy_revision() {
         let mut history = History::default();
         history.add('a', true, |_| {});
         history.add('b', false, |_| {});
@@ -391,35 +382,38 @@ mod tests {
         history.add('e', false, |record| record.canary = 3);
         history.add('f', false, |_| {});
         assert_eq!(history.of(), Some(4));
-        assert_eq!(history.before(false).map(|record| record.canary), Some(0));
+        assert_eq!(
+            history.rollback_target(false).map(|record| record.canary),
+            Some(0)
+        );
     }
 
     #[test]
-    fn without_a_good_one_it_is_the_newest_that_was_not_taken_back() {
+    fn rollback_skips_revisions_that_were_rolled_back() {
         let mut history = History::default();
         history.add('a', false, |_| {});
         history.add('b', false, |_| {});
         history.add('a', false, |record| {
             record.action = Action::Rollback;
-            record.who = format!("{SELF}node");
+            record.who = format!("{AUTOMATIC_AUTHOR}node");
         });
         history.add('c', false, |_| {});
-        // Neither the second, which was taken back, nor a rest.
+        // Skips the second, which was rolled back, and disabled revisions.
         assert_eq!(history.of(), Some(3));
         history.add('d', false, |record| record.enabled = false);
         history.add('e', false, |_| {});
         assert_eq!(history.of(), Some(4));
     }
 
-    /// Found by the simulation: the second stayed, and nothing was cleaned any more.
+    /// Otherwise a second bad revision would stay in place and stop all cleaning.
     #[test]
-    fn every_bad_one_goes_back_to_what_is_built_in_not_only_the_first() {
+    fn repeated_failures_each_roll_back_to_the_builtin() {
         let mut history = History::default();
         for bad in ['a', 'b', 'a'] {
             history.add(bad, false, |_| {});
-            let back = history.before(true).expect("what is built in");
+            let back = history.rollback_target(true).expect("what is built in");
             assert!(back.removed && back.module == ModuleRef::Embedded);
-            let who = format!("{SELF}node");
+            let who = format!("{AUTOMATIC_AUTHOR}node");
             history.add(bad, false, |record| {
                 *record = back.by(Action::Rollback, &who, "why");
             });
@@ -427,7 +421,7 @@ mod tests {
     }
 
     #[test]
-    fn no_way_back_returns_what_an_operator_took_away() {
+    fn rollback_never_restores_revoked_rights() {
         let may = |record: &mut Record| record.grants.push(DELETE.to_owned());
         let prefix = |record: &mut Record| record.kv_prefixes.push("app/".to_owned());
         let revoke = |record: &mut Record| record.action = Action::Revoke;
@@ -444,34 +438,37 @@ mod tests {
             history.add('e', false, more);
             assert_eq!(history.of(), Some(2));
         }
-        // Nor does what is built in, if it is the one that was to do less.
+        // The built-in module does not get a revoked grant back either.
         let mut history = History::default();
         history.add('a', false, may);
         history.add('a', false, revoke);
-        assert_eq!(history.before(true), None);
+        assert_eq!(history.rollback_target(true), None);
         let mut history = History::default();
         history.add('a', false, |record| record.action = Action::Revoke);
         history.add('b', false, |_| {});
         history.add('b', false, |record| record.enabled = false);
         history.add('c', false, |_| {});
-        assert_eq!(history.before(true).and_then(|record| record.of), Some(2));
+        assert_eq!(
+            history.rollback_target(true).and_then(|record| record.of),
+            Some(2)
+        );
         let mut history = History::default();
         history.add('a', false, |record| record.action = Action::Revoke);
-        assert_eq!(history.before(true), None);
+        assert_eq!(history.rollback_target(true), None);
     }
 
     #[test]
-    fn nothing_older_than_a_removal_comes_back_and_the_same_never() {
+    fn rollback_stops_at_removals_and_skips_identical_settings() {
         let mut history = History::default();
         history.add('a', true, |_| {});
         history.add('a', false, |record| record.removed = true);
         history.add('b', false, |_| {});
-        assert_eq!(history.before(true), None);
+        assert_eq!(history.rollback_target(true), None);
         let mut history = History::default();
         history.add('a', true, |_| {});
         history.add('a', false, |record| record.who = "another".to_owned());
-        assert_eq!(history.before(false), None);
-        let back = history.before(true).expect("what is built in");
+        assert_eq!(history.rollback_target(false), None);
+        let back = history.rollback_target(true).expect("what is built in");
         assert!(back.removed && back.module == ModuleRef::Embedded);
     }
 }

@@ -1,8 +1,7 @@
-//! What operators ask for: one tick of a plugin, now; or that this node steps
-//! down.
+//! Handles operators' run and step-down requests.
 //!
-//! A request goes when its tick has ended, so that a crash on the way loses
-//! none: whoever leads next ticks again, which commands are made for.
+//! A run request is deleted only after its tick, so a crash cannot lose it. The next leader
+//! then repeats the tick, which commands are designed to tolerate.
 
 use std::collections::BTreeSet;
 
@@ -13,18 +12,18 @@ use crate::backend::{Backend, BackendError};
 use crate::control::{self, StepDown};
 use crate::guard::Guards;
 
-/// Most requests that one tick answers.
-const MOST: usize = 100;
+/// Maximum number of requests that one tick serves.
+const MAX_REQUESTS: usize = 100;
 
-/// The requests that wait for a plugin.
+/// Tracks the run requests of one plugin.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Requests {
-    /// Those answered that are still there: they are not answered again.
+    /// Requests that were served but are not deleted yet, so that they do not run twice.
     answered: BTreeSet<String>,
 }
 
-/// How an operator wants this node to leave the lease to others; none while nobody
-/// asks for it. The request is gone when this returns, so that no successor heeds it.
+/// Takes the step-down request for this term, if any. It is deleted first, so that no
+/// successor acts on it.
 pub(super) async fn step_down<B: Backend>(
     guards: &Guards<B>,
     lease: Option<&str>,
@@ -40,33 +39,33 @@ pub(super) async fn step_down<B: Backend>(
     });
     match guards.propose("aedile", remove.collect()).await {
         Ok(answers) if !answers.contains(&Answer::Unknown) => {}
-        // It is looked at again.
+        // The next round retries.
         _ => return None,
     }
-    // One of an earlier term has come too late: who led then leads no more.
+    // Requests for earlier terms are obsolete.
     let now = asked.into_iter().filter(|request| request.epoch == epoch);
     let request = now.max_by_key(|request| request.cool_down)?;
     tracing::warn!(
         lease = lease.unwrap_or(control::SHARED_LEASE),
         who = request.who,
         cool_down = ?request.cool_down,
-        "steps down, as an operator asks"
+        "stepping down at an operator's request"
     );
     Some(request)
 }
 
-/// A request: its key, and who asks.
+/// A request's key and its author.
 pub(crate) type Asked = (String, String);
 
 impl Requests {
-    /// What waits in this view.
+    /// The plugin's unserved requests.
     pub(crate) fn waiting(&mut self, state: &State, name: &str) -> Vec<Asked> {
         self.answered.retain(|key| state.kv_get(key).is_some());
         let prefix = format!("{}{name}/run/", control::PREFIX);
         state
             .kv_scan(&prefix, None)
             .filter(|(key, _)| !self.answered.contains(*key))
-            .take(MOST)
+            .take(MAX_REQUESTS)
             .map(|(key, value)| {
                 let form: serde_json::Value = serde_json::from_slice(value).unwrap_or_default();
                 let who = form["who"].as_str().unwrap_or("somebody").to_owned();
@@ -75,7 +74,7 @@ impl Requests {
             .collect()
     }
 
-    /// A tick has answered these.
+    /// Deletes the requests that a tick has served.
     pub(crate) async fn answer<B: Backend>(
         &mut self,
         guards: &Guards<B>,
@@ -93,10 +92,10 @@ impl Requests {
             Err(BackendError::LeaseLost) => {}
             Ok(_) => tracing::warn!(
                 plugin = name,
-                "it is not known whether a request to run was removed"
+                "the log did not confirm the removal of a run request"
             ),
             Err(BackendError::Unavailable(reason)) => {
-                tracing::warn!(plugin = name, %reason, "a request to run was answered and is still there");
+                tracing::warn!(plugin = name, %reason, "failed to remove a completed run request");
             }
         }
     }

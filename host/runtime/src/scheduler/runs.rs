@@ -1,7 +1,7 @@
-//! The run history: ticks that did something or failed.
+//! Writes the run history: ticks that did work or failed.
 //!
-//! A backlog drains in many ticks without a pause; they are one run, written
-//! when the streak ends or has lasted a while.
+//! Back-to-back ticks that drain a backlog are merged into one run, which is written when
+//! the streak ends or reaches a time limit.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,15 +9,15 @@ use std::time::Duration;
 use aedile_clock::{BootInstant, SharedClock, UnixMillis};
 use aedile_log::{Log, RunRecord};
 
-use super::{Book, LeaderIdentity, TickResult};
+use super::{LeaderIdentity, PluginHealthRegistry, TickResult};
 use crate::host::notes::Noted;
 use crate::model::error::chain;
-use crate::source::{LoadedPlugin, Trial};
+use crate::source::{Canary, LoadedPlugin};
 
-/// Longest streak that one record stands for.
-const STREAK: Duration = Duration::from_secs(5);
-/// How long a record may take to be written; it is dropped then.
-const WRITE: Duration = Duration::from_secs(2);
+/// Longest streak that one record covers.
+const MAX_STREAK: Duration = Duration::from_secs(5);
+/// A record that takes longer to write is dropped.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Default)]
 struct Streak {
@@ -33,7 +33,7 @@ struct Streak {
 }
 
 impl Streak {
-    /// Figures of a plugin's own may be any.
+    /// Saturates, because a plugin can report any count.
     fn add(&mut self, ticked: &TickResult) {
         let cpu_ms = u64::try_from(ticked.cpu.as_millis()).unwrap_or(u64::MAX);
         for (sum, more) in [
@@ -52,48 +52,42 @@ impl Streak {
 
 /// Writes the runs of one plugin.
 #[derive(Debug)]
-pub(crate) struct Runs {
+pub(crate) struct RunRecorder {
     log: Log,
     clock: SharedClock,
     identity: Arc<LeaderIdentity>,
-    book: Arc<Book>,
+    health: Arc<PluginHealthRegistry>,
     streak: Option<Streak>,
 }
 
-impl Runs {
+impl RunRecorder {
     pub(crate) fn new(
         log: Log,
         clock: SharedClock,
         identity: Arc<LeaderIdentity>,
-        book: Arc<Book>,
+        health: Arc<PluginHealthRegistry>,
     ) -> Self {
         Self {
             log,
             clock,
             identity,
-            book,
+            health,
             streak: None,
         }
     }
 
-    /// Take note of a tick; write what is complete.
+    /// Adds a tick to the streak, and writes the run if it is complete.
     pub(crate) async fn note(&mut self, loaded: &LoadedPlugin, ticked: &TickResult) {
-        if self.streak.is_none() && !ticked.worth_a_record() {
+        if self.streak.is_none() && !ticked.should_record() {
             return;
         }
         let streak = self.streak.get_or_insert(Streak {
             began: self.clock.boot(),
             started: ticked.started,
-            ticks: 0,
-            done: 0,
-            failed: 0,
-            effects: 0,
-            cpu_ms: 0,
-            requests: 0,
-            noted: Noted::default(),
+            ..Streak::default()
         });
         streak.add(ticked);
-        let long = self.clock.boot().since(streak.began) >= STREAK;
+        let long = self.clock.boot().since(streak.began) >= MAX_STREAK;
         if ticked.should_continue() && !long {
             return;
         }
@@ -108,7 +102,7 @@ impl Runs {
             "cpu_ms": streak.cpu_ms,
             "storage_requests": streak.requests,
             "peak_memory": ticked.peak_memory,
-            "log_dropped": ticked.log_dropped,
+        "log_dropped": ticked.usage.log_dropped,
         });
         streak.noted.tell(&mut detail);
         if !ticked.asked.is_empty() {
@@ -127,13 +121,13 @@ impl Runs {
         self.write(loaded, record).await;
     }
 
-    /// Note what a revision on trial would have done else, or how it ended.
-    pub(crate) async fn trial(&self, trial: &Trial, outcome: &str, summary: String) {
-        let loaded = &trial.loaded;
+    /// Records a canary's differences or its final result.
+    pub(crate) async fn canary(&self, canary: &Canary, outcome: &str, summary: String) {
+        let loaded = &canary.loaded;
         let record = RunRecord {
             outcome: outcome.to_owned(),
             summary,
-            detail: serde_json::json!({ "revision": trial.revision }),
+            detail: serde_json::json!({ "revision": canary.revision }),
             ..self.record(loaded)
         };
         self.write(loaded, record).await;
@@ -157,17 +151,18 @@ impl Runs {
     }
 
     async fn write(&self, loaded: &LoadedPlugin, record: RunRecord) {
-        self.book.ran(record.clone());
+        self.health.record_run(record.clone());
         let records = self.log.records();
-        match self.clock.timeout(WRITE, records.run(&record)).await {
-            Ok(Ok(())) => {}
-            Ok(Err(error)) => {
-                tracing::warn!(plugin = loaded.name(), error = %chain(&error), "a run was not recorded");
-            }
-            Err(elapsed) => {
-                tracing::warn!(plugin = loaded.name(), error = %elapsed, "a run was not recorded");
-            }
-        }
+        let error = match self
+            .clock
+            .timeout(WRITE_TIMEOUT, records.run(&record))
+            .await
+        {
+            Ok(Ok(())) => return,
+            Ok(Err(error)) => chain(&error),
+            Err(elapsed) => elapsed.to_string(),
+        };
+        tracing::warn!(plugin = loaded.name(), %error, "failed to record a run");
     }
 }
 
@@ -176,9 +171,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn figures_that_nobody_can_add_up_stay_at_the_most() {
+    fn streak_totals_saturate() {
         let mut streak = Streak::default();
-        let mut ticked = TickResult::so("", None, false);
+        let mut ticked = TickResult::for_test("", None, false);
         (ticked.done, ticked.failed) = (u64::MAX, u64::MAX);
         ticked.effects = 1;
         for _ in 0..2 {

@@ -1,4 +1,4 @@
-//! One tick of one plugin, and what it means for what comes next.
+//! Runs one tick of one plugin.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::model::entropy::tick_seed;
 use crate::model::tick::{TickOutcome, describe};
 use crate::source::LoadedPlugin;
 
-/// Who leads.
+/// The node and epoch of the current term.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct LeaderIdentity {
     /// Name of this node.
@@ -28,37 +28,35 @@ pub(crate) struct LeaderIdentity {
     pub(crate) epoch: u64,
 }
 
-/// A tick that has ended.
+/// The result of a tick.
 #[derive(Clone, Debug)]
 pub(crate) struct TickResult {
     pub(crate) started: UnixMillis,
-    /// The tick's time, by the database's clock; none if it was not to be had.
+    /// The database time given to the plugin; `None` if it was unavailable.
     pub(crate) now: Option<UnixMillis>,
-    /// Who asked for it; empty if it was due.
+    /// Who requested the tick; empty for a scheduled tick.
     pub(crate) asked: Vec<String>,
     pub(crate) took: Duration,
     pub(crate) end: TickOutcome,
     pub(crate) more: bool,
     pub(crate) done: u64,
     pub(crate) failed: u64,
-    /// What its calls achieved: objects deleted, commands that changed something.
+    /// Objects deleted plus commands that changed the state.
     pub(crate) effects: u64,
-    /// It got on with something that takes several ticks.
+    /// Whether it made progress on work that spans several ticks.
     pub(crate) advanced: bool,
     pub(crate) cpu: Duration,
-    /// All that it used.
     pub(crate) usage: Usage,
     pub(crate) peak_memory: usize,
-    pub(crate) log_dropped: u64,
     pub(crate) counters: BTreeMap<String, u64>,
     pub(crate) gauges: BTreeMap<String, f64>,
-    /// What it said and was told.
+    /// The tick's log lines and call results.
     pub(crate) noted: Noted,
 }
 
 impl TickResult {
-    /// Whether the plugin is to tick again at once: it says that more is waiting
-    /// and has achieved something, so it does not spin.
+    /// Whether to tick again at once. Requires progress as well as remaining work, to avoid
+    /// a busy loop.
     pub(crate) fn should_continue(&self) -> bool {
         self.more
             && (self.effects > 0 || self.advanced)
@@ -66,7 +64,7 @@ impl TickResult {
             && !self.end.lost
     }
 
-    /// One that has ended so, with nothing done.
+    /// A result with no work done.
     pub(super) fn ended(started: UnixMillis, end: &TickEnd) -> Self {
         Self {
             started,
@@ -82,7 +80,6 @@ impl TickResult {
             cpu: Duration::ZERO,
             usage: Usage::default(),
             peak_memory: 0,
-            log_dropped: 0,
             counters: BTreeMap::new(),
             gauges: BTreeMap::new(),
             noted: Noted::default(),
@@ -90,7 +87,7 @@ impl TickResult {
     }
 
     #[cfg(test)]
-    pub(super) fn so(
+    pub(super) fn for_test(
         text: &str,
         failure: Option<crate::model::schedule::Failure>,
         lost: bool,
@@ -102,11 +99,11 @@ impl TickResult {
         ticked
     }
 
-    /// One that could not begin.
-    fn troubled(started: UnixMillis, trouble: BackendError) -> Self {
-        match trouble {
+    /// The result of a tick that could not start.
+    fn not_started(started: UnixMillis, error: BackendError) -> Self {
+        match error {
             BackendError::LeaseLost => Self::ended(started, &TickEnd::LeaseLost),
-            // Not the plugin's fault: it waits and is not charged.
+            // Not the plugin's fault, so it does not count towards quarantine.
             BackendError::Unavailable(reason) => Self::ended(
                 started,
                 &TickEnd::Retry {
@@ -117,11 +114,10 @@ impl TickResult {
         }
     }
 
-    /// Say in its span how it ended.
-    fn tell(&self, span: &Span) {
+    fn record_in_span(&self, span: &Span) {
         span.record("outcome", self.end.outcome);
         span.record("says", self.end.text.as_str());
-        // Collectors know no unsigned numbers: they would come as text.
+        // Trace collectors have no unsigned type and would receive strings.
         span.record("cpu_us", self.cpu.as_micros() as i64);
         span.record("peak_memory", self.peak_memory as i64);
         span.record("commands", self.usage.commands as i64);
@@ -131,8 +127,8 @@ impl TickResult {
         }
     }
 
-    /// Whether it did something or failed.
-    pub(crate) fn worth_a_record(&self) -> bool {
+    /// Whether the tick belongs in the run history.
+    pub(crate) fn should_record(&self) -> bool {
         self.effects > 0
             || self.done > 0
             || self.failed > 0
@@ -141,7 +137,7 @@ impl TickResult {
     }
 }
 
-/// Run one tick on a view that has caught up with the log, and leave a trace of it.
+/// Runs one traced tick on a view that has caught up with the log.
 pub(crate) async fn tick<B: Backend + std::fmt::Debug>(
     guards: &Arc<Guards<B>>,
     loaded: &LoadedPlugin,
@@ -166,7 +162,7 @@ pub(crate) async fn tick<B: Backend + std::fmt::Debug>(
     let ticked = untraced(guards, loaded, identity, control)
         .instrument(span.clone())
         .await;
-    ticked.tell(&span);
+    ticked.record_in_span(&span);
     ticked
 }
 
@@ -190,14 +186,14 @@ async fn untraced<B: Backend + std::fmt::Debug>(
             })
             .await
         }
-        Err(trouble) => TickResult {
+        Err(error) => TickResult {
             took: clock.boot().since(began),
-            ..TickResult::troubled(started, trouble)
+            ..TickResult::not_started(started, error)
         },
     }
 }
 
-/// Run one tick on a view, its calls through what `wrap` makes of its host.
+/// Runs one tick on `view`. `wrap` can intercept its host calls.
 pub(crate) async fn tick_on<B: Backend + std::fmt::Debug>(
     guards: &Arc<Guards<B>>,
     loaded: &LoadedPlugin,
@@ -228,10 +224,10 @@ pub(crate) async fn tick_seeded<B: Backend + std::fmt::Debug>(
     };
     let now = match now {
         Ok(now) => now,
-        Err(trouble) => {
+        Err(error) => {
             return TickResult {
                 took: clock.boot().since(began),
-                ..TickResult::troubled(started, trouble)
+                ..TickResult::not_started(started, error)
             };
         }
     };
@@ -269,7 +265,6 @@ pub(crate) async fn tick_seeded<B: Backend + std::fmt::Debug>(
         cpu: tick.usage.cpu,
         usage: tick.usage,
         peak_memory: tick.usage.peak_memory,
-        log_dropped: tick.usage.log_dropped,
         counters: tick.metrics.counters,
         gauges: tick.metrics.gauges,
         noted: notes.take(),

@@ -20,23 +20,23 @@ use super::load::{GrantSource, LoadedPlugin, load};
 use super::{PluginSettings, Problem, parse_settings};
 use crate::model::error::chain;
 
-const MODULE: u64 = 32 << 20;
-const SETTINGS: u64 = 1 << 20;
+const MAX_MODULE_BYTES: u64 = 32 << 20;
+const MAX_SETTINGS_BYTES: u64 = 1 << 20;
 
 /// File metadata used to detect changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Look {
+struct FileFingerprint {
     length: u64,
     modified: Option<std::time::SystemTime>,
-    node: u64,
+    inode: u64,
 }
 
 /// Fingerprints of a module, its settings and its signature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Stamp {
-    module: Look,
-    settings: Option<Look>,
-    signature: Option<Look>,
+struct PluginFingerprint {
+    module: FileFingerprint,
+    settings: Option<FileFingerprint>,
+    signature: Option<FileFingerprint>,
 }
 
 /// The contents of a plugin's files.
@@ -49,9 +49,9 @@ struct Content {
 #[derive(Debug, Default)]
 struct File {
     /// The files at the last load attempt, successful or not.
-    taken: Option<Stamp>,
+    attempted: Option<PluginFingerprint>,
     /// A change that has not settled yet, and when it was first seen.
-    pending: Option<(Stamp, BootInstant)>,
+    pending: Option<(PluginFingerprint, BootInstant)>,
     /// When the module was first found missing.
     missing: Option<BootInstant>,
     /// The running version.
@@ -75,7 +75,7 @@ pub(crate) struct Directory {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Seen {
+pub(crate) struct ScanResult {
     /// The loaded plugins or their problems changed.
     pub(crate) changed: bool,
     /// A file is still changing: scan again after the settle time.
@@ -101,21 +101,21 @@ impl Directory {
     }
 
     /// Scans until no file is changing.
-    pub(crate) async fn look_until_settled(&mut self, engine: &Engine, clock: &SharedClock) {
+    pub(crate) async fn scan_until_settled(&mut self, engine: &Engine, clock: &SharedClock) {
         // Bounded, so that a file that keeps changing does not delay the others.
         for _ in 0..20 {
-            if !self.look(engine, clock).await.unsettled {
+            if !self.scan(engine, clock).await.unsettled {
                 return;
             }
             clock.sleep(self.settle).await;
         }
     }
 
-    pub(crate) async fn look(&mut self, engine: &Engine, clock: &SharedClock) -> Seen {
-        let mut seen = Seen::default();
+    pub(crate) async fn scan(&mut self, engine: &Engine, clock: &SharedClock) -> ScanResult {
+        let mut result = ScanResult::default();
         let now = clock.boot();
         let path = self.path.clone();
-        let found = match blocking(move || survey(&path)).await {
+        let found = match blocking(move || fingerprint_all(&path)).await {
             Ok(found) => found,
             Err(error) => {
                 let problem = Problem {
@@ -124,12 +124,12 @@ impl Directory {
                     text: format!("the plugin directory cannot be read: {error}"),
                     keeps_running: self.files.values().any(|file| file.loaded.is_some()),
                 };
-                seen.changed = self.unreadable.as_ref() != Some(&problem);
+                result.changed = self.unreadable.as_ref() != Some(&problem);
                 self.unreadable = Some(problem);
-                return seen;
+                return result;
             }
         };
-        seen.changed |= self.unreadable.take().is_some();
+        result.changed |= self.unreadable.take().is_some();
 
         let settle = self.settle;
         self.files.retain(|path, file| {
@@ -140,38 +140,38 @@ impl Directory {
             // A file that is being replaced can be missing for a moment.
             let since = *file.missing.get_or_insert(now);
             let gone = now.since(since) >= settle;
-            seen.changed |= gone;
-            seen.unsettled |= !gone;
+            result.changed |= gone;
+            result.unsettled |= !gone;
             !gone
         });
 
         for (path, stamp) in found {
             let file = self.files.entry(path.clone()).or_default();
-            if file.taken == Some(stamp) {
+            if file.attempted == Some(stamp) {
                 file.pending = None;
                 continue;
             }
             match file.pending {
                 Some((before, since)) if before == stamp && now.since(since) >= settle => {}
                 Some((before, _)) if before == stamp => {
-                    seen.unsettled = true;
+                    result.unsettled = true;
                     continue;
                 }
                 _ => {
                     file.pending = Some((stamp, now));
-                    seen.unsettled = true;
+                    result.unsettled = true;
                     continue;
                 }
             }
             if file.take(&path, stamp, engine, &self.trust).await {
-                seen.changed = true;
+                result.changed = true;
             } else {
                 // The file changed while it was being read.
                 file.pending = None;
-                seen.unsettled = true;
+                result.unsettled = true;
             }
         }
-        seen
+        result
     }
 
     /// Picks one plugin per name and reports the rest as problems. The file that already
@@ -233,7 +233,13 @@ impl Directory {
 
 impl File {
     /// Loads the files. Returns false if they changed while being read.
-    async fn take(&mut self, path: &Path, stamp: Stamp, engine: &Engine, trust: &Trust) -> bool {
+    async fn take(
+        &mut self,
+        path: &Path,
+        stamp: PluginFingerprint,
+        engine: &Engine,
+        trust: &Trust,
+    ) -> bool {
         let module = path.to_owned();
         let signed = !trust.keys().is_empty();
         let read = blocking(move || read(&module, signed)).await;
@@ -243,7 +249,7 @@ impl File {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return false,
             Err(error) => Err(Refused::unnamed(error.to_string())),
         };
-        self.taken = Some(stamp);
+        self.attempted = Some(stamp);
         self.pending = None;
         match outcome {
             Ok(loaded) => {
@@ -265,7 +271,7 @@ impl File {
                 if let (Some(loaded), Some(settings)) = (&self.loaded, settings)
                     && loaded.exceeds(&settings)
                 {
-                    self.loaded = Some(Arc::new(loaded.at_rest()));
+                    self.loaded = Some(Arc::new(loaded.disabled()));
                 }
                 let runs = |loaded: &Arc<LoadedPlugin>| loaded.settings.enabled;
                 let keeps_running = self.loaded.as_ref().is_some_and(runs);
@@ -327,14 +333,14 @@ async fn ready(
         .check(&bytes, signature.as_deref())
         .map_err(|error| refused(None, chain(&error)))?;
     let origin = path.display().to_string();
-    let (set, granting) = (settings.clone(), GrantSource::Settings);
-    load(engine, bytes.into(), set, granting, origin)
+    let (set, grant_source) = (settings.clone(), GrantSource::Settings);
+    load(engine, bytes.into(), set, grant_source, origin)
         .await
-        .map_err(|unfit| refused(unfit.plugin, unfit.text))
+        .map_err(|failure| refused(failure.plugin, failure.text))
 }
 
 /// Fingerprints every plugin in the directory.
-fn survey(path: &Path) -> io::Result<BTreeMap<PathBuf, Stamp>> {
+fn fingerprint_all(path: &Path) -> io::Result<BTreeMap<PathBuf, PluginFingerprint>> {
     let mut found = BTreeMap::new();
     for entry in std::fs::read_dir(path)? {
         let file = entry?.path();
@@ -352,29 +358,29 @@ fn survey(path: &Path) -> io::Result<BTreeMap<PathBuf, Stamp>> {
     Ok(found)
 }
 
-fn stamp(module: &Path) -> io::Result<Stamp> {
-    let beside = |path: &Path| match look(path) {
-        Ok(look) => Ok(Some(look)),
+fn stamp(module: &Path) -> io::Result<PluginFingerprint> {
+    let optional = |path: &Path| match fingerprint(path) {
+        Ok(fingerprint) => Ok(Some(fingerprint)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error),
     };
-    Ok(Stamp {
-        module: look(module)?,
-        settings: beside(&module.with_extension("toml"))?,
-        signature: beside(&signature_of(module))?,
+    Ok(PluginFingerprint {
+        module: fingerprint(module)?,
+        settings: optional(&module.with_extension("toml"))?,
+        signature: optional(&signature_of(module))?,
     })
 }
 
-fn look(path: &Path) -> io::Result<Look> {
+fn fingerprint(path: &Path) -> io::Result<FileFingerprint> {
     let metadata = std::fs::metadata(path)?;
     #[cfg(unix)]
-    let node = std::os::unix::fs::MetadataExt::ino(&metadata);
+    let inode = std::os::unix::fs::MetadataExt::ino(&metadata);
     #[cfg(not(unix))]
-    let node = 0;
-    Ok(Look {
+    let inode = 0;
+    Ok(FileFingerprint {
         length: metadata.len(),
         modified: metadata.modified().ok(),
-        node,
+        inode,
     })
 }
 
@@ -387,20 +393,20 @@ fn signature_of(module: &Path) -> PathBuf {
 
 /// Reads a plugin's files, including the signature if `signed`, and fingerprints them again
 /// afterwards.
-fn read(module: &Path, signed: bool) -> io::Result<(Content, Stamp)> {
+fn read(module: &Path, signed: bool) -> io::Result<(Content, PluginFingerprint)> {
     let before = stamp(module)?;
-    if before.module.length > MODULE {
+    if before.module.length > MAX_MODULE_BYTES {
         return Err(io::Error::other(format!(
-            "the module has {} bytes; the limit is {MODULE}",
+            "the module has {} bytes; the limit is {MAX_MODULE_BYTES}",
             before.module.length
         )));
     }
     let bytes = std::fs::read(module)?;
     let settings = match before.settings {
-        Some(look) if look.length > SETTINGS => {
+        Some(fingerprint) if fingerprint.length > MAX_SETTINGS_BYTES => {
             return Err(io::Error::other(format!(
-                "the settings file has {} bytes; the limit is {SETTINGS}",
-                look.length
+                "the settings file has {} bytes; the limit is {MAX_SETTINGS_BYTES}",
+                fingerprint.length
             )));
         }
         Some(_) => Some(std::fs::read_to_string(module.with_extension("toml"))?),

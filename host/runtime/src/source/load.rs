@@ -8,11 +8,11 @@ use aedile_engine::{Engine, Grant, Grants, Manifest, Plugin};
 use super::PluginSettings;
 use crate::control::stays_shared;
 use crate::model::error::chain;
-use crate::model::schedule::Rhythm;
+use crate::model::schedule::Interval;
 use crate::model::timetable::{Cron, Timetable};
 
 /// Keeps a plugin from ticking in a busy loop.
-const SHORTEST: Duration = Duration::from_millis(100);
+const MIN_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A plugin that is ready to run.
 #[derive(Clone, Debug)]
@@ -27,14 +27,14 @@ pub(crate) struct LoadedPlugin {
     /// `None` for a plugin file or an unchanged built-in plugin.
     pub(crate) revision: Option<u64>,
     /// A newer revision that makes dry runs alongside this one.
-    pub(crate) trial: Option<Arc<Trial>>,
+    pub(crate) canary: Option<Arc<Canary>>,
     /// No live version exists: this entry only carries the canary and never ticks.
-    pub(crate) shadow: bool,
+    pub(crate) canary_only: bool,
 }
 
 /// A revision that makes dry runs before it is promoted.
 #[derive(Clone, Debug)]
-pub(crate) struct Trial {
+pub(crate) struct Canary {
     pub(crate) revision: u64,
     /// Dry-run ticks required for promotion.
     pub(crate) ticks: u32,
@@ -60,7 +60,7 @@ impl LoadedPlugin {
     }
 
     /// A disabled copy.
-    pub(crate) fn at_rest(&self) -> Self {
+    pub(crate) fn disabled(&self) -> Self {
         let mut loaded = self.clone();
         loaded.settings.enabled = false;
         loaded
@@ -83,7 +83,7 @@ pub(crate) enum GrantSource {
 
 /// Why a plugin failed to load, with its name if known.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Unfit {
+pub(crate) struct LoadFailure {
     pub(crate) plugin: Option<String>,
     pub(crate) text: String,
 }
@@ -93,31 +93,35 @@ pub(crate) async fn load(
     engine: &Engine,
     bytes: Arc<[u8]>,
     settings: PluginSettings,
-    granting: GrantSource,
+    grant_source: GrantSource,
     origin: String,
-) -> Result<Arc<LoadedPlugin>, Unfit> {
-    let unnamed = |text: String| Unfit { plugin: None, text };
+) -> Result<Arc<LoadedPlugin>, LoadFailure> {
+    let unnamed = |text: String| LoadFailure { plugin: None, text };
     let inspection = engine
         .inspect(&bytes)
         .map_err(|error| unnamed(chain(&error)))?;
     let manifest = inspection.manifest;
-    let unfit = |text: String| Unfit {
+    let failure = |text: String| LoadFailure {
         plugin: Some(manifest.name.clone()),
         text,
     };
-    let granted = match granting {
+    let granted = match grant_source {
         GrantSource::Builtin => manifest.grants.clone(),
         // A disabled plugin never ticks, so it needs no approval.
         GrantSource::Settings if !settings.enabled => manifest.grants.clone(),
         GrantSource::Settings => {
-            let granted = parse(&settings.grants).map_err(&unfit)?;
+            let granted = parse(&settings.grants).map_err(&failure)?;
             let lacking: Vec<&Grant> = manifest
                 .grants
                 .iter()
                 .filter(|grant| !granted.contains(grant))
                 .collect();
             if !lacking.is_empty() {
-                return Err(unfit(lacking_text(&manifest.grants, &granted, &lacking)));
+                return Err(failure(missing_grants_error(
+                    &manifest.grants,
+                    &granted,
+                    &lacking,
+                )));
             }
             granted
         }
@@ -126,11 +130,11 @@ pub(crate) async fn load(
     let plugin = engine
         .load(bytes, &grants)
         .await
-        .map_err(|error| unfit(chain(&error)))?;
+        .map_err(|error| failure(chain(&error)))?;
     ready(plugin, settings, origin, None)
         .await
         .map(Arc::new)
-        .map_err(unfit)
+        .map_err(failure)
 }
 
 /// Parses the schedule and has the plugin validate its configuration. For a disabled plugin
@@ -165,8 +169,8 @@ pub(crate) async fn ready(
         timetable,
         origin,
         revision,
-        trial: None,
-        shadow: false,
+        canary: None,
+        canary_only: false,
     })
 }
 
@@ -181,8 +185,11 @@ fn timetable(plugin: &Plugin, settings: &PluginSettings) -> Result<Timetable, St
             .map(Timetable::Cron)
             .map_err(|error| format!("`schedule.cron`: {error}"));
     }
-    Ok(Timetable::Every(Rhythm {
-        interval: schedule.interval.unwrap_or(wanted.interval).max(SHORTEST),
+    Ok(Timetable::Every(Interval {
+        interval: schedule
+            .interval
+            .unwrap_or(wanted.interval)
+            .max(MIN_INTERVAL),
         jitter: schedule.jitter.unwrap_or(wanted.jitter),
     }))
 }
@@ -198,7 +205,7 @@ fn parse(texts: &[String]) -> Result<Vec<Grant>, String> {
 }
 
 /// The error for missing grants, including a settings line to copy.
-fn lacking_text(wanted: &[Grant], granted: &[Grant], lacking: &[&Grant]) -> String {
+fn missing_grants_error(wanted: &[Grant], granted: &[Grant], lacking: &[&Grant]) -> String {
     let quoted = |grants: &mut dyn Iterator<Item = &Grant>| {
         grants
             .map(|grant| format!("\"{grant}\""))

@@ -6,10 +6,10 @@ mod load;
 mod settings;
 mod watch;
 
-pub(crate) use deployed::SELF;
-pub(crate) use load::{GrantSource, LoadedPlugin, Trial, load};
+pub(crate) use deployed::AUTOMATIC_AUTHOR;
+pub(crate) use load::{Canary, GrantSource, LoadedPlugin, load};
 pub use settings::{SettingsError, parse_settings, settings_warnings};
-pub(crate) use watch::{LOADING, Origin, PluginSet, Sources};
+pub(crate) use watch::{DeploySource, LOAD_TIMEOUT, PluginSet, Sources};
 
 pub use crate::model::report::Problem;
 pub use crate::model::settings::{PluginSettings, ScheduleSettings};

@@ -69,8 +69,8 @@ pub fn parse_settings(text: &str) -> Result<PluginSettings, SettingsError> {
     if let Some(value) = table.get("lease") {
         let name = value
             .as_str()
-            .ok_or_else(|| wrong("lease", "must be a string: \"reports\""))?;
-        check_lease(name).map_err(|reason| wrong("lease", &reason))?;
+            .ok_or_else(|| invalid("lease", "must be a string: \"reports\""))?;
+        check_lease(name).map_err(|reason| invalid("lease", &reason))?;
         settings.lease = Some(name.to_owned());
     }
     if let Some(value) = table.get("grants") {
@@ -79,7 +79,7 @@ pub fn parse_settings(text: &str) -> Result<PluginSettings, SettingsError> {
     if let Some(value) = table.get("kv-prefixes") {
         settings.kv_prefixes = strings("kv-prefixes", value)?;
         for prefix in &settings.kv_prefixes {
-            check_prefix(prefix).map_err(|reason| wrong("kv-prefixes", &reason))?;
+            check_prefix(prefix).map_err(|reason| invalid("kv-prefixes", &reason))?;
         }
     }
     if let Some(value) = table.get("schedule") {
@@ -91,13 +91,13 @@ pub fn parse_settings(text: &str) -> Result<PluginSettings, SettingsError> {
             ("schedule.interval", settings.schedule.interval),
             ("schedule.jitter", settings.schedule.jitter),
         ] {
-            check_interval(time.unwrap_or_default()).map_err(|error| wrong(key, &error))?;
+            check_interval(time.unwrap_or_default()).map_err(|error| invalid(key, &error))?;
         }
         if let Some(value) = table.get("cron") {
             let text = value
                 .as_str()
-                .ok_or_else(|| wrong("schedule.cron", "must be a string: \"0 3 * * *\""))?;
-            check_cron(text).map_err(|error| wrong("schedule.cron", &error))?;
+                .ok_or_else(|| invalid("schedule.cron", "must be a string: \"0 3 * * *\""))?;
+            check_cron(text).map_err(|error| invalid("schedule.cron", &error))?;
             settings.schedule.cron = Some(text.to_owned());
         }
         if let Some(value) = table.get("on-demand") {
@@ -109,7 +109,7 @@ pub fn parse_settings(text: &str) -> Result<PluginSettings, SettingsError> {
             settings.schedule.on_demand,
         ];
         if ways.into_iter().filter(|way| *way).count() > 1 {
-            return Err(wrong(
+            return Err(invalid(
                 "schedule",
                 "set only one of an interval, a cron expression and on demand",
             ));
@@ -141,7 +141,7 @@ fn boolean(key: &str, value: &Value) -> Result<bool, SettingsError> {
         Value::Integer(number) => value::boolean(&number.to_string()).ok(),
         other => other.as_bool(),
     };
-    parsed.ok_or_else(|| wrong(key, "must be true or false"))
+    parsed.ok_or_else(|| invalid(key, "must be true or false"))
 }
 
 fn limits(table: &Table, limits: &mut Limits) -> Result<(), SettingsError> {
@@ -172,7 +172,7 @@ fn limits(table: &Table, limits: &mut Limits) -> Result<(), SettingsError> {
     }
     limits
         .validate()
-        .map_err(|error| wrong("limits", &error.to_string()))
+        .map_err(|error| invalid("limits", &error.to_string()))
 }
 
 fn known(table: &Table, place: &str, keys: &[&str]) -> Result<(), SettingsError> {
@@ -196,7 +196,7 @@ fn nearest<'a>(key: &str, keys: &[&'a str]) -> Option<&'a str> {
         .map(|(_, known)| known)
 }
 
-fn wrong(key: &str, reason: &str) -> SettingsError {
+fn invalid(key: &str, reason: &str) -> SettingsError {
     SettingsError::Value {
         key: key.to_owned(),
         reason: reason.to_owned(),
@@ -206,11 +206,11 @@ fn wrong(key: &str, reason: &str) -> SettingsError {
 fn subtable<'a>(key: &str, value: &'a Value) -> Result<&'a Table, SettingsError> {
     value
         .as_table()
-        .ok_or_else(|| wrong(key, &format!("must be a table: [{key}]")))
+        .ok_or_else(|| invalid(key, &format!("must be a table: [{key}]")))
 }
 
 fn strings(key: &str, value: &Value) -> Result<Vec<String>, SettingsError> {
-    let list = || wrong(key, &format!("must be a list of strings: {key} = [\"…\"]"));
+    let list = || invalid(key, &format!("must be a list of strings: {key} = [\"…\"]"));
     value
         .as_array()
         .ok_or_else(list)?
@@ -225,10 +225,10 @@ fn duration(table: &Table, key: &str, name: &str) -> Result<Option<Duration>, Se
     };
     let text = value
         .as_str()
-        .ok_or_else(|| wrong(key, "must be a string with a unit: \"30s\", \"5m\""))?;
+        .ok_or_else(|| invalid(key, "must be a string with a unit: \"30s\", \"5m\""))?;
     value::duration(text)
         .map(Some)
-        .map_err(|reason| wrong(key, &reason))
+        .map_err(|reason| invalid(key, &reason))
 }
 
 /// A number, or a string with a unit of bytes.
@@ -242,7 +242,7 @@ fn size<T: TryFrom<u64>>(table: &Table, key: &str, name: &str) -> Result<Option<
     number
         .and_then(|number| T::try_from(number).ok())
         .map(Some)
-        .ok_or_else(|| wrong(key, "must be a number, or a string such as \"64 MiB\""))
+        .ok_or_else(|| invalid(key, "must be a number, or a string such as \"64 MiB\""))
 }
 
 fn json(value: &Value) -> serde_json::Value {
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_set_grants_only_what_is_harmless() {
+    fn an_empty_file_gives_the_default_grants() {
         let settings = parse_settings("").expect("valid");
         assert_eq!(settings.grants, crate::control::HARMLESS);
         assert!(settings.enabled && !settings.fenced && settings.kv_prefixes.is_empty());

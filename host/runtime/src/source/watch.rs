@@ -15,7 +15,7 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use super::Problem;
-use super::deployed::{Deployed, Deployments, Kit};
+use super::deployed::{Deployed, Deployments, RevisionLoader};
 use super::directory::Directory;
 use super::load::{GrantSource, LoadedPlugin, load};
 use crate::backend::PluginLookup;
@@ -23,14 +23,14 @@ use crate::model::error::RuntimeError;
 use crate::model::options::RuntimeOptions;
 
 /// Minimum time between checks for new revisions. A busy log publishes views much faster.
-const LOOK: Duration = Duration::from_millis(20);
+const REVISION_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// How long a single pass waits for deployed plugins to load.
-pub(crate) const LOADING: Duration = Duration::from_secs(120);
+pub(crate) const LOAD_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Where deployed plugins come from.
 #[derive(Debug)]
-pub(crate) struct Origin<'a> {
+pub(crate) struct DeploySource<'a> {
     /// Contains the revisions.
     pub(crate) state: &'a State,
     /// Contains the modules.
@@ -83,7 +83,7 @@ impl Sources {
         options: &RuntimeOptions,
         engine: Arc<Engine>,
         clock: SharedClock,
-        origin: Origin<'_>,
+        origin: DeploySource<'_>,
     ) -> Result<(Self, PluginSet), RuntimeError> {
         let mut builtins = Vec::with_capacity(options.builtins.len());
         for builtin in &options.builtins {
@@ -99,7 +99,7 @@ impl Sources {
                 "built-in".to_owned(),
             )
             .await
-            .map_err(|unfit| broken(unfit.text))?;
+            .map_err(|failure| broken(failure.text))?;
             let destructive: Vec<String> = loaded
                 .manifest()
                 .grants
@@ -119,14 +119,14 @@ impl Sources {
             }
             builtins.push(loaded);
         }
-        let Origin {
+        let DeploySource {
             state,
             store,
             bound,
         } = origin;
-        let kit = Kit::new(engine.clone(), store, options.trust.clone(), &builtins);
-        let mut deployed = Deployments::new(kit, clock.clone(), options.seed);
-        deployed.look(state);
+        let loader = RevisionLoader::new(engine.clone(), store, options.trust.clone(), &builtins);
+        let mut deployed = Deployments::new(loader, clock.clone(), options.seed);
+        deployed.refresh(state);
         let directory = match &options.plugin_dir {
             Some(path) => {
                 // A missing directory is fatal at startup. Later it is only reported in the
@@ -138,7 +138,7 @@ impl Sources {
                 let reserved = options.builtin_names();
                 let trust = options.trust.clone();
                 let mut directory = Directory::new(path.clone(), options.settle, reserved, trust);
-                directory.look_until_settled(&engine, &clock).await;
+                directory.scan_until_settled(&engine, &clock).await;
                 Some(directory)
             }
             None => None,
@@ -226,15 +226,15 @@ impl Sources {
         let _watcher = path
             .as_deref()
             .and_then(|path| watch_directory(path, event.clone()));
-        let mut look = self.clock.boot() + self.rescan;
+        let mut next_scan = self.clock.boot() + self.rescan;
         // Pick up rows applied since `open`.
         views.mark_changed();
         loop {
             tokio::select! {
                 biased;
                 () = stop.cancelled() => return,
-                () = event.notified() => look = self.clock.boot(),
-                () = self.clock.sleep_until(look) => {}
+                () = event.notified() => next_scan = self.clock.boot(),
+                () = self.clock.sleep_until(next_scan) => {}
                 // Under load a new view is always ready, so views are polled last.
                 () = self.deployed.progress() => self.publish(&set),
                 changed = views.changed() => {
@@ -243,29 +243,29 @@ impl Sources {
                         return;
                     }
                     let view = views.borrow_and_update().clone();
-                    self.deployed.look(&view.state);
+                    self.deployed.refresh(&view.state);
                     self.publish(&set);
                     tokio::select! {
                         biased;
                         () = stop.cancelled() => return,
-                        () = self.clock.sleep(LOOK) => {}
+                        () = self.clock.sleep(REVISION_POLL_INTERVAL) => {}
                     }
                 }
             }
-            if self.clock.boot() < look {
+            if self.clock.boot() < next_scan {
                 continue;
             }
             let Some(directory) = &mut self.directory else {
-                look = self.clock.boot() + self.rescan;
+                next_scan = self.clock.boot() + self.rescan;
                 continue;
             };
-            let seen = directory.look(&self.engine, &self.clock).await;
+            let seen = directory.scan(&self.engine, &self.clock).await;
             let wait = if seen.unsettled {
                 self.settle
             } else {
                 self.rescan
             };
-            look = self.clock.boot() + wait;
+            next_scan = self.clock.boot() + wait;
             if seen.changed {
                 self.publish(&set);
             }

@@ -25,7 +25,7 @@ pub(super) const SCRUB: &[u8] = include_bytes!("../../../builtins/modules/scrub.
 pub(crate) const KV_TTL: &[u8] = include_bytes!("../../../builtins/modules/kv_ttl.wasm");
 pub(super) const KV_TTL_NEXT: &[u8] = include_bytes!("../../../builtins/modules/kv_ttl_next.wasm");
 
-/// A bound for waits: far above what any takes on a loaded machine.
+/// Timeout for waits, generous enough for a loaded machine.
 pub(super) const LONG: Duration = Duration::from_secs(60);
 
 pub(super) struct Cluster {
@@ -35,7 +35,7 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
-    /// An empty one.
+    /// An empty cluster.
     pub(super) fn empty() -> Self {
         let dir = TempDir::new().expect("a directory");
         for name in ["objects", "plugins"] {
@@ -50,7 +50,7 @@ impl Cluster {
         }
     }
 
-    /// One whose log holds these commands.
+    /// A cluster whose log contains these commands.
     pub(super) async fn with(commands: &[Command]) -> Self {
         let cluster = Self::empty();
         cluster.append(commands).await;
@@ -69,7 +69,7 @@ impl Cluster {
             .expect("a URL")
     }
 
-    /// Statements of somebody else.
+    /// Runs SQL as another client.
     pub(super) async fn sql(&self, sql: &'static str) {
         let mut other = self.other().await;
         sqlx::raw_sql(sql).execute(&mut other).await.expect("done");
@@ -81,7 +81,7 @@ impl Cluster {
         sqlx::SqliteConnection::connect(&url).await.expect("a file")
     }
 
-    /// A snapshot that another stores.
+    /// Stores a snapshot as another node.
     pub(super) async fn store_snapshot(&self, index: i64, payload: &[u8]) {
         let mut other = self.other().await;
         sqlx::query("INSERT INTO meta_snapshot (id, applied_idx, payload) VALUES (0, ?1, ?2)")
@@ -127,13 +127,13 @@ impl Cluster {
         }
     }
 
-    /// An object that no unlink removes: a directory with something in it.
+    /// Makes an object undeletable by replacing it with a non-empty directory.
     pub(super) fn put_undeletable(&self, id: ObjectId) {
         let path = self.path(id);
         std::fs::create_dir_all(path.join("inside")).expect("a directory");
     }
 
-    /// Let an unlink remove it.
+    /// Makes the object deletable again.
     pub(super) fn mend(&self, id: ObjectId) {
         std::fs::remove_dir_all(self.path(id)).expect("a directory");
         self.put(&[id], b"data");
@@ -232,7 +232,7 @@ impl Cluster {
         view
     }
 
-    /// Wait until the status says so.
+    /// Waits until the status satisfies the condition.
     pub(super) async fn until(
         &self,
         handle: &crate::RuntimeHandle,

@@ -22,7 +22,7 @@ async fn leading() -> (Cluster, crate::RuntimeHandle) {
     (cluster, handle)
 }
 
-/// Store a snapshot of another's history at the last row.
+/// Stores a snapshot of a different history at the last row.
 async fn doctor(cluster: &Cluster) {
     let view = cluster.view().await;
     let mut state = view.state;
@@ -56,7 +56,7 @@ async fn a_diverged_node_gives_the_lease_back_and_contends_again_once_cleared() 
     assert_eq!(leases[0].expires.0, 0, "the lease is still held");
     handle.stop().await;
 
-    // A restart does not forget.
+    // The divergence survives a restart.
     let parts = cluster.parts("a").await;
     let handle = Runtime::start(cluster.options("a"), parts)
         .await

@@ -1,4 +1,4 @@
-//! Reservations that lapse.
+//! Expiry of reservations.
 
 use aedile_state::Command;
 
@@ -22,9 +22,8 @@ async fn automq_1171_a_hundred_thousand_lapsed_reservations_are_one_row() {
     assert_eq!(view.state.counts().reservations, 0);
 }
 
-/// The deadline is the database's: not before it, and without waiting for
-/// another round after it. One that lapsed while nobody led goes with the first
-/// tick.
+/// A reservation expires at its deadline by the database clock, neither earlier nor a round
+/// later. One that became due while there was no leader expires in the first tick.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn automq_3523_a_reservation_lapses_at_its_deadline_not_before() {
     let cluster = Cluster::empty();
@@ -59,8 +58,8 @@ async fn automq_3523_a_reservation_lapses_at_its_deadline_not_before() {
     again.stop().await;
 }
 
-/// PicoMQ accepts a commit of an id whose reservation has lapsed. So what was
-/// uploaded under it is nobody's to delete, whichever comes first.
+/// PicoMQ accepts a commit after the reservation has expired, so the upload must survive
+/// whichever happens first.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn risingwave_1583_a_commit_beside_the_expiry_finds_its_bytes() {
     let mut world = World::new();

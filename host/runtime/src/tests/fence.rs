@@ -1,4 +1,4 @@
-//! A term that another took while this node still believes in it.
+//! Fencing of a node that has lost its lease without noticing.
 
 use aedile_state::{ObjectId, Operation};
 
@@ -6,8 +6,8 @@ use super::cluster::{Cluster, SCRUB};
 use crate::guard::testing::World;
 use crate::{Builtin, PluginSettings, Role, Runtime, RuntimeError};
 
-/// Whoever acquires the lease loses it in the same statement, unseen: what the
-/// statement answers is the row before this.
+/// Takes the lease away within the statement that acquires it. The statement still returns
+/// the acquired row.
 const THIEF: &str = "CREATE TRIGGER thief AFTER UPDATE OF epoch ON meta_lease BEGIN \
      UPDATE meta_lease SET holder = 'thief', epoch = epoch + 1, \
      expires_at_ms = 9000000000000 WHERE id = 0; END";
@@ -24,7 +24,7 @@ async fn scene() -> (Cluster, Vec<ObjectId>) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_fenced_plugin_changes_nothing_once_the_term_is_anothers() {
+async fn a_fenced_plugin_changes_nothing_after_losing_the_lease() {
     for fenced in [true, false] {
         let (cluster, _) = scene().await;
         let before = cluster.view().await.index;

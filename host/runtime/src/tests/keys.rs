@@ -1,4 +1,4 @@
-//! Values below `aedile/` that nobody of ours wrote: each is read or passed over.
+//! Malformed values below `aedile/` are parsed or skipped, without a panic.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -19,7 +19,7 @@ fn number() -> impl Strategy<Value = i64> {
     ]
 }
 
-/// JSON of each form that lies there, with numbers that make no sense, or no JSON.
+/// Each stored JSON format with nonsensical numbers, or invalid JSON.
 fn value() -> impl Strategy<Value = Vec<u8>> {
     let forms = (
         number(),
@@ -60,7 +60,7 @@ const KEYS: [&str; 7] = [
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(500))]
     #[test]
-    fn no_value_of_our_keys_panics_and_none_makes_a_new_orphan_old(
+    fn malformed_control_values_neither_panic_nor_age_orphans(
         values in proptest::collection::vec(value(), KEYS.len()),
         now in number(),
     ) {

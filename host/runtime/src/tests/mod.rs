@@ -1,11 +1,12 @@
-//! The runtime on real parts: a SQLite log, a directory of objects, a real
-//! keeper and the modules that ship.
+//! Tests with real adapters: a SQLite log, a directory store, a lease keeper and the
+//! built-in modules.
 
 pub(crate) mod cluster;
 mod divergence;
 mod expiry;
 mod fence;
 mod keys;
+mod layers;
 mod named;
 mod ownership;
 mod parking;

@@ -1,4 +1,4 @@
-//! Plugins with a lease of their own, freezing, and nodes that never lead.
+//! Named leases, freezes, and nodes that never contend.
 
 use aedile_lease::Freezer;
 use aedile_log::Reader;
@@ -88,7 +88,7 @@ async fn a_plugin_with_a_lease_runs_where_that_one_is_held() {
         .await;
     assert_eq!(ticks(&second.status()), 0);
 
-    // Given up by itself: the other one takes it, and the shared one stays.
+    // Stepping down from the named lease does not affect the shared one.
     let log = cluster.log().await;
     let by = ("ann", "OPS-7");
     let term = (Some("sweeps"), epoch);

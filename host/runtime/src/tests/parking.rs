@@ -1,4 +1,4 @@
-//! Objects that cannot be deleted, from the first failure to the operator's word.
+//! Undeletable objects, from the first failure to the operator's retry.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use crate::control::parked::{Asked, PREFIX, Parked, Request};
 use crate::guard::testing::World;
 use crate::{Retries, Runtime, RuntimeHandle, RuntimeOptions};
 
-/// A curve that a test can wait for.
+/// A backoff schedule that is short enough for a test.
 fn quick(cluster: &Cluster, node: &str) -> RuntimeOptions {
     let mut options = cluster.options(node);
     options.retries = Retries {
@@ -36,7 +36,7 @@ async fn ask(cluster: &Cluster, asked: Asked) {
     cluster.append(&[request.command(1)]).await;
 }
 
-/// 40 objects that no unlink removes, among 400.
+/// 400 objects, of which 40 are undeletable.
 async fn stuck() -> (Cluster, Vec<ObjectId>, Vec<ObjectId>) {
     let mut world = World::new();
     let live = world.objects(2);
@@ -52,7 +52,7 @@ async fn stuck() -> (Cluster, Vec<ObjectId>, Vec<ObjectId>) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn thanos_7497_what_cannot_go_is_parked_in_few_rows_and_a_successor_leaves_it() {
+async fn thanos_7497_undeletable_objects_stay_parked_across_leaders() {
     let (cluster, stuck, rest) = stuck().await;
     let first = start(&cluster, "a").await;
     let status = cluster
@@ -76,7 +76,7 @@ async fn thanos_7497_what_cannot_go_is_parked_in_few_rows_and_a_successor_leaves
         "one key for all of them"
     );
 
-    // Rows since the queue was as it is now: a few for all 40, not one for each.
+    // Parking all 40 takes a few log rows, not one each.
     let index = view.index;
     first.stop().await;
     let second = start(&cluster, "b").await;
@@ -98,7 +98,7 @@ async fn thanos_7497_what_cannot_go_is_parked_in_few_rows_and_a_successor_leaves
     let failing = second.status().backlog.backed_off;
     assert_eq!(failing, 0, "a successor tried them by itself");
 
-    // Mended and retried, they go; the entries go with them.
+    // Once fixed and retried, the objects and their parked entries are deleted.
     for &id in &stuck {
         cluster.mend(id);
     }
@@ -130,13 +130,13 @@ async fn parking_takes_rows_by_the_batch_not_by_the_object() {
         .await;
     node.stop().await;
     let rows = cluster.view().await.index - before;
-    // One clean for the 360, and one for the 40; a second of each where a tick
-    // or a gathering falls between.
+    // One clean for the 360 and one for the 40. A tick or batch boundary can split each in
+    // two.
     assert!(rows <= 6, "{rows} rows");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_request_waits_for_a_holder_and_a_pass_is_one() {
+async fn a_single_pass_handles_pending_parked_requests() {
     let (cluster, stuck, _) = stuck().await;
     let node = start(&cluster, "a").await;
     cluster

@@ -11,7 +11,7 @@ use crate::guard::testing::{EPOCH, NODE, World, composite_bytes as composite};
 
 const PAST: i64 = 1_600_000_000_000;
 
-/// Everything that a queue can hold.
+/// A queue with every kind of mark.
 struct Everything {
     cluster: Cluster,
     live: Vec<ObjectId>,
@@ -104,7 +104,7 @@ async fn a_pass_does_what_its_plan_says_and_the_second_appends_nothing() {
     let outcome = cluster.pass().await;
     let after = cluster.view().await;
 
-    // What must be there is, and what must be gone is.
+    // Exactly the expected objects remain.
     let kept = all.live.iter().chain(&all.keep).chain(&all.composite.1);
     let kept = kept.chain(&all.unreadable.1).chain(&all.marked_composite.1);
     for id in kept.chain(&[all.composite.0, all.unreadable.0, all.marked_live]) {
@@ -130,7 +130,7 @@ async fn a_pass_does_what_its_plan_says_and_the_second_appends_nothing() {
     assert_eq!(left, BTreeSet::from(expected));
     assert_eq!(after.state.counts().reservations, 2);
 
-    // The plan said so.
+    // The pass matches the plan.
     let planned: BTreeSet<_> = plan
         .deletes
         .iter()
@@ -163,7 +163,7 @@ async fn a_pass_does_what_its_plan_says_and_the_second_appends_nothing() {
     assert_eq!(plan.expires.len(), 4);
     assert_eq!(plan.refused, []);
 
-    // What was left is named, by both.
+    // Both report the objects that were not deleted.
     let Outcome::LeftOver {
         totals,
         parked,
@@ -204,7 +204,7 @@ async fn a_pass_does_what_its_plan_says_and_the_second_appends_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn in_the_wrong_directory_nothing_goes_and_nothing_is_forgotten() {
+async fn the_wrong_directory_blocks_deleting_and_cleaning() {
     let mut world = World::new();
     let live = world.objects(40);
     let delete = world.marked(10, Operation::Delete);
@@ -238,12 +238,12 @@ async fn in_the_wrong_directory_nothing_goes_and_nothing_is_forgotten() {
     for &id in &keep {
         assert!(view.state.mark(id).is_some());
     }
-    // In the right one all of it goes.
+    // With the right directory, everything is deleted.
     assert_eq!(cluster.pass().await.totals().deleted, 10);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn with_nothing_to_look_for_the_operator_confirms_an_empty_store() {
+async fn an_empty_store_without_live_objects_needs_confirmation() {
     let mut world = World::new();
     world.marked(10, Operation::Delete);
     let cluster = Cluster::with(&world.commands).await;
@@ -267,11 +267,11 @@ async fn with_nothing_to_look_for_the_operator_confirms_an_empty_store() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn with_nothing_to_look_for_the_rest_of_the_queue_shows_the_store() {
+async fn remaining_marks_identify_a_store_without_live_objects() {
     let mut world = World::new();
     let marked = world.marked(1100, Operation::Delete);
     let cluster = Cluster::with(&world.commands).await;
-    // The holder before died after its first deletes, and before it cleaned their marks.
+    // The previous leader crashed after deleting objects but before cleaning their marks.
     cluster.put(&marked[1000..], b"data");
     let outcome = cluster.pass().await;
     assert!(
@@ -281,12 +281,12 @@ async fn with_nothing_to_look_for_the_rest_of_the_queue_shows_the_store() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_live_composite_that_cannot_be_read_holds_back_what_may_be_its_parts() {
+async fn an_unreadable_live_composite_protects_its_possible_parts() {
     let mut world = World::new();
     let live = world.objects(2);
     let delete = world.marked(3, Operation::Delete);
     let (unreadable, parts) = world.composite();
-    // Marked by mistake: only the composite's own bytes say that it is read.
+    // Marked by mistake: only the composite's links show that the object is in use.
     world.compact(&parts[..1], &[Operation::Delete]);
     let younger = world.marked(4, Operation::Delete);
     let cluster = Cluster::with(&world.commands).await;
@@ -310,7 +310,7 @@ async fn a_live_composite_that_cannot_be_read_holds_back_what_may_be_its_parts()
     assert!(delete.iter().all(|&id| cluster.has(id)));
     assert_eq!(failed.len(), 4, "{failed:?}");
     assert!(text.contains(&format!("composite {unreadable}")), "{text}");
-    // Restored, it goes on, and its parts stay.
+    // Once the composite is restored, cleaning resumes and its parts are kept.
     cluster.put(&[unreadable], &composite(&parts));
     let outcome = cluster.pass().await;
     assert_eq!(outcome.totals().deleted, 3, "{outcome:?}");

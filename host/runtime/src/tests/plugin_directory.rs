@@ -36,7 +36,7 @@ fn version<'a>(status: &'a Status, name: &str) -> Option<&'a str> {
     Some(&plugin.version)
 }
 
-/// Wait until the plugin rests, or runs again.
+/// Waits until the plugin is disabled or enabled.
 async fn until_it_rests(cluster: &Cluster, handle: &RuntimeHandle, rests: bool) -> Arc<Status> {
     let found = |status: &Status| {
         let ttl = status.plugins.iter().find(|plugin| plugin.name == "kv-ttl");
@@ -54,7 +54,7 @@ fn problem(status: &Status, file: &str, text: &str) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_file_runs_is_replaced_outlives_a_broken_one_and_stops() {
+async fn a_plugin_file_can_be_added_replaced_broken_and_removed() {
     let mut world = World::new();
     for key in ["tmp/a", "tmp/b", "kept"] {
         world.apply(Command::PutKv {
@@ -65,11 +65,15 @@ async fn a_file_runs_is_replaced_outlives_a_broken_one_and_stops() {
     let cluster = Cluster::with(&world.commands).await;
     let handle = start(&cluster).await;
 
-    // Without its settings it is not run, and the text says what to write.
+    // Without settings the plugin does not run, and the error shows what to add.
     write(&cluster, "ttl.wasm", KV_TTL);
     let status = cluster
         .until(&handle, "it is refused", |status| {
-            problem(status, "ttl.wasm", "let its settings file say: grants = [")
+            problem(
+                status,
+                "ttl.wasm",
+                "put this in its settings file: grants = [",
+            )
         })
         .await;
     assert_eq!(version(&status, "kv-ttl"), None);
@@ -90,7 +94,7 @@ async fn a_file_runs_is_replaced_outlives_a_broken_one_and_stops() {
     assert_eq!(state.kv_get("tmp/a"), None);
     assert!(state.kv_get("kept").is_some());
 
-    // A newer one, moved in place, takes over.
+    // A new version that is renamed into place takes over.
     write(&cluster, ".incoming", KV_TTL_NEXT);
     std::fs::rename(
         cluster.plugins().join(".incoming"),
@@ -105,7 +109,7 @@ async fn a_file_runs_is_replaced_outlives_a_broken_one_and_stops() {
         .await;
     let newer = version(&status, "kv-ttl").expect("it runs").to_owned();
 
-    // A broken one leaves it running and is named, with the reason.
+    // A broken module is reported, and the previous version keeps running.
     write(&cluster, "ttl.wasm", &KV_TTL[..KV_TTL.len() / 2]);
     let status = cluster
         .until(&handle, "the broken one is named", |status| {
@@ -115,7 +119,7 @@ async fn a_file_runs_is_replaced_outlives_a_broken_one_and_stops() {
     assert_eq!(version(&status, "kv-ttl"), Some(newer.as_str()));
     assert!(status.problems[0].keeps_running);
 
-    // So does a settings file with a mistake, until it is mended.
+    // The same holds for an invalid settings file.
     write(&cluster, "ttl.wasm", KV_TTL_NEXT);
     write(&cluster, "ttl.toml", SETTINGS.replace("grants", "grant"));
     cluster
@@ -134,7 +138,7 @@ async fn a_file_runs_is_replaced_outlives_a_broken_one_and_stops() {
         .until(&handle, "it is mended", |status| status.problems.is_empty())
         .await;
 
-    // Turned off, it is shown; removed, it is not.
+    // A disabled plugin appears in the status; a removed one does not.
     write(&cluster, "ttl.toml", format!("enabled = false\n{SETTINGS}"));
     cluster
         .until(&handle, "it is turned off", |status| {
@@ -142,14 +146,14 @@ async fn a_file_runs_is_replaced_outlives_a_broken_one_and_stops() {
             ttl.is_some_and(|ttl| ttl.state == PluginState::Disabled)
         })
         .await;
-    // That needs no more than the one line.
+    // Disabling needs only this one line.
     write(&cluster, "ttl.toml", SETTINGS);
     until_it_rests(&cluster, &handle, false).await;
     write(&cluster, "ttl.toml", "enabled = false");
     let status = until_it_rests(&cluster, &handle, true).await;
     assert_eq!(status.problems, []);
 
-    // What it may no longer do it does no longer, even if it cannot run without.
+    // A revoked grant takes effect even if the plugin cannot run without it.
     for less in [
         SETTINGS.replace(r#", "commands.delete-kv""#, ""),
         SETTINGS
@@ -179,7 +183,7 @@ async fn a_file_runs_is_replaced_outlives_a_broken_one_and_stops() {
     handle.stop().await;
 }
 
-/// spin#1817: a watcher saw every new module, and no change of what stood beside it.
+/// spin#1817: a watcher noticed new modules but not changes to their settings.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn spin_1817_settings_that_change_alone_take_effect() {
     let mut world = World::new();
@@ -217,7 +221,7 @@ async fn spin_1817_settings_that_change_alone_take_effect() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_name_runs_once() {
+async fn only_one_plugin_runs_per_name() {
     let cluster = Cluster::with(&World::new().commands).await;
     write(&cluster, "a.wasm", KV_TTL);
     write(&cluster, "a.toml", SETTINGS);
@@ -231,7 +235,7 @@ async fn one_name_runs_once() {
     let status = handle.status();
     assert_eq!(version(&status, "kv-ttl"), Some("0.1.0"));
     assert!(
-        problem(&status, "mine.wasm", "as a built-in plugin is"),
+        problem(&status, "mine.wasm", "belongs to a built-in plugin"),
         "{status:#?}"
     );
 
@@ -243,7 +247,7 @@ async fn one_name_runs_once() {
         })
         .await;
     assert_eq!(version(&status, "kv-ttl"), Some("0.1.0"));
-    // The first goes; the second takes its name.
+    // When the first file is removed, the second takes over the name.
     std::fs::remove_file(cluster.plugins().join("a.wasm")).expect("removed");
     cluster
         .until(&handle, "the second runs", |status| {
@@ -254,7 +258,7 @@ async fn one_name_runs_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_directory_that_is_not_there_is_a_mistake() {
+async fn a_missing_plugin_directory_fails_startup() {
     let cluster = Cluster::empty();
     let mut options = cluster.options("a");
     options.plugin_dir = Some(cluster.plugins().join("missing"));

@@ -1,4 +1,4 @@
-//! Terms: won, lost, shared by mistake; plugins that fail.
+//! Terms that are won, lost or overlap, and plugins that fail.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -62,7 +62,7 @@ async fn a_backlog_drains_at_once_and_the_successor_goes_on() {
         .await;
     second.stop().await;
 
-    // What it told others.
+    // The heartbeat row.
     let reader = Reader::open(&cluster.url(), &cluster.clock)
         .await
         .expect("a reader");
@@ -76,9 +76,9 @@ async fn a_backlog_drains_at_once_and_the_successor_goes_on() {
     let names: Vec<_> = nodes.iter().map(|node| node.node.as_str()).collect();
     assert_eq!(names, ["a", "b"]);
     assert_eq!(nodes[0].status["role"], "stopped");
-    // By it others judge whether it is gone.
+    // Other nodes use the interval to detect a dead node.
     assert!(nodes[0].status["heartbeat_ms"].as_u64() > Some(0));
-    // Neither ticks of nothing nor a follower leave anything in the log.
+    // Idle ticks and followers append nothing to the log.
     let rows = cluster.view().await.index;
     assert!(rows > 0);
     let leases = reader.lease_rows().await.expect("the lease");
@@ -87,7 +87,7 @@ async fn a_backlog_drains_at_once_and_the_successor_goes_on() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn two_holders_by_mistake_do_each_thing_once() {
+async fn overlapping_leaders_clean_each_mark_once() {
     let mut world = World::new();
     let live = world.objects(10);
     let delete = world.marked(1_000, Operation::Delete);
@@ -129,8 +129,7 @@ async fn two_holders_by_mistake_do_each_thing_once() {
         assert_eq!((n, m), (chunk.len(), chunk.len()));
         for (a, b) in first.iter().zip(&second) {
             use crate::guard::Item::{Applied, Redundant};
-            // Whoever came second was told that the other had done it, or was
-            // told by the queue that there was nothing left to delete.
+            // The second leader finds the work already done.
             let once = matches!((a, b), (Applied, Redundant) | (Redundant, Applied));
             assert!(once, "{a:?} and {b:?}");
         }
@@ -307,7 +306,7 @@ async fn an_idle_holder_leaves_the_log_alone() {
     reader.close().await;
 }
 
-/// A store that takes requests and never answers keeps nobody from leaving.
+/// A store that never responds must not block shutdown.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_store_that_hangs_does_not_hold_up_the_handover() {
     let mut world = World::new();

@@ -15,29 +15,29 @@ use crate::guard::{Guards, KeyRule, Tries};
 use crate::host::{KvQuota, PluginHost};
 use crate::model::error::RuntimeError;
 use crate::model::options::RuntimeOptions;
-use crate::node::pass::Held;
-use crate::node::shared::Shared;
+use crate::node::context::NodeContext;
+use crate::node::pass::AcquiredTerm;
 use crate::source::PluginSet;
 
 /// A term, held until [`Ticks::end`].
 #[derive(Debug)]
 pub struct Ticks {
-    shared: Arc<Shared>,
+    context: Arc<NodeContext>,
     keeper: Keeper,
-    held: Held,
+    held: AcquiredTerm,
 }
 
 impl Ticks {
     /// Catch up with the log and wait for the lease.
     ///
     /// # Errors
-    /// The lease was not to be had, or the log does not answer.
+    /// The lease was not acquired in time, or the log is unreachable.
     pub async fn begin(
         options: RuntimeOptions,
         parts: Parts,
         wait: Duration,
     ) -> Result<Self, RuntimeError> {
-        let (shared, keeper) = share(
+        let (context, keeper) = build_context(
             options,
             parts,
             crate::backend::services::Services::default(),
@@ -45,14 +45,14 @@ impl Ticks {
             Tries::Once,
         );
         let stop = CancellationToken::new();
-        match Held::begin(&shared, &keeper, Some(wait), &stop).await {
+        match AcquiredTerm::begin(&context, &keeper, Some(wait), &stop).await {
             Ok(held) => Ok(Self {
-                shared,
+                context,
                 keeper,
                 held,
             }),
             Err(error) => {
-                close(keeper, shared.log.clone()).await;
+                close(keeper, context.deps.log.clone()).await;
                 Err(error)
             }
         }
@@ -66,11 +66,11 @@ impl Ticks {
     /// log, and the database's time in milliseconds.
     ///
     /// # Errors
-    /// The term is over, or the log does not answer.
+    /// The term has ended, or the log is unreachable.
     pub async fn host(&self, plugin: &str) -> Result<(Box<dyn Host>, i64), RuntimeError> {
         let backend = &self.guards().backend;
         let pinned = async { Ok((backend.fresh().await?, backend.now().await?.0)) };
-        let (view, now) = pinned.await.map_err(|trouble| match trouble {
+        let (view, now) = pinned.await.map_err(|error| match error {
             BackendError::LeaseLost => RuntimeError::LeaseLost,
             BackendError::Unavailable(reason) => RuntimeError::Unavailable { reason },
         })?;
@@ -90,7 +90,7 @@ impl Ticks {
         Ok((Box::new(host), now))
     }
 
-    /// What a tick is to heed.
+    /// The stop signal and authority check for a tick.
     pub fn control(&self) -> Control {
         let authority = self.guards().backend.authority.clone();
         Control {
@@ -101,12 +101,12 @@ impl Ticks {
 
     /// The log.
     pub fn log(&self) -> &Log {
-        &self.shared.log
+        &self.context.deps.log
     }
 
-    /// Join what is in flight, release the lease, close the parts.
+    /// Waits for requests in flight, releases the lease and closes the log.
     pub async fn end(self) {
         self.held.end(&self.keeper).await;
-        close(self.keeper, self.shared.log.clone()).await;
+        close(self.keeper, self.context.deps.log.clone()).await;
     }
 }

@@ -1,4 +1,4 @@
-//! The runtime as a whole: start, status, stop; and a single pass.
+//! Entry points: start and stop a node, or run a single pass.
 
 #[cfg(feature = "bench")]
 pub mod bench;
@@ -17,50 +17,49 @@ use tokio_util::sync::CancellationToken;
 use crate::backend::services::Services;
 use crate::control::compat::LeasePolicy;
 use crate::control::stop_file;
-use crate::guard::{DeferredDeletes, Tries};
+use crate::guard::Tries;
 use crate::model::entropy::Entropy;
 use crate::model::error::RuntimeError;
 use crate::model::options::RuntimeOptions;
 use crate::model::report::Outcome;
-use crate::model::schedule::Policy;
 use crate::model::status::Status;
+use crate::node::context::{Dependencies, NodeContext};
 use crate::node::election::Election;
+use crate::node::lease_state::LeaseState;
 use crate::node::observer::Observer;
-use crate::node::shared::{Shared, SharedParts};
+use crate::node::status::StatusBuilder;
 use crate::node::supervisor::Supervisor;
-use crate::scheduler::Book;
-use crate::source::{LOADING, Origin, PluginSet, Sources};
+use crate::source::{DeploySource, LOAD_TIMEOUT, PluginSet, Sources};
 
-/// The adapters that the runtime works with. It owns them from then on and
-/// closes them when it stops.
+/// The adapters that the runtime uses. It takes ownership and closes them when it stops.
 #[derive(Debug)]
 pub struct Parts {
-    /// Time.
+    /// The clock.
     pub clock: SharedClock,
     /// The Wasm engine.
     pub engine: Arc<Engine>,
     /// The metadata log.
     pub log: Log,
-    /// The lease.
+    /// The keeper of the shared lease.
     pub keeper: Keeper,
     /// The object store.
     pub store: Store,
 }
 
-/// Longest that a stop waits for what the store does later.
-const SETTLE: Duration = Duration::from_secs(2);
+/// How long shutdown waits for the store's deferred cleanup.
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The way to start the runtime.
+/// Starts a node or runs a single pass.
 #[derive(Debug)]
 pub struct Runtime;
 
 impl Runtime {
-    /// Start following the leadership. Returns once the plugins that are there
-    /// are loaded; everything else is in the status.
+    /// Starts a node. Returns once the initial plugins are loaded. Later failures are
+    /// reported in the status.
     ///
     /// # Errors
-    /// An option out of range, a built-in plugin that does not load, or a plugin
-    /// directory that is not there. The parts are closed then.
+    /// An option is invalid, a built-in plugin fails to load, or the plugin directory is
+    /// unreadable. `parts` are closed on failure.
     pub async fn start(
         options: RuntimeOptions,
         parts: Parts,
@@ -77,7 +76,7 @@ impl Runtime {
         parts: Parts,
         services: Services,
     ) -> Result<RuntimeHandle, RuntimeError> {
-        // What is not there in time is loaded while the rest runs.
+        // Plugins that take longer continue loading in the background.
         let opened = open(&options, &parts, options.catch_up).await;
         let (sources, set) = match opened {
             Ok(opened) => opened,
@@ -89,53 +88,57 @@ impl Runtime {
         let path = options.plugin_dir.clone();
         let log = parts.log.clone();
         let tries = Tries::OnTheCurve(options.retries);
-        let (shared, keeper) = share(options, parts, services, set, tries);
+        let (context, keeper) = build_context(options, parts, services, set, tries);
         let stop = CancellationToken::new();
-        let status = watch::Sender::new(Arc::new(shared.status()));
+        let status = watch::Sender::new(Arc::new(StatusBuilder::new(&context).build()));
         let receiver = status.subscribe();
         let views = log.views();
-        let follow = sources.follow(shared.set.clone(), views, stop.clone(), path);
+        let follow = sources.follow(context.plugins.set.clone(), views, stop.clone(), path);
         let follow = tokio::spawn(follow);
-        let stops = shared.options.stop_file.clone().map(|path| {
-            let (stops, clock) = (shared.stops.clone(), shared.clock.clone());
+        let stops = context.deps.options.stop_file.clone().map(|path| {
+            let (stops, clock) = (context.plugins.stops.clone(), context.deps.clock.clone());
             tokio::spawn(stop_file::follow(path, stops, clock, stop.clone()))
         });
-        let supervisor = Supervisor::new(shared.clone(), keeper, status);
+        let supervisor = Supervisor::new(context.clone(), keeper, status);
         let (stopping, ended) = (stop.clone(), stop.clone().drop_guard());
-        let (store, clock) = (shared.store.clone(), shared.clock.clone());
+        let (store, clock) = (context.deps.store.clone(), context.deps.clock.clone());
         let work = tokio::spawn(async move {
             supervisor.run(stopping).await;
-            // Whoever ends first takes the rest with it.
+            // Stop the other tasks even if the supervisor ended on its own.
             drop(ended);
             let _ = follow.await;
             if let Some(stops) = stops {
                 let _ = stops.await;
             }
             log.close().await;
-            if clock.timeout(SETTLE, store.settle()).await.is_err() {
+            if clock
+                .timeout(CLEANUP_TIMEOUT, store.settle())
+                .await
+                .is_err()
+            {
                 let objects = store.leave();
                 tracing::info!(
                     objects,
-                    "stopped; empty directories of deleted objects are left"
+                    "stopped before removing the empty directories of deleted objects"
                 );
             }
         });
         Ok(RuntimeHandle {
-            shared,
+            context,
             status: receiver,
             stop,
             work: Some(work),
         })
     }
 
-    /// One pass: acquire the lease as usual, tick every plugin until nothing is
-    /// left to do, trying each object once, then release and close everything.
+    /// Runs a single pass: acquires the lease, ticks every plugin until no work remains,
+    /// releases the lease and closes `parts`. Each object is tried once.
     ///
-    /// `wait` bounds how long the lease is waited for; none waits until
-    /// `stop` is cancelled.
+    /// `wait` limits the wait for the lease. With `None`, it lasts until `stop` is
+    /// cancelled.
     ///
     /// # Errors
-    /// The lease was not to be had, it was lost on the way, or a part failed.
+    /// The lease was not acquired in time or was lost, or an adapter failed.
     pub async fn run_until_idle(
         options: RuntimeOptions,
         parts: Parts,
@@ -156,21 +159,21 @@ impl Runtime {
         wait: Option<Duration>,
         stop: CancellationToken,
     ) -> Result<Outcome, RuntimeError> {
-        let set = match open(&options, &parts, LOADING).await {
+        let set = match open(&options, &parts, LOAD_TIMEOUT).await {
             Ok((_, set)) => set,
             Err(error) => {
                 close(parts.keeper, parts.log).await;
                 return Err(error);
             }
         };
-        let (shared, keeper) = share(options, parts, services, set, Tries::Once);
+        let (context, keeper) = build_context(options, parts, services, set, Tries::Once);
         let mut election = Election::new(keeper);
-        let outcome = crate::node::pass::run(&shared, &mut election, wait, &stop).await;
-        election.stop(&shared).await;
-        shared.log.clone().close().await;
+        let outcome = crate::node::pass::run(&context, &mut election, wait, &stop).await;
+        election.stop(&context).await;
+        context.deps.log.clone().close().await;
         tokio::select! {
             biased;
-            () = shared.store.settle() => {}
+            () = context.deps.store.settle() => {}
             () = stop.cancelled() => {}
         }
         outcome
@@ -188,7 +191,7 @@ async fn open(
         LeasePolicy::of(state.dialect()).check_take_over()?;
     }
     let (engine, clock) = (parts.engine.clone(), parts.clock.clone());
-    let origin = Origin {
+    let origin = DeploySource {
         state: &state,
         store: parts.store.clone(),
         bound,
@@ -201,55 +204,45 @@ async fn close(keeper: Keeper, log: Log) {
     log.close().await;
 }
 
-fn share(
+fn build_context(
     options: RuntimeOptions,
     parts: Parts,
     services: Services,
     set: PluginSet,
     tries: Tries,
-) -> (Arc<Shared>, Keeper) {
-    let policy = Policy {
-        failures: options.failures,
-        quarantine: options.quarantine,
-        reject_wait: options.reject_wait,
-    };
-    let freezer = Freezer::new(parts.keeper.options().url.clone(), parts.clock.clone());
-    let shared = Shared::new(SharedParts {
+) -> (Arc<NodeContext>, Keeper) {
+    let deps = Dependencies {
         entropy: Arc::new(Entropy::new(options.seed)),
-        book: Arc::new(Book::new(parts.clock.clone(), policy)),
-        aside: Arc::new(DeferredDeletes::new(tries)),
+        freezer: Freezer::new(parts.keeper.options().url.clone(), parts.clock.clone()),
         options,
         services,
         clock: parts.clock,
         log: parts.log,
         store: parts.store,
-        set,
-        leadership: parts.keeper.leadership(),
-        holder: parts.keeper.holder().to_owned(),
-        freezer,
-    });
-    (shared, parts.keeper)
+    };
+    let leases = LeaseState::new(&parts.keeper);
+    (NodeContext::new(deps, leases, set, tries), parts.keeper)
 }
 
-/// A running runtime. Dropping it without [`RuntimeHandle::stop`] asks it to stop
-/// and waits for nothing.
+/// A running node. Dropping the handle requests a stop without waiting; use
+/// [`RuntimeHandle::stop`] to wait.
 #[derive(Debug)]
 pub struct RuntimeHandle {
-    shared: Arc<Shared>,
+    context: Arc<NodeContext>,
     status: watch::Receiver<Arc<Status>>,
     stop: CancellationToken,
     work: Option<JoinHandle<()>>,
 }
 
 impl RuntimeHandle {
-    /// What the runtime knows about itself now.
+    /// The node's current status.
     pub fn status(&self) -> Arc<Status> {
-        Arc::new(self.shared.status())
+        Arc::new(StatusBuilder::new(&self.context).build())
     }
 
-    /// What looks at this node for others.
+    /// A cloneable handle for inspecting the node.
     pub fn observer(&self) -> Observer {
-        Observer::new(self.shared.clone(), self.status.clone())
+        Observer::new(self.context.clone(), self.status.clone())
     }
 
     /// The status as it changes, at most five times a second. The sender is
@@ -258,14 +251,14 @@ impl RuntimeHandle {
         self.status.clone()
     }
 
-    /// Stop: the ticks end, the lease is released, the log is closed; every
-    /// task has been joined when this returns.
+    /// Ends the ticks, releases the lease and closes the log. Every task has been joined on
+    /// return.
     pub async fn stop(mut self) {
         self.stop.cancel();
         if let Some(work) = self.work.take()
             && let Err(error) = work.await
         {
-            tracing::error!(%error, "the runtime did not end well");
+            tracing::error!(%error, "runtime task failed");
         }
     }
 }

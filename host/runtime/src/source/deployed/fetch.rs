@@ -9,14 +9,14 @@ use aedile_supply::Trust;
 use bytes::Bytes;
 use tokio::sync::mpsc;
 
-use super::entry::Verdict;
+use super::select::LoadState;
 use crate::control::{ModuleRef, Record, StoredModule, lacking};
 use crate::model::error::chain;
 use crate::source::load::{LoadedPlugin, ready};
 
 /// Loads revisions.
 #[derive(Debug)]
-pub(crate) struct Kit {
+pub(crate) struct RevisionLoader {
     pub(crate) engine: Arc<Engine>,
     pub(crate) store: Store,
     /// The signing keys that this node trusts.
@@ -38,22 +38,22 @@ pub(super) struct Job {
 /// Why a revision was not loaded.
 pub(super) enum FetchError {
     /// The revision is refused or needs approval, so a retry would not help.
-    Verdict(Verdict),
+    Permanent(LoadState),
     /// The load will be retried. It is `transient` if no operator action is needed.
-    Failed { reason: String, passing: bool },
+    Failed { reason: String, transient: bool },
 }
 
-impl From<Verdict> for FetchError {
-    fn from(verdict: Verdict) -> Self {
-        Self::Verdict(verdict)
+impl From<LoadState> for FetchError {
+    fn from(verdict: LoadState) -> Self {
+        Self::Permanent(verdict)
     }
 }
 
 fn refused(reason: impl std::fmt::Display) -> FetchError {
-    FetchError::Verdict(Verdict::Refused(reason.to_string()))
+    FetchError::Permanent(LoadState::Refused(reason.to_string()))
 }
 
-impl Kit {
+impl RevisionLoader {
     /// Loads a revision, and notifies `compiling` once the module is fetched.
     pub(super) async fn load(
         &self,
@@ -116,7 +116,7 @@ impl Kit {
                 ModuleError::TooLarge { .. } | ModuleError::BadDigest { .. } => refused(error),
                 // Keep retrying: a new upload fixes this without any change to the log.
                 error => FetchError::Failed {
-                    passing: error.transient(),
+                    transient: error.transient(),
                     reason: chain(&error),
                 },
             })
@@ -149,7 +149,7 @@ impl Kit {
             .map_err(|error| match error {
                 LoadError::CompileTimeout { .. } => FetchError::Failed {
                     reason: chain(&error),
-                    passing: true,
+                    transient: true,
                 },
                 error => refused(chain(&error)),
             })
@@ -161,11 +161,11 @@ fn approve(wants: &[aedile_engine::Grant], record: &Record) -> Result<(), FetchE
     let missing = lacking(wants, record);
     match missing.is_empty() {
         true => Ok(()),
-        false => Err(Verdict::NeedsApproval(missing).into()),
+        false => Err(LoadState::NeedsApproval(missing).into()),
     }
 }
 
-impl Kit {
+impl RevisionLoader {
     pub(crate) fn new(
         engine: Arc<Engine>,
         store: Store,

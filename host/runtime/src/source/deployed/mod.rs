@@ -4,9 +4,9 @@
 //! newer one is ready, so several quick deploys cause a single swap. Revisions share a
 //! compiled module, which is dropped with the last revision that uses it.
 
-mod entry;
+mod deployment;
 mod fetch;
-mod one;
+mod select;
 #[cfg(test)]
 mod tests;
 
@@ -20,12 +20,12 @@ use aedile_state::State;
 use tokio::sync::mpsc;
 use tokio::task::{Id, JoinSet};
 
-pub(crate) use fetch::Kit;
-pub(crate) use one::SELF;
+pub(crate) use deployment::AUTOMATIC_AUTHOR;
+pub(crate) use fetch::RevisionLoader;
 
-use self::entry::{Failed, Verdict};
+use self::deployment::Deployment;
 use self::fetch::{FetchError, Job};
-use self::one::Deployment;
+use self::select::{Failed, LoadState};
 use super::Problem;
 use super::load::LoadedPlugin;
 use crate::control::{self, ModuleRef, StoredModule};
@@ -33,8 +33,8 @@ use crate::model::entropy::Entropy;
 use crate::model::status::{RolledBack, Wanted};
 
 /// Bounds of the backoff between attempts to load a revision.
-const FIRST: Duration = Duration::from_secs(1);
-const LONGEST: Duration = Duration::from_secs(60);
+const FIRST_BACKOFF: Duration = Duration::from_secs(1);
+const MAX_BACKOFF: Duration = Duration::from_secs(60);
 
 /// The rollout status of a deployed plugin on this node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -56,7 +56,7 @@ struct Fetched {
 
 /// The deployed plugins of this node.
 pub(crate) struct Deployments {
-    kit: Arc<Kit>,
+    loader: Arc<RevisionLoader>,
     clock: SharedClock,
     entropy: Entropy,
     plugins: BTreeMap<String, Deployment>,
@@ -75,10 +75,10 @@ impl std::fmt::Debug for Deployments {
 }
 
 impl Deployments {
-    pub(crate) fn new(kit: Kit, clock: SharedClock, seed: Option<u64>) -> Self {
+    pub(crate) fn new(loader: RevisionLoader, clock: SharedClock, seed: Option<u64>) -> Self {
         let (compiling, stages) = mpsc::unbounded_channel();
         Self {
-            kit: Arc::new(kit),
+            loader: Arc::new(loader),
             clock,
             entropy: Entropy::new(seed),
             plugins: BTreeMap::new(),
@@ -90,13 +90,17 @@ impl Deployments {
     }
 
     /// Reads new revisions and starts loading them. Cheap if there are none.
-    pub(crate) fn look(&mut self, state: &State) {
+    pub(crate) fn refresh(&mut self, state: &State) {
         let names = control::names(state);
         // A log restored from a backup may have fewer plugins.
         self.plugins
             .retain(|name, _| names.binary_search(name).is_ok());
         for name in names {
-            let head = one::head(state, &name, self.plugins.get(&name).map(|one| one.head));
+            let head = deployment::head(
+                state,
+                &name,
+                self.plugins.get(&name).map(|deployment| deployment.head),
+            );
             let deployment = self.plugins.entry(name.clone()).or_default();
             if deployment.head != head {
                 deployment.read(state, &name, head);
@@ -110,18 +114,18 @@ impl Deployments {
         let now = self.clock.boot();
         let compiled = self.compiled();
         for (name, deployment) in &mut self.plugins {
-            let builtin = self.kit.builtins.get(name);
+            let builtin = self.loader.builtins.get(name);
             for mut job in deployment.settle(name, builtin, now) {
                 if let ModuleRef::Stored(stored) = &job.record.module {
                     job.compiled = compiled.get(&key(stored)).cloned();
                 }
-                let (kit, compiling) = (self.kit.clone(), self.compiling.clone());
-                let place = (job.name.clone(), job.number);
+                let (loader, compiling) = (self.loader.clone(), self.compiling.clone());
+                let index = (job.name.clone(), job.number);
                 let task = self.tasks.spawn(async move {
-                    let outcome = kit.load(&job, &compiling).await;
+                    let outcome = loader.load(&job, &compiling).await;
                     Fetched { job, outcome }
                 });
-                self.running.insert(task.id(), place);
+                self.running.insert(task.id(), index);
             }
         }
     }
@@ -169,18 +173,18 @@ impl Deployments {
     }
 
     fn ended(&mut self, name: &str, number: u64, outcome: Result<Fetched, String>) {
-        let (again, tries) = self.next_try(name, number);
+        let (retry_at, tries) = self.next_try(name, number);
         let verdict = match outcome {
             Ok(Fetched {
                 outcome: Ok(loaded),
                 ..
-            }) => Verdict::Ready(loaded),
+            }) => LoadState::Ready(loaded),
             Ok(Fetched {
-                outcome: Err(FetchError::Verdict(verdict)),
+                outcome: Err(FetchError::Permanent(verdict)),
                 ..
             }) => {
                 match &verdict {
-                    Verdict::Refused(reason) => {
+                    LoadState::Refused(reason) => {
                         tracing::error!(plugin = name, revision = number, %reason, "revision refused");
                     }
                     _ => tracing::warn!(
@@ -192,29 +196,29 @@ impl Deployments {
                 verdict
             }
             Ok(Fetched {
-                outcome: Err(FetchError::Failed { reason, passing }),
+                outcome: Err(FetchError::Failed { reason, transient }),
                 job,
             }) => {
-                if passing {
+                if transient {
                     tracing::warn!(plugin = name, revision = number, %reason, "revision is not available yet");
                 } else {
                     let digest = job.record.module.digest().unwrap_or_default();
                     tracing::error!(plugin = name, revision = number, digest, %reason, "revision refused");
                 }
-                Verdict::Failed(Failed {
+                LoadState::Failed(Failed {
                     reason,
-                    passing,
+                    transient,
                     tries,
-                    again,
+                    retry_at,
                 })
             }
             Err(reason) => {
                 tracing::error!(plugin = name, revision = number, %reason, "revision load task failed");
-                Verdict::Failed(Failed {
+                LoadState::Failed(Failed {
                     reason,
-                    passing: true,
+                    transient: true,
                     tries,
-                    again,
+                    retry_at,
                 })
             }
         };
@@ -225,8 +229,11 @@ impl Deployments {
 
     /// The retry time and attempt count for a revision that has just failed.
     fn next_try(&self, name: &str, number: u64) -> (BootInstant, u32) {
-        let before = self.plugins.get(name).map_or(0, |one| one.tries(number));
-        let wait = (FIRST * (1 << before.min(16))).min(LONGEST);
+        let before = self
+            .plugins
+            .get(name)
+            .map_or(0, |deployment| deployment.tries(number));
+        let wait = (FIRST_BACKOFF * (1 << before.min(16))).min(MAX_BACKOFF);
         (
             self.clock.boot() + self.entropy.spread(wait),
             before.saturating_add(1),
@@ -235,7 +242,10 @@ impl Deployments {
 
     /// When the next failed revision is due.
     fn due(&self) -> Option<BootInstant> {
-        self.plugins.values().filter_map(|one| one.again).min()
+        self.plugins
+            .values()
+            .filter_map(|deployment| deployment.retry_at)
+            .min()
     }
 
     /// Waits until every required load has been attempted once.
@@ -249,21 +259,21 @@ impl Deployments {
     pub(crate) fn names(&self) -> impl Iterator<Item = (&str, u64)> {
         self.plugins
             .iter()
-            .filter(|(_, one)| !one.removed())
-            .map(|(name, one)| (name.as_str(), one.head))
+            .filter(|(_, deployment)| !deployment.removed())
+            .map(|(name, deployment)| (name.as_str(), deployment.head))
     }
 
     /// The version selected for each name, if any.
     pub(crate) fn chosen(&self) -> impl Iterator<Item = (&str, Option<&Arc<LoadedPlugin>>)> {
         self.plugins
             .iter()
-            .map(|(name, one)| (name.as_str(), one.chosen()))
+            .map(|(name, deployment)| (name.as_str(), deployment.chosen()))
     }
 
     pub(crate) fn status(&self) -> BTreeMap<String, Deployed> {
         self.plugins
             .iter()
-            .map(|(name, one)| (name, one.removed(), one.status(name)))
+            .map(|(name, deployment)| (name, deployment.removed(), deployment.status(name)))
             // A rollback to the built-in module is stored as a removal, but must be
             // reported.
             .filter(|(_, removed, status)| !removed || status.rolled_back.is_some())
@@ -275,7 +285,7 @@ impl Deployments {
     pub(crate) fn problems(&self) -> Vec<Problem> {
         self.plugins
             .iter()
-            .filter_map(|(name, one)| one.problem(name))
+            .filter_map(|(name, deployment)| deployment.problem(name))
             .collect()
     }
 }

@@ -1,11 +1,11 @@
-//! Which revision runs: the rules, over modules that were really loaded.
+//! Revision selection, with real modules.
 
 use std::sync::Arc;
 
 use aedile_clock::BootInstant;
 use aedile_engine::Grant;
 
-use super::entry::{Base, Choice, Entry, Failed, Verdict, choose};
+use super::select::{Base, Choice, Entry, Failed, LoadState, choose};
 use crate::control::{Action, ModuleRef, Record, StoredModule};
 use crate::source::LoadedPlugin;
 use crate::tests::cluster::kv_ttl;
@@ -34,8 +34,8 @@ impl Rules {
         self.loaded.manifest().grants.clone()
     }
 
-    /// The next revision: everything that it wants is granted, unless changed.
-    fn add(&mut self, verdict: Verdict, change: impl FnOnce(&mut Record)) {
+    /// Adds a revision, by default with every grant that it requests.
+    fn add(&mut self, load_state: LoadState, change: impl FnOnce(&mut Record)) {
         let module = ModuleRef::Stored(StoredModule {
             digest: "00".repeat(32),
             size: 1,
@@ -48,13 +48,13 @@ impl Rules {
         let entry = Entry {
             number: self.entries.len() as u64 + 1,
             record: Ok(record),
-            verdict,
+            load_state,
         };
         self.entries.insert(0, entry);
     }
 
     fn ready(&mut self, change: impl FnOnce(&mut Record)) {
-        self.add(Verdict::Ready(self.loaded.clone()), change);
+        self.add(LoadState::Ready(self.loaded.clone()), change);
     }
 
     fn choose(&self, builtin: bool) -> Choice {
@@ -72,39 +72,39 @@ impl Rules {
     }
 }
 
-fn refused() -> Verdict {
-    Verdict::Refused("broken".to_owned())
+fn refused() -> LoadState {
+    LoadState::Refused("broken".to_owned())
 }
 
-fn failed(again: BootInstant) -> Verdict {
-    Verdict::Failed(Failed {
+fn failed(retry_at: BootInstant) -> LoadState {
+    LoadState::Failed(Failed {
         reason: "throttled".to_owned(),
-        passing: true,
+        transient: true,
         tries: 1,
-        again,
+        retry_at,
     })
 }
 
 #[tokio::test]
-async fn the_newest_that_can_run_runs() {
+async fn the_latest_loadable_revision_runs() {
     let mut rules = Rules::new().await;
     assert_eq!(rules.base(), Base::Nothing);
     assert_eq!(rules.choose(true).base, Base::Embedded);
     rules.ready(|_| {});
     assert_eq!(rules.base(), Base::Entry(0));
     rules.add(refused(), |_| {});
-    rules.add(Verdict::NeedsApproval(Vec::new()), |_| {});
+    rules.add(LoadState::NeedsApproval(Vec::new()), |_| {});
     rules.add(failed(later(1)), |_| {});
     assert_eq!(rules.base(), Base::Entry(3));
-    // A failed one that is due is tried again, and what runs goes on.
-    rules.entries[0].verdict = failed(NOW);
+    // A failed revision is retried when due, while the current one keeps running.
+    rules.entries[0].load_state = failed(NOW);
     let choice = rules.choose(false);
     assert_eq!((choice.base, choice.load), (Base::Entry(3), vec![0]));
-    // One of which nothing is known is loaded before anything older is.
-    rules.add(Verdict::Unknown, |_| {});
+    // An unloaded revision is tried before any older one.
+    rules.add(LoadState::Unknown, |_| {});
     let choice = rules.choose(false);
     assert_eq!((choice.base, choice.load), (Base::Wait, vec![0]));
-    rules.entries[0].verdict = Verdict::Compiling;
+    rules.entries[0].load_state = LoadState::Compiling;
     let choice = rules.choose(false);
     assert_eq!((choice.base, choice.load), (Base::Wait, vec![]));
 }
@@ -114,19 +114,19 @@ async fn only_a_revision_that_would_still_run_is_tried_again() {
     let mut rules = Rules::new().await;
     rules.add(failed(later(1)), |_| {});
     rules.add(failed(later(2)), |record| record.canary = 3);
-    assert_eq!(rules.choose(false).again, Some(later(1)));
-    // What is overtaken is due at no time: a wait for it would end at once, for ever.
+    assert_eq!(rules.choose(false).retry_at, Some(later(1)));
+    // A superseded revision has no retry time, or the wait for it would spin.
     rules.ready(|_| {});
-    assert_eq!(rules.choose(false).again, None);
+    assert_eq!(rules.choose(false).retry_at, None);
     rules.add(failed(later(3)), |_| {});
-    assert_eq!(rules.choose(false).again, Some(later(3)));
+    assert_eq!(rules.choose(false).retry_at, Some(later(3)));
 }
 
 #[tokio::test]
-async fn what_cannot_be_read_stops_nothing() {
+async fn unreadable_revisions_are_skipped() {
     let mut rules = Rules::new().await;
     rules.ready(|_| {});
-    rules.add(Verdict::Unknown, |_| {});
+    rules.add(LoadState::Unknown, |_| {});
     rules.entries[0].record = Err("a later form".to_owned());
     let choice = rules.choose(false);
     assert_eq!((choice.base, choice.load), (Base::Entry(1), vec![]));
@@ -147,16 +147,16 @@ async fn nothing_older_than_a_removal_comes_back() {
 }
 
 #[tokio::test]
-async fn what_was_taken_back_stays_taken_back() {
+async fn fallback_never_restores_revoked_grants() {
     let mut rules = Rules::new().await;
     rules.ready(|_| {});
-    rules.add(Verdict::NeedsApproval(Vec::new()), |record| {
+    rules.add(LoadState::NeedsApproval(Vec::new()), |record| {
         record.action = Action::Revoke;
         record.grants = vec!["state".to_owned(), "metrics".to_owned()];
     });
     let choice = rules.choose(true);
     assert_eq!(choice.base, Base::Nothing, "the binary's own wants it too");
-    let ruled_out: Vec<usize> = choice.ruled_out.iter().map(|(place, _)| *place).collect();
+    let ruled_out: Vec<usize> = choice.ruled_out.iter().map(|(index, _)| *index).collect();
     assert_eq!(ruled_out, [1]);
     // Also through a later deploy that cannot run.
     rules.add(refused(), |_| {});
@@ -167,25 +167,25 @@ async fn what_was_taken_back_stays_taken_back() {
 }
 
 #[tokio::test]
-async fn a_trial_runs_beside_and_is_never_fallen_back_to() {
+async fn a_canary_runs_alongside_and_is_never_a_fallback() {
     let mut rules = Rules::new().await;
     rules.ready(|_| {});
-    rules.add(Verdict::Unknown, |record| record.canary = 5);
+    rules.add(LoadState::Unknown, |record| record.canary = 5);
     let choice = rules.choose(false);
     assert_eq!(
-        (choice.base, choice.trial, choice.load),
+        (choice.base, choice.canary, choice.load),
         (Base::Entry(1), false, vec![0])
     );
-    rules.entries[0].verdict = Verdict::Ready(rules.loaded.clone());
+    rules.entries[0].load_state = LoadState::Ready(rules.loaded.clone());
     let choice = rules.choose(false);
-    assert_eq!((choice.base, choice.trial), (Base::Entry(1), true));
-    // Without anything to run beside, it stands alone.
+    assert_eq!((choice.base, choice.canary), (Base::Entry(1), true));
+    // A canary can run without a live version.
     let newest = rules.entries.remove(0);
     rules.entries = vec![newest];
     let choice = rules.choose(false);
-    assert_eq!((choice.base, choice.trial), (Base::Nothing, true));
-    // Overtaken before it was decided, it is out.
+    assert_eq!((choice.base, choice.canary), (Base::Nothing, true));
+    // A superseded canary is never selected.
     rules.add(refused(), |_| {});
     let choice = rules.choose(false);
-    assert_eq!((choice.base, choice.trial), (Base::Nothing, false));
+    assert_eq!((choice.base, choice.canary), (Base::Nothing, false));
 }

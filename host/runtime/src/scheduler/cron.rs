@@ -1,8 +1,7 @@
-//! When a plugin with a cron expression is due, across holders.
+//! Cron scheduling that survives a change of leader.
 //!
-//! The time up to which its runs are done lies in the replicated map: whoever
-//! leads next knows whether one was missed. However many were, one tick makes
-//! up for them.
+//! The time of the last completed run is stored in the replicated map, so the next leader
+//! can detect missed runs. One tick makes up for any number of them.
 
 use std::time::Duration;
 
@@ -15,24 +14,24 @@ use crate::control;
 use crate::guard::Guards;
 use crate::model::timetable::Cron;
 
-/// Where it is noted up to when a plugin's runs are done.
-const DONE: &str = "aedile/plugin-cron/";
+/// Key prefix of each plugin's last completed run time.
+const DONE_PREFIX: &str = "aedile/plugin-cron/";
 
-/// Shorter waits are slept through; longer ones are looked at again on the way:
-/// the database's clock and this machine's drift apart.
+/// Longer waits are recomputed on the way, because the database clock and the local clock
+/// drift apart.
 const NEAR: Duration = Duration::from_secs(10);
 
-/// When to look next, and whether the plugin is due then.
+/// When to wake up next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Next {
     pub(crate) wait: Duration,
-    /// The time that the run stands for; none: only look again.
+    /// The scheduled time that is then due; `None` to only recompute the wait.
     pub(crate) slot: Option<UnixMillis>,
-    /// Until the run itself.
+    /// Time until the run itself.
     pub(crate) left: Duration,
 }
 
-/// The next run after what is done.
+/// The wake-up for the first run after `done`.
 pub(crate) fn next(cron: &Cron, done: UnixMillis, now: UnixMillis) -> Option<Next> {
     let slot = cron.after(done)?;
     let left = u64::try_from(slot.0.saturating_sub(now.0)).unwrap_or(0);
@@ -52,27 +51,26 @@ pub(crate) fn next(cron: &Cron, done: UnixMillis, now: UnixMillis) -> Option<Nex
     })
 }
 
-/// Up to when the runs of a plugin are done: as noted, else since it was
-/// deployed; none if nothing is known.
+/// The later of a plugin's last completed run and its deploy time, if either is known.
 pub(crate) fn done(state: &State, name: &str, revision: Option<u64>) -> Option<UnixMillis> {
     let noted = state
-        .kv_get(&format!("{DONE}{name}"))
+        .kv_get(&format!("{DONE_PREFIX}{name}"))
         .and_then(|value| std::str::from_utf8(value).ok()?.parse().ok());
     let deployed = revision
         .and_then(|number| control::revision(state, name, number)?.ok())
         .map(|revision| revision.record.at_ms);
-    // A schedule that was set later does not make up for what lies before it.
+    // A new schedule does not make up for times before it was set.
     noted.max(deployed).map(UnixMillis)
 }
 
-/// Note it.
+/// Records that the runs up to `done` are complete.
 pub(crate) async fn note<B: Backend>(guards: &Guards<B>, name: &str, done: UnixMillis) {
     // An empty log has no known format yet.
     if guards.backend.latest().index == 0 {
         return;
     }
     let put = Command::PutKv {
-        key: format!("{DONE}{name}"),
+        key: format!("{DONE_PREFIX}{name}"),
         value: done.0.to_string().into_bytes(),
     };
     match guards.propose("aedile", vec![put]).await {
@@ -80,10 +78,10 @@ pub(crate) async fn note<B: Backend>(guards: &Guards<B>, name: &str, done: UnixM
         Err(BackendError::LeaseLost) => {}
         Ok(_) => tracing::warn!(
             plugin = name,
-            "the log did not confirm the record of its run"
+            "the log did not confirm the record of a cron run"
         ),
         Err(BackendError::Unavailable(reason)) => {
-            tracing::warn!(plugin = name, %reason, "its run was not noted; another holder may run it once more");
+            tracing::warn!(plugin = name, %reason, "failed to record a cron run; the next leader may repeat it");
         }
     }
 }
@@ -97,13 +95,13 @@ mod tests {
     }
 
     #[test]
-    fn a_missed_run_is_due_at_once_and_once() {
+    fn missed_runs_cause_one_immediate_tick() {
         let hourly = Cron::parse("0 * * * *").expect("an expression");
         // Done up to 00:00; it is 05:30: five were missed.
         let now = ms(5 * 3600 + 1800);
         let due = next(&hourly, ms(0), now).expect("it comes");
         assert_eq!((due.wait, due.slot), (Duration::ZERO, Some(ms(3600))));
-        // What the tick stands for is everything up to its own time.
+        // The tick covers every slot up to its own time.
         let after = next(&hourly, now, now).expect("it comes");
         assert_eq!(after.left, Duration::from_secs(1800));
         assert_eq!((after.slot, after.wait), (None, Duration::from_secs(1620)));

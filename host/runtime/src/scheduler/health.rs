@@ -1,7 +1,7 @@
-//! How each plugin has been doing on this node, across terms.
+//! Tracks each plugin's health on this node, across terms.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use aedile_clock::{BootInstant, SharedClock, watch};
@@ -9,29 +9,30 @@ use aedile_log::RunRecord;
 
 use super::TickResult;
 use super::canary::Progress;
+use super::metrics;
 use super::probation::{Probation, Verdict};
-use crate::control::stop_file::Stops;
+use crate::control::stop_file::StopList;
 use crate::model::entropy::Entropy;
-use crate::model::schedule::{Policy, Record};
+use crate::model::lock;
+use crate::model::schedule::{CircuitBreaker, FailurePolicy};
 use crate::model::status::{LastTick, PluginState, PluginStatus, WantedState};
-use crate::scheduler::metrics;
 use crate::source::{LoadedPlugin, PluginSet};
 
-/// Most figures that are kept of a plugin: it may name others in each tick.
-const METRICS: usize = 256;
-/// Most runs that are kept in memory.
-const RUNS: usize = 200;
+/// Metrics kept per plugin. A plugin could report new names in every tick.
+const MAX_METRICS: usize = 256;
+/// Runs kept in memory.
+const MAX_RUNS: usize = 200;
 
 #[derive(Debug, Default)]
 struct Entry {
-    /// Which module and settings the record is about.
+    /// The module and configuration that `breaker` applies to.
     digest: String,
     config: String,
-    record: Record,
-    /// Not before this, whatever term it is: failures outlive a term.
+    breaker: CircuitBreaker,
+    /// End of the current backoff, which carries over to the next term.
     not_before: Option<BootInstant>,
     next: Option<i64>,
-    /// What ticks at the moment.
+    /// The version whose tick is in progress.
     running: Option<Arc<LoadedPlugin>>,
     last: Option<LastTick>,
     ticks: u64,
@@ -39,26 +40,25 @@ struct Entry {
     cpu: Duration,
     loads: u64,
     metrics: BTreeMap<String, f64>,
-    /// The revision that runs, and how its first ticks go.
+    /// The revision that `probation` applies to.
     revision: Option<u64>,
     probation: Probation,
-    /// How the revision on trial does.
     canary: Progress,
 }
 
-/// The records of all plugins.
+/// The health of all plugins on this node.
 #[derive(Debug)]
-pub(crate) struct Book {
+pub(crate) struct PluginHealthRegistry {
     clock: SharedClock,
-    policy: Policy,
+    policy: FailurePolicy,
     entries: Mutex<BTreeMap<String, Entry>>,
     /// The last runs, newest first.
     runs: Mutex<VecDeque<Arc<RunRecord>>>,
     changed: watch::Sender<u64>,
 }
 
-impl Book {
-    pub(crate) fn new(clock: SharedClock, policy: Policy) -> Self {
+impl PluginHealthRegistry {
+    pub(crate) fn new(clock: SharedClock, policy: FailurePolicy) -> Self {
         Self {
             clock,
             policy,
@@ -69,35 +69,33 @@ impl Book {
     }
 
     fn entries(&self) -> MutexGuard<'_, BTreeMap<String, Entry>> {
-        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.entries)
     }
 
-    /// Remember a run.
-    pub(crate) fn ran(&self, run: RunRecord) {
-        let mut runs = self.runs.lock().unwrap_or_else(PoisonError::into_inner);
-        runs.truncate(RUNS - 1);
+    pub(crate) fn record_run(&self, run: RunRecord) {
+        let mut runs = lock(&self.runs);
+        runs.truncate(MAX_RUNS - 1);
         runs.push_front(Arc::new(run));
     }
 
     /// The last runs, newest first.
     pub(crate) fn runs(&self) -> Vec<Arc<RunRecord>> {
-        let runs = self.runs.lock().unwrap_or_else(PoisonError::into_inner);
-        runs.iter().cloned().collect()
+        lock(&self.runs).iter().cloned().collect()
     }
 
-    /// Rises with every change.
+    /// A counter that increases with every change.
     pub(crate) fn changes(&self) -> watch::Receiver<u64> {
         self.changed.subscribe()
     }
 
-    /// Something about this node has changed.
-    pub(crate) fn touch(&self) {
+    /// Signals that the node's status has changed.
+    pub(crate) fn notify_changed(&self) {
         self.changed
             .send_modify(|count| *count = count.wrapping_add(1));
     }
 
-    /// Take note of the plugins that run now: a new module or configuration
-    /// begins with a clean slate.
+    /// Registers the current plugins. A new module or configuration resets the failure
+    /// count.
     pub(crate) fn install(&self, set: &PluginSet) {
         let mut entries = self.entries();
         entries.retain(|name, _| set.plugins.contains_key(name));
@@ -110,35 +108,34 @@ impl Book {
                 }
                 digest.clone_into(&mut entry.digest);
                 entry.config.clone_from(&loaded.config);
-                entry.record = Record::default();
+                entry.breaker = CircuitBreaker::default();
                 entry.not_before = None;
             }
             if entry.revision != loaded.revision {
                 entry.revision = loaded.revision;
                 entry.probation = Probation::default();
             }
-            entry.canary.of(loaded.trial.as_deref());
+            entry.canary.track(loaded.canary.as_deref());
         }
         drop(entries);
-        self.touch();
+        self.notify_changed();
     }
 
-    /// When a plugin may run at the earliest; at once if it has no debts.
+    /// The end of the plugin's backoff, if it has one.
     pub(crate) fn not_before(&self, name: &str) -> Option<BootInstant> {
         self.entries().get(name).and_then(|entry| entry.not_before)
     }
 
-    /// A tick begins.
     pub(crate) fn began(&self, loaded: &Arc<LoadedPlugin>) {
         if let Some(entry) = self.entries().get_mut(loaded.name()) {
             entry.running = Some(loaded.clone());
             entry.next = None;
         }
-        self.touch();
+        self.notify_changed();
     }
 
-    /// A tick has ended: how long to wait before the next; none if a calendar or
-    /// an operator decides.
+    /// Records a finished tick and returns the delay before the next. `None` if a cron
+    /// schedule or a run request determines the next tick.
     pub(crate) fn ended(
         &self,
         loaded: &LoadedPlugin,
@@ -150,35 +147,35 @@ impl Book {
         let entry = entries.entry(loaded.name().to_owned()).or_default();
         entry.running = None;
         entry.ticks += 1;
-        entry.cpu += ticked.cpu;
+        entry.cpu += ticked.usage.cpu;
         entry.last = Some(LastTick {
             started: ticked.started.0,
             took_ms: u64::try_from(ticked.took.as_millis()).unwrap_or(u64::MAX),
             outcome: ticked.end.outcome.to_owned(),
             summary: ticked.end.text.clone(),
-            cpu_ms: u64::try_from(ticked.cpu.as_millis()).unwrap_or(u64::MAX),
+            cpu_ms: u64::try_from(ticked.usage.cpu.as_millis()).unwrap_or(u64::MAX),
             peak_memory: ticked.peak_memory as u64,
         });
         for (name, by) in &ticked.counters {
-            if entry.metrics.len() < METRICS || entry.metrics.contains_key(name) {
+            if entry.metrics.len() < MAX_METRICS || entry.metrics.contains_key(name) {
                 *entry.metrics.entry(name.clone()).or_insert(0.0) += *by as f64;
             }
         }
         for (name, value) in &ticked.gauges {
-            if entry.metrics.len() < METRICS || entry.metrics.contains_key(name) {
+            if entry.metrics.len() < MAX_METRICS || entry.metrics.contains_key(name) {
                 entry.metrics.insert(name.clone(), *value);
             }
         }
         entry.failed += u64::from(ticked.end.failure.is_some());
-        let before = entry.record.clone();
+        let before = entry.breaker.clone();
         let wait = match ticked.end.failure {
-            // The slate of a newer version, laid while this one ticked, stays clean.
+            // A newer version was installed during this tick. Do not charge it.
             _ if entry.digest != loaded.plugin.digest() || entry.config != loaded.config => {
                 Some(Duration::ZERO)
             }
             None => {
                 if !ticked.end.lost {
-                    entry.record.succeeded();
+                    entry.breaker.succeeded();
                 }
                 entry.not_before = None;
                 if ticked.should_continue() {
@@ -189,19 +186,19 @@ impl Book {
             }
             Some(failure) => {
                 let text = ticked.end.text.clone();
-                let wait = entry.record.failed(failure, text, &self.policy, entropy);
+                let wait = entry.breaker.failed(failure, text, &self.policy, entropy);
                 entry.not_before = Some(self.clock.boot() + wait);
                 Some(wait)
             }
         };
-        let after = entry.record.clone();
+        let after = entry.breaker.clone();
         drop(entries);
-        tell(loaded, &before, &after);
+        log_transition(loaded, &before, &after);
         self.due_in(loaded.name(), wait);
         wait
     }
 
-    /// The next tick is due after this time; none if nothing is due.
+    /// Sets the time until the next tick, for the status.
     pub(crate) fn due_in(&self, name: &str, wait: Option<Duration>) {
         if let Some(entry) = self.entries().get_mut(name) {
             entry.next = wait.map(|wait| {
@@ -209,22 +206,22 @@ impl Book {
                 self.clock.unix().0.saturating_add(wait)
             });
         }
-        self.touch();
+        self.notify_changed();
     }
 
-    /// What a tick says about the revision that it ran: its first ones decide.
+    /// Applies a tick to the probation of the revision that ran it.
     pub(crate) fn judge(&self, loaded: &LoadedPlugin, ticked: &TickResult, after: u32) -> Verdict {
         match self.entries().get_mut(loaded.name()) {
             Some(entry) if entry.revision == loaded.revision => {
                 entry.probation.judge(ticked, after)
             }
-            // It ended when the next revision was already there: that one is not
-            // judged by it, and this one is not taken back any more.
+            // The revision was superseded during the tick. The result must not count
+            // against its successor or trigger a rollback.
             _ => Probation::default().judge(ticked, 0),
         }
     }
 
-    /// Change what is known of the revision on trial.
+    /// Updates the plugin's canary progress.
     pub(crate) fn canary<T>(
         &self,
         name: &str,
@@ -234,12 +231,12 @@ impl Book {
             .entries()
             .get_mut(name)
             .map(|entry| change(&mut entry.canary));
-        self.touch();
+        self.notify_changed();
         changed
     }
 
-    /// A term of this lease is over: nothing that it led is due.
-    pub(crate) fn rest(&self, set: &PluginSet, lease: Option<&str>) {
+    /// Clears the scheduling state of the plugins under `lease` when its term ends.
+    pub(crate) fn term_ended(&self, set: &PluginSet, lease: Option<&str>) {
         let others = |name: &str| {
             let loaded = set.plugins.get(name);
             loaded.is_some_and(|loaded| loaded.settings.lease.as_deref() != lease)
@@ -250,12 +247,11 @@ impl Book {
             entry.next = None;
         }
         drop(entries);
-        self.touch();
+        self.notify_changed();
     }
 
-    /// Whether there is a plugin that may run under this lease, and every one is
-    /// quarantined.
-    pub(crate) fn dead(&self, set: &PluginSet, lease: Option<&str>) -> bool {
+    /// Whether `lease` has enabled plugins and all of them are quarantined.
+    pub(crate) fn all_quarantined(&self, set: &PluginSet, lease: Option<&str>) -> bool {
         let entries = self.entries();
         let mut enabled = set
             .plugins
@@ -263,16 +259,16 @@ impl Book {
             .filter(|(_, loaded)| loaded.is_led_by(lease))
             .peekable();
         enabled.peek().is_some()
-            && enabled.all(|(name, _)| entries.get(name).is_some_and(|e| e.record.quarantined))
+            && enabled.all(|(name, _)| entries.get(name).is_some_and(|e| e.breaker.quarantined))
     }
 
-    /// How the plugins stand: those that run, and those that are wanted and do not.
-    /// `led` has the leases that this node holds.
+    /// The status of every loaded or deployed plugin. `led` lists the leases that this node
+    /// holds.
     pub(crate) fn status(
         &self,
         set: &PluginSet,
         led: &BTreeSet<Option<String>>,
-        stops: &Stops,
+        stops: &StopList,
     ) -> Vec<PluginStatus> {
         let entries = self.entries();
         let absent = set
@@ -290,7 +286,7 @@ impl Book {
             .map(|(name, loaded)| {
                 let empty = Entry::default();
                 let entry = entries.get(name).unwrap_or(&empty);
-                if loaded.shadow {
+                if loaded.canary_only {
                     return PluginStatus {
                         name: name.clone(),
                         state: PluginState::Absent,
@@ -300,7 +296,7 @@ impl Book {
                     };
                 }
                 let leads = led.contains(&loaded.settings.lease);
-                // A tick goes on with the version that it began with.
+                // A running tick keeps the version that it started with.
                 let loaded = entry.running.as_ref().unwrap_or(loaded);
                 PluginStatus {
                     name: name.clone(),
@@ -319,9 +315,9 @@ impl Book {
                     ticks: entry.ticks,
                     failed: entry.failed,
                     cpu_ms: u64::try_from(entry.cpu.as_millis()).unwrap_or(u64::MAX),
-                    failures: entry.record.failures,
+                    failures: entry.breaker.failures,
                     loads: entry.loads,
-                    error: entry.record.error.clone(),
+                    error: entry.breaker.error.clone(),
                     metrics: entry.metrics.clone(),
                 }
             })
@@ -341,7 +337,7 @@ impl Book {
             } = &mut wanted.state
                 && let Some(entry) = entries.get(&plugin.name)
             {
-                (*done, *differing, *last) = entry.canary.figures();
+                (*done, *differing, *last) = entry.canary.counts();
             }
             let other = plugin.revision != Some(wanted.number);
             if wanted.state == WantedState::Running && plugin.state == PluginState::Running && other
@@ -356,16 +352,16 @@ impl Book {
 }
 
 impl Entry {
-    fn state(&self, loaded: &LoadedPlugin, leads: bool, stops: &Stops) -> PluginState {
+    fn state(&self, loaded: &LoadedPlugin, leads: bool, stops: &StopList) -> PluginState {
         if !loaded.settings.enabled {
             PluginState::Disabled
         } else if stops.stops(loaded.name()) && self.running.is_none() {
             PluginState::Stopped
         } else if self.running.is_some() {
             PluginState::Running
-        } else if self.record.quarantined {
+        } else if self.breaker.quarantined {
             PluginState::Quarantined
-        } else if self.record.failures > 0 {
+        } else if self.breaker.failures > 0 {
             PluginState::Backoff
         } else if leads {
             PluginState::Waiting
@@ -375,16 +371,15 @@ impl Entry {
     }
 }
 
-/// Say in the log when a plugin begins to fail, is tried less often for it, and works
-/// again; not each time that it fails, nor when it had to wait for something.
-fn tell(loaded: &LoadedPlugin, before: &Record, after: &Record) {
+/// Logs health transitions only. Repeated failures and requested retries are not logged.
+fn log_transition(loaded: &LoadedPlugin, before: &CircuitBreaker, after: &CircuitBreaker) {
     let (plugin, version) = (loaded.name(), &loaded.plugin.manifest().version);
     let reason = after.error.as_deref().unwrap_or_default();
     if after.quarantined && !before.quarantined {
-        tracing::warn!(plugin, version, reason, "a plugin is quarantined");
+        tracing::warn!(plugin, version, reason, "plugin quarantined");
     } else if after.faults > 0 && before.faults == 0 {
-        tracing::warn!(plugin, version, reason, "a plugin fails");
+        tracing::warn!(plugin, version, reason, "plugin is failing");
     } else if after.faults == 0 && before.faults > 0 {
-        tracing::info!(plugin, version, "a plugin works again");
+        tracing::info!(plugin, version, "plugin recovered");
     }
 }

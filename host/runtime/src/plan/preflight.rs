@@ -1,4 +1,4 @@
-//! A module that is to be deployed, tried before anything is written.
+//! The preflight check of a module before it is deployed.
 
 use std::sync::Arc;
 
@@ -7,45 +7,44 @@ use super::run::{DryRun, PlanParts, close, control};
 use crate::model::error::RuntimeError;
 use crate::model::options::RuntimeOptions;
 use crate::model::settings::PluginSettings;
-use crate::scheduler::{Went, tick};
+use crate::scheduler::{PluginPass, tick};
 use crate::source::{GrantSource, load};
 
-/// A module and the settings that it is to run with.
+/// A module and the settings to deploy it with.
 #[derive(Clone, Debug)]
 pub struct Candidate {
     /// The module's bytes.
     pub bytes: Arc<[u8]>,
-    /// Its settings. For the trial it has the grants that its manifest wants,
-    /// whatever stands here: a dry run changes nothing.
+    /// The settings. `grants` is ignored: a dry run changes nothing, so the module receives
+    /// the grants that its manifest requests.
     pub settings: PluginSettings,
 }
 
-/// Why a candidate is not fit to be deployed.
+/// Why a candidate failed its preflight check.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
-pub enum TrialError {
-    /// It does not load, or refuses its configuration.
+pub enum PreflightError {
+    /// The module does not load, or rejects its configuration.
     #[error("{0}")]
     Refused(String),
-    /// Its first tick fails.
-    #[error("its first tick fails, in a dry run on the state of this moment: {0}")]
+    /// The first tick failed.
+    #[error("the plugin's first tick failed in a dry run on the current state: {0}")]
     Tick(String),
-    /// The trial could not be made.
+    /// The check could not be run.
     #[error(transparent)]
     Runtime(#[from] RuntimeError),
 }
 
-/// Load a module as a node would, have it check its configuration, and run one
-/// tick on the state of this moment. Writes nothing; tells what the tick would
-/// do.
+/// Loads a module as a node would, validates its configuration, and makes a dry run of one
+/// tick on the current state. Returns what the tick would do.
 ///
 /// # Errors
-/// It is refused, its tick fails, or database or store cannot be read.
-pub async fn try_out(
+/// The module is refused, its tick fails, or the database or the store cannot be read.
+pub async fn preflight(
     candidate: Candidate,
     options: &RuntimeOptions,
     parts: PlanParts,
-) -> Result<Plan, TrialError> {
+) -> Result<Plan, PreflightError> {
     let PlanParts {
         clock,
         engine,
@@ -59,7 +58,7 @@ pub async fn try_out(
             enabled: true,
             ..candidate.settings
         };
-        let origin = "a trial".to_owned();
+        let origin = "preflight".to_owned();
         let loaded = load(
             &engine,
             candidate.bytes,
@@ -68,20 +67,20 @@ pub async fn try_out(
             origin,
         )
         .await
-        .map_err(|unfit| TrialError::Refused(unfit.text))?;
+        .map_err(|failure| PreflightError::Refused(failure.text))?;
         let view = reader.view().await.map_err(RuntimeError::Log)?;
         let services = crate::backend::services::Services::default();
         let run = DryRun::begin(view, options, &services, clock, &reader, store).await?;
         let ticked = tick(&run.guards, &loaded, &run.identity, control()).await;
         if ticked.end.failure.is_some() {
-            return Err(TrialError::Tick(ticked.end.text));
+            return Err(PreflightError::Tick(ticked.end.text));
         }
-        let went = Went {
+        let result = PluginPass {
             loaded,
             ticks: 1,
             failure: None,
         };
-        Ok(run.end(&[went]))
+        Ok(run.end(&[result]))
     }
     .await;
     close(reader).await;

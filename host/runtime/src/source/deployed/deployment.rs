@@ -7,25 +7,25 @@ use aedile_engine::Plugin;
 use aedile_state::State;
 
 use super::Deployed;
-use super::entry::{Base, Entry, Verdict, choose};
 use super::fetch::Job;
+use super::select::{Base, Entry, LoadState, choose};
 use crate::control::{self, Action, ModuleRef, StoredModule, grant_command, revision_key};
 use crate::model::report::Problem;
 use crate::model::status::{RolledBack, Wanted, WantedState};
-use crate::source::load::{LoadedPlugin, Trial};
+use crate::source::load::{Canary, LoadedPlugin};
 
 /// How many revisions to search for one that can run.
 const DEPTH: u64 = 64;
 
 /// Prefix of the author of automatic revisions. The node name follows.
-pub(crate) const SELF: &str = "aedile@";
+pub(crate) const AUTOMATIC_AUTHOR: &str = "aedile@";
 
 /// The running plugin and the inputs it was built from.
 #[derive(Clone, Debug)]
 struct Chosen {
     /// The live version; `None` if there is only a canary.
     base: Option<Arc<LoadedPlugin>>,
-    trial: Option<u64>,
+    canary: Option<u64>,
     enabled: bool,
     loaded: Arc<LoadedPlugin>,
 }
@@ -39,7 +39,7 @@ pub(super) struct Deployment {
     entries: Vec<Entry>,
     chosen: Option<Chosen>,
     /// When a failed revision is due to be tried again.
-    pub(super) again: Option<BootInstant>,
+    pub(super) retry_at: Option<BootInstant>,
 }
 
 /// The number of the newest revision. `known` is one that was seen before.
@@ -72,22 +72,22 @@ impl Deployment {
                     Ok(revision) => Ok(revision.record),
                     Err(damaged) => Err(damaged.to_string()),
                 };
-                let verdict = known
+                let load_state = known
                     .iter_mut()
                     .find(|entry| entry.number == number && entry.record == record)
-                    .map_or(Verdict::Unknown, |entry| {
-                        std::mem::replace(&mut entry.verdict, Verdict::Unknown)
+                    .map_or(LoadState::Unknown, |entry| {
+                        std::mem::replace(&mut entry.load_state, LoadState::Unknown)
                     });
                 Some(Entry {
                     number,
                     record,
-                    verdict,
+                    load_state,
                 })
             })
             .collect();
     }
 
-    fn whole(&self) -> bool {
+    fn complete(&self) -> bool {
         self.entries.last().is_none_or(|entry| entry.number == 1)
     }
 
@@ -99,25 +99,25 @@ impl Deployment {
         now: BootInstant,
     ) -> Vec<Job> {
         let wants = builtin.map(|loaded| loaded.manifest().grants.as_slice());
-        let choice = choose(&self.entries, now, wants, self.whole());
-        self.again = choice.again;
-        for (place, beyond) in choice.ruled_out {
-            self.entries[place].verdict = Verdict::NeedsApproval(beyond);
+        let choice = choose(&self.entries, now, wants, self.complete());
+        self.retry_at = choice.retry_at;
+        for (index, beyond) in choice.ruled_out {
+            self.entries[index].load_state = LoadState::NeedsApproval(beyond);
         }
         let base = match choice.base {
-            Base::Entry(place) => self.ready(place),
+            Base::Entry(index) => self.ready(index),
             Base::Embedded => builtin.cloned(),
             Base::Nothing => None,
             Base::Wait => self.chosen.as_ref().and_then(|chosen| chosen.base.clone()),
         };
-        let trial = choice.trial.then(|| self.ready(0)).flatten();
-        self.run(base, trial);
+        let canary = choice.canary.then(|| self.ready(0)).flatten();
+        self.run(base, canary);
         self.forget();
         choice
             .load
             .into_iter()
-            .filter_map(|place| {
-                let entry = &mut self.entries[place];
+            .filter_map(|index| {
+                let entry = &mut self.entries[index];
                 let Ok(record) = &entry.record else {
                     return None;
                 };
@@ -127,21 +127,21 @@ impl Deployment {
                     record: record.clone(),
                     compiled: None,
                 };
-                match &mut entry.verdict {
+                match &mut entry.load_state {
                     // Keep reporting the failure during the retry.
-                    Verdict::Failed(failed) => {
-                        failed.again = BootInstant::from_boot(std::time::Duration::MAX);
+                    LoadState::Failed(failed) => {
+                        failed.retry_at = BootInstant::from_boot(std::time::Duration::MAX);
                     }
-                    verdict => *verdict = Verdict::Fetching,
+                    load_state => *load_state = LoadState::Fetching,
                 }
                 Some(job)
             })
             .collect()
     }
 
-    fn ready(&self, place: usize) -> Option<Arc<LoadedPlugin>> {
-        match &self.entries.get(place)?.verdict {
-            Verdict::Ready(loaded) => Some(loaded.clone()),
+    fn ready(&self, index: usize) -> Option<Arc<LoadedPlugin>> {
+        match &self.entries.get(index)?.load_state {
+            LoadState::Ready(loaded) => Some(loaded.clone()),
             _ => None,
         }
     }
@@ -155,43 +155,43 @@ impl Deployment {
         }
     }
 
-    fn run(&mut self, base: Option<Arc<LoadedPlugin>>, trial: Option<Arc<LoadedPlugin>>) {
+    fn run(&mut self, base: Option<Arc<LoadedPlugin>>, canary: Option<Arc<LoadedPlugin>>) {
         let enabled = self.enabled();
-        let number = trial.as_ref().and_then(|trial| trial.revision);
+        let number = canary.as_ref().and_then(|canary| canary.revision);
         let same = |chosen: &Chosen| {
             let base_is = match (&chosen.base, &base) {
                 (None, None) => true,
                 (Some(before), Some(base)) => Arc::ptr_eq(before, base),
                 _ => false,
             };
-            base_is && chosen.trial == number && chosen.enabled == enabled
+            base_is && chosen.canary == number && chosen.enabled == enabled
         };
         if self.chosen.as_ref().is_some_and(same) {
             return;
         }
-        let Some(stem) = base.clone().or_else(|| trial.clone()) else {
+        let Some(stem) = base.clone().or_else(|| canary.clone()) else {
             self.chosen = None;
             return;
         };
-        let rests = !enabled && stem.settings.enabled;
-        let loaded = if trial.is_none() && !rests {
+        let disables = !enabled && stem.settings.enabled;
+        let loaded = if canary.is_none() && !disables {
             stem
         } else {
             let mut loaded = LoadedPlugin::clone(&stem);
             loaded.settings.enabled &= enabled;
-            loaded.shadow = base.is_none();
-            loaded.trial = trial.map(|trial| {
-                Arc::new(Trial {
-                    revision: trial.revision.unwrap_or(self.head),
+            loaded.canary_only = base.is_none();
+            loaded.canary = canary.map(|canary| {
+                Arc::new(Canary {
+                    revision: canary.revision.unwrap_or(self.head),
                     ticks: self.entries.first().map_or(0, Entry::canary),
-                    loaded: trial,
+                    loaded: canary,
                 })
             });
             Arc::new(loaded)
         };
         self.chosen = Some(Chosen {
             base,
-            trial: number,
+            canary: number,
             enabled,
             loaded,
         });
@@ -200,29 +200,29 @@ impl Deployment {
     /// Drops the modules of older revisions that are neither live nor a canary.
     fn forget(&mut self) {
         let base = self.chosen.as_ref().and_then(|chosen| chosen.base.as_ref());
-        let trial = self.chosen.as_ref().and_then(|chosen| chosen.trial);
-        for (place, entry) in self.entries.iter_mut().enumerate() {
-            let Verdict::Ready(loaded) = &entry.verdict else {
+        let canary = self.chosen.as_ref().and_then(|chosen| chosen.canary);
+        for (index, entry) in self.entries.iter_mut().enumerate() {
+            let LoadState::Ready(loaded) = &entry.load_state else {
                 continue;
             };
             let runs = base.is_some_and(|base| Arc::ptr_eq(base, loaded));
-            if !runs && trial != Some(entry.number) && place > 0 {
-                entry.verdict = Verdict::Unknown;
+            if !runs && canary != Some(entry.number) && index > 0 {
+                entry.load_state = LoadState::Unknown;
             }
         }
     }
 
     pub(super) fn compiling(&mut self, number: u64) {
         if let Some(entry) = self.entry(number)
-            && matches!(entry.verdict, Verdict::Fetching)
+            && matches!(entry.load_state, LoadState::Fetching)
         {
-            entry.verdict = Verdict::Compiling;
+            entry.load_state = LoadState::Compiling;
         }
     }
 
-    pub(super) fn found(&mut self, number: u64, verdict: Verdict) {
+    pub(super) fn found(&mut self, number: u64, load_state: LoadState) {
         if let Some(entry) = self.entry(number) {
-            entry.verdict = verdict;
+            entry.load_state = load_state;
         }
     }
 
@@ -232,8 +232,8 @@ impl Deployment {
 
     pub(super) fn tries(&self, number: u64) -> u32 {
         let entry = self.entries.iter().find(|entry| entry.number == number);
-        match entry.map(|entry| &entry.verdict) {
-            Some(Verdict::Failed(failed)) => failed.tries,
+        match entry.map(|entry| &entry.load_state) {
+            Some(LoadState::Failed(failed)) => failed.tries,
             _ => 0,
         }
     }
@@ -242,8 +242,8 @@ impl Deployment {
     pub(super) fn compiled(&self) -> impl Iterator<Item = (&StoredModule, &Plugin)> {
         self.entries.iter().filter_map(|entry| {
             let module = entry.record.as_ref().ok().map(|record| &record.module);
-            match (module, &entry.verdict) {
-                (Some(ModuleRef::Stored(stored)), Verdict::Ready(loaded)) => {
+            match (module, &entry.load_state) {
+                (Some(ModuleRef::Stored(stored)), LoadState::Ready(loaded)) => {
                     Some((stored, &loaded.plugin))
                 }
                 _ => None,
@@ -288,7 +288,7 @@ impl Deployment {
             return None;
         };
         let record = newest.record.as_ref().ok()?;
-        let by = record.who.strip_prefix(SELF)?;
+        let by = record.who.strip_prefix(AUTOMATIC_AUTHOR)?;
         let bad_record = bad.record.as_ref().ok()?;
         (record.action == Action::Rollback).then(|| RolledBack {
             number: bad.number,
@@ -333,28 +333,28 @@ fn wanted(name: &str, newest: &Entry) -> WantedState {
         Ok(record) if record.removed => return WantedState::Running,
         Ok(_) => {}
     }
-    match &newest.verdict {
-        Verdict::Unknown | Verdict::Fetching => WantedState::Fetching,
-        Verdict::Compiling => WantedState::Compiling,
-        Verdict::Ready(_) if newest.canary() > 0 => WantedState::Canary {
+    match &newest.load_state {
+        LoadState::Unknown | LoadState::Fetching => WantedState::Fetching,
+        LoadState::Compiling => WantedState::Compiling,
+        LoadState::Ready(_) if newest.canary() > 0 => WantedState::Canary {
             done: 0,
             of: newest.canary(),
             differing: 0,
             last: None,
         },
-        Verdict::Ready(_) => WantedState::Running,
-        Verdict::NeedsApproval(missing) => WantedState::NeedsApproval {
+        LoadState::Ready(_) => WantedState::Running,
+        LoadState::NeedsApproval(missing) => WantedState::NeedsApproval {
             missing: missing.iter().map(ToString::to_string).collect(),
             command: grant_command(name, missing),
         },
-        Verdict::Refused(reason) => WantedState::Refused {
+        LoadState::Refused(reason) => WantedState::Refused {
             reason: reason.clone(),
         },
-        Verdict::Failed(failed) if failed.passing => WantedState::Retrying {
+        LoadState::Failed(failed) if failed.transient => WantedState::Retrying {
             reason: failed.reason.clone(),
             tries: failed.tries,
         },
-        Verdict::Failed(failed) => WantedState::Refused {
+        LoadState::Failed(failed) => WantedState::Refused {
             reason: failed.reason.clone(),
         },
     }

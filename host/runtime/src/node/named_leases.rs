@@ -1,5 +1,4 @@
-//! The leases that plugins name: this node contends for each, and each is led by a
-//! task of its own.
+//! Contends for the named leases that plugins use, with one task per lease.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,45 +8,44 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use crate::model::error::chain;
+use crate::node::context::NodeContext;
 use crate::node::leader::Leader;
-use crate::node::shared::Shared;
 
-/// Who leads one lease.
+/// The task for one lease.
 #[derive(Debug)]
 struct Task {
     stop: CancellationToken,
     work: JoinHandle<()>,
 }
 
-/// The leases that plugins name.
+/// The tasks for all named leases.
 #[derive(Debug)]
-pub(crate) struct Named {
-    shared: Arc<Shared>,
+pub(crate) struct NamedLeases {
+    context: Arc<NodeContext>,
     options: LeaseOptions,
-    /// There from the first lease on: who names none has neither its thread nor its
-    /// connection.
+    /// Started with the first named lease, to save its thread and connection otherwise.
     bundle: Option<Bundle>,
     tasks: BTreeMap<String, Task>,
-    /// Why the last lease could not be contended for.
-    trouble: Option<String>,
+    /// The last error, kept so that it is logged only once.
+    last_error: Option<String>,
 }
 
-impl Named {
-    pub(crate) fn new(shared: Arc<Shared>, options: LeaseOptions) -> Self {
+impl NamedLeases {
+    pub(crate) fn new(context: Arc<NodeContext>, options: LeaseOptions) -> Self {
         Self {
-            shared,
+            context,
             options,
             bundle: None,
             tasks: BTreeMap::new(),
-            trouble: None,
+            last_error: None,
         }
     }
 
     /// Contend for the leases that the enabled plugins name, and for no others.
-    pub(crate) fn adjust(&mut self) {
-        let set = self.shared.set.borrow().clone();
+    pub(crate) fn reconcile(&mut self) {
+        let set = self.context.plugins.set.borrow().clone();
         let mut wanted: BTreeSet<&str> = BTreeSet::new();
-        if self.shared.options.contends {
+        if self.context.deps.options.contends {
             let enabled = set.plugins.values().filter(|of| of.settings.enabled);
             wanted.extend(enabled.filter_map(|of| of.settings.lease.as_deref()));
         }
@@ -59,7 +57,7 @@ impl Named {
         self.tasks.retain(|lease, task| {
             let ended = task.work.is_finished();
             if ended {
-                self.shared.gave_up(lease);
+                self.context.leases.remove_named(lease);
             }
             !ended
         });
@@ -68,22 +66,25 @@ impl Named {
                 continue;
             }
             let begun = self.begin(lease);
-            let trouble = begun.err().map(|error| chain(&error));
-            if let Some(error) = trouble.as_ref().filter(|_| trouble != self.trouble) {
+            let last_error = begun.err().map(|error| chain(&error));
+            if let Some(error) = last_error
+                .as_ref()
+                .filter(|_| last_error != self.last_error)
+            {
                 tracing::error!(lease, %error, "this node cannot contend for a lease");
             }
-            self.trouble = trouble;
+            self.last_error = last_error;
         }
     }
 
     fn begin(&mut self, lease: &str) -> Result<(), LeaseError> {
         let bundle = match self.bundle.take() {
             Some(bundle) => bundle,
-            None => Bundle::start(self.options.clone(), self.shared.clock.clone())?,
+            None => Bundle::start(self.options.clone(), self.context.deps.clock.clone())?,
         };
         let keeper = self.bundle.insert(bundle).keeper(lease)?;
-        self.shared.contends_for(lease, &keeper);
-        let leader = Leader::new(self.shared.clone(), keeper, Some(lease.to_owned()));
+        self.context.leases.add_named(lease, &keeper);
+        let leader = Leader::new(self.context.clone(), keeper, Some(lease.to_owned()));
         let stop = CancellationToken::new();
         let work = tokio::spawn(leader.run(stop.clone()));
         self.tasks.insert(lease.to_owned(), Task { stop, work });
@@ -98,9 +99,9 @@ impl Named {
         }
         for (lease, task) in std::mem::take(&mut self.tasks) {
             if let Err(error) = task.work.await {
-                tracing::error!(lease, %error, "the task of a lease died");
+                tracing::error!(lease, %error, "lease task failed");
             }
-            self.shared.gave_up(&lease);
+            self.context.leases.remove_named(&lease);
         }
         if let Some(bundle) = self.bundle.take() {
             bundle.stop().await;

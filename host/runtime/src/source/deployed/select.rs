@@ -11,7 +11,7 @@ use crate::source::load::LoadedPlugin;
 
 /// The load state of a revision on this node.
 #[derive(Clone, Debug)]
-pub(super) enum Verdict {
+pub(super) enum LoadState {
     /// Not loaded.
     Unknown,
     Fetching,
@@ -30,12 +30,12 @@ pub(super) enum Verdict {
 pub(super) struct Failed {
     pub(super) reason: String,
     /// A retry can succeed without operator action.
-    pub(super) passing: bool,
+    pub(super) transient: bool,
     pub(super) tries: u32,
-    pub(super) again: BootInstant,
+    pub(super) retry_at: BootInstant,
 }
 
-impl Verdict {
+impl LoadState {
     pub(super) fn loading(&self) -> bool {
         matches!(self, Self::Fetching | Self::Compiling)
     }
@@ -46,7 +46,7 @@ impl Verdict {
 pub(super) struct Entry {
     pub(super) number: u64,
     pub(super) record: Result<Record, String>,
-    pub(super) verdict: Verdict,
+    pub(super) load_state: LoadState,
 }
 
 impl Entry {
@@ -76,10 +76,10 @@ pub(super) enum Base {
 pub(super) struct Choice {
     pub(super) base: Base,
     /// Whether the latest revision is a canary that is ready.
-    pub(super) trial: bool,
+    pub(super) canary: bool,
     pub(super) load: Vec<usize>,
     /// When to retry the next failed revision that is still a candidate.
-    pub(super) again: Option<BootInstant>,
+    pub(super) retry_at: Option<BootInstant>,
     /// Entries that an operator's revocation rules out.
     pub(super) ruled_out: Vec<(usize, Vec<Grant>)>,
 }
@@ -93,22 +93,22 @@ pub(super) fn choose(
     entries: &[Entry],
     now: BootInstant,
     builtin: Option<&[Grant]>,
-    whole: bool,
+    complete: bool,
 ) -> Choice {
     let mut choice = Choice {
         base: Base::Nothing,
-        trial: false,
+        canary: false,
         load: Vec::new(),
-        again: None,
+        retry_at: None,
         ruled_out: Vec::new(),
     };
     let mut ceiling: Option<BTreeSet<String>> = None;
-    for (place, entry) in entries.iter().enumerate() {
+    for (index, entry) in entries.iter().enumerate() {
         let Ok(record) = &entry.record else {
             continue;
         };
         if record.removed {
-            if place == 0 && builtin.is_some() {
+            if index == 0 && builtin.is_some() {
                 choice.base = Base::Embedded;
             }
             return choice;
@@ -120,42 +120,44 @@ pub(super) fn choose(
                 Some(ceiling) => granted.filter(|grant| ceiling.contains(grant)).collect(),
             });
         }
-        let on_trial = entry.canary() > 0;
-        if on_trial && place > 0 {
+        let is_canary = entry.canary() > 0;
+        if is_canary && index > 0 {
             // This canary was superseded without being promoted.
             continue;
         }
-        match &entry.verdict {
-            Verdict::Ready(loaded) => {
+        match &entry.load_state {
+            LoadState::Ready(loaded) => {
                 let beyond = beyond(&loaded.manifest().grants, ceiling.as_ref());
                 if !beyond.is_empty() {
-                    choice.ruled_out.push((place, beyond));
-                } else if on_trial {
-                    choice.trial = true;
+                    choice.ruled_out.push((index, beyond));
+                } else if is_canary {
+                    choice.canary = true;
                 } else {
-                    choice.base = Base::Entry(place);
+                    choice.base = Base::Entry(index);
                     return choice;
                 }
             }
-            Verdict::Unknown if on_trial => choice.load.push(place),
-            Verdict::Unknown => {
-                choice.load.push(place);
+            LoadState::Unknown if is_canary => choice.load.push(index),
+            LoadState::Unknown => {
+                choice.load.push(index);
                 choice.base = Base::Wait;
                 return choice;
             }
-            loading if loading.loading() && !on_trial => {
+            loading if loading.loading() && !is_canary => {
                 choice.base = Base::Wait;
                 return choice;
             }
-            Verdict::Failed(failed) if now >= failed.again => choice.load.push(place),
-            Verdict::Failed(failed) => {
-                let sooner = choice.again.map_or(failed.again, |at| at.min(failed.again));
-                choice.again = Some(sooner);
+            LoadState::Failed(failed) if now >= failed.retry_at => choice.load.push(index),
+            LoadState::Failed(failed) => {
+                let sooner = choice
+                    .retry_at
+                    .map_or(failed.retry_at, |at| at.min(failed.retry_at));
+                choice.retry_at = Some(sooner);
             }
             _ => {}
         }
     }
-    if let Some(wants) = builtin.filter(|_| whole)
+    if let Some(wants) = builtin.filter(|_| complete)
         && beyond(wants, ceiling.as_ref()).is_empty()
     {
         choice.base = Base::Embedded;

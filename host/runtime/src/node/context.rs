@@ -1,0 +1,154 @@
+//! The state that a node's tasks share for the life of the process.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use aedile_clock::{SharedClock, UnixMillis, watch};
+use aedile_lease::{Authority, Freezer, Term};
+use aedile_log::Log;
+use aedile_storage::Store;
+use tokio_util::sync::CancellationToken;
+
+use super::lease_state::LeaseState;
+use super::store_health::StoreHealth;
+use crate::backend::services::Services;
+use crate::backend::{ClockGuard, Live, fence};
+use crate::control::hold::{self, LostHolds};
+use crate::control::parked::ParkedIndex;
+use crate::control::stop_file::{self, StopList};
+use crate::guard::{DeferredDeletes, Guards, StoreTrust, Tries, Window};
+use crate::model::entropy::Entropy;
+use crate::model::options::RuntimeOptions;
+use crate::model::schedule::FailurePolicy;
+use crate::scheduler::PluginHealthRegistry;
+use crate::source::PluginSet;
+
+/// The options and adapters that a node starts with.
+#[derive(Debug)]
+pub(crate) struct Dependencies {
+    pub(crate) options: RuntimeOptions,
+    pub(crate) services: Services,
+    pub(crate) clock: SharedClock,
+    pub(crate) log: Log,
+    pub(crate) store: Store,
+    pub(crate) freezer: Freezer,
+    pub(crate) entropy: Arc<Entropy>,
+}
+
+/// The plugins on this node.
+#[derive(Debug)]
+pub(crate) struct Plugins {
+    pub(crate) set: Arc<watch::Sender<Arc<PluginSet>>>,
+    pub(crate) stops: Arc<watch::Sender<Arc<StopList>>>,
+    pub(crate) health: Arc<PluginHealthRegistry>,
+}
+
+impl Plugins {
+    fn new(deps: &Dependencies, set: PluginSet) -> Self {
+        let options = &deps.options;
+        let policy = FailurePolicy {
+            failures: options.failures,
+            quarantine: options.quarantine,
+            reject_wait: options.reject_wait,
+        };
+        // Read it here so that it applies from the first tick.
+        let stops = stop_file::read(options.stop_file.as_deref());
+        Self {
+            set: Arc::new(watch::Sender::new(Arc::new(set))),
+            stops: Arc::new(watch::Sender::new(Arc::new(stops))),
+            health: Arc::new(PluginHealthRegistry::new(deps.clock.clone(), policy)),
+        }
+    }
+
+    /// The plugins under the shared lease that the stop file does not stop.
+    pub(crate) fn for_single_pass(&self) -> PluginSet {
+        let mut set = PluginSet::clone(&self.set.borrow());
+        let stops = self.stops.borrow().clone();
+        set.plugins
+            .retain(|name, loaded| loaded.settings.lease.is_none() && !stops.stops(name));
+        set
+    }
+}
+
+/// Node-wide state. Everything here outlives a term.
+#[derive(Debug)]
+pub(crate) struct NodeContext {
+    pub(crate) deps: Dependencies,
+    pub(crate) leases: LeaseState,
+    pub(crate) plugins: Plugins,
+    pub(crate) store_health: StoreHealth,
+    pub(crate) clock_guard: Arc<ClockGuard>,
+    pub(crate) deferred: Arc<DeferredDeletes>,
+    pub(crate) parked: ParkedIndex,
+    pub(crate) lost_holds: LostHolds,
+    pub(crate) started: UnixMillis,
+    /// Whether the node has caught up with the log at least once.
+    pub(crate) caught_up: AtomicBool,
+}
+
+impl NodeContext {
+    pub(crate) fn new(
+        deps: Dependencies,
+        leases: LeaseState,
+        set: PluginSet,
+        tries: Tries,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            plugins: Plugins::new(&deps, set),
+            started: deps.clock.unix(),
+            deps,
+            leases,
+            store_health: StoreHealth::default(),
+            clock_guard: Arc::default(),
+            deferred: Arc::new(DeferredDeletes::new(tries)),
+            parked: ParkedIndex::default(),
+            lost_holds: LostHolds::default(),
+            caught_up: AtomicBool::new(false),
+        })
+    }
+
+    /// The current problem with the store, as found by a term or by a health check.
+    pub(crate) fn store_suspect(&self) -> Option<String> {
+        let view = self.deps.log.view();
+        self.leases
+            .find_in_terms(|guards| guards.doubt(&view.state))
+            .or_else(|| self.store_health.problem())
+    }
+
+    /// Whether a hold or an undelete window is in force, which PicoMQ's cleaner would ignore.
+    pub(crate) fn protects_data(&self) -> bool {
+        !self.deps.options.min_age.is_zero() || hold::any(&self.deps.log.view().state)
+    }
+
+    /// Builds the guards for a term. They send nothing once `hard` is cancelled.
+    pub(crate) fn guards(
+        &self,
+        term: &Term,
+        authority: Authority,
+        hard: CancellationToken,
+    ) -> Arc<Guards<Live>> {
+        let backend = Live {
+            log: self.deps.log.clone(),
+            store: self.deps.store.clone(),
+            authority,
+            clock: self.deps.clock.clone(),
+            clock_guard: self.clock_guard.clone(),
+            stop: hard,
+            catch_up: self.deps.options.catch_up,
+            fence: fence(term),
+            plugins: Box::new(self.plugins.set.subscribe()),
+        };
+        let trust = StoreTrust::new(self.deps.options.confirm_empty_store);
+        let guards = Guards::new(
+            backend,
+            self.deferred.clone(),
+            trust,
+            self.deps.entropy.clone(),
+        );
+        let guards = guards
+            .with_orphans(self.deps.options.orphans)
+            .with_trims(self.deps.services.trim_route())
+            .with_window(Window::new(self.deps.options.min_age));
+        Arc::new(guards)
+    }
+}

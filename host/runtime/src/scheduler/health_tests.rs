@@ -1,0 +1,85 @@
+//! Ticks that end after the next revision was installed.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use aedile_clock::SystemClock;
+
+use super::probation::Verdict;
+use super::{PluginHealthRegistry, TickResult};
+use crate::control::stop_file::StopList;
+use crate::model::entropy::Entropy;
+use crate::model::schedule::{Failure, FailurePolicy};
+use crate::model::status::PluginState;
+use crate::source::{LoadedPlugin, PluginSet};
+use crate::tests::cluster::kv_ttl;
+
+fn set(loaded: &Arc<LoadedPlugin>) -> PluginSet {
+    PluginSet {
+        plugins: [(loaded.name().to_owned(), loaded.clone())].into(),
+        ..PluginSet::default()
+    }
+}
+
+/// Two revisions with different configurations, and a registry in which the second was
+/// installed during a tick of the first.
+async fn overtaken() -> (PluginHealthRegistry, [Arc<LoadedPlugin>; 2]) {
+    let mut loaded = LoadedPlugin::clone(&*kv_ttl().await);
+    loaded.revision = Some(1);
+    let one = Arc::new(loaded.clone());
+    loaded.revision = Some(2);
+    loaded.config.push(' ');
+    let two = Arc::new(loaded);
+    let policy = FailurePolicy {
+        failures: 1,
+        quarantine: Duration::from_secs(60),
+        reject_wait: Duration::from_secs(60),
+    };
+    let health = PluginHealthRegistry::new(Arc::new(SystemClock), policy);
+    health.install(&set(&one));
+    health.began(&one);
+    health.install(&set(&two));
+    (health, [one, two])
+}
+
+fn entropy() -> Entropy {
+    Entropy::new(Some(1))
+}
+
+#[tokio::test]
+async fn a_superseded_success_does_not_count_for_the_next_revision() {
+    let (health, [one, two]) = overtaken().await;
+    let good = TickResult::for_test("", None, false);
+    health.ended(&one, &good, &entropy());
+    assert_eq!(health.judge(&one, &good, 2), Verdict::Healthy);
+    let bad = TickResult::for_test("why", Some(Failure::Fault), false);
+    assert_eq!(health.judge(&two, &bad, 2), Verdict::Undecided);
+    assert_eq!(
+        health.judge(&two, &bad, 2),
+        Verdict::Failed("why".to_owned()),
+        "it never ticked well"
+    );
+}
+
+#[tokio::test]
+async fn a_superseded_failure_does_not_count_against_the_next_revision() {
+    let (health, [one, two]) = overtaken().await;
+    let bad = TickResult::for_test("why", Some(Failure::Fault), false);
+    health.ended(&one, &bad, &entropy());
+    assert_eq!(
+        health.judge(&one, &bad, 1),
+        Verdict::Undecided,
+        "it is gone"
+    );
+    assert_eq!(health.not_before(two.name()), None);
+    let status = health.status(&set(&two), &[None].into(), &StopList::default());
+    assert_eq!(status[0].state, PluginState::Waiting, "{status:?}");
+    assert_eq!(status[0].failures, 0);
+    // The second revision's own failures do count.
+    health.ended(&two, &bad, &entropy());
+    assert_eq!(
+        health.judge(&two, &bad, 1),
+        Verdict::Failed("why".to_owned())
+    );
+    assert!(health.not_before(two.name()).is_some());
+}

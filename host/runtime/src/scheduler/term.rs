@@ -1,0 +1,201 @@
+//! One term of leadership: starts a task per plugin and joins them all when the term ends.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use aedile_clock::{SharedClock, watch};
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+
+use super::plugin_task::run_plugin;
+use super::requests::step_down;
+use super::{LeaderIdentity, PluginHealthRegistry};
+use crate::backend::{Backend as _, BackendError, Live};
+use crate::control::StepDown;
+use crate::control::stop_file::StopList;
+use crate::guard::{Guards, keep};
+use crate::source::PluginSet;
+
+/// How long a tick may continue after it is asked to stop.
+pub(super) const GRACE: Duration = Duration::from_secs(2);
+/// Delay before restarting a failed task or retrying the log.
+const RETRY_DELAY: Duration = Duration::from_millis(500);
+
+const HOUSEKEEPING_INTERVAL: Duration = Duration::from_secs(1);
+
+/// State shared by the tasks of one term.
+#[derive(Debug)]
+pub(crate) struct TermContext {
+    /// The named lease; `None` for the shared lease.
+    pub(crate) lease: Option<String>,
+    pub(crate) clock: SharedClock,
+    pub(crate) guards: Arc<Guards<Live>>,
+    pub(crate) identity: Arc<LeaderIdentity>,
+    pub(crate) health: Arc<PluginHealthRegistry>,
+    /// The contents of this node's stop file.
+    pub(crate) stops: watch::Receiver<Arc<StopList>>,
+    /// The built-in plugins and their grants.
+    pub(crate) builtins: Arc<BTreeMap<String, Vec<String>>>,
+    /// Roll back a new revision after this many failed ticks; 0 disables rollback.
+    pub(crate) roll_back_after: u32,
+    /// Asks the ticks to return.
+    pub(crate) soft: CancellationToken,
+    /// Interrupts them; also cancelled once an append was fenced out.
+    pub(crate) hard: CancellationToken,
+    /// The step-down request that ended the term, if any.
+    pub(crate) step_down: OnceLock<StepDown>,
+}
+
+/// Runs the term until the authority ends or `soft` is cancelled. On return, every tick has
+/// ended and every request has been answered.
+pub(crate) async fn run_term(term: Arc<TermContext>, mut set: watch::Receiver<Arc<PluginSet>>) {
+    if caught_up(&term).await {
+        run(&term, &mut set).await;
+    }
+    term.hard.cancel();
+    term.guards.in_flight.close();
+    term.guards.in_flight.wait().await;
+    term.health.term_ended(&set.borrow(), term.lease.as_deref());
+}
+
+/// Waits for the view to catch up with the log, which must precede the first tick. Returns
+/// false if the term ends first.
+async fn caught_up(term: &TermContext) -> bool {
+    while !term.soft.is_cancelled() {
+        match term.guards.backend.fresh().await {
+            Ok(_) => return true,
+            Err(BackendError::LeaseLost) => return false,
+            Err(BackendError::Unavailable(reason)) => {
+                tracing::warn!(%reason, "leading, but not caught up with the log yet");
+                tokio::select! {
+                    biased;
+                    () = term.soft.cancelled() => {}
+                    () = term.guards.backend.authority.ended() => {}
+                    () = term.clock.sleep(RETRY_DELAY) => {}
+                }
+            }
+        }
+    }
+    false
+}
+
+/// Periodically handles step-down requests, updates holds and the undelete window, and
+/// retries unreadable composites. Under the shared lease it also records clock jumps and
+/// updates parked objects. It reads the cached view, so an idle round makes no queries.
+async fn housekeeping(term: Arc<TermContext>) {
+    while !term.soft.is_cancelled() {
+        let (lease, epoch) = (term.lease.as_deref(), term.identity.epoch);
+        if let Some(request) = step_down(&term.guards, lease, epoch).await {
+            let _ = term.step_down.set(request);
+            term.soft.cancel();
+            return;
+        }
+        let mut kept = term.guards.keep_stays().await;
+        if lease.is_none() {
+            kept = kept.and(record_clock_jump(&term.guards).await);
+            kept = kept.and(keep(&term.guards).await);
+        }
+        match kept {
+            Ok(()) => {}
+            Err(BackendError::LeaseLost) => return,
+            // The jump was logged when it was detected.
+            Err(_) if term.guards.backend.clock_guard.jump().is_some() => {}
+            Err(BackendError::Unavailable(reason)) => {
+                tracing::warn!(%reason, "failed to update parked and held objects");
+            }
+        }
+        tokio::select! {
+            biased;
+            () = term.soft.cancelled() => return,
+            () = term.guards.backend.authority.ended() => return,
+            // A later round retries any failure.
+            _ = term.guards.look_again() => {}
+        }
+        tokio::select! {
+            biased;
+            () = term.soft.cancelled() => {}
+            () = term.guards.backend.authority.ended() => return,
+            () = term.clock.sleep(HOUSEKEEPING_INTERVAL) => {}
+        }
+    }
+}
+
+/// Record the start or the end of a clock jump for nodes that start later.
+async fn record_clock_jump(guards: &Guards<Live>) -> Result<(), BackendError> {
+    let backend = &guards.backend;
+    let view = backend.latest();
+    // An empty log has no known format yet.
+    if view.index == 0 || backend.clock_guard.record(&view.state).is_none() {
+        return Ok(());
+    }
+    // This node's last reading may be older than the record.
+    backend.time().await?;
+    if let Some(command) = backend.clock_guard.record(&view.state) {
+        guards.propose("aedile", vec![command]).await?;
+    }
+    Ok(())
+}
+
+async fn run(term: &Arc<TermContext>, set: &mut watch::Receiver<Arc<PluginSet>>) {
+    let mut tasks: JoinSet<()> = JoinSet::new();
+    let mut names: HashMap<tokio::task::Id, String> = HashMap::new();
+    let mut running: BTreeMap<String, CancellationToken> = BTreeMap::new();
+    let housekeeper = tokio::spawn(housekeeping(term.clone()));
+    loop {
+        let now = set.borrow_and_update().clone();
+        let lease = term.lease.as_deref();
+        let wanted = |name: &str| now.plugins.get(name).is_some_and(|l| l.is_led_by(lease));
+        for (name, stop) in &running {
+            if !wanted(name) {
+                stop.cancel();
+            }
+        }
+        for name in now.plugins.keys().filter(|name| wanted(name)) {
+            if running.contains_key(name) {
+                continue;
+            }
+            let stop = term.soft.child_token();
+            running.insert(name.clone(), stop.clone());
+            let task = run_plugin(term.clone(), name.clone(), set.clone(), stop);
+            names.insert(tasks.spawn(task).id(), name.clone());
+        }
+        tokio::select! {
+            biased;
+            () = term.soft.cancelled() => break,
+            () = term.hard.cancelled() => break,
+            () = term.guards.backend.authority.ended() => break,
+            changed = set.changed() => if changed.is_err() { break },
+            Some(ended) = tasks.join_next_with_id(), if !tasks.is_empty() => {
+                let id = match ended {
+                    Ok((id, ())) => id,
+                    Err(error) => {
+                        tracing::error!(%error, "plugin task failed; restarting it");
+                        tokio::select! {
+                            biased;
+                            () = term.soft.cancelled() => {}
+                            () = term.clock.sleep(RETRY_DELAY) => {}
+                        }
+                        error.id()
+                    }
+                };
+                if let Some(name) = names.remove(&id) {
+                    running.remove(&name);
+                }
+            }
+        }
+    }
+    term.soft.cancel();
+    let joined = async {
+        while tasks.join_next().await.is_some() {}
+        if let Err(error) = housekeeper.await {
+            tracing::error!(%error, "housekeeping task failed");
+        }
+    };
+    tokio::pin!(joined);
+    // A lost lease interrupts at once: the engine reads the authority itself.
+    if term.clock.timeout(GRACE, &mut joined).await.is_err() {
+        term.hard.cancel();
+        joined.await;
+    }
+}
