@@ -120,7 +120,7 @@ impl Current {
 
 /// The record of a built-in plugin that has no revision, built from a node's local settings
 /// and the grants in the manifest.
-pub fn by_itself(set: PluginSettings, grants: Vec<String>) -> Record {
+pub fn builtin_record(set: PluginSettings, grants: Vec<String>) -> Record {
     let mut record = Record::new(Action::Reset, ModuleRef::Embedded, String::new());
     record.enabled = set.enabled;
     record.fenced = set.fenced;
@@ -137,7 +137,7 @@ pub fn by_itself(set: PluginSettings, grants: Vec<String>) -> Record {
 
 /// A rollback that can be written.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Back {
+pub struct Rollback {
     /// The latest revision number.
     pub previous: u64,
     /// The record to write.
@@ -150,7 +150,11 @@ pub struct Back {
 ///
 /// # Errors
 /// The target does not exist, is a removal or is unreadable.
-pub fn back(state: &State, name: &str, to: Option<u64>) -> Result<Back, ChangeError> {
+pub fn prepare_rollback(
+    state: &State,
+    name: &str,
+    to: Option<u64>,
+) -> Result<Rollback, ChangeError> {
     let refused = |text: String| Err(ChangeError::Refused(text));
     let newest = match latest(state, name) {
         None => {
@@ -216,7 +220,7 @@ pub fn back(state: &State, name: &str, to: Option<u64>) -> Result<Back, ChangeEr
     if !record.enabled {
         notes.push("the plugin stays disabled".to_owned());
     }
-    Ok(Back {
+    Ok(Rollback {
         previous: number,
         record,
         notes,

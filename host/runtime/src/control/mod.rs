@@ -38,19 +38,31 @@ mod write;
 mod tests;
 
 pub use change::{
-    Back, ChangeError, Current, back, by_itself, check_who, check_why, current, unreadable,
+    ChangeError, Current, Rollback, builtin_record, check_who, check_why, current,
+    prepare_rollback, unreadable,
 };
 pub use freeze::{freeze, freeze_scope, freezer_for, unfreeze};
 pub use read::{Damage, Damaged, Revision, before, history, latest, names, revision};
 pub use record::{Action, LimitChanges, ModuleRef, Record, Schedule, StoredModule};
 pub(crate) use run_now::nonce;
 pub use run_now::{RunRequest, ask_for_tick, run_now, run_requests};
-pub use settings::{RecordError, check_lease, check_prefix, grant_command, lacking, stays_shared};
+pub use settings::{
+    RecordError, check_lease, check_named_lease_allowed, check_prefix, grant_command,
+    missing_grants,
+};
 pub(crate) use step_down::step_downs;
 pub use step_down::{COOL_DOWN, LONGEST_COOL_DOWN, StepDown, ask_to_step_down};
-pub use write::{ControlError, Written, write};
+pub use write::{ControlError, WriteOutcome, write};
 
-pub use crate::model::settings::HARMLESS;
+pub use crate::model::settings::DEFAULT_GRANTS;
+
+// Released names.
+#[doc(no_inline)]
+pub use self::{
+    DEFAULT_GRANTS as HARMLESS, Rollback as Back, WriteOutcome as Written,
+    builtin_record as by_itself, check_named_lease_allowed as stays_shared,
+    missing_grants as lacking, prepare_rollback as back,
+};
 
 /// Key prefix of plugin revisions and run requests.
 pub const PREFIX: &str = "aedile/plugin/";

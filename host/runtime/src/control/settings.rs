@@ -151,7 +151,7 @@ impl LimitChanges {
 
 /// The grants in `wanted` that `record` does not give. A module runs only if there are
 /// none.
-pub fn lacking(wanted: &[Grant], record: &Record) -> Vec<Grant> {
+pub fn missing_grants(wanted: &[Grant], record: &Record) -> Vec<Grant> {
     wanted
         .iter()
         .filter(|wanted| !record.grants.iter().any(|text| *text == wanted.to_string()))
@@ -194,7 +194,7 @@ pub fn check_lease(lease: &str) -> Result<(), String> {
 ///
 /// # Errors
 /// The plugin must use the shared lease.
-pub fn stays_shared(plugin: &str) -> Result<(), String> {
+pub fn check_named_lease_allowed(plugin: &str) -> Result<(), String> {
     if SHARED_LEASE_ONLY.contains(&plugin) {
         return Err(format!(
             "`{plugin}` must use the shared lease, because PicoMQ nodes do the same work while \

@@ -274,7 +274,7 @@ fn new_grants_need_explicit_approval() {
     let wanted: Vec<Grant> = ["state", "commands.put-kv", "commands.trim-stream"]
         .map(|text| text.parse().expect("a grant"))
         .to_vec();
-    let missing = lacking(&wanted, &record);
+    let missing = missing_grants(&wanted, &record);
     assert_eq!(
         grant_command("kv-ttl", &missing),
         "aedile plugin grant kv-ttl commands.put-kv commands.trim-stream"
@@ -282,13 +282,13 @@ fn new_grants_need_explicit_approval() {
     // There are no wildcards: every grant must be named.
     for text in ["*", "commands.*", "commands", "all", ""] {
         record.grants.push(text.to_owned());
-        assert_eq!(lacking(&wanted, &record), missing);
+        assert_eq!(missing_grants(&wanted, &record), missing);
         assert!(record.settings().is_err(), "`{text}` is no grant");
         record.grants.pop();
     }
     record.grants.push("commands.put-kv".to_owned());
     record.grants.push("commands.trim-stream".to_owned());
-    assert_eq!(lacking(&wanted, &record), []);
+    assert_eq!(missing_grants(&wanted, &record), []);
 }
 
 #[test]

@@ -10,7 +10,7 @@ use super::{
 
 /// The result of writing a revision.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Written {
+pub enum WriteOutcome {
     /// The revision was written.
     Written {
         /// The new revision number.
@@ -83,7 +83,7 @@ pub async fn write(
     name: &str,
     previous: u64,
     mut record: Record,
-) -> Result<Written, ControlError> {
+) -> Result<WriteOutcome, ControlError> {
     if !is_name(name) {
         return Err(ControlError::Name(name.escape_debug().to_string()));
     }
@@ -104,10 +104,10 @@ pub async fn write(
         && is_newest
         && before.record.same_setting(&record)
     {
-        return Ok(Written::Unchanged { number: previous });
+        return Ok(WriteOutcome::Unchanged { number: previous });
     }
     if before.is_none() && is_newest && record.removed {
-        return Ok(Written::Unchanged { number: 0 });
+        return Ok(WriteOutcome::Unchanged { number: 0 });
     }
     let number = previous + 1;
     if number > LAST {
@@ -126,12 +126,12 @@ pub async fn write(
     };
     let answer = log.propose(vec![put]).await?.into_iter().next();
     match answer {
-        Some(Answer::Applied(_)) => Ok(Written::Written { number }),
+        Some(Answer::Applied(_)) => Ok(WriteOutcome::Written { number }),
         // An earlier attempt succeeded, but its reply was lost.
         Some(Answer::Redundant(Value::Bytes(Some(known)))) if known == value => {
-            Ok(Written::Written { number })
+            Ok(WriteOutcome::Written { number })
         }
-        Some(Answer::Redundant(Value::Bytes(Some(known)))) => Ok(Written::Lost {
+        Some(Answer::Redundant(Value::Bytes(Some(known)))) => Ok(WriteOutcome::Lost {
             winner: Box::new(read(name, &key, &known)),
         }),
         other => Err(ControlError::Unknown(match other {

@@ -6,7 +6,7 @@ use aedile_engine::Limits;
 
 /// The grants that a plugin has unless an operator revokes them. Neither can modify the
 /// cluster.
-pub const HARMLESS: [&str; 2] = ["state", "metrics"];
+pub const DEFAULT_GRANTS: [&str; 2] = ["state", "metrics"];
 
 /// A plugin's schedule. Unset values default to those in its manifest.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -50,7 +50,10 @@ impl Default for PluginSettings {
             enabled: true,
             fenced: false,
             lease: None,
-            grants: HARMLESS.iter().map(|&grant| grant.to_owned()).collect(),
+            grants: DEFAULT_GRANTS
+                .iter()
+                .map(|&grant| grant.to_owned())
+                .collect(),
             kv_prefixes: Vec::new(),
             schedule: ScheduleSettings::default(),
             config: serde_json::Value::Object(serde_json::Map::new()),

@@ -111,7 +111,7 @@ impl Observer {
             .filter(|loaded| ours && loaded.revision.is_none() && !loaded.canary_only)?;
         let grants = &loaded.manifest().grants;
         let grants = grants.iter().map(ToString::to_string).collect();
-        Some(control::by_itself(loaded.settings.clone(), grants))
+        Some(control::builtin_record(loaded.settings.clone(), grants))
     }
 
     /// Why the deletion of a marked object is deferred or parked, and whether it needs an

@@ -15,7 +15,7 @@ use crate::model::error::RuntimeError;
 use crate::model::report::{Outcome, PassTotals};
 use crate::node::context::NodeContext;
 use crate::node::election::Election;
-use crate::node::lease_state::{PICOMQ_HOLDER_HINT, frozen};
+use crate::node::lease_state::{PICOMQ_HOLDER_HINT, frozen_message};
 use crate::scheduler::{LeaderIdentity, RunRecorder, drain, left_over};
 
 /// Acquire the lease, drain, release.

@@ -12,7 +12,7 @@ use aedile_state::{Command, State};
 
 use super::TickResult;
 use crate::backend::{Backend, BackendError};
-use crate::control::{self, Action, ModuleRef, Record, Revision, Written};
+use crate::control::{self, Action, ModuleRef, Record, Revision, WriteOutcome};
 use crate::guard::Guards;
 use crate::model::schedule::Failure;
 use crate::source::AUTOMATIC_AUTHOR;
@@ -283,10 +283,10 @@ impl RevisionWriter<'_> {
         let record = record.by(action, &who, why);
         let (plugin, of) = (self.name, record.of);
         match control::write(self.log, self.name, number, record).await {
-            Ok(Written::Written { number: next }) => {
+            Ok(WriteOutcome::Written { number: next }) => {
                 tracing::warn!(plugin, revision = number, %action, of, next, why, "wrote an automatic revision");
             }
-            Ok(Written::Lost { .. } | Written::Unchanged { .. }) => {}
+            Ok(WriteOutcome::Lost { .. } | WriteOutcome::Unchanged { .. }) => {}
             Err(error) => {
                 let error = crate::model::error::chain(&error);
                 tracing::warn!(plugin, revision = number, %action, %error, "failed to write an automatic revision");

@@ -6,7 +6,7 @@ use std::time::Duration;
 use aedile_engine::{Engine, Grant, Grants, Manifest, Plugin};
 
 use super::PluginSettings;
-use crate::control::stays_shared;
+use crate::control::check_named_lease_allowed;
 use crate::model::error::chain;
 use crate::model::schedule::Interval;
 use crate::model::timetable::{Cron, Timetable};
@@ -146,7 +146,7 @@ pub(crate) async fn ready(
     revision: Option<u64>,
 ) -> Result<LoadedPlugin, String> {
     if settings.lease.is_some() {
-        stays_shared(&plugin.manifest().name)?;
+        check_named_lease_allowed(&plugin.manifest().name)?;
     }
     let timetable = timetable(&plugin, &settings)?;
     let config = settings.config.to_string();

@@ -311,7 +311,7 @@ mod tests {
     #[test]
     fn an_empty_file_gives_the_default_grants() {
         let settings = parse_settings("").expect("valid");
-        assert_eq!(settings.grants, crate::control::HARMLESS);
+        assert_eq!(settings.grants, crate::control::DEFAULT_GRANTS);
         assert!(settings.enabled && !settings.fenced && settings.kv_prefixes.is_empty());
         assert_eq!(settings.config, serde_json::json!({}));
     }

@@ -130,7 +130,7 @@ async fn a_plugin_file_can_be_added_replaced_broken_and_removed() {
     write(&cluster, "ttl.toml", SETTINGS.replace("1ms", "soon"));
     cluster
         .until(&handle, "the configuration is refused", |status| {
-            problem(status, "ttl.wasm", "it refuses its configuration")
+            problem(status, "ttl.wasm", "rejected its configuration")
         })
         .await;
     write(&cluster, "ttl.toml", SETTINGS);

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use tokio::sync::mpsc;
 
 use super::select::LoadState;
-use crate::control::{ModuleRef, Record, StoredModule, lacking};
+use crate::control::{ModuleRef, Record, StoredModule, missing_grants};
 use crate::model::error::chain;
 use crate::source::load::{LoadedPlugin, ready};
 
@@ -158,7 +158,7 @@ impl RevisionLoader {
 
 /// Checks that `record` gives every grant that the module requests.
 fn approve(wants: &[aedile_engine::Grant], record: &Record) -> Result<(), FetchError> {
-    let missing = lacking(wants, record);
+    let missing = missing_grants(wants, record);
     match missing.is_empty() {
         true => Ok(()),
         false => Err(LoadState::NeedsApproval(missing).into()),
