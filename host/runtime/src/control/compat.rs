@@ -43,7 +43,7 @@ impl LeasePolicy {
     /// Whether Aedile may take over PicoMQ's row, with a warning if that has a cost.
     ///
     /// # Errors
-    /// It may not.
+    /// Taking the row would stop PicoMQ's node failover.
     pub fn check_take_over(self) -> Result<Option<&'static str>, RuntimeError> {
         match self {
             Self::Shared => Ok(None),

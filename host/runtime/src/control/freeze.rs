@@ -12,7 +12,7 @@ use aedile_state::State;
 
 use crate::control::compat::{LeasePolicy, picomq_lease};
 use crate::control::hold;
-use crate::control::lease_history::{Change, record};
+use crate::control::lease_history::{outcome, record};
 use crate::model::status::LeaseStatus;
 
 /// Adapts `freezer` to the cluster. The result uses the dialect's lease row and, while a
@@ -35,7 +35,7 @@ pub fn freeze_scope(leases: &[LeaseStatus]) -> &'static str {
 }
 
 /// The author, followed by the reason if there is one.
-fn named(who: &str, why: &str) -> String {
+fn attribution(who: &str, why: &str) -> String {
     match why {
         "" => who.to_owned(),
         why => format!("{who} ({why})"),
@@ -53,11 +53,11 @@ pub async fn freeze(
     (who, why): (&str, &str),
     length: Option<Duration>,
 ) -> Result<(Frozen, RunRecord), LeaseError> {
-    let frozen = freezer.freeze(&named(who, why), length).await?;
-    let mut kept = record(None, "", &frozen.by, frozen.epoch, clock.unix());
-    kept.outcome = Change::FROZEN.to_owned();
-    kept.detail["until"] = frozen.until_ms.into();
-    Ok((frozen, kept))
+    let frozen = freezer.freeze(&attribution(who, why), length).await?;
+    let mut entry = record(None, "", &frozen.by, frozen.epoch, clock.unix());
+    entry.outcome = outcome::FROZEN.to_owned();
+    entry.detail["until"] = frozen.until_ms.into();
+    Ok((frozen, entry))
 }
 
 /// Ends a freeze. Returns it with a history record for the caller to store, or `None` if
@@ -73,8 +73,8 @@ pub async fn unfreeze(
     let Some(frozen) = freezer.unfreeze().await? else {
         return Ok(None);
     };
-    let mut kept = record(None, "", &frozen.by, frozen.epoch, clock.unix());
-    kept.outcome = Change::UNFROZEN.to_owned();
-    kept.summary = format!("by {}", named(who, why));
-    Ok(Some((frozen, kept)))
+    let mut entry = record(None, "", &frozen.by, frozen.epoch, clock.unix());
+    entry.outcome = outcome::UNFROZEN.to_owned();
+    entry.summary = format!("by {}", attribution(who, why));
+    Ok(Some((frozen, entry)))
 }

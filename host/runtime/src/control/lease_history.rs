@@ -5,7 +5,7 @@
 //! stays the same.
 
 use std::collections::{HashMap, VecDeque};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use aedile_clock::{SharedClock, UnixMillis};
@@ -14,17 +14,16 @@ use serde::Serialize;
 
 use crate::control::SHARED_LEASE;
 use crate::model::error::chain;
+use crate::model::lock;
 use crate::model::status::LeaseStatus;
 
 /// Maximum number of queued records. The oldest are dropped first.
-const WAITING: usize = 100;
+const MAX_QUEUED: usize = 100;
 /// Timeout for writing one record.
-const WRITE: Duration = Duration::from_secs(2);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Stored values of a lease record's `outcome`.
-pub(crate) struct Change;
-
-impl Change {
+pub(crate) mod outcome {
     pub(crate) const BEGAN: &str = "began";
     pub(crate) const FROZEN: &str = "frozen";
     pub(crate) const UNFROZEN: &str = "unfrozen";
@@ -47,7 +46,7 @@ pub(crate) fn record(
         epoch,
         started: at,
         ended: at,
-        outcome: Change::BEGAN.to_owned(),
+        outcome: outcome::BEGAN.to_owned(),
         summary: String::new(),
         detail: serde_json::json!({ "holder": holder }),
     }
@@ -55,34 +54,34 @@ pub(crate) fn record(
 
 /// Queues records so that a term never waits for them to be written.
 #[derive(Debug, Default)]
-pub(crate) struct Terms(Mutex<VecDeque<RunRecord>>);
+pub(crate) struct LeaseHistory(Mutex<VecDeque<RunRecord>>);
 
-impl Terms {
-    fn waiting(&self) -> MutexGuard<'_, VecDeque<RunRecord>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+impl LeaseHistory {
+    fn queue(&self) -> MutexGuard<'_, VecDeque<RunRecord>> {
+        lock(&self.0)
     }
 
-    pub(crate) fn note(&self, record: RunRecord) {
-        let mut waiting = self.waiting();
-        if waiting.len() >= WAITING {
-            waiting.pop_front();
+    pub(crate) fn enqueue(&self, record: RunRecord) {
+        let mut queue = self.queue();
+        if queue.len() >= MAX_QUEUED {
+            queue.pop_front();
         }
-        waiting.push_back(record);
+        queue.push_back(record);
     }
 
     /// Writes the queued records. Stops at the first failure, which the next call retries.
     pub(crate) async fn write(&self, log: &Log, clock: &SharedClock) {
         loop {
-            let Some(next) = self.waiting().pop_front() else {
+            let Some(next) = self.queue().pop_front() else {
                 return;
             };
-            let error = match clock.timeout(WRITE, log.records().run(&next)).await {
+            let error = match clock.timeout(WRITE_TIMEOUT, log.records().run(&next)).await {
                 Ok(Ok(())) => continue,
                 Ok(Err(error)) => chain(&error),
                 Err(elapsed) => elapsed.to_string(),
             };
             tracing::debug!(%error, "failed to write lease history");
-            self.waiting().push_front(next);
+            self.queue().push_front(next);
             return;
         }
     }
@@ -124,17 +123,17 @@ pub fn terms(records: &[RunRecord], leases: &[LeaseStatus]) -> Vec<TermStatus> {
         let Some(lease) = record.plugin.strip_prefix(OF_LEASE) else {
             continue;
         };
-        let frozen = record.outcome == Change::FROZEN;
-        if record.outcome != Change::BEGAN && !frozen {
+        let frozen = record.outcome == outcome::FROZEN;
+        if record.outcome != outcome::BEGAN && !frozen {
             ends.insert((lease, record.epoch), record);
             continue;
         }
-        let stands =
+        let is_current =
             |row: &LeaseStatus| row.name == lease && row.epoch == record.epoch && row.left_ms > 0;
         let until = record.detail["until"].as_i64();
         let (ended, state, reason) = match ends.remove(&(lease, record.epoch)) {
             Some(end) => (Some(end.ended.0), &*end.outcome, end.summary.clone()),
-            None if leases.iter().any(stands) => {
+            None if leases.iter().any(is_current) => {
                 (None, if frozen { "frozen" } else { "leads" }, String::new())
             }
             None if frozen && until.is_some() => (until, "ran-out", String::new()),
@@ -158,7 +157,7 @@ pub fn terms(records: &[RunRecord], leases: &[LeaseStatus]) -> Vec<TermStatus> {
 mod tests {
     use super::*;
 
-    fn told(epoch: u64, at: i64, outcome: &str) -> RunRecord {
+    fn entry(epoch: u64, at: i64, outcome: &str) -> RunRecord {
         let mut record = record(None, "anna", "anna-x", epoch, UnixMillis(at));
         record.outcome = outcome.to_owned();
         record
@@ -166,14 +165,14 @@ mod tests {
 
     #[test]
     fn a_term_without_an_end_lasts_or_fell_silent() {
-        let mut frozen = told(3, 30, Change::FROZEN);
+        let mut frozen = entry(3, 30, outcome::FROZEN);
         frozen.detail["until"] = 35.into();
         let records = [
-            told(4, 40, Change::BEGAN),
+            entry(4, 40, outcome::BEGAN),
             frozen,
-            told(2, 20, Change::BEGAN),
-            told(1, 15, "stopped"),
-            told(1, 10, Change::BEGAN),
+            entry(2, 20, outcome::BEGAN),
+            entry(1, 15, "stopped"),
+            entry(1, 10, outcome::BEGAN),
         ];
         let row = LeaseStatus {
             name: SHARED_LEASE.to_owned(),

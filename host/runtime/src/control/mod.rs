@@ -71,10 +71,10 @@ pub const PREFIX: &str = "aedile/plugin/";
 const VERSION: u64 = 1;
 
 /// Maximum record size in bytes. Every snapshot contains every record.
-const LARGEST: usize = 256 << 10;
+const MAX_RECORD_BYTES: usize = 256 << 10;
 
 /// Highest number of a revision: its key has ten digits.
-const LAST: u64 = 9_999_999_999;
+const MAX_REVISION: u64 = 9_999_999_999;
 
 /// The display name of the lease row that PicoMQ nodes also contend for.
 pub const SHARED_LEASE: &str = "shared";

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{LARGEST, VERSION};
+use super::{MAX_RECORD_BYTES, VERSION};
 
 /// The action that created a revision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -305,7 +305,7 @@ impl Record {
             version,
             enabled: true,
             fenced: false,
-            grants: super::HARMLESS.map(str::to_owned).to_vec(),
+            grants: super::DEFAULT_GRANTS.map(str::to_owned).to_vec(),
             kv_prefixes: Vec::new(),
             schedule: Schedule::default(),
             config: serde_json::Map::new(),
@@ -379,12 +379,12 @@ impl Record {
 
     /// Serializes the record. Fails with its size if it is too large.
     pub(super) fn encode(&self) -> Result<Vec<u8>, usize> {
-        let bytes = serde_json::to_vec(&Form {
+        let bytes = serde_json::to_vec(&StoredRecord {
             v: VERSION,
             record: self.clone(),
         })
         .unwrap_or_default();
-        if bytes.is_empty() || bytes.len() > LARGEST {
+        if bytes.is_empty() || bytes.len() > MAX_RECORD_BYTES {
             return Err(bytes.len());
         }
         Ok(bytes)
@@ -408,7 +408,7 @@ impl Record {
 /// A record with its format version. A field may be added to version 1 only if nodes can
 /// safely ignore it; any other change needs a new version.
 #[derive(Serialize)]
-struct Form {
+struct StoredRecord {
     v: u64,
     #[serde(flatten)]
     record: Record,

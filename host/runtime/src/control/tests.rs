@@ -377,6 +377,6 @@ fn a_record_is_bounded() {
     let mut record = deployed('a');
     record
         .config
-        .insert("a".to_owned(), json!("x".repeat(LARGEST)));
-    assert!(record.encode().is_err_and(|found| found > LARGEST));
+        .insert("a".to_owned(), json!("x".repeat(MAX_RECORD_BYTES)));
+    assert!(record.encode().is_err_and(|found| found > MAX_RECORD_BYTES));
 }

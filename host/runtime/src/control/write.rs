@@ -5,7 +5,8 @@ use aedile_state::{Command, Value};
 
 use super::read::read;
 use super::{
-    ChangeError, Damaged, LARGEST, LAST, Record, Revision, is_name, latest, revision, revision_key,
+    ChangeError, Damaged, MAX_RECORD_BYTES, MAX_REVISION, Record, Revision, is_name, latest,
+    revision, revision_key,
 };
 
 /// The result of writing a revision.
@@ -43,7 +44,7 @@ pub enum ControlError {
     Name(String),
     /// The settings are too large to store in the metadata.
     #[error(
-        "the settings are {found} bytes as JSON and the limit is {LARGEST}; shorten the \
+        "the settings are {found} bytes as JSON and the limit is {MAX_RECORD_BYTES}; shorten the \
          configuration"
     )]
     TooLarge {
@@ -110,9 +111,9 @@ pub async fn write(
         return Ok(WriteOutcome::Unchanged { number: 0 });
     }
     let number = previous + 1;
-    if number > LAST {
+    if number > MAX_REVISION {
         return Err(ControlError::Unknown(format!(
-            "{LAST} is the last revision"
+            "{MAX_REVISION} is the last revision"
         )));
     }
     record.at_ms = log.database_now().await?.0;

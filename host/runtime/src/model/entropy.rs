@@ -2,7 +2,6 @@
 
 use std::hash::{BuildHasher, Hasher};
 use std::sync::Mutex;
-use std::sync::PoisonError;
 use std::time::Duration;
 
 /// A small generator (SplitMix64) that a test can seed.
@@ -27,7 +26,7 @@ impl Entropy {
 
     /// The next number.
     pub(crate) fn next(&self) -> u64 {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = super::lock(&self.state);
         *state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
         mix(*state)
     }

@@ -295,7 +295,7 @@ impl Leader {
         let context = &self.context;
         let lease = self.lease.as_deref().unwrap_or(SHARED_LEASE);
         tracing::info!(epoch = term.epoch, holder = %term.holder, lease, "leading");
-        context.leases.history.note(self.record(&term));
+        context.leases.history.enqueue(self.record(&term));
         let soft = CancellationToken::new();
         let hard = CancellationToken::new();
         let guards = context.guards(&term, authority, hard.clone());
@@ -387,7 +387,7 @@ impl Leader {
             None => self.election.keeper.release(&leading.term).await,
         }
         tracing::info!(epoch, lease, cause = end.outcome, "no longer leading");
-        self.context.leases.history.note(end);
+        self.context.leases.history.enqueue(end);
         self.last_term = Some(leading.term);
         self.context.leases.end_term(&self.lease);
         self.context.plugins.health.notify_changed();

@@ -8,7 +8,7 @@ use aedile_clock::watch;
 use aedile_lease::{Keeper, Leadership};
 
 use crate::backend::Live;
-use crate::control::lease_history::Terms;
+use crate::control::lease_history::LeaseHistory;
 use crate::guard::Guards;
 use crate::model::lock;
 use crate::model::status::{NamedLease, Role};
@@ -22,7 +22,7 @@ pub(crate) const PICOMQ_HOLDER_HINT: &str =
 pub(crate) struct LeaseState {
     /// The leadership of the shared lease.
     pub(crate) leadership: watch::Receiver<Leadership>,
-    pub(crate) history: Terms,
+    pub(crate) history: LeaseHistory,
     /// This node's holder name for the shared lease.
     holder: String,
     /// The holder name and leadership of each named lease.
@@ -36,7 +36,7 @@ impl LeaseState {
     pub(crate) fn new(keeper: &Keeper) -> Self {
         Self {
             leadership: keeper.leadership(),
-            history: Terms::default(),
+            history: LeaseHistory::default(),
             holder: keeper.holder().to_owned(),
             named: Mutex::default(),
             active: Mutex::default(),

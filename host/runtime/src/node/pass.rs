@@ -57,7 +57,7 @@ pub(crate) async fn run(
     let (node, clock) = (&context.deps.options.node, &context.deps.clock);
     let term = held.term.clone();
     let new_record = || record(None, node, &term.holder, term.epoch, clock.unix());
-    context.leases.history.note(new_record());
+    context.leases.history.enqueue(new_record());
     let outcome = lead(context, &held.guards, &held.term, stop).await;
     election.update_reservation(context);
     held.end(keeper).await;
@@ -66,7 +66,7 @@ pub(crate) async fn run(
         Err(RuntimeError::LeaseLost) => ("lost".to_owned(), String::new()),
         _ => ("stopped".to_owned(), "a single pass".to_owned()),
     };
-    context.leases.history.note(end);
+    context.leases.history.enqueue(end);
     context.leases.history.write(&context.deps.log, clock).await;
     outcome
 }

@@ -9,7 +9,7 @@ use aedile_lease::Keeper;
 use aedile_log::Log;
 use tokio_util::sync::CancellationToken;
 
-use super::{Parts, close, build_context};
+use super::{Parts, build_context, close};
 use crate::backend::{Backend as _, BackendError, Live};
 use crate::guard::{Guards, KeyRule, Tries};
 use crate::host::{KvQuota, PluginHost};
