@@ -33,7 +33,7 @@ impl Overheard {
         let listener = Self::default();
         let targets = Targets::new()
             .with_target("aedile_lease", Level::DEBUG)
-            .with_target("aedile_runtime::term", Level::DEBUG);
+            .with_target("aedile_runtime::scheduler", Level::DEBUG);
         let layer = listener.clone().with_filter(targets);
         tracing::subscriber::set_global_default(tracing_subscriber::registry().with(layer))?;
         Ok(STARTED.get_or_init(|| listener).clone())

@@ -176,7 +176,7 @@ async fn no_number_is_left_out_and_nothing_is_written_over(kind: Kind) {
         panic!("{ended:?}");
     };
     let text = winner.unwrap_err().to_string();
-    assert!(text.contains("it has the form 7"), "{text}");
+    assert!(text.contains("format version 7"), "{text}");
     assert_eq!(log.view().state.kv_get(&damaged), Some(&b"{\"v\":7}"[..]));
     // And the next after it can be written.
     let next = control::write(&log, NAME, 2, deployed("bob", 'b'))

@@ -26,8 +26,8 @@ async fn a_database_that_stops_ends_leadership_in_time_and_comes_back() {
     .await;
     drop(raw);
     server.stop();
-    said(&a, "the term ends").await;
-    let lost = when(&a.log(), "the term ends").unwrap();
+    said(&a, "term is ending").await;
+    let lost = when(&a.log(), "term is ending").unwrap();
     println!(
         "the database stopped: leadership ended {} ms before the lease could expire",
         held.expires - lost
@@ -89,9 +89,9 @@ async fn a_database_that_hangs_ends_leadership_before_another_leads() {
         second.epoch,
         first.epoch
     );
-    said(&a, "the term ends").await;
+    said(&a, "term is ending").await;
     said(&b, "leading epoch").await;
-    let lost = when(&a.log(), "the term ends").unwrap();
+    let lost = when(&a.log(), "term is ending").unwrap();
     let led = when(&b.log(), "leading epoch").unwrap();
     println!(
         "the database hung: a was done {} ms before b led",

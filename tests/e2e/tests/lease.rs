@@ -108,11 +108,11 @@ async fn a_mistake_about_a_lease_is_told_with_what_would_be_right() {
         ),
         (
             &["plugin", "set", "cleaner", "--lease", "x"],
-            "stays with the shared lease",
+            "must use the shared lease",
         ),
         (
             &["plugin", "set", "scrub", "--lease", "X"],
-            "no lease's name",
+            "not a valid lease name",
         ),
     ] {
         let output = binary::run(&[args, &["--meta-url", site.url()]].concat());

@@ -234,7 +234,7 @@ async fn what_breaks_is_told_in_the_log_and_the_status() {
     std::fs::write(plugins.join(".incoming"), module).unwrap();
     let name = "trap_in_tick.wasm";
     std::fs::rename(plugins.join(".incoming"), plugins.join(name)).unwrap();
-    said(&node, "a plugin fails").await;
+    said(&node, "plugin is failing").await;
     tells("unreachable").await;
 
     let away = site.dir().join("away");

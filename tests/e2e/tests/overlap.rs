@@ -129,7 +129,7 @@ async fn two_forced_holders_apply_each_command_once() {
         "each asks for every delete: {asked:?}"
     );
     assert!(
-        !a.log().contains("the term ends"),
+        !a.log().contains("term is ending"),
         "one of them was not leading any more"
     );
 

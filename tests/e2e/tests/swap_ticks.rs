@@ -88,7 +88,7 @@ async fn a_version_on_trial_changes_nothing(kind: Kind) {
         newest
             .record
             .why
-            .contains("5 ticks on trial, 5 of them differ"),
+            .contains("5 canary ticks, 5 with differences"),
         "{}",
         newest.record.why
     );
@@ -121,7 +121,7 @@ async fn a_version_on_trial_changes_nothing(kind: Kind) {
             plugin
                 .rolled_back_from
                 .as_ref()
-                .is_some_and(|from| from.number == number && from.why.starts_with("on trial"))
+                .is_some_and(|from| from.number == number && from.why.starts_with("canary failed"))
                 && plugin.digest == new.digest()
         })
         .await;
@@ -335,7 +335,7 @@ async fn a_stop_file_stops_on_this_node_without_the_log() {
             })
         })
         .await;
-    assert!(one.log().contains("is not heeded"));
+    assert!(one.log().contains("is ignored"));
     until("it ticks", BOUND, async || {
         (ticks_of(&operator, "noter").await > ticks).then_some(())
     })

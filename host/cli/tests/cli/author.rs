@@ -197,7 +197,7 @@ fn a_module_is_checked_without_a_cluster() {
     let module = module_path("kv_ttl.wasm");
     cluster::run(root, &["plugin", "check", &module])
         .exits(6)
-        .says(&["FAIL", "it refuses its configuration", "rules"]);
+        .says(&["FAIL", "rejected its configuration", "rules"]);
     let rules = "grants = [\"state\", \"metrics\", \"commands.put-kv\", \"commands.delete-kv\"]\n\
                  [config]\nrules = [{ prefix = \"tmp/\", ttl = \"1h\" }]\n";
     std::fs::write(root.join("kv.toml"), rules).unwrap();

@@ -284,7 +284,7 @@ fn a_built_in_plugin_that_refuses_its_settings() {
     let cluster = Cluster::unpack("node-a");
     for (plugin, setting, reason) in [
         ("kv-ttl", "enabled = true", "missing field `rules`"),
-        ("cleaner", "lease = \"x\"", "stays with the shared lease"),
+        ("cleaner", "lease = \"x\"", "must use the shared lease"),
     ] {
         let text = format!("[plugins.{plugin}]\n{setting}\n");
         std::fs::write(cluster.path().join("aedile.toml"), text).unwrap();
