@@ -2,17 +2,16 @@
 
 use serde::Deserialize;
 
-/// How the queue is worked off. Every key has a default.
+/// Batch sizes and the per-tick budget. Every key has a default.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default, rename_all = "kebab-case")]
 pub struct Config {
     /// Marks read from the queue at once, 1 to 2000.
     pub batch: u32,
-    /// Marks that go into one delete, 1 to 1000.
+    /// Marks per delete call, 1 to 1000.
     pub chunk: u32,
-    /// Marks handled before the tick ends and asks for another, 1 to 100 000.
-    /// Every thousand cost one command of the tick's limit, each mark with bytes one
-    /// storage operation.
+    /// Maximum marks per tick, 1 to 100 000. Against the tick's limits, every 1000 marks
+    /// count as one command, and each mark that needs a delete as one storage operation.
     pub objects_per_tick: u32,
 }
 
@@ -30,7 +29,7 @@ impl Config {
     /// Checks the ranges.
     ///
     /// # Errors
-    /// The key that is out of its range, and the range.
+    /// Returns a message with the invalid key and its valid range.
     pub fn validate(&self) -> Result<(), String> {
         for (key, value, most) in [
             ("batch", self.batch, 2000),

@@ -1,4 +1,4 @@
-//! Marks whose bytes are gone, until they are cleaned.
+//! Batches the marks that are ready to be cleaned.
 
 use std::time::Duration;
 
@@ -6,17 +6,17 @@ use aedile_plugin::{Failure, Host, ObjectId};
 
 use crate::tally::Tally;
 
-/// So many are cleaned without waiting for more: every node applies them in one go, in
-/// about 0.4 ms a thousand (`applying a clean` in docs/benchmarks.md).
+/// Batch size that triggers a clean. Bounded because every node applies a batch in one
+/// step.
 const ENOUGH: usize = 10_000;
-/// How long the first of them waits, unless a delete takes longer.
+/// Maximum time between cleans, unless a single delete takes longer.
 const LONGEST: Duration = Duration::from_secs(3);
 
-/// In queue order.
+/// Marks that are ready to be cleaned, in queue order.
 #[derive(Debug)]
 pub(crate) struct Gone {
     ids: Vec<ObjectId>,
-    /// What the tick had left of its time when they were cleaned last.
+    /// The tick's remaining wall-clock time at the last clean.
     left: Duration,
 }
 
@@ -36,7 +36,7 @@ impl Gone {
         self.ids.len() >= ENOUGH || self.left.saturating_sub(host.wall_left()) >= LONGEST
     }
 
-    /// Cleans them, if there are any.
+    /// Cleans the batched marks, if any.
     pub(crate) fn clean(&mut self, host: &mut impl Host, tally: &mut Tally) -> Result<(), Failure> {
         self.left = host.wall_left();
         let ids = std::mem::take(&mut self.ids);

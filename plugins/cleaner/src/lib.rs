@@ -1,13 +1,11 @@
-//! Drains the destroyed queue: deletes bytes from storage, then cleans what is
-//! gone from the queue.
+//! Drains the destroyed queue: deletes objects from storage, then cleans their marks.
 //!
-//! The order is fixed: bytes first, then the mark. Marks are cleaned together, about
-//! every three seconds: whoever appends to the log at that moment has to wait for it. A
-//! crash before it repeats those deletes, and a delete of what is gone succeeds.
-//! A mark that keeps its data is cleaned without a storage call.
+//! The delete always comes first. Marks are cleaned in batches about every three seconds,
+//! because each append makes other log writers wait. A crash before the clean repeats the
+//! deletes, which are idempotent. A `keep-data` mark is cleaned without a storage call.
 //!
-//! What cannot be deleted is left in the queue and never delays the rest: this
-//! tick goes past it, and the host backs it off and hides it from the next ones.
+//! An object that cannot be deleted stays in the queue without blocking the others: this
+//! tick skips it, and the host hides it from later ticks during its backoff.
 
 mod config;
 mod gone;
@@ -37,7 +35,7 @@ impl Plugin for Cleaner {
         let mut tally = Tally::default();
         let mut gone = Gone::new(host);
         let drained = drain(host, config, &mut tally, &mut gone);
-        // Also after a failure: what is gone is gone.
+        // Completed deletes are cleaned even after a failure.
         let cleaned = gone.clean(host, &mut tally);
         let (waiting, failure) = match drained.and_then(|waiting| cleaned.map(|()| waiting)) {
             Ok(waiting) => (waiting, None),
@@ -48,8 +46,7 @@ impl Plugin for Cleaner {
             host.warn(&line);
         }
         match failure {
-            // What was done must not go unreported; the next tick meets the
-            // same failure with nothing done.
+            // Report partial progress. If the failure persists, the next tick returns it.
             Some(failure) if tally.cleaned == 0 => Err(failure),
             Some(failure) => {
                 host.warn(&format!("stopped early: {}", reason(&failure)));
@@ -60,8 +57,8 @@ impl Plugin for Cleaner {
     }
 }
 
-/// Works off the queue until it ends, the tick's budget is used up, the host
-/// asks to stop or the store as a whole is in doubt. Says whether more waits.
+/// Processes the queue until it is empty, the budget is exhausted, the host requests a stop
+/// or the store check fails. Returns whether work remains.
 fn drain(
     host: &mut impl Host,
     config: &Config,
@@ -95,7 +92,7 @@ fn drain(
     }
 }
 
-/// Deletes the bytes of a chunk, and notes in queue order which marks may go.
+/// Deletes a chunk's objects and batches the marks that can be cleaned, in queue order.
 fn delete(
     host: &mut impl Host,
     chunk: &[Mark],
@@ -115,7 +112,7 @@ fn delete(
     let mut outcomes = outcomes.into_iter();
     for mark in chunk {
         let is_gone = if tally::has_bytes(mark) {
-            // No outcome: nobody confirmed anything, so it stays.
+            // Without an outcome the delete is unconfirmed, so keep the mark.
             outcomes
                 .next()
                 .is_some_and(|outcome| tally.deleted(mark.id, outcome))

@@ -1,16 +1,16 @@
-//! What a tick did, counted.
+//! Per-tick counters and the tick summary.
 
 use std::fmt::Write;
 
 use aedile_plugin::{Answer, DeleteOutcome, Host, Mark, ObjectId, Operation, Refusal, Report};
 
-/// Counts of one tick. Every mark handled is in exactly one of `kept`,
-/// `deleted`, `absent` and the four of what was left.
+/// Per-tick counters. Each mark counts in exactly one of `kept`, `deleted`, `absent`,
+/// `throttled`, `retry`, `denied` and `refused`.
 #[derive(Debug, Default)]
 pub(crate) struct Tally {
     /// Marks that keep their data.
     pub(crate) kept: u64,
-    /// Marks cleaned, by this tick or by somebody before it.
+    /// Marks cleaned by this tick or found to be cleaned already.
     pub(crate) cleaned: u64,
     /// The host's check on the store failed.
     pub(crate) store_suspect: bool,
@@ -22,17 +22,17 @@ pub(crate) struct Tally {
     refused: u64,
     unclean: u64,
     unknown: u64,
-    /// The first object that was left, and why.
+    /// The first object that failed, with the reason.
     example: Option<(ObjectId, String)>,
 }
 
-/// Whether bytes have to go before the mark may.
+/// Whether the mark requires a storage delete before it can be cleaned.
 pub(crate) fn has_bytes(mark: &Mark) -> bool {
     mark.operation != Operation::KeepData
 }
 
 impl Tally {
-    /// Takes an outcome of a delete; true if the bytes are gone.
+    /// Records a delete outcome. Returns true if the object is no longer in storage.
     pub(crate) fn deleted(&mut self, id: ObjectId, outcome: DeleteOutcome) -> bool {
         let (count, why) = match outcome {
             DeleteOutcome::Deleted => {
@@ -56,7 +56,7 @@ impl Tally {
         false
     }
 
-    /// Takes the answer to a clean.
+    /// Records the result of a clean.
     pub(crate) fn answered(&mut self, id: ObjectId, answer: Answer) {
         match answer {
             Answer::Applied | Answer::Redundant => self.cleaned += 1,
@@ -74,7 +74,7 @@ impl Tally {
         self.throttled + self.retry + self.denied + self.refused + self.unclean
     }
 
-    /// Adds to the plugin's counters what this tick did.
+    /// Adds this tick's counts to the plugin's metrics.
     pub(crate) fn count(&self, host: &mut impl Host) {
         for (name, by) in [
             ("cleaned", self.cleaned),
@@ -93,14 +93,14 @@ impl Tally {
         }
     }
 
-    /// One line about what was left; none if nothing was.
+    /// A log line describing the failures, if any.
     pub(crate) fn left_line(&self) -> Option<String> {
         let (id, why) = self.example.as_ref()?;
-        Some(format!("left {}; object {id}: {why}", self.left()))
+        Some(format!("failed {}; object {id}: {why}", self.left()))
     }
 
-    /// The report. Another tick at once makes sense only after one that got
-    /// something done: otherwise it would meet the same failures.
+    /// Builds the report. Requests another tick only after progress, to avoid spinning on
+    /// the same failures.
     pub(crate) fn report(&self, waiting: bool) -> Report {
         Report {
             summary: self.summary(),
@@ -122,7 +122,7 @@ impl Tally {
             write_parts(&mut line, &parts);
         }
         if self.unknown > 0 {
-            let _ = write!(line, ", {} with an unknown answer", self.unknown);
+            let _ = write!(line, ", {} with an unknown result", self.unknown);
         }
         if self.left() > 0 {
             let parts = [
@@ -133,14 +133,14 @@ impl Tally {
                 ("clean rejected", self.unclean),
             ];
             let comma = if line.is_empty() { "" } else { ", " };
-            let _ = write!(line, "{comma}left {}", self.left());
+            let _ = write!(line, "{comma}failed {}", self.left());
             write_parts(&mut line, &parts);
         }
         line
     }
 }
 
-/// Appends ` (3 deleted, 1 absent)`, without what is zero.
+/// Appends ` (3 deleted, 1 absent)`, omitting zero counts.
 fn write_parts(line: &mut String, parts: &[(&str, u64)]) {
     let parts: Vec<_> = parts
         .iter()
@@ -152,10 +152,10 @@ fn write_parts(line: &mut String, parts: &[(&str, u64)]) {
 
 fn refusal_text(refusal: Refusal) -> String {
     match refusal {
-        Refusal::NotMarked => "refused: it is not in the queue any more".to_owned(),
-        Refusal::KeepData => "refused: its mark keeps the data".to_owned(),
+        Refusal::NotMarked => "refused: no longer in the destroyed queue".to_owned(),
+        Refusal::KeepData => "refused: marked keep-data".to_owned(),
         Refusal::Conflict(text) => format!("conflict: {text}"),
         Refusal::Parked(text) => format!("parked: {text}"),
-        Refusal::StoreSuspect(text) => format!("the store is in doubt: {text}"),
+        Refusal::StoreSuspect(text) => format!("store check failed: {text}"),
     }
 }

@@ -7,7 +7,7 @@ use aedile_plugin::{
 
 use super::{Cleaner, Config};
 
-/// A host with marks on the objects 0 to `count` - 1, whose bytes are there.
+/// A host with `count` stored objects, all marked for deletion.
 fn host(count: ObjectId) -> Host {
     let mut host = Host::new("cleaner");
     for id in 0..count {
@@ -17,7 +17,7 @@ fn host(count: ObjectId) -> Host {
     host
 }
 
-/// Ticks until a tick asks for no other; the reports.
+/// Ticks until no work remains and returns the reports.
 fn drain(host: &mut Host, config: &str) -> Vec<Report> {
     let mut reports = Vec::new();
     loop {
@@ -159,12 +159,12 @@ fn what_fails_is_left_counted_and_never_delays_the_rest() {
     assert_eq!((report.done, report.failed, report.more), (9_996, 4, false));
     assert_eq!(
         report.summary,
-        "cleaned 9996 (9996 deleted), left 4 (1 throttled, 1 to retry, 1 denied, 1 refused)"
+        "cleaned 9996 (9996 deleted), failed 4 (1 throttled, 1 to retry, 1 denied, 1 refused)"
     );
     assert_eq!(host.calls[10], Call::CleanDestroyed(ids(4..10_000)));
     let lines = host.lines();
     assert_eq!(lines.len(), 1);
-    assert_eq!(lines[0].message, "left 4; object 0: throttled");
+    assert_eq!(lines[0].message, "failed 4; object 0: throttled");
 
     // The host hides them while they are backed off: idle.
     host.take_calls();
@@ -183,7 +183,7 @@ fn failures_alone_never_ask_for_another_tick() {
         .tick::<Cleaner>(r#"{"objects-per-tick":10}"#)
         .expect("a report");
     assert_eq!((report.done, report.failed, report.more), (0, 10, false));
-    assert_eq!(report.summary, "left 10 (10 denied)");
+    assert_eq!(report.summary, "failed 10 (10 denied)");
     assert_eq!(host.calls, [Call::Delete(ids(0..10))]);
 }
 
@@ -234,11 +234,11 @@ fn a_clean_is_done_unknown_or_left_as_it_is_answered() {
     };
     let cleaned = "cleaned 2 (2 deleted)".to_owned();
     assert_eq!(tick(Answer::Redundant), (2, 0, cleaned));
-    let unknown = "cleaned 0 (2 deleted), 2 with an unknown answer".to_owned();
+    let unknown = "cleaned 0 (2 deleted), 2 with an unknown result".to_owned();
     assert_eq!(tick(Answer::Unknown), (0, 0, unknown));
     let (done, failed, summary) = tick(Answer::Rejected("no".to_owned()));
     assert_eq!((done, failed), (0, 2));
-    assert_eq!(summary, "left 2 (2 clean rejected)");
+    assert_eq!(summary, "failed 2 (2 clean rejected)");
 }
 
 #[test]

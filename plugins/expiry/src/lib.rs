@@ -1,10 +1,9 @@
-//! Expires reservations that have lapsed: one command when there is one, none
-//! when there is not.
+//! Expires reservations that are past their deadline. Proposes one command if there are
+//! any, and nothing otherwise.
 //!
-//! A reservation is an object id given out for an upload. An upload that never
-//! commits leaves it behind; past its deadline the state may forget it. The
-//! host fills in the time, so that neither this plugin nor a node's clock
-//! decides what has lapsed.
+//! A reservation is an object id allocated for an upload. It is left behind if the upload
+//! never commits. The host supplies the time, so neither this plugin nor a node's clock
+//! decides what expires.
 
 #[cfg(test)]
 mod tests;
@@ -14,7 +13,7 @@ use std::time::Duration;
 use aedile_plugin::{Answer, Failure, Host, Plugin, Report};
 use serde::Deserialize;
 
-/// How far lapsed reservations are counted for the report.
+/// Upper bound on the reservation count in the report.
 const COUNTED: u32 = 2000;
 
 /// The plugin.
@@ -50,10 +49,10 @@ impl Plugin for Expiry {
                 let summary = format!("expired {at_least}{lapsed} reservation{s}");
                 Ok(report(summary, u64::from(lapsed)))
             }
-            // Another holder, or a native node, was first.
+            // Another lease holder or a PicoMQ node already expired them.
             Answer::Redundant => Ok(Report::idle()),
             Answer::Unknown => Ok(report(
-                "an expiry was sent, its answer is unknown".to_owned(),
+                "proposed an expiry; the result is unknown".to_owned(),
                 0,
             )),
             Answer::Rejected(rule) => Err(Failure::retry(

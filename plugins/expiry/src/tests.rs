@@ -5,8 +5,7 @@ use aedile_plugin::{Answer, Failure, HostError, Job, Report};
 
 use super::Expiry;
 
-/// A host with one reservation that has lapsed at this very moment, and one
-/// that lapses a millisecond later.
+/// A host with one reservation due now and one due a millisecond later.
 fn host() -> Host {
     let mut host = Host::new("expiry");
     let now = host.now();

@@ -4,14 +4,14 @@ use aedile_plugin::{Answer, Failure, Host, HostError, Put};
 
 use crate::look::Plan;
 
-/// Most items and most bytes of one call; a host takes 1 MiB.
+/// Item and byte limits per host call. The host accepts 1 MiB.
 const ITEMS: usize = 500;
 const BYTES: usize = 256 * 1024;
 
-/// What became of a plan.
+/// The result of applying a plan.
 #[derive(Debug, Default)]
 pub(crate) struct Done {
-    /// Keys that are gone.
+    /// Keys deleted.
     pub(crate) deleted: u64,
     /// Keys and entries that the host refused to write.
     pub(crate) failed: u64,
@@ -20,9 +20,9 @@ pub(crate) struct Done {
 
 /// Sends the commands of a plan.
 ///
-/// The entry of a key goes before the key itself: should the second get lost,
-/// the key is timed afresh and lives longer. The other way about, a key written
-/// again in between would be taken for the old one and die at once.
+/// A key's tracking entry is deleted before the key. If the second delete is lost, the
+/// key's TTL merely restarts. In the opposite order, a key recreated in between would
+/// inherit the old timestamp and expire immediately.
 pub(crate) fn act(host: &mut impl Host, plan: &Plan) -> Result<Done, Failure> {
     let mut done = Done::default();
     for batch in batches(&plan.expire, |(key, entry)| key.len() + entry.len()) {
@@ -64,8 +64,8 @@ fn forget(host: &mut impl Host, keys: &[String], done: &mut Done) -> Result<(), 
 }
 
 impl Done {
-    /// Counts answers; how many of them say that the thing is done. One that is
-    /// unknown is neither: the next tick sees what became of it.
+    /// Records the answers and returns how many succeeded. An unknown result counts as
+    /// neither success nor failure; the next tick reads the resulting state.
     fn take(&mut self, answers: impl IntoIterator<Item = Answer>) -> u64 {
         let mut good = 0;
         for answer in answers {
@@ -82,7 +82,7 @@ impl Done {
     }
 }
 
-/// Cuts a list so that each part fits into one call.
+/// Splits a list into batches that each fit in one call.
 fn batches<T>(items: &[T], size: impl Fn(&T) -> usize) -> Vec<&[T]> {
     let mut batches = Vec::new();
     let (mut from, mut bytes) = (0, 0);

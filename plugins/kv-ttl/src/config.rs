@@ -4,17 +4,16 @@ use std::time::Duration;
 
 use serde::{Deserialize, Deserializer};
 
-/// Where Aedile's own keys are. No rule may reach them.
+/// The prefix of Aedile's own keys, which no rule may cover.
 const CONTROL: &str = "aedile/";
 
 /// The configuration.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Config {
-    /// Which keys live how long. No key may fall under two rules.
+    /// TTLs by key prefix. Prefixes must not overlap.
     pub rules: Vec<Rule>,
-    /// Keys looked at in one tick, 1 to 1 000 000. The next tick goes on where
-    /// this one ended.
+    /// Keys scanned per tick, 1 to 1 000 000. The next tick resumes the scan.
     #[serde(default = "keys_per_tick")]
     pub keys_per_tick: u32,
     /// Commands proposed in one tick, 2 to 9000. Deleting a key takes two.
@@ -26,7 +25,7 @@ pub struct Config {
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Rule {
-    /// What the keys begin with.
+    /// The key prefix.
     pub prefix: String,
     /// How long a key may stay unchanged, like `30s`, `1h`, `7d`.
     #[serde(deserialize_with = "ttl")]
@@ -54,10 +53,10 @@ impl Config {
         rules
     }
 
-    /// Checks what the types cannot say.
+    /// Validates constraints that deserialization does not enforce.
     ///
     /// # Errors
-    /// The key that is wrong, and how.
+    /// Returns a message that names the invalid key.
     pub fn validate(&self) -> Result<(), String> {
         if self.rules.is_empty() {
             return Err(r#"rules is empty; write {"prefix":"…","ttl":"1h"}"#.to_owned());
@@ -68,7 +67,7 @@ impl Config {
                 return Err("rules: a prefix is empty; it would cover every key".to_owned());
             }
             if prefix.starts_with(CONTROL) || CONTROL.starts_with(prefix.as_str()) {
-                return Err(format!("rules: {prefix} reaches Aedile's own keys"));
+                return Err(format!("rules: {prefix} overlaps Aedile's own keys"));
             }
             if rule.ttl.as_millis() == 0 {
                 return Err(format!("rules: the ttl of {prefix} is zero"));
@@ -77,7 +76,7 @@ impl Config {
         for pair in self.sorted().windows(2) {
             if pair[1].prefix.starts_with(&pair[0].prefix) {
                 let (one, other) = (&pair[0].prefix, &pair[1].prefix);
-                return Err(format!("rules: {other} falls under {one} as well"));
+                return Err(format!("rules: {other} overlaps {one}"));
             }
         }
         range("keys-per-tick", self.keys_per_tick, 1, 1_000_000)?;

@@ -1,24 +1,18 @@
-//! Deletes keys of the replicated key-value map that have not changed for
-//! longer than a time-to-live.
+//! Deletes keys of the replicated key-value map that have not changed within their TTL.
 //!
-//! The map keeps no times, so this plugin keeps them: for each key below a
-//! rule's prefix, one entry of 10 bytes under `aedile/kv/<plugin>/seen/` says
-//! when a tick first saw it with its present value. A tick walks the keys and
-//! those entries side by side, as both are sorted:
+//! The map has no timestamps. For each key covered by a rule, this plugin stores a 10-byte
+//! tracking entry under `aedile/kv/<plugin>/seen/` with the time at which it first saw the
+//! current value. A tick merge-joins the sorted keys and entries:
 //!
-//! | the key is | its entry is | then |
+//! | Key | Tracking entry | Action |
 //! |---|---|---|
-//! | there | missing, or of another value | note the time |
-//! | there, older than its time-to-live | there | delete both |
-//! | there, younger | there | nothing |
-//! | gone, or no rule's any more | there | delete the entry |
+//! | present | missing, or for another value | record the time |
+//! | older than its TTL | present | delete both |
+//! | within its TTL | present | none |
+//! | deleted, or not covered by a rule | present | delete the entry |
 //!
-//! So a tick in which nothing was written and nothing has lapsed proposes
-//! nothing. All that a tick needs is in the replicated map: after a takeover,
-//! another node goes on with the same times.
-//!
-//! `config` holds the rules, `seen` an entry, `look` finds out what is to be
-//! done, `act` does it.
+//! A tick proposes nothing if no key has changed or expired. The entries are replicated, so
+//! the timestamps survive a failover.
 
 mod act;
 mod config;
@@ -67,7 +61,8 @@ impl Plugin for KvTtl {
     }
 }
 
-/// One line, empty if nothing was deleted: noting times is not worth a record.
+/// The tick summary. Empty if nothing was deleted, to keep bookkeeping out of the run
+/// history.
 fn summary(plan: &look::Plan, done: &act::Done) -> String {
     if done.deleted == 0 {
         return String::new();

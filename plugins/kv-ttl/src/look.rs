@@ -1,4 +1,4 @@
-//! Finds out what is to be done. Reads only.
+//! Plans a tick's changes without writing anything.
 
 use std::cmp::Ordering;
 use std::time::Duration;
@@ -9,38 +9,38 @@ use aedile_plugin::{Host, KvEntry, Put, TimestampMs};
 use crate::config::{Config, Rule};
 use crate::seen::{Places, Seen, fingerprint};
 
-/// How much is read at once.
+/// Entries per page.
 const PAGE: u32 = 2000;
 
-/// What a tick is to do.
+/// The changes that a tick will propose.
 #[derive(Debug, Default)]
 pub(crate) struct Plan {
     /// Entries to write.
     pub(crate) note: Vec<Put>,
-    /// Keys that outlived their rule, with their entries.
+    /// Expired keys, with their tracking entries.
     pub(crate) expire: Vec<(String, String)>,
-    /// Keys of this plugin that serve nothing any more.
+    /// Obsolete tracking entries and cursors.
     pub(crate) forget: Vec<String>,
-    /// Whether the commands of this tick were used up before the keys were.
+    /// Whether the command budget ran out before the scan finished.
     pub(crate) more: bool,
-    /// Where the next tick goes on if this one used up its commands for things that
-    /// are refused. Otherwise it finds them done, and begins where this one did.
+    /// A cursor to store if the budget ran out and commands were rejected, so that the next
+    /// tick moves past them. Otherwise the next tick starts from the same position.
     pub(crate) resume: Option<Put>,
-    /// What is left; only if this tick looked at every key.
+    /// Statistics of the remaining keys, if this tick scanned all of them.
     pub(crate) census: Option<Census>,
 }
 
-/// The keys that stay.
+/// Statistics of the unexpired keys.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 #[cfg_attr(not(feature = "next"), allow(dead_code))]
 pub(crate) struct Census {
-    /// How many.
+    /// Number of keys.
     pub(crate) keys: u64,
     /// The age of the oldest.
     pub(crate) oldest: Duration,
 }
 
-/// Walks keys and entries side by side, from where the tick before ended.
+/// Merge-joins keys and tracking entries, starting from the stored cursor.
 pub(crate) fn look(host: &impl Host, config: &Config) -> Plan {
     let places = Places::new(host);
     let now = host.now();
@@ -106,14 +106,14 @@ pub(crate) fn look(host: &impl Host, config: &Config) -> Plan {
         if plan.more {
             plan.resume = Some(cursor);
         } else {
-            // First, as the others may take the room that is left.
+            // Write the cursor first, because the entries may use up the remaining quota.
             plan.note.insert(0, cursor);
         }
     }
     plan
 }
 
-/// Decides on a key that is there; its age, if it stays.
+/// Plans the change for an existing key. Returns its age if it is tracked and unexpired.
 fn judge(
     plan: &mut Plan,
     places: &Places,
@@ -122,7 +122,7 @@ fn judge(
     seen: Option<KvEntry>,
     rule: &Rule,
 ) -> Option<Duration> {
-    // A key too long for an entry cannot be timed and is left alone.
+    // Skip keys that are too long to have a tracking entry.
     let entry = places.entry(&key.key)?;
     let seen = seen
         .and_then(|seen| Seen::decode(&seen.value))

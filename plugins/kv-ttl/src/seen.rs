@@ -1,12 +1,11 @@
-//! Since when a key has had its present value.
+//! Tracking entries, which record when a key's current value was first seen.
 
 use aedile_plugin::{TimestampMs, host::Job};
 
-/// The longest key that a host takes, in bytes.
+/// The host's maximum key length in bytes.
 const LONGEST: usize = 1024;
 
-/// What is kept for a key: 6 bytes of time and 4 bytes that tell its value from
-/// another one.
+/// A tracking entry: a 6-byte timestamp and a 4-byte hash of the value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Seen {
     /// When a tick first saw the value.
@@ -16,7 +15,7 @@ pub(crate) struct Seen {
 }
 
 impl Seen {
-    /// What there is to keep for a value seen now.
+    /// The entry for a value first seen at `now`.
     pub(crate) fn new(now: TimestampMs, value: &[u8]) -> Self {
         Self {
             since: now,
@@ -30,7 +29,7 @@ impl Seen {
         bytes
     }
 
-    /// None for bytes that this plugin did not write; the key counts as new.
+    /// Returns `None` for a corrupt entry, in which case the key is treated as new.
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         let (since, fingerprint) = bytes.split_first_chunk::<6>()?;
         let mut wide = [0; 8];
@@ -51,12 +50,12 @@ pub(crate) fn fingerprint(value: &[u8]) -> u32 {
     (hash ^ (hash >> 32)) as u32
 }
 
-/// Where this plugin keeps things.
+/// The keys under which this plugin stores its state.
 #[derive(Debug, Clone)]
 pub(crate) struct Places {
-    /// What the entries begin with; the key follows.
+    /// The prefix of tracking entries, followed by the tracked key.
     pub(crate) seen: String,
-    /// The key after which the next tick goes on, if one tick is not enough.
+    /// The key of the scan cursor, used when a scan spans several ticks.
     pub(crate) cursor: String,
 }
 
@@ -69,7 +68,7 @@ impl Places {
         }
     }
 
-    /// The entry of a key; none if it would be longer than a host takes.
+    /// The key of the tracking entry, or `None` if it would exceed the host's limit.
     pub(crate) fn entry(&self, key: &str) -> Option<String> {
         (self.seen.len() + key.len() <= LONGEST).then(|| format!("{}{key}", self.seen))
     }

@@ -78,11 +78,11 @@ fn bad_configurations_are_refused_by_name() {
         (rules(&[rule("aed", "1s")]), "Aedile's own"),
         (
             rules(&[rule("a/b", "1s"), rule("b/", "1s"), rule("a/", "1s")]),
-            "a/b falls under a/",
+            "a/b overlaps a/",
         ),
         (
             rules(&[rule("a/", "1s"), rule("a/", "2s")]),
-            "a/ falls under a/",
+            "a/ overlaps a/",
         ),
         (
             RULES.replace("}]}", r#"}],"keys-per-tick":0}"#),
@@ -233,7 +233,7 @@ fn keys_that_may_not_go_hold_up_no_other_however_many_they_are() {
         let config = RULES.replace("}]}", &format!(r#"}}],"{limit}":10}}"#));
         let mut ticks = 0;
         while host.state.kv.contains_key("sessions/1") {
-            // A tick that is told to wait for an operator is tried again all the same.
+            // The host also retries rejected ticks.
             let _ = host.tick::<KvTtl>(&config);
             host.advance(Duration::from_secs(600));
             ticks += 1;
@@ -319,7 +319,7 @@ fn many_keys_take_several_ticks_and_each_is_seen() {
     }
     assert_eq!(keys(&host).len(), 25);
     assert!(keys(&host).iter().all(|key| key.starts_with("sessions/")));
-    // A pass that ends takes its cursor along.
+    // A finished pass deletes its cursor.
     host.advance(Duration::from_secs(60));
     for _ in 0..9 {
         tick_with(&mut host, &config);

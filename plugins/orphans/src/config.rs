@@ -2,13 +2,12 @@
 
 use serde::Deserialize;
 
-/// How much a tick does. Every rule of what may go is the host's and is set
-/// there, not here.
+/// The per-tick budget. The rules for which orphans can be deleted are host settings.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default, rename_all = "kebab-case")]
 pub struct Config {
-    /// Orphans deleted before the tick ends and asks for another, 1 to 50 000.
-    /// Each costs one storage operation of the tick's limit.
+    /// Orphans to delete per tick, 1 to 50 000. Each counts as one storage operation
+    /// against the tick's limit.
     pub objects_per_tick: u64,
 }
 
@@ -24,7 +23,7 @@ impl Config {
     /// Checks the range.
     ///
     /// # Errors
-    /// The key that is out of its range, and the range.
+    /// Returns a message with the invalid key and its valid range.
     pub fn validate(&self) -> Result<(), String> {
         let value = self.objects_per_tick;
         if !(1..=50_000).contains(&value) {

@@ -1,11 +1,9 @@
-//! Drives the host's sweep for orphans, and asks the host to delete those that
-//! it found old enough.
+//! Drives the host's orphan sweep and deletes orphans that are past the grace period.
 //!
-//! An orphan is a data object in the store that no view of the catalog knows
-//! and no composite links: an upload that was never committed, or a part whose
-//! composite is gone. What is one, how old it must be and when a sweep may take
-//! anything at all is decided by the host; this plugin only gives it time, and
-//! stops when told that something stands against it.
+//! An orphan is a stored data object that is neither in the catalog nor linked by a
+//! composite: an uncommitted upload, or a part of a deleted composite. The host identifies
+//! orphans and enforces the grace period and safety checks. This plugin only advances the
+//! sweep, and stops when the host blocks deletion.
 
 mod config;
 mod tally;
@@ -39,17 +37,15 @@ impl Plugin for Orphans {
         match end {
             Ok(End::Waiting) => Ok(tally.report(true, None)),
             Ok(End::Swept(sweep)) => {
-                // Set by a whole sweep only: one that was cut short or failed
-                // says nothing of how many there are.
+                // Only a complete sweep has accurate totals.
                 host.gauge("orphans", sweep.candidates as f64);
                 host.gauge("orphan_bytes", sweep.bytes as f64);
                 if let Some(held) = &sweep.held {
-                    host.warn(&format!("nothing is deleted: {held}"));
+                    host.warn(&format!("deletion blocked: {held}"));
                 }
                 Ok(tally.report(false, Some(&sweep)))
             }
-            // What was done must not go unreported; the next tick meets the
-            // same failure with nothing done.
+            // Report partial progress. If the failure persists, the next tick returns it.
             Err(failure) if tally.gone() == 0 => Err(failure),
             Err(failure) => {
                 let reason = match &failure {
@@ -65,9 +61,9 @@ impl Plugin for Orphans {
 
 /// How a tick's part of a sweep ended.
 enum End {
-    /// The tick's budget is used up; the sweep goes on in the next one.
+    /// The tick's budget is exhausted; the next tick continues the sweep.
     Waiting,
-    /// It has come to its end: this is what it said last.
+    /// The sweep finished with this result.
     Swept(Sweep),
 }
 

@@ -1,17 +1,17 @@
-//! What a tick did, counted.
+//! Per-tick counters and the tick summary.
 
 use std::fmt::Write;
 
 use aedile_plugin::{DeleteOutcome, Host, ObjectId, Refusal, Report, Sweep};
 
-/// Counts of one tick. Every orphan asked for is in exactly one of them.
+/// Per-tick counters. Each attempted delete counts in exactly one.
 #[derive(Debug, Default)]
 pub(crate) struct Tally {
-    /// The host refused because of the store or the sweep as a whole.
+    /// A store-wide or sweep-wide safety check failed.
     pub(crate) store_suspect: bool,
     deleted: u64,
     absent: u64,
-    /// Known again, or for another reason no orphan any more.
+    /// Objects that were no longer orphans when the host rechecked them.
     spared: u64,
     failed: u64,
     /// The first object that could not be deleted, and why.
@@ -19,7 +19,7 @@ pub(crate) struct Tally {
 }
 
 impl Tally {
-    /// Takes the outcomes of a delete. An id without one counts as failed.
+    /// Records delete outcomes. An id without an outcome counts as failed.
     pub(crate) fn outcomes(&mut self, ids: &[ObjectId], outcomes: Vec<DeleteOutcome>) {
         let mut outcomes = outcomes.into_iter();
         for &id in ids {
@@ -43,24 +43,24 @@ impl Tally {
                 Some(DeleteOutcome::Throttled) => "throttled".to_owned(),
                 Some(DeleteOutcome::Retry(text)) => text,
                 Some(DeleteOutcome::Denied(text)) => format!("denied: {text}"),
-                None => "the host did not say".to_owned(),
+                None => "the host returned no outcome".to_owned(),
             };
             self.failed += 1;
             self.example.get_or_insert((id, failed));
         }
     }
 
-    /// Orphans asked for so far.
+    /// Number of deletes attempted.
     pub(crate) fn asked(&self) -> u64 {
         self.gone() + self.spared + self.failed
     }
 
-    /// Orphans whose bytes are gone.
+    /// Number of orphans that are no longer in storage.
     pub(crate) fn gone(&self) -> u64 {
         self.deleted + self.absent
     }
 
-    /// Adds to the plugin's counters what this tick did.
+    /// Adds this tick's counts to the plugin's metrics.
     pub(crate) fn count(&self, host: &mut impl Host) {
         for (name, by) in [
             ("deleted", self.deleted),
@@ -74,10 +74,10 @@ impl Tally {
         }
     }
 
-    /// One line about what could not be deleted; none if all could.
+    /// A log line describing the failures, if any.
     pub(crate) fn left_line(&self) -> Option<String> {
         let (id, why) = self.example.as_ref()?;
-        Some(format!("left {}; object {id}: {why}", self.failed))
+        Some(format!("failed {}; object {id}: {why}", self.failed))
     }
 
     /// The report.
@@ -86,7 +86,7 @@ impl Tally {
         if self.gone() > 0 {
             let _ = write!(line, "deleted {} orphans", self.gone());
         }
-        for (count, what) in [(self.spared, "known again"), (self.failed, "left")] {
+        for (count, what) in [(self.spared, "no longer orphaned"), (self.failed, "failed")] {
             if count > 0 {
                 let comma = if line.is_empty() { "" } else { ", " };
                 let _ = write!(line, "{comma}{count} {what}");
@@ -94,7 +94,7 @@ impl Tally {
         }
         if let Some(held) = sweep.and_then(|sweep| sweep.held.as_ref()) {
             let comma = if line.is_empty() { "" } else { "; " };
-            let _ = write!(line, "{comma}nothing is deleted: {held}");
+            let _ = write!(line, "{comma}deletion blocked: {held}");
         }
         Report {
             summary: line,

@@ -14,7 +14,7 @@ fn sweep(complete: bool, ripe: &[ObjectId]) -> Sweep {
     }
 }
 
-/// A host whose sweep says this, call by call, and whose store has the orphans.
+/// A host with scripted sweep results and the orphans in its store.
 fn host(sweeps: &[Sweep]) -> Host {
     let mut host = Host::new("orphans");
     for id in sweeps.iter().flat_map(|sweep| &sweep.ripe) {
@@ -48,7 +48,7 @@ fn without_orphans_a_tick_leaves_no_trace() {
 fn nothing_is_asked_for_before_the_sweep_is_complete() {
     let sweeps = [
         sweep(false, &[]),
-        // A host would not: but what it says before the end is not believed.
+        // Orphans from an incomplete sweep must be ignored.
         sweep(false, &[9]),
         sweep(true, &[1, 2]),
         sweep(true, &[3]),
@@ -82,13 +82,12 @@ fn a_sweep_that_is_held_deletes_nothing_and_says_why() {
     let mut host = host(&[held]);
     let report = host.tick::<Orphans>("{}").expect("a report");
     assert_eq!(host.calls, [Call::FindOrphans]);
-    assert_eq!(report.summary, "nothing is deleted: 5000 of 6000 objects");
+    assert_eq!(report.summary, "deletion blocked: 5000 of 6000 objects");
     assert!(host.lines()[0].message.contains("5000 of 6000"));
     assert!(!report.more);
 }
 
-// ravel#1734, ravel#1880: a pass that did not happen must not pass for one that
-// found nothing.
+// ravel#1734, ravel#1880: an incomplete sweep must not be reported as finding nothing.
 #[test]
 fn ravel_1880_a_sweep_that_was_cut_short_or_failed_sets_no_gauge() {
     let mut cut = host(&[sweep(false, &[])]);
@@ -118,7 +117,7 @@ fn each_outcome_counts_once() {
         host.delete_outcomes.insert(id, outcome);
     }
     let report = host.tick::<Orphans>("{}").expect("a report");
-    assert_eq!(report.summary, "deleted 2 orphans, 1 known again, 2 left");
+    assert_eq!(report.summary, "deleted 2 orphans, 1 no longer orphaned, 2 failed");
     assert_eq!((report.done, report.failed), (2, 2));
     let counted: Vec<_> = host
         .counters
@@ -131,7 +130,7 @@ fn each_outcome_counts_once() {
     );
     assert_eq!(
         host.lines()[0].message,
-        "left 2; object 4: denied: AccessDenied"
+        "failed 2; object 4: denied: AccessDenied"
     );
 }
 

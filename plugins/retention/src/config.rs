@@ -4,22 +4,21 @@ use std::time::Duration;
 
 use serde::{Deserialize, Deserializer, de::Error};
 
-/// The shortest age. The times of objects come from the nodes' clocks.
+/// Minimum `max-age`. Leaves a margin because commit times come from the nodes' clocks.
 const SHORTEST_AGE: Duration = Duration::from_secs(3600);
 
-/// The shortest time after which a stream without a name counts as abandoned.
+/// Minimum `delete-unnamed-after`.
 const SHORTEST_UNNAMED: Duration = Duration::from_secs(24 * 3600);
 
-/// The configuration. Without a rule and without `delete-unnamed-after` there
-/// is nothing to do, and that is refused.
+/// The configuration. Requires at least one rule or `delete-unnamed-after`.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Config {
-    /// How long and how much of which streams is kept.
+    /// Age and size limits by stream name prefix.
     #[serde(default)]
     pub rules: Vec<Rule>,
-    /// Delete closed streams that no name leads to and whose newest data is
-    /// older than this, at least a day. None: no stream is deleted.
+    /// Delete closed, unnamed streams whose newest data is older than this; at least one
+    /// day. If unset, no stream is deleted.
     #[serde(default, deserialize_with = "delete_unnamed_after")]
     pub delete_unnamed_after: Option<Duration>,
     /// Streams trimmed or deleted in one tick, 1 to 9000.
@@ -27,17 +26,16 @@ pub struct Config {
     pub streams_per_tick: u32,
 }
 
-/// What is kept of the streams whose names begin with a prefix. What is beyond
-/// either bound goes.
+/// Limits for streams whose names start with a prefix. Data beyond either limit is trimmed.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Rule {
-    /// What the names begin with.
+    /// The stream name prefix.
     pub streams: String,
-    /// What is older goes; at least an hour.
+    /// Trim data older than this; at least one hour.
     #[serde(default, deserialize_with = "max_age")]
     pub max_age: Option<Duration>,
-    /// What exceeds this goes, the oldest first.
+    /// Trim the oldest data in excess of this size.
     #[serde(default, deserialize_with = "max_bytes")]
     pub max_bytes: Option<u64>,
 }
@@ -73,7 +71,7 @@ fn max_bytes<'de, D: Deserializer<'de>>(from: D) -> Result<Option<u64>, D::Error
 }
 
 impl Config {
-    /// The rule of a name: that with the longest prefix.
+    /// The index of the rule with the longest prefix that matches `name`.
     pub(crate) fn rule(&self, name: &str) -> Option<usize> {
         let rules = self.rules.iter().enumerate();
         rules
@@ -82,10 +80,10 @@ impl Config {
             .map(|(at, _)| at)
     }
 
-    /// Checks what the types cannot say.
+    /// Validates constraints that deserialization does not enforce.
     ///
     /// # Errors
-    /// The key that is wrong, and how.
+    /// Returns a message that names the invalid key.
     pub fn validate(&self) -> Result<(), String> {
         if self.rules.is_empty() && self.delete_unnamed_after.is_none() {
             return Err(
@@ -97,7 +95,7 @@ impl Config {
             let prefix = &rule.streams;
             if !prefix.starts_with('/') {
                 return Err(format!(
-                    "rules: {prefix:?} is no name of streams; they begin with /"
+                    "rules: invalid prefix {prefix:?}; stream names begin with /"
                 ));
             }
             if self.rules[..at]

@@ -1,25 +1,21 @@
-//! Trims streams by age and size, and deletes abandoned ones.
+//! Trims streams by age and size, and deletes abandoned streams.
 //!
-//! **Age.** Data is appended to a stream in the order of its offsets, and an
-//! object is committed after its data was appended; a compaction gives its
-//! object a later time, never an earlier one. So all that lies below the end of
-//! an object was appended at or before the time at which that object was
-//! committed. A stream is trimmed to the highest end of an object that was
-//! committed longer ago than `max-age`: nothing younger goes.
+//! **Age.** Data is appended in offset order, an object is committed after its data was
+//! appended, and compaction never moves a commit time earlier. All data before an object's
+//! end offset is therefore at least as old as that object's commit time. A stream is
+//! trimmed to the highest end offset of any object older than `max-age`, so newer data is
+//! never trimmed.
 //!
-//! **Size.** What lies in objects of several streams cannot be counted for one
-//! of them and counts as nothing. A stream is trimmed to the end of its oldest
-//! objects as long as those behind it have `max-bytes` or more: never less is
-//! kept.
+//! **Size.** Objects shared by several streams cannot be attributed to one stream and are
+//! not counted. The oldest objects are trimmed as long as at least `max-bytes` remains.
 //!
-//! **Abandoned streams.** PicoMQ deletes a stream by its name first: a crash
-//! leaves a closed stream that nothing names. It is deleted once its newest data
-//! is older than `delete-unnamed-after`, which its last object shows only if it
-//! reaches to the stream's end. A stream without any object shows nothing, and
-//! stays.
+//! **Abandoned streams.** PicoMQ deletes a stream's name first, so a crash can leave a
+//! closed, unnamed stream. It is deleted once its newest data is older than
+//! `delete-unnamed-after`. That age is known only if the last object reaches the stream's
+//! end offset; other streams, including those without objects, are kept.
 //!
-//! The host checks each item again, and the log the epoch. A trim marks
-//! nothing: the plugin `trimmed` takes what lies below out of the catalog.
+//! The host revalidates each command, and the log checks the stream epoch. A trim marks no
+//! objects: the `trimmed` plugin removes them from the catalog.
 
 mod config;
 mod names;
@@ -34,13 +30,13 @@ use aedile_plugin::{
 pub use config::{Config, Rule};
 use names::Names;
 
-/// Objects of a stream that are read at once.
+/// Stream objects per page.
 const PAGE: u32 = 1000;
 
-/// Streams that are sent in one call.
+/// Streams per host call.
 const CALL: usize = 256;
 
-/// Commands that are sent in one tick, whatever comes of them. A host takes 10 000.
+/// Maximum commands per tick, including rejected ones. The host's limit is 10 000.
 const COMMANDS: usize = 9000;
 
 /// The plugin.
@@ -61,7 +57,7 @@ impl Plugin for Retention {
         let end = work.through(host, config, &names);
         if names.disputed > 0 {
             host.warn(&format!(
-                "{} streams have names under different rules and are left alone",
+                "skipped {} streams whose names match different rules",
                 names.disputed
             ));
         }
@@ -101,12 +97,12 @@ impl Plugin for Retention {
     }
 }
 
-/// What a tick gathers and has done.
+/// The pending commands and counters of one tick.
 #[derive(Debug, Default)]
 struct Work {
     trims: Vec<Trim>,
     deletes: Vec<StreamAt>,
-    /// Commands sent so far, and those of them that were not rejected.
+    /// Commands sent so far; `accepted` excludes the rejected ones.
     sent: usize,
     taken: usize,
     trimmed: u64,
@@ -117,8 +113,8 @@ struct Work {
 }
 
 impl Work {
-    /// Goes through the streams until the last, the tick's budget or the host's
-    /// word ends it. Says whether more may be waiting.
+    /// Processes streams until all are visited, the budget is exhausted or the host
+    /// requests a stop. Returns whether work may remain.
     fn through(
         &mut self,
         host: &mut impl Host,
@@ -127,7 +123,7 @@ impl Work {
     ) -> Result<bool, Failure> {
         let mut streams = Streams::begin(host);
         loop {
-            // What was rejected makes room for what can be done.
+            // Rejected commands do not count against `streams_per_tick`.
             let room = (config.streams_per_tick as usize - self.taken).min(COMMANDS - self.sent);
             let waiting = self.gather(host, config, names, &mut streams, room);
             self.send(host)?;
@@ -137,7 +133,7 @@ impl Work {
         }
     }
 
-    /// Gathers what is to be done for so many streams. False at the end of them.
+    /// Queues up to `budget` commands. Returns false once all streams have been visited.
     fn gather(
         &mut self,
         host: &impl Host,
@@ -185,7 +181,7 @@ impl Work {
         Ok(())
     }
 
-    /// How many were applied.
+    /// Records the answers and returns how many were applied.
     fn tally(&mut self, ids: impl Iterator<Item = StreamId>, answers: Vec<Answer>) -> u64 {
         let mut applied = 0;
         for (id, answer) in ids.zip(answers) {
@@ -193,7 +189,7 @@ impl Work {
             self.taken += usize::from(!matches!(answer, Answer::Rejected(_)));
             match answer {
                 Answer::Applied => applied += 1,
-                // Another holder was first.
+                // Another lease holder already made the change.
                 Answer::Redundant => {}
                 // The next tick sees whether it was applied.
                 Answer::Unknown => self.unknown += 1,
@@ -216,7 +212,7 @@ impl Work {
         for (count, what) in [
             (self.trimmed, "trimmed"),
             (self.deleted, "deleted"),
-            (self.unknown, "with an unknown answer"),
+            (self.unknown, "with an unknown result"),
             (self.rejected, "rejected"),
         ] {
             if count > 0 {
@@ -242,7 +238,7 @@ fn before(now: TimestampMs, age: std::time::Duration) -> TimestampMs {
     now.saturating_sub(age)
 }
 
-/// Where a stream is to begin by a rule; none if it may stay as it is.
+/// The stream's new start offset under `rule`, or `None` if it needs no trim.
 fn cut(host: &impl Host, now: TimestampMs, stream: &Stream, rule: &Rule) -> Option<u64> {
     let old = rule.max_age.map(|age| before(now, age));
     let mut excess = rule.max_bytes.map(|most| {
@@ -257,18 +253,18 @@ fn cut(host: &impl Host, now: TimestampMs, stream: &Stream, rule: &Rule) -> Opti
         if old.is_some_and(|old| object.committed <= old) {
             start = start.max(object.end_offset);
         }
-        // The oldest go as long as what is behind them is enough.
+        // Trim the oldest objects while at least `max_bytes` remains.
         match &mut excess {
             Some(left) if object.size <= *left => {
                 *left -= object.size;
                 start = start.max(object.end_offset);
             }
-            // One that is too large ends it: those behind it are newer.
+            // Stop at the first object that must be kept, because later ones are newer.
             Some(left) => *left = 0,
             None => {}
         }
     });
-    // An object that claims to reach past its stream is damage.
+    // Clamp the offset in case a corrupt object extends past the end of its stream.
     let start = start.min(stream.end_offset);
     (start > stream.start_offset).then_some(start)
 }
@@ -286,7 +282,7 @@ fn abandoned(host: &impl Host, old: TimestampMs, stream: &Stream) -> bool {
     !young && last.is_some_and(|last| last.end_offset == stream.end_offset)
 }
 
-/// The objects of a stream that reach above its start, by first offset.
+/// Visits the objects that end after the stream's start offset, in offset order.
 fn each(host: &impl Host, stream: &Stream, mut of: impl FnMut(&StreamObject)) {
     let mut cursor: Option<StreamCursor> = None;
     loop {

@@ -12,14 +12,14 @@ pub(crate) const STREAMS: &str = "aedile/names/stream/";
 /// `complete`, or the reason why the host may have missed names.
 pub(crate) const STATUS: &str = "aedile/names/status";
 
-/// Which streams have a name, and the rule of each.
+/// Maps named streams to retention rules.
 #[derive(Debug, Default)]
 pub(crate) struct Names {
-    /// The rule of a stream; none for one with a name that no rule fits.
+    /// Has an entry for every named stream, even if no rule matches it.
     rules: BTreeMap<StreamId, Ruled>,
     /// Why names may be missing.
     pub(crate) problem: Option<String>,
-    /// Streams whose names fall under different rules: they are left alone.
+    /// Number of streams skipped because their names match different rules.
     pub(crate) disputed: u64,
 }
 
@@ -30,7 +30,7 @@ enum Ruled {
 }
 
 impl Names {
-    /// All names of the view.
+    /// Loads all stream names from the view.
     pub(crate) fn load(host: &impl Host, config: &Config) -> Self {
         let mut names = Self {
             problem: match host.kv_get(STATUS).as_deref() {
@@ -80,7 +80,7 @@ impl Names {
             .any(|ruled| *ruled == Ruled::By(Some(rule)))
     }
 
-    /// Whether it is certain that no name leads to a stream.
+    /// Whether the stream is known to have no name.
     pub(crate) fn unnamed(&self, id: StreamId) -> bool {
         self.problem.is_none() && !self.rules.contains_key(&id)
     }

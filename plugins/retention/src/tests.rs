@@ -133,7 +133,7 @@ fn nothing_younger_than_the_age_goes() {
 fn what_a_later_object_proves_to_be_old_goes_with_it() {
     let mut host = Host::new("retention");
     stream(&mut host, 1, "/a", 10, true);
-    // What lies between two objects is in objects of several streams.
+    // Data in the gap between two objects is stored in shared objects.
     host.state.stream_objects.remove(&(1, 10, 10_001));
     // A compaction gave an old range a new time: it is kept until it is old again,
     // unless a later object proves that its data is older.
@@ -283,7 +283,7 @@ fn a_backlog_is_worked_off_in_portions() {
     assert_eq!(host.calls, []);
 }
 
-/// Ticks until a tick asks for no other; how many streams each trimmed or deleted.
+/// Ticks until no work remains and returns the streams trimmed or deleted per tick.
 fn drain(host: &mut Host, config: &str) -> Vec<u64> {
     let mut done = Vec::new();
     loop {
@@ -364,7 +364,7 @@ fn what_is_rejected_is_counted_and_a_failure_is_a_retry() {
     host.answers.push_back(Answer::Unknown);
     assert_eq!(
         tick(&mut host, config).summary,
-        "streams: 1 with an unknown answer"
+        "streams: 1 with an unknown result"
     );
     host.fail_call(2, HostError::Unavailable("down".to_owned()));
     let failure = host.tick::<Retention>(config).expect_err("a failure");

@@ -4,17 +4,17 @@ use std::time::Duration;
 
 use serde::{Deserialize, Deserializer};
 
-/// The shortest time from pass to pass.
+/// Minimum `pass-interval`.
 const SHORTEST: Duration = Duration::from_secs(60);
 
-/// How the catalog is gone through. Every key has a default.
+/// The pace of the scan. Every key has a default.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default, rename_all = "kebab-case")]
 pub struct Config {
     /// Objects looked up in one tick, 1 to 20 000. Each is a request to the
     /// storage.
     pub objects_per_tick: u32,
-    /// From the beginning of one pass to that of the next, at least a minute.
+    /// Time between the starts of consecutive passes; at least one minute.
     #[serde(deserialize_with = "pass_interval")]
     pub pass_interval: Duration,
 }
@@ -36,7 +36,7 @@ impl Config {
     /// Checks the ranges.
     ///
     /// # Errors
-    /// The key that is out of its range, and the range.
+    /// Returns a message with the invalid key and its valid range.
     pub fn validate(&self) -> Result<(), String> {
         if !(1..=20_000).contains(&self.objects_per_tick) {
             let value = self.objects_per_tick;

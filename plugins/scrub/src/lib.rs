@@ -1,22 +1,22 @@
-//! Compares the catalog with the storage: is every object there, with the size
-//! that was committed? It reports and deletes nothing.
+//! Checks that every object in the catalog exists in storage with its committed size. It
+//! only reports problems and never deletes objects.
 //!
-//! A pass goes through the catalog by ids, a portion each tick; where it is
-//! stands in the key-value map, so that another holder goes on there. What the
-//! storage lacks is noted, and is a loss only if a later view still has it:
+//! A pass scans the catalog in id order over many ticks. Its cursor is stored in the
+//! key-value map, so a new lease holder can resume it. A missing object is first recorded
+//! as a suspect, and is confirmed as lost only if a later view still contains it:
 //!
-//! 1. bytes are uploaded before their object is committed, and leave only after
-//!    it left the catalog;
-//! 2. a note is written after the storage was asked, so a view that has the note
-//!    is a view of a later time;
-//! 3. an object that was live in the view before the question and is live in a
-//!    view with the note was live when the storage said that it has nothing.
+//! 1. Data is uploaded before its object is committed, and deleted only after the object
+//!    leaves the catalog.
+//! 2. A finding is written after the HEAD request, so any view that contains the finding is
+//!    newer than the request.
+//! 3. An object that is live in the views before and after the request was live when
+//!    storage reported it missing.
 //!
-//! Of a composite, whose size in the catalog is that of what it links, only the
-//! existence is compared.
+//! Composites are checked only for existence, because their catalog size is the size of the
+//! linked data.
 //!
-//! An object that cannot be looked up is said and passed over as long as the
-//! storage answers for others: on a failing disk the rest matters most.
+//! If a lookup fails while storage responds for other objects, the failure is reported and
+//! the scan continues: on a failing disk, checking the rest matters most.
 
 mod config;
 mod notes;
@@ -28,17 +28,17 @@ use aedile_plugin::{Answer, Failure, Host, HostError, Object, ObjectId, Plugin, 
 pub use config::Config;
 use notes::{Finding, KEPT, Pass, Wrong, finding_key, findings, key};
 
-/// Objects that are read from the view at once.
+/// Objects per page.
 const PAGE: u32 = 1000;
 
-/// Entries that are written in one call.
+/// Key-value entries per host call.
 const CALL: usize = 500;
 
-/// Other objects that are asked for when one cannot be looked up. Each may take the
-/// store's whole timeout.
+/// Number of other objects to probe after a failed lookup. Each probe may take the store's
+/// full timeout.
 const OTHERS: usize = 2;
 
-/// Objects that a line names.
+/// Maximum objects listed in one message.
 const NAMED: usize = 10;
 
 /// The plugin.
@@ -62,7 +62,7 @@ impl Plugin for Scrub {
         }
         let every = i64::try_from(config.pass_interval.as_millis()).unwrap_or(i64::MAX);
         let due = before.as_ref().is_none_or(|pass| {
-            // A time that lies far ahead is no time of ours.
+            // Treat a start time far in the future as invalid.
             pass.ended
                 && (now >= pass.began.saturating_add(every)
                     || pass.began > now.saturating_add(every))
@@ -90,22 +90,22 @@ impl Plugin for Scrub {
     }
 }
 
-/// What came of looking an object up.
+/// The result of checking one object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Look {
-    /// It is there as it was committed.
+    /// The stored object matches the catalog.
     Same,
     Wrong(Wrong),
-    /// The storage has no answer for this object alone.
+    /// The lookup failed, although storage responds for other objects.
     Failed,
 }
 
-/// What a tick finds out.
+/// The findings, pending writes and counters of one tick.
 #[derive(Debug, Default)]
 struct Work {
     now: i64,
     pass: i64,
-    /// What was noted before, as it is after this tick.
+    /// All stored findings, including this tick's changes.
     known: Vec<(ObjectId, Finding)>,
     puts: Vec<Put>,
     deletes: Vec<String>,
@@ -115,17 +115,17 @@ struct Work {
     answered: Option<ObjectId>,
     /// Objects that could not be looked up although the storage answers for others.
     failed: u64,
-    /// The first of them, and why.
+    /// The first failed lookup, with the reason.
     example: Option<(ObjectId, String)>,
     /// Objects of the pass that were looked up.
     checked: u64,
-    /// New suspects: the next tick decides.
+    /// New unconfirmed findings, which the next tick rechecks.
     suspects: u64,
-    /// Findings beyond those that are kept.
+    /// Findings dropped because `MAX_FINDINGS` was reached.
     unkept: u64,
-    /// Losses that became certain in this tick.
+    /// Losses confirmed in this tick.
     losses: Vec<(ObjectId, Finding)>,
-    /// Findings that are none any more.
+    /// Confirmed findings that no longer apply.
     settled: u64,
 }
 
@@ -141,8 +141,8 @@ impl Work {
         }
     }
 
-    /// Looks again at what was noted: suspects at once, losses once in a pass,
-    /// and the losses that the report names in every tick.
+    /// Rechecks stored findings: suspects immediately, losses once per pass, and the losses
+    /// listed in the report on every tick.
     fn again(&mut self, host: &mut impl Host) -> Result<(), HostError> {
         let mut left = Vec::new();
         let mut end = Ok(());
@@ -193,7 +193,7 @@ impl Work {
         end
     }
 
-    /// Goes on with the pass.
+    /// Continues the pass from its cursor.
     fn through(
         &mut self,
         host: &mut impl Host,
@@ -208,8 +208,8 @@ impl Work {
                 return Ok(());
             }
             for object in page {
-                // With no room for a note, the next tick first decides the suspects:
-                // they may all have been deleted correctly.
+                // The findings list is full. Let the next tick recheck the suspects first,
+                // because they may all have been deleted legitimately.
                 if host.should_stop() || (self.suspects > 0 && self.known.len() >= KEPT) {
                     return Ok(());
                 }
@@ -229,7 +229,7 @@ impl Work {
         Ok(())
     }
 
-    /// Compares an object. An error is the storage's as a whole.
+    /// Checks one object. Fails only if storage also fails for other objects.
     fn look(&mut self, host: &impl Host, object: &Object) -> Result<Look, HostError> {
         let stored = match host.head(object.id) {
             Ok(stored) => stored,
@@ -258,7 +258,7 @@ impl Work {
         })
     }
 
-    /// Whether the storage answers for another object than this one.
+    /// Whether storage responds for some other object.
     fn answers(&mut self, host: &impl Host, id: ObjectId) -> bool {
         let others: Vec<_> = match self.answered {
             Some(answered) => vec![answered],
@@ -292,15 +292,15 @@ impl Work {
     }
 
     fn put(&mut self, host: &impl Host, id: ObjectId, finding: &Finding) {
-        // Neither a map with keys that are no texts nor an error of a writer.
+        // Cannot fail: there is no I/O and no map with non-string keys.
         if let Ok(value) = serde_json::to_vec(finding) {
             let key = finding_key(host, id);
             self.puts.push(Put { key, value });
         }
     }
 
-    /// Writes what is new, the findings before the place in the pass: a crash
-    /// between the two only looks up a portion again.
+    /// Writes the findings, then the cursor, so a crash in between only repeats some
+    /// lookups.
     fn note(&mut self, host: &mut impl Host, pass: &Pass, moved: bool) -> Result<(), Failure> {
         if moved && let Ok(value) = serde_json::to_vec(pass) {
             let key = key(host, "pass");
@@ -314,7 +314,7 @@ impl Work {
             refused = refused.or(rejection(host.delete_kv(keys)?));
         }
         match refused {
-            Some(why) => Err(Failure::Reject(format!("a note cannot be kept: {why}"))),
+            Some(why) => Err(Failure::Reject(format!("failed to save scrub progress: {why}"))),
             None => Ok(()),
         }
     }
@@ -342,7 +342,7 @@ impl Work {
         }
         if self.unkept > 0 {
             host.error(&format!(
-                "{} more objects are missing or of another size; {KEPT} are kept",
+                "{} more objects are missing or have the wrong size; only {MAX_FINDINGS} findings are stored",
                 self.unkept
             ));
         }
@@ -356,37 +356,37 @@ impl Work {
             parts.push(losses(&outstanding));
         }
         if self.settled > 0 {
-            parts.push(format!("{} findings are settled", self.settled));
+            parts.push(format!("{} findings resolved", self.settled));
         }
         if self.failed > 0 {
             parts.push(format!("{} objects could not be looked up", self.failed));
         }
         if ended {
             parts.push(format!(
-                "{} objects compared: {missing} missing, {sizes} of another size",
+                "{} objects compared: {missing} missing, {sizes} with the wrong size",
                 pass.checked
             ));
         }
         if self.suspects > 0 {
-            parts.push(format!("{} suspects await confirmation", self.suspects));
+            parts.push(format!("{} suspected losses await confirmation", self.suspects));
         }
         Report {
             summary: parts.join("; "),
             done: self.checked,
             failed: self.losses.len() as u64 + self.failed,
-            // A suspect is looked at again at once, in the next view.
+            // Recheck suspects immediately in the next view.
             more: self.suspects > 0,
         }
     }
 }
 
-/// A few objects of the catalog, others in each tick: those beside a damaged one
-/// may be damaged as well.
+/// Picks objects to probe. The choice varies by tick, because the neighbours of a damaged
+/// object may be damaged too.
 fn elsewhere(host: &impl Host, id: ObjectId) -> Vec<ObjectId> {
     let first = host.object_ids(None, OTHERS as u32 + 1);
     let lowest = first.first().copied().unwrap_or_default();
     let span = id.saturating_sub(lowest).max(host.sizes().objects).max(1);
-    // The seed stands still as long as the log does.
+    // The seed changes only when the log does, so use the time.
     let from = lowest.saturating_add(host.now().unsigned_abs() % span);
     let mut others = host.object_ids(Some(from), OTHERS as u32 + 1);
     others.extend(first);
@@ -401,7 +401,7 @@ fn reason(error: &HostError) -> &str {
     }
 }
 
-/// The losses in a line.
+/// Formats losses as one line.
 fn losses(found: &[(ObjectId, Finding)]) -> String {
     let mut named: Vec<_> = found
         .iter()
@@ -417,7 +417,7 @@ fn losses(found: &[(ObjectId, Finding)]) -> String {
     format!("live objects are damaged: {}", named.join(", "))
 }
 
-/// Why one of them was refused, if so.
+/// The first rejection reason, if any.
 fn rejection(answers: Vec<Answer>) -> Option<String> {
     answers.into_iter().find_map(|answer| match answer {
         Answer::Rejected(why) => Some(why),

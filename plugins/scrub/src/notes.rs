@@ -1,12 +1,12 @@
-//! What is kept in the key-value map: where a pass is, and what it found.
+//! The scan cursor and findings, stored in the key-value map.
 
 use aedile_plugin::{Host, ObjectId, TimestampMs};
 use serde::{Deserialize, Serialize};
 
-/// Findings that are kept. More are counted.
+/// Maximum stored findings. Further findings are only counted.
 pub(crate) const KEPT: usize = 1000;
 
-/// Where a pass over the catalog is.
+/// Progress of a pass over the catalog.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Pass {
@@ -14,7 +14,7 @@ pub(crate) struct Pass {
     pub(crate) began: TimestampMs,
     /// The last object that was looked up.
     pub(crate) after: Option<ObjectId>,
-    /// Whether every object was.
+    /// Whether the pass is complete.
     pub(crate) ended: bool,
     /// Objects looked up so far.
     pub(crate) checked: u64,
@@ -30,33 +30,32 @@ impl Pass {
         }
     }
 
-    /// The pass that is under way or was the last; none at the first tick, or
-    /// where something else stands.
+    /// Loads the current or most recent pass. Returns `None` if it is missing or corrupt.
     pub(crate) fn load(host: &impl Host) -> Option<Self> {
         let bytes = host.kv_get(&key(host, "pass"))?;
         let pass = serde_json::from_slice(&bytes).ok();
         if pass.is_none() {
-            host.warn("the note of the last pass is damaged; the catalog is gone through anew");
+            host.warn("the saved scrub progress is damaged; starting a new pass");
         }
         pass
     }
 }
 
-/// What is wrong with an object.
+/// How a stored object differs from the catalog.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Wrong {
-    /// The storage has nothing of it.
+    /// The object is not in storage.
     Missing,
-    /// The storage has this many bytes, which are not those committed.
+    /// The stored size, which differs from the committed size.
     Size(u64),
 }
 
-/// An object with which something is wrong.
+/// A suspected or confirmed loss.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Finding {
-    /// What the storage said.
+    /// The observed mismatch.
     pub(crate) wrong: Wrong,
     /// The size in the catalog.
     pub(crate) committed: u64,
@@ -64,11 +63,11 @@ pub(crate) struct Finding {
     pub(crate) since: TimestampMs,
     /// Whether a later view still had the object, so that it is a loss.
     pub(crate) confirmed: bool,
-    /// The pass in which it was looked up last.
+    /// Start time of the pass that last checked the object.
     pub(crate) pass: TimestampMs,
 }
 
-/// The findings of the view, by object; what is damaged is returned as keys.
+/// Returns the stored findings in id order, and the keys of corrupt entries.
 pub(crate) fn findings(host: &impl Host) -> (Vec<(ObjectId, Finding)>, Vec<String>) {
     let prefix = key(host, "found/");
     let (mut found, mut damaged) = (Vec::new(), Vec::new());

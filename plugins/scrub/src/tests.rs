@@ -78,7 +78,7 @@ fn another_holder_goes_on_where_the_last_stopped() {
     let report = tick(&mut next, config);
     assert_eq!(
         report.summary,
-        "25 objects compared: 0 missing, 0 of another size"
+        "25 objects compared: 0 missing, 0 with the wrong size"
     );
 }
 
@@ -108,7 +108,7 @@ fn what_is_missing_or_of_another_size_is_reported_once_it_is_certain() {
     host.store(9, &[0; 10]);
     let healed = tick(&mut host, "{}");
     assert!(
-        healed.summary.starts_with("2 findings are settled"),
+        healed.summary.starts_with("2 findings resolved"),
         "{healed:?}"
     );
     assert!(!host.state.kv.keys().any(|key| key.contains("/found/")));
@@ -119,7 +119,7 @@ fn an_object_that_left_the_catalog_meanwhile_is_no_loss() {
     let mut host = world(25);
     host.stored.remove(&7);
     assert!(tick(&mut host, "{}").more);
-    // It was on its way out: the next view does not have it any more.
+    // The object was being deleted, so it is absent from the next view.
     host.state.objects.remove(&7);
     let report = tick(&mut host, "{}");
     assert_eq!((report.failed, report.summary.as_str()), (0, ""));
@@ -227,7 +227,7 @@ fn damage(host: &mut Host, ids: impl IntoIterator<Item = ObjectId>) {
 
 #[test]
 fn objects_that_cannot_be_looked_up_are_told_and_hold_up_nothing() {
-    // Wherever they lie in the catalog and in a portion, alone or side by side.
+    // Vary the position in the catalog and in the batch, and whether failures are adjacent.
     for damaged in [&[1][..], &[1, 2, 3], &[10, 11], &[25], &[3, 7, 8, 9, 24]] {
         for portion in [1, 5, 25] {
             let mut host = world(25);
@@ -236,7 +236,7 @@ fn objects_that_cannot_be_looked_up_are_told_and_hold_up_nothing() {
             // The one behind all of them is missing.
             host.stored.remove(&23);
             for _ in 0..100 {
-                // Without any answer a tick asks for another try, elsewhere.
+                // If all probes fail, the tick is retried and probes other objects.
                 let _ = host.tick::<Scrub>(&config);
                 host.advance(Duration::from_millis(60_007));
             }
@@ -278,7 +278,7 @@ fn a_finding_that_cannot_be_looked_up_again_holds_up_no_other() {
     host.damaged.clear();
     tick(&mut host, "{}");
     assert!(errors(&host)[1].contains("damaged: 7 (10 bytes) is missing"));
-    // A loss that cannot be looked up stays one, and is noted once in a pass.
+    // A failed lookup does not clear a loss, which is rewritten once per pass.
     damage(&mut host, [7]);
     host.advance(Duration::from_secs(8 * 24 * 3600));
     assert!(tick(&mut host, "{}").failed > 0);

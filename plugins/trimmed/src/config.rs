@@ -2,14 +2,13 @@
 
 use serde::Deserialize;
 
-/// How the streams are worked through. Every key has a default.
+/// The batch size and the per-tick budget. Every key has a default.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default, rename_all = "kebab-case")]
 pub struct Config {
-    /// Objects of one stream that go into one command, 1 to 1000.
+    /// Maximum objects per command, 1 to 1000.
     pub objects_per_command: u32,
-    /// Objects handled before the tick ends and asks for another, 1 to 100 000. Those
-    /// that are rejected do not count.
+    /// Maximum objects per tick, 1 to 100 000. Rejected objects do not count.
     pub objects_per_tick: u32,
 }
 
@@ -26,7 +25,7 @@ impl Config {
     /// Checks the ranges.
     ///
     /// # Errors
-    /// The key that is out of its range, and the range.
+    /// Returns a message with the invalid key and its valid range.
     pub fn validate(&self) -> Result<(), String> {
         for (key, value, most) in [
             ("objects-per-command", self.objects_per_command, 1000),

@@ -1,13 +1,13 @@
-//! Takes objects that lie wholly below the start of their stream out of the
-//! catalog. They are marked destroyed then, and the cleaner deletes them.
+//! Removes objects that end at or below their stream's start offset from the catalog. This
+//! marks them destroyed, and the cleaner then deletes them.
 //!
-//! A trim moves the start of a stream and marks nothing. PicoMQ's own clean-up
-//! of what lies below is always rejected by its log, so without this plugin a
-//! trimmed object stays until its stream is deleted. The host checks each
-//! object again: one that ends above the start of its stream is refused.
+//! A trim advances a stream's start offset but marks no objects. PicoMQ's log always
+//! rejects PicoMQ's own cleanup command, so without this plugin a trimmed object remains
+//! until its stream is deleted. The host rechecks each object and rejects any that ends
+//! after the start offset.
 //!
-//! Objects that hold several streams are not touched: only their owner can
-//! rewrite them.
+//! Objects shared by several streams are skipped, because only their owner can rewrite
+//! them.
 
 mod config;
 #[cfg(test)]
@@ -22,13 +22,13 @@ use aedile_plugin::{
 
 pub use config::Config;
 
-/// Objects of a stream that are read at once.
+/// Stream objects per page.
 const PAGE: u32 = 1000;
 
-/// Compactions that are sent in one call.
+/// Compactions per host call.
 const CALL: usize = 64;
 
-/// Compactions that a tick sends before it ends. A host takes 10 000.
+/// Maximum compactions per tick. The host's limit is 10 000.
 const COMMANDS: usize = 9000;
 
 /// Rejected compactions, by stream and reason.
@@ -75,11 +75,11 @@ impl Plugin for Trimmed {
     }
 }
 
-/// What a tick gathers and has done.
+/// The pending commands and counters of one tick.
 #[derive(Debug, Default)]
 struct Work {
     pending: Vec<Compaction>,
-    /// Objects gathered so far, sent or not, without those that were rejected.
+    /// Objects queued or sent, excluding rejected ones.
     gathered: u32,
     /// Commands so far, sent or not.
     commands: usize,
@@ -87,20 +87,19 @@ struct Work {
     done: u64,
     rejected: u64,
     unknown: u64,
-    /// Streams of which nothing may go: all of their commands were rejected.
+    /// Streams to skip for the rest of the tick, because the whole stream was rejected.
     barred: BTreeSet<StreamId>,
-    /// The first stream of which something was rejected, and why.
+    /// The first stream with a rejection, and the reason.
     example: Option<(StreamId, String)>,
 }
 
 impl Work {
-    /// Works through the streams until the last, the tick's budget or the
-    /// host's word ends it. Says whether more may be waiting.
+    /// Processes streams until all are visited, the budget is exhausted or the host
+    /// requests a stop. Returns whether work may remain.
     fn through(&mut self, host: &mut impl Host, config: &Config) -> Result<bool, Failure> {
         let mut streams = Streams::begin(host);
         while let Some(stream) = streams.next(host) {
-            // What lies at offset 0 cannot be trimmed, and a stream that was
-            // never opened has nothing.
+            // Skip streams that were never trimmed or never opened.
             if stream.start_offset == 0 || stream.epoch < 0 {
                 continue;
             }
@@ -113,8 +112,7 @@ impl Work {
         Ok(false)
     }
 
-    /// Gathers what lies below the start of a stream. False once the tick's
-    /// budget is used up.
+    /// Queues a stream's trimmed objects. Returns false once the budget is exhausted.
     fn gather(
         &mut self,
         host: &mut impl Host,
@@ -125,8 +123,7 @@ impl Work {
         let mut objects = Vec::new();
         loop {
             let page = host.stream_objects(stream.id, cursor, PAGE);
-            // They are in the order of their first offsets: the first that
-            // begins at or above the start ends the search.
+            // Objects are sorted by start offset, so stop at the first untrimmed one.
             let below = page
                 .iter()
                 .take_while(|object| object.start_offset < stream.start_offset);
@@ -139,7 +136,7 @@ impl Work {
                 if self.is_full(config) {
                     self.push(stream, &mut objects);
                     self.send(host)?;
-                    // What was rejected has made room.
+                    // Rejections may have freed some of the budget.
                     if self.is_full(config) {
                         return Ok(false);
                     }
@@ -186,8 +183,8 @@ impl Work {
         }
     }
 
-    /// Sends what is pending. What is rejected is sent again in halves, until what
-    /// stands against it is alone: one object that is held keeps no other.
+    /// Sends the pending commands. Rejected commands are bisected and retried, so that one
+    /// held object does not block the others.
     fn send(&mut self, host: &mut impl Host) -> Result<(), Failure> {
         let mut round = std::mem::take(&mut self.pending);
         while !round.is_empty() {
@@ -198,7 +195,7 @@ impl Work {
                     let count = compaction.objects.len() as u64;
                     match answer {
                         Answer::Applied => self.done += count,
-                        // Another holder was first.
+                        // Another lease holder already made the change.
                         Answer::Redundant => {}
                         // The next tick sees whether it was applied.
                         Answer::Unknown => self.unknown += count,
@@ -214,8 +211,8 @@ impl Work {
         Ok(())
     }
 
-    /// What of the rejected is worth another try. The rest makes room in the tick's
-    /// budget for what can be done.
+    /// Splits the rejected commands that are worth retrying, and returns the objects of the
+    /// others to the tick's budget.
     fn halves(&mut self, host: &impl Host, rejected: Rejected) -> Vec<Compaction> {
         let mut halves = Vec::new();
         for ((stream, rule), commands) in rejected {
@@ -232,8 +229,8 @@ impl Work {
                 }));
                 continue;
             }
-            // They have no object in common: what is said of each of them is said
-            // of the stream.
+            // Disjoint commands were rejected for the same reason, so that reason applies
+            // to the whole stream.
             if commands.len() > 1 {
                 self.barred.insert(stream);
             }
@@ -249,7 +246,7 @@ impl Work {
         let mut parts = Vec::new();
         for (count, what) in [
             (self.done, "unindexed"),
-            (self.unknown, "with an unknown answer"),
+            (self.unknown, "with an unknown result"),
             (self.rejected, "rejected"),
         ] {
             if count > 0 {

@@ -33,7 +33,7 @@ fn stream(host: &mut Host, id: StreamId, start: u64, count: u64, first: ObjectId
     }
 }
 
-/// The objects that were asked to go, by call.
+/// The objects proposed for removal, by call.
 fn asked(host: &Host) -> Vec<Vec<(StreamId, Vec<ObjectId>)>> {
     host.calls
         .iter()
@@ -147,7 +147,7 @@ fn what_is_rejected_is_counted_and_asks_for_no_other_tick() {
     assert!(host.lines()[0].message.contains("epoch 4"));
 }
 
-/// Ticks until a tick asks for no other; how many objects each unindexed.
+/// Ticks until no work remains and returns the objects removed per tick.
 fn drain(host: &mut Host, config: &str) -> Vec<u64> {
     let mut done = Vec::new();
     loop {
@@ -247,7 +247,7 @@ fn an_unknown_answer_is_left_to_the_next_tick_and_a_failure_is_a_retry() {
     stream(&mut host, 1, 20, 5, 100, true);
     host.answers.push_back(Answer::Unknown);
     let report = host.tick::<Trimmed>("{}").expect("a report");
-    assert_eq!(report.summary, "trimmed objects: 2 with an unknown answer");
+    assert_eq!(report.summary, "trimmed objects: 2 with an unknown result");
     host.fail_call(1, HostError::Unavailable("down".to_owned()));
     let failure = host.tick::<Trimmed>("{}").expect_err("a failure");
     assert!(matches!(failure, Failure::Retry(retry) if retry.reason == "down"));

@@ -1,4 +1,4 @@
-//! What `wit-bindgen` makes of the package `aedile:maintenance`.
+//! Bindings that `wit-bindgen` generates for the package `aedile:maintenance`.
 //!
 //! Plugins use the typed layer at the root of the crate; this module is public
 //! because [`export!`](crate::export) refers to it from their crates.

@@ -26,10 +26,10 @@ const UNITS: [(&str, u64); 5] = [
     ("ms", 1),
 ];
 
-/// Reads a duration. The unit `M` is refused: it is easily mistaken for minutes.
+/// Parses a duration. The unit `M` is rejected because it is easily mistaken for minutes.
 ///
 /// # Errors
-/// What is wrong with the text, with an example of the right form.
+/// Returns a message with an example of valid input.
 pub fn parse(text: &str) -> Result<Duration, String> {
     let duration = value::duration(text)?;
     if u64::try_from(duration.as_millis()).is_err() {
@@ -38,7 +38,7 @@ pub fn parse(text: &str) -> Result<Duration, String> {
     value::duration_warning(text).map_or(Ok(duration), Err)
 }
 
-/// Writes a duration for people, in its two largest units: `1h 5m`.
+/// Formats a duration using its two largest units, such as `1h 5m`.
 #[must_use]
 pub fn format(duration: Duration) -> String {
     let mut left = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);

@@ -1,14 +1,14 @@
-//! The two calls of the host, turned into calls of a [`Plugin`]. Used by
-//! [`export!`](crate::export) only.
+//! Adapts the component's two exports to a [`Plugin`]. Used only by
+//! [`export!`](crate::export).
 
 use crate::host::Logging;
 use crate::imports::Imports;
 use crate::{Failure, Plugin, Report};
 
-/// Checks a configuration: whether it decodes, then the plugin's own rules.
+/// Decodes a configuration and runs the plugin's validation.
 ///
 /// # Errors
-/// What is wrong, for the operator.
+/// Returns a message for the operator if either step fails.
 pub fn validate<P: Plugin>(config: &str) -> Result<(), String> {
     report_panics();
     let config = parse::<P>(config)?;
@@ -18,7 +18,7 @@ pub fn validate<P: Plugin>(config: &str) -> Result<(), String> {
 /// Runs one tick on the component's imports.
 ///
 /// # Errors
-/// What the plugin failed with, or that its configuration does not decode.
+/// Returns the plugin's failure, or a rejection if the configuration cannot be decoded.
 pub fn tick<P: Plugin>() -> Result<Report, Failure> {
     report_panics();
     let text = crate::bindings::aedile::maintenance::job::config();
@@ -26,20 +26,20 @@ pub fn tick<P: Plugin>() -> Result<Report, Failure> {
     P::tick(&mut Imports::new(), &config)
 }
 
-/// Decodes a configuration as the host hands it over.
+/// Decodes a JSON configuration.
 pub(crate) fn parse<P: Plugin>(text: &str) -> Result<P::Config, String> {
     serde_json::from_str(text).map_err(|error| format!("configuration: {error}"))
 }
 
-/// A panic ends in a trap that carries no text; the log line does.
+/// Logs panic messages, because the resulting Wasm trap does not carry them.
 fn report_panics() {
     std::panic::set_hook(Box::new(|panic| {
-        // Place and message stand on two lines; a log line is one.
+        // Join the location and the message into one log line.
         Imports::new().error(&panic.to_string().replace('\n', " "));
     }));
 }
 
-/// The bytes of a text, as an array that can be placed in a section.
+/// Copies a string into an array that can be placed in a custom section.
 #[must_use]
 pub const fn bytes<const N: usize>(text: &str) -> [u8; N] {
     let text = text.as_bytes();

@@ -1,4 +1,4 @@
-//! The host as a component imports it.
+//! The host traits, implemented on the component's imports.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::{
     StreamObject, Sweep, TimestampMs, Transfer, Trim,
 };
 
-/// The host behind the imports of the component. Works in Wasm only.
+/// Calls the real host through the component's imports. Works only in Wasm.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Imports(());
 

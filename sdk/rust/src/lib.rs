@@ -2,8 +2,8 @@
 //!
 //! A plugin is a type that implements [`Plugin`]: a manifest, a configuration
 //! and a [`tick`](Plugin::tick). The host calls it on the node that holds the
-//! lease, each time in a fresh instance: nothing is remembered from tick to
-//! tick except in the replicated key-value map.
+//! lease, each time in a fresh instance, so state persists between ticks only in
+//! the replicated key-value map.
 //!
 //! ```
 //! use aedile_plugin::{Failure, Host, Plugin, Report};
@@ -39,12 +39,12 @@
 //! assert_eq!(report, Report::idle());
 //! ```
 //!
-//! Built as a `cdylib` for `wasm32-unknown-unknown`, that is a module which a
-//! host takes as it is. Its imports are the functions that it calls, no more.
+//! Build the crate as a `cdylib` for `wasm32-unknown-unknown` to get a deployable
+//! module. The module imports only the host functions that it calls.
 //!
-//! Reading order: [`Plugin`], [`host`] (what a tick sees), [`testing`] (how to
-//! test it), [`duration`] (durations in a configuration), [`Streams`] (all streams,
-//! also if a tick is too short for them).
+//! Start with [`Plugin`], then see [`host`] for the host API, [`testing`] for native
+//! tests, [`duration`] for durations in a configuration, and [`Streams`] for visiting
+//! more streams than fit in one tick.
 
 pub mod bindings;
 pub mod duration;

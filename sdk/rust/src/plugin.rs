@@ -1,4 +1,4 @@
-//! What an author implements, and how it becomes a component.
+//! The [`Plugin`] trait and the macro that exports it.
 
 use std::time::Duration;
 
@@ -16,26 +16,26 @@ pub trait Plugin {
     /// The manifest: JSON, usually `include_str!("../manifest.json")`.
     const MANIFEST: &'static str;
 
-    /// Checks what the types of the configuration cannot say.
+    /// Validates constraints that deserialization does not enforce.
     ///
     /// # Errors
-    /// What is wrong, naming the key, for the operator.
+    /// Return a message for the operator that names the invalid key.
     fn validate(config: &Self::Config) -> Result<(), String> {
         let _ = config;
         Ok(())
     }
 
-    /// Does one portion of the work. The same tick may run twice (on two nodes,
-    /// or once more after a crash), so each step must bear to be repeated.
+    /// Does a bounded amount of work. The same tick may run twice (on two nodes, or again
+    /// after a crash), so every step must be idempotent.
     ///
     /// # Errors
-    /// [`Failure::Retry`] to be called again later, [`Failure::Reject`] if only
-    /// an operator can help.
+    /// Return [`Failure::Retry`] for a transient failure, or [`Failure::Reject`] for one
+    /// that an operator must fix.
     fn tick(host: &mut impl Host, config: &Self::Config) -> Result<Report, Failure>;
 }
 
 impl Report {
-    /// Nothing was to do. Such a tick leaves no trace in the run history.
+    /// The report of a tick that had no work. It is not recorded in the run history.
     #[must_use]
     pub fn idle() -> Self {
         Self {
@@ -48,7 +48,7 @@ impl Report {
 }
 
 impl Failure {
-    /// Try again after a while; zero leaves the wait to the host.
+    /// Requests a retry after a delay. A zero delay lets the host choose.
     #[must_use]
     pub fn retry(after: Duration, reason: impl Into<String>) -> Self {
         Self::Retry(Retry {
@@ -58,8 +58,8 @@ impl Failure {
     }
 }
 
-/// An argument out of its range is the plugin's fault and stays so; a host that
-/// cannot serve may do so in the next tick.
+/// An invalid argument is a bug in the plugin, so it is rejected. Unavailability is
+/// retried.
 impl From<HostError> for Failure {
     fn from(error: HostError) -> Self {
         match error {
@@ -69,8 +69,8 @@ impl From<HostError> for Failure {
     }
 }
 
-/// Makes a component of a [`Plugin`]: its exports and the section that carries
-/// its manifest. Once in a crate; does nothing in a native build.
+/// Generates the component exports and the manifest section for a [`Plugin`]. Use it once
+/// per crate. It has no effect in a native build.
 #[macro_export]
 macro_rules! export {
     ($plugin:ty) => {

@@ -1,35 +1,36 @@
-//! The streams of a view, from another one on in each tick.
-//!
-//! A tick remembers nothing, and may be used up before it has seen every stream.
-//! One that always began with the first would never come to the last.
+//! Iteration over all streams from a varying starting point.
 
 use std::vec;
 
 use crate::{Job, State, Stream, StreamId};
 
-/// Streams that are read at once.
+/// Streams per page.
 const PAGE: u32 = 1000;
 
-/// The golden ratio's share of 64 bits.
+/// The Fibonacci hashing multiplier: 2^64 divided by the golden ratio.
 const SPREAD: u64 = 0x9e37_79b9_7f4a_7c15;
 
-/// Goes once through all streams.
+/// Visits every stream once, wrapping around from a starting point that varies by tick.
+///
+/// A tick may exhaust its budget before it has visited every stream. Always starting at the
+/// first stream would starve the last ones.
 #[derive(Debug)]
 pub struct Streams {
-    /// The last of those that come at the end; none if the first stream came first.
+    /// The last stream to visit after wrapping, or `None` when starting at the first
+    /// stream.
     until: Option<StreamId>,
     after: Option<StreamId>,
     page: vec::IntoIter<Stream>,
-    /// Whether those up to `until` are being read.
-    again: bool,
+    /// Whether iteration has wrapped around.
+    wrapped: bool,
 }
 
 impl Streams {
-    /// Begins at a stream that the tick's time decides.
+    /// Starts at a stream chosen from the tick's time.
     #[must_use]
     pub fn begin(host: &(impl Job + State)) -> Self {
-        // The seed stands still as long as the log does. Spread, as ticks may be a
-        // round number of seconds apart.
+        // The seed changes only when the log does, so use the time. Hash it, because ticks
+        // may be a whole number of seconds apart.
         let place = host.now().unsigned_abs().wrapping_mul(SPREAD) >> 32;
         let mut skip = place % host.sizes().streams.max(1);
         let mut until = None;
@@ -46,24 +47,24 @@ impl Streams {
             until,
             after: until,
             page: Vec::new().into_iter(),
-            again: false,
+            wrapped: false,
         }
     }
 
-    /// The next stream; none once each was given.
+    /// Returns the next stream, or `None` once all have been visited.
     pub fn next(&mut self, host: &impl State) -> Option<Stream> {
         loop {
             if let Some(stream) = self.page.next() {
-                let over = self.again && self.until.is_none_or(|until| stream.id > until);
+                let over = self.wrapped && self.until.is_none_or(|until| stream.id > until);
                 return (!over).then_some(stream);
             }
             let page = host.streams(self.after, PAGE);
             if let Some(last) = page.last() {
                 self.after = Some(last.id);
-            } else if self.again || self.until.is_none() {
+            } else if self.wrapped || self.until.is_none() {
                 return None;
             } else {
-                self.again = true;
+                self.wrapped = true;
                 self.after = None;
             }
             self.page = page.into_iter();

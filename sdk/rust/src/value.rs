@@ -16,10 +16,10 @@ const YEAR: u128 = 31_557_600 * SECOND;
 /// Units ignore case, except that `M` means months. See [`duration_warning`].
 ///
 /// # Errors
-/// What is wrong, with examples of valid input.
+/// Returns a message with examples of valid input.
 pub fn duration(text: &str) -> Result<Duration, String> {
     let invalid = || {
-        format!("`{text}` is no duration with its unit, such as 10s; write it like 1h30m or 7 days")
+        format!("`{text}` is not a valid duration; write it like 10s, 1h30m or 7 days")
     };
     let too_long = || format!("`{text}` is too long");
     if text.trim() == "0" {
@@ -55,9 +55,9 @@ pub fn duration_warning(text: &str) -> Option<String> {
 /// Units ignore case. Those with an `i` are powers of 1024, the others powers of 1000.
 ///
 /// # Errors
-/// What is wrong, with examples of valid input.
+/// Returns a message with examples of valid input.
 pub fn size(text: &str) -> Result<u64, String> {
-    bytes(text).ok_or_else(|| format!("`{text}` is no size; write 1048576 or 32MiB"))
+    bytes(text).ok_or_else(|| format!("`{text}` is not a valid size; write 1048576 or 32MiB"))
 }
 
 /// Parses `true`, `yes`, `on`, `1` or their opposites, ignoring case.

@@ -1,4 +1,4 @@
-//! Commands and storage, carried out on the model.
+//! The test host's `Commands` and `Storage` implementations.
 
 use super::{Call, Host};
 use crate::host::{Commands, Job, Storage};
@@ -8,7 +8,7 @@ use crate::{
 };
 
 impl Host {
-    /// Records a call; a scripted error goes before anything else.
+    /// Records a call and returns its scripted error, if any.
     fn send(&mut self, call: Call) -> Result<(), HostError> {
         let failure = self.errors.remove(&self.calls.len());
         self.calls.push(call);
@@ -24,7 +24,7 @@ impl Host {
         items.iter().map(|item| apply(self, item)).collect()
     }
 
-    /// Commands that are not modelled answer as scripted, else that nothing is.
+    /// Handles a command that is not modelled: returns the scripted answer or a rejection.
     fn destructive<T>(
         &mut self,
         function: &'static str,
@@ -36,7 +36,7 @@ impl Host {
         }))
     }
 
-    /// Why a key may not be written, if so.
+    /// Returns a rejection if the plugin may not write this key.
     fn refuse_key(&self, key: &str) -> Option<Answer> {
         let own = format!("aedile/kv/{}/", self.plugin());
         let granted = || {
@@ -77,7 +77,7 @@ impl Host {
         Answer::Applied
     }
 
-    /// Why an operator's hold refuses a command, if so.
+    /// Returns a rejection if the stream or object is under an operator hold.
     fn refuse_held(&self, kind: &str, id: u64) -> Option<Answer> {
         let prefix = format!("aedile/hold/{kind}/{id}/");
         let mut keys = self.state.kv.range(prefix.clone()..);
@@ -85,7 +85,8 @@ impl Host {
         held.then(|| Answer::Rejected(format!("{kind} {id} is held")))
     }
 
-    /// Takes trimmed objects out of the catalog and marks them, by the host's rule.
+    /// Removes trimmed objects from the catalog and marks them, with the real host's
+    /// checks.
     fn unindex(&mut self, compaction: &Compaction) -> Answer {
         let Some(stream) = self.state.streams.get(&compaction.id).copied() else {
             return Answer::Rejected(format!("stream {} does not exist", compaction.id));
@@ -115,7 +116,7 @@ impl Host {
         Answer::Applied
     }
 
-    /// Moves the start of an open stream, by the host's rule.
+    /// Advances an open stream's start offset, with the real host's checks.
     fn trim(&mut self, trim: &Trim) -> Answer {
         if let Some(refusal) = self.refuse_held("stream", trim.id) {
             return refusal;
@@ -139,7 +140,7 @@ impl Host {
         Answer::Applied
     }
 
-    /// Deletes a closed stream and marks its objects, by the host's rule.
+    /// Deletes a closed stream and marks its objects, with the real host's checks.
     fn delete_one_stream(&mut self, at: &StreamAt) -> Answer {
         if let Some(refusal) = self.refuse_held("stream", at.id) {
             return refusal;

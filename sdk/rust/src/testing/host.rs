@@ -1,4 +1,4 @@
-//! The host itself: time, scripts, records.
+//! The test host, with its clock, scripted responses and recorded calls.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -12,7 +12,7 @@ use crate::{
     Sweep, TimestampMs,
 };
 
-/// Something that a plugin sent.
+/// A recorded call to a host function that has side effects.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Call {
     /// `commands.expire-reservations`.
@@ -31,9 +31,9 @@ pub enum Call {
     FindOrphans,
     /// `storage.delete-orphan`.
     DeleteOrphan(Vec<ObjectId>),
-    /// `commands.compact-away`: each stream with the objects that are to go.
+    /// `commands.compact-away`: each stream with the objects to remove.
     CompactAway(Vec<(StreamId, Vec<ObjectId>)>),
-    /// `commands.trim-stream`: each stream with where it is to begin.
+    /// `commands.trim-stream`: each stream with its new start offset.
     TrimStream(Vec<(StreamId, u64)>),
     /// `commands.delete-stream`.
     DeleteStream(Vec<StreamId>),
@@ -42,39 +42,39 @@ pub enum Call {
 /// A log line.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Line {
-    /// How much it matters.
+    /// The severity.
     pub level: Level,
     /// Its text.
     pub message: String,
 }
 
-/// A host in memory.
+/// An in-memory host for testing plugins natively.
 #[derive(Debug)]
 pub struct Host {
-    /// The state as it is now. A tick reads the [view](Host::pin) of it.
+    /// The current state. A tick reads a [pinned](Host::pin) copy.
     pub state: Model,
     /// Objects in the store and their bytes.
     pub stored: BTreeMap<ObjectId, Vec<u8>>,
-    /// Objects that the store cannot look up or read, and what it says.
+    /// Errors that `head` and `read` return for specific objects.
     pub damaged: BTreeMap<ObjectId, HostError>,
-    /// Outcomes of deletes that are not what the store would give.
+    /// Overrides the delete outcome for specific objects.
     pub delete_outcomes: BTreeMap<ObjectId, DeleteOutcome>,
-    /// Answers to the next command calls, one for all items of a call, instead
-    /// of what the state would give; nothing is applied by a scripted call.
+    /// Scripted answers for the next command calls. Each call takes one answer, returns it
+    /// for every item and leaves the state unchanged.
     pub answers: VecDeque<Answer>,
-    /// What the host's sweep for orphans says, call by call. The last one is
-    /// said again once the others are used up; without any, there are no orphans.
+    /// Scripted results for successive `find_orphans` calls; the last one repeats. If
+    /// empty, there are no orphans.
     pub sweeps: VecDeque<Sweep>,
-    /// `should-stop` turns true after this many calls that send something.
+    /// Makes `should_stop` return true once this many calls have been recorded.
     pub stop_after: Option<usize>,
-    /// What each call that sends something takes of the tick's wall time.
+    /// Wall-clock time that each recorded call consumes.
     pub call_takes: Duration,
     /// Prefixes besides the plugin's own that it may write.
     pub kv_prefixes: Vec<String>,
     /// Objects that [`State::destroyed`](crate::State::destroyed) leaves out.
     /// A failed delete adds its object when the view is pinned again.
     pub backed_off: BTreeSet<ObjectId>,
-    /// What the plugin sent, in order.
+    /// The plugin's calls with side effects, in order.
     pub calls: Vec<Call>,
     /// The gauges as last set.
     pub gauges: BTreeMap<String, f64>,
@@ -126,7 +126,7 @@ impl Host {
     /// configuration, pins the view, ticks.
     ///
     /// # Errors
-    /// What the plugin failed with, or what is wrong with the configuration.
+    /// Returns the plugin's failure, or a rejection if the configuration is invalid.
     pub fn tick<P: Plugin>(&mut self, config: &str) -> Result<Report, Failure> {
         let config = parse::<P>(config)
             .and_then(|config| P::validate(&config).map(|()| config))
@@ -135,27 +135,26 @@ impl Host {
         P::tick(self, &config)
     }
 
-    /// What `validate-config` of a plugin answers.
+    /// Decodes and validates a configuration, as the `validate-config` export does.
     ///
     /// # Errors
-    /// What is wrong with the configuration.
+    /// Returns the message that the operator would see.
     pub fn validate<P: Plugin>(config: &str) -> Result<(), String> {
         parse::<P>(config).and_then(|config| P::validate(&config))
     }
 
-    /// Pins the view to the state as it is now.
+    /// Pins the view to the current state.
     pub fn pin(&mut self) {
         self.view = self.state.clone();
         self.backed_off.append(&mut self.failed);
     }
 
-    /// Lets time pass.
+    /// Advances the clock.
     pub fn advance(&mut self, by: Duration) {
         self.now += TimestampMs::try_from(by.as_millis()).expect("a test's duration is short");
     }
 
-    /// Lets a call that sends something fail before it does anything: the one
-    /// that will be at place `at` of [`Host::calls`].
+    /// Makes the call at index `at` of [`Host::calls`] fail without any effect.
     pub fn fail_call(&mut self, at: usize, error: HostError) {
         self.errors.insert(at, error);
     }
@@ -171,7 +170,7 @@ impl Host {
         self.lines.borrow().clone()
     }
 
-    /// How many pages of lists were read so far: the work of an idle tick.
+    /// Number of list pages read so far. Useful for checking the cost of an idle tick.
     #[must_use]
     pub fn pages(&self) -> u64 {
         self.pages.get()

@@ -1,4 +1,4 @@
-//! The rules of a manifest, checked in the plugin's own tests.
+//! Manifest validation for a plugin's unit tests.
 
 use serde::Deserialize;
 use serde_json::Value;
@@ -31,7 +31,7 @@ struct Schedule {
 /// `env!("CARGO_PKG_VERSION")` as the version that it must state.
 ///
 /// # Errors
-/// The first rule that it breaks.
+/// Returns the first violation.
 pub fn check_manifest<P: Plugin>(version: &str) -> Result<(), String> {
     let manifest: Manifest =
         serde_json::from_str(P::MANIFEST).map_err(|error| format!("manifest: {error}"))?;
@@ -43,7 +43,7 @@ pub fn check_manifest<P: Plugin>(version: &str) -> Result<(), String> {
             .all(|b| matches!(b, b'a'..=b'z' | b'0'..=b'9' | b'-'));
     if !fits {
         return Err(format!(
-            "name `{name}`: 1 to 64 of a-z, 0-9 and -, beginning with a letter"
+            "name `{name}` must be 1 to 64 characters of a-z, 0-9 and -, beginning with a letter"
         ));
     }
     if manifest.version != version {
@@ -53,7 +53,7 @@ pub fn check_manifest<P: Plugin>(version: &str) -> Result<(), String> {
         let known =
             matches!(grant.as_str(), "state" | "metrics") || FUNCTIONS.contains(&grant.as_str());
         if !known {
-            return Err(format!("grant `{grant}` is not one of this world"));
+            return Err(format!("unknown grant `{grant}`"));
         }
     }
     let Schedule { interval, jitter } = &manifest.schedule;
@@ -65,11 +65,11 @@ pub fn check_manifest<P: Plugin>(version: &str) -> Result<(), String> {
     }
     match manifest.config_schema {
         None | Some(Value::Object(_)) => Ok(()),
-        Some(_) => Err("config-schema is no object".to_owned()),
+        Some(_) => Err("config-schema must be an object".to_owned()),
     }
 }
 
-/// The functions that are grants of their own.
+/// Functions that each need their own grant.
 pub(super) const FUNCTIONS: [&str; 15] = [
     "commands.expire-reservations",
     "commands.clean-destroyed",

@@ -1,15 +1,16 @@
-//! A host in memory, so that a plugin's logic is tested natively.
+//! An in-memory host for testing plugin logic natively.
 //!
-//! [`Host`] holds a small replicated state, an object store and the answers
-//! that a test scripts. It keeps the rules that a plugin relies on: the view is
-//! pinned for a tick, a clean is rejected for bytes that were not deleted, an
-//! object whose delete failed is backed off in the ticks that follow, keys
-//! outside the plugin's prefix are not writable, and a stream or an object that
-//! is held stays. Every call that sends something is recorded.
+//! [`Host`] holds a small replicated state, an object store and scripted responses, and
+//! records every call that has side effects. It enforces the rules that plugins rely on:
 //!
-//! Of the destructive commands only `compact-away` is modelled; the decisions of
-//! the real guard (liveness, links) and its sweep for orphans are not: script
-//! their answers.
+//! - The view is pinned for the duration of a tick.
+//! - A mark that requires a delete cannot be cleaned until the delete succeeds.
+//! - An object whose delete failed is in backoff during later ticks.
+//! - Only keys under the plugin's own prefix or a granted prefix are writable.
+//! - Stream commands are rejected for held streams and objects.
+//!
+//! It does not model `transfer-stream`, the delete guard's liveness and link checks, or the
+//! orphan sweep. Script their results instead.
 
 mod commands;
 mod host;

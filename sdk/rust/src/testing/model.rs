@@ -1,4 +1,4 @@
-//! The replicated state as far as plugins see it.
+//! The part of the replicated state that plugins can read.
 
 use std::collections::BTreeMap;
 
@@ -7,12 +7,12 @@ use crate::{
     TimestampMs,
 };
 
-/// A replicated state. Fields are public: a test writes what it needs.
+/// The test host's replicated state. Tests can set the fields directly.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Model {
     /// Reservations and their deadlines.
     pub reservations: BTreeMap<ObjectId, TimestampMs>,
-    /// The destroyed queue, by place.
+    /// The destroyed queue, by sequence number.
     pub destroyed: BTreeMap<u64, (ObjectId, Operation)>,
     /// Objects of the catalog.
     pub objects: BTreeMap<ObjectId, Object>,
@@ -32,7 +32,7 @@ impl Model {
         self.reservations.insert(id, deadline);
     }
 
-    /// Appends a mark to the destroyed queue and returns its place.
+    /// Appends a mark to the destroyed queue and returns its sequence number.
     pub fn mark(&mut self, id: ObjectId, operation: Operation) -> u64 {
         let seq = self.destroyed.keys().next_back().map_or(0, |last| last + 1);
         self.destroyed.insert(seq, (id, operation));

@@ -1,4 +1,4 @@
-//! The pinned view, read.
+//! The test host's `State` implementation, which reads the pinned view.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -10,7 +10,7 @@ use crate::{
     StreamCursor, StreamId, StreamObject,
 };
 
-/// The longest page, as with the real host.
+/// Maximum page size, matching the real host.
 const PAGE: u32 = 2000;
 
 fn page(limit: u32) -> usize {
