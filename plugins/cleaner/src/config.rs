@@ -31,13 +31,13 @@ impl Config {
     /// # Errors
     /// Returns a message with the invalid key and its valid range.
     pub fn validate(&self) -> Result<(), String> {
-        for (key, value, most) in [
+        for (key, value, max) in [
             ("batch", self.batch, 2000),
             ("chunk", self.chunk, 1000),
             ("objects-per-tick", self.objects_per_tick, 100_000),
         ] {
-            if value < 1 || value > most {
-                return Err(format!("{key} is {value}; it must be 1 to {most}"));
+            if value < 1 || value > max {
+                return Err(format!("{key} is {value}; it must be 1 to {max}"));
             }
         }
         Ok(())

@@ -7,16 +7,16 @@
 //! An object that cannot be deleted stays in the queue without blocking the others: this
 //! tick skips it, and the host hides it from later ticks during its backoff.
 
+mod batch;
 mod config;
-mod gone;
 mod tally;
 #[cfg(test)]
 mod tests;
 
 use aedile_plugin::{Failure, Host, Mark, Plugin, Report};
 
+use batch::CleanBatch;
 pub use config::Config;
-use gone::Gone;
 use tally::Tally;
 
 /// The plugin.
@@ -33,16 +33,16 @@ impl Plugin for Cleaner {
 
     fn tick(host: &mut impl Host, config: &Config) -> Result<Report, Failure> {
         let mut tally = Tally::default();
-        let mut gone = Gone::new(host);
-        let drained = drain(host, config, &mut tally, &mut gone);
+        let mut batch = CleanBatch::new(host);
+        let drained = drain(host, config, &mut tally, &mut batch);
         // Completed deletes are cleaned even after a failure.
-        let cleaned = gone.clean(host, &mut tally);
+        let cleaned = batch.clean(host, &mut tally);
         let (waiting, failure) = match drained.and_then(|waiting| cleaned.map(|()| waiting)) {
             Ok(waiting) => (waiting, None),
             Err(failure) => (false, Some(failure)),
         };
         tally.count(host);
-        if let Some(line) = tally.left_line() {
+        if let Some(line) = tally.failure_line() {
             host.warn(&line);
         }
         match failure {
@@ -63,7 +63,7 @@ fn drain(
     host: &mut impl Host,
     config: &Config,
     tally: &mut Tally,
-    gone: &mut Gone,
+    batch: &mut CleanBatch,
 ) -> Result<bool, Failure> {
     let mut cursor = None;
     let mut budget = config.objects_per_tick;
@@ -76,12 +76,12 @@ fn drain(
             if host.should_stop() {
                 return Ok(true);
             }
-            delete(host, chunk, tally, gone)?;
+            delete(host, chunk, tally, batch)?;
             if tally.store_suspect {
                 return Ok(false);
             }
-            if gone.is_due(host) {
-                gone.clean(host, tally)?;
+            if batch.is_due(host) {
+                batch.clean(host, tally)?;
             }
         }
         cursor = page.last().map(|mark| mark.seq);
@@ -97,31 +97,31 @@ fn delete(
     host: &mut impl Host,
     chunk: &[Mark],
     tally: &mut Tally,
-    gone: &mut Gone,
+    batch: &mut CleanBatch,
 ) -> Result<(), Failure> {
-    let doomed: Vec<_> = chunk
+    let ids: Vec<_> = chunk
         .iter()
-        .filter(|mark| tally::has_bytes(mark))
+        .filter(|mark| tally::needs_delete(mark))
         .map(|mark| mark.id)
         .collect();
-    let outcomes = if doomed.is_empty() {
+    let outcomes = if ids.is_empty() {
         Vec::new()
     } else {
-        host.delete(&doomed)?
+        host.delete(&ids)?
     };
     let mut outcomes = outcomes.into_iter();
     for mark in chunk {
-        let is_gone = if tally::has_bytes(mark) {
+        let can_clean = if tally::needs_delete(mark) {
             // Without an outcome the delete is unconfirmed, so keep the mark.
             outcomes
                 .next()
-                .is_some_and(|outcome| tally.deleted(mark.id, outcome))
+                .is_some_and(|outcome| tally.record_delete(mark.id, outcome))
         } else {
             tally.kept += 1;
             true
         };
-        if is_gone {
-            gone.push(mark.id);
+        if can_clean {
+            batch.push(mark.id);
         }
     }
     Ok(())

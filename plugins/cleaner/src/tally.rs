@@ -20,20 +20,20 @@ pub(crate) struct Tally {
     retry: u64,
     denied: u64,
     refused: u64,
-    unclean: u64,
+    clean_rejected: u64,
     unknown: u64,
     /// The first object that failed, with the reason.
-    example: Option<(ObjectId, String)>,
+    first_failure: Option<(ObjectId, String)>,
 }
 
 /// Whether the mark requires a storage delete before it can be cleaned.
-pub(crate) fn has_bytes(mark: &Mark) -> bool {
+pub(crate) fn needs_delete(mark: &Mark) -> bool {
     mark.operation != Operation::KeepData
 }
 
 impl Tally {
     /// Records a delete outcome. Returns true if the object is no longer in storage.
-    pub(crate) fn deleted(&mut self, id: ObjectId, outcome: DeleteOutcome) -> bool {
+    pub(crate) fn record_delete(&mut self, id: ObjectId, outcome: DeleteOutcome) -> bool {
         let (count, why) = match outcome {
             DeleteOutcome::Deleted => {
                 self.deleted += 1;
@@ -52,26 +52,26 @@ impl Tally {
             }
         };
         *count += 1;
-        self.example.get_or_insert((id, why));
+        self.first_failure.get_or_insert((id, why));
         false
     }
 
     /// Records the result of a clean.
-    pub(crate) fn answered(&mut self, id: ObjectId, answer: Answer) {
+    pub(crate) fn record_clean(&mut self, id: ObjectId, answer: Answer) {
         match answer {
             Answer::Applied | Answer::Redundant => self.cleaned += 1,
             // The next tick sees whether it was applied.
             Answer::Unknown => self.unknown += 1,
             Answer::Rejected(rule) => {
-                self.unclean += 1;
-                self.example
+                self.clean_rejected += 1;
+                self.first_failure
                     .get_or_insert((id, format!("clean rejected: {rule}")));
             }
         }
     }
 
-    fn left(&self) -> u64 {
-        self.throttled + self.retry + self.denied + self.refused + self.unclean
+    fn failed(&self) -> u64 {
+        self.throttled + self.retry + self.denied + self.refused + self.clean_rejected
     }
 
     /// Adds this tick's counts to the plugin's metrics.
@@ -85,7 +85,7 @@ impl Tally {
             ("retried_later", self.retry),
             ("denied", self.denied),
             ("refused", self.refused),
-            ("clean_rejected", self.unclean),
+            ("clean_rejected", self.clean_rejected),
         ] {
             if by > 0 {
                 host.count(name, by);
@@ -94,9 +94,9 @@ impl Tally {
     }
 
     /// A log line describing the failures, if any.
-    pub(crate) fn left_line(&self) -> Option<String> {
-        let (id, why) = self.example.as_ref()?;
-        Some(format!("failed {}; object {id}: {why}", self.left()))
+    pub(crate) fn failure_line(&self) -> Option<String> {
+        let (id, why) = self.first_failure.as_ref()?;
+        Some(format!("failed {}; object {id}: {why}", self.failed()))
     }
 
     /// Builds the report. Requests another tick only after progress, to avoid spinning on
@@ -105,7 +105,7 @@ impl Tally {
         Report {
             summary: self.summary(),
             done: self.cleaned,
-            failed: self.left(),
+            failed: self.failed(),
             more: waiting && self.cleaned > 0,
         }
     }
@@ -124,16 +124,16 @@ impl Tally {
         if self.unknown > 0 {
             let _ = write!(line, ", {} with an unknown result", self.unknown);
         }
-        if self.left() > 0 {
+        if self.failed() > 0 {
             let parts = [
                 ("throttled", self.throttled),
                 ("to retry", self.retry),
                 ("denied", self.denied),
                 ("refused", self.refused),
-                ("clean rejected", self.unclean),
+                ("clean rejected", self.clean_rejected),
             ];
             let comma = if line.is_empty() { "" } else { ", " };
-            let _ = write!(line, "{comma}failed {}", self.left());
+            let _ = write!(line, "{comma}failed {}", self.failed());
             write_parts(&mut line, &parts);
         }
         line

@@ -36,7 +36,7 @@ fn ids(range: std::ops::Range<ObjectId>) -> Vec<ObjectId> {
 }
 
 #[test]
-fn the_manifest_holds_and_its_schema_has_the_keys_of_the_configuration() {
+fn manifest_is_valid_and_schema_matches_config() {
     check_manifest::<Cleaner>(env!("CARGO_PKG_VERSION")).expect("a manifest that a host takes");
     let manifest = <Cleaner as aedile_plugin::Plugin>::MANIFEST;
     for key in ["batch", "chunk", "objects-per-tick"] {
@@ -83,7 +83,7 @@ fn all_are_cleaned_at_once_after_their_deletes_in_queue_order() {
 }
 
 #[test]
-fn marks_wait_three_seconds_for_their_clean_or_until_they_are_10_000() {
+fn cleans_after_three_seconds_or_10_000_marks() {
     let mut slow = host(5);
     slow.call_takes = Duration::from_millis(1500);
     slow.tick::<Cleaner>(r#"{"chunk":1}"#).expect("a report");
@@ -144,7 +144,7 @@ fn a_mixed_chunk_keeps_the_order_of_the_queue() {
 }
 
 #[test]
-fn what_fails_is_left_counted_and_never_delays_the_rest() {
+fn failed_deletes_are_counted_and_do_not_block_others() {
     let mut host = host(10_000);
     let outcomes = [
         DeleteOutcome::Throttled,
@@ -197,7 +197,7 @@ fn a_backlog_asks_for_tick_after_tick_until_it_is_gone() {
 }
 
 #[test]
-fn a_budget_that_ends_with_the_queue_asks_for_nothing() {
+fn exact_budget_requests_no_extra_tick() {
     let mut host = host(10);
     let reports = drain(&mut host, r#"{"objects-per-tick":10}"#);
     assert_eq!(reports.len(), 1);
@@ -213,7 +213,7 @@ fn it_stops_between_chunks_when_asked_to() {
 }
 
 #[test]
-fn a_store_in_doubt_ends_the_tick() {
+fn failed_store_check_ends_the_tick() {
     let mut host = host(10);
     let suspect = Refusal::StoreSuspect("no live object is there".to_owned());
     host.delete_outcomes
@@ -225,7 +225,7 @@ fn a_store_in_doubt_ends_the_tick() {
 }
 
 #[test]
-fn a_clean_is_done_unknown_or_left_as_it_is_answered() {
+fn clean_results_are_counted_by_kind() {
     let tick = |answer| {
         let mut host = host(2);
         host.answers.push_back(answer);
@@ -242,7 +242,7 @@ fn a_clean_is_done_unknown_or_left_as_it_is_answered() {
 }
 
 #[test]
-fn a_host_that_cannot_serve_fails_the_tick_only_if_nothing_was_done() {
+fn unavailable_host_fails_the_tick_only_without_progress() {
     let down = || HostError::Unavailable("down".to_owned());
     let mut none_done = host(4);
     none_done.fail_call(0, down());

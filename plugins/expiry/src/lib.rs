@@ -14,7 +14,7 @@ use aedile_plugin::{Answer, Failure, Host, Plugin, Report};
 use serde::Deserialize;
 
 /// Upper bound on the reservation count in the report.
-const COUNTED: u32 = 2000;
+const MAX_COUNT: u32 = 2000;
 
 /// The plugin.
 #[derive(Debug)]
@@ -30,7 +30,7 @@ impl Plugin for Expiry {
     const MANIFEST: &'static str = include_str!("../manifest.json");
 
     fn tick(host: &mut impl Host, _config: &Config) -> Result<Report, Failure> {
-        let lapsed = host.lapsed_count(COUNTED);
+        let lapsed = host.lapsed_count(MAX_COUNT);
         if lapsed == 0 {
             return Ok(Report::idle());
         }
@@ -43,7 +43,7 @@ impl Plugin for Expiry {
             Answer::Applied => {
                 host.count("expired", u64::from(lapsed));
                 let (at_least, s) = (
-                    if lapsed == COUNTED { "at least " } else { "" },
+                    if lapsed == MAX_COUNT { "at least " } else { "" },
                     if lapsed == 1 { "" } else { "s" },
                 );
                 let summary = format!("expired {at_least}{lapsed} reservation{s}");

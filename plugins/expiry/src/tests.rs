@@ -15,7 +15,7 @@ fn host() -> Host {
 }
 
 #[test]
-fn the_manifest_holds() {
+fn manifest_is_valid() {
     check_manifest::<Expiry>(env!("CARGO_PKG_VERSION")).expect("a manifest that a host takes");
 }
 
@@ -26,7 +26,7 @@ fn a_misspelt_key_is_an_error() {
 }
 
 #[test]
-fn without_anything_lapsed_nothing_is_sent() {
+fn proposes_nothing_before_the_deadline() {
     let mut host = host();
     host.state.reservations.remove(&1);
     assert_eq!(host.tick::<Expiry>("{}"), Ok(Report::idle()));
@@ -64,7 +64,7 @@ fn more_than_a_page_is_still_one_command() {
 }
 
 #[test]
-fn every_other_answer_is_told_as_it_is() {
+fn reports_redundant_unknown_and_rejected_results() {
     let tick = |answer| {
         let mut host = host();
         host.answers.push_back(answer);
@@ -79,7 +79,7 @@ fn every_other_answer_is_told_as_it_is() {
 }
 
 #[test]
-fn a_host_that_cannot_serve_is_asked_again_later() {
+fn unavailable_host_is_retried() {
     let mut host = host();
     host.fail_call(0, HostError::Unavailable("down".to_owned()));
     let failure = host.tick::<Expiry>("{}").expect_err("a failure");

@@ -14,9 +14,9 @@
 //! A tick proposes nothing if no key has changed or expired. The entries are replicated, so
 //! the timestamps survive a failover.
 
-mod act;
+mod apply;
 mod config;
-mod look;
+mod plan;
 mod seen;
 #[cfg(test)]
 mod tests;
@@ -42,15 +42,15 @@ impl Plugin for KvTtl {
     }
 
     fn tick(host: &mut impl Host, config: &Config) -> Result<Report, Failure> {
-        let plan = look::look(host, config);
-        let done = act::act(host, &plan)?;
+        let plan = plan::plan(host, config);
+        let done = apply::apply(host, &plan)?;
         if done.deleted > 0 {
             host.count("deleted", done.deleted);
         }
         #[cfg(feature = "next")]
-        if let Some(census) = &plan.census {
-            host.gauge("keys", census.keys as f64);
-            host.gauge("oldest_seconds", census.oldest.as_secs_f64());
+        if let Some(stats) = &plan.stats {
+            host.gauge("keys", stats.keys as f64);
+            host.gauge("oldest_seconds", stats.oldest.as_secs_f64());
         }
         Ok(Report {
             summary: summary(&plan, &done),
@@ -63,19 +63,16 @@ impl Plugin for KvTtl {
 
 /// The tick summary. Empty if nothing was deleted, to keep bookkeeping out of the run
 /// history.
-fn summary(plan: &look::Plan, done: &act::Done) -> String {
+fn summary(plan: &plan::Plan, done: &apply::Done) -> String {
     if done.deleted == 0 {
         return String::new();
     }
     let keys = |count| format!("{count} key{}", if count == 1 { "" } else { "s" });
     let line = format!("deleted {}", keys(done.deleted));
     #[cfg(feature = "next")]
-    if let Some(census) = &plan.census {
-        let oldest = aedile_plugin::duration::format(census.oldest);
-        return format!(
-            "{line}; {} left, the oldest {oldest} old",
-            keys(census.keys)
-        );
+    if let Some(stats) = &plan.stats {
+        let oldest = aedile_plugin::duration::format(stats.oldest);
+        return format!("{line}; {} left, the oldest {oldest} old", keys(stats.keys));
     }
     let _ = plan;
     line

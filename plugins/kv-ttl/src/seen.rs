@@ -3,7 +3,7 @@
 use aedile_plugin::{TimestampMs, host::Job};
 
 /// The host's maximum key length in bytes.
-const LONGEST: usize = 1024;
+const MAX_KEY_LEN: usize = 1024;
 
 /// A tracking entry: a 6-byte timestamp and a 4-byte hash of the value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -52,14 +52,14 @@ pub(crate) fn fingerprint(value: &[u8]) -> u32 {
 
 /// The keys under which this plugin stores its state.
 #[derive(Debug, Clone)]
-pub(crate) struct Places {
+pub(crate) struct StateKeys {
     /// The prefix of tracking entries, followed by the tracked key.
     pub(crate) seen: String,
     /// The key of the scan cursor, used when a scan spans several ticks.
     pub(crate) cursor: String,
 }
 
-impl Places {
+impl StateKeys {
     pub(crate) fn new(job: &impl Job) -> Self {
         let own = format!("aedile/kv/{}/", job.plugin());
         Self {
@@ -70,6 +70,6 @@ impl Places {
 
     /// The key of the tracking entry, or `None` if it would exceed the host's limit.
     pub(crate) fn entry(&self, key: &str) -> Option<String> {
-        (self.seen.len() + key.len() <= LONGEST).then(|| format!("{}{key}", self.seen))
+        (self.seen.len() + key.len() <= MAX_KEY_LEN).then(|| format!("{}{key}", self.seen))
     }
 }

@@ -38,7 +38,7 @@ fn entries(host: &Host) -> Vec<&str> {
 }
 
 #[test]
-fn the_manifest_holds() {
+fn manifest_is_valid() {
     let version = if cfg!(feature = "next") {
         "0.2.0"
     } else {
@@ -100,7 +100,7 @@ fn bad_configurations_are_refused_by_name() {
 }
 
 #[test]
-fn a_key_goes_when_its_time_is_up_and_not_before() {
+fn key_expires_exactly_at_its_ttl() {
     let mut host = host();
     host.state.put("sessions/1", b"x");
     host.state.put("carts/1", b"x");
@@ -140,7 +140,7 @@ fn a_tick_with_nothing_new_sends_nothing() {
 }
 
 #[test]
-fn noting_a_key_is_not_worth_a_run_record() {
+fn tracking_a_key_writes_no_run_record() {
     let mut host = host();
     host.state.put("sessions/1", b"x");
     assert_eq!(tick_after(&mut host, 0), Report::idle());
@@ -165,7 +165,7 @@ fn a_key_deleted_and_written_again_is_a_new_one() {
 }
 
 #[test]
-fn another_value_is_a_new_life_even_between_two_ticks() {
+fn changing_the_value_restarts_the_ttl() {
     let mut host = host();
     host.state.put("carts/1", b"x");
     tick_after(&mut host, 0);
@@ -180,7 +180,7 @@ fn another_value_is_a_new_life_even_between_two_ticks() {
 }
 
 #[test]
-fn the_entry_goes_before_the_key() {
+fn tracking_entry_is_deleted_before_the_key() {
     let mut host = host();
     host.state.put("carts/1", b"x");
     host.state.put("carts/2", b"x");
@@ -222,7 +222,7 @@ fn one_prefix_without_a_grant_does_not_hold_up_the_other() {
 }
 
 #[test]
-fn keys_that_may_not_go_hold_up_no_other_however_many_they_are() {
+fn rejected_keys_do_not_starve_others() {
     for limit in ["changes-per-tick", "keys-per-tick"] {
         let mut host = host();
         host.kv_prefixes = vec!["sessions/".to_owned()];
@@ -353,7 +353,7 @@ fn a_tick_proposes_no_more_than_it_may_and_asks_for_another() {
 
 #[cfg(feature = "next")]
 #[test]
-fn the_next_version_says_what_is_left() {
+fn next_version_reports_remaining_keys() {
     let mut host = host();
     host.state.put("carts/1", b"x");
     host.state.put("sessions/1", b"x");

@@ -31,7 +31,7 @@ impl Plugin for Orphans {
         let mut tally = Tally::default();
         let end = sweep(host, config, &mut tally);
         tally.count(host);
-        if let Some(line) = tally.left_line() {
+        if let Some(line) = tally.failure_line() {
             host.warn(&line);
         }
         match end {
@@ -46,7 +46,7 @@ impl Plugin for Orphans {
                 Ok(tally.report(false, Some(&sweep)))
             }
             // Report partial progress. If the failure persists, the next tick returns it.
-            Err(failure) if tally.gone() == 0 => Err(failure),
+            Err(failure) if tally.removed() == 0 => Err(failure),
             Err(failure) => {
                 let reason = match &failure {
                     Failure::Retry(retry) => &retry.reason,
@@ -68,7 +68,7 @@ enum End {
 }
 
 fn sweep(host: &mut impl Host, config: &Config, tally: &mut Tally) -> Result<End, Failure> {
-    while !host.should_stop() && tally.asked() < config.objects_per_tick {
+    while !host.should_stop() && tally.attempted() < config.objects_per_tick {
         let sweep = host.find_orphans()?;
         if !sweep.complete {
             continue;

@@ -15,7 +15,7 @@ pub(crate) struct Tally {
     spared: u64,
     failed: u64,
     /// The first object that could not be deleted, and why.
-    example: Option<(ObjectId, String)>,
+    first_failure: Option<(ObjectId, String)>,
 }
 
 impl Tally {
@@ -46,17 +46,17 @@ impl Tally {
                 None => "the host returned no outcome".to_owned(),
             };
             self.failed += 1;
-            self.example.get_or_insert((id, failed));
+            self.first_failure.get_or_insert((id, failed));
         }
     }
 
     /// Number of deletes attempted.
-    pub(crate) fn asked(&self) -> u64 {
-        self.gone() + self.spared + self.failed
+    pub(crate) fn attempted(&self) -> u64 {
+        self.removed() + self.spared + self.failed
     }
 
     /// Number of orphans that are no longer in storage.
-    pub(crate) fn gone(&self) -> u64 {
+    pub(crate) fn removed(&self) -> u64 {
         self.deleted + self.absent
     }
 
@@ -75,16 +75,16 @@ impl Tally {
     }
 
     /// A log line describing the failures, if any.
-    pub(crate) fn left_line(&self) -> Option<String> {
-        let (id, why) = self.example.as_ref()?;
+    pub(crate) fn failure_line(&self) -> Option<String> {
+        let (id, why) = self.first_failure.as_ref()?;
         Some(format!("failed {}; object {id}: {why}", self.failed))
     }
 
     /// The report.
     pub(crate) fn report(&self, more: bool, sweep: Option<&Sweep>) -> Report {
         let mut line = String::new();
-        if self.gone() > 0 {
-            let _ = write!(line, "deleted {} orphans", self.gone());
+        if self.removed() > 0 {
+            let _ = write!(line, "deleted {} orphans", self.removed());
         }
         for (count, what) in [(self.spared, "no longer orphaned"), (self.failed, "failed")] {
             if count > 0 {
@@ -98,7 +98,7 @@ impl Tally {
         }
         Report {
             summary: line,
-            done: self.gone(),
+            done: self.removed(),
             failed: self.failed,
             more,
         }

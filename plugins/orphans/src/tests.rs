@@ -25,7 +25,7 @@ fn host(sweeps: &[Sweep]) -> Host {
 }
 
 #[test]
-fn the_manifest_holds_and_its_schema_has_the_keys_of_the_configuration() {
+fn manifest_is_valid_and_schema_matches_config() {
     check_manifest::<Orphans>(env!("CARGO_PKG_VERSION")).expect("a manifest that a host takes");
     let manifest = <Orphans as aedile_plugin::Plugin>::MANIFEST;
     assert!(manifest.contains("\"objects-per-tick\""));
@@ -45,7 +45,7 @@ fn without_orphans_a_tick_leaves_no_trace() {
 }
 
 #[test]
-fn nothing_is_asked_for_before_the_sweep_is_complete() {
+fn deletes_nothing_before_the_sweep_is_complete() {
     let sweeps = [
         sweep(false, &[]),
         // Orphans from an incomplete sweep must be ignored.
@@ -74,7 +74,7 @@ fn nothing_is_asked_for_before_the_sweep_is_complete() {
 }
 
 #[test]
-fn a_sweep_that_is_held_deletes_nothing_and_says_why() {
+fn blocked_sweep_deletes_nothing_and_reports_why() {
     let held = Sweep {
         held: Some("5000 of 6000 objects".to_owned()),
         ..sweep(true, &[])
@@ -117,7 +117,10 @@ fn each_outcome_counts_once() {
         host.delete_outcomes.insert(id, outcome);
     }
     let report = host.tick::<Orphans>("{}").expect("a report");
-    assert_eq!(report.summary, "deleted 2 orphans, 1 no longer orphaned, 2 failed");
+    assert_eq!(
+        report.summary,
+        "deleted 2 orphans, 1 no longer orphaned, 2 failed"
+    );
     assert_eq!((report.done, report.failed), (2, 2));
     let counted: Vec<_> = host
         .counters
@@ -135,7 +138,7 @@ fn each_outcome_counts_once() {
 }
 
 #[test]
-fn a_store_in_doubt_ends_the_tick() {
+fn failed_store_check_ends_the_tick() {
     let mut host = host(&[sweep(true, &[1]), sweep(true, &[2])]);
     let doubt = Refusal::StoreSuspect("the wrong bucket".to_owned());
     host.delete_outcomes

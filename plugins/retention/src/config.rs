@@ -5,10 +5,10 @@ use std::time::Duration;
 use serde::{Deserialize, Deserializer, de::Error};
 
 /// Minimum `max-age`. Leaves a margin because commit times come from the nodes' clocks.
-const SHORTEST_AGE: Duration = Duration::from_secs(3600);
+const MIN_AGE: Duration = Duration::from_secs(3600);
 
 /// Minimum `delete-unnamed-after`.
-const SHORTEST_UNNAMED: Duration = Duration::from_secs(24 * 3600);
+const MIN_UNNAMED_AGE: Duration = Duration::from_secs(24 * 3600);
 
 /// The configuration. Requires at least one rule or `delete-unnamed-after`.
 #[derive(Debug, Clone, Deserialize)]
@@ -107,7 +107,7 @@ impl Config {
             if rule.max_age.is_none() && rule.max_bytes.is_none() {
                 return Err(format!("rules: {prefix} has neither max-age nor max-bytes"));
             }
-            if rule.max_age.is_some_and(|age| age < SHORTEST_AGE) {
+            if rule.max_age.is_some_and(|age| age < MIN_AGE) {
                 return Err(format!(
                     "rules: the max-age of {prefix} must be at least 1h"
                 ));
@@ -118,7 +118,7 @@ impl Config {
         }
         if self
             .delete_unnamed_after
-            .is_some_and(|age| age < SHORTEST_UNNAMED)
+            .is_some_and(|age| age < MIN_UNNAMED_AGE)
         {
             return Err("delete-unnamed-after must be at least 1d".to_owned());
         }

@@ -34,10 +34,10 @@ use names::Names;
 const PAGE: u32 = 1000;
 
 /// Streams per host call.
-const CALL: usize = 256;
+const BATCH: usize = 256;
 
 /// Maximum commands per tick, including rejected ones. The host's limit is 10 000.
-const COMMANDS: usize = 9000;
+const MAX_COMMANDS: usize = 9000;
 
 /// The plugin.
 #[derive(Debug)]
@@ -54,11 +54,11 @@ impl Plugin for Retention {
     fn tick(host: &mut impl Host, config: &Config) -> Result<Report, Failure> {
         let names = Names::load(host, config);
         let mut work = Work::default();
-        let end = work.through(host, config, &names);
-        if names.disputed > 0 {
+        let end = work.run(host, config, &names);
+        if names.conflicting > 0 {
             host.warn(&format!(
                 "skipped {} streams whose names match different rules",
-                names.disputed
+                names.conflicting
             ));
         }
         if let (Some(problem), Some(_)) = (&names.problem, config.delete_unnamed_after) {
@@ -83,7 +83,7 @@ impl Plugin for Retention {
                 host.count(name, by);
             }
         }
-        if let Some(why) = &work.example {
+        if let Some(why) = &work.first_rejection {
             host.warn(&format!("{} streams were rejected: {why}", work.rejected));
         }
         match end {
@@ -104,18 +104,18 @@ struct Work {
     deletes: Vec<StreamAt>,
     /// Commands sent so far; `accepted` excludes the rejected ones.
     sent: usize,
-    taken: usize,
+    accepted: usize,
     trimmed: u64,
     deleted: u64,
     rejected: u64,
     unknown: u64,
-    example: Option<String>,
+    first_rejection: Option<String>,
 }
 
 impl Work {
     /// Processes streams until all are visited, the budget is exhausted or the host
     /// requests a stop. Returns whether work may remain.
-    fn through(
+    fn run(
         &mut self,
         host: &mut impl Host,
         config: &Config,
@@ -124,10 +124,11 @@ impl Work {
         let mut streams = Streams::begin(host);
         loop {
             // Rejected commands do not count against `streams_per_tick`.
-            let room = (config.streams_per_tick as usize - self.taken).min(COMMANDS - self.sent);
-            let waiting = self.gather(host, config, names, &mut streams, room);
+            let budget =
+                (config.streams_per_tick as usize - self.accepted).min(MAX_COMMANDS - self.sent);
+            let waiting = self.gather(host, config, names, &mut streams, budget);
             self.send(host)?;
-            if !waiting || room == 0 || host.should_stop() {
+            if !waiting || budget == 0 || host.should_stop() {
                 return Ok(waiting);
             }
         }
@@ -140,16 +141,18 @@ impl Work {
         config: &Config,
         names: &Names,
         streams: &mut Streams,
-        room: usize,
+        budget: usize,
     ) -> bool {
         let now = host.now();
-        while self.trims.len() + self.deletes.len() < room && !host.should_stop() {
+        while self.trims.len() + self.deletes.len() < budget && !host.should_stop() {
             let Some(stream) = streams.next(host) else {
                 return false;
             };
             if stream.opened {
                 let rule = names.rule(stream.id).and_then(|at| config.rules.get(at));
-                if let Some(start_offset) = rule.and_then(|rule| cut(host, now, &stream, rule)) {
+                if let Some(start_offset) =
+                    rule.and_then(|rule| trim_offset(host, now, &stream, rule))
+                {
                     self.trims.push(Trim {
                         id: stream.id,
                         epoch: stream.epoch,
@@ -170,11 +173,11 @@ impl Work {
     }
 
     fn send(&mut self, host: &mut impl Host) -> Result<(), Failure> {
-        for call in std::mem::take(&mut self.trims).chunks(CALL) {
+        for call in std::mem::take(&mut self.trims).chunks(BATCH) {
             let answers = host.trim_stream(call)?;
             self.trimmed += self.tally(call.iter().map(|trim| trim.id), answers);
         }
-        for call in std::mem::take(&mut self.deletes).chunks(CALL) {
+        for call in std::mem::take(&mut self.deletes).chunks(BATCH) {
             let answers = host.delete_stream(call)?;
             self.deleted += self.tally(call.iter().map(|at| at.id), answers);
         }
@@ -186,7 +189,7 @@ impl Work {
         let mut applied = 0;
         for (id, answer) in ids.zip(answers) {
             self.sent += 1;
-            self.taken += usize::from(!matches!(answer, Answer::Rejected(_)));
+            self.accepted += usize::from(!matches!(answer, Answer::Rejected(_)));
             match answer {
                 Answer::Applied => applied += 1,
                 // Another lease holder already made the change.
@@ -195,7 +198,7 @@ impl Work {
                 Answer::Unknown => self.unknown += 1,
                 Answer::Rejected(rule) => {
                     self.rejected += 1;
-                    self.example
+                    self.first_rejection
                         .get_or_insert_with(|| format!("stream {id}: {rule}"));
                 }
             }
@@ -239,17 +242,17 @@ fn before(now: TimestampMs, age: std::time::Duration) -> TimestampMs {
 }
 
 /// The stream's new start offset under `rule`, or `None` if it needs no trim.
-fn cut(host: &impl Host, now: TimestampMs, stream: &Stream, rule: &Rule) -> Option<u64> {
+fn trim_offset(host: &impl Host, now: TimestampMs, stream: &Stream, rule: &Rule) -> Option<u64> {
     let old = rule.max_age.map(|age| before(now, age));
-    let mut excess = rule.max_bytes.map(|most| {
+    let mut excess = rule.max_bytes.map(|max| {
         let mut total = 0_u64;
-        each(host, stream, |object| {
+        for_each_object(host, stream, |object| {
             total = total.saturating_add(object.size)
         });
-        total.saturating_sub(most)
+        total.saturating_sub(max)
     });
     let mut start = stream.start_offset;
-    each(host, stream, |object| {
+    for_each_object(host, stream, |object| {
         if old.is_some_and(|old| object.committed <= old) {
             start = start.max(object.end_offset);
         }
@@ -273,7 +276,7 @@ fn cut(host: &impl Host, now: TimestampMs, stream: &Stream, rule: &Rule) -> Opti
 fn abandoned(host: &impl Host, old: TimestampMs, stream: &Stream) -> bool {
     let mut last: Option<StreamObject> = None;
     let mut young = false;
-    each(host, stream, |object| {
+    for_each_object(host, stream, |object| {
         young |= object.committed > old;
         if last.is_none_or(|last| object.end_offset > last.end_offset) {
             last = Some(*object);
@@ -283,7 +286,7 @@ fn abandoned(host: &impl Host, old: TimestampMs, stream: &Stream) -> bool {
 }
 
 /// Visits the objects that end after the stream's start offset, in offset order.
-fn each(host: &impl Host, stream: &Stream, mut of: impl FnMut(&StreamObject)) {
+fn for_each_object(host: &impl Host, stream: &Stream, mut visit: impl FnMut(&StreamObject)) {
     let mut cursor: Option<StreamCursor> = None;
     loop {
         let page = host.stream_objects(stream.id, cursor, PAGE);
@@ -298,7 +301,7 @@ fn each(host: &impl Host, stream: &Stream, mut of: impl FnMut(&StreamObject)) {
             .iter()
             .filter(|object| object.end_offset > stream.start_offset)
         {
-            of(object);
+            visit(object);
         }
     }
 }

@@ -16,17 +16,17 @@ pub(crate) const STATUS: &str = "aedile/names/status";
 #[derive(Debug, Default)]
 pub(crate) struct Names {
     /// Has an entry for every named stream, even if no rule matches it.
-    rules: BTreeMap<StreamId, Ruled>,
+    rules: BTreeMap<StreamId, RuleMatch>,
     /// Why names may be missing.
     pub(crate) problem: Option<String>,
     /// Number of streams skipped because their names match different rules.
-    pub(crate) disputed: u64,
+    pub(crate) conflicting: u64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Ruled {
-    By(Option<usize>),
-    Disputed,
+enum RuleMatch {
+    Unique(Option<usize>),
+    Conflicting,
 }
 
 impl Names {
@@ -57,19 +57,19 @@ impl Names {
     }
 
     fn add(&mut self, id: StreamId, rule: Option<usize>) {
-        let ruled = Ruled::By(rule);
-        let known = *self.rules.entry(id).or_insert(ruled);
-        if known != ruled && known != Ruled::Disputed {
-            self.rules.insert(id, Ruled::Disputed);
-            self.disputed += 1;
+        let matched = RuleMatch::Unique(rule);
+        let known = *self.rules.entry(id).or_insert(matched);
+        if known != matched && known != RuleMatch::Conflicting {
+            self.rules.insert(id, RuleMatch::Conflicting);
+            self.conflicting += 1;
         }
     }
 
     /// The rule of a stream, if it has one name or several under the same rule.
     pub(crate) fn rule(&self, id: StreamId) -> Option<usize> {
         match self.rules.get(&id) {
-            Some(Ruled::By(rule)) => *rule,
-            Some(Ruled::Disputed) | None => None,
+            Some(RuleMatch::Unique(rule)) => *rule,
+            Some(RuleMatch::Conflicting) | None => None,
         }
     }
 
@@ -77,7 +77,7 @@ impl Names {
     pub(crate) fn uses(&self, rule: usize) -> bool {
         self.rules
             .values()
-            .any(|ruled| *ruled == Ruled::By(Some(rule)))
+            .any(|matched| *matched == RuleMatch::Unique(Some(rule)))
     }
 
     /// Whether the stream is known to have no name.

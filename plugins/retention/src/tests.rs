@@ -61,7 +61,7 @@ fn trims(host: &mut Host, config: &str) -> Vec<(StreamId, u64)> {
 }
 
 #[test]
-fn the_manifest_holds_and_bad_configurations_are_named() {
+fn manifest_is_valid_and_config_errors_name_the_key() {
     check_manifest::<Retention>(env!("CARGO_PKG_VERSION")).expect("a manifest that a host takes");
     for (config, expect) in [
         ("{}", "rules is empty"),
@@ -110,7 +110,7 @@ fn the_manifest_holds_and_bad_configurations_are_named() {
 }
 
 #[test]
-fn nothing_younger_than_the_age_goes() {
+fn keeps_data_newer_than_max_age() {
     let mut host = Host::new("retention");
     stream(&mut host, 1, "/logs/a", 10, true);
     stream(&mut host, 2, "/other", 10, true);
@@ -130,7 +130,7 @@ fn nothing_younger_than_the_age_goes() {
 }
 
 #[test]
-fn what_a_later_object_proves_to_be_old_goes_with_it() {
+fn trims_everything_before_an_old_object() {
     let mut host = Host::new("retention");
     stream(&mut host, 1, "/a", 10, true);
     // Data in the gap between two objects is stored in shared objects.
@@ -148,7 +148,7 @@ fn what_a_later_object_proves_to_be_old_goes_with_it() {
 }
 
 #[test]
-fn never_less_than_the_size_is_kept() {
+fn keeps_at_least_max_bytes() {
     for (most, expect) in [
         (100, None),
         (99, None),
@@ -159,16 +159,16 @@ fn never_less_than_the_size_is_kept() {
     ] {
         let mut host = Host::new("retention");
         stream(&mut host, 1, "/a", 10, true);
-        let config = format!(r#"{{"rules":[{{"streams":"/","max-bytes":{most}}}]}}"#);
+        let config = format!(r#"{{"rules":[{{"streams":"/","max-bytes":{max}}}]}}"#);
         let found = trims(&mut host, &config);
-        assert_eq!(found.first().map(|(_, start)| *start), expect, "{most}");
+        assert_eq!(found.first().map(|(_, start)| *start), expect, "{max}");
         let kept = host.state.stream_objects.values();
         let start = host.state.streams[&1].start_offset;
         let kept: u64 = kept
             .filter(|object| object.end_offset > start)
             .map(|object| object.size)
             .sum();
-        assert!(kept >= most, "{kept} of {most}");
+        assert!(kept >= most, "{kept} of {max}");
         assert_eq!(trims(&mut host, &config), [], "once is enough");
     }
 }
@@ -185,7 +185,7 @@ fn a_large_object_is_not_jumped_over() {
 }
 
 #[test]
-fn the_longest_prefix_counts_and_disputed_streams_are_left_alone() {
+fn longest_prefix_wins_and_conflicting_streams_are_skipped() {
     let mut host = Host::new("retention");
     stream(&mut host, 1, "/logs/keep/a", 10, true);
     stream(&mut host, 2, "/logs/b", 10, true);
@@ -201,7 +201,7 @@ fn the_longest_prefix_counts_and_disputed_streams_are_left_alone() {
 }
 
 #[test]
-fn only_a_closed_old_stream_that_nothing_names_is_deleted() {
+fn deletes_only_old_closed_unnamed_streams() {
     let mut host = Host::new("retention");
     stream(&mut host, 1, "", 5, false);
     stream(&mut host, 2, "/named", 5, false);
@@ -224,7 +224,7 @@ fn only_a_closed_old_stream_that_nothing_names_is_deleted() {
 }
 
 #[test]
-fn a_name_that_cannot_be_read_may_be_any_streams() {
+fn unreadable_names_block_stream_deletion() {
     for status in [None, Some(""), Some("an unknown key")] {
         let mut host = Host::new("retention");
         stream(&mut host, 1, "", 5, false);
@@ -242,7 +242,7 @@ fn a_name_that_cannot_be_read_may_be_any_streams() {
 }
 
 #[test]
-fn hostile_figures_do_no_harm() {
+fn extreme_values_are_handled_safely() {
     let mut host = Host::new("retention");
     stream(&mut host, 1, "/a", 3, true);
     for (at, size, end, committed) in [
@@ -262,7 +262,7 @@ fn hostile_figures_do_no_harm() {
 }
 
 #[test]
-fn a_backlog_is_worked_off_in_portions() {
+fn backlog_is_processed_in_batches() {
     let mut host = Host::new("retention");
     for id in 1..=10 {
         stream(&mut host, id, &format!("/s/{id}"), 3, true);
@@ -306,7 +306,7 @@ fn drain(host: &mut Host, config: &str) -> Vec<u64> {
 }
 
 #[test]
-fn streams_that_are_held_keep_no_other_as_it_is() {
+fn held_streams_do_not_block_others() {
     for streams_per_tick in [1, 4, 1000] {
         let mut host = Host::new("retention");
         for id in 1..=20 {
@@ -334,7 +334,7 @@ fn streams_that_are_held_keep_no_other_as_it_is() {
 }
 
 #[test]
-fn more_holds_than_a_tick_has_commands_keep_no_stream_for_ever() {
+fn holds_beyond_the_command_budget_starve_no_stream() {
     let mut host = Host::new("retention");
     for id in 0..10_000 {
         stream(&mut host, id, &format!("/{id}"), 2, true);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde::{Deserialize, Deserializer};
 
 /// Minimum `pass-interval`.
-const SHORTEST: Duration = Duration::from_secs(60);
+const MIN_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The pace of the scan. Every key has a default.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -44,7 +44,7 @@ impl Config {
                 "objects-per-tick is {value}; it must be 1 to 20000"
             ));
         }
-        if self.pass_interval < SHORTEST {
+        if self.pass_interval < MIN_INTERVAL {
             return Err("pass-interval is too short; it must be at least 1m".to_owned());
         }
         Ok(())

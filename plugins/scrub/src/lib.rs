@@ -19,27 +19,27 @@
 //! the scan continues: on a failing disk, checking the rest matters most.
 
 mod config;
-mod notes;
+mod records;
 #[cfg(test)]
 mod tests;
 
 use aedile_plugin::{Answer, Failure, Host, HostError, Object, ObjectId, Plugin, Put, Report};
 
 pub use config::Config;
-use notes::{Finding, KEPT, Pass, Wrong, finding_key, findings, key};
+use records::{Finding, MAX_FINDINGS, Mismatch, Pass, finding_key, findings, key};
 
 /// Objects per page.
 const PAGE: u32 = 1000;
 
 /// Key-value entries per host call.
-const CALL: usize = 500;
+const BATCH: usize = 500;
 
 /// Number of other objects to probe after a failed lookup. Each probe may take the store's
 /// full timeout.
-const OTHERS: usize = 2;
+const PROBES: usize = 2;
 
 /// Maximum objects listed in one message.
-const NAMED: usize = 10;
+const MAX_LISTED: usize = 10;
 
 /// The plugin.
 #[derive(Debug)]
@@ -72,16 +72,16 @@ impl Plugin for Scrub {
             _ => Pass::begin(now),
         };
         let mut work = Work::load(host, &pass);
-        let mut end = work.again(host);
+        let mut end = work.recheck(host);
         if end.is_ok() && !pass.ended {
-            end = work.through(host, config, &mut pass);
+            end = work.scan(host, config, &mut pass);
         }
         if let Err(HostError::Unavailable(reason)) = &end
-            && work.looked == 0
+            && work.lookups == 0
         {
             return Err(HostError::Unavailable(reason.clone()).into());
         }
-        work.note(host, &pass, before.as_ref() != Some(&pass))?;
+        work.save(host, &pass, before.as_ref() != Some(&pass))?;
         if let Err(error) = end {
             host.warn(&format!("stopped early: {error:?}"));
         }
@@ -92,10 +92,10 @@ impl Plugin for Scrub {
 
 /// The result of checking one object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Look {
+enum Check {
     /// The stored object matches the catalog.
-    Same,
-    Wrong(Wrong),
+    Intact,
+    Mismatch(Mismatch),
     /// The lookup failed, although storage responds for other objects.
     Failed,
 }
@@ -110,23 +110,23 @@ struct Work {
     puts: Vec<Put>,
     deletes: Vec<String>,
     /// Objects looked up.
-    looked: u64,
+    lookups: u64,
     /// The last object for which the storage answered.
     answered: Option<ObjectId>,
     /// Objects that could not be looked up although the storage answers for others.
     failed: u64,
     /// The first failed lookup, with the reason.
-    example: Option<(ObjectId, String)>,
+    first_failure: Option<(ObjectId, String)>,
     /// Objects of the pass that were looked up.
     checked: u64,
     /// New unconfirmed findings, which the next tick rechecks.
     suspects: u64,
     /// Findings dropped because `MAX_FINDINGS` was reached.
-    unkept: u64,
+    dropped: u64,
     /// Losses confirmed in this tick.
     losses: Vec<(ObjectId, Finding)>,
     /// Confirmed findings that no longer apply.
-    settled: u64,
+    resolved: u64,
 }
 
 impl Work {
@@ -143,40 +143,40 @@ impl Work {
 
     /// Rechecks stored findings: suspects immediately, losses once per pass, and the losses
     /// listed in the report on every tick.
-    fn again(&mut self, host: &mut impl Host) -> Result<(), HostError> {
+    fn recheck(&mut self, host: &mut impl Host) -> Result<(), HostError> {
         let mut left = Vec::new();
         let mut end = Ok(());
         for (id, mut finding) in std::mem::take(&mut self.known) {
             let fresh = finding.confirmed && finding.pass == self.pass;
-            let skip = fresh && left.len() >= NAMED && host.object(id).is_some();
+            let skip = fresh && left.len() >= MAX_LISTED && host.object(id).is_some();
             if skip || end.is_err() || host.should_stop() {
                 left.push((id, finding));
                 continue;
             }
-            let look = match host.object(id) {
-                None => Ok(Look::Same),
-                Some(object) => self.look(host, &object),
+            let check = match host.object(id) {
+                None => Ok(Check::Intact),
+                Some(object) => self.check(host, &object),
             };
-            match look {
+            match check {
                 Err(error) => {
                     end = Err(error);
                     left.push((id, finding));
                 }
-                Ok(Look::Failed) => {
+                Ok(Check::Failed) => {
                     if finding.confirmed && !fresh {
                         finding.pass = self.pass;
                         self.put(host, id, &finding);
                     }
                     left.push((id, finding));
                 }
-                Ok(Look::Same) => {
+                Ok(Check::Intact) => {
                     self.deletes.push(finding_key(host, id));
-                    self.settled += u64::from(finding.confirmed);
+                    self.resolved += u64::from(finding.confirmed);
                 }
-                Ok(Look::Wrong(wrong)) if fresh && wrong == finding.wrong => {
+                Ok(Check::Mismatch(wrong)) if fresh && wrong == finding.wrong => {
                     left.push((id, finding))
                 }
-                Ok(Look::Wrong(wrong)) => {
+                Ok(Check::Mismatch(wrong)) => {
                     let certain = !finding.confirmed;
                     finding.wrong = wrong;
                     finding.confirmed = true;
@@ -194,7 +194,7 @@ impl Work {
     }
 
     /// Continues the pass from its cursor.
-    fn through(
+    fn scan(
         &mut self,
         host: &mut impl Host,
         config: &Config,
@@ -210,16 +210,16 @@ impl Work {
             for object in page {
                 // The findings list is full. Let the next tick recheck the suspects first,
                 // because they may all have been deleted legitimately.
-                if host.should_stop() || (self.suspects > 0 && self.known.len() >= KEPT) {
+                if host.should_stop() || (self.suspects > 0 && self.known.len() >= MAX_FINDINGS) {
                     return Ok(());
                 }
-                let look = self.look(host, &object)?;
+                let check = self.check(host, &object)?;
                 pass.after = Some(object.id);
                 left -= 1;
-                if look == Look::Failed {
+                if check == Check::Failed {
                     continue;
                 }
-                if let Look::Wrong(wrong) = look {
+                if let Check::Mismatch(wrong) = check {
                     self.suspect(host, &object, wrong);
                 }
                 pass.checked += 1;
@@ -230,21 +230,21 @@ impl Work {
     }
 
     /// Checks one object. Fails only if storage also fails for other objects.
-    fn look(&mut self, host: &impl Host, object: &Object) -> Result<Look, HostError> {
+    fn check(&mut self, host: &impl Host, object: &Object) -> Result<Check, HostError> {
         let stored = match host.head(object.id) {
             Ok(stored) => stored,
-            Err(error) if self.answers(host, object.id) => {
+            Err(error) if self.storage_responds(host, object.id) => {
                 self.failed += 1;
-                self.example
+                self.first_failure
                     .get_or_insert_with(|| (object.id, reason(&error).to_owned()));
-                return Ok(Look::Failed);
+                return Ok(Check::Failed);
             }
             Err(error) => return Err(error),
         };
         self.answered = Some(object.id);
-        self.looked += 1;
+        self.lookups += 1;
         let Some(stored) = stored else {
-            return Ok(Look::Wrong(Wrong::Missing));
+            return Ok(Check::Mismatch(Mismatch::Missing));
         };
         let same = if object.composite {
             stored.size > 0
@@ -252,17 +252,17 @@ impl Work {
             stored.size == object.size
         };
         Ok(if same {
-            Look::Same
+            Check::Intact
         } else {
-            Look::Wrong(Wrong::Size(stored.size))
+            Check::Mismatch(Mismatch::Size(stored.size))
         })
     }
 
     /// Whether storage responds for some other object.
-    fn answers(&mut self, host: &impl Host, id: ObjectId) -> bool {
+    fn storage_responds(&mut self, host: &impl Host, id: ObjectId) -> bool {
         let others: Vec<_> = match self.answered {
             Some(answered) => vec![answered],
-            None => elsewhere(host, id),
+            None => probe_candidates(host, id),
         };
         let answered = others
             .into_iter()
@@ -271,12 +271,12 @@ impl Work {
         answered.is_some()
     }
 
-    fn suspect(&mut self, host: &impl Host, object: &Object, wrong: Wrong) {
+    fn suspect(&mut self, host: &impl Host, object: &Object, wrong: Mismatch) {
         if self.known.iter().any(|(id, _)| *id == object.id) {
             return;
         }
-        if self.known.len() >= KEPT {
-            self.unkept += 1;
+        if self.known.len() >= MAX_FINDINGS {
+            self.dropped += 1;
             return;
         }
         let finding = Finding {
@@ -301,20 +301,22 @@ impl Work {
 
     /// Writes the findings, then the cursor, so a crash in between only repeats some
     /// lookups.
-    fn note(&mut self, host: &mut impl Host, pass: &Pass, moved: bool) -> Result<(), Failure> {
+    fn save(&mut self, host: &mut impl Host, pass: &Pass, moved: bool) -> Result<(), Failure> {
         if moved && let Ok(value) = serde_json::to_vec(pass) {
             let key = key(host, "pass");
             self.puts.push(Put { key, value });
         }
         let mut refused = None;
-        for entries in self.puts.chunks(CALL) {
+        for entries in self.puts.chunks(BATCH) {
             refused = refused.or(rejection(host.put_kv(entries)?));
         }
-        for keys in self.deletes.chunks(CALL) {
+        for keys in self.deletes.chunks(BATCH) {
             refused = refused.or(rejection(host.delete_kv(keys)?));
         }
         match refused {
-            Some(why) => Err(Failure::Reject(format!("failed to save scrub progress: {why}"))),
+            Some(why) => Err(Failure::Reject(format!(
+                "failed to save scrub progress: {why}"
+            ))),
             None => Ok(()),
         }
     }
@@ -323,27 +325,27 @@ impl Work {
         if self.checked > 0 {
             host.count("checked", self.checked);
         }
-        let count = |of: fn(&Wrong) -> bool| {
+        let count = |of: fn(&Mismatch) -> bool| {
             let certain = self.known.iter().filter(|(_, finding)| finding.confirmed);
             certain.filter(|(_, finding)| of(&finding.wrong)).count() as u64
         };
-        let missing = count(|wrong| *wrong == Wrong::Missing);
-        let sizes = count(|wrong| matches!(wrong, Wrong::Size(_)));
-        if ended || missing + sizes > 0 || self.settled > 0 {
+        let missing = count(|wrong| *wrong == Mismatch::Missing);
+        let sizes = count(|wrong| matches!(wrong, Mismatch::Size(_)));
+        if ended || missing + sizes > 0 || self.resolved > 0 {
             host.gauge("missing", missing as f64);
             host.gauge("wrong_size", sizes as f64);
         }
-        if let Some((id, why)) = &self.example {
+        if let Some((id, why)) = &self.first_failure {
             host.count("failed", self.failed);
             host.warn(&format!(
                 "{} objects could not be looked up; object {id}: {why}",
                 self.failed
             ));
         }
-        if self.unkept > 0 {
+        if self.dropped > 0 {
             host.error(&format!(
                 "{} more objects are missing or have the wrong size; only {MAX_FINDINGS} findings are stored",
-                self.unkept
+                self.dropped
             ));
         }
         let mut parts = Vec::new();
@@ -355,8 +357,8 @@ impl Work {
         if !outstanding.is_empty() {
             parts.push(losses(&outstanding));
         }
-        if self.settled > 0 {
-            parts.push(format!("{} findings resolved", self.settled));
+        if self.resolved > 0 {
+            parts.push(format!("{} findings resolved", self.resolved));
         }
         if self.failed > 0 {
             parts.push(format!("{} objects could not be looked up", self.failed));
@@ -368,7 +370,10 @@ impl Work {
             ));
         }
         if self.suspects > 0 {
-            parts.push(format!("{} suspected losses await confirmation", self.suspects));
+            parts.push(format!(
+                "{} suspected losses await confirmation",
+                self.suspects
+            ));
         }
         Report {
             summary: parts.join("; "),
@@ -382,16 +387,16 @@ impl Work {
 
 /// Picks objects to probe. The choice varies by tick, because the neighbours of a damaged
 /// object may be damaged too.
-fn elsewhere(host: &impl Host, id: ObjectId) -> Vec<ObjectId> {
-    let first = host.object_ids(None, OTHERS as u32 + 1);
+fn probe_candidates(host: &impl Host, id: ObjectId) -> Vec<ObjectId> {
+    let first = host.object_ids(None, PROBES as u32 + 1);
     let lowest = first.first().copied().unwrap_or_default();
     let span = id.saturating_sub(lowest).max(host.sizes().objects).max(1);
     // The seed changes only when the log does, so use the time.
     let from = lowest.saturating_add(host.now().unsigned_abs() % span);
-    let mut others = host.object_ids(Some(from), OTHERS as u32 + 1);
+    let mut others = host.object_ids(Some(from), PROBES as u32 + 1);
     others.extend(first);
     others.retain(|other| *other != id);
-    others.truncate(OTHERS);
+    others.truncate(PROBES);
     others
 }
 
@@ -405,14 +410,14 @@ fn reason(error: &HostError) -> &str {
 fn losses(found: &[(ObjectId, Finding)]) -> String {
     let mut named: Vec<_> = found
         .iter()
-        .take(NAMED)
+        .take(MAX_LISTED)
         .map(|(id, finding)| match finding.wrong {
-            Wrong::Missing => format!("{id} ({} bytes) is missing", finding.committed),
-            Wrong::Size(size) => format!("{id} has {size} bytes, not {}", finding.committed),
+            Mismatch::Missing => format!("{id} ({} bytes) is missing", finding.committed),
+            Mismatch::Size(size) => format!("{id} has {size} bytes, not {}", finding.committed),
         })
         .collect();
-    if found.len() > NAMED {
-        named.push(format!("and {} more", found.len() - NAMED));
+    if found.len() > MAX_LISTED {
+        named.push(format!("and {} more", found.len() - MAX_LISTED));
     }
     format!("live objects are damaged: {}", named.join(", "))
 }

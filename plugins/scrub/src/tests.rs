@@ -26,7 +26,7 @@ fn errors(host: &Host) -> Vec<String> {
 }
 
 #[test]
-fn the_manifest_holds_and_its_schema_has_the_keys_of_the_configuration() {
+fn manifest_is_valid_and_schema_matches_config() {
     check_manifest::<Scrub>(env!("CARGO_PKG_VERSION")).expect("a manifest that a host takes");
     for (config, key) in [
         (r#"{"objects-per-tick":0}"#, "objects-per-tick"),
@@ -47,7 +47,7 @@ fn the_manifest_holds_and_its_schema_has_the_keys_of_the_configuration() {
 }
 
 #[test]
-fn a_pass_goes_through_the_catalog_in_portions_and_then_rests() {
+fn pass_scans_in_batches_then_idles() {
     let mut host = world(25);
     let config = r#"{"objects-per-tick":10,"pass-interval":"1h"}"#;
     for done in [10, 10, 5] {
@@ -63,7 +63,7 @@ fn a_pass_goes_through_the_catalog_in_portions_and_then_rests() {
 }
 
 #[test]
-fn another_holder_goes_on_where_the_last_stopped() {
+fn new_holder_resumes_the_pass() {
     let mut host = world(25);
     let config = r#"{"objects-per-tick":10}"#;
     tick(&mut host, config);
@@ -83,7 +83,7 @@ fn another_holder_goes_on_where_the_last_stopped() {
 }
 
 #[test]
-fn what_is_missing_or_of_another_size_is_reported_once_it_is_certain() {
+fn losses_are_reported_once_confirmed() {
     let mut host = world(25);
     host.stored.remove(&7);
     host.store(9, &[0; 9]);
@@ -170,7 +170,7 @@ fn nothing_is_written_before_the_first_object_exists() {
 }
 
 #[test]
-fn notes_that_are_damaged_cost_a_pass_and_nothing_else() {
+fn corrupt_records_only_restart_the_pass() {
     for damage in [&b""[..], b"{", b"\xff\xfe", b"{\"began\":1e300}", b"[]"] {
         let mut host = world(25);
         host.state.put("aedile/kv/scrub/pass", damage);
@@ -208,7 +208,7 @@ fn findings_are_bounded() {
 }
 
 #[test]
-fn it_stops_when_it_is_told_to_and_goes_on() {
+fn stops_on_request_and_resumes() {
     let mut host = world(25);
     host.stop_after = Some(0);
     let report = tick(&mut host, "{}");
@@ -226,7 +226,7 @@ fn damage(host: &mut Host, ids: impl IntoIterator<Item = ObjectId>) {
 }
 
 #[test]
-fn objects_that_cannot_be_looked_up_are_told_and_hold_up_nothing() {
+fn failed_lookups_are_reported_and_skipped() {
     // Vary the position in the catalog and in the batch, and whether failures are adjacent.
     for damaged in [&[1][..], &[1, 2, 3], &[10, 11], &[25], &[3, 7, 8, 9, 24]] {
         for portion in [1, 5, 25] {
@@ -265,7 +265,7 @@ fn objects_that_cannot_be_looked_up_are_told_and_hold_up_nothing() {
 }
 
 #[test]
-fn a_finding_that_cannot_be_looked_up_again_holds_up_no_other() {
+fn failed_recheck_does_not_block_other_findings() {
     let mut host = world(25);
     for id in [7, 9] {
         host.stored.remove(&id);
@@ -292,17 +292,17 @@ fn a_finding_that_cannot_be_looked_up_again_holds_up_no_other() {
 }
 
 #[test]
-fn a_storage_that_is_away_costs_no_place_in_the_pass() {
+fn storage_outage_preserves_the_cursor() {
     let mut host = world(25);
     let config = r#"{"objects-per-tick":10}"#;
     tick(&mut host, config);
     damage(&mut host, 1..=25);
-    let notes = host.state.kv.clone();
+    let records = host.state.kv.clone();
     for _ in 0..3 {
         let failure = host.tick::<Scrub>(config).expect_err("it is away");
         assert!(matches!(failure, Failure::Retry(retry) if retry.reason == "input/output error"));
     }
-    assert_eq!(host.state.kv, notes);
+    assert_eq!(host.state.kv, records);
     host.damaged.clear();
     assert_eq!(tick(&mut host, config).done, 10);
     let report = tick(&mut host, config);

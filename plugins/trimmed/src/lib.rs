@@ -26,10 +26,10 @@ pub use config::Config;
 const PAGE: u32 = 1000;
 
 /// Compactions per host call.
-const CALL: usize = 64;
+const BATCH: usize = 64;
 
 /// Maximum compactions per tick. The host's limit is 10 000.
-const COMMANDS: usize = 9000;
+const MAX_COMMANDS: usize = 9000;
 
 /// Rejected compactions, by stream and reason.
 type Rejected = BTreeMap<(StreamId, String), Vec<Compaction>>;
@@ -48,13 +48,13 @@ impl Plugin for Trimmed {
 
     fn tick(host: &mut impl Host, config: &Config) -> Result<Report, Failure> {
         let mut work = Work::default();
-        let end = work.through(host, config);
+        let end = work.run(host, config);
         for (name, by) in [("unindexed", work.done), ("rejected", work.rejected)] {
             if by > 0 {
                 host.count(name, by);
             }
         }
-        if let Some((stream, why)) = &work.example {
+        if let Some((stream, why)) = &work.first_rejection {
             host.warn(&format!(
                 "{} objects were rejected; stream {stream}: {why}",
                 work.rejected
@@ -88,15 +88,15 @@ struct Work {
     rejected: u64,
     unknown: u64,
     /// Streams to skip for the rest of the tick, because the whole stream was rejected.
-    barred: BTreeSet<StreamId>,
+    skipped: BTreeSet<StreamId>,
     /// The first stream with a rejection, and the reason.
-    example: Option<(StreamId, String)>,
+    first_rejection: Option<(StreamId, String)>,
 }
 
 impl Work {
     /// Processes streams until all are visited, the budget is exhausted or the host
     /// requests a stop. Returns whether work may remain.
-    fn through(&mut self, host: &mut impl Host, config: &Config) -> Result<bool, Failure> {
+    fn run(&mut self, host: &mut impl Host, config: &Config) -> Result<bool, Failure> {
         let mut streams = Streams::begin(host);
         while let Some(stream) = streams.next(host) {
             // Skip streams that were never trimmed or never opened.
@@ -141,14 +141,14 @@ impl Work {
                         return Ok(false);
                     }
                 }
-                if self.barred.contains(&stream.id) {
+                if self.skipped.contains(&stream.id) {
                     return Ok(true);
                 }
                 self.gathered += 1;
                 objects.push(object.id);
                 if objects.len() == config.objects_per_command as usize {
                     self.push(stream, &mut objects);
-                    if self.pending.len() >= CALL {
+                    if self.pending.len() >= BATCH {
                         self.send(host)?;
                     }
                 }
@@ -169,7 +169,7 @@ impl Work {
     }
 
     fn is_full(&self, config: &Config) -> bool {
-        self.gathered >= config.objects_per_tick || self.commands >= COMMANDS
+        self.gathered >= config.objects_per_tick || self.commands >= MAX_COMMANDS
     }
 
     fn push(&mut self, stream: &Stream, objects: &mut Vec<ObjectId>) {
@@ -189,7 +189,7 @@ impl Work {
         let mut round = std::mem::take(&mut self.pending);
         while !round.is_empty() {
             let mut rejected = Rejected::new();
-            for call in round.chunks(CALL) {
+            for call in round.chunks(BATCH) {
                 let answers = host.compact_away(call)?;
                 for (compaction, answer) in call.iter().zip(answers) {
                     let count = compaction.objects.len() as u64;
@@ -206,19 +206,19 @@ impl Work {
                     }
                 }
             }
-            round = self.halves(host, rejected);
+            round = self.bisect(host, rejected);
         }
         Ok(())
     }
 
     /// Splits the rejected commands that are worth retrying, and returns the objects of the
     /// others to the tick's budget.
-    fn halves(&mut self, host: &impl Host, rejected: Rejected) -> Vec<Compaction> {
+    fn bisect(&mut self, host: &impl Host, rejected: Rejected) -> Vec<Compaction> {
         let mut halves = Vec::new();
         for ((stream, rule), commands) in rejected {
             if let [command] = &commands[..]
                 && command.objects.len() > 1
-                && self.commands < COMMANDS
+                && self.commands < MAX_COMMANDS
                 && !host.should_stop()
             {
                 self.commands += 2;
@@ -232,12 +232,12 @@ impl Work {
             // Disjoint commands were rejected for the same reason, so that reason applies
             // to the whole stream.
             if commands.len() > 1 {
-                self.barred.insert(stream);
+                self.skipped.insert(stream);
             }
             let count: usize = commands.iter().map(|command| command.objects.len()).sum();
             self.gathered -= u32::try_from(count).unwrap_or(self.gathered);
             self.rejected += count as u64;
-            self.example.get_or_insert((stream, rule));
+            self.first_rejection.get_or_insert((stream, rule));
         }
         halves
     }

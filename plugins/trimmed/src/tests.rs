@@ -45,7 +45,7 @@ fn asked(host: &Host) -> Vec<Vec<(StreamId, Vec<ObjectId>)>> {
 }
 
 #[test]
-fn the_manifest_holds_and_its_schema_has_the_keys_of_the_configuration() {
+fn manifest_is_valid_and_schema_matches_config() {
     check_manifest::<Trimmed>(env!("CARGO_PKG_VERSION")).expect("a manifest that a host takes");
     let manifest = <Trimmed as aedile_plugin::Plugin>::MANIFEST;
     for key in ["objects-per-command", "objects-per-tick"] {
@@ -66,7 +66,7 @@ fn without_a_trim_nothing_is_sent() {
 }
 
 #[test]
-fn only_what_lies_wholly_below_the_start_goes_of_open_and_closed_streams() {
+fn removes_only_fully_trimmed_objects_of_open_and_closed_streams() {
     let mut host = Host::new("trimmed");
     stream(&mut host, 1, 25, 5, 100, true);
     stream(&mut host, 2, 10, 5, 200, false);
@@ -172,7 +172,7 @@ fn left(host: &Host, id: StreamId) -> Vec<ObjectId> {
 }
 
 #[test]
-fn what_may_not_go_keeps_nothing_else_in_the_catalog() {
+fn held_objects_do_not_block_others() {
     for config in [
         "{}",
         r#"{"objects-per-tick":1}"#,
@@ -208,7 +208,7 @@ fn what_may_not_go_keeps_nothing_else_in_the_catalog() {
 }
 
 #[test]
-fn a_held_stream_is_asked_for_once_or_twice_however_long_it_is() {
+fn held_stream_is_tried_at_most_twice() {
     let mut host = Host::new("trimmed");
     stream(&mut host, 7, 300_000, 30_000, 0, true);
     stream(&mut host, 8, 30, 3, 50_000, true);
@@ -224,7 +224,7 @@ fn a_held_stream_is_asked_for_once_or_twice_however_long_it_is() {
 }
 
 #[test]
-fn more_holds_than_a_tick_has_commands_keep_no_stream_for_ever() {
+fn holds_beyond_the_command_budget_starve_no_stream() {
     let mut host = Host::new("trimmed");
     for id in 0..12_000 {
         stream(&mut host, id, 10, 1, id, true);

@@ -18,9 +18,8 @@ const YEAR: u128 = 31_557_600 * SECOND;
 /// # Errors
 /// Returns a message with examples of valid input.
 pub fn duration(text: &str) -> Result<Duration, String> {
-    let invalid = || {
-        format!("`{text}` is not a valid duration; write it like 10s, 1h30m or 7 days")
-    };
+    let invalid =
+        || format!("`{text}` is not a valid duration; write it like 10s, 1h30m or 7 days");
     let too_long = || format!("`{text}` is too long");
     if text.trim() == "0" {
         return Ok(Duration::ZERO);

@@ -35,7 +35,7 @@ impl<const M: usize> Plugin for With<M> {
 }
 
 #[test]
-fn a_manifest_that_a_host_would_refuse_is_found_here() {
+fn invalid_manifests_are_rejected() {
     assert_eq!(check_manifest::<With<0>>("1.2.3"), Ok(()));
     for (found, words) in [
         (check_manifest::<With<1>>("1.2.3"), "name `A`"),
@@ -83,7 +83,7 @@ fn a_tick_reads_the_state_as_it_was_when_it_began() {
 }
 
 #[test]
-fn pages_go_on_after_the_cursor_and_stay_below_the_prefix() {
+fn pages_respect_cursor_and_prefix() {
     let mut host = Host::new("a");
     for key in ["a/1", "a/2", "a/3", "b/1"] {
         host.state.put(key, b"");
@@ -137,7 +137,7 @@ fn a_clean_waits_for_the_bytes_and_a_failed_delete_backs_off() {
 }
 
 #[test]
-fn each_stream_is_given_once_and_another_one_first_in_each_tick() {
+fn streams_are_visited_once_from_a_varying_start() {
     for count in [0, 1, 7, 2500] {
         let mut host = Host::new("a");
         let ids: Vec<_> = (0..count).map(|at| at * 3).collect();

@@ -8,19 +8,19 @@ use crate::tally::Tally;
 
 /// Batch size that triggers a clean. Bounded because every node applies a batch in one
 /// step.
-const ENOUGH: usize = 10_000;
+const MAX_BATCH: usize = 10_000;
 /// Maximum time between cleans, unless a single delete takes longer.
-const LONGEST: Duration = Duration::from_secs(3);
+const MAX_DELAY: Duration = Duration::from_secs(3);
 
 /// Marks that are ready to be cleaned, in queue order.
 #[derive(Debug)]
-pub(crate) struct Gone {
+pub(crate) struct CleanBatch {
     ids: Vec<ObjectId>,
     /// The tick's remaining wall-clock time at the last clean.
     left: Duration,
 }
 
-impl Gone {
+impl CleanBatch {
     pub(crate) fn new(host: &impl Host) -> Self {
         Self {
             ids: Vec::new(),
@@ -33,7 +33,7 @@ impl Gone {
     }
 
     pub(crate) fn is_due(&self, host: &impl Host) -> bool {
-        self.ids.len() >= ENOUGH || self.left.saturating_sub(host.wall_left()) >= LONGEST
+        self.ids.len() >= MAX_BATCH || self.left.saturating_sub(host.wall_left()) >= MAX_DELAY
     }
 
     /// Cleans the batched marks, if any.
@@ -44,7 +44,7 @@ impl Gone {
             return Ok(());
         }
         for (id, answer) in ids.iter().zip(host.clean_destroyed(&ids)?) {
-            tally.answered(*id, answer);
+            tally.record_clean(*id, answer);
         }
         Ok(())
     }

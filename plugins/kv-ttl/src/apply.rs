@@ -2,7 +2,7 @@
 
 use aedile_plugin::{Answer, Failure, Host, HostError, Put};
 
-use crate::look::Plan;
+use crate::plan::Plan;
 
 /// Item and byte limits per host call. The host accepts 1 MiB.
 const ITEMS: usize = 500;
@@ -23,7 +23,7 @@ pub(crate) struct Done {
 /// A key's tracking entry is deleted before the key. If the second delete is lost, the
 /// key's TTL merely restarts. In the opposite order, a key recreated in between would
 /// inherit the old timestamp and expire immediately.
-pub(crate) fn act(host: &mut impl Host, plan: &Plan) -> Result<Done, Failure> {
+pub(crate) fn apply(host: &mut impl Host, plan: &Plan) -> Result<Done, Failure> {
     let mut done = Done::default();
     for batch in batches(&plan.expire, |(key, entry)| key.len() + entry.len()) {
         let entries = batch.iter().map(|(_, entry)| entry.clone());
@@ -34,7 +34,7 @@ pub(crate) fn act(host: &mut impl Host, plan: &Plan) -> Result<Done, Failure> {
     }
     let kept = done.refusal.take();
     forget(host, &plan.forget, &mut done)?;
-    for batch in batches(&plan.note, Put::len) {
+    for batch in batches(&plan.puts, Put::len) {
         let answers = host.put_kv(batch)?;
         done.take(answers);
     }

@@ -7,7 +7,7 @@ use std::vec;
 use aedile_plugin::{Host, KvEntry, Put, TimestampMs};
 
 use crate::config::{Config, Rule};
-use crate::seen::{Places, Seen, fingerprint};
+use crate::seen::{Seen, StateKeys, fingerprint};
 
 /// Entries per page.
 const PAGE: u32 = 2000;
@@ -16,7 +16,7 @@ const PAGE: u32 = 2000;
 #[derive(Debug, Default)]
 pub(crate) struct Plan {
     /// Entries to write.
-    pub(crate) note: Vec<Put>,
+    pub(crate) puts: Vec<Put>,
     /// Expired keys, with their tracking entries.
     pub(crate) expire: Vec<(String, String)>,
     /// Obsolete tracking entries and cursors.
@@ -27,13 +27,13 @@ pub(crate) struct Plan {
     /// tick moves past them. Otherwise the next tick starts from the same position.
     pub(crate) resume: Option<Put>,
     /// Statistics of the remaining keys, if this tick scanned all of them.
-    pub(crate) census: Option<Census>,
+    pub(crate) stats: Option<KeyStats>,
 }
 
 /// Statistics of the unexpired keys.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 #[cfg_attr(not(feature = "next"), allow(dead_code))]
-pub(crate) struct Census {
+pub(crate) struct KeyStats {
     /// Number of keys.
     pub(crate) keys: u64,
     /// The age of the oldest.
@@ -41,41 +41,43 @@ pub(crate) struct Census {
 }
 
 /// Merge-joins keys and tracking entries, starting from the stored cursor.
-pub(crate) fn look(host: &impl Host, config: &Config) -> Plan {
-    let places = Places::new(host);
+pub(crate) fn plan(host: &impl Host, config: &Config) -> Plan {
+    let state_keys = StateKeys::new(host);
     let now = host.now();
-    let stored = host.kv_get(&places.cursor);
+    let stored = host.kv_get(&state_keys.cursor);
     let start = stored
         .as_deref()
         .and_then(|key| std::str::from_utf8(key).ok());
     let mut keys = Keys::new(host, config.sorted(), start);
-    let after = start.map(|key| format!("{}{key}", places.seen));
-    let mut entries = Pages::new(host, &places.seen, after);
+    let after = start.map(|key| format!("{}{key}", state_keys.seen));
+    let mut entries = Pages::new(host, &state_keys.seen, after);
 
     let mut plan = Plan::default();
-    let mut census = Census::default();
-    let mut looked = 0;
+    let mut stats = KeyStats::default();
+    let mut scanned = 0;
     let mut last = None;
     let ended = loop {
         let key = keys.peek();
-        let entry = entries.peek().map(|entry| &entry.key[places.seen.len()..]);
+        let entry = entries
+            .peek()
+            .map(|entry| &entry.key[state_keys.seen.len()..]);
         let order = match (key, entry) {
             (None, None) => break true,
             (Some(_), None) => Ordering::Less,
             (None, Some(_)) => Ordering::Greater,
             (Some((key, _)), Some(entry)) => key.key.as_str().cmp(entry),
         };
-        if looked == config.keys_per_tick {
+        if scanned == config.keys_per_tick {
             break false;
         }
         if plan.commands() + 2 > config.changes_per_tick as usize {
             plan.more = true;
             break false;
         }
-        looked += 1;
+        scanned += 1;
         if order == Ordering::Greater {
             let entry = entries.next().map(|entry| entry.key).unwrap_or_default();
-            last = Some(entry[places.seen.len()..].to_owned());
+            last = Some(entry[state_keys.seen.len()..].to_owned());
             plan.forget.push(entry);
             continue;
         }
@@ -88,47 +90,47 @@ pub(crate) fn look(host: &impl Host, config: &Config) -> Plan {
             continue;
         };
         last = Some(key.key.clone());
-        if let Some(age) = judge(&mut plan, &places, now, key, seen, rule) {
-            census.keys += 1;
-            census.oldest = census.oldest.max(age);
+        if let Some(age) = plan_key(&mut plan, &state_keys, now, key, seen, rule) {
+            stats.keys += 1;
+            stats.oldest = stats.oldest.max(age);
         }
     };
 
     if ended {
-        plan.census = start.is_none().then_some(census);
+        plan.stats = start.is_none().then_some(stats);
         plan.forget
-            .extend(stored.is_some().then_some(places.cursor));
+            .extend(stored.is_some().then_some(state_keys.cursor));
     } else {
         let cursor = Put {
-            key: places.cursor,
+            key: state_keys.cursor,
             value: last.unwrap_or_default().into_bytes(),
         };
         if plan.more {
             plan.resume = Some(cursor);
         } else {
             // Write the cursor first, because the entries may use up the remaining quota.
-            plan.note.insert(0, cursor);
+            plan.puts.insert(0, cursor);
         }
     }
     plan
 }
 
 /// Plans the change for an existing key. Returns its age if it is tracked and unexpired.
-fn judge(
+fn plan_key(
     plan: &mut Plan,
-    places: &Places,
+    state_keys: &StateKeys,
     now: TimestampMs,
     key: KvEntry,
     seen: Option<KvEntry>,
     rule: &Rule,
 ) -> Option<Duration> {
     // Skip keys that are too long to have a tracking entry.
-    let entry = places.entry(&key.key)?;
+    let entry = state_keys.entry(&key.key)?;
     let seen = seen
         .and_then(|seen| Seen::decode(&seen.value))
         .filter(|seen| seen.fingerprint == fingerprint(&key.value));
     let Some(seen) = seen else {
-        plan.note.push(Put {
+        plan.puts.push(Put {
             key: entry,
             value: Seen::new(now, &key.value).encode(),
         });
@@ -144,7 +146,7 @@ fn judge(
 
 impl Plan {
     fn commands(&self) -> usize {
-        self.note.len() + 2 * self.expire.len() + self.forget.len()
+        self.puts.len() + 2 * self.expire.len() + self.forget.len()
     }
 }
 

@@ -4,7 +4,7 @@ use aedile_plugin::{Host, ObjectId, TimestampMs};
 use serde::{Deserialize, Serialize};
 
 /// Maximum stored findings. Further findings are only counted.
-pub(crate) const KEPT: usize = 1000;
+pub(crate) const MAX_FINDINGS: usize = 1000;
 
 /// Progress of a pass over the catalog.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,7 +44,7 @@ impl Pass {
 /// How a stored object differs from the catalog.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum Wrong {
+pub(crate) enum Mismatch {
     /// The object is not in storage.
     Missing,
     /// The stored size, which differs from the committed size.
@@ -56,7 +56,7 @@ pub(crate) enum Wrong {
 #[serde(deny_unknown_fields)]
 pub(crate) struct Finding {
     /// The observed mismatch.
-    pub(crate) wrong: Wrong,
+    pub(crate) wrong: Mismatch,
     /// The size in the catalog.
     pub(crate) committed: u64,
     /// When it was first seen.
