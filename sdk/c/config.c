@@ -160,7 +160,7 @@ static bool value(reader_t *reader, const aedile_field_t *field) {
             *(plugin_string_t *)field->into = found;
             return true;
         }
-        aedile_add(&must, " must be a text");
+        aedile_add(&must, " must be a string");
         break;
     }
     }

@@ -139,7 +139,7 @@ function checked(key, value, { number, text, bool }) {
     return must(holds, `a whole number from ${least} to ${most}`);
   }
   if (bool) return must(typeof value === 'boolean', 'true or false');
-  return must(typeof value === 'string' && text, 'a text');
+  return must(typeof value === 'string' && text, 'a string');
 }
 
 /** Most items that a host gives in one page. */

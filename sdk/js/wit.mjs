@@ -27,7 +27,7 @@ export async function cut(from, into, grants) {
     );
   }
   const unknown = grants.find((grant) => !known.has(grant));
-  if (unknown) throw new Error(`manifest.json: there is no grant ${unknown}`);
+  if (unknown) throw new Error(`manifest.json: unknown grant ${unknown}`);
 }
 
 function world(text, grants) {

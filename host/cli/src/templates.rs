@@ -1,14 +1,13 @@
-//! The projects that `aedile plugin new` writes.
+//! Project templates for `aedile plugin new`.
 //!
-//! A template is a folder of `templates/`, named after its language, and is the
-//! project as it will be, with these exceptions:
+//! Each directory in `templates/` is the project for one language. It is copied with these
+//! changes:
 //!
-//! - `dot-NAME` becomes `.NAME`, and `NAME.in` becomes `NAME`: cargo and git
-//!   would take such files for their own;
-//! - `{{name}}` stands for the plugin's name, `{{crate}}` for the same with
-//!   underscores, in paths as in texts; files below `vendor/` and `wit/` are
-//!   copied as they are;
-//! - the lines of `NEXT.txt` are printed, not written.
+//! - `dot-NAME` becomes `.NAME` and `NAME.in` becomes `NAME`, because Cargo and Git would
+//!   otherwise interpret these files.
+//! - `{{name}}` in paths and contents becomes the plugin name, and `{{crate}}` the name
+//!   with underscores. Files under `vendor/` and `wit/` are copied verbatim.
+//! - `NEXT.txt` is printed instead of written.
 
 use std::borrow::Cow;
 use std::path::PathBuf;
@@ -17,21 +16,21 @@ use include_dir::{Dir, DirEntry, include_dir};
 
 static TEMPLATES: Dir<'_> = include_dir!("$CARGO_MANIFEST_DIR/templates");
 
-/// What is printed instead of written.
+/// The file that lists the commands to run next.
 const NEXT: &str = "NEXT.txt";
-/// Folders that are copied as they are.
-const AS_THEY_ARE: [&str; 2] = ["vendor", "wit"];
+/// Directories copied without placeholder substitution.
+const VERBATIM: [&str; 2] = ["vendor", "wit"];
 
 /// A project, ready to be written.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Project {
-    /// Its files, by path below its folder.
+    /// File contents by relative path.
     pub(crate) files: Vec<(PathBuf, Cow<'static, [u8]>)>,
-    /// The commands that come next, to be run in its folder.
+    /// Commands to run next in the project directory.
     pub(crate) next: Vec<String>,
 }
 
-/// The languages that there are templates for, in order.
+/// The languages that have a template, sorted by name.
 pub(crate) fn languages() -> Vec<&'static str> {
     let mut names: Vec<_> = TEMPLATES
         .dirs()
@@ -41,8 +40,7 @@ pub(crate) fn languages() -> Vec<&'static str> {
     names
 }
 
-/// The project of a language for a plugin of this name; none for a language
-/// that there is no template for.
+/// Renders the project for plugin `name`, or `None` if the language has no template.
 pub(crate) fn project(language: &str, name: &str) -> Option<Project> {
     let folder = TEMPLATES
         .dirs()
@@ -58,8 +56,8 @@ pub(crate) fn project(language: &str, name: &str) -> Option<Project> {
                     let path = path.to_string_lossy();
                     let top = path.split('/').next().unwrap_or_default();
                     let bytes = match file.contents_utf8() {
-                        Some(text) if !AS_THEY_ARE.contains(&top) => {
-                            Cow::Owned(filled(text, name).into_bytes())
+                        Some(text) if !VERBATIM.contains(&top) => {
+                            Cow::Owned(substitute(text, name).into_bytes())
                         }
                         _ => Cow::Borrowed(file.contents()),
                     };
@@ -67,7 +65,7 @@ pub(crate) fn project(language: &str, name: &str) -> Option<Project> {
                         let text = String::from_utf8_lossy(&bytes);
                         project.next = text.lines().map(str::to_owned).collect();
                     } else {
-                        project.files.push((renamed(&path, name), bytes));
+                        project.files.push((output_path(&path, name), bytes));
                     }
                 }
             }
@@ -77,15 +75,15 @@ pub(crate) fn project(language: &str, name: &str) -> Option<Project> {
     Some(project)
 }
 
-fn filled(text: &str, name: &str) -> String {
+fn substitute(text: &str, name: &str) -> String {
     text.replace("{{name}}", name)
         .replace("{{crate}}", &name.replace('-', "_"))
 }
 
-fn renamed(path: &str, name: &str) -> PathBuf {
+fn output_path(path: &str, name: &str) -> PathBuf {
     path.split('/')
         .map(|part| {
-            let part = filled(part, name);
+            let part = substitute(part, name);
             let part = part.strip_suffix(".in").unwrap_or(&part);
             match part.strip_prefix("dot-") {
                 Some(hidden) => format!(".{hidden}"),
@@ -110,7 +108,7 @@ mod tests {
                 assert!(found, "{language}: {what}");
             }
             for (path, bytes) in &project.files {
-                let own = !AS_THEY_ARE.iter().any(|folder| path.starts_with(folder));
+                let own = !VERBATIM.iter().any(|folder| path.starts_with(folder));
                 let text = String::from_utf8_lossy(bytes);
                 for left in ["{{name", "{{crate"] {
                     assert!(!own || !text.contains(left), "{}: {left}", path.display());
@@ -123,20 +121,20 @@ mod tests {
 
     #[test]
     fn paths_and_texts_are_filled_in() {
-        assert_eq!(filled("{{name}} {{crate}} {}", "a-b"), "a-b a_b {}");
+        assert_eq!(substitute("{{name}} {{crate}} {}", "a-b"), "a-b a_b {}");
         for (path, expected) in [
             ("dot-gitignore", ".gitignore"),
             ("dot-cargo/config.toml.in", ".cargo/config.toml"),
             ("{{crate}}.c", "a_b.c"),
             ("src/main.in.c", "src/main.in.c"),
         ] {
-            assert_eq!(renamed(path, "a-b"), PathBuf::from(expected));
+            assert_eq!(output_path(path, "a-b"), PathBuf::from(expected));
         }
     }
 
-    /// The guest crate of a project is the one of this repository.
+    /// The vendored SDK has its own manifest, which must not drift from `sdk/rust`.
     #[test]
-    fn the_guest_crate_says_what_the_workspace_says() {
+    fn vendored_sdk_manifest_matches_the_workspace() {
         let project = project("rust", "x").expect("a template");
         let file = |name: &str| -> toml::Table {
             let (_, bytes) = project

@@ -37,7 +37,7 @@ fn ids(range: std::ops::Range<ObjectId>) -> Vec<ObjectId> {
 
 #[test]
 fn manifest_is_valid_and_schema_matches_config() {
-    check_manifest::<Cleaner>(env!("CARGO_PKG_VERSION")).expect("a manifest that a host takes");
+    check_manifest::<Cleaner>(env!("CARGO_PKG_VERSION")).expect("a valid manifest");
     let manifest = <Cleaner as aedile_plugin::Plugin>::MANIFEST;
     for key in ["batch", "chunk", "objects-per-tick"] {
         assert!(manifest.contains(&format!("\"{key}\"")), "{key}");

@@ -16,7 +16,7 @@ fn host() -> Host {
 
 #[test]
 fn manifest_is_valid() {
-    check_manifest::<Expiry>(env!("CARGO_PKG_VERSION")).expect("a manifest that a host takes");
+    check_manifest::<Expiry>(env!("CARGO_PKG_VERSION")).expect("a valid manifest");
 }
 
 #[test]

@@ -44,7 +44,7 @@ fn manifest_is_valid() {
     } else {
         env!("CARGO_PKG_VERSION")
     };
-    check_manifest::<KvTtl>(version).expect("a manifest that a host takes");
+    check_manifest::<KvTtl>(version).expect("a valid manifest");
 }
 
 #[test]

@@ -26,7 +26,7 @@ fn host(sweeps: &[Sweep]) -> Host {
 
 #[test]
 fn manifest_is_valid_and_schema_matches_config() {
-    check_manifest::<Orphans>(env!("CARGO_PKG_VERSION")).expect("a manifest that a host takes");
+    check_manifest::<Orphans>(env!("CARGO_PKG_VERSION")).expect("a valid manifest");
     let manifest = <Orphans as aedile_plugin::Plugin>::MANIFEST;
     assert!(manifest.contains("\"objects-per-tick\""));
     let error = Host::validate::<Orphans>(r#"{"objects-per-tick":0}"#).expect_err("zero");

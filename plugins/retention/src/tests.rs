@@ -62,7 +62,7 @@ fn trims(host: &mut Host, config: &str) -> Vec<(StreamId, u64)> {
 
 #[test]
 fn manifest_is_valid_and_config_errors_name_the_key() {
-    check_manifest::<Retention>(env!("CARGO_PKG_VERSION")).expect("a manifest that a host takes");
+    check_manifest::<Retention>(env!("CARGO_PKG_VERSION")).expect("a valid manifest");
     for (config, expect) in [
         ("{}", "rules is empty"),
         (r#"{"rules":[]}"#, "rules is empty"),
@@ -196,7 +196,7 @@ fn longest_prefix_wins_and_conflicting_streams_are_skipped() {
     assert!(
         host.lines()[0]
             .message
-            .contains("1 streams have names under different rules")
+            .contains("1 streams whose names match different rules")
     );
 }
 

@@ -27,7 +27,7 @@ fn errors(host: &Host) -> Vec<String> {
 
 #[test]
 fn manifest_is_valid_and_schema_matches_config() {
-    check_manifest::<Scrub>(env!("CARGO_PKG_VERSION")).expect("a manifest that a host takes");
+    check_manifest::<Scrub>(env!("CARGO_PKG_VERSION")).expect("a valid manifest");
     for (config, key) in [
         (r#"{"objects-per-tick":0}"#, "objects-per-tick"),
         (r#"{"objects-per-tick":20001}"#, "objects-per-tick"),

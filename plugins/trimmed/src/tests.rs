@@ -46,7 +46,7 @@ fn asked(host: &Host) -> Vec<Vec<(StreamId, Vec<ObjectId>)>> {
 
 #[test]
 fn manifest_is_valid_and_schema_matches_config() {
-    check_manifest::<Trimmed>(env!("CARGO_PKG_VERSION")).expect("a manifest that a host takes");
+    check_manifest::<Trimmed>(env!("CARGO_PKG_VERSION")).expect("a valid manifest");
     let manifest = <Trimmed as aedile_plugin::Plugin>::MANIFEST;
     for key in ["objects-per-command", "objects-per-tick"] {
         assert!(manifest.contains(&format!("\"{key}\"")), "{key}");

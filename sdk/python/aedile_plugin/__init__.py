@@ -77,7 +77,7 @@ class Plugin(exports.Maintenance):
     def run(self, config: Any) -> Report:
         """Do one portion of the work. The same tick may run twice, so each step
         must bear to be repeated."""
-        raise NotImplementedError("a plugin defines run")
+        raise NotImplementedError("the plugin must implement run()")
 
     def validate_config(self, config: str) -> None:
         try:
@@ -136,7 +136,7 @@ class Text:
     default: Optional[str] = None
 
     def check(self, value: Any) -> Optional[str]:
-        return None if isinstance(value, str) else "a text"
+        return None if isinstance(value, str) else "a string"
 
 
 @dataclass

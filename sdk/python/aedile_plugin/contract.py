@@ -30,7 +30,7 @@ def cut(source: Path, target: Path, grants: List[str]) -> None:
         (target / path.name).write_text(text, encoding="utf-8")
     for grant in grants:
         if grant not in known:
-            raise ValueError(f"manifest.json: there is no grant {grant}")
+            raise ValueError(f"manifest.json: unknown grant {grant}")
 
 
 def _in_world(line: str, grants: List[str]) -> bool:

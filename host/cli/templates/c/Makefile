@@ -7,8 +7,8 @@ SOURCES = plugin.c
 LAYER = $(SDK)/aedile.c $(SDK)/config.c $(SDK)/bindings/plugin.c
 TYPE = $(SDK)/bindings/plugin_component_type.o
 
-# No start files and no entry: a module of functions, which imports what they
-# call and nothing else. 64 KiB of stack; it is taken from the memory limit.
+# Link without start files or an entry point, so the module imports only what it
+# calls. The 64 KiB stack counts against the memory limit.
 FLAGS = --target=wasm32-wasi -Oz -Wall -Wextra -I$(SDK) -I. \
     -nostartfiles -Wl,--no-entry -Wl,--gc-sections -Wl,--strip-debug -Wl,-z,stack-size=65536
 

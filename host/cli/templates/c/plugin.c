@@ -1,15 +1,14 @@
-/* {{name}}: counts the keys that begin with a prefix, and notes each change.
+/* {{name}}: counts the keys that begin with a prefix, and records each change.
  *
- * A plugin to start from. It has what most need: a configuration, a figure, a
- * note that outlives the leader, and nothing that is proposed twice. PicoMQ
- * names its streams by keys that begin with `/`: by default it counts those. */
+ * This starter shows configuration, a metric, state that survives failover, and
+ * idempotent writes. The default prefix `/` matches PicoMQ's stream names. */
 #include "aedile.h"
 
 #include <string.h>
 
 AEDILE_MANIFEST("manifest.json");
 
-/* What an operator can set. A misspelt key is an error, not a default. */
+/* The plugin's configuration. Unknown keys are rejected. */
 static bool configure(const plugin_string_t *json, plugin_string_t *prefix,
                       plugin_string_t *error) {
     *prefix = aedile_static("/");
@@ -50,8 +49,8 @@ bool exports_aedile_maintenance_maintenance_tick(aedile_report_t *report,
     uint64_t keys = count(&prefix);
     aedile_gauge("keys", (double)keys);
 
-    /* What is to be remembered lies below the plugin's own prefix. The same note
-     * a second time would be a log row for nothing. */
+    /* Persist the count under the plugin's own prefix. Skip unchanged values,
+     * because every write appends to the metadata log. */
     aedile_buffer_t note = aedile_own_key("keys"), value = {0}, summary = {0};
     aedile_add_u64(&value, keys);
     plugin_list_u8_t stored;

@@ -1,8 +1,7 @@
-"""{{name}}: counts the keys that begin with a prefix, and notes each change.
+"""{{name}}: counts the keys that begin with a prefix, and records each change.
 
-A plugin to start from. It has what most need: a configuration, a figure, a note
-that outlives the leader, and nothing that is proposed twice. PicoMQ names its
-streams by keys that begin with ``/``: by default it counts those.
+This starter shows configuration, a metric, state that survives failover, and
+idempotent writes. The default prefix ``/`` matches PicoMQ's stream names.
 """
 
 from aedile_plugin import IDLE, Plugin, Report, Text, each, fields, kv, own_key
@@ -11,7 +10,7 @@ from wit_world.imports import metrics, state
 
 class Maintenance(Plugin):
     def configure(self, json: str) -> dict:
-        """What an operator can set. A misspelt key is an error, not a default."""
+        """The plugin's configuration. Unknown keys are rejected."""
         config = fields(json, {"prefix": Text(default="/")})
         if not config["prefix"]:
             raise ValueError("configuration: prefix must not be empty")
@@ -22,8 +21,8 @@ class Maintenance(Plugin):
         pages = each(lambda after, limit: state.kv_keys(prefix, after, limit), lambda key: key)
         keys = sum(1 for _ in pages)
         metrics.gauge("keys", float(keys))
-        # What is to be remembered lies below the plugin's own prefix. The same
-        # note a second time would be a log row for nothing.
+        # Persist the count under the plugin's own prefix. Skip unchanged values,
+        # because every write appends to the metadata log.
         note = own_key("keys")
         if kv.get(note) == str(keys):
             return IDLE

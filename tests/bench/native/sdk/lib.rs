@@ -27,33 +27,33 @@ pub type StreamId = u64;
 /// Milliseconds since the Unix epoch.
 pub type TimestampMs = i64;
 
-/// What a tick did. The SDK gives it functions, so it is a type of this crate.
+/// The result of a tick. Defined here because the SDK adds inherent methods to it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Report {
-    /// For people.
+    /// One line for the run history.
     pub summary: String,
-    /// Things done.
+    /// Items completed.
     pub done: u64,
-    /// Things that failed.
+    /// Items that failed.
     pub failed: u64,
-    /// Whether more waits.
+    /// Whether work remains.
     pub more: bool,
 }
 
 /// When to try again.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Retry {
-    /// After so many milliseconds.
+    /// Minimum delay in milliseconds.
     pub after_ms: u64,
-    /// Why.
+    /// The reason, shown to the operator.
     pub reason: String,
 }
 
 /// How a tick failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Failure {
-    /// It may succeed later.
+    /// A transient failure.
     Retry(Retry),
-    /// It will not.
+    /// A failure that an operator must fix.
     Reject(String),
 }

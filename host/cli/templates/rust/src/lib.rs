@@ -1,8 +1,7 @@
-//! {{name}}: counts the keys that begin with a prefix, and notes each change.
+//! {{name}}: counts the keys that begin with a prefix, and records each change.
 //!
-//! A plugin to start from. It has what most need: a configuration, a figure, a
-//! note that outlives the leader, and nothing that is proposed twice. PicoMQ
-//! names its streams by keys that begin with `/`: by default it counts those.
+//! This starter shows configuration, a metric, state that survives failover, and
+//! idempotent writes. The default prefix `/` matches PicoMQ's stream names.
 
 use aedile_plugin::{Answer, Failure, Host, Plugin, Put, Report};
 use serde::Deserialize;
@@ -17,11 +16,11 @@ const PAGE: u32 = 1000;
 #[derive(Debug)]
 pub struct KeyCount;
 
-/// What an operator can set. A misspelt key is an error, not a default.
+/// The plugin's configuration. Unknown keys are rejected.
 #[derive(Debug, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
-    /// What the counted keys begin with.
+    /// Prefix of the keys to count.
     pub prefix: String,
 }
 
@@ -48,9 +47,9 @@ impl Plugin for KeyCount {
     fn tick(host: &mut impl Host, config: &Config) -> Result<Report, Failure> {
         let keys = count(host, &config.prefix);
         host.gauge("keys", keys as f64);
-        // What is to be remembered lies below the plugin's own prefix. The same
-        // note a second time would be a log row for nothing.
-        let (key, value) = (note(&host.plugin()), keys.to_string().into_bytes());
+        // Persist the count under the plugin's own prefix. Skip unchanged values, because
+        // every write appends to the metadata log.
+        let (key, value) = (count_key(&host.plugin()), keys.to_string().into_bytes());
         if host.kv_get(&key).as_ref() == Some(&value) {
             return Ok(Report::idle());
         }
@@ -68,8 +67,8 @@ impl Plugin for KeyCount {
     }
 }
 
-/// The key of the note.
-fn note(plugin: &str) -> String {
+/// The key that stores the last count.
+fn count_key(plugin: &str) -> String {
     format!("aedile/kv/{plugin}/keys")
 }
 

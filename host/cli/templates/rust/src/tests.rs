@@ -14,17 +14,17 @@ fn host() -> Host {
 }
 
 #[test]
-fn the_manifest_holds() {
-    check_manifest::<KeyCount>(env!("CARGO_PKG_VERSION")).expect("a manifest that a host takes");
+fn manifest_is_valid() {
+    check_manifest::<KeyCount>(env!("CARGO_PKG_VERSION")).expect("a valid manifest");
 }
 
 #[test]
-fn a_change_is_noted_once() {
+fn a_change_is_recorded_once() {
     let mut host = host();
     let report = host.tick::<KeyCount>("{}").expect("a report");
     assert_eq!(report.summary, "2 keys begin with /");
     assert_eq!(host.gauges["keys"], 2.0);
-    assert_eq!(host.take_calls(), [Call::PutKv(vec![note(NAME)])]);
+    assert_eq!(host.take_calls(), [Call::PutKv(vec![count_key(NAME)])]);
 
     let report = host.tick::<KeyCount>("{}").expect("a report");
     assert_eq!(report, Report::idle());
@@ -32,11 +32,11 @@ fn a_change_is_noted_once() {
 
     host.state.put("/returns", b"");
     host.tick::<KeyCount>("{}").expect("a report");
-    assert_eq!(host.state.kv[&note(NAME)], b"3");
+    assert_eq!(host.state.kv[&count_key(NAME)], b"3");
 }
 
 #[test]
-fn what_the_host_rejects_reaches_the_operator() {
+fn a_rejected_write_fails_the_tick() {
     let mut host = host();
     host.answers.push_back(Answer::Rejected("no".to_owned()));
     let failure = host.tick::<KeyCount>("{}").expect_err("rejected");
@@ -44,7 +44,7 @@ fn what_the_host_rejects_reaches_the_operator() {
 }
 
 #[test]
-fn mistakes_in_the_configuration_are_named() {
+fn invalid_configuration_is_rejected() {
     for (config, words) in [
         (r#"{"prefx":"/"}"#, "prefx"),
         (r#"{"prefix":""}"#, "must not be empty"),
