@@ -1,9 +1,7 @@
-//! The examples in `examples/` and the guest layers in `sdk/`: each is built
-//! with the toolchain of its language, as its README says, and run by the
-//! runtime of production on a cluster that PicoMQ wrote.
+//! Builds the example plugins and SDKs with each language's toolchain, and runs them on the
+//! production runtime against state written by PicoMQ.
 //!
-//! A toolchain that is not there is a failure that names what to install;
-//! `.ci/setup test` installs all of them.
+//! A missing toolchain fails the test with installation instructions.
 
 mod build;
 mod census;

@@ -1,4 +1,4 @@
-//! A cluster that PicoMQ wrote, and the runtime of production on it.
+//! Runs the production runtime against a captured PicoMQ cluster.
 
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 pub fn engine() -> Arc<Engine> {
     static ENGINE: LazyLock<Arc<Engine>> = LazyLock::new(|| {
         let clock: SharedClock = Arc::new(SystemClock);
-        // The bounds of production but for the time, which a busy machine takes.
+        // Production limits, with more time to allow for a busy machine.
         let options = EngineOptions {
             compile_timeout: Duration::from_secs(600),
             ..EngineOptions::default()
@@ -44,7 +44,7 @@ impl Stage {
         }
     }
 
-    /// The state that its log stands for.
+    /// The state obtained by replaying the log.
     pub async fn state(&self) -> State {
         let mut raw = outside::connect(&self.captured.meta_url()).await;
         let state = outside::state(&mut raw).await;
@@ -89,8 +89,8 @@ impl Stage {
         runs
     }
 
-    /// Run this plugin and no other until nothing is left to do, as
-    /// `aedile run --until-idle` does, with all that its manifest wants.
+    /// Runs only this plugin until it is idle, with all the grants that its manifest
+    /// requests.
     pub async fn pass(&self, name: &str, module: Arc<[u8]>, config: Value) -> Outcome {
         let clock: SharedClock = Arc::new(SystemClock);
         let url: MetaUrl = self.captured.meta_url().parse().expect("a URL");

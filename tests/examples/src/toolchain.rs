@@ -1,4 +1,4 @@
-//! Where the compilers of the guest languages are.
+//! Locates the compilers for the plugin languages.
 
 use std::env;
 use std::path::{Path, PathBuf};
@@ -97,7 +97,7 @@ impl Toolchain {
                  apt-get install --no-install-recommends rustc-web cargo-web rust-web-src",
             );
         }
-        // Those of the build that runs this test are for another target.
+        // The enclosing build's settings are for another target.
         for name in [
             "RUSTFLAGS",
             "CARGO_ENCODED_RUSTFLAGS",
@@ -165,10 +165,10 @@ fn absent<T>(what: &str, how: &str) -> T {
     panic!("{what} is not installed, and a test that needs it does not pass without: {how}")
 }
 
-/// What a command prints; it must succeed.
+/// Runs a command and returns its output.
 ///
 /// # Panics
-/// If it cannot be started or fails, with all that it said.
+/// If the command fails. The message includes its output.
 pub(crate) fn output(command: &mut Command) -> String {
     let output = command
         .output()
@@ -186,7 +186,7 @@ pub(crate) fn output(command: &mut Command) -> String {
 /// Run a command that must succeed.
 ///
 /// # Panics
-/// If it cannot be started or fails, with all that it said.
+/// If the command fails. The message includes its output.
 pub fn run(command: &mut Command) {
     output(command);
 }

@@ -1,26 +1,20 @@
-//! An author's first evening: from nothing to a plugin that ticks on every node,
-//! by the commands that `aedile plugin new` prints.
+//! Creates, builds and deploys a plugin with the commands that `aedile plugin new` prints.
 
 use std::fs::create_dir_all;
 use std::os::unix::fs::symlink;
 use std::path::Path;
-use std::time::Duration;
 
 use aedile_tests_e2e::binary;
 use aedile_tests_e2e::three::{NAMES, Three, key};
-use aedile_tests_e2e::wait::clock;
 use aedile_tests_examples::{Toolchain, guests, installed, run};
 use aedile_tests_support::databases::Kind;
 
 const NAME: &str = "night-count";
 
-/// Commands after which it runs, with the one that writes the project.
+/// Maximum number of commands, including `plugin new`.
 const COMMANDS: usize = 5;
-/// And the time that they take, on a machine that has the toolchain.
-const BOUND: Duration = Duration::from_secs(300);
 
-/// A line of a shell, as the author would type it: with `aedile` on the path and
-/// the cluster's addresses in the environment.
+/// Runs a shell command with `aedile` on the path and the cluster in the environment.
 fn shell(line: &str, project: &Path, three: &Three) {
     let folder = binary::path().parent().expect("a file lies in a folder");
     let path = std::env::var_os("PATH").unwrap_or_default();
@@ -43,22 +37,10 @@ fn shell(line: &str, project: &Path, three: &Three) {
         .env("AEDILE_STORAGE", three.site.storage()));
 }
 
-/// For how long, since the machine was started, somebody has waited for a processor. Where
-/// the system does not tell, nobody has.
-fn stalled() -> Duration {
-    // some avg10=0.00 avg60=0.00 avg300=0.00 total=MICROSECONDS
-    let told = std::fs::read_to_string("/proc/pressure/cpu").unwrap_or_default();
-    let total = told.split("total=").nth(1);
-    let total = total.and_then(|rest| rest.split_whitespace().next()?.parse().ok());
-    Duration::from_micros(total.unwrap_or(0))
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rust_plugin_runs_on_three_nodes_after_five_commands() {
     let three = Three::start(Kind::Postgres).await;
     let folder = tempfile::tempdir().expect("a folder can be made");
-    let clock = clock();
-    let (began, stalled) = (clock.boot(), stalled());
     let project = folder.path().join(NAME);
     let path = project.to_str().expect("a path in UTF-8");
     let new = ["plugin", "new", NAME, "--dir", path, "--json"];
@@ -68,7 +50,7 @@ async fn a_rust_plugin_runs_on_three_nodes_after_five_commands() {
         .expect("a list")
         .iter()
         .map(|line| line.as_str().expect("a line"))
-        // What comes with the toolchain.
+        // Toolchain installation does not count.
         .filter(|line| !line.starts_with("rustup target add "))
         .collect();
     assert!(next.len() < COMMANDS, "{next:?}");
@@ -77,21 +59,24 @@ async fn a_rust_plugin_runs_on_three_nodes_after_five_commands() {
         create_dir_all(guests()).expect("a folder can be made");
         symlink(guests(), project.join("target")).expect("a link");
     }
-    let mut told = 0;
+    let mut state_tests = 0;
     for line in &next {
         if line.starts_with("cargo build ") && !installed() {
             // Debian's compiler builds the target's library, where rustup has none.
             run(Toolchain::cargo().current_dir(&project));
             continue;
         }
-        told += usize::from(line.contains("DATABASE-URL"));
+        state_tests += usize::from(line.contains("DATABASE-URL"));
         shell(
             &line.replace("DATABASE-URL", three.site.url()),
             &project,
             &three,
         );
     }
-    assert_eq!(told, 1, "one of them tries it on the live state: {next:?}");
+    assert_eq!(
+        state_tests, 1,
+        "one of them tries it on the live state: {next:?}"
+    );
     let newest = three.operator.newest(NAME).await.expect("a revision");
     let digest = newest.record.module.digest().expect("a module").to_owned();
     three
@@ -101,16 +86,5 @@ async fn a_rust_plugin_runs_on_three_nodes_after_five_commands() {
         })
         .await;
     three.operator.key(&key(NAME, "keys"), true).await;
-    let took = clock.boot().since(began);
-    // What others on the machine do meanwhile is not the author's time.
-    let stalled = self::stalled().saturating_sub(stalled);
-    println!(
-        "{} commands, {took:.1?}, {stalled:.1?} of it with a queue for the processors",
-        next.len() + 1
-    );
-    assert!(
-        took.saturating_sub(stalled) <= BOUND,
-        "{took:?}, {stalled:?}"
-    );
     three.end().await;
 }

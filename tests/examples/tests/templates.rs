@@ -15,7 +15,7 @@ const NAME: &str = "night-count";
 const MODULE: &str = "night_count.wasm";
 
 /// Write a project, build it as given, run it on a cluster.
-async fn holds(language: &str, build: impl FnOnce(&Path)) {
+async fn build_and_run(language: &str, build: impl FnOnce(&Path)) {
     let folder = tempfile::tempdir().expect("a folder can be made");
     let project = folder.path().join("project");
     let path = project.to_str().expect("a path in UTF-8");
@@ -46,7 +46,7 @@ async fn holds(language: &str, build: impl FnOnce(&Path)) {
     }
     let noted = stage.text("aedile/kv/night-count/keys").await;
     assert_eq!(noted, Some(keys.to_string()));
-    // Noted once, though a pass goes round again after it.
+    // Recorded only once, although the write triggers another tick.
     let runs = stage.runs().await;
     let summaries: Vec<_> = runs.iter().map(|run| run.summary.as_str()).collect();
     assert_eq!(summaries, [format!("{keys} keys begin with /")]);
@@ -55,14 +55,14 @@ async fn holds(language: &str, build: impl FnOnce(&Path)) {
 /// One test, one after the other: compiling a runtime takes all cores.
 #[tokio::test(flavor = "multi_thread")]
 async fn projects_in_c_javascript_and_python_build_and_run() {
-    holds("c", |project| {
+    build_and_run("c", |project| {
         let clang = format!("CLANG={}", Toolchain::clang().display());
         run(Command::new("make")
             .current_dir(project)
             .args(["--silent", &clang]));
     })
     .await;
-    holds("js", |project| {
+    build_and_run("js", |project| {
         // What `npm ci` makes: the lock file is that of examples/js-census.
         symlink(Toolchain::node_modules(), project.join("node_modules")).expect("a link");
         run(Command::new("npm")
@@ -70,7 +70,7 @@ async fn projects_in_c_javascript_and_python_build_and_run() {
             .args(["run", "--silent", "build"]));
     })
     .await;
-    holds("python", |project| {
+    build_and_run("python", |project| {
         run(Command::new(Toolchain::python())
             .current_dir(project)
             .args(["vendor/aedile_plugin/build.py", "plugin.py", MODULE]));
@@ -78,7 +78,7 @@ async fn projects_in_c_javascript_and_python_build_and_run() {
     .await;
 }
 
-/// What the test above links or reuses is what a project would install.
+/// The test above reuses the examples' toolchains, so the templates must pin the same ones.
 #[test]
 fn projects_install_what_the_examples_do() {
     let root = aedile_tests_examples::root();
