@@ -1,31 +1,31 @@
 /// <reference path="./aedile-maintenance-types.d.ts" />
 declare module 'aedile:maintenance/commands@0.1.0' {
   /**
-   * Expire every reservation that has lapsed. The host fills in the time, by
-   * the database's clock: no plugin and no node clock decides what has lapsed.
+   * Expire every reservation that is past its deadline. The host supplies the time from
+   * the database clock, so plugins and node clocks cannot affect what expires.
    */
   export function expireReservations(): Answer;
   /**
-   * Remove marks from the destroyed queue. The host rejects an id whose bytes
-   * must go and were not deleted in this term.
+   * Remove marks from the destroyed queue. The host rejects an id if its mark requires a
+   * storage delete and that delete has not succeeded in this term.
    */
   export function cleanDestroyed(ids: BigUint64Array): Array<Answer>;
   /**
-   * Store values. Keys must lie below `aedile/kv/<plugin>/`, or below a
-   * prefix that the operator granted.
+   * Store values. Keys must start with `aedile/kv/<plugin>/` or a prefix that the
+   * operator granted.
    */
   export function putKv(entries: Array<Put>): Array<Answer>;
   /**
-   * Store values whose key is absent: `redundant` if it is not.
+   * Store values for keys that do not exist. An existing key returns `redundant`.
    */
   export function putKvIfAbsent(entries: Array<Put>): Array<Answer>;
   /**
-   * Remove keys. `redundant` if a key was absent. Prefixes as for `put-kv`.
+   * Remove keys. A missing key returns `redundant`. The prefix rules of `put-kv` apply.
    */
   export function deleteKv(keys: Array<string>): Array<Answer>;
   /**
-   * Destructive: move the start of streams forward. What lies below can no
-   * longer be read.
+   * Destructive: advance the start offsets of streams. Earlier data can no longer be
+   * read.
    */
   export function trimStream(trims: Array<Trim>): Array<Answer>;
   /**
@@ -33,12 +33,12 @@ declare module 'aedile:maintenance/commands@0.1.0' {
    */
   export function deleteStream(streams: Array<StreamAt>): Array<Answer>;
   /**
-   * Destructive: unindex objects that lie wholly below the start of their
-   * stream, and mark them destroyed. The host rejects any other object.
+   * Destructive: remove objects that end at or below their stream's start offset from
+   * the catalog, and mark them destroyed. The host rejects any other object.
    */
   export function compactAway(compactions: Array<Compaction>): Array<Answer>;
   /**
-   * Destructive: ask nodes to hand streams over.
+   * Destructive: request the transfer of streams to other nodes.
    */
   export function transferStream(transfers: Array<Transfer>): Array<Answer>;
   export type ObjectId = import('aedile:maintenance/types@0.1.0').ObjectId;
@@ -51,7 +51,7 @@ declare module 'aedile:maintenance/commands@0.1.0' {
    */
   export interface Put {
     /**
-     * The key, below the plugin's own prefix or a granted one.
+     * The key, under the plugin's own prefix or a granted prefix.
      */
     key: string,
     /**
@@ -60,7 +60,7 @@ declare module 'aedile:maintenance/commands@0.1.0' {
     value: Uint8Array,
   }
   /**
-   * Where a stream is to begin.
+   * A request to advance a stream's start offset.
    */
   export interface Trim {
     /**
@@ -68,7 +68,7 @@ declare module 'aedile:maintenance/commands@0.1.0' {
      */
     id: StreamId,
     /**
-     * Its epoch as the plugin saw it.
+     * The stream epoch that the plugin read.
      */
     epoch: bigint,
     /**
@@ -85,12 +85,12 @@ declare module 'aedile:maintenance/commands@0.1.0' {
      */
     id: StreamId,
     /**
-     * Its epoch as the plugin saw it.
+     * The stream epoch that the plugin read.
      */
     epoch: bigint,
   }
   /**
-   * Objects that are to leave the catalog of one stream.
+   * A request to remove objects of one stream from the catalog.
    */
   export interface Compaction {
     /**
@@ -98,7 +98,7 @@ declare module 'aedile:maintenance/commands@0.1.0' {
      */
     id: StreamId,
     /**
-     * Its epoch as the plugin saw it.
+     * The stream epoch that the plugin read.
      */
     epoch: bigint,
     /**
@@ -107,7 +107,7 @@ declare module 'aedile:maintenance/commands@0.1.0' {
     objects: BigUint64Array,
   }
   /**
-   * A stream and where it is to go.
+   * A request to move a stream to another node.
    */
   export interface Transfer {
     /**
@@ -115,11 +115,11 @@ declare module 'aedile:maintenance/commands@0.1.0' {
      */
     id: StreamId,
     /**
-     * The node that has it.
+     * The current owner.
      */
     source: NodeId,
     /**
-     * The node that is to have it.
+     * The new owner.
      */
     target: NodeId,
   }

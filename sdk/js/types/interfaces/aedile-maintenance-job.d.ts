@@ -1,8 +1,8 @@
 /// <reference path="./aedile-maintenance-types.d.ts" />
 declare module 'aedile:maintenance/job@0.1.0' {
   /**
-   * Time of this tick by the database's clock. It does not move during the
-   * tick, so that a tick is a function of its inputs.
+   * The tick's time, from the database clock. It is constant during the tick, which
+   * keeps ticks deterministic.
    */
   export function now(): TimestampMs;
   /**
@@ -22,21 +22,21 @@ declare module 'aedile:maintenance/job@0.1.0' {
    */
   export function config(): string;
   /**
-   * CPU time that this tick may still use, in milliseconds.
+   * Remaining CPU time for this tick, in milliseconds.
    */
   export function cpuLeftMs(): bigint;
   /**
-   * Wall time that this tick may still use, in milliseconds.
+   * Remaining wall-clock time for this tick, in milliseconds.
    */
   export function wallLeftMs(): bigint;
   /**
-   * True once the tick should return soon: the node stops, the lease ends
-   * or the budget is nearly used up. A tick that goes on is interrupted.
+   * True once the tick should return: the node is stopping, the lease is ending or the
+   * budget is nearly exhausted. A tick that keeps running is interrupted.
    */
   export function shouldStop(): boolean;
   /**
-   * A seed for choices that should differ from tick to tick. The same tick
-   * run again (a plan) gets the same seed.
+   * A seed for pseudo-random choices. Rerunning the same tick, as a plan does, gives the
+   * same seed.
    */
   export function seed(): bigint;
   export type TimestampMs = import('aedile:maintenance/types@0.1.0').TimestampMs;

@@ -1,26 +1,25 @@
 declare module 'aedile:maintenance/logging@0.1.0' {
   /**
-   * Write one line to the host's log under the plugin's name. Control
-   * characters are escaped. Past the tick's log budget lines are dropped
-   * and counted.
+   * Write one line to the host's log under the plugin's name. Control characters are
+   * escaped. Lines that exceed the tick's log budget are dropped and counted.
    */
   export function log(level: Level, message: string): void;
   /**
-   * How much a line matters.
+   * The severity of a log line.
    * # Variants
    * 
    * ## `"debug"`
    * 
-   * Of use to the plugin's author.
+   * Diagnostic detail for the plugin's author.
    * ## `"info"`
    * 
-   * Of use to an operator who is looking.
+   * Normal activity.
    * ## `"warn"`
    * 
-   * An operator should look at it in time.
+   * A problem that an operator should investigate.
    * ## `"error"`
    * 
-   * An operator should look at it now.
+   * A problem that needs immediate attention.
    */
   export type Level = 'debug' | 'info' | 'warn' | 'error';
 }

@@ -1,15 +1,15 @@
 declare module 'aedile:maintenance/maintenance@0.1.0' {
   /**
-   * Check a configuration: JSON text, an object. Called before the plugin's
-   * first tick with it; the text of an error is shown to the operator.
+   * Validate a configuration, given as a JSON object. Called before the first tick with
+   * that configuration. The error message is shown to the operator.
    */
   export function validateConfig(config: string): void;
   /**
-   * Do one portion of the work.
+   * Do a bounded amount of work.
    */
   export function tick(): Report;
   /**
-   * What a tick did.
+   * The result of a successful tick.
    */
   export interface Report {
     /**
@@ -17,44 +17,44 @@ declare module 'aedile:maintenance/maintenance@0.1.0' {
      */
     summary: string,
     /**
-     * How many things it did, in the plugin's own unit.
+     * Number of items completed, in a unit that the plugin chooses.
      */
     done: bigint,
     /**
-     * How many things it left because they failed.
+     * Number of items that failed.
      */
     failed: bigint,
     /**
-     * Whether more is waiting: the host then ticks again at once.
+     * Whether work remains. If so, the host starts another tick immediately.
      */
     more: boolean,
   }
   /**
-   * Ask to be called again later.
+   * A request to retry the tick later.
    */
   export interface Retry {
     /**
-     * How long to wait at least, in milliseconds; 0 leaves it to the host.
+     * Minimum delay in milliseconds; 0 lets the host choose.
      */
     afterMs: bigint,
     /**
-     * Why, for the operator.
+     * The reason, shown to the operator.
      */
     reason: string,
   }
   /**
-   * Why a tick failed, and what the host is to do.
+   * The result of a failed tick.
    */
   export type Failure = FailureRetry | FailureReject;
   /**
-   * Try again after a while.
+   * A transient failure: retry after a delay.
    */
   export interface FailureRetry {
     tag: 'retry',
     val: Retry,
   }
   /**
-   * Trying again is of no use until an operator acts; the text says how.
+   * A failure that an operator must fix. The message should say how.
    */
   export interface FailureReject {
     tag: 'reject',

@@ -5,20 +5,20 @@ declare module 'aedile:maintenance/state@0.1.0' {
    */
   export function appliedIndex(): LogIndex;
   /**
-   * Sizes of the state. Costs nothing.
+   * Entry counts of the state. Takes constant time.
    */
   export function sizes(): Counts;
   /**
-   * Reservations that have lapsed at the tick's time, by deadline and id.
-   * Not paged by a cursor: an expiry removes them all.
+   * Reservations past their deadline at the tick's time, ordered by deadline and id.
+   * There is no cursor, because one `expire-reservations` removes them all.
    */
   export function lapsedReservations(limit: number): Array<Reservation>;
   /**
-   * How many reservations have lapsed at the tick's time, counted up to `limit`.
+   * Number of reservations past their deadline at the tick's time, up to `limit`.
    */
   export function lapsedCount(limit: number): number;
   /**
-   * The destroyed queue in order, without what is parked or backed off.
+   * The destroyed queue in order, excluding objects that are parked or in backoff.
    */
   export function destroyed(after: bigint | undefined, limit: number): Array<Mark>;
   /**
@@ -26,7 +26,7 @@ declare module 'aedile:maintenance/state@0.1.0' {
    */
   export function objects(after: ObjectId | undefined, limit: number): Array<Object>;
   /**
-   * Ids of objects in order: thirty times cheaper than the records.
+   * Object ids in order. Much cheaper than fetching the full records.
    */
   export function objectIds(after: ObjectId | undefined, limit: number): BigUint64Array;
   /**
@@ -54,12 +54,12 @@ declare module 'aedile:maintenance/state@0.1.0' {
    */
   export function kvGet(key: string): Uint8Array | undefined;
   /**
-   * Entries whose key begins with `prefix`, by key bytes. A page ends early
-   * when its bytes reach the limit of a host call.
+   * Entries whose key starts with `prefix`, in byte order. A page ends early when it
+   * reaches the size limit of a host call.
    */
   export function kvScan(prefix: string, after: string | undefined, limit: number): Array<KvEntry>;
   /**
-   * Keys alone, as `kv-scan`.
+   * Like `kv-scan`, but returns only the keys.
    */
   export function kvKeys(prefix: string, after: string | undefined, limit: number): Array<string>;
   export type ObjectId = import('aedile:maintenance/types@0.1.0').ObjectId;
@@ -69,7 +69,7 @@ declare module 'aedile:maintenance/state@0.1.0' {
   export type TimestampMs = import('aedile:maintenance/types@0.1.0').TimestampMs;
   export type Operation = import('aedile:maintenance/types@0.1.0').Operation;
   /**
-   * A reservation: an object id given out for an upload.
+   * An object id reserved for an upload.
    */
   export interface Reservation {
     /**
@@ -77,7 +77,7 @@ declare module 'aedile:maintenance/state@0.1.0' {
      */
     id: ObjectId,
     /**
-     * When it lapses.
+     * When the reservation expires.
      */
     deadline: TimestampMs,
   }
@@ -86,7 +86,7 @@ declare module 'aedile:maintenance/state@0.1.0' {
    */
   export interface Mark {
     /**
-     * Place in the queue; the key of its pages.
+     * Position in the queue, used as the pagination cursor.
      */
     seq: bigint,
     /**
@@ -94,7 +94,7 @@ declare module 'aedile:maintenance/state@0.1.0' {
      */
     id: ObjectId,
     /**
-     * What is to happen to its bytes.
+     * How to handle the object's data.
      */
     operation: Operation,
   }
@@ -123,7 +123,7 @@ declare module 'aedile:maintenance/state@0.1.0' {
      */
     kind: ObjectKind,
     /**
-     * Size in bytes as committed; for a composite, of what it links.
+     * Committed size in bytes. For a composite, the size of the linked data.
      */
     size: bigint,
     /**
@@ -152,7 +152,7 @@ declare module 'aedile:maintenance/state@0.1.0' {
      */
     startOffset: bigint,
     /**
-     * Offset after the last.
+     * End offset, exclusive.
      */
     endOffset: bigint,
     /**
@@ -165,7 +165,7 @@ declare module 'aedile:maintenance/state@0.1.0' {
     committed: TimestampMs,
   }
   /**
-   * Where a page of stream objects goes on.
+   * A pagination cursor for `stream-objects`.
    */
   export interface StreamCursor {
     /**
@@ -190,11 +190,11 @@ declare module 'aedile:maintenance/state@0.1.0' {
      */
     epoch: bigint,
     /**
-     * First offset that is still there.
+     * First readable offset.
      */
     startOffset: bigint,
     /**
-     * Offset after the last.
+     * End offset, exclusive.
      */
     endOffset: bigint,
     /**
@@ -215,15 +215,15 @@ declare module 'aedile:maintenance/state@0.1.0' {
      */
     id: NodeId,
     /**
-     * Its epoch: when it started, in milliseconds, unless it was set.
+     * Its epoch. Defaults to the node's start time in milliseconds.
      */
     epoch: bigint,
     /**
-     * Its address for clients; empty if it gave none.
+     * Its address for clients; empty if none was registered.
      */
     httpAddress: string,
     /**
-     * How many streams it wants, relative to other nodes.
+     * Its weight in stream placement, relative to other nodes.
      */
     slots: number,
   }
@@ -241,7 +241,7 @@ declare module 'aedile:maintenance/state@0.1.0' {
     value: Uint8Array,
   }
   /**
-   * Sizes of the state.
+   * Entry counts of the state.
    */
   export interface Counts {
     /**
@@ -257,7 +257,7 @@ declare module 'aedile:maintenance/state@0.1.0' {
      */
     objects: bigint,
     /**
-     * Reservations, lapsed or not.
+     * Reservations, including those past their deadline.
      */
     reservations: bigint,
     /**

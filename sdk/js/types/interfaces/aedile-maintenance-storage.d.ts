@@ -1,123 +1,121 @@
 /// <reference path="./aedile-maintenance-types.d.ts" />
 declare module 'aedile:maintenance/storage@0.1.0' {
   /**
-   * Delete the bytes of destroyed objects. The host, not the plugin, decides
-   * whether an object may go. One outcome an id, in the order given.
+   * Delete destroyed objects from storage. The host decides whether each object is safe
+   * to delete. Returns one outcome per id, in input order.
    */
   export { _delete as delete };
   function _delete(ids: BigUint64Array): Array<DeleteOutcome>;
   /**
-   * Keys below `prefix` in the store's order, after the key `after`.
+   * List keys under `prefix` in the store's order, starting after the key `after`.
    */
   export function list(prefix: string, after: string | undefined, limit: number): Array<Stored>;
   /**
-   * What the store has of an object; none if nothing.
+   * Get an object's metadata, or none if it is not in the store.
    */
   export function head(id: ObjectId): Stored | undefined;
   /**
-   * `length` bytes of an object from `offset` on; fewer where it ends.
-   * None if there is no such object.
+   * Read up to `length` bytes of an object, starting at `offset`. Returns fewer bytes at
+   * the end of the object, and none if the object does not exist.
    */
   export function read(id: ObjectId, offset: bigint, length: number): Uint8Array | undefined;
   /**
-   * Do the next portion of the host's sweep for orphans. The sweep is the
-   * host's own: a plugin only drives it. It notes in the key-value map when
-   * an orphan was first seen; nothing is deleted.
+   * Advance the host's orphan sweep by one step. The host owns the sweep and records in
+   * the key-value map when each orphan was first seen. Deletes nothing.
    */
   export function findOrphans(): Sweep;
   /**
-   * Destructive: delete the bytes of orphans that a complete sweep of this
-   * term found old enough. The host judges each again right before it goes.
-   * One outcome an id, in the order given.
+   * Destructive: delete orphans that a complete sweep in this term found to be past the
+   * grace period. The host rechecks each one just before deleting it. Returns one
+   * outcome per id, in input order.
    */
   export function deleteOrphan(ids: BigUint64Array): Array<DeleteOutcome>;
   export type ObjectId = import('aedile:maintenance/types@0.1.0').ObjectId;
   export type TimestampMs = import('aedile:maintenance/types@0.1.0').TimestampMs;
   export type HostError = import('aedile:maintenance/types@0.1.0').HostError;
   /**
-   * Why the host did not pass a delete on to the store.
+   * The reason why the host refused a delete.
    */
   export type Refusal = RefusalNotMarked | RefusalKeepData | RefusalConflict | RefusalParked | RefusalStoreSuspect;
   /**
-   * The destroyed queue does not name the object.
+   * The object is not in the destroyed queue.
    */
   export interface RefusalNotMarked {
     tag: 'not-marked',
   }
   /**
-   * The mark keeps the data.
+   * The object's mark is `keep-data`.
    */
   export interface RefusalKeepData {
     tag: 'keep-data',
   }
   /**
-   * A conflict: the object is live, reserved, or linked by a composite.
-   * The text says which.
+   * The object is live, reserved or linked by a composite. The message says which.
    */
   export interface RefusalConflict {
     tag: 'conflict',
     val: string,
   }
   /**
-   * The object is parked; the text says why.
+   * The object is parked, for the given reason.
    */
   export interface RefusalParked {
     tag: 'parked',
     val: string,
   }
   /**
-   * A check on the store as a whole failed, as for the wrong bucket.
-   * Nothing is deleted until an operator acts.
+   * A store-wide safety check failed, for example because the bucket is wrong.
+   * Nothing is deleted until an operator fixes the cause.
    */
   export interface RefusalStoreSuspect {
     tag: 'store-suspect',
     val: string,
   }
   /**
-   * What became of one object's bytes.
+   * The result of deleting one object from storage.
    */
   export type DeleteOutcome = DeleteOutcomeDeleted | DeleteOutcomeAbsent | DeleteOutcomeThrottled | DeleteOutcomeRetry | DeleteOutcomeDenied | DeleteOutcomeRefused;
   /**
-   * The store confirmed that they are gone.
+   * The store confirmed the delete.
    */
   export interface DeleteOutcomeDeleted {
     tag: 'deleted',
   }
   /**
-   * They were not there.
+   * The object did not exist.
    */
   export interface DeleteOutcomeAbsent {
     tag: 'absent',
   }
   /**
-   * The store asks for less; try in a later tick.
+   * The store is throttling requests; retry in a later tick.
    */
   export interface DeleteOutcomeThrottled {
     tag: 'throttled',
   }
   /**
-   * It failed and may succeed later; the text says how.
+   * The delete failed with the given error and may succeed later.
    */
   export interface DeleteOutcomeRetry {
     tag: 'retry',
     val: string,
   }
   /**
-   * The store refuses; the text says how.
+   * The store denied the request with the given error.
    */
   export interface DeleteOutcomeDenied {
     tag: 'denied',
     val: string,
   }
   /**
-   * The host refused; the store was not asked.
+   * The host refused the delete and did not send it to the store.
    */
   export interface DeleteOutcomeRefused {
     tag: 'refused',
     val: Refusal,
   }
   /**
-   * Bytes in the store.
+   * Metadata of a stored object.
    */
   export interface Stored {
     /**
@@ -125,7 +123,7 @@ declare module 'aedile:maintenance/storage@0.1.0' {
      */
     key: string,
     /**
-     * The object whose key this is; none for anything else.
+     * The object id, or none if this is not the key of a data object.
      */
     id?: ObjectId,
     /**
@@ -133,40 +131,39 @@ declare module 'aedile:maintenance/storage@0.1.0' {
      */
     size: bigint,
     /**
-     * When they were written, by the store's clock.
+     * Last modification time, from the store's clock.
      */
     modified: TimestampMs,
   }
   /**
-   * How far the host's sweep for orphans has come. An orphan is a data object
-   * in the store that the catalog does not know and no composite links.
+   * Progress of the host's orphan sweep. An orphan is a stored data object that is
+   * neither in the catalog nor linked by a composite.
    */
   export interface Sweep {
     /**
-     * Keys of any kind that were looked at.
+     * Number of keys listed, of any kind.
      */
     listed: bigint,
     /**
-     * Orphans among them, of whatever age.
+     * Number of orphans found, of any age.
      */
     candidates: bigint,
     /**
-     * Their bytes.
+     * Total size of those orphans in bytes.
      */
     bytes: bigint,
     /**
-     * Whether every key was looked at. Until then nothing can be deleted.
+     * Whether every key has been listed. Nothing can be deleted until then.
      */
     complete: boolean,
     /**
-     * Orphans that are old enough and were not given before in this sweep,
-     * at most 1000. Empty: there are no more, and the next call begins a
-     * new sweep if this one is complete.
+     * Up to 1000 orphans that are past the grace period and have not yet been returned
+     * in this sweep. If this is empty and the sweep is complete, the next call starts
+     * a new sweep.
      */
     ripe: BigUint64Array,
     /**
-     * Why none is given although the sweep is complete; none if nothing
-     * stands against it.
+     * The reason why deletion is blocked although the sweep is complete, if any.
      */
     held?: string,
   }

@@ -1,14 +1,14 @@
 declare module 'aedile:maintenance/types@0.1.0' {
   /**
-   * Number of an object in the catalog. Never reused by a correct node.
+   * Identifies an object in the catalog. A correct node never reuses an id.
    */
   export type ObjectId = bigint;
   /**
-   * Number of a stream.
+   * Identifies a stream.
    */
   export type StreamId = bigint;
   /**
-   * Number of a node. Negative numbers are valid.
+   * Identifies a node. Negative ids are valid.
    */
   export type NodeId = number;
   /**
@@ -20,64 +20,65 @@ declare module 'aedile:maintenance/types@0.1.0' {
    */
   export type TimestampMs = bigint;
   /**
-   * What is to happen to the bytes of a destroyed object.
+   * How to handle the data of a destroyed object.
    * # Variants
    * 
    * ## `"delete"`
    * 
-   * The object's bytes go.
+   * Delete the object from storage.
    * ## `"keep-data"`
    * 
-   * The catalog forgets the object, its bytes stay: a composite reads them.
+   * Keep the object in storage, because a composite links it.
    * ## `"deep-delete"`
    * 
-   * The object is a composite: the objects it links go, then its own bytes.
+   * The object is a composite: delete the objects it links, then the composite.
    */
   export type Operation = 'delete' | 'keep-data' | 'deep-delete';
   /**
-   * What became of one proposed command, or of one item of it.
+   * The result of a proposed command, or of one item in it.
    */
   export type Answer = AnswerApplied | AnswerRedundant | AnswerRejected | AnswerUnknown;
   /**
-   * It changed the state.
+   * The command changed the state.
    */
   export interface AnswerApplied {
     tag: 'applied',
   }
   /**
-   * It was applied and changed nothing: somebody else did it before.
+   * The command had no effect, because the change had already been made.
    */
   export interface AnswerRedundant {
     tag: 'redundant',
   }
   /**
-   * The host or the log refused it; the text says which rule.
+   * The host or the log rejected the command, for the given reason.
    */
   export interface AnswerRejected {
     tag: 'rejected',
     val: string,
   }
   /**
-   * The reply was lost and a snapshot covers the place where it would
-   * stand. An author does nothing: the next tick sees the state.
+   * The result is unknown: the reply was lost, and a snapshot has replaced that part
+   * of the log. No action is needed, because the next tick reads the resulting
+   * state.
    */
   export interface AnswerUnknown {
     tag: 'unknown',
   }
   /**
-   * A failure of a host function that the plugin may handle. A lost lease
-   * or an exceeded limit is not one of these: it ends the tick.
+   * A host function error that the plugin may handle. Losing the lease or exceeding a
+   * limit aborts the tick instead.
    */
   export type HostError = HostErrorInvalidArgument | HostErrorUnavailable;
   /**
-   * An argument is out of its range; the text says which and the range.
+   * An argument is out of range. The message names it and the valid range.
    */
   export interface HostErrorInvalidArgument {
     tag: 'invalid-argument',
     val: string,
   }
   /**
-   * The host cannot serve the call now; the next tick may succeed.
+   * The host is temporarily unable to serve the call; the next tick may succeed.
    */
   export interface HostErrorUnavailable {
     tag: 'unavailable',

@@ -15,8 +15,8 @@ class Maintenance(Protocol):
     @abstractmethod
     def validate_config(self, config: str) -> None:
         """
-        Check a configuration: JSON text, an object. Called before the plugin's
-        first tick with it; the text of an error is shown to the operator.
+        Validate a configuration, given as a JSON object. Called before the first tick with
+        that configuration. The error message is shown to the operator.
         
         Raises: `componentize_py_types.Err(wit_world.imports.str)`
         """
@@ -25,7 +25,7 @@ class Maintenance(Protocol):
     @abstractmethod
     def tick(self) -> maintenance.Report:
         """
-        Do one portion of the work.
+        Do a bounded amount of work.
         
         Raises: `componentize_py_types.Err(wit_world.imports.maintenance.Failure)`
         """
