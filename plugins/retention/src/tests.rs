@@ -149,7 +149,7 @@ fn trims_everything_before_an_old_object() {
 
 #[test]
 fn keeps_at_least_max_bytes() {
-    for (most, expect) in [
+    for (max, expect) in [
         (100, None),
         (99, None),
         (91, None),
@@ -168,7 +168,7 @@ fn keeps_at_least_max_bytes() {
             .filter(|object| object.end_offset > start)
             .map(|object| object.size)
             .sum();
-        assert!(kept >= most, "{kept} of {max}");
+        assert!(kept >= max, "{kept} of {max}");
         assert_eq!(trims(&mut host, &config), [], "once is enough");
     }
 }

@@ -1,7 +1,7 @@
 use aedile_plugin::testing::{Call, Host, check_manifest};
 use aedile_plugin::{Answer, Failure, Report};
 
-use super::{KeyCount, note};
+use super::{KeyCount, count_key};
 
 const NAME: &str = "{{name}}";
 
