@@ -92,7 +92,7 @@ fn a_wrong_value_names_its_place_and_what_would_be_right() {
         (
             &["--ttl", "10"][..],
             None,
-            "--ttl: `10` is no duration with its unit, such as 10s",
+            "--ttl: `10` is not a valid duration; write it like 10s",
         ),
         (
             &["--ttl", "1s"],

@@ -261,5 +261,5 @@ fn flags_files_and_plugins_share_one_grammar() {
     std::fs::write(&path, file.replace("7 days", "7 dyas")).unwrap();
     cluster
         .run(&["check"])
-        .says(&["max-age: `7 dyas` is no duration"]);
+        .says(&["max-age: `7 dyas` is not a valid duration"]);
 }

@@ -342,7 +342,10 @@ mod tests {
                 "[schedule]\non-demand = true\ncron = \"* * * * *\"",
                 "only one of",
             ),
-            ("[schedule]\ninterval = \"30 parsecs\"", "is no duration"),
+            (
+                "[schedule]\ninterval = \"30 parsecs\"",
+                "is not a valid duration",
+            ),
             ("grants = \"state\"", "must be a list of strings"),
             ("enabled = 2", "must be true or false"),
             ("fenced = \"maybe\"", "must be true or false"),
