@@ -5,7 +5,7 @@ use clap::{Arg, ArgAction, Command, builder::ValueParser};
 use super::named;
 use crate::settings::{self as s, Setting};
 
-/// Below `aedile plugin`.
+/// The subcommands of `aedile plugin`.
 pub(super) fn commands() -> [Command; 13] {
     [
         deploy(),

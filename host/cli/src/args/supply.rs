@@ -1,4 +1,4 @@
-//! What can be said of signatures, registries and bundles: `aedile plugin
+//! The arguments for signatures, registries and bundles: `aedile plugin
 //! verify`, `push`, `pull`, `export` and `import`.
 
 use clap::builder::ValueParser;
@@ -7,14 +7,14 @@ use clap::{Arg, ArgAction, Command};
 use super::named;
 use crate::settings as s;
 
-/// Where modules come from and go to: signatures and registries.
+/// The subcommands of `aedile plugin` that distribute modules.
 pub(super) fn commands() -> [Command; 5] {
     let module = || {
         Arg::new("file")
             .value_name("FILE")
             .required(true)
             .value_parser(ValueParser::path_buf())
-            .help("The module")
+            .help("Module file")
     };
     let reference = |help: &'static str| {
         Arg::new("reference")
@@ -42,7 +42,7 @@ pub(super) fn commands() -> [Command; 5] {
                     .required(true)
                     .help("Plugin name from `aedile plugin list`"),
             )
-            .arg(bundle("The new file; - for standard output"))
+            .arg(bundle("File to create, or - for standard output"))
             .after_long_help(
                 "Example:\n  aedile plugin export kv-ttl kv-ttl.tar\n  \
                  aedile plugin import kv-ttl.tar       at the other site",
@@ -68,7 +68,7 @@ pub(super) fn commands() -> [Command; 5] {
             "Deploy a plugin and its settings from a file written by `aedile plugin export`. It \
              is validated like any deployment. Destructive grants must be given again by name.",
         )
-        .arg(bundle("The file; - for standard input"))
+        .arg(bundle("Exported file, or - for standard input"))
         .after_long_help(
             "Example:\n  aedile plugin import retention.tar --grant commands.trim-stream",
         ),

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use aedile_engine::{Engine, EngineOptions, Inspection, Kind};
+use aedile_ops::format;
 use aedile_runtime::PluginStatus;
 use anyhow::Context;
 use serde::Serialize;
@@ -15,12 +16,12 @@ use crate::config::{Config, ConfigError};
 use crate::exit::Exit;
 use crate::output::style::Style;
 use crate::output::table::{Align, Table};
-use crate::output::{self, figures};
+use crate::output;
 use crate::{builtins, settings};
 
 /// A plugin on a node.
 #[derive(Clone, Debug, Serialize)]
-struct OnNode {
+struct NodePlugin {
     node: String,
     seen: i64,
     #[serde(flatten)]
@@ -37,11 +38,11 @@ pub(crate) async fn list(config: &Config) -> anyhow::Result<Exit> {
     let view = reader.view().await?;
     reader.close().await;
     let (deployed, deployed_json) = commands::control::deployed(&view.state, now);
-    let on_nodes: Vec<OnNode> = records
+    let on_nodes: Vec<NodePlugin> = records
         .iter()
         .filter_map(|record| Some((record, told(record)?)))
-        .flat_map(|(record, told)| {
-            told.plugins.into_iter().map(|plugin| OnNode {
+        .flat_map(|(record, status)| {
+            status.plugins.into_iter().map(|plugin| NodePlugin {
                 node: record.node.clone(),
                 seen: record.seen.0,
                 plugin,
@@ -79,7 +80,7 @@ pub(crate) async fn list(config: &Config) -> anyhow::Result<Exit> {
         ("version", Align::Left),
         ("digest", Align::Left),
         ("by default", Align::Left),
-        ("what it does", Align::Left),
+        ("description", Align::Left),
     ]);
     for found in built_in {
         let manifest = found.manifest;
@@ -91,7 +92,7 @@ pub(crate) async fn list(config: &Config) -> anyhow::Result<Exit> {
         table.row([
             manifest.name,
             manifest.version,
-            figures::short(&found.digest).to_owned(),
+            format::short(&found.digest).to_owned(),
             default.to_owned(),
             manifest.description,
         ]);
@@ -100,10 +101,10 @@ pub(crate) async fn list(config: &Config) -> anyhow::Result<Exit> {
     Ok(Exit::Ok)
 }
 
-fn print_nodes(on_nodes: &[OnNode], now: i64) {
+fn print_nodes(on_nodes: &[NodePlugin], now: i64) {
     output::line(&Style::stdout().bold("on the nodes"));
     if on_nodes.is_empty() {
-        output::line("  no node has written its row yet; `aedile run` does");
+        output::line("  no node has reported yet; start one with `aedile run`");
         return;
     }
     let mut table = Table::new(&[
@@ -115,18 +116,18 @@ fn print_nodes(on_nodes: &[OnNode], now: i64) {
         ("state", Align::Left),
         ("ticks", Align::Right),
         ("failed", Align::Right),
-        ("from", Align::Left),
+        ("source", Align::Left),
     ]);
-    for OnNode { node, seen, plugin } in on_nodes {
+    for NodePlugin { node, seen, plugin } in on_nodes {
         table.row([
             node.clone(),
-            figures::ago(*seen, now),
+            format::ago(*seen, now),
             plugin.name.clone(),
             plugin.version.clone(),
-            figures::short(&plugin.digest).to_owned(),
+            format::short(&plugin.digest).to_owned(),
             word(&plugin.state),
-            figures::grouped(plugin.ticks),
-            figures::grouped(plugin.failed),
+            format::grouped(plugin.ticks),
+            format::grouped(plugin.failed),
             plugin.origin.clone(),
         ]);
     }
@@ -139,7 +140,7 @@ fn show(table: &Table) {
     }
 }
 
-/// Show what a module is.
+/// Print a module's manifest and requirements.
 pub(crate) async fn inspect(config: &Config, file: &Path) -> anyhow::Result<Exit> {
     let json = config.switch(settings::JSON)?;
     let bytes = bytes(file)?;
@@ -155,7 +156,7 @@ pub(crate) async fn inspect(config: &Config, file: &Path) -> anyhow::Result<Exit
     Ok(Exit::Ok)
 }
 
-/// The bytes of a file, or of a built-in plugin where no file has its name.
+/// Read a module file, falling back to the built-in plugin of that name.
 pub(crate) fn bytes(file: &Path) -> anyhow::Result<Arc<[u8]>> {
     let error = match std::fs::read(file) {
         Ok(bytes) => return Ok(Arc::from(bytes)),
@@ -223,22 +224,22 @@ fn print(found: &Inspection) {
     output::line(&format!(
         "form      {}, {}",
         form(found.kind),
-        figures::bytes(found.size as u64)
+        format::bytes(found.size as u64)
     ));
     output::line(&format!("world     aedile:maintenance@{}", found.world));
     output::line(&format!(
-        "memory    {} at its start",
-        figures::bytes(found.minimum_memory)
+        "memory    {} initially",
+        format::bytes(found.minimum_memory)
     ));
     let schedule = &manifest.schedule;
     output::line(&format!(
-        "schedule  every {}, and up to {} more",
+        "schedule  every {}, with up to {} of jitter",
         humantime::format_duration(schedule.interval),
         humantime::format_duration(schedule.jitter)
     ));
     output::line(&format!("calls     {}", found.functions.join(", ")));
     output::line("");
-    output::line("It needs these grants; in the file beside it:");
+    output::line("Required grants, for the module's .toml settings file:");
     let grants: Vec<String> = found
         .imports
         .iter()
@@ -247,7 +248,7 @@ fn print(found: &Inspection) {
     output::line(&format!("  grants = [{}]", grants.join(", ")));
     for grant in destructive(found) {
         output::line(&style.warn(&format!(
-            "  {grant} is destructive: it can take live data out of the catalog"
+            "  {grant} is destructive: it can remove live data from the catalog"
         )));
     }
 }

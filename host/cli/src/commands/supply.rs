@@ -82,10 +82,10 @@ pub(crate) async fn push(config: &Config, leaf: &ArgMatches) -> anyhow::Result<E
     output::line(&format!("{} {}", package.title, package.version));
     output::line(&format!("digest     {}", found.digest));
     output::line(&format!("pushed     {reference}"));
-    output::line(&format!("which is   {pinned}"));
+    output::line(&format!("pinned     {pinned}"));
     output::line(&format!(
         "signature  {}",
-        if signed { "pushed with it" } else { "none" }
+        if signed { "included" } else { "none" }
     ));
     Ok(Exit::Ok)
 }
@@ -106,13 +106,13 @@ pub(crate) async fn pull(config: &Config, leaf: &ArgMatches) -> anyhow::Result<E
         Some(path) => PathBuf::from(path),
         None => PathBuf::from(format!("{}.wasm", found.manifest.name)),
     };
-    // The signature first: a module without one would be taken for unsigned.
-    let beside = beside(&path);
+    // Write the signature first, so that the module never appears unsigned.
+    let signature_path = signature_path(&path);
     if path.exists() {
         return Err(exists(&path));
     }
     if let Some(signature) = &pulled.signature {
-        create(&beside, signature.as_bytes())?;
+        create(&signature_path, signature.as_bytes())?;
     }
     create(&path, &pulled.module)?;
     if json {
@@ -160,26 +160,26 @@ fn read(file: &Path) -> Result<Vec<u8>, ConfigError> {
 }
 
 /// Where minisign puts a file's signature.
-fn beside(file: &Path) -> PathBuf {
+fn signature_path(file: &Path) -> PathBuf {
     let mut name = file.as_os_str().to_owned();
     name.push(".minisig");
     PathBuf::from(name)
 }
 
-/// The signature that was named, or the one that lies beside the module.
+/// The signature from `--sign-file`, or else the `.minisig` file next to the module.
 pub(crate) fn signature(config: &Config, file: &Path) -> Result<Option<String>, SupplyError> {
     if let Some(text) = config.text(settings::SIGN_FILE) {
         return named_signature(text).map(Some);
     }
-    let beside = beside(file);
-    if beside.exists() {
-        read_signature(&beside).map(Some)
+    let signature_path = signature_path(file);
+    if signature_path.exists() {
+        read_signature(&signature_path).map(Some)
     } else {
         Ok(None)
     }
 }
 
-/// A signature by its file, or as it is.
+/// Reads a signature given as a path or as inline text.
 pub(crate) fn named_signature(text: &str) -> Result<String, SupplyError> {
     if !text.starts_with("untrusted comment:") {
         return read_signature(Path::new(text));
@@ -191,15 +191,15 @@ pub(crate) fn named_signature(text: &str) -> Result<String, SupplyError> {
 fn exists(path: &Path) -> anyhow::Error {
     ConfigError::Argument {
         what: path.display().to_string(),
-        reason: "there is a file already; name another with --output".to_owned(),
+        reason: "the file already exists; choose another path with --output".to_owned(),
     }
     .into()
 }
 
-/// A new file.
+/// Creates a file, failing if it exists.
 fn create(path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
-    let made = OpenOptions::new().write(true).create_new(true).open(path);
-    let written = made.and_then(|mut file| file.write_all(bytes));
+    let opened = OpenOptions::new().write(true).create_new(true).open(path);
+    let written = opened.and_then(|mut file| file.write_all(bytes));
     written.map_err(|error| match error.kind() {
         std::io::ErrorKind::AlreadyExists => exists(path),
         _ => ConfigError::Argument {

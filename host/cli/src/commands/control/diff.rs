@@ -1,25 +1,26 @@
-//! `aedile plugin diff`: in what two revisions differ.
+//! `aedile plugin diff`: compares two revisions.
 
 use std::collections::BTreeMap;
 
-use aedile_runtime::control::{self, Record, Revision};
+use aedile_runtime::control::{self, Record, Revision, unreadable};
+use aedile_ops::format;
 use aedile_state::State;
 use clap::ArgMatches;
 use serde_json::{Value, json};
 
-use super::{name, refused, unreadable};
+use super::{name, refused};
 use crate::commands;
 use crate::config::Config;
 use crate::exit::Exit;
 use crate::output::style::Style;
 use crate::output::table::{Align, Table};
-use crate::output::{self, figures};
+use crate::output;
 use crate::settings;
 
-/// Keys that say who and when, and nothing about what runs.
-const ABOUT: [&str; 5] = ["action", "who", "why", "at_ms", "of"];
+/// Fields that describe the change rather than the settings.
+const AUDIT_FIELDS: [&str; 5] = ["action", "who", "why", "at_ms", "of"];
 
-/// Show in what two revisions differ.
+/// Prints the differences between two revisions.
 pub(crate) async fn diff(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Exit> {
     let name = name(leaf)?;
     let reader = commands::reader(config, &commands::clock()).await?;
@@ -34,7 +35,7 @@ pub(crate) async fn diff(config: &Config, leaf: &ArgMatches) -> anyhow::Result<E
     let other = leaf.get_one("other").copied().unwrap_or(newest);
     let one = leaf.get_one("one").copied();
     let one = one.unwrap_or_else(|| other.saturating_sub(1));
-    // There is nothing before the first.
+    // The first revision has no predecessor.
     let one = match one {
         0 => None,
         number => Some(find(state, name, number, newest)?),
@@ -56,14 +57,14 @@ pub(crate) async fn diff(config: &Config, leaf: &ArgMatches) -> anyhow::Result<E
     }
     let now = other.record.at_ms;
     output::line(&Style::stdout().bold(&match &one {
-        Some(one) => format!("{name}: revision {} against {}", one.number, other.number),
+        Some(one) => format!("{name}: revision {} compared with {}", one.number, other.number),
         None => format!("{name}: revision {}, the first", other.number),
     }));
     output::line(&format!(
         "{} by {}, {}",
         other.record.action,
         other.record.who,
-        figures::time(now)
+        format::time(now)
     ));
     print(before, &other.record);
     Ok(Exit::Ok)
@@ -73,16 +74,16 @@ fn find(state: &State, name: &str, number: u64, newest: u64) -> anyhow::Result<R
     match control::revision(state, name, number) {
         Some(found) => found.map_err(|damaged| unreadable(name, &damaged).into()),
         None => Err(refused(format!(
-            "`{name}` has no revision {number}; it has 1 to {newest}"
+            "`{name}` has no revision {number}; its revisions are 1 to {newest}"
         ))),
     }
 }
 
-/// Print what differs.
+/// Prints the changed settings as a table.
 pub(super) fn print(before: Option<&Record>, after: &Record) {
     let changes = changes(before, after);
     if changes.is_empty() {
-        output::line("  both want the same");
+        output::line("  no differences");
         return;
     }
     let mut table = Table::new(&[
@@ -91,17 +92,17 @@ pub(super) fn print(before: Option<&Record>, after: &Record) {
         ("after", Align::Left),
     ]);
     for (key, before, after) in changes {
-        table.row([key, shown(&before), shown(&after)]);
+        table.row([key, cell(&before), cell(&after)]);
     }
     for line in table.lines() {
         output::line(&format!("  {line}"));
     }
 }
 
-fn shown(value: &Value) -> String {
+fn cell(value: &Value) -> String {
     match value {
         Value::Null => "-".to_owned(),
-        Value::String(text) if text.len() == 64 => figures::short(text).to_owned(),
+        Value::String(text) if text.len() == 64 => format::short(text).to_owned(),
         Value::String(text) => text.escape_debug().to_string(),
         other => other.to_string(),
     }
@@ -126,7 +127,7 @@ fn flat(record: &Record) -> BTreeMap<String, Value> {
     let mut map = BTreeMap::new();
     if let Ok(Value::Object(fields)) = serde_json::to_value(record) {
         for (key, value) in fields {
-            if !ABOUT.contains(&key.as_str()) {
+            if !AUDIT_FIELDS.contains(&key.as_str()) {
                 walk(key, value, &mut map);
             }
         }
@@ -155,7 +156,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_differs_is_told_with_its_path() {
+    fn only_changed_settings_are_listed() {
         let one = Record::new(Action::Deploy, ModuleRef::Embedded, "1.0.0".to_owned());
         let mut other = one.clone().by(Action::Set, "bob", "why");
         assert_eq!(changes(Some(&one), &other), []);

@@ -2,17 +2,18 @@
 
 use aedile_log::NodeRecord;
 use aedile_runtime::control::{self, Damaged, ModuleRef, Record, Revision};
+use aedile_ops::{format, rollout};
 use aedile_state::State;
 use clap::ArgMatches;
 use serde_json::{Value, json};
 
-use super::{embedded, name, refused, wait, what};
+use super::{cluster, name, refused, render};
 use crate::commands::{self, LISTED};
 use crate::config::Config;
 use crate::exit::Exit;
 use crate::output::style::Style;
 use crate::output::table::{Align, Table};
-use crate::output::{self, figures};
+use crate::output;
 use crate::settings;
 
 /// Show one plugin.
@@ -24,29 +25,29 @@ pub(crate) async fn show(config: &Config, leaf: &ArgMatches) -> anyhow::Result<E
     let nodes = reader.nodes().await?;
     reader.close().await;
     let newest = control::latest(&view.state, name);
-    let by_itself = embedded(config, name)?;
-    let on_nodes: Vec<(&NodeRecord, &Value)> = wait::live(&nodes, now)
-        .filter_map(|record| Some((record, wait::plugin(&record.status, name)?)))
+    let defaults = cluster(config, None)?.builtin_defaults(name)?;
+    let on_nodes: Vec<(&NodeRecord, &Value)> = rollout::live(&nodes, now)
+        .filter_map(|record| Some((record, rollout::plugin(&record.status, name)?)))
         .collect();
-    if newest.is_none() && by_itself.is_none() && on_nodes.is_empty() {
+    if newest.is_none() && defaults.is_none() && on_nodes.is_empty() {
         return Err(refused(format!(
-            "there is no plugin `{name}`; `aedile plugin list` shows which there are"
+            "there is no plugin `{name}`; `aedile plugin list` shows the available plugins"
         )));
     }
     if config.switch(settings::JSON)? {
         let on_nodes: Vec<Value> = on_nodes
             .iter()
-            .map(|(record, told)| json!({"node": record.node, "seen": record.seen.0, "plugin": told}))
+            .map(|(record, status)| json!({"node": record.node, "seen": record.seen.0, "plugin": status}))
             .collect();
         output::json(&json!({
             "plugin": name,
             "now": now,
             "newest": newest.as_ref().map(entry),
-            "built_in": by_itself.is_some(),
+            "built_in": defaults.is_some(),
             "nodes": on_nodes,
         }))?;
     } else {
-        print(name, newest.as_ref(), by_itself.as_ref(), now);
+        print(name, newest.as_ref(), defaults.as_ref(), now);
         print_nodes(&on_nodes, now);
     }
     Ok(match newest {
@@ -73,14 +74,14 @@ fn entry(found: &Result<Revision, Damaged>) -> Value {
 fn print(
     name: &str,
     newest: Option<&Result<Revision, Damaged>>,
-    by_itself: Option<&Record>,
+    defaults: Option<&Record>,
     now: i64,
 ) {
     let style = Style::stdout();
     let record = match newest {
         Some(Ok(revision)) => {
             let record = &revision.record;
-            output::line(&style.bold(&what(name, record)));
+            output::line(&style.bold(&render::title(name, record)));
             let of = record.of.map(|of| format!(" of revision {of}"));
             output::line(&format!(
                 "revision  {}: {}{} by {}, {}",
@@ -88,10 +89,10 @@ fn print(
                 record.action,
                 of.unwrap_or_default(),
                 record.who,
-                figures::ago(record.at_ms, now)
+                format::ago(record.at_ms, now)
             ));
             if !record.why.is_empty() {
-                output::line(&format!("why       {}", record.why));
+                output::line(&format!("reason    {}", record.why));
             }
             if record.removed {
                 output::line(&style.warn("removed   no node runs it, unless it is built in"));
@@ -102,32 +103,32 @@ fn print(
         Some(Err(damaged)) => {
             output::line(&style.bold(name));
             output::line(&style.bad(&format!(
-                "{damaged}. It is left as it is, and what ran before it goes on"
+                "{damaged}. The revision is ignored, and any running version continues"
             )));
             return;
         }
-        None => match by_itself {
+        None => match defaults {
             Some(record) => {
                 output::line(&style.bold(&format!("{name} (built in)")));
-                output::line("revision  none: it runs as each node's own configuration says");
+                output::line("revision  none: each node uses its own configuration");
                 record
             }
             None => {
                 output::line(&style.bold(name));
-                output::line("revision  none: it comes from a node's plugin directory");
+                output::line("revision  none: loaded from a node's plugin directory");
                 return;
             }
         },
     };
-    setting(record, style);
+    print_settings(record, style);
 }
 
-fn setting(record: &Record, style: Style) {
+fn print_settings(record: &Record, style: Style) {
     if let ModuleRef::Stored(stored) = &record.module {
         output::line(&format!(
             "module    {}, {}",
             stored.digest,
-            figures::bytes(stored.size)
+            format::bytes(stored.size)
         ));
         if let Some(source) = &stored.source {
             output::line(&format!("source    {source}"));
@@ -157,7 +158,7 @@ fn setting(record: &Record, style: Style) {
     }
     output::line(&format!("schedule  {}", schedule(record)));
     if record.canary > 0 {
-        let ticks = figures::count(u64::from(record.canary), "tick");
+        let ticks = format::count(u64::from(record.canary), "tick");
         output::line(&format!("canary    for {ticks}"));
     }
     if let Ok(Value::Object(limits)) = serde_json::to_value(&record.limits) {
@@ -178,10 +179,10 @@ fn schedule(record: &Record) -> String {
         (Some(interval), ..) => format!("every {}", time(interval)),
         (_, Some(cron), _) => format!("at {}", aedile_runtime::describe_cron(cron)),
         (_, _, true) => "on demand".to_owned(),
-        _ => "as its manifest says".to_owned(),
+        _ => "manifest default".to_owned(),
     };
     if let Some(jitter) = schedule.jitter_ms {
-        text.push_str(&format!(", and up to {} more", time(jitter)));
+        text.push_str(&format!(", with up to {} of jitter", time(jitter)));
     }
     text
 }
@@ -190,29 +191,29 @@ fn print_nodes(on_nodes: &[(&NodeRecord, &Value)], now: i64) {
     output::line("");
     output::line(&Style::stdout().bold("on the nodes"));
     if on_nodes.is_empty() {
-        output::line("  no live node tells of it");
+        output::line("  no live node reports this plugin");
         return;
     }
     let mut table = Table::new(&[
         ("node", Align::Left),
         ("seen", Align::Left),
-        ("runs", Align::Left),
+        ("running", Align::Left),
         ("revision", Align::Right),
         ("state", Align::Left),
-        ("wanted", Align::Left),
+        ("desired", Align::Left),
     ]);
     let mut details = Vec::new();
-    for (record, told) in on_nodes {
+    for (record, status) in on_nodes {
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-        let wanted = &told["wanted"];
+        let wanted = &status["wanted"];
         let number = |value: &Value| value.as_u64().map_or("-".to_owned(), |n| n.to_string());
-        let digest = text(&told["digest"]);
+        let digest = text(&status["digest"]);
         table.row([
             record.node.clone(),
-            figures::ago(record.seen.0, now),
-            format!("{} ({})", text(&told["version"]), figures::short(&digest)),
-            number(&told["revision"]),
-            text(&told["state"]),
+            format::ago(record.seen.0, now),
+            format!("{} ({})", text(&status["version"]), format::short(&digest)),
+            number(&status["revision"]),
+            text(&status["state"]),
             match wanted["state"].as_str() {
                 Some("canary") => format!(
                     "revision {}: canary, {} of {} ticks, {} differ",
@@ -229,8 +230,8 @@ fn print_nodes(on_nodes: &[(&NodeRecord, &Value)], now: i64) {
             ("", &wanted["reason"]),
             ("to grant it: ", &wanted["command"]),
             ("differs: ", &wanted["last"]),
-            ("last failure: ", &told["error"]),
-            ("rolled back: ", &told["rolled_back_from"]["why"]),
+            ("last failure: ", &status["error"]),
+            ("rolled back: ", &status["rolled_back_from"]["why"]),
         ] {
             if let Some(reason) = value.as_str() {
                 details.push(format!("  {}: {what}{reason}", record.node));
@@ -269,8 +270,8 @@ pub(crate) async fn history(config: &Config, leaf: &ArgMatches) -> anyhow::Resul
             ("action", Align::Left),
             ("version", Align::Left),
             ("digest", Align::Left),
-            ("who", Align::Left),
-            ("why", Align::Left),
+            ("author", Align::Left),
+            ("reason", Align::Left),
         ]);
         let (shown, more) = output::cut(&all, limit);
         for found in shown {
@@ -286,7 +287,7 @@ fn row(found: &Result<Revision, Damaged>, now: i64) -> [String; 7] {
     match found {
         Ok(Revision { number, record }) => [
             number.to_string(),
-            figures::ago(record.at_ms, now),
+            format::ago(record.at_ms, now),
             match record.of {
                 Some(of) => format!("{} ({of})", record.action),
                 None => record.action.to_string(),
@@ -312,12 +313,12 @@ fn row(found: &Result<Revision, Damaged>, now: i64) -> [String; 7] {
 
 fn digest(record: &Record) -> String {
     match record.module.digest() {
-        Some(digest) => figures::short(digest).to_owned(),
+        Some(digest) => format::short(digest).to_owned(),
         None => "built in".to_owned(),
     }
 }
 
-/// The newest revision of every plugin that has one: for people, and as JSON.
+/// The newest revision of every plugin that has one: as a table and as JSON.
 pub(crate) fn deployed(state: &State, now: i64) -> (Option<Table>, Value) {
     let all: Vec<(String, Result<Revision, Damaged>)> = control::names(state)
         .into_iter()
@@ -342,9 +343,9 @@ pub(crate) fn deployed(state: &State, now: i64) -> (Option<Table>, Value) {
         ("revision", Align::Right),
         ("version", Align::Left),
         ("digest", Align::Left),
-        ("is to", Align::Left),
-        ("last", Align::Left),
-        ("who", Align::Left),
+        ("desired", Align::Left),
+        ("action", Align::Left),
+        ("author", Align::Left),
         ("when", Align::Left),
     ]);
     for (name, newest) in &all {
@@ -355,14 +356,14 @@ pub(crate) fn deployed(state: &State, now: i64) -> (Option<Table>, Value) {
                 record.version.clone(),
                 digest(record),
                 match (record.removed, record.enabled) {
-                    (true, _) => "be gone",
-                    (_, true) => "run",
-                    (_, false) => "rest",
+                    (true, _) => "removed",
+                    (_, true) => "enabled",
+                    (_, false) => "disabled",
                 }
                 .to_owned(),
                 record.action.to_string(),
                 record.who.clone(),
-                figures::ago(record.at_ms, now),
+                format::ago(record.at_ms, now),
             ],
             Err(damaged) => {
                 let mut cells = std::array::from_fn(|_| String::new());

@@ -4,18 +4,21 @@ use std::path::Path;
 
 use aedile_clock::SharedClock;
 use aedile_log::{Backend, MetaUrl, TableState};
+use aedile_runtime::compat::LeasePolicy;
 use aedile_sql::Privilege::{Create, Delete, Insert, Select, Update};
 use aedile_sql::{Privilege, Privileges};
 use nix::unistd::{AccessFlags, access};
 
-use super::{Items, WHAT};
-use crate::exit::Exit;
+use super::database::TOPIC;
+use super::{Findings, NodeSettings};
+use crate::ErrorKind;
+use crate::error::Cause;
 
-/// What decides which privileges a node needs.
-pub(super) struct Usage {
+/// The settings that decide which privileges a node needs.
+struct Usage {
     /// The tables of the leases that it contends for.
-    pub(super) lease_tables: &'static [&'static str],
-    pub(super) writes_snapshots: bool,
+    lease_tables: &'static [&'static str],
+    writes_snapshots: bool,
 }
 
 /// Privileges on one table, and what happens without them.
@@ -75,14 +78,20 @@ impl Usage {
     }
 }
 
-/// Report each privilege that the role lacks on a database server.
-pub(super) async fn check(
-    url: &MetaUrl,
-    tables: &[TableState],
-    usage: &Usage,
-    clock: &SharedClock,
-    items: &mut Items,
-) {
+/// Reports each missing privilege, or for SQLite each missing file permission.
+pub(super) async fn check(node: &NodeSettings, url: &MetaUrl, tables: &[TableState], policy: Option<LeasePolicy>, clock: &SharedClock, findings: &mut Findings) {
+    if let Some(path) = url.path() {
+        return check_sqlite_files(path, findings);
+    }
+    let usage = Usage {
+        lease_tables: match policy.filter(|_| node.runtime.contends) {
+            None => &[],
+            Some(LeasePolicy::Shared) => &["meta_lease"],
+            Some(LeasePolicy::OnRequest) if node.take_over => &["aedile_lease", "meta_lease"],
+            Some(_) => &["aedile_lease"],
+        },
+        writes_snapshots: node.writes_snapshots,
+    };
     let checked = async {
         let Some(mut role) = Privileges::connect(url.address(), clock).await? else {
             return Ok(());
@@ -90,20 +99,17 @@ pub(super) async fn check(
         let mut complete = true;
         for table in tables {
             for need in usage.needs(table, url.backend()) {
-                complete &= check_need(&mut role, table.name, &need, items).await?;
+                complete &= check_need(&mut role, table.name, &need, findings).await?;
             }
         }
         if complete {
-            items.ok(WHAT, "the role has every privilege that a node needs");
+            findings.ok(TOPIC, "the role has every privilege that a node needs");
         }
-        anyhow::Ok(role.close().await?)
+Ok::<_, Cause>(role.close().await?)
     };
     if let Err(error) = checked.await {
-        items.warn(
-            WHAT,
-            format!("the role's privileges are unverified: {error}"),
-            "",
-        );
+let text = format!("the role's privileges are unverified: {error}");
+findings.warn(TOPIC, text, "");
     }
 }
 
@@ -112,9 +118,9 @@ async fn check_need(
     role: &mut Privileges,
     table: &str,
     need: &Need,
-    items: &mut Items,
-) -> anyhow::Result<bool> {
-    const TODO: &str = "grant it; docs/connections.md lists the privileges";
+    findings: &mut Findings,
+) -> Result<bool, Cause> {
+    const FIX: &str = "grant it; docs/connections.md lists the privileges";
     let mut missing = Vec::new();
     for &privilege in need.privileges {
         if !role.has(privilege, table).await? {
@@ -130,15 +136,15 @@ async fn check_need(
         need.consequence
     );
     if need.essential {
-        items.fail(WHAT, Exit::Database, text, TODO);
+        findings.fail(TOPIC, ErrorKind::Database, text, FIX);
     } else {
-        items.warn(WHAT, text, TODO);
+        findings.warn(TOPIC, text, FIX);
     }
     Ok(false)
 }
 
 /// Report whether SQLite can write, or create, the WAL files next to the database.
-pub(super) fn check_sqlite_files(database: &Path, items: &mut Items) {
+fn check_sqlite_files(database: &Path, findings: &mut Findings) {
     let Ok(database) = database
         .canonicalize()
         .or_else(|_| std::path::absolute(database))
@@ -156,12 +162,8 @@ pub(super) fn check_sqlite_files(database: &Path, items: &mut Items) {
                 needed.display(),
                 error.desc()
             );
-            return items.fail(
-                WHAT,
-                Exit::Database,
-                text,
-                "give the user that runs Aedile write access",
-            );
+let fix = "give the user that runs Aedile write access";
+return findings.fail(TOPIC, ErrorKind::Database, text, fix);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! A configuration against the schema in its module's manifest.
+//! Validates a plugin's configuration against the JSON Schema in its manifest.
 
 use std::sync::mpsc;
 use std::time::Duration;
@@ -6,80 +6,82 @@ use std::time::Duration;
 use boon::{Compiler, ErrorKind, Schemas, SchemeUrlLoader, ValidationError};
 use serde_json::{Map, Value};
 
-/// What the schema is called while it is compiled; nothing is fetched from there.
-const PLACE: &str = "aedile:config-schema";
-/// Most mistakes that are listed.
-const LISTED: usize = 10;
-/// A schema can be made to take for ever.
-const LONGEST: Duration = Duration::from_secs(5);
+/// The schema's base URI. Nothing is fetched from it.
+const BASE_URI: &str = "aedile:config-schema";
+/// The maximum number of violations to report.
+const MAX_VIOLATIONS: usize = 10;
+/// A schema can take exponential time to evaluate.
+const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Why a configuration does not fit.
+/// Why schema validation failed.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum SchemaError {
-    /// It does not say what the schema wants.
-    #[error("the configuration does not fit the schema in the plugin's manifest:\n{}", .0.join("\n"))]
+#[non_exhaustive]
+pub enum SchemaError {
+    /// The configuration violates the schema in the listed places.
+    #[error("the configuration does not match the schema in the plugin's manifest:\n{}", .0.join("\n"))]
     Config(Vec<String>),
-    /// The schema itself is none.
-    #[error("`config-schema` in the plugin's manifest is no JSON Schema: {0}")]
+    /// The schema itself is invalid.
+    #[error("`config-schema` in the plugin's manifest is not a valid JSON Schema: {0}")]
     Schema(String),
-    /// Neither yes nor no came.
+    /// Validation timed out.
     #[error(
-        "the configuration was not compared with `config-schema` in the plugin's manifest within {} s; \
-         simplify the schema",
-        LONGEST.as_secs()
+        "timed out after {} s validating the configuration against `config-schema` in the \
+         plugin's manifest; simplify the schema",
+        TIMEOUT.as_secs()
     )]
-    Slow,
+    Timeout,
 }
 
-/// Compare a configuration with a schema: every mistake, each with its place.
-pub(crate) fn check(schema: &Value, config: &Map<String, Value>) -> Result<(), SchemaError> {
+/// Validates a configuration, blocking for up to five seconds.
+///
+/// # Errors
+/// The configuration or the schema is invalid, or validation timed out. Validation cannot
+/// be cancelled: after a timeout its thread runs until it finishes or the process exits.
+pub fn check(schema: &Value, config: &Map<String, Value>) -> Result<(), SchemaError> {
     let (schema, config) = (schema.clone(), Value::Object(config.clone()));
     let (reply, answer) = mpsc::channel();
-    // A thread of its own: it may never end, and then the process does before it.
-    let compare = std::thread::Builder::new().name("config-schema".to_owned());
-    compare
+    let thread = std::thread::Builder::new().name("config-schema".to_owned());
+    thread
         .spawn(move || {
-            let _ = reply.send(compared(schema, &config));
+            let _ = reply.send(validate(schema, &config));
         })
         .map_err(|error| SchemaError::Schema(error.to_string()))?;
-    match answer.recv_timeout(LONGEST) {
-        Ok(compared) => compared,
-        Err(mpsc::RecvTimeoutError::Timeout) => Err(SchemaError::Slow),
+    match answer.recv_timeout(TIMEOUT) {
+        Ok(result) => result,
+        Err(mpsc::RecvTimeoutError::Timeout) => Err(SchemaError::Timeout),
         Err(mpsc::RecvTimeoutError::Disconnected) => {
             Err(SchemaError::Schema("it cannot be compiled".to_owned()))
         }
     }
 }
 
-fn compared(schema: Value, config: &Value) -> Result<(), SchemaError> {
+fn validate(schema: Value, config: &Value) -> Result<(), SchemaError> {
     let wrong = |error: boon::CompileError| SchemaError::Schema(format!("{error:#}"));
     let mut compiler = Compiler::new();
-    // No scheme is registered: a `$ref` leads nowhere but into the schema itself,
-    // neither to a file of this machine nor to the network.
+    // With no URL scheme registered, a `$ref` can reach neither files nor the network.
     compiler.use_loader(Box::new(SchemeUrlLoader::new()));
-    compiler.add_resource(PLACE, schema).map_err(wrong)?;
+    compiler.add_resource(BASE_URI, schema).map_err(wrong)?;
     let mut schemas = Schemas::new();
-    let index = compiler.compile(PLACE, &mut schemas).map_err(wrong)?;
+    let index = compiler.compile(BASE_URI, &mut schemas).map_err(wrong)?;
     let Err(error) = schemas.validate(config, index) else {
         return Ok(());
     };
     let mut found = Vec::new();
-    mistakes(&error, &mut found);
+    violations(&error, &mut found);
     found.dedup();
-    if found.len() > LISTED {
-        let rest = found.len() - LISTED;
-        found.truncate(LISTED);
+    if found.len() > MAX_VIOLATIONS {
+        let rest = found.len() - MAX_VIOLATIONS;
+        found.truncate(MAX_VIOLATIONS);
         found.push(format!("  … and {rest} more"));
     }
     Err(SchemaError::Config(found))
 }
 
-/// The mistakes at the ends of the tree: what lies above says only that some are
-/// below.
-fn mistakes(error: &ValidationError<'_, '_>, found: &mut Vec<String>) {
+/// Collects the leaves of the error tree; inner nodes only group them.
+fn violations(error: &ValidationError<'_, '_>, found: &mut Vec<String>) {
     if !error.causes.is_empty() {
         for cause in &error.causes {
-            mistakes(cause, found);
+            violations(cause, found);
         }
         return;
     }
@@ -93,7 +95,7 @@ fn mistakes(error: &ValidationError<'_, '_>, found: &mut Vec<String>) {
                 .collect::<Vec<_>>()
                 .join(", ")
         ),
-        ErrorKind::FalseSchema => "nothing may be here".to_owned(),
+        ErrorKind::FalseSchema => "no value is allowed here".to_owned(),
         kind => kind.to_string(),
     };
     found.push(format!("  {}: {reason}", place.escape_debug()));
@@ -114,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn every_mistake_is_told_with_its_path_and_reason() {
+    fn violations_are_reported_with_path_and_reason() {
         let schema = json!({
             "type": "object",
             "required": ["rules"],
@@ -154,14 +156,14 @@ mod tests {
         let many = json!({"rules": vec![json!({}); 100]});
         let text = against(&schema, many).expect_err("many");
         assert!(
-            text.lines().count() == LISTED + 2 && text.contains("and 90 more"),
+            text.lines().count() == MAX_VIOLATIONS + 2 && text.contains("and 90 more"),
             "{text}"
         );
     }
 
     #[test]
     fn a_schema_reads_no_file_and_asks_no_network() {
-        // One that would do, if it were read.
+        // A valid schema, so the reference would resolve if files were read.
         let folder = tempfile::tempdir().expect("a directory");
         let file = folder.path().join("other.json");
         std::fs::write(&file, "{}").expect("a file");
@@ -172,12 +174,12 @@ mod tests {
         ] {
             let schema = json!({"properties": {"a": {"$ref": reference}}});
             let text = against(&schema, json!({"a": 1})).expect_err(&reference);
-            assert!(text.contains("is no JSON Schema"), "{text}");
+            assert!(text.contains("is not a valid JSON Schema"), "{text}");
         }
     }
 
     #[test]
-    fn a_schema_that_is_none_is_told_apart_from_a_configuration_that_does_not_fit() {
+    fn an_invalid_schema_is_reported_as_such() {
         for schema in [
             json!({"type": "objekt"}),
             json!({"properties": 3}),
@@ -186,7 +188,7 @@ mod tests {
             json!([]),
         ] {
             let text = against(&schema, json!({"a": "b"})).expect_err("no schema");
-            assert!(text.contains("is no JSON Schema"), "{schema}: {text}");
+            assert!(text.contains("is not a valid JSON Schema"), "{schema}: {text}");
         }
     }
 
@@ -197,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn a_schema_that_is_made_to_take_for_ever_is_given_up() {
+    fn an_exponential_schema_times_out() {
         // Each definition tries the one below it twice: 2^60 tries.
         let mut definitions = Map::new();
         definitions.insert("d0".to_owned(), json!({"type": "object"}));

@@ -1,0 +1,116 @@
+//! Translates flags into requests, and request errors back into flag names.
+
+use std::io::{IsTerminal as _, Read as _};
+use std::path::Path;
+use std::str::FromStr;
+use std::time::Duration;
+
+use aedile_ops::{Author, Error, Grants, Settings};
+use clap::ArgMatches;
+use serde_json::{Map, Value};
+
+use super::{By, input, refused};
+use crate::config::{Config, ConfigError};
+use crate::settings::{self, Setting};
+
+const MAX_CONFIG_BYTES: u64 = 1 << 20;
+const TERMINAL_WAIT: Duration = Duration::from_secs(30);
+const MAX_WAIT: Duration = Duration::from_secs(3600);
+
+/// Names the flag, variable or file line that caused an error.
+pub(crate) fn locate(config: &Config) -> impl Fn(Error) -> anyhow::Error {
+    |error| {
+        let located = match &error {
+            Error::NoStorage => config.storage().err(),
+            Error::Setting { name, reason } => {
+                let setting = settings::ALL.iter().find(|setting| setting.name == *name);
+                setting.map(|setting| config.wrong(*setting, reason.clone()))
+            }
+            _ => None,
+        };
+        located.map_or_else(|| error.into(), Into::into)
+    }
+}
+
+/// All values of a repeatable flag, split at commas.
+fn values(leaf: &ArgMatches, Setting { name, .. }: Setting) -> anyhow::Result<Vec<String>> {
+    let not_utf8 = || refused(format!("--{name}: the value is not UTF-8"));
+    let mut values = Vec::new();
+    for value in leaf.try_get_raw(name).ok().flatten().into_iter().flatten() {
+        let parts = value.to_str().ok_or_else(not_utf8)?.split(',');
+        values.extend(parts.map(|part| part.trim().to_owned()));
+    }
+    values.retain(|value| !value.is_empty());
+    Ok(values)
+}
+
+pub(super) fn number<T: FromStr>(config: &Config, flag: Setting) -> Result<Option<T>, ConfigError> {
+    let invalid = |text: &str| config.wrong(flag, format!("`{text}` is not a valid whole number"));
+    let parse = |text: &str| text.parse().map_err(|_| invalid(text));
+    config.text(flag).map(parse).transpose()
+}
+
+pub(super) fn author(config: &Config) -> anyhow::Result<Author> {
+    let By { who, why } = By::new(config)?;
+    let mut author = Author::new(who, why);
+    author.if_revision = number(config, settings::IF_REVISION)?;
+    Ok(author)
+}
+
+/// How long to wait for the nodes.
+pub(super) fn wait(config: &Config) -> Result<Duration, ConfigError> {
+    let default = std::io::stdout().is_terminal().then_some(TERMINAL_WAIT);
+    let given = config.duration(settings::WAIT, Duration::ZERO, MAX_WAIT)?;
+    Ok(given.or(default).unwrap_or_default())
+}
+
+/// Reads `--grant` and `--kv-prefix`.
+pub(crate) fn grants(leaf: &ArgMatches) -> anyhow::Result<Grants> {
+    let names = values(leaf, settings::GRANT)?;
+    Ok(Grants::new(names, values(leaf, settings::KV_PREFIX)?))
+}
+
+/// Reads the flags for a plugin's schedule, limits, lease and configuration.
+pub(crate) fn plugin_settings(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Settings> {
+    let text = |flag| config.text(flag).map(str::to_owned);
+    let switch = |flag| config.text(flag).map(|_| config.switch(flag)).transpose();
+    let mut set = Settings::default();
+    set.every = text(settings::INTERVAL);
+    set.cron = text(settings::CRON);
+    set.on_demand = switch(settings::ON_DEMAND)?;
+    set.jitter = text(settings::JITTER);
+    set.fenced = switch(settings::FENCED)?;
+    set.lease = text(settings::LEASE);
+    for limit in values(leaf, settings::LIMIT)? {
+        let Some((name, value)) = limit.split_once('=') else {
+            let text = format!("--limit {limit}: write NAME=VALUE, such as memory=32MiB");
+            return Err(refused(text));
+        };
+        set.limits.insert(name.trim().to_owned(), value.to_owned());
+    }
+    if let Some(argument) = config.text(settings::PLUGIN_CONFIG) {
+        let invalid = |reason| config.wrong(settings::PLUGIN_CONFIG, reason);
+        set.config = Some(plugin_config(argument).map_err(invalid)?);
+    }
+    Ok(set)
+}
+
+/// Parses inline JSON, or the contents of a file or standard input.
+fn plugin_config(argument: &str) -> Result<Map<String, Value>, String> {
+    let mut json = String::new();
+    if argument.trim_start().starts_with('{') {
+        json.push_str(argument);
+    } else {
+        input::open(Path::new(argument))
+            .and_then(|file| file.take(MAX_CONFIG_BYTES + 1).read_to_string(&mut json))
+            .map_err(|error| format!("`{argument}` is neither a JSON object nor a readable file ({error})"))?;
+    }
+    if json.len() as u64 > MAX_CONFIG_BYTES {
+        return Err(format!("the value is larger than {MAX_CONFIG_BYTES} bytes"));
+    }
+    match serde_json::from_str(&json) {
+        Ok(Value::Object(values)) => Ok(values),
+        Ok(_) => Err("expected a JSON object: {\"key\": value}".to_owned()),
+        Err(error) => Err(format!("the value is not JSON: {error}")),
+    }
+}

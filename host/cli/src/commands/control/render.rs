@@ -1,0 +1,168 @@
+//! Prints the result of a change.
+
+use std::time::Duration;
+
+use aedile_clock::UnixMillis;
+use aedile_engine::Grant;
+use aedile_ops::rollout::{NodeProgress, Progress};
+use aedile_ops::{Conflict, Outcome, Report, format};
+use aedile_runtime::control::{Action, HARMLESS, Record, grant_command, lacking};
+use serde_json::{Value, json};
+
+use super::diff;
+use crate::output::line;
+use crate::output::style::Style;
+
+/// A plugin's name with its version and digest.
+pub(super) fn title(name: &str, record: &Record) -> String {
+    match record.module.digest() {
+        None => format!("{name} (built in)"),
+        Some(digest) => format!("{name} {} ({})", record.version, format::short(digest)),
+    }
+}
+
+/// Prints a change or its dry run. `cron` is the schedule that the command sets, if any.
+pub(super) fn report(report: &Report, cron: Option<&str>, now: UnixMillis) {
+    let (name, record, style) = (&report.plugin, &report.record, Style::stdout());
+    let (title, verb) = (title(name, record), style.good(past_tense(record.action)));
+    line(&match (report.outcome, report.revision.or(report.follows)) {
+        (Outcome::Written, Some(number)) => format!("{verb} {title}: revision {number}"),
+        (Outcome::Valid, Some(number)) => format!("{title} would be revision {}", number + 1),
+        (_, Some(0)) => format!("unchanged: `{name}` has no revision"),
+        (_, Some(number)) => format!("unchanged: revision {number} of {name} is identical"),
+        (_, None) => style.bold(&title),
+    });
+    if let Some(previous) = &report.previous {
+        diff::print(previous.as_ref(), record);
+    }
+    if report.needs_approval.is_some() {
+        deployment(report);
+    }
+    for grant in &report.destructive {
+        let text = format!("  {grant} is destructive: it can remove live data from the catalog");
+        line(&style.warn(&text));
+    }
+    for note in &report.notes {
+        line(&format!("  {note}"));
+    }
+    if let Some(cron) = cron {
+        let runs = aedile_runtime::next_cron_runs(cron, now, 3);
+        let times = list(runs.iter().map(|run| format::time(run.0)));
+        line(&format!("  next runs {times}"));
+    }
+    if let Some(plan) = &report.first_tick {
+        line(&format!(
+            "its first tick would delete {} ({}), clean {}, expire {} and propose {}",
+            format::count(plan.totals.deletes, "object"),
+            format::bytes(plan.totals.bytes),
+            format::count(plan.totals.cleans, "mark"),
+            format::count(plan.totals.expires, "reservation"),
+            format::count(plan.totals.commands, "other command"),
+        ));
+        if let Some(reason) = &plan.store_suspect {
+            line(&style.warn(&format!("nothing would be deleted: {reason}")));
+        }
+    }
+    if report.revision.is_none() {
+        line("nothing was written");
+    }
+}
+
+/// Prints a new module's grants, and anything that keeps it from running.
+fn deployment(report: &Report) {
+    let (name, record, requested) = (&report.plugin, &report.record, &report.requested);
+    let missing = lacking(requested, record);
+    let granted = list(requested.iter().filter(|grant| !missing.contains(grant)));
+    if !granted.is_empty() {
+        line(&format!("  grants    {granted}"));
+    }
+    let unused = list(record.grants.iter().filter(|name| {
+        !HARMLESS.contains(&name.as_str()) && !name.parse().is_ok_and(|grant| requested.contains(&grant))
+    }));
+    if !unused.is_empty() {
+        line(&format!("  granted but not requested: {unused}"));
+    }
+    if !missing.is_empty() {
+        let destructive = missing.iter().any(Grant::destructive);
+        line(&Style::stdout().warn(&format!(
+            "  needs approval: the module does not run until it is granted {}{}",
+            list(&missing),
+            if destructive { " (destructive)" } else { "" }
+        )));
+        line(&format!("  to grant it: {}", grant_command(name, &missing)));
+    }
+    if !record.enabled {
+        line(&format!("  disabled; to enable it: aedile plugin enable {name}"));
+    }
+    if record.canary > 0 {
+        let ticks = format::count(record.canary.into(), "tick");
+        line(&format!("  canary for {ticks}; `aedile plugin show {name}` lists the differences"));
+    }
+}
+
+fn list(items: impl IntoIterator<Item = impl ToString>) -> String {
+    Vec::from_iter(items.into_iter().map(|item| item.to_string())).join(", ")
+}
+
+fn past_tense(action: Action) -> &'static str {
+    match action {
+        Action::Grant => "granted to",
+        Action::Revoke => "revoked from",
+        Action::Rollback => "rolled back to",
+        Action::Deploy => "deployed",
+        Action::Import => "imported",
+        Action::Enable => "enabled",
+        Action::Disable => "disabled",
+        Action::Remove => "removed",
+        other => other.as_str(),
+    }
+}
+
+/// Prints which nodes applied the change, and why the others did not.
+pub(super) fn rollout(nodes: &[NodeProgress], elapsed: Duration) {
+    let (style, elapsed, mut done) = (Style::stdout(), format::span(elapsed), Vec::new());
+    for NodeProgress { node, progress } in nodes {
+        match progress {
+            Progress::Done(_) => done.push(node),
+            Progress::Waiting(text) => line(&style.warn(&format!("  pending on {node}: {text}"))),
+            Progress::Refused(text) => line(&style.bad(&format!("  refused by {node}: {text}"))),
+        }
+    }
+    if nodes.is_empty() {
+        line("  no node is running; nodes apply the change when they start");
+    } else if !done.is_empty() {
+        line(&format!("  applied by {} after {elapsed}", list(done)));
+    }
+}
+
+/// The JSON output for a change that lost a race.
+pub(super) fn conflict(conflict: &Conflict) -> Value {
+    let mut document = json!(conflict.attempt);
+    document["outcome"] = json!("lost");
+    (document["revision"], document["winner"]) = match &conflict.winner {
+        Ok(winner) => (json!(winner.number), json!(winner.record)),
+        Err(damaged) => (json!(damaged.number), json!(damaged.to_string())),
+    };
+    document
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_lagging_node_is_listed_with_its_reason() {
+        let nodes = [
+            ("a", Progress::Done("runs it".to_owned())),
+            ("b", Progress::Waiting("fetching".to_owned())),
+            ("c", Progress::Refused("corrupt".to_owned())),
+        ]
+        .map(|(node, progress)| NodeProgress { node: node.to_owned(), progress });
+        let print = |nodes| crate::output::lines(|| rollout(nodes, Duration::from_millis(700)));
+        let text = print(&nodes).join("\n");
+        for part in ["a after 700 ms", "b: fetching", "c: corrupt"] {
+            assert!(text.contains(part), "{text}");
+        }
+        assert!(print(&[])[0].contains("no node"));
+    }
+}

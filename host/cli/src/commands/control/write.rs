@@ -1,0 +1,140 @@
+//! The commands that change, export or trigger a plugin.
+
+use std::path::Path;
+
+use aedile_ops::rollout::{self, Progress};
+use aedile_ops::{Change, Edit, Editor, Error, Grants};
+use anyhow::Context as _;
+use clap::ArgMatches;
+use serde_json::json;
+
+use super::flags::{self, locate};
+use super::{cluster, input, name, refused, render};
+use crate::config::Config;
+use crate::exit::Exit;
+use crate::output::{self, progress};
+use crate::settings;
+
+/// Runs `aedile plugin ACTION` for each action that writes a revision.
+pub(crate) async fn change(config: &Config, leaf: &ArgMatches, action: &str) -> anyhow::Result<Exit> {
+    let (author, timeout) = (flags::author(config)?, flags::wait(config)?);
+    let json = config.switch(settings::JSON)?;
+    let change = parse(config, leaf, action).await?;
+    let cluster = cluster(config, Some(&change))?;
+    let result = if config.switch(settings::DRY_RUN)? {
+        cluster.dry_run(change, &author).await
+    } else {
+        cluster.apply(change, &author).await
+    };
+    let report = match result {
+        Err(Error::Conflict(conflict)) if json => {
+            output::json(&render::conflict(&conflict))?;
+            return Ok(Exit::Lost);
+        }
+        result => result.map_err(locate(config))?,
+    };
+    let (clock, mut document, mut exit) = (&cluster.clock, json!(report), Exit::Ok);
+    if !json {
+        render::report(&report, config.text(settings::CRON), clock.unix());
+    }
+    if report.revision > Some(0) && !timeout.is_zero() {
+        let (started, wait) = (clock.boot(), rollout::wait(&cluster, &report, timeout));
+        let nodes = progress::during(clock, "waiting for the nodes", wait, || None).await?;
+        if !nodes.iter().all(|node| matches!(node.progress, Progress::Done(_))) {
+            exit = Exit::Plugin;
+        }
+        document["nodes"] = json!(nodes);
+        if !json {
+            render::rollout(&nodes, clock.boot().since(started));
+        }
+    }
+    if json {
+        output::json(&document)?;
+    }
+    Ok(exit)
+}
+
+async fn parse(config: &Config, leaf: &ArgMatches, action: &str) -> anyhow::Result<Change> {
+    let name = || name(leaf).map(str::to_owned);
+    let grants = || {
+        let names = leaf.get_many::<String>("grants").into_iter().flatten();
+        Grants::new(names.cloned().collect(), Vec::new())
+    };
+    Ok(match action {
+        "deploy" => {
+            let plugin_settings = flags::plugin_settings(config, leaf)?;
+            let mut deploy = input::module(config, path(leaf, "file")).await?;
+            (deploy.settings, deploy.grants) = (plugin_settings, flags::grants(leaf)?);
+            deploy.canary = flags::number(config, settings::CANARY)?;
+            Change::Deploy(deploy)
+        }
+        "import" => Change::Import(input::bundle(path(leaf, "bundle"), flags::grants(leaf)?)?),
+        "set" => Change::Set(name()?, flags::plugin_settings(config, leaf)?),
+        "reset" => Change::Reset(name()?),
+        "enable" => Change::Edit(name()?, Edit::Enable),
+        "disable" => Change::Edit(name()?, Edit::Disable),
+        "grant" => Change::Edit(name()?, Edit::Grant(grants())),
+        "revoke" => Change::Edit(name()?, Edit::Revoke(grants())),
+        "remove" => Change::Edit(name()?, Edit::Remove),
+        "rollback" => {
+            let to = flags::number(config, settings::REVISION)?;
+            Change::Edit(name()?, Edit::Rollback(to))
+        }
+        _ => anyhow::bail!("the command `plugin {action}` has no handler"),
+    })
+}
+
+fn path<'a>(leaf: &'a ArgMatches, id: &str) -> &'a Path {
+    let value = leaf.get_raw(id).and_then(Iterator::last);
+    Path::new(value.unwrap_or_default())
+}
+
+/// `aedile plugin export`.
+pub(crate) async fn export(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Exit> {
+    let (name, path) = (name(leaf)?, path(leaf, "bundle"));
+    let json = config.switch(settings::JSON)?;
+    if json && input::is_stdio(path) {
+        let text = "--json and the bundle cannot both go to standard output: name a file";
+        return Err(refused(text));
+    }
+    let exported = cluster(config, None)?.export(name).await;
+    let (record, bundle) = exported.map_err(locate(config))?;
+    if input::is_stdio(path) {
+        let written = bundle.encode(&mut std::io::stdout().lock());
+        written.context("standard output cannot be written")?;
+        return Ok(Exit::Ok);
+    }
+    bundle.write(path)?;
+    let (digest, file) = (record.module.digest().unwrap_or_default(), path.display());
+    if json {
+        output::json(&json!({
+            "plugin": name,
+            "version": record.version,
+            "digest": digest,
+            "signed": bundle.signature.is_some(),
+            "file": file.to_string(),
+        }))?;
+    } else {
+        output::line(&format!("exported {name} {}", record.version));
+        output::line(&format!("  digest  {digest}\n  file    {file}"));
+        output::line(&format!("  to deploy it: aedile plugin import {file}"));
+    }
+    Ok(Exit::Ok)
+}
+
+/// `aedile plugin run`.
+pub(crate) async fn run(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Exit> {
+    let (name, author, cluster) = (name(leaf)?, flags::author(config)?, cluster(config, None)?);
+    let json = config.switch(settings::JSON)?;
+    let (defaults, log) = (cluster.builtin_defaults(name)?, cluster.open_log().await?);
+    let editor = Editor::new(&log, name, &author, defaults);
+    let requested = async { editor?.request_tick(&cluster.clock).await }.await;
+    log.close().await;
+    let at = requested?;
+    if json {
+        output::json(&json!({"outcome": "asked", "plugin": name, "who": author.who, "at": at}))?;
+    } else {
+        output::line(&format!("requested a tick of {name}: the current or next leader runs it within seconds"));
+    }
+    Ok(Exit::Ok)
+}

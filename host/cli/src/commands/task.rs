@@ -1,0 +1,58 @@
+//! The child process of the admin API; see [`aedile_ops::task`] for the protocol.
+
+use std::io;
+
+use aedile_ops::task::{Exported, Failure, Task};
+use aedile_ops::{ErrorKind, describe};
+use clap::ArgMatches;
+
+use crate::commands::{check, control::cluster, explain, plan};
+use crate::config::Config;
+use crate::exit::{self, Exit};
+use crate::{output, secrets, settings};
+
+/// Runs the task on standard input, and prints its result even if it fails.
+pub(crate) async fn run(leaf: &ArgMatches) -> anyhow::Result<Exit> {
+    secrets::register_environment();
+    let result = execute(leaf).await.map_err(|error| Failure {
+        kind: match exit::class(&error) {
+            Exit::Usage => ErrorKind::Invalid,
+            _ => ErrorKind::of(&*error).unwrap_or(ErrorKind::Internal),
+        },
+        message: secrets::mask(&describe(&*error)).into_owned(),
+    });
+    output::line(&serde_json::to_string(&result)?);
+    Ok(Exit::Ok)
+}
+
+async fn execute(leaf: &ArgMatches) -> anyhow::Result<()> {
+    let task = serde_json::from_str(&io::read_to_string(io::stdin())?)?;
+    let mut config = Config::load(leaf)?;
+    config.set(settings::JSON, "true".to_owned());
+    match task {
+        Task::Apply(change, author) => {
+            let cluster = cluster(&config, Some(&change))?;
+            output::json(&cluster.apply(change, &author).await?)
+        }
+        Task::DryRun(change, author) => {
+            let cluster = cluster(&config, Some(&change))?;
+            output::json(&cluster.dry_run(change, &author).await?)
+        }
+        Task::Export(plugin) => {
+            let (_, exported) = cluster(&config, None)?.export(&plugin).await?;
+            let mut bundle = Vec::new();
+            exported.encode(&mut bundle)?;
+            output::json(&Exported { plugin, bundle })
+        }
+        // The exit codes of these commands only summarize their reports.
+        Task::Plan(enable) => {
+            if !enable.is_empty() {
+                config.set(settings::ENABLE, enable.join(","));
+            }
+            plan::run(&config).await.map(drop)
+        }
+        Task::Check => check::run(&config).await.map(drop),
+        Task::Explain(object) => explain::run(&config, &object).await.map(drop),
+        _ => anyhow::bail!("this build does not support the requested task"),
+    }
+}

@@ -1,0 +1,172 @@
+//! Checks the database: access, tables, log contents and leases.
+
+use std::path::Path;
+
+use aedile_clock::SharedClock;
+use aedile_log::{LogError, LogErrorKind, MetaUrl, Reader, Verification, View, write_obstacle};
+use aedile_runtime::LeaseStatus;
+use aedile_runtime::compat::{DialectStatus, LeasePolicy, picomq_lease};
+use aedile_runtime::control::SHARED_LEASE;
+
+use super::{Findings, NodeSettings, privileges};
+use crate::{ErrorKind, format, review};
+
+pub(super) const TOPIC: &str = "database";
+const LEASE: &str = "lease";
+const MAX_CLOCK_OFFSET_MS: u64 = 1_000;
+const UNINITIALIZED: &str =
+    "for a new cluster, `aedile run` initializes the database; for an existing one, check the URL";
+
+/// Returns the open reader and its view if the log is readable.
+pub(super) async fn check(node: &NodeSettings, clock: &SharedClock, findings: &mut Findings) -> Option<(Reader, View)> {
+    let url = node.url.as_ref()?;
+    let reader = match Reader::open(url, clock).await {
+        Ok(reader) => reader.with_dialect(node.dialect),
+        Err(_) if url.path().is_some_and(can_be_created) => {
+            findings.warn(TOPIC, format!("{url} does not exist yet"), UNINITIALIZED);
+            privileges::check(node, url, &[], None, clock, findings).await;
+            return None;
+        }
+        Err(error) => {
+            unreadable(&error, findings);
+            return None;
+        }
+    };
+    findings.ok(TOPIC, format!("{url} is reachable"));
+    let (view, verification) = content(&reader, url, clock, findings).await.unzip();
+    // The dialect decides which lease row a node contends for.
+    let dialect = view.as_ref().map(|view| view.state.dialect());
+    let policy = dialect.map(LeasePolicy::of);
+    if let Ok(tables) = reader.tables().await {
+        privileges::check(node, url, &tables, policy, clock, findings).await;
+    }
+    divergences(&reader, findings).await;
+    match (leases(node, &reader, policy, clock, findings).await, &view) {
+        (Err(error), _) => findings.error(LEASE, &error),
+        (Ok(_), None) => {}
+        (Ok((now, leases)), Some(view)) => {
+            let status = DialectStatus::new(view, verification.flatten());
+            findings.ok("dialect", format::dialect(&status, now));
+            coexistence(node, view, &leases, findings);
+            findings.0.extend(review::node(node, view, Some(&leases)).0);
+        }
+    }
+    let Some(view) = view else {
+        reader.close().await;
+        return None;
+    };
+    Some((reader, view))
+}
+
+fn can_be_created(file: &Path) -> bool {
+    let parent = file.parent().filter(|parent| *parent != Path::new(""));
+    matches!(file.try_exists(), Ok(false)) && parent.is_none_or(Path::is_dir)
+}
+
+fn unreadable(error: &LogError, findings: &mut Findings) {
+    if error.kind() == LogErrorKind::Unavailable {
+        let fix = "check the host, port, user and network, or the path of the file";
+        findings.fail(TOPIC, ErrorKind::Database, error, fix);
+    } else {
+        findings.error(TOPIC, error);
+    }
+}
+
+async fn content(reader: &Reader, url: &MetaUrl, clock: &SharedClock, findings: &mut Findings) -> Option<(View, Option<Verification>)> {
+    match aedile_log::check_writable(url, clock).await {
+        Ok(()) => findings.ok(TOPIC, "this user may write"),
+        Err(error) => findings.error(TOPIC, &error),
+    }
+    // A malformed table is reported when the view is read.
+    if let Ok(tables) = reader.tables().await {
+        let [present, missing] = [true, false].map(|present| {
+            let tables = tables.iter().filter(|table| table.present == present);
+            Vec::from_iter(tables.map(|table| table.name)).join(", ")
+        });
+        if present.is_empty() {
+            let text = format!("{url} has none of the tables yet");
+            findings.warn(TOPIC, text, UNINITIALIZED);
+            return None;
+        }
+        findings.ok(TOPIC, format!("tables as expected: {present}"));
+        if !missing.is_empty() {
+            findings.ok(TOPIC, format!("`aedile run` will create {missing}"));
+        }
+    }
+    let read = reader.verified_view().await;
+    let (view, verification) = read.map_err(|error| unreadable(&error, findings)).ok()?;
+    let counts = view.state.counts();
+    let text = format!(
+        "read every row up to index {}: {}, {}",
+        format::grouped(view.index),
+        format::count(counts.live_objects() as u64, "live object"),
+        format::count(counts.marks as u64, "mark"),
+    );
+    findings.ok(TOPIC, text);
+    Some((view, verification))
+}
+
+async fn divergences(reader: &Reader, findings: &mut Findings) {
+    let records = match reader.divergences().await {
+        Ok(records) => records,
+        Err(error) => return findings.error(TOPIC, &error),
+    };
+    for record in records {
+        let (node, reason, index) = (record.node, record.reason, format::grouped(record.index));
+        let text = format!("node {node} has diverged and is halted: {reason} (index {index})");
+        let fix = format!("determine which history is correct, then run: aedile log clear-divergence --node {node}");
+        findings.warn(TOPIC, text, &fix);
+    }
+}
+
+/// Checks the shared lease, and returns the database's time and all leases.
+async fn leases(node: &NodeSettings, reader: &Reader, policy: Option<LeasePolicy>, clock: &SharedClock, findings: &mut Findings) -> Result<(i64, Vec<LeaseStatus>), LogError> {
+    let now = reader.database_now().await?.0;
+    let offset = clock.unix().0.saturating_sub(now);
+    if offset.unsigned_abs() > MAX_CLOCK_OFFSET_MS {
+        let text = format!("this machine's clock differs from the database's by {offset} ms");
+        let fix = "check time synchronisation: Aedile uses the database's clock, but PicoMQ nodes \
+                   use their own";
+        findings.warn(LEASE, text, fix);
+    }
+    let rows = reader.lease_rows().await?.into_iter();
+    let leases: Vec<_> = rows.map(|row| LeaseStatus::new(row, now)).collect();
+    let yields = !node.take_over && policy == Some(LeasePolicy::Shared);
+    match leases.iter().find(|row| row.name == SHARED_LEASE) {
+        None => findings.ok(LEASE, "no lease row exists yet; `aedile run` creates it"),
+        Some(row) if row.frozen.is_some() => {
+            let fix = "run `aedile lease unfreeze` when the freeze is no longer needed";
+            findings.warn(LEASE, format::lease(row, now), fix);
+        }
+        Some(row) if row.holder.is_some() && row.native && yields => {
+            let fix = "PicoMQ renews the lease until it stops; use --take-over to let Aedile lead";
+            findings.warn(LEASE, format::lease(row, now), fix);
+        }
+        Some(row) => findings.ok(LEASE, format::lease(row, now)),
+    }
+    Ok((now, leases))
+}
+
+/// Checks whether the node can write alongside PicoMQ, and what its lease costs PicoMQ.
+fn coexistence(node: &NodeSettings, view: &View, leases: &[LeaseStatus], findings: &mut Findings) {
+    if let Some(obstacle) = write_obstacle(&view.state, node.dialect) {
+        findings.warn("dialect", obstacle, "");
+    }
+    let policy = LeasePolicy::of(view.state.dialect());
+    match node.take_over.then(|| policy.check_take_over()) {
+        Some(Ok(Some(warning))) => findings.warn(LEASE, warning, ""),
+        Some(Err(error)) => findings.error(LEASE, &error),
+        _ => {}
+    }
+    let stopped = match policy {
+        LeasePolicy::Shared => return,
+        LeasePolicy::Never => "node failover and sweeps",
+        _ => "token and TTL sweeps",
+    };
+    if let Some(row) = picomq_lease(leases).filter(|row| row.left_ms > 0 && !row.native) {
+        let holder = &row.last_holder;
+        let text = format!("Aedile occupies meta_lease ({holder}), which stops PicoMQ's {stopped}");
+        let fix = row.frozen.as_ref().map_or("", |_| "aedile lease unfreeze");
+        findings.warn(LEASE, text, fix);
+    }
+}

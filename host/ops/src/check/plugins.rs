@@ -1,0 +1,105 @@
+//! Loads the built-in plugins and those in the plugin directory, as a node would.
+
+use std::path::Path;
+
+use aedile_clock::SharedClock;
+use aedile_engine::{Engine, EngineOptions, Grants, Plugin};
+use aedile_runtime::control::stays_shared;
+use aedile_runtime::source::parse_settings;
+use aedile_runtime::{Builtin, PluginSettings, RuntimeOptions};
+
+use super::Findings;
+use crate::deploy::validate_config;
+use crate::error::Cause;
+use crate::{ErrorKind, format};
+
+const TOPIC: &str = "plugins";
+
+pub(super) async fn check(options: &RuntimeOptions, clock: &SharedClock, findings: &mut Findings) {
+    let engine = match Engine::new(EngineOptions::default(), clock.clone()) {
+        Ok(engine) => engine,
+        Err(error) => return findings.error(TOPIC, &error),
+    };
+    for aedile_builtins::Plugin { name, bytes, .. } in aedile_builtins::PLUGINS {
+        match engine.inspect(bytes) {
+            Ok(found) => {
+                let (version, digest) = (found.manifest.version, format::short(&found.digest));
+                findings.ok(TOPIC, format!("{name} {version}, built in ({digest})"));
+            }
+            Err(error) => {
+                let text = format!("the built-in {name}: {error}");
+                findings.fail(TOPIC, ErrorKind::Internal, text, "this build is broken");
+            }
+        }
+    }
+    for builtin @ Builtin { name, .. } in &options.builtins {
+        if let Err(error) = check_builtin(&engine, builtin).await {
+            let text = format!("the built-in {name}: {error}");
+            let fix = format!("correct [plugins.{name}] in the configuration file");
+            findings.fail(TOPIC, ErrorKind::Invalid, text, &fix);
+        }
+    }
+    let Some(directory) = &options.plugin_dir else {
+        return;
+    };
+    let mut files: Vec<_> = match std::fs::read_dir(directory) {
+        Ok(entries) => entries.flatten().map(|entry| entry.path()).collect(),
+        Err(error) => {
+            let text = format!("{} cannot be read: {error}", directory.display());
+            return findings.fail(TOPIC, ErrorKind::Invalid, text, "");
+        }
+    };
+    files.retain(|path| path.extension() == Some("wasm".as_ref()));
+    files.sort();
+    if files.is_empty() {
+        findings.ok(TOPIC, format!("no *.wasm in {}", directory.display()));
+    }
+    for file in files {
+        match check_file(&engine, &file).await {
+            Ok(text) => findings.ok(TOPIC, with_path(&file, text)),
+            Err(error) => findings.fail(TOPIC, ErrorKind::Plugin, with_path(&file, error), ""),
+        }
+    }
+}
+
+fn with_path(path: &Path, text: impl std::fmt::Display) -> String {
+    format!("{}: {text}", path.display())
+}
+
+async fn check_builtin(engine: &Engine, builtin: &Builtin) -> Result<(), Cause> {
+    if !builtin.settings.enabled && builtin.settings.lease.is_none() {
+        return Ok(());
+    }
+    let grants = Grants::from_iter(engine.inspect(&builtin.bytes)?.manifest.grants);
+    let plugin = engine.load(builtin.bytes.clone(), &grants).await?;
+    check_settings(&plugin, &builtin.settings).await
+}
+
+async fn check_settings(plugin: &Plugin, settings: &PluginSettings) -> Result<(), Cause> {
+    if settings.lease.is_some() {
+        stays_shared(&plugin.manifest().name)?;
+    }
+    if settings.enabled {
+        validate_config(plugin, settings).await?;
+    }
+    Ok(())
+}
+
+/// Loads a module with the grants in its settings file, and describes it.
+async fn check_file(engine: &Engine, file: &Path) -> Result<String, Cause> {
+    let bytes = std::fs::read(file)?;
+    let toml = file.with_extension("toml");
+    let text = match std::fs::read_to_string(&toml) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => String::new(),
+        read => read.map_err(|error| with_path(&toml, error))?,
+    };
+    let settings = parse_settings(&text).map_err(|error| with_path(&toml, error))?;
+    let grants: Result<Grants, _> = settings.grants.iter().map(|name| name.parse()).collect();
+    let grants = grants.map_err(|error| with_path(&toml, error))?;
+    let plugin = engine.load(bytes, &grants).await?;
+    check_settings(&plugin, &settings).await?;
+    let (name, version) = (&plugin.manifest().name, &plugin.manifest().version);
+    let digest = format::short(plugin.digest());
+    let state = if settings.enabled { "" } else { ", disabled" };
+    Ok(format!("{name} {version} ({digest}){state}"))
+}

@@ -1,0 +1,140 @@
+//! Checks the object store: access, bucket settings, and whether it belongs to the database.
+
+use aedile_clock::SharedClock;
+use aedile_log::{Reader, View};
+use aedile_runtime::guard::{StoreVerdict, check_clock, verify_store_with_reader};
+use aedile_storage::{DeleteAccess, Found, Location, StorageError, Store, StoreOptions, StoreProbe, StoreReport, Versioning};
+
+use super::{Finding, Findings, NodeSettings};
+use crate::ErrorKind;
+
+const TOPIC: &str = "storage";
+const MAX_CLOCK_OFFSET_MS: u64 = 60_000;
+
+pub(super) async fn check(node: &NodeSettings, clock: &SharedClock, log: Option<&(Reader, View)>, findings: &mut Findings) -> Result<(), StorageError> {
+    let Some(uri) = &node.storage else {
+        return Ok(());
+    };
+    let store = Store::open(uri, StoreOptions::default(), clock.clone())?;
+    let report = store.check().await?;
+    let location = match &report.location {
+        Location::Directory(path) => format!("directory {}", path.display()),
+        Location::Bucket { bucket, endpoint } => format!("bucket {bucket} at {endpoint}"),
+        other => format!("{other:?}"),
+    };
+    findings.ok(TOPIC, location);
+    let fix = match uri.directory() {
+        Some(_) => "the user that runs Aedile needs write access to the object directories",
+        None => "the credentials need s3:DeleteObject on the bucket's objects",
+    };
+    let (probe, access) = store.preflight().await;
+    match access {
+        DeleteAccess::Allowed => findings.ok(TOPIC, "objects may be deleted"),
+        DeleteAccess::Denied(reason) => {
+            let text = format!("deletes are denied: {reason}");
+            findings.fail(TOPIC, ErrorKind::Storage, text, fix);
+        }
+        DeleteAccess::Unverified(reason) => {
+            let text = format!("permission to delete is unverified: {reason}");
+            findings.warn(TOPIC, text, fix);
+        }
+    }
+    properties(probe, &report, findings);
+    let Some((reader, view)) = log else {
+        return Ok(());
+    };
+    match verify_store_with_reader(reader, view, &store, &node.runtime).await {
+        Ok(verdict) => ownership(verdict, findings),
+        Err(error) => findings.error(TOPIC, &error),
+    }
+    match check_clock(reader, &view.state, clock).await {
+        Ok(None) => {}
+        Ok(Some(jump)) => findings.fail("database", ErrorKind::Database, jump, ""),
+        Err(error) => findings.error("database", &error),
+    }
+    Ok(())
+}
+
+/// Reports the verdict that a node would reach before it deletes.
+fn ownership(verdict: StoreVerdict, findings: &mut Findings) {
+    match verdict {
+        StoreVerdict::Verified(text) => findings.ok(TOPIC, text),
+        StoreVerdict::Damaged(text) => {
+            let fix = "`aedile run --until-idle --enable scrub` lists the affected objects";
+            findings.warn(TOPIC, text, fix);
+        }
+        StoreVerdict::Undetermined(text) => {
+            let fix = "expected on a new cluster: nodes verify the store before they delete";
+            findings.warn(TOPIC, format!("unverified: {text}"), fix);
+        }
+        verdict => {
+            let text = verdict.refusal().unwrap_or_default();
+            let fix = "nothing is deleted from this store until that is resolved";
+            findings.fail(TOPIC, ErrorKind::Storage, text, fix);
+        }
+    }
+}
+
+fn properties(probe: Option<StoreProbe>, report: &StoreReport, findings: &mut Findings) {
+    if let Some(probe) = probe {
+        bucket(probe, findings);
+    }
+    match report.clock_offset_ms {
+        None => {}
+        Some(offset) if offset.unsigned_abs() > MAX_CLOCK_OFFSET_MS => {
+            let text = format!("the store's clock differs from this machine's by {offset} ms");
+            let fix = "check the time synchronisation of both; requests may be refused";
+            findings.warn(TOPIC, text, fix);
+        }
+        Some(_) => findings.ok(TOPIC, "the store's clock agrees with this machine's"),
+    }
+}
+
+fn bucket(probe: StoreProbe, findings: &mut Findings) {
+    let unknown = |feature, reason| format!("cannot determine {feature} ({reason})");
+    let fix = "add a lifecycle rule that removes noncurrent versions and expired delete markers";
+    match probe.versioning {
+        Versioning::Off => findings.ok(TOPIC, "versioning is off, so deletes free space"),
+        Versioning::On => findings.warn(TOPIC, "versioning is on, so deletes free no space", fix),
+        Versioning::Suspended => {
+            let text = "versioning is suspended: deletes keep versions written while it was on";
+            findings.warn(TOPIC, text, fix);
+        }
+        Versioning::Unknown(reason) => findings.ok(TOPIC, unknown("versioning status", reason)),
+    }
+    match probe.bulk_delete {
+        Found::Yes => findings.ok(TOPIC, "up to 1000 objects are deleted with one request"),
+        Found::No => {
+            let text = "the store refuses bulk deletes: objects are deleted one by one";
+            let fix = "this is safe but slower; allow DeleteObjects if the service supports it";
+            findings.warn(TOPIC, text, fix);
+        }
+        Found::Unknown(reason) => findings.ok(TOPIC, unknown("bulk delete support", reason)),
+    }
+    match probe.object_lock {
+        Found::No => {}
+        Found::Yes => {
+            let text = "object lock is on: deleting a locked object fails and is retried later";
+            let fix = "make sure that retention ends before objects are due for deletion";
+            findings.warn(TOPIC, text, fix);
+        }
+        Found::Unknown(reason) => findings.ok(TOPIC, unknown("object lock status", reason)),
+    }
+}
+
+/// Logs a store's bucket settings and clock offset, for a node that is starting.
+///
+/// # Errors
+/// The store is unusable.
+pub async fn log_store_properties(store: &Store) -> Result<(), StorageError> {
+    let (report, mut findings) = (store.check().await?, Findings::default());
+    properties(store.probe().await, &report, &mut findings);
+    for Finding { text, fix, .. } in findings.0 {
+        if fix.is_empty() {
+            tracing::info!("storage: {text}");
+        } else {
+            tracing::warn!("storage: {text}; {fix}");
+        }
+    }
+    Ok(())
+}

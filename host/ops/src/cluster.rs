@@ -1,0 +1,245 @@
+//! The entry point: a cluster's location and the operations on it.
+
+use std::sync::Arc;
+
+use aedile_clock::{SharedClock, SystemClock};
+use aedile_engine::{Engine, EngineOptions};
+use aedile_log::{DialectOptions, Log, LogError, LogOptions, MetaUrl, Reader};
+use aedile_runtime::control::{self, Action, ModuleRef, Record, StoredModule};
+use aedile_runtime::{Builtin, OrphanOptions};
+use aedile_storage::{StorageUri, Store, StoreOptions};
+use aedile_supply::{Bundle, Trust};
+
+use crate::edit::existing;
+use crate::settings::add_missing;
+use crate::{Author, Change, Editor, Error, Report, Settings, check_name, deploy, review};
+
+/// A cluster to operate on. Each operation opens and closes its own connections.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Cluster {
+    /// The metadata database.
+    pub url: MetaUrl,
+    /// How the log's dialect is chosen.
+    pub dialect: DialectOptions,
+    /// The object store. Only operations that read or write a deployed module need it.
+    pub storage: Option<StorageUri>,
+    /// The nodes' built-in plugins with their configured settings.
+    pub builtins: Vec<Builtin>,
+    /// The signature policy for new modules.
+    pub trust: Trust,
+    /// The orphan sweep's rules, used when a new module's first tick is dry-run.
+    pub orphans: OrphanOptions,
+    /// The source of time.
+    pub clock: SharedClock,
+}
+
+impl Cluster {
+    /// A cluster whose nodes have the default configuration.
+    pub fn new(url: MetaUrl) -> Self {
+        Self {
+            url,
+            dialect: DialectOptions::default(),
+            storage: None,
+            builtins: aedile_builtins::defaults(),
+            trust: Trust::default(),
+            orphans: OrphanOptions::default(),
+            clock: Arc::new(SystemClock),
+        }
+    }
+
+    /// Validates a change and writes it as a new revision. Use [`rollout::wait`](crate::rollout::wait)
+    /// to wait for the nodes to apply it.
+    ///
+    /// Modules are compiled, and their [schemas](crate::schema::check) evaluated, in this
+    /// process. Use a separate process for modules that you do not trust.
+    ///
+    /// # Errors
+    /// The change is invalid or conflicts with another, or the database or store fails.
+    pub async fn apply(&self, change: Change, author: &Author) -> Result<Report, Error> {
+        self.change(change, author, false).await
+    }
+
+    /// Validates a change and reports its effect without writing it.
+    ///
+    /// # Errors
+    /// As for [`Cluster::apply`].
+    pub async fn dry_run(&self, change: Change, author: &Author) -> Result<Report, Error> {
+        self.change(change, author, true).await
+    }
+
+    async fn change(&self, change: Change, author: &Author, dry_run: bool) -> Result<Report, Error> {
+        let (name, step) = match change {
+            Change::Deploy(request) => Step::install(deploy::Upload::deploy(self, request)?),
+            Change::Import(request) => Step::install(deploy::Upload::import(self, request)?),
+            Change::Set(name, settings) => (name, Step::Set(settings)),
+            Change::Reset(name) => (name, Step::Reset),
+            Change::Edit(name, edit) => (name, Step::Edit(edit)),
+        };
+        let defaults = self.builtin_defaults(check_name(&name)?)?;
+        let log = self.open_log().await?;
+        let result = async {
+            let editor = Editor::new(&log, &name, author, defaults)?;
+            let mut report = match &step {
+                Step::Install(upload) => upload.draft(self, &editor).await?,
+                Step::Set(settings) => self.draft_settings(&editor, settings).await?,
+                Step::Reset => self.draft_reset(&editor)?,
+                Step::Edit(edit) => editor.draft_edit(edit)?,
+            };
+            if dry_run {
+                report.follows = report.follows.filter(|_| matches!(step, Step::Install(_)));
+                return Ok(report);
+            }
+            // The module comes first, so that no revision refers to a missing one.
+            if let Step::Install(upload) = step {
+                upload.store().await?;
+            }
+            editor.write(report).await
+        }
+        .await;
+        log.close().await;
+        result
+    }
+
+    async fn draft_settings(&self, editor: &Editor<'_>, settings: &Settings) -> Result<Report, Error> {
+        let mut revalidate = settings.config.is_some();
+        let report = editor.draft(Action::Set, |record| {
+            let limits = record.limits.clone();
+            settings.apply(editor.name, record)?;
+            revalidate |= limits != record.limits;
+            Ok(())
+        })?;
+        if *settings == Settings::default() {
+            let text = "nothing to set: give a schedule, limit, fencing, lease or configuration";
+            return Err(Error::Invalid(text.to_owned()));
+        }
+        let module = match &report.record.module {
+            _ if !revalidate => None,
+            ModuleRef::Embedded => self.builtin_module(editor.name).map(Vec::from),
+            ModuleRef::Stored(stored) => Some(self.fetch(stored).await?),
+        };
+        if let Some(module) = module {
+            deploy::revalidate(&self.engine()?, module, &report.record).await?;
+        }
+        Ok(report)
+    }
+
+    fn draft_reset(&self, editor: &Editor<'_>) -> Result<Report, Error> {
+        let name = editor.name;
+        editor.draft(Action::Reset, |record| {
+            let Some(module) = self.builtin_module(name) else {
+                let names: Vec<_> = aedile_builtins::PLUGINS.iter().map(|p| p.name).collect();
+                return Err(Error::Invalid(format!(
+                    "cannot reset `{name}`: it is not built in (the built-in plugins are {}). Use \
+                     `aedile plugin rollback {name}` or `aedile plugin remove {name}`",
+                    names.join(", ")
+                )));
+            };
+            (record.module, record.canary) = (ModuleRef::Embedded, 0);
+            record.version.clear();
+            // A built-in module needs no approval.
+            let manifest = self.engine()?.inspect(module)?.manifest;
+            add_missing(&mut record.grants, &manifest.grants);
+            Ok(())
+        })
+    }
+
+    /// Returns a deployed plugin's latest record, and a bundle of it with the module.
+    ///
+    /// # Errors
+    /// The plugin is unknown or built in, or the database or store fails.
+    pub async fn export(&self, name: &str) -> Result<(Record, Bundle), Error> {
+        check_name(name)?;
+        let log = self.open_log().await?;
+        let current = control::current(&log.view().state, name, || self.builtin_defaults(name));
+        log.close().await;
+        let record = existing(&current?, name)?;
+        let ModuleRef::Stored(stored) = &record.module else {
+            return Err(Error::Invalid(format!(
+                "cannot export `{name}`: its module is built into aedile. Configure it in the \
+                 other cluster with `aedile plugin set {name}`"
+            )));
+        };
+        let bundle = Bundle {
+            record: serde_json::json!(record),
+            module: self.fetch(stored).await?,
+            signature: stored.signature.clone(),
+        };
+        Ok((record, bundle))
+    }
+
+    /// The settings that a built-in plugin has without a revision; `None` for other plugins.
+    ///
+    /// # Errors
+    /// The built-in module is invalid.
+    pub fn builtin_defaults(&self, name: &str) -> Result<Option<Record>, Error> {
+        let Some(builtin) = self.builtins.iter().find(|builtin| builtin.name == name) else {
+            return Ok(None);
+        };
+        let manifest = self.engine()?.inspect(&builtin.bytes)?.manifest;
+        let grants = manifest.grants.iter().map(ToString::to_string).collect();
+        Ok(Some(control::by_itself(builtin.settings.clone(), grants)))
+    }
+
+    /// Opens the log for writing, without creating it: with a mistyped URL, a change would
+    /// otherwise succeed in a database that no node reads.
+    ///
+    /// # Errors
+    /// The database is unreachable or has no readable log.
+    pub async fn open_log(&self) -> Result<Log, LogError> {
+        let reader = self.reader().await?;
+        let tables = reader.tables().await;
+        reader.close().await;
+        if let Some(table) = tables?.iter().find(|table| table.of_log && !table.present) {
+            let table = table.name.to_owned();
+            return Err(LogError::MissingTable { table });
+        }
+        let options = LogOptions::default();
+        let log = Log::open_with(&self.url, options, self.dialect, self.clock.clone()).await?;
+        if let Some(warning) = review::guess_warning(&log.view().state) {
+            tracing::warn!("{warning}");
+        }
+        Ok(log)
+    }
+
+    pub(crate) async fn reader(&self) -> Result<Reader, LogError> {
+        let reader = Reader::open(&self.url, &self.clock).await?;
+        Ok(reader.with_dialect(self.dialect))
+    }
+
+    pub(crate) fn engine(&self) -> Result<Engine, Error> {
+        Ok(Engine::new(EngineOptions::default(), self.clock.clone())?)
+    }
+
+    pub(crate) fn store(&self) -> Result<Store, Error> {
+        let uri = self.storage.as_ref().ok_or(Error::NoStorage)?;
+        Store::open(uri, StoreOptions::default(), self.clock.clone()).map_err(Error::from)
+    }
+
+    async fn fetch(&self, stored: &StoredModule) -> Result<Vec<u8>, Error> {
+        let digest = stored.digest.parse()?;
+        Ok(self.store()?.module(&digest, stored.size).await?.to_vec())
+    }
+
+    /// Also finds the built-in plugins that the configuration leaves unloaded.
+    fn builtin_module(&self, name: &str) -> Option<&[u8]> {
+        match self.builtins.iter().find(|builtin| builtin.name == name) {
+            Some(builtin) => Some(&builtin.bytes),
+            None => aedile_builtins::find(name).map(|plugin| plugin.bytes),
+        }
+    }
+}
+
+/// A change after the checks that need no database.
+enum Step {
+    Install(Box<deploy::Upload>),
+    Set(Settings),
+    Reset,
+    Edit(crate::Edit),
+}
+
+impl Step {
+    fn install(upload: deploy::Upload) -> (String, Self) {
+        (upload.name().to_owned(), Self::Install(Box::new(upload)))
+    }
+}

@@ -1,0 +1,252 @@
+//! Validates and stores a new module. An import is a deploy whose settings come from a bundle.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use aedile_engine::{Engine, EngineOptions, Grant, Inspection, Plugin};
+use aedile_runtime::control::{self, Action, ModuleRef, Record, StoredModule};
+use aedile_runtime::{Candidate, Plan, PlanParts, PluginSettings, RuntimeOptions, TrialError};
+use aedile_storage::Store;
+use aedile_supply::{Bundle, SupplyError, Verdict, check_signature_text, sha256_hex};
+
+use crate::report::added_destructive;
+use crate::{Cluster, Deploy, Editor, Error, Import, Report, format, rollout, schema};
+
+/// A module whose interface and signature have been checked.
+pub(crate) struct Upload {
+    request: Deploy,
+    imported: Option<Record>,
+    inspection: Inspection,
+    verdict: Verdict,
+    engine: Arc<Engine>,
+    store: Store,
+}
+
+impl Upload {
+    pub(crate) fn deploy(cluster: &Cluster, request: Deploy) -> Result<Self, Error> {
+        if let Some(signature) = &request.signature {
+            check_signature_text(signature, "the signature")?;
+        }
+        Self::new(cluster, request, None)
+    }
+
+    pub(crate) fn import(cluster: &Cluster, request: Import) -> Result<Self, Error> {
+        let path = Path::new(origin(&request.source));
+        let limit = EngineOptions::default().module_bytes as u64;
+        let bundle = Bundle::read_from(&request.bundle[..], path, limit)?;
+        let bad = |reason| SupplyError::BadBundle { path: path.to_owned(), reason };
+        let record: Record = serde_json::from_value(bundle.record)
+            .map_err(|error| bad(format!("record.json is not a plugin revision: {error}")))?;
+        let digest = sha256_hex(&bundle.module);
+        let named = record.module.digest().unwrap_or("a built-in module");
+        if named != digest {
+            let reason = format!("record.json refers to {named}, but the module is {digest}");
+            return Err(bad(reason).into());
+        }
+        let mut deploy = Deploy::new(bundle.module, request.source);
+        (deploy.signature, deploy.grants) = (bundle.signature, request.grants);
+        Self::new(cluster, deploy, Some(record))
+    }
+
+    fn new(cluster: &Cluster, request: Deploy, imported: Option<Record>) -> Result<Self, Error> {
+        let (module, origin) = (&request.module, origin(&request.source));
+        let engine = Arc::new(cluster.engine()?);
+        let verdict = cluster.trust.check(module, request.signature.as_deref());
+        Ok(Self {
+            verdict: verdict.map_err(Error::refused(origin))?,
+            inspection: engine.inspect(module).map_err(Error::refused(origin))?,
+            store: cluster.store()?,
+            engine,
+            request,
+            imported,
+        })
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        &self.inspection.manifest.name
+    }
+
+    /// Drafts the revision and runs every check that is possible without writing.
+    pub(crate) async fn draft(&self, cluster: &Cluster, editor: &Editor<'_>) -> Result<Report, Error> {
+        let (name, requested) = (self.name(), &self.inspection.manifest.grants);
+        rollout::check_name_is_free(cluster, name).await?;
+        let current = editor.current()?;
+        let before = current.record.as_ref();
+        let record = self.record(editor, before)?;
+        let plan = self.first_tick(cluster, &record).await?;
+        let previous = before.filter(|_| current.previous > 0).cloned();
+        let mut report = Report::draft(name, current.previous, previous, record);
+        let missing = control::lacking(requested, &report.record);
+        report.needs_approval = Some(missing.iter().map(ToString::to_string).collect());
+        report.first_tick = Some(plan);
+        report.requested.clone_from(requested);
+        report.destructive = added_destructive(before, &report.record);
+        report.destructive.retain(|grant| requested.contains(grant));
+        if let Some(imported) = &self.imported {
+            report.notes.push(format!("signature {}", self.verdict));
+            let mut withheld = imported.grants.clone();
+            withheld.retain(|grant| !report.record.grants.contains(grant));
+            if !withheld.is_empty() {
+                let note = format!("destructive grants not imported: {}", withheld.join(", "));
+                report.notes.push(note);
+            }
+        }
+        Ok(report)
+    }
+
+    fn record(&self, editor: &Editor<'_>, before: Option<&Record>) -> Result<Record, Error> {
+        let (request, digest) = (&self.request, &self.inspection.digest);
+        let fresh = || Record::new(Action::Deploy, ModuleRef::Embedded, String::new());
+        let mut record = match self.imported.clone() {
+            Some(imported) => editor.attribute(adopt(imported, before), Action::Import),
+            None => editor.attribute(before.cloned().unwrap_or_else(fresh), Action::Deploy),
+        };
+        record.of = None;
+        // Redeploying the same module unsigned keeps its known signature and source.
+        let same = record.module.digest() == Some(digest) && request.signature.is_none();
+        if !same || self.imported.is_some() {
+            record.module = ModuleRef::Stored(StoredModule {
+                digest: digest.clone(),
+                size: request.module.len() as u64,
+                signature: request.signature.clone(),
+                source: Some(request.source.clone()),
+            });
+            record.version.clone_from(&self.inspection.manifest.version);
+        }
+        request.grants.add_to(&mut record)?;
+        request.settings.apply(self.name(), &mut record)?;
+        if self.imported.is_none() {
+            record.canary = canary(request.canary, before, &record).map_err(Error::setting("canary"))?;
+        }
+        Ok(record)
+    }
+
+    async fn first_tick(&self, cluster: &Cluster, record: &Record) -> Result<Plan, Error> {
+        let candidate = Candidate {
+            bytes: self.request.module[..].into(),
+            settings: check_manifest(&self.inspection, record).await?,
+        };
+        let options = RuntimeOptions { orphans: cluster.orphans, ..RuntimeOptions::default() };
+        let parts = PlanParts {
+            clock: cluster.clock.clone(),
+            engine: self.engine.clone(),
+            reader: cluster.reader().await?,
+            store: self.store.clone(),
+        };
+        let plan = aedile_runtime::try_out(candidate, &options, parts).await;
+        plan.map_err(|error| match error {
+            TrialError::Runtime(error) => error.into(),
+            error => Error::refused(&format!("`{}`", self.name()))(error),
+        })
+    }
+
+    pub(crate) async fn store(self) -> Result<(), Error> {
+        self.store.check().await?;
+        let stored = self.store.put_module(self.request.module.into()).await?;
+        tracing::debug!(digest = %stored.digest, written = stored.written, "module stored");
+        Ok(())
+    }
+}
+
+/// How an error message names a source.
+fn origin(source: &str) -> &str {
+    match source {
+        "stdin" | "" => "the input",
+        _ => source.strip_prefix("file:").unwrap_or(source),
+    }
+}
+
+/// The new revision's canary ticks. `record` still has the count of `before`.
+fn canary(ticks: Option<u32>, before: Option<&Record>, record: &Record) -> Result<u32, String> {
+    match (ticks, before) {
+        (Some(0 | 10_001..), _) => Err("must be from 1 to 10000 ticks".to_owned()),
+        (Some(_), None) => Err("a first deploy cannot be a canary; omit this setting".to_owned()),
+        // The module is already running, or is already the canary.
+        (_, Some(before)) if record.same_setting(before) => Ok(before.canary),
+        (None, Some(before)) if record.module == before.module => Ok(before.canary),
+        _ => Ok(ticks.unwrap_or(0)),
+    }
+}
+
+/// Adopts another cluster's record, except for what this cluster's operators must decide:
+/// destructive grants, the lease, and whether the plugin is enabled.
+fn adopt(mut record: Record, before: Option<&Record>) -> Record {
+    record.grants.retain(|name| {
+        name.parse().is_ok_and(|grant: Grant| !grant.destructive())
+            || before.is_some_and(|before| before.grants.contains(name))
+    });
+    (record.canary, record.removed) = (0, false);
+    record.enabled = before.is_none_or(|before| before.enabled);
+    record.lease = before.and_then(|before| before.lease.clone());
+    record
+}
+
+/// Checks a record against the module's initial memory and configuration schema.
+async fn check_manifest(module: &Inspection, record: &Record) -> Result<PluginSettings, Error> {
+    let name = format!("`{}`", module.manifest.name);
+    let settings = record.settings().map_err(Error::refused(&name))?;
+    let (needed, limit) = (module.minimum_memory, settings.limits.memory as u64);
+    if needed > limit {
+        return Err(Error::refused(&name)(format!(
+            "the module needs {} of initial memory, but its limit is {}; raise the limit with \
+             --limit memory={}MiB, or build the module with a smaller stack",
+            format::bytes(needed),
+            format::bytes(limit),
+            needed.div_ceil(1 << 20)
+        )));
+    }
+    if let Some(schema) = module.manifest.config_schema.clone() {
+        let config = record.config.clone();
+        tokio::task::spawn_blocking(move || schema::check(&schema, &config))
+            .await
+            .map_err(|error| Error::Backend(error.into()))?
+            .map_err(Error::refused(&name))?;
+    }
+    Ok(settings)
+}
+
+/// Checks new settings against the module that is already deployed.
+pub(crate) async fn revalidate(engine: &Engine, module: Vec<u8>, record: &Record) -> Result<(), Error> {
+    let inspection = engine.inspect(&module)?;
+    let settings = check_manifest(&inspection, record).await?;
+    let grants = inspection.manifest.grants.into_iter().collect();
+    let valid = validate_config(&engine.load(module, &grants).await?, &settings).await;
+    valid.map_err(Error::refused(&format!("`{}`", inspection.manifest.name)))
+}
+
+/// Asks the plugin to validate its configuration.
+pub(crate) async fn validate_config(plugin: &Plugin, settings: &PluginSettings) -> Result<(), String> {
+    let config = settings.config.to_string();
+    match plugin.validate_config(&config, &settings.limits).await {
+        Ok(valid) => valid.map_err(|text| format!("the plugin rejected its configuration: {text}")),
+        Err(end) => Err(format!("configuration validation failed: {end:?}")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn record(grants: &[&str]) -> Record {
+        let mut record = Record::new(Action::Deploy, ModuleRef::Embedded, String::new());
+        record.grants = grants.iter().map(|&grant| grant.to_owned()).collect();
+        record
+    }
+
+    #[test]
+    fn import_drops_destructive_grants_unless_already_granted() {
+        let grants = ["state", "commands.put-kv", "commands.trim-stream", "bogus"];
+        assert_eq!(adopt(record(&grants), None).grants, grants[..2]);
+        let before = record(&["commands.trim-stream"]);
+        assert_eq!(adopt(record(&grants), Some(&before)).grants, grants[..3]);
+    }
+
+    #[test]
+    fn import_keeps_the_local_enabled_state() {
+        let mut stopped = record(&[]);
+        (stopped.enabled, stopped.canary, stopped.removed) = (false, 7, true);
+        let first = adopt(stopped.clone(), None);
+        assert!(first.enabled && first.canary == 0 && !first.removed);
+        assert!(!adopt(record(&[]), Some(&stopped)).enabled);
+    }
+}

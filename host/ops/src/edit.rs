@@ -1,0 +1,174 @@
+//! Derives a plugin's next revision from its latest one, and writes it.
+
+use aedile_clock::SharedClock;
+use aedile_log::Log;
+use aedile_runtime::control::{self, Action, ChangeError, ControlError, Current, Record, Written};
+
+use crate::report::added_destructive;
+use crate::{Author, Conflict, Edit, Error, Outcome, Report};
+
+/// Checks the syntax of a plugin name.
+///
+/// # Errors
+/// No plugin can have this name.
+pub fn check_name(name: &str) -> Result<&str, Error> {
+    let invalid = || ControlError::Name(name.escape_debug().to_string()).into();
+    control::is_name(name).then_some(name).ok_or_else(invalid)
+}
+
+/// Edits one plugin through an open log. It loads no module, so a node can use it in its
+/// own process. Without an open log, use [`Cluster`](crate::Cluster).
+#[derive(Debug)]
+pub struct Editor<'a> {
+    pub(crate) log: &'a Log,
+    pub(crate) name: &'a str,
+    author: &'a Author,
+    defaults: Option<Record>,
+}
+
+impl<'a> Editor<'a> {
+    /// `defaults` holds the settings of a built-in plugin that has no revision.
+    ///
+    /// # Errors
+    /// The name, author or reason is invalid.
+    pub fn new(log: &'a Log, name: &'a str, author: &'a Author, defaults: Option<Record>) -> Result<Self, Error> {
+        check_name(name)?;
+        control::check_who(&author.who).map_err(Error::setting("who"))?;
+        control::check_why(&author.why).map_err(Error::setting("why"))?;
+        Ok(Self { log, name, author, defaults })
+    }
+
+    /// Writes the edit as a new revision, unless it changes nothing.
+    ///
+    /// # Errors
+    /// The edit is invalid for this plugin, conflicts with another, or cannot be written.
+    pub async fn apply(&self, edit: &Edit) -> Result<Report, Error> {
+        self.write(self.draft_edit(edit)?).await
+    }
+
+    /// Asks the leader to run the plugin now. Returns the request's time in Unix milliseconds.
+    ///
+    /// # Errors
+    /// The plugin is unknown or disabled, or the request cannot be written.
+    pub async fn request_tick(&self, clock: &SharedClock) -> Result<i64, Error> {
+        let current = self.current()?;
+        existing(&current, self.name)?;
+        Ok(control::ask_for_tick(self.log, clock, &current, self.name, &self.author.who).await?)
+    }
+
+    pub(crate) fn current(&self) -> Result<Current, Error> {
+        let defaults = || Ok::<_, Error>(self.defaults.clone());
+        let current = control::current(&self.log.view().state, self.name, defaults)?;
+        self.check_revision(current.previous)?;
+        Ok(current)
+    }
+
+    fn check_revision(&self, latest: u64) -> Result<(), Error> {
+        match self.author.if_revision {
+            Some(expected) if expected != latest => Err(Error::Stale { plugin: self.name.to_owned(), expected, latest }),
+            _ => Ok(()),
+        }
+    }
+
+    pub(crate) fn attribute(&self, record: Record, action: Action) -> Record {
+        record.by(action, &self.author.who, &self.author.why)
+    }
+
+    /// Drafts a revision by modifying the settings of an existing plugin.
+    pub(crate) fn draft(&self, action: Action, modify: impl FnOnce(&mut Record) -> Result<(), Error>) -> Result<Report, Error> {
+        let current = self.current()?;
+        let mut record = self.attribute(existing(&current, self.name)?, action);
+        modify(&mut record)?;
+        Ok(Report {
+            destructive: added_destructive(current.record.as_ref(), &record),
+            ..Report::draft(self.name, current.previous, current.record, record)
+        })
+    }
+
+    pub(crate) fn draft_edit(&self, edit: &Edit) -> Result<Report, Error> {
+        let switch = |action| {
+            self.draft(action, |record| {
+                record.enabled = action == Action::Enable;
+                Ok(())
+            })
+        };
+        match edit {
+            Edit::Enable => switch(Action::Enable),
+            Edit::Disable => switch(Action::Disable),
+            Edit::Grant(grants) => self.draft(Action::Grant, |record| grants.add_to(record)),
+            Edit::Revoke(grants) => self.draft(Action::Revoke, |record| {
+                let (names, prefixes) = (grants.checked_names()?, &grants.kv_prefixes);
+                record.grants.retain(|name| !names.contains(name));
+                record.kv_prefixes.retain(|old| !prefixes.contains(old));
+                Ok(())
+            }),
+            Edit::Rollback(to) => {
+                let back = control::back(&self.log.view().state, self.name, *to)?;
+                self.check_revision(back.previous)?;
+                // A rollback must work even if the latest revision is unreadable.
+                let previous = self.current().ok().and_then(|current| current.record);
+                let record = self.attribute(back.record, Action::Rollback);
+                Ok(Report { notes: back.notes, ..Report::draft(self.name, back.previous, previous, record) })
+            }
+            Edit::Remove => self.draft_removal(),
+        }
+    }
+
+    fn draft_removal(&self) -> Result<Report, Error> {
+        let (name, current) = (self.name, self.current()?);
+        if current.previous == 0 {
+            return Err(Error::Invalid(format!(
+                "cannot remove `{name}`: it was never deployed (see `aedile plugin list`). To \
+                 remove a plugin from a node's plugin directory, delete its file; to stop a \
+                 built-in plugin, use `aedile plugin disable`"
+            )));
+        }
+        let previous = match &current.removed {
+            Some(removal) => removal.record.clone(),
+            None => current.wanted(name)?,
+        };
+        let mut record = self.attribute(previous.clone(), Action::Remove);
+        (record.removed, record.canary) = (true, 0);
+        let mut report = Report::draft(name, current.previous, Some(previous), record);
+        if self.defaults.is_some() || aedile_builtins::find(name).is_some() {
+            report.notes.push(format!("{name} is built in: each node reverts to its own module and configuration"));
+        }
+        Ok(report)
+    }
+
+    /// Writes a draft, and drops the fields that only a dry run reports.
+    pub(crate) async fn write(&self, mut report: Report) -> Result<Report, Error> {
+        let follows = report.follows.take().unwrap_or_default();
+        (report.previous, report.first_tick) = (None, None);
+        let written = control::write(self.log, self.name, follows, report.record.clone()).await?;
+        (report.outcome, report.revision) = match written {
+            Written::Unchanged { number } => (Outcome::Unchanged, Some(number)),
+            Written::Written { number } => {
+                // The stored record has the database's timestamp.
+                let stored = control::revision(&self.log.view().state, self.name, number);
+                if let Some(Ok(stored)) = stored {
+                    report.record = stored.record;
+                }
+                (Outcome::Written, Some(number))
+            }
+            Written::Lost { winner } => {
+                let winner = *winner;
+                return Err(Error::Conflict(Box::new(Conflict { attempt: report, winner })));
+            }
+        };
+        Ok(report)
+    }
+}
+
+/// The settings of a plugin that must exist.
+pub(crate) fn existing(current: &Current, name: &str) -> Result<Record, ChangeError> {
+    let needs_config = aedile_builtins::find(name).is_some_and(|plugin| plugin.needs_config());
+    if needs_config && current.record.is_none() && current.removed.is_none() {
+        return Err(ChangeError::Unknown(format!(
+            "`{name}` is built in, but needs configuration: add [plugins.{name}] with `enabled = \
+             true` and its settings to the configuration file of each node, and to the one that \
+             this command reads"
+        )));
+    }
+    current.wanted(name)
+}

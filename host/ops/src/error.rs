@@ -1,0 +1,258 @@
+//! Errors, and their classification by cause.
+
+use std::error::Error as StdError;
+use std::{fmt, iter};
+
+use aedile_engine::{EngineError, LoadError};
+use aedile_log::{LogError, LogErrorKind};
+use aedile_runtime::RuntimeError;
+use aedile_runtime::control::{ChangeError, ControlError, Damaged, Revision};
+use aedile_storage::{ModuleError, StorageError};
+use aedile_supply::{SupplyError, SupplyErrorKind};
+use serde::{Deserialize, Serialize};
+
+use crate::Report;
+
+pub(crate) type Cause = Box<dyn StdError + Send + Sync>;
+
+/// Why an operation failed.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// One value in the request is invalid.
+    #[error("`{name}`: {reason}")]
+    Setting {
+        /// The setting, named like its command-line flag.
+        name: &'static str,
+        /// What is wrong with the value.
+        reason: String,
+    },
+    /// The request cannot be applied to this plugin or cluster.
+    #[error("{0}")]
+    Invalid(String),
+    /// The operation needs [`Cluster::storage`](crate::Cluster::storage).
+    #[error("this operation needs the object store, but none is configured")]
+    NoStorage,
+    /// A module, its signature or its configuration failed validation.
+    #[error("{subject} is refused")]
+    Refused {
+        /// The plugin or the module's origin.
+        subject: String,
+        /// The check that failed.
+        source: Cause,
+    },
+    /// The latest revision is not [`Author::if_revision`](crate::Author::if_revision).
+    #[error(
+        "`{plugin}` is at revision {latest}, not {expected}. Nothing was written; see `aedile \
+         plugin history {plugin}` for the changes"
+    )]
+    Stale {
+        /// The plugin's name.
+        plugin: String,
+        /// The revision that the caller expected.
+        expected: u64,
+        /// The latest revision.
+        latest: u64,
+    },
+    /// A concurrent change was written first.
+    #[error("{0}")]
+    Conflict(Box<Conflict>),
+    /// A revision cannot be read or written.
+    #[error(transparent)]
+    Control(#[from] ControlError),
+    /// A lower layer, such as the database or the store, failed.
+    #[error(transparent)]
+    Backend(Cause),
+}
+
+macro_rules! from_backend {
+    ($($error:ty),*) => {$(
+        impl From<$error> for Error {
+            fn from(error: $error) -> Self {
+                Self::Backend(error.into())
+            }
+        }
+    )*};
+}
+from_backend!(EngineError, LoadError, LogError, ModuleError);
+from_backend!(RuntimeError, StorageError, SupplyError);
+
+impl From<ChangeError> for Error {
+    fn from(error: ChangeError) -> Self {
+        Self::Control(error.into())
+    }
+}
+
+impl Error {
+    /// The category of the failure.
+    pub fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Setting { .. } | Self::Invalid(_) | Self::NoStorage => ErrorKind::Invalid,
+            Self::Refused { source, .. } => ErrorKind::of(&**source).unwrap_or(ErrorKind::Plugin),
+            Self::Stale { .. } | Self::Conflict(_) => ErrorKind::Conflict,
+            Self::Control(error) => ErrorKind::of(error).unwrap_or(ErrorKind::Internal),
+            Self::Backend(error) => ErrorKind::of(&**error).unwrap_or(ErrorKind::Internal),
+        }
+    }
+
+    pub(crate) fn setting(name: &'static str) -> impl Fn(String) -> Self {
+        move |reason| Self::Setting { name, reason }
+    }
+
+    pub(crate) fn refused<E: Into<Cause>>(subject: &str) -> impl Fn(E) -> Self {
+        move |source| Self::Refused {
+            subject: subject.to_owned(),
+            source: source.into(),
+        }
+    }
+}
+
+/// Two changes that competed for the same revision number.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Conflict {
+    /// The change that was not written.
+    pub attempt: Report,
+    /// The revision that was written instead.
+    pub winner: Result<Revision, Damaged>,
+}
+
+impl fmt::Display for Conflict {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let name = &self.attempt.plugin;
+        write!(f, "`{name}` was changed concurrently: ")?;
+        let Revision { number, record } = match &self.winner {
+            Ok(winner) => winner,
+            Err(damaged) => return write!(f, "{damaged}. Nothing was written"),
+        };
+        write!(f, "revision {number} by {}, {}", record.who, record.action)?;
+        if let Some(digest) = record.module.digest() {
+            write!(f, " {} ({digest:.12})", record.version)?;
+        }
+        if !record.why.is_empty() {
+            write!(f, " (\"{}\")", record.why)?;
+        }
+        write!(f, ". Nothing was written; review `aedile plugin diff {name}`, then try again")
+    }
+}
+
+/// The category of a failure, which decides the exit code and the HTTP status.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum ErrorKind {
+    /// The request or the configuration is invalid.
+    Invalid,
+    /// The database is unreachable or refuses writes.
+    Database,
+    /// The database holds corrupt data or an unsupported format.
+    Content,
+    /// The object store is missing, denied, unreachable or the wrong one.
+    Storage,
+    /// A plugin is refused or unavailable.
+    Plugin,
+    /// Another writer changed the plugin; nothing was written.
+    Conflict,
+    /// Any other failure.
+    Internal,
+}
+
+impl ErrorKind {
+    /// Classifies an error by the first of Aedile's error types in its source chain.
+    pub fn of(error: &(dyn StdError + 'static)) -> Option<Self> {
+        iter::successors(Some(error), |&error| error.source()).find_map(Self::of_one)
+    }
+
+    fn of_one(error: &(dyn StdError + 'static)) -> Option<Self> {
+        Some(if let Some(error) = error.downcast_ref::<Error>() {
+            error.kind()
+        } else if let Some(error) = error.downcast_ref::<LogError>() {
+            match error.kind() {
+                LogErrorKind::Configuration => Self::Invalid,
+                LogErrorKind::Unavailable | LogErrorKind::ReadOnly => Self::Database,
+                LogErrorKind::Content => Self::Content,
+                LogErrorKind::Ended => Self::Internal,
+            }
+        } else if let Some(error) = error.downcast_ref() {
+            match error {
+                ControlError::Name(_) | ControlError::TooLarge { .. } => Self::Invalid,
+                ControlError::NoPrevious { .. } => Self::Content,
+                ControlError::Change(error) => Self::of_one(error)?,
+                ControlError::Log(error) => Self::of_one(error)?,
+                _ => return None,
+            }
+        } else if let Some(error) = error.downcast_ref() {
+            match error {
+                // Built-in modules are valid, so only their settings can be refused.
+                RuntimeError::Builtin { .. }
+                | RuntimeError::Option { .. }
+                | RuntimeError::Directory { .. } => Self::Invalid,
+                RuntimeError::Storage(_) => Self::Storage,
+                RuntimeError::NotRecorded(_) => Self::Database,
+                RuntimeError::Log(error) => Self::of_one(error)?,
+                _ => Self::Internal,
+            }
+        } else if let Some(error) = error.downcast_ref() {
+            match error {
+                ChangeError::Unreadable(_) => Self::Content,
+                _ => Self::Invalid,
+            }
+        } else if let Some(error) = error.downcast_ref() {
+            match error {
+                ModuleError::TooLarge { .. } => Self::Plugin,
+                _ => Self::Storage,
+            }
+        } else if let Some(error) = error.downcast_ref() {
+            match error {
+                StorageError::BadUri { .. } | StorageError::BadOption { .. } => Self::Invalid,
+                _ => Self::Storage,
+            }
+        } else if let Some(error) = error.downcast_ref::<SupplyError>() {
+            match error.kind() {
+                SupplyErrorKind::Configuration => Self::Invalid,
+                _ => Self::Plugin,
+            }
+        } else {
+            return error.is::<LoadError>().then_some(Self::Plugin);
+        })
+    }
+}
+
+/// Formats an error with its causes, omitting causes that the message already quotes.
+pub fn describe(error: &dyn StdError) -> String {
+    let mut text = error.to_string();
+    for cause in iter::successors(error.source(), |&error| error.source()) {
+        if !text.contains(&cause.to_string()) {
+            text = format!("{text}: {cause}");
+        }
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use aedile_runtime::control::{Action, ModuleRef, Record, StoredModule};
+
+    use super::*;
+
+    #[test]
+    fn a_conflict_names_the_winning_change() {
+        let module = ModuleRef::Stored(StoredModule {
+            digest: "ab".repeat(32),
+            size: 7,
+            signature: None,
+            source: None,
+        });
+        let record = Record::new(Action::Deploy, module, "1.2.0".to_owned());
+        let record = record.by(Action::Deploy, "ci@rack-4", "OPS-7");
+        let error = Error::Conflict(Box::new(Conflict {
+            attempt: Report::draft("kv-ttl", 3, None, record.clone()),
+            winner: Ok(Revision { number: 4, record }),
+        }));
+        assert_eq!(error.kind(), ErrorKind::Conflict);
+        let winner = "revision 4 by ci@rack-4, deploy 1.2.0 (abababababab) (\"OPS-7\")";
+        for part in [winner, "`aedile plugin diff kv-ttl`"] {
+            assert!(error.to_string().contains(part), "{error}");
+        }
+    }
+}

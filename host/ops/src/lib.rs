@@ -1,0 +1,39 @@
+//! Operator tasks as a library, shared by the command line, the admin API and embedders.
+//!
+//! Each change to a plugin writes one revision that holds its complete settings. Everything
+//! is validated before the first write, and of two concurrent changes only one is written.
+//!
+//! ```no_run
+//! # async fn example(wasm: Vec<u8>) -> Result<(), Box<dyn std::error::Error>> {
+//! use aedile_ops::{Author, Change, Cluster, Deploy};
+//!
+//! let mut cluster = Cluster::new("sqlite:pico.db".parse()?);
+//! cluster.storage = Some("-2@file:///srv/objects".parse()?);
+//! let mut deploy = Deploy::new(wasm, "file:kv_ttl.wasm");
+//! deploy.grants.names.push("commands.put-kv".to_owned());
+//! let report = cluster.apply(Change::Deploy(deploy), &Author::new("ci", "release")).await?;
+//! println!("{} is at revision {:?}", report.plugin, report.revision);
+//! # Ok(())
+//! # }
+//! ```
+
+pub mod check;
+mod cluster;
+pub mod format;
+pub mod review;
+mod deploy;
+mod edit;
+mod error;
+mod report;
+mod request;
+pub mod rollout;
+pub mod schema;
+mod settings;
+pub mod task;
+
+pub use cluster::Cluster;
+pub use edit::{Editor, check_name};
+pub use error::{Conflict, Error, ErrorKind, describe};
+pub use report::{Outcome, Report};
+pub use request::{Author, Change, Deploy, Edit, Import};
+pub use settings::{Grants, Settings};

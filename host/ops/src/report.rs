@@ -1,0 +1,92 @@
+//! The result of a change.
+
+use aedile_engine::Grant;
+use aedile_runtime::Plan;
+use aedile_runtime::control::Record;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+/// `written`: a revision was added. `unchanged`: the plugin already has these settings.
+/// `fits`: a dry run found no problem.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Outcome {
+    /// A revision was added.
+    Written,
+    /// The plugin already has these settings.
+    Unchanged,
+    /// A dry run found no problem.
+    #[serde(rename = "fits")]
+    Valid,
+}
+
+/// The result of a change to a plugin, or of its dry run.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(as = Changed)]
+#[non_exhaustive]
+pub struct Report {
+    /// Whether anything was written.
+    #[schema(inline)]
+    pub outcome: Outcome,
+    /// The plugin's name.
+    pub plugin: String,
+    /// The latest revision after the change, or 0 if none exists. Absent in a dry run.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub revision: Option<u64>,
+    /// The plugin's complete settings after the change.
+    pub record: Record,
+    /// Deploy and import: requested grants that are missing. The module waits for them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub needs_approval: Option<Vec<String>>,
+    /// Dry run of a deploy: the revision that the new one would follow.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub follows: Option<u64>,
+    /// Dry run: the settings before the change, or null for a first deploy.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Record>)]
+    pub previous: Option<Option<Record>>,
+    /// Dry run of a deploy: what the module's first tick would do.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub first_tick: Option<Plan>,
+    /// Deploy and import: the grants that the module's manifest requests.
+    #[serde(skip)]
+    pub requested: Vec<Grant>,
+    /// Destructive grants that this change adds.
+    #[serde(skip)]
+    pub destructive: Vec<Grant>,
+    /// Further remarks for the operator.
+    #[serde(skip)]
+    pub notes: Vec<String>,
+}
+
+impl Report {
+    /// A change that has not been written yet.
+    pub(crate) fn draft(plugin: &str, follows: u64, previous: Option<Record>, record: Record) -> Self {
+        let unchanged = previous.as_ref().is_some_and(|old| old.same_setting(&record));
+        Self {
+            outcome: if unchanged { Outcome::Unchanged } else { Outcome::Valid },
+            plugin: plugin.to_owned(),
+            revision: None,
+            record,
+            needs_approval: None,
+            follows: Some(follows),
+            previous: Some(previous),
+            first_tick: None,
+            requested: Vec::new(),
+            destructive: Vec::new(),
+            notes: Vec::new(),
+        }
+    }
+}
+
+/// The destructive grants that `record` has and `previous` lacks.
+pub(crate) fn added_destructive(previous: Option<&Record>, record: &Record) -> Vec<Grant> {
+    let names = record.grants.iter();
+    names
+        .filter(|name| previous.is_none_or(|old| !old.grants.contains(name)))
+        .filter_map(|name| name.parse().ok())
+        .filter(Grant::destructive)
+        .collect()
+}

@@ -1,0 +1,113 @@
+//! Reviews a node's settings against the cluster's dialect and contents.
+
+use aedile_log::View;
+use aedile_runtime::compat::{DialectStatus, unenforced_holds};
+use aedile_runtime::{Builtin, LOG_TRIM_WARNING, LeaseStatus, Services, hold};
+use aedile_state::{PICOMQ_PREFIXES, Registry, State};
+
+use crate::Error;
+use crate::check::{Findings, NodeSettings};
+
+/// Logs the warnings for a node that is about to start.
+///
+/// # Errors
+/// The settings are unsafe in this cluster.
+pub fn before_start(settings: &NodeSettings, view: &View) -> Result<(), Error> {
+    for finding in node(settings, view, None).0 {
+        if finding.kind.is_some() {
+            return Err(Error::Invalid(finding.text));
+        }
+        tracing::warn!("{}", finding.text);
+    }
+    Ok(())
+}
+
+/// Collects the warnings and failures. `leases` is `None` for a node that is about to start.
+pub(crate) fn node(node: &NodeSettings, view: &View, leases: Option<&[LeaseStatus]>) -> Findings {
+    let (state, mut findings) = (&view.state, Findings::default());
+    let restriction = DialectStatus::new(view, None).restriction;
+    for warning in restriction.as_deref().into_iter().chain(guess_warning(state)) {
+        findings.warn("dialect", warning, "");
+    }
+    let delays_deletes = hold::any(state) || !node.runtime.min_age.is_zero() || node.limits_deletes;
+    let will_take_over = leases.is_none() && node.take_over;
+    let unenforced = unenforced_holds(state.dialect(), leases.unwrap_or_default());
+    if let Some(warning) = unenforced.filter(|_| delays_deletes && !will_take_over) {
+        findings.warn("holds", warning, "");
+    }
+    match builtins(&node.runtime.builtins, &node.services, state) {
+        Ok(warnings) => warnings.iter().for_each(|text| findings.warn("plugins", text, "")),
+        Err(error) => findings.error("plugins", &error),
+    }
+    findings
+}
+
+/// The warning for a log whose dialect is only the default.
+pub(crate) fn guess_warning(state: &State) -> Option<&'static str> {
+    (state.configured_dialect().is_none()
+        && state.counts().nodes == 0
+        && state.dialect().is_prerelease())
+    .then_some(
+        "no PicoMQ node has started on this log, so any change is written in dialect `base`, which \
+         PicoMQ 0.1.2 and later cannot read; start PicoMQ first or set --dialect. \
+         `aedile log convert --dialect NAME` converts what was written",
+    )
+}
+
+/// Checks the enabled built-in plugins against the cluster, and returns the warnings.
+///
+/// # Errors
+/// A `kv-ttl` rule reaches the keys of a released PicoMQ.
+pub fn builtins(
+    builtins: &[Builtin],
+    services: &Services,
+    state: &State,
+) -> Result<Vec<String>, Error> {
+    let dialect = state.dialect();
+    let rules = |plugin: &'static str, key: &'static str| {
+        let enabled = builtins
+            .iter()
+            .filter(move |builtin| builtin.name == plugin && builtin.settings.enabled);
+        enabled
+            .filter_map(|builtin| builtin.settings.config["rules"].as_array())
+            .flatten()
+            .filter_map(move |rule| rule[key].as_str())
+    };
+    let mut warnings = Vec::new();
+    for prefix in rules("kv-ttl", "prefix") {
+        if let Some(own) = PICOMQ_PREFIXES
+            .iter()
+            .find(|own| own.starts_with(prefix) || prefix.starts_with(**own))
+        {
+            let text = format!(
+                "the kv-ttl rule for {prefix:?} reaches PicoMQ's own keys under {own:?}; expiring \
+                 them can make acknowledged writes unreachable"
+            );
+            if !dialect.is_prerelease() {
+                return Err(Error::Invalid(format!("{text}. Remove the rule")));
+            }
+            warnings.push(text);
+        } else if state.kv_scan(prefix, None).next().is_none() {
+            warnings.push(format!("the kv-ttl rule for {prefix:?} matches no key"));
+        }
+    }
+    let registry = std::cell::LazyCell::new(|| Registry::of(state));
+    let through_log = services.picomq.is_none();
+    if through_log && !dialect.has_senders() && rules("retention", "streams").next().is_some() {
+        warnings.push(LOG_TRIM_WARNING.to_owned());
+    }
+    for prefix in rules("retention", "streams") {
+        if through_log && dialect.has_senders() {
+            warnings.push(format!(
+                "the retention rule for {prefix:?} cannot act in dialect {dialect}, where only a \
+                 stream's live owner may trim it; set --picomq-url, or use PicoMQ's own retention"
+            ));
+        } else if !registry.iter().any(|(_, name)| name.starts_with(prefix)) {
+            warnings.push(format!(
+                "the retention rule for {prefix:?} matches no stream"
+            ));
+        }
+    }
+    Ok(warnings)
+}
+

@@ -1,0 +1,52 @@
+//! The protocol between the admin API and its child process, which is of the same build.
+//!
+//! The parent runs `aedile` with the argument [`COMMAND`] and writes one [`Task`] as JSON to
+//! its standard input. The child prints the task's JSON report, then one line with a
+//! `Result<(), Failure>` as JSON. The parent can thus forward a large report without parsing
+//! it, and a child that dies halfway leaves no result.
+
+use serde::{Deserialize, Serialize};
+
+use crate::{Author, Change, ErrorKind};
+
+/// The hidden subcommand that runs a task.
+pub const COMMAND: &str = "admin-task";
+
+/// Work that is too expensive for a node's own process.
+#[derive(Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Task {
+    /// Apply a change; yields a [`Report`](crate::Report).
+    Apply(Change, Author),
+    /// Dry-run a change; yields a [`Report`](crate::Report).
+    DryRun(Change, Author),
+    /// Export the named plugin; yields [`Exported`].
+    Export(String),
+    /// Plan a pass as if these built-in plugins were enabled.
+    Plan(Vec<String>),
+    /// Check the configuration and the cluster.
+    Check,
+    /// Explain the object with this id or key.
+    Explain(String),
+}
+
+/// Why a task failed.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Failure {
+    /// The category of the failure.
+    pub kind: ErrorKind,
+    /// The error and its causes, with secrets masked.
+    pub message: String,
+}
+
+/// An exported plugin.
+#[derive(Debug, Serialize, utoipa::ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Exported {
+    /// The plugin's name.
+    pub plugin: String,
+    /// A tar archive in base64. `aedile plugin import` accepts the decoded archive.
+    #[serde(with = "crate::request::base64_bytes")]
+    #[schema(value_type = String, content_encoding = "base64")]
+    pub bundle: Vec<u8>,
+}
