@@ -1,32 +1,24 @@
-//! Work that is none for the node's own process: it compiles modules, compares with
-//! schemas that somebody else wrote, and reads the whole log. The same program does it
-//! as on the command line, in a process that ends with the request, so that nothing of
-//! it can hold up a tick or the lease.
+//! Runs expensive tasks in a child process: compiling modules, evaluating untrusted schemas
+//! and reading the whole log. The child ends with the request, so it cannot delay a tick or
+//! a lease renewal. [`aedile_ops::task`] defines the protocol.
 
-use std::fmt;
-use std::io;
 use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::Duration;
+use std::{fmt, io};
 
-use bytes::Bytes;
+use aedile_ops::ErrorKind;
+use aedile_ops::task::{COMMAND, Failure, Task};
 use rustix::process::{Pid, setpriority_process};
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::process::Command;
 
-/// How long it may take.
+/// The time limit for a task.
 pub(crate) const LIMIT: Duration = Duration::from_secs(120);
-/// Largest answer, in bytes.
-const ANSWER: u64 = 64 << 20;
-/// So much is kept of what it says besides, in bytes: the end, which tells why it
-/// failed.
-const SAID: usize = 64 << 10;
-/// How much less urgent it is than the node, as `nice` counts.
-const NICE: i32 = 10;
-/// How the variables begin that are the program's configuration.
-const OURS: &str = "AEDILE_";
+const MAX_OUTPUT_BYTES: u64 = 64 << 20;
+const NICENESS: i32 = 10;
 
-/// The command line of the node's own build, and the node's configuration.
+/// The `aedile` executable of the node's own version, with the node's configuration.
 #[derive(Clone)]
 pub struct Program {
     path: PathBuf,
@@ -34,19 +26,24 @@ pub struct Program {
 }
 
 impl Program {
-    /// The program at `path`, whose only `AEDILE_` variables are these.
+    /// The executable at `path`. It receives `variables` and inherits no `AEDILE_` variable.
     pub fn new(path: PathBuf, variables: Vec<(&'static str, String)>) -> Self {
         Self { path, variables }
     }
 
-    /// Run it to its end.
+    /// Runs a task, and returns its JSON report or its failure.
     ///
     /// # Errors
-    /// It cannot be started, or answers more than is kept.
-    pub(crate) async fn run(&self, arguments: &[String], input: Bytes) -> io::Result<Ended> {
+    /// The process cannot be started, or its output is too large.
+    pub(crate) async fn run(&self, task: Task) -> io::Result<Result<Vec<u8>, Failure>> {
+        let request = tokio::task::spawn_blocking(move || serde_json::to_vec(&task)).await??;
+        self.exchange(&[COMMAND], request).await
+    }
+
+    async fn exchange(&self, arguments: &[&str], request: Vec<u8>) -> io::Result<Result<Vec<u8>, Failure>> {
         let mut command = Command::new(&self.path);
         for (name, _) in std::env::vars_os() {
-            if name.to_string_lossy().starts_with(OURS) {
+            if name.to_string_lossy().starts_with("AEDILE_") {
                 command.env_remove(name);
             }
         }
@@ -55,121 +52,69 @@ impl Program {
             .args(arguments)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
+            .stderr(Stdio::null())
             .kill_on_drop(true)
             .spawn()?;
         let pid = child.id().and_then(|id| i32::try_from(id).ok());
         if let Some(pid) = pid.and_then(Pid::from_raw) {
-            // Where that is not allowed it is as urgent as the node, and as dear.
-            let _ = setpriority_process(Some(pid), NICE);
-            let first_to_go = format!("/proc/{}/oom_score_adj", pid.as_raw_nonzero());
-            let _ = tokio::fs::write(first_to_go, "1000").await;
+            // Best effort: the child yields CPU to the node, and is killed first on low memory.
+            let _ = setpriority_process(Some(pid), NICENESS);
+            let oom_score = format!("/proc/{}/oom_score_adj", pid.as_raw_nonzero());
+            let _ = tokio::fs::write(oom_score, "1000").await;
         }
-        let mut stdin = child.stdin.take();
-        let feed = async {
-            if let Some(stdin) = &mut stdin {
-                // It may end without having read it.
-                let _ = stdin.write_all(&input).await;
-            }
-            drop(stdin.take());
-        };
-        let (stdout, stderr) = (child.stdout.take(), child.stderr.take());
-        let ((), answer, said) = tokio::join!(feed, read(stdout), last(stderr));
-        let answer = answer?;
-        if answer.len() as u64 > ANSWER {
+        let pipes = child.stdin.take().zip(child.stdout.take());
+        let (mut stdin, stdout) = pipes.ok_or(io::ErrorKind::BrokenPipe)?;
+        let (mut stdout, mut output) = (stdout.take(MAX_OUTPUT_BYTES + 1), Vec::new());
+        // A write error means that the child exited early, which its output shows.
+        let write = async move { stdin.write_all(&request).await };
+        let (_, read) = tokio::join!(write, stdout.read_to_end(&mut output));
+        if read? as u64 > MAX_OUTPUT_BYTES {
             return Err(io::ErrorKind::FileTooLarge.into());
         }
         let status = child.wait().await?;
-        Ok(Ended {
-            code: status.code(),
-            answer: answer.into(),
-            reason: reason(&String::from_utf8_lossy(&said?)),
-        })
+        let newline = output.trim_ascii_end().iter().rposition(|b| *b == b'\n');
+        let last_line = output.split_off(newline.map_or(0, |at| at + 1));
+        let result = serde_json::from_slice(&last_line).unwrap_or(Err(Failure {
+            kind: ErrorKind::Internal,
+            message: format!(
+                "the task's process ended without a result ({status}); run the equivalent \
+                 `aedile` command for details"
+            ),
+        }));
+        Ok(result.map(|()| output))
     }
 }
 
 impl fmt::Debug for Program {
-    /// Its variables may hold secrets.
+    /// Omits the variables, which may hold secrets.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Program")
-            .field("path", &self.path)
-            .finish_non_exhaustive()
+        f.debug_struct("Program").field("path", &self.path).finish_non_exhaustive()
     }
-}
-
-/// How it ended.
-#[derive(Clone, Debug)]
-pub(crate) struct Ended {
-    /// The exit code; none if a signal ended it.
-    pub(crate) code: Option<i32>,
-    /// What it printed.
-    pub(crate) answer: Bytes,
-    /// Why it failed; empty if it did not say.
-    pub(crate) reason: String,
-}
-
-/// All of it, or a byte more than is kept.
-async fn read(from: Option<impl AsyncRead + Unpin>) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    if let Some(from) = from {
-        from.take(ANSWER + 1).read_to_end(&mut bytes).await?;
-    }
-    Ok(bytes)
-}
-
-/// The end of it.
-async fn last(from: Option<impl AsyncRead + Unpin>) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    if let Some(mut from) = from {
-        while from.read_buf(&mut bytes).await? > 0 {
-            if bytes.len() > 2 * SAID {
-                bytes.drain(..bytes.len() - SAID);
-            }
-        }
-    }
-    Ok(bytes)
-}
-
-/// What it says of its failure, out of all that it says.
-fn reason(said: &str) -> String {
-    let lines = said.lines().skip_while(|line| !line.starts_with("error: "));
-    let lines = lines
-        .map(|line| line.trim_start_matches("error: ").trim_start())
-        .map(|line| line.trim_start_matches("because: "))
-        .take_while(|line| !line.is_empty());
-    let mut text = String::new();
-    for line in lines {
-        if !text.is_empty() {
-            text.push_str(if text.ends_with(':') { " " } else { "; " });
-        }
-        text.push_str(line);
-    }
-    text
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    #[test]
-    fn a_failure_is_told_without_what_was_logged_before() {
-        let said = "2026-01-01T00:00:00Z  WARN a: slow\nerror: `kv` is refused\n  because: it \
-                    wants more:\n  a tape\n\nFor more information, try '--help'.\n";
-        assert_eq!(reason(said), "`kv` is refused; it wants more: a tape");
-        assert_eq!(reason("WARN only"), "");
+    async fn shell(script: &str) -> Result<Vec<u8>, ErrorKind> {
+        let sh = Program::new("/bin/sh".into(), vec![("AEDILE_A", "secret".to_owned())]);
+        assert!(!format!("{sh:?}").contains("secret"));
+        let result = sh.exchange(&["-c", script], b"request ".to_vec()).await;
+        result.expect("sh runs").map_err(|failure| failure.kind)
     }
 
     #[tokio::test]
-    async fn it_has_its_own_variables_and_what_it_is_fed() {
-        let sh = Program::new("/bin/sh".into(), vec![("AEDILE_A", "secret".to_owned())]);
-        assert!(!format!("{sh:?}").contains("secret"));
-        let script = "cat; echo \"$AEDILE_A\"; head -c 200000 /dev/zero >&2; \
-                      printf '\\nerror: no\\n' >&2; exit 6";
-        let arguments = ["-c".to_owned(), script.to_owned()];
-        let ended = sh.run(&arguments, Bytes::from_static(b"fed ")).await;
-        let ended = ended.expect("it runs");
-        assert_eq!(ended.code, Some(6));
-        assert_eq!(&ended.answer[..], b"fed secret\n");
-        assert_eq!(ended.reason, "no");
+    async fn the_child_receives_its_variables_and_the_request() {
+        let script = r#"cat; echo "$AEDILE_A"; head -c 200000 /dev/zero >&2; echo '{"Ok":null}'"#;
+        assert_eq!(shell(script).await, Ok(b"request secret\n".to_vec()));
+    }
+
+    #[tokio::test]
+    async fn only_the_result_line_decides_the_outcome() {
+        let refused = r#"echo '{"Err":{"kind":"plugin","message":"refused"}}'"#;
+        assert_eq!(shell(refused).await, Err(ErrorKind::Plugin));
+        for script in ["echo '{}'", "echo 'error: no' >&2; exit 6"] {
+            assert_eq!(shell(script).await, Err(ErrorKind::Internal), "{script}");
+        }
     }
 }

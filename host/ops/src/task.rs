@@ -7,6 +7,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::check::Finding;
 use crate::{Author, Change, ErrorKind};
 
 /// The hidden subcommand that runs a task.
@@ -24,7 +25,7 @@ pub enum Task {
     Export(String),
     /// Plan a pass as if these built-in plugins were enabled.
     Plan(Vec<String>),
-    /// Check the configuration and the cluster.
+    /// Check the configuration and the cluster; yields [`Checked`].
     Check,
     /// Explain the object with this id or key.
     Explain(String),
@@ -37,6 +38,17 @@ pub struct Failure {
     pub kind: ErrorKind,
     /// The error and its causes, with secrets masked.
     pub message: String,
+}
+
+/// The findings of a check.
+#[derive(Debug, Serialize, utoipa::ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Checked {
+    /// The exit code of `aedile check`: that of the first failure, or 0.
+    pub exit_code: u8,
+    /// The findings, in the order of their checks.
+    #[schema(inline)]
+    pub items: Vec<Finding>,
 }
 
 /// An exported plugin.

@@ -1,170 +1,132 @@
-//! What can be changed: the road is the log, as for the command line.
+//! Plugin changes that need only the log, and so run in the node's own process.
 
 use std::sync::Arc;
 
-use aedile_runtime::control::{self, Action, ChangeError, Current, Record, Written};
+use aedile_ops::task::Failure;
+use aedile_ops::{Author, Edit, Editor, Error, Outcome};
+use aedile_runtime::control;
 use axum::extract::State;
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use super::name::Name;
 use super::plugins::known;
 use super::{Json, Problem};
 use crate::site::Site;
 
-/// Who does it if nobody says so.
-const WHO: &str = "admin API";
+const DEFAULT_AUTHOR: &str = "admin API";
 
-/// Who does something, and why.
-#[derive(Debug, Default, Deserialize)]
+// `enable` and `disable` accept this body too, and ignore `to`.
+/// A rollback to an earlier revision.
+#[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Order {
-    who: Option<String>,
-    #[serde(default)]
-    why: String,
-    /// The newest revision that whoever asks has seen: if there is a newer one,
-    /// nothing is written.
-    revision: Option<u64>,
-    /// Of a rollback: the revision to go back to.
-    to: Option<u64>,
+#[schema(as = Rollback)]
+pub(super) struct EditRequest {
+/// The name to record in the history: 1 to 128 characters.
+who: Option<String>,
+/// The reason to record in the history: up to 500 characters.
+#[serde(default)]
+why: String,
+/// The latest revision that you have seen. If another is the latest, nothing is written.
+revision: Option<u64>,
+/// The revision to restore; by default the one that ran before the latest.
+to: Option<u64>,
 }
 
-/// Who wants a tick now. Its run tells who asked; there is no history that had a reason.
-#[derive(Debug, Default, Deserialize)]
+/// A request for an immediate tick.
+#[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct RunNow {
-    who: Option<String>,
-    revision: Option<u64>,
+/// The name to record in the history: 1 to 128 characters.
+who: Option<String>,
+/// The latest revision that you have seen. If another is the latest, nothing is written.
+revision: Option<u64>,
 }
 
-/// What became of it.
-#[derive(Debug, Serialize)]
+/// The result of an action.
+#[derive(Debug, Serialize, ToSchema)]
 pub(super) struct Done {
-    /// `written`, `unchanged`, `asked`, `held` or `released`; of leases also `frozen` and
-    /// `unfrozen`, of a node `cleared`.
+    /// `written`, `unchanged`, `asked`, `held`, `released`, `frozen`, `unfrozen` or `cleared`.
     pub(super) outcome: &'static str,
-    /// The revision that stands now; none if it was no revision.
+    /// The plugin's latest revision; null if the action does not concern one.
+    #[schema(required)]
     pub(super) revision: Option<u64>,
-    /// What an operator should know.
+    /// Remarks for the operator.
     pub(super) notes: Vec<String>,
 }
 
 impl Done {
-    /// What is no revision.
+    /// The result of an action that writes no revision.
     pub(super) fn so(outcome: &'static str, note: String) -> Json<Self> {
-        Json(Self {
-            outcome,
-            revision: None,
-            notes: vec![note],
-        })
+        Json(Self { outcome, revision: None, notes: vec![note] })
     }
 }
 
+type App = State<Arc<Site>>;
 pub(super) type Answer = Result<Json<Done>, Problem>;
 
+/// Validates a request's author and reason, and returns the author's name.
 pub(super) fn who(given: Option<String>, why: &str) -> Result<String, Problem> {
-    let who = given.unwrap_or_else(|| WHO.to_owned());
+    let who = given.unwrap_or_else(|| DEFAULT_AUTHOR.to_owned());
     control::check_who(&who).map_err(|reason| Problem::bad(format!("`who`: {reason}")))?;
     control::check_why(why).map_err(|reason| Problem::bad(format!("`why`: {reason}")))?;
     Ok(who)
 }
 
-/// What the next revision follows.
-fn current(site: &Site, name: &str) -> Result<Current, ChangeError> {
-    let view = site.observer.log().view();
-    control::current(&view.state, name, || Ok(site.observer.by_itself(name)))
+pub(super) fn author(name: Option<String>, why: String, revision: Option<u64>) -> Result<Author, Problem> {
+    let mut author = Author::new(who(name, &why)?, why);
+    author.if_revision = revision;
+    Ok(author)
 }
 
-/// Refuse what was decided by an older revision than the newest.
-fn check_seen(seen: Option<u64>, newest: u64, name: &str) -> Result<(), Problem> {
-    match seen {
-        Some(seen) if seen != newest => Err(Problem::conflict(format!(
-            "`{name}` is at revision {newest}, not {seen}: somebody changed it; look again"
-        ))),
-        _ => Ok(()),
+impl From<Error> for Problem {
+    fn from(error: Error) -> Self {
+        let (kind, message) = (error.kind(), error.to_string());
+        match error {
+            Error::Control(error) => error.into(),
+            _ => Failure { kind, message }.into(),
+        }
     }
 }
 
-async fn write(
-    site: &Site,
-    name: &str,
-    previous: u64,
-    record: Record,
-    notes: Vec<String>,
-) -> Answer {
-    let written = control::write(site.observer.log(), name, previous, record).await?;
-    let (outcome, revision) = match written {
-        Written::Written { number } => ("written", number),
-        Written::Unchanged { number } => ("unchanged", number),
-        Written::Lost { winner } => {
-            return Err(Problem::conflict(match *winner {
-                Ok(winner) => format!(
-                    "somebody else changed `{name}` first: revision {} by {}, {}",
-                    winner.number, winner.record.who, winner.record.action
-                ),
-                Err(damaged) => format!("somebody else changed `{name}` first, and {damaged}"),
-            }));
-        }
-    };
+fn editor<'a>(site: &'a Site, name: &'a str, author: &'a Author) -> Result<Editor<'a>, Problem> {
+    known(site, name)?;
+    let defaults = site.observer.by_itself(name);
+    Ok(Editor::new(site.observer.log(), name, author, defaults)?)
+}
+
+async fn apply(site: &Site, name: &str, edit: Edit, body: EditRequest) -> Answer {
+let author = author(body.who, body.why, body.revision)?;
+let report = editor(site, name, &author)?.apply(&edit).await?;
+    let written = report.outcome == Outcome::Written;
     Ok(Json(Done {
-        outcome,
-        revision: (revision > 0).then_some(revision),
-        notes,
+        outcome: if written { "written" } else { "unchanged" },
+        revision: report.revision.filter(|number| *number > 0),
+        notes: report.notes,
     }))
 }
 
-async fn switch(site: &Site, name: &str, order: Order, to: Action) -> Answer {
-    let who = who(order.who.clone(), &order.why)?;
-    known(site, name)?;
-    let current = current(site, name)?;
-    check_seen(order.revision, current.previous, name)?;
-    let record = current.switched(name, to)?.by(to, &who, &order.why);
-    write(site, name, current.previous, record, Vec::new()).await
-}
-
 /// `POST /api/v1/plugins/{plugin}/enable`.
-pub(super) async fn enable(
-    State(site): State<Arc<Site>>,
-    Name(name): Name,
-    Json(order): Json<Order>,
-) -> Answer {
-    switch(&site, &name, order, Action::Enable).await
+pub(super) async fn enable(State(site): App, Name(name): Name, Json(body): Json<EditRequest>) -> Answer {
+apply(&site, &name, Edit::Enable, body).await
 }
 
 /// `POST /api/v1/plugins/{plugin}/disable`.
-pub(super) async fn disable(
-    State(site): State<Arc<Site>>,
-    Name(name): Name,
-    Json(order): Json<Order>,
-) -> Answer {
-    switch(&site, &name, order, Action::Disable).await
+pub(super) async fn disable(State(site): App, Name(name): Name, Json(body): Json<EditRequest>) -> Answer {
+apply(&site, &name, Edit::Disable, body).await
 }
 
 /// `POST /api/v1/plugins/{plugin}/rollback`.
-pub(super) async fn rollback(
-    State(site): State<Arc<Site>>,
-    Name(name): Name,
-    Json(order): Json<Order>,
-) -> Answer {
-    let who = who(order.who.clone(), &order.why)?;
-    known(&site, &name)?;
-    let state = site.observer.log().view().state.clone();
-    let back = control::back(&state, &name, order.to)?;
-    check_seen(order.revision, back.previous, &name)?;
-    let record = back.record.by(Action::Rollback, &who, &order.why);
-    write(&site, &name, back.previous, record, back.notes).await
+pub(super) async fn rollback(State(site): App, Name(name): Name, Json(body): Json<EditRequest>) -> Answer {
+apply(&site, &name, Edit::Rollback(body.to), body).await
 }
 
 /// `POST /api/v1/plugins/{plugin}/run`.
-pub(super) async fn run(
-    State(site): State<Arc<Site>>,
-    Name(name): Name,
-    Json(order): Json<RunNow>,
-) -> Answer {
-    let who = who(order.who, "")?;
-    known(&site, &name)?;
-    let current = current(&site, &name)?;
-    check_seen(order.revision, current.previous, &name)?;
-    control::ask_for_tick(site.observer.log(), &site.clock, &current, &name, &who).await?;
-    let note = "the node that leads runs it within seconds";
-    Ok(Done::so("asked", note.to_owned()))
+pub(super) async fn run(State(site): App, Name(name): Name, Json(body): Json<RunNow>) -> Answer {
+let author = author(body.who, String::new(), body.revision)?;
+let editor = editor(&site, &name, &author)?;
+editor.request_tick(&site.clock).await?;
+let note = "the leader runs the plugin within seconds";
+Ok(Done::so("asked", note.to_owned()))
 }
+

@@ -2,6 +2,7 @@
 
 use aedile_ops::check::{self, Finding, Findings, NodeSettings, Severity};
 use aedile_ops::{ErrorKind, describe};
+use aedile_ops::task::Checked;
 use aedile_runtime::RuntimeOptions;
 
 use crate::commands::{self, run::runtime_options};
@@ -24,7 +25,8 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
     }
     let exit = findings.failure().map_or(Exit::Ok, Exit::from);
     if json {
-        output::json(&serde_json::json!({ "exit_code": exit.code(), "items": findings.0 }))?;
+        let (exit_code, items) = (exit.code(), findings.0);
+output::json(&Checked { exit_code, items })?;
     } else {
         print(&findings.0);
     }
