@@ -1,4 +1,4 @@
-//! The service around it.
+//! A minimal HTTP service that exposes the runtime's status.
 
 use std::convert::Infallible;
 
@@ -13,7 +13,7 @@ use tokio::net::TcpListener;
 /// Answer requests until the listener fails.
 ///
 /// # Errors
-/// The listener's.
+/// Accepting a connection failed.
 pub(crate) async fn serve(
     listener: &TcpListener,
     maintenance: &RuntimeHandle,
@@ -29,7 +29,7 @@ pub(crate) async fn serve(
             });
             let connection = http1::Builder::new().serve_connection(TokioIo::new(stream), service);
             if let Err(error) = connection.await {
-                tracing::debug!(%error, "a connection ended");
+                tracing::debug!(%error, "connection failed");
             }
         });
     }
@@ -41,11 +41,11 @@ fn answer<B>(request: &Request<B>, status: &Status) -> Response<String> {
         (&Method::GET, "/maintenance") => (StatusCode::OK, json!(status)),
         (&Method::GET, _) => (
             StatusCode::NOT_FOUND,
-            json!({ "error": "there is / and /maintenance" }),
+            json!({ "error": "not found; use / or /maintenance" }),
         ),
         _ => (
             StatusCode::METHOD_NOT_ALLOWED,
-            json!({ "error": "there is only GET" }),
+            json!({ "error": "only GET is supported" }),
         ),
     };
     let mut response = Response::new(format!("{body}\n"));

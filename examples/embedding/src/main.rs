@@ -1,13 +1,7 @@
 //! A service that runs Aedile's maintenance inside its own process.
 //!
-//! The service is a small one: it answers `GET /` with what it is for and
-//! `GET /maintenance` with what the maintenance in it does. Its own work goes on
-//! whether or not its node holds the lease.
-//!
-//!     aedile-example-embedding sqlite:cluster.db -- '-2@file:///srv/objects' 127.0.0.1:8080
-//!
-//! `maintenance` is all that a program needs to embed the runtime; `http` is the
-//! service around it.
+//! `maintenance` embeds the runtime. `http` is the surrounding service, which answers
+//! whether or not this node holds the lease.
 
 mod http;
 mod maintenance;
@@ -28,23 +22,28 @@ async fn main() -> anyhow::Result<()> {
         .skip(1)
         .filter(|word| word != "--")
         .collect();
-    let [database, storage, address] = &arguments[..] else {
-        bail!("usage: aedile-example-embedding DATABASE-URL BUCKET-ID@URI ADDRESS");
-    };
-    let address: SocketAddr = address.parse().context("ADDRESS is like 127.0.0.1:8080")?;
+let (database, storage, address, rule) = match &arguments[..] {
+[database, storage, address] => (database, storage, address, None),
+[database, storage, address, prefix, ttl] => (database, storage, address, Some((prefix, ttl))),
+_ => bail!("usage: aedile-example-embedding DATABASE-URL STORAGE ADDRESS [KEY-PREFIX TTL]"),
+};
+    let address: SocketAddr = address.parse().context("ADDRESS must be IP:PORT")?;
     let mut terminate = signal(SignalKind::terminate())?;
 
     let listener = TcpListener::bind(address).await?;
     let maintenance = maintenance::start(database, storage).await?;
-    // Whoever starts the service on port 0 reads which one it got.
-    println!("listening on {}", listener.local_addr()?);
-
+let service = async {
+if let Some((prefix, ttl)) = rule { maintenance::deploy_kv_ttl(database, storage, prefix, ttl).await?; }
+// With port 0, this line is how the caller learns the port.
+println!("listening on {}", listener.local_addr()?);
+http::serve(&listener, &maintenance).await
+};
     let served = tokio::select! {
-        served = http::serve(&listener, &maintenance) => served,
+        served = service => served,
         _ = terminate.recv() => Ok(()),
         _ = tokio::signal::ctrl_c() => Ok(()),
     };
-    // Awaited, so that the lease is free for the next node at once.
+    // Releases the lease, so that another node can take over immediately.
     maintenance.stop().await;
     served
 }

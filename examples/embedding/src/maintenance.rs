@@ -1,4 +1,4 @@
-//! The runtime as a library: its parts, its plugins, its start.
+//! Starts the runtime and deploys a plugin, using only the libraries.
 
 use std::sync::Arc;
 
@@ -6,31 +6,17 @@ use aedile_clock::{SharedClock, SystemClock};
 use aedile_engine::{Engine, EngineOptions};
 use aedile_lease::{Keeper, LeaseOptions};
 use aedile_log::{Log, LogOptions, MetaUrl};
-use aedile_runtime::{Builtin, Parts, PluginSettings, Runtime, RuntimeHandle, RuntimeOptions};
+use aedile_ops::{Author, Change, Cluster, Deploy};
+use aedile_runtime::{Parts, Runtime, RuntimeHandle, RuntimeOptions};
 use aedile_storage::{StorageUri, Store, StoreOptions};
-
-/// The plugins that this service ships: modules are bytes, from wherever a
-/// program has them.
-const PLUGINS: [(&str, &[u8]); 2] = [
-    (
-        "expiry",
-        include_bytes!("../../../host/builtins/modules/expiry.wasm"),
-    ),
-    (
-        "cleaner",
-        include_bytes!("../../../host/builtins/modules/cleaner.wasm"),
-    ),
-];
 
 /// Name of this node in the lease and in `aedile status`.
 const NODE: &str = "embedding";
 
-/// Start contending for the lease, and working while it is held. It is all in
-/// tasks of the runtime that this is called on, but for the lease's renewal,
-/// which has a thread of its own: no load on the service delays it.
+/// Starts a node that contends for the lease and runs the plugins while it holds it.
 ///
 /// # Errors
-/// A URL that cannot be read, a database or store that cannot be opened.
+/// A URL is invalid, or the database or store cannot be opened.
 pub(crate) async fn start(database: &str, storage: &str) -> anyhow::Result<RuntimeHandle> {
     let clock: SharedClock = Arc::new(SystemClock);
     let url: MetaUrl = database.parse()?;
@@ -57,15 +43,30 @@ pub(crate) async fn start(database: &str, storage: &str) -> anyhow::Result<Runti
         keeper,
         store,
     };
-    let builtins = PLUGINS.map(|(name, bytes)| Builtin {
-        name: name.to_owned(),
-        bytes: bytes.into(),
-        settings: PluginSettings::default(),
-    });
     let options = RuntimeOptions {
         node: NODE.to_owned(),
-        builtins: builtins.into(),
+        builtins: aedile_builtins::defaults(),
         ..RuntimeOptions::default()
     };
     Ok(Runtime::start(options, parts).await?)
+}
+
+/// Deploys the `kv-ttl` plugin to every node, to delete the keys under `prefix` that have not
+/// changed for `ttl`. Repeating a deploy writes nothing.
+///
+/// # Errors
+/// The plugin rejects the rule, or the database or store fails.
+pub(crate) async fn deploy_kv_ttl(database: &str, storage: &str, prefix: &str, ttl: &str) -> anyhow::Result<()> {
+    let mut cluster = Cluster::new(database.parse()?);
+    cluster.storage = Some(storage.parse()?);
+    // Any Wasm plugin works here, for example one read from a file.
+    let mut deploy = Deploy::new(aedile_builtins::KV_TTL, "embedding example");
+    deploy.grants.names = vec!["commands.put-kv".into(), "commands.delete-kv".into()];
+    deploy.grants.kv_prefixes = vec![prefix.into()];
+    let config = serde_json::json!({ "rules": [{ "prefix": prefix, "ttl": ttl }] });
+    deploy.settings.config = config.as_object().cloned();
+    let author = Author::new(NODE, "expire the service's keys");
+    let report = cluster.apply(Change::Deploy(deploy), &author).await?;
+    tracing::info!(revision = report.revision, "deployed {}", report.plugin);
+    Ok(())
 }
