@@ -1,5 +1,4 @@
-//! What a process of its own does for the API: the same as the command line, with the
-//! same words.
+//! The routes that run in a child process behave like their commands.
 
 use aedile_tests_admin::{Client, Reply};
 use aedile_tests_e2e::operator::Module;
@@ -8,14 +7,14 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
-/// An answer that is good.
+/// Posts a request that must succeed.
 async fn done(client: &Client, path: &str, body: &Value) -> Value {
     let reply = client.post(path, body).await;
     assert_eq!(reply.status, 200, "{path}: {}", reply.body);
     reply.json()
 }
 
-/// One that is not, with the reason.
+/// Posts a request that must fail with this status and message.
 async fn refused(client: &Client, path: &str, body: &Value, status: u16, part: &str) {
     let Reply {
         status: got,
@@ -29,7 +28,7 @@ fn written(answer: &Value) -> (&Value, &Value) {
     (&answer["outcome"], &answer["revision"])
 }
 
-/// A module's whole life.
+/// Takes a plugin from its first deploy to its removal.
 pub(crate) async fn a_plugin(client: &Client) {
     let notes = "/api/v1/plugins/notes";
     let module = Module::noter("notes", "1.0.0", "k", "v");
@@ -46,7 +45,12 @@ pub(crate) async fn a_plugin(client: &Client) {
         (&json!("fits"), &json!(["commands.put-kv"]))
     );
     assert_eq!(dry["first_tick"]["totals"]["commands"], 1);
-    order["dry_run"] = json!(false);
+// Linux limits one command-line argument to 128 KiB.
+let config = json!({"padding": "x".repeat(200 << 10)});
+let mut large = order.clone();
+large["settings"]["config"] = config.clone();
+assert!(done(client, "/api/v1/deploy", &large).await["record"]["config"] == config);
+order["dry_run"] = json!(false);
     let deployed = done(client, "/api/v1/deploy", &order).await;
     assert_eq!(written(&deployed), (&json!("written"), &json!(1)));
     let record = &deployed["record"];
@@ -63,15 +67,18 @@ pub(crate) async fn a_plugin(client: &Client) {
         })
         .await;
 
-    // What was decided by an older revision is not done.
+    // A change based on an older revision is refused.
     let set = |revision: u64| json!({"revision": revision, "settings": {"config": {"a": 1}}});
     refused(client, &format!("{notes}/set"), &set(1), 409, "revision 2").await;
     let changed = done(client, &format!("{notes}/set"), &set(2)).await;
     assert_eq!(changed["record"]["config"], json!({"a": 1}));
-    let revoked = done(client, &format!("{notes}/revoke"), &grant).await;
+let large = json!({"settings": {"config": config}});
+assert!(done(client, &format!("{notes}/set"), &large).await["record"]["config"] == config);
+done(client, &format!("{notes}/set"), &set(4)).await;
+let revoked = done(client, &format!("{notes}/revoke"), &grant).await;
     assert_eq!(revoked["record"]["kv_prefixes"], json!([]));
 
-    // Away, and back from its bundle.
+    // Remove the plugin, then restore it from its bundle.
     let bundle = done(client, &format!("{notes}/export"), &json!({})).await;
     let removed = done(client, &format!("{notes}/remove"), &json!({"who": "ann"})).await;
     assert_eq!(removed["record"]["removed"], true);
@@ -86,18 +93,18 @@ pub(crate) async fn a_plugin(client: &Client) {
     assert_eq!(reset["record"]["module"], json!({"embedded": true}));
 }
 
-/// What is refused, with the words of the command line.
+/// Invalid requests are refused with the reason.
 pub(crate) async fn mistakes(client: &Client) {
     let deploy = "/api/v1/deploy";
     let garbage = json!({"module": STANDARD.encode("no module")});
     refused(client, deploy, &garbage, 422, "refused").await;
-    refused(client, deploy, &json!({"module": "?"}), 400, "no base64").await;
+    refused(client, deploy, &json!({"module": "?"}), 400, "base64").await;
     refused(client, deploy, &json!({}), 400, "`module`").await;
     // No file of the node is read.
     let file = json!({"module": "AA==", "signature": "/etc/passwd"});
     refused(client, deploy, &file, 400, "untrusted comment:").await;
     let cleaner = "/api/v1/plugins/cleaner";
-    // A value is no flag, whatever it looks like.
+    // A value is never interpreted as a flag.
     let grant = json!({"grants": ["--config=/etc/passwd"]});
     refused(client, &format!("{cleaner}/grant"), &grant, 400, "--config").await;
     let set = json!({"settings": {"every": "soon"}});
@@ -106,7 +113,7 @@ pub(crate) async fn mistakes(client: &Client) {
     refused(client, &near, &json!({}), 404, "cleaner").await;
 }
 
-/// What only reads.
+/// The read-only tasks.
 pub(crate) async fn looks(client: &Client, site: &Site) {
     let plan = done(client, "/api/v1/plan", &json!({"enable": ["orphans"]})).await;
     let plugins = plan["plugins"].as_array().expect("a list");

@@ -1,14 +1,13 @@
-//! What `aedile plugin deploy` and its kin write to the metadata, and what they
-//! tell. No node runs.
+//! The revisions and output of the `aedile plugin` commands, with no node running.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on ends there")]
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use aedile_tests_e2e::place::{IDLE, Place, built_in, plugin};
 use aedile_tests_e2e::{binary, outside};
 use aedile_tests_support::databases::Kind;
 use serde_json::{Value, json};
 
-async fn a_deploy_says_who_and_why_is_kept_and_a_second_one_changes_nothing(kind: Kind) {
+async fn a_deploy_is_recorded_and_idempotent(kind: Kind) {
     let place = Place::new(kind).await;
     let bytes = plugin("watch", "1.0.0", &["state"], None, IDLE);
     let file = place.file("watch.wasm", &bytes);
@@ -48,7 +47,7 @@ async fn a_deploy_says_who_and_why_is_kept_and_a_second_one_changes_nothing(kind
     let digest = record["module"]["digest"].as_str().unwrap().to_owned();
     assert_eq!(place.modules(), std::slice::from_ref(&digest));
 
-    // The same again, by somebody else: nothing.
+    // Repeating the deploy as another author writes nothing.
     let before = place.everything().await;
     let again = place.json(0, &["deploy", &file, "--who", "bob", "--every", "5s"]);
     assert_eq!(
@@ -72,7 +71,7 @@ async fn a_deploy_says_who_and_why_is_kept_and_a_second_one_changes_nothing(kind
     assert_eq!(done["record"]["version"], "1.1.0");
     assert_eq!(place.modules().len(), 2);
 
-    // What is wanted of it, and its history, newest first.
+    // The latest revision and the history, newest first.
     let shown = place.json(0, &["show", "watch"]);
     assert_eq!(
         (
@@ -109,12 +108,12 @@ async fn a_deploy_says_who_and_why_is_kept_and_a_second_one_changes_nothing(kind
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deploy_is_kept_and_a_second_one_changes_nothing_on_sqlite() {
-    a_deploy_says_who_and_why_is_kept_and_a_second_one_changes_nothing(Kind::Sqlite).await;
+    a_deploy_is_recorded_and_idempotent(Kind::Sqlite).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deploy_is_kept_and_a_second_one_changes_nothing_on_postgres() {
-    a_deploy_says_who_and_why_is_kept_and_a_second_one_changes_nothing(Kind::Postgres).await;
+    a_deploy_is_recorded_and_idempotent(Kind::Postgres).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -207,7 +206,7 @@ async fn every_action_is_a_revision_and_changes_only_what_it_names() {
         let mut record = place.record("watch", number).await.unwrap();
         record["at_ms"] = expected["at_ms"].clone();
         assert_eq!(record, expected, "{args:?}");
-        // Once more changes nothing.
+        // Repeating it changes nothing.
         let again = place.json(0, &args);
         assert_eq!(
             (again["outcome"].as_str(), again["revision"].as_u64()),
@@ -254,7 +253,7 @@ async fn every_action_is_a_revision_and_changes_only_what_it_names() {
         .refuses(
             2,
             &["diff", "watch", "1", "99"],
-            &["no revision 99; it has 1 to 11"],
+            &["no revision 99; its revisions are 1 to 11"],
         )
         .await;
     place
@@ -284,7 +283,7 @@ async fn claudette_580_a_module_that_asks_for_more_waits_and_no_rollback_gives_a
     let again = binary::run(&place.args(&["deploy", &v2, "--every", "9s"], Some(&storage)));
     let text = String::from_utf8(again.stdout).unwrap();
     for part in [
-        "needs approval: it wants commands.trim-stream (destructive)",
+        "needs approval: the module does not run until it is granted commands.trim-stream (destructive)",
         "to grant it: aedile plugin grant watch commands.trim-stream",
     ] {
         assert!(text.contains(part), "{part}: {text}");
@@ -330,7 +329,7 @@ async fn of_two_deploys_at_once_the_loser_is_told_who_won(kind: Kind) {
             .map(|thread| thread.join().unwrap())
             .collect()
     });
-    let told: Vec<(Option<i32>, Value)> = outputs
+    let report: Vec<(Option<i32>, Value)> = outputs
         .iter()
         .map(|output| {
             (
@@ -339,23 +338,22 @@ async fn of_two_deploys_at_once_the_loser_is_told_who_won(kind: Kind) {
             )
         })
         .collect();
-    // One after the other is no race: then each writes its own. Whatever happened,
-    // no revision is lost and no number has two.
+    // Deploys that do not overlap each succeed. In any order, no revision is lost or reused.
     let mut written = Vec::new();
-    for (code, told) in &told {
-        let number = told["revision"].as_u64().unwrap();
-        match told["outcome"].as_str().unwrap() {
+    for (code, report) in &report {
+        let number = report["revision"].as_u64().unwrap();
+        match report["outcome"].as_str().unwrap() {
             "written" => {
                 assert_eq!(*code, Some(0));
                 written.push(number);
                 let record = place.record("watch", number).await.unwrap();
-                assert_eq!(record["who"], told["record"]["who"]);
+                assert_eq!(record["who"], report["record"]["who"]);
             }
             "lost" => {
                 assert_eq!(*code, Some(11));
                 let record = place.record("watch", number).await.unwrap();
-                assert_eq!(record["who"], told["winner"]["who"]);
-                assert_ne!(record["who"], told["record"]["who"]);
+                assert_eq!(record["who"], report["winner"]["who"]);
+                assert_ne!(record["who"], report["record"]["who"]);
             }
             other => panic!("{other}"),
         }
@@ -384,7 +382,7 @@ async fn a_built_in_plugin_is_set_replaced_and_reset() {
     let grants = done["record"]["grants"].as_array().unwrap();
     assert!(grants.contains(&json!("storage.delete")), "{grants:?}");
     let mut bytes = std::fs::read(built_in("cleaner.wasm")).unwrap();
-    // Another build of it: a section that nothing reads.
+    // An unused custom section changes the digest.
     aedile_tests_engine::section(&mut bytes, 0, b"\x04noteof a test");
     let file = place.file("cleaner.wasm", &bytes);
     let done = place.json(0, &["deploy", &file]);
@@ -430,7 +428,7 @@ async fn a_revision_of_a_later_version_is_named_and_never_built_upon() {
     );
     let history = place.json(4, &["history", "watch"]);
     assert_eq!(history["revisions"].as_array().unwrap().len(), 2);
-    // One that is damaged can be left behind by name.
+    // An explicit rollback target skips a corrupt revision.
     aedile_tests_e2e::cluster::append(&mut raw, vec![put(2, b"\xff")]).await;
     place
         .refuses(4, &["disable", "watch"], &["--to REVISION"])
@@ -443,7 +441,7 @@ async fn a_revision_of_a_later_version_is_named_and_never_built_upon() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_tick_that_is_asked_for_waits_in_the_metadata() {
+async fn a_tick_request_is_stored_in_the_metadata() {
     let place = Place::new(Kind::Sqlite).await;
     let file = place.file("watch.wasm", &plugin("watch", "1.0.0", &[], None, IDLE));
     place.json(0, &["deploy", &file]);
@@ -460,4 +458,16 @@ async fn a_tick_that_is_asked_for_waits_in_the_metadata() {
             &["is disabled", "aedile plugin enable watch"],
         )
         .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_first_deploy_mentions_no_previous_version() {
+    let place = Place::new(Kind::Sqlite).await;
+    let module = plugin("watch", "1.0.0", &["commands.put-kv"], None, IDLE);
+    let (file, storage) = (place.file("watch.wasm", &module), place.site.storage());
+    let text = binary::run_for(0, &place.args(&["deploy", &file], Some(&storage)));
+    assert!(text.contains("needs approval"), "{text}");
+    for word in ["before", "previous"] {
+        assert!(!text.contains(word), "{text}");
+    }
 }

@@ -1,7 +1,7 @@
-//! `aedile plugin deploy` and its kin beside three nodes: every node follows,
-//! and one that does not is named with the reason.
+//! The `aedile plugin` commands with three running nodes: each node applies a change, or is
+//! reported with the reason.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on ends there")]
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use aedile_tests_e2e::operator::Module;
 use aedile_tests_e2e::site::{BOUND, Site, leader};
@@ -11,10 +11,10 @@ use aedile_tests_e2e::{binary, outside};
 use aedile_tests_support::databases::Kind;
 use serde_json::{Value, json};
 
-/// How long a command waits for the nodes: far above what it takes.
+/// How long a command waits for the nodes: far longer than needed.
 const WAIT: &str = "60s";
 
-/// `aedile plugin … --json` on a site; its JSON.
+/// Runs `aedile plugin … --json` and returns its output.
 fn plugin(site: &Site, code: i32, args: &[&str]) -> Value {
     let storage = site.storage();
     let mut all = [&["plugin"], args, &["--json", "--meta-url", site.url()]].concat();
@@ -32,9 +32,9 @@ fn file(site: &Site, module: &Module) -> String {
     path.display().to_string()
 }
 
-/// The state of each node as the command tells it.
-fn nodes(told: &Value) -> Vec<(&str, &str)> {
-    let nodes = told["nodes"].as_array().unwrap();
+/// The state of each node in a command's output.
+fn nodes(report: &Value) -> Vec<(&str, &str)> {
+    let nodes = report["nodes"].as_array().unwrap();
     nodes
         .iter()
         .map(|node| {
@@ -73,7 +73,7 @@ async fn every_node_follows_each_command_before_it_returns(kind: Kind) {
         (done["revision"].as_u64(), nodes(&done)),
         (Some(2), ALL.to_vec())
     );
-    // adm-controller 531: told only when it is so.
+    // adm-controller 531: success is reported only after every node has switched.
     for status in three
         .operator
         .all(&NAMES, "night-watch", "both agree", |_| true)
@@ -113,19 +113,17 @@ async fn every_node_follows_each_command_before_it_returns_on_postgres() {
     every_node_follows_each_command_before_it_returns(Kind::Postgres).await;
 }
 
-/// What waits for approval is told with the command that ends the wait, and that
-/// command does.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_command_that_is_told_gives_what_is_missing() {
+async fn the_suggested_command_grants_the_missing_permissions() {
     let three = Three::start(Kind::Sqlite).await;
     let site = &three.site;
     let module = Module::noter("night-watch", "1.0.0", "seen", "one");
-    let told = plugin(site, 6, &["deploy", &file(site, &module), "--wait", WAIT]);
-    assert_eq!(told["outcome"], "written");
-    assert_eq!(told["needs_approval"], json!(["commands.put-kv"]));
-    let states: Vec<_> = nodes(&told).into_iter().map(|(_, state)| state).collect();
+    let report = plugin(site, 6, &["deploy", &file(site, &module), "--wait", WAIT]);
+    assert_eq!(report["outcome"], "written");
+    assert_eq!(report["needs_approval"], json!(["commands.put-kv"]));
+    let states: Vec<_> = nodes(&report).into_iter().map(|(_, state)| state).collect();
     assert_eq!(states, ["refused"; 3]);
-    let detail = told["nodes"][0]["detail"].as_str().unwrap();
+    let detail = report["nodes"][0]["detail"].as_str().unwrap();
     let command = detail.rsplit_once("aedile ").unwrap().1;
     let mut args: Vec<&str> = command.split_whitespace().skip(1).collect();
     args.extend(["--wait", WAIT]);
@@ -154,7 +152,7 @@ async fn a_plugin_on_demand_ticks_when_it_is_asked_to() {
     ];
     assert_eq!(nodes(&plugin(site, 0, &args)), ALL);
     let seen = key("night-watch", "seen");
-    assert_eq!(value(site, &seen).await, None, "it ticked by itself");
+    assert_eq!(value(site, &seen).await, None, "it ticked without a request");
     plugin(site, 0, &["run", "night-watch", "--who", "ann"]);
     until("the tick that was asked for", BOUND, async || {
         value(site, &seen).await.map(|_| ())
@@ -163,9 +161,8 @@ async fn a_plugin_on_demand_ticks_when_it_is_asked_to() {
     three.end().await;
 }
 
-/// A name that a file has is not taken from it.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_name_that_a_file_of_a_node_has_is_refused_with_node_and_file() {
+async fn a_name_used_in_a_plugin_directory_is_refused() {
     let site = Site::new(Kind::Sqlite, 4, 0).await;
     let folder = site.dir().join("plugins");
     std::fs::create_dir(&folder).unwrap();
@@ -190,7 +187,7 @@ async fn a_name_that_a_file_of_a_node_has_is_refused_with_node_and_file() {
         "--storage",
         &storage,
     ];
-    until("the node has told of its file", BOUND, async || {
+    until("the node reports its file", BOUND, async || {
         let dry = binary::run(&[&args[..], &["--dry-run"]].concat());
         (dry.status.code() != Some(0)).then_some(())
     })
@@ -212,10 +209,9 @@ async fn a_name_that_a_file_of_a_node_has_is_refused_with_node_and_file() {
     assert_eq!(node.stop(), Some(0));
 }
 
-/// `--canary`: the new version plans beside the old for some ticks, nothing of it
-/// is applied, and then it takes over by itself.
+/// `--canary`: the new version is dry-run alongside the old one, then replaces it.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_version_on_trial_takes_over_by_itself() {
+async fn a_canary_is_promoted_automatically() {
     let three = Three::start(Kind::Sqlite).await;
     let site = &three.site;
     let one = Module::noter("night-watch", "1.0.0", "seen", "one");

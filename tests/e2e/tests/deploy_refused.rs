@@ -1,7 +1,6 @@
-//! What `aedile plugin deploy` refuses, what it says then, and that nothing is
-//! written.
+//! `aedile plugin deploy` explains each refusal and writes nothing.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on ends there")]
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use aedile_tests_e2e::place::{IDLE, Place, plugin};
 use aedile_tests_engine::guest;
@@ -11,7 +10,7 @@ use aedile_tests_support::signer::Signer;
 use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_no_plugin_of_this_host_is_refused_and_nothing_is_written() {
+async fn an_incompatible_module_is_refused_without_writing() {
     let place = Place::new(Kind::Sqlite).await;
     let file = |name: &str, bytes: &[u8]| place.file(name, bytes);
     let text = file("text.wasm", b"#!/bin/sh\necho hello\n");
@@ -26,7 +25,7 @@ async fn what_is_no_plugin_of_this_host_is_refused_and_nothing_is_written() {
     place
         .refuses(6, &["deploy", &empty], &["not a Wasm module"])
         .await;
-    // Of another version of the WIT: both versions and the way out.
+    // A WIT version mismatch names both versions and the fix.
     let newer = file("newer.wasm", &guest("wrong_version"));
     let parts = ["is built for", "this host serves", "0.1.0", "rebuild it"];
     place.refuses(6, &["deploy", &newer], &parts).await;
@@ -84,7 +83,7 @@ async fn zed_16284_both_versions_are_in_the_message() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_configuration_is_held_against_its_schema_and_by_the_plugin() {
+async fn configuration_is_validated_by_the_schema_and_the_plugin() {
     let place = Place::new(Kind::Sqlite).await;
     let schema = json!({
         "type": "object",
@@ -103,24 +102,24 @@ async fn a_configuration_is_held_against_its_schema_and_by_the_plugin() {
     let wrong = r#"{"rules": [{"keep": 3}, {"keep": 0}], "rule": 1}"#;
     let parts = ["/rules/1/keep: must be >=1, but got 0", "/: unknown `rule`"];
     place.refuses(6, &with(wrong), &parts).await;
-    let parts = ["--plugin-config", "is neither a JSON object nor a file"];
+    let parts = ["--plugin-config", "is neither a JSON object nor a readable file"];
     place.refuses(2, &with("nowhere.json"), &parts).await;
     place
         .refuses(2, &with("{"), &["--plugin-config", "is not JSON", "line 1"])
         .await;
     let list = place.file("list.json", b"[1]");
-    let parts = ["a JSON object is wanted"];
+    let parts = ["expected a JSON object"];
     place
         .refuses(2, &["deploy", &file, "--plugin-config", &list], &parts)
         .await;
     let config = place.file("kept.json", br#"{"rules": [{"keep": 3}]}"#);
     let done = place.json(0, &["deploy", &file, "--plugin-config", &config]);
     assert_eq!(done["record"]["config"], json!({"rules": [{"keep": 3}]}));
-    // Changed while it runs, it is held against the schema too.
+    // `set` also validates against the schema.
     let parts = ["/rules: want array, but got string"];
     let args = ["set", "kept", "--plugin-config", r#"{"rules": "all"}"#];
     place.refuses(6, &args, &parts).await;
-    // No schema, but a plugin that looks itself.
+    // A plugin without a schema validates its own configuration.
     let picky = place.file("picky.wasm", &guest("refuse_config"));
     place
         .refuses(
@@ -132,7 +131,7 @@ async fn a_configuration_is_held_against_its_schema_and_by_the_plugin() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_first_tick_that_fails_and_memory_that_does_not_fit_are_found_before_anything_is_written()
+async fn a_failing_first_tick_or_invalid_settings_prevent_a_deploy()
 {
     let place = Place::new(Kind::Sqlite).await;
     let trap = place.file("trap.wasm", &guest("trap_in_tick"));
@@ -150,7 +149,7 @@ async fn a_first_tick_that_fails_and_memory_that_does_not_fit_are_found_before_a
     );
     let wide = place.file("wide.wasm", &wide);
     let parts = [
-        "needs 4.0 MiB of memory at its start",
+        "needs 4.0 MiB of initial memory",
         "its limit is 1.0 MiB",
     ];
     place
@@ -159,16 +158,17 @@ async fn a_first_tick_that_fails_and_memory_that_does_not_fit_are_found_before_a
     for (flags, part) in [
         (&["--limit", "memory=1"][..], "memory is 1 bytes"),
         (&["--limit", "fuel=1"], "the limits are memory, cpu"),
-        (&["--every", "1ms"], "--every"),
-        (&["--every", "1s", "--on-demand"], "exclude one another"),
+(&["--limit", "memory"], "write NAME=VALUE"),
+(&["--every", "1ms"], "--every"),
+        (&["--every", "1s", "--on-demand"], "mutually exclusive"),
         (&["--cron", "61 4 * * *"], "--cron"),
         (
             &["--grant", "commands.*"],
-            "several at once cannot be granted",
+            "wildcards are not supported",
         ),
         (&["--grant", "network"], "`network` is no grant"),
         (&["--kv-prefix", "aedile/plugin/"], "control range"),
-        (&["--canary", "5"], "no version of `wide` yet"),
+        (&["--canary", "5"], "first deploy cannot be a canary"),
         (&["--canary", "0"], "--canary"),
         (&["--who", "a\nb"], "--who"),
     ] {
@@ -178,7 +178,7 @@ async fn a_first_tick_that_fails_and_memory_that_does_not_fit_are_found_before_a
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_signature_that_does_not_hold_is_refused_and_one_that_does_is_kept() {
+async fn an_invalid_signature_is_refused_and_a_valid_one_recorded() {
     let place = Place::new(Kind::Sqlite).await;
     let bytes = plugin("watch", "1.0.0", &[], None, IDLE);
     let file = place.file("watch.wasm", &bytes);

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use aedile_tests_e2e::binary;
 use aedile_tests_e2e::captured::Captured;
+use aedile_tests_support::certificates::Certificates;
 use aedile_tests_support::registry::{self, Registry};
 use aedile_tests_support::signer::Signer;
 use tempfile::TempDir;
@@ -28,12 +29,12 @@ fn directory() -> TempDir {
     tempfile::tempdir().expect("a directory")
 }
 
-/// What was said on standard error, and the exit code.
+/// Asserts the exit code and returns standard error.
 fn refused(code: i32, args: &[&str], variables: &[(&str, &str)]) -> String {
     let output = binary::run_with(args, variables);
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert_eq!(output.status.code(), Some(code), "{args:?}: {said}");
-    said
+    let message = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert_eq!(output.status.code(), Some(code), "{args:?}: {message}");
+    message
 }
 
 #[test]
@@ -51,13 +52,13 @@ fn a_signature_is_verified_from_the_file_beside_the_module() {
     ];
     assert!(refused(6, &verify, &[]).contains("is not signed"));
     signer.sign_file(&file, "kv-ttl, for the cluster");
-    let said = binary::run_for(0, &verify);
-    assert!(said.contains("kv-ttl, for the cluster"), "{said}");
+    let message = binary::run_for(0, &verify);
+    assert!(message.contains("kv-ttl, for the cluster"), "{message}");
     let wrong = ["plugin", "verify", text(&file), "--trusted-keys"];
     let other = other.public_key();
     let other = [&wrong[..], &[&other]].concat();
     assert!(refused(6, &other, &[]).contains("is not trusted"));
-    // A byte of the module.
+    // Corrupt one byte of the module.
     let mut bytes = std::fs::read(&file).expect("read");
     bytes[100] ^= 1;
     std::fs::write(&file, bytes).expect("written");
@@ -112,8 +113,8 @@ fn a_module_goes_to_a_registry_and_comes_back_with_its_signature() {
         let beside = PathBuf::from(format!("{}.minisig", out.display()));
         assert_eq!(bytes(&beside), signature.as_bytes());
         // Nothing is overwritten.
-        let said = refused(2, &pull, &user);
-        assert!(said.contains("there is a file already"), "{said}");
+        let message = refused(2, &pull, &user);
+        assert!(message.contains("already exists"), "{message}");
     }
 
     // Somebody else's key; nothing is written.
@@ -131,21 +132,21 @@ fn a_module_goes_to_a_registry_and_comes_back_with_its_signature() {
     assert!(refused(6, &pull, &user).contains("is not trusted"));
     assert!(!out.exists());
 
-    // Without the password, and it is never repeated.
+    // A missing or wrong password is refused and never printed.
     for variables in [
         &[("AEDILE_PLAIN_HTTP", "true")][..],
         &[user[0], ("AEDILE_REGISTRY_PASSWORD", "wrong-one"), user[2]],
     ] {
-        let said = refused(6, &pull[..3], variables);
-        assert!(said.contains("refuses access to `team/kv-ttl`"), "{said}");
-        assert!(!said.contains("wrong-one"), "{said}");
+        let message = refused(6, &pull[..3], variables);
+        assert!(message.contains("refuses access to `team/kv-ttl`"), "{message}");
+        assert!(!message.contains("wrong-one"), "{message}");
     }
-    let said = refused(2, &pull[..3], &user[..1]);
-    assert!(said.contains("registry-password"), "{said}");
+    let message = refused(2, &pull[..3], &user[..1]);
+    assert!(message.contains("registry-password"), "{message}");
 }
 
 #[test]
-fn what_is_no_plugin_is_not_pushed() {
+fn an_invalid_module_is_not_pushed() {
     let server = Registry::start();
     let dir = directory();
     let file = dir.path().join("no.wasm");
@@ -160,8 +161,31 @@ fn what_is_no_plugin_is_not_pushed() {
         ("kv-ttl:1", "does not begin with oci://"),
         ("oci://kv-ttl:1", "names no registry"),
     ] {
-        let said = refused(2, &["plugin", "push", text(&file), reference], &[]);
-        assert!(said.contains(expect), "{said}");
+        let message = refused(2, &["plugin", "push", text(&file), reference], &[]);
+        assert!(message.contains(expect), "{message}");
+    }
+}
+
+#[test]
+fn tls_failures_name_the_fix_and_do_not_suggest_a_retry() {
+    let (site, dir) = (Captured::unpack("store-b"), directory());
+    let (url, storage, file) = (site.meta_url(), site.storage(), module(dir.path()));
+    let certificates = Certificates::generate();
+    let [certificate, key] = ["server.crt", "server.key"].map(|name| certificates.path(name));
+    for (server, fix) in [
+        (Registry::start(), "--plain-http"),
+        (Registry::start_with_tls(&certificate, &key), "SSL_CERT_FILE"),
+    ] {
+        let tag = server.reference("kv-ttl:1");
+        for args in [
+            &["pull", &tag][..],
+            &["push", text(&file), &tag],
+            &["deploy", &tag, "--meta-url", &url, "--storage", &storage],
+        ] {
+            let message = refused(6, &[&["plugin"], args].concat(), &[]);
+            assert!(message.contains(fix), "{message}");
+            assert!(!message.contains("try again"), "{message}");
+        }
     }
 }
 
@@ -173,12 +197,12 @@ fn a_required_signature_needs_a_trusted_key() {
         "oci://127.0.0.1:1/a:1",
         "--require-signature",
     ];
-    let said = refused(2, &args, &[]);
-    assert!(said.contains("set trusted-keys as well"), "{said}");
+    let message = refused(2, &args, &[]);
+    assert!(message.contains("set trusted-keys as well"), "{message}");
 }
 
 #[test]
-fn a_plugin_travels_in_one_file_and_consent_to_what_is_destructive_does_not() {
+fn export_and_import_transfer_everything_but_destructive_grants() {
     let (here, there) = (Captured::unpack("store-b"), Captured::unpack("store-b"));
     let place = |site: &Captured| [site.meta_url(), site.storage()];
     let with = |site: &Captured, args: &[&str]| -> Vec<String> {
@@ -262,10 +286,10 @@ fn a_plugin_travels_in_one_file_and_consent_to_what_is_destructive_does_not() {
         grants.contains("trim-stream") && !grants.contains("delete-stream"),
         "{grants}"
     );
-    // Once more is the same, and says so.
+    // A repeated import changes nothing.
     assert_eq!(run(0, with(&there, &import))["outcome"], "unchanged");
 
-    // Another key, a flipped byte, a file that is there.
+    // An untrusted key, a corrupt bundle and an existing output file.
     let other = Signer::new().public_key();
     let args = with(
         &there,
@@ -280,8 +304,8 @@ fn a_plugin_travels_in_one_file_and_consent_to_what_is_destructive_does_not() {
     std::fs::write(&broken, bytes).expect("written");
     let args = with(&there, &["plugin", "import", text(&broken)]);
     let args: Vec<&str> = args.iter().map(String::as_str).collect();
-    let said = refused(6, &args, &[]);
-    assert!(said.contains("it was changed or damaged"), "{said}");
+    let message = refused(6, &args, &[]);
+    assert!(message.contains("it was changed or damaged"), "{message}");
     let args: Vec<&str> = export.iter().map(String::as_str).collect();
     assert!(refused(2, &args, &[]).contains("cannot be written"));
     let args = with(&there, &["plugin", "export", "cleaner", "cleaner.tar"]);
@@ -327,23 +351,23 @@ fn istio_32002_a_node_checks_signatures_again_by_its_own_keys() {
         String::from_utf8_lossy(&output.stderr).into_owned()
     };
     let strict = ["--require-signature", "--trusted-keys"];
-    let said = run(&[&strict[..], &[&key]].concat());
-    assert!(said.contains("revision ready"), "{said}");
-    let said = run(&[&strict[..], &[&other_key]].concat());
-    assert!(said.contains("which is not trusted"), "{said}");
-    assert!(!said.contains("revision ready"), "{said}");
+    let message = run(&[&strict[..], &[&key]].concat());
+    assert!(message.contains("revision ready"), "{message}");
+    let message = run(&[&strict[..], &[&other_key]].concat());
+    assert!(message.contains("which is not trusted"), "{message}");
+    assert!(!message.contains("revision ready"), "{message}");
 
     // A file of the plugin directory.
     let folder = dir.path().join("plugins.d");
     std::fs::create_dir(&folder).expect("made");
     let custom = module(&folder);
     let with = [&["--plugin-dir", text(&folder)], &strict[..], &[&key]].concat();
-    let said = run(&with);
-    assert!(said.contains("the module is not signed"), "{said}");
+    let message = run(&with);
+    assert!(message.contains("the module is not signed"), "{message}");
     signer.sign_file(&custom, "kv-ttl");
-    let said = run(&with);
-    assert!(!said.contains("not signed"), "{said}");
+    let message = run(&with);
+    assert!(!message.contains("not signed"), "{message}");
     other.sign_file(&custom, "kv-ttl");
-    let said = run(&with);
-    assert!(said.contains("which is not trusted"), "{said}");
+    let message = run(&with);
+    assert!(message.contains("which is not trusted"), "{message}");
 }
