@@ -22,22 +22,26 @@ async fn main() -> anyhow::Result<()> {
         .skip(1)
         .filter(|word| word != "--")
         .collect();
-let (database, storage, address, rule) = match &arguments[..] {
-[database, storage, address] => (database, storage, address, None),
-[database, storage, address, prefix, ttl] => (database, storage, address, Some((prefix, ttl))),
-_ => bail!("usage: aedile-example-embedding DATABASE-URL STORAGE ADDRESS [KEY-PREFIX TTL]"),
-};
+    let (database, storage, address, rule) = match &arguments[..] {
+        [database, storage, address] => (database, storage, address, None),
+        [database, storage, address, prefix, ttl] => {
+            (database, storage, address, Some((prefix, ttl)))
+        }
+        _ => bail!("usage: aedile-example-embedding DATABASE-URL STORAGE ADDRESS [KEY-PREFIX TTL]"),
+    };
     let address: SocketAddr = address.parse().context("ADDRESS must be IP:PORT")?;
     let mut terminate = signal(SignalKind::terminate())?;
 
     let listener = TcpListener::bind(address).await?;
     let maintenance = maintenance::start(database, storage).await?;
-let service = async {
-if let Some((prefix, ttl)) = rule { maintenance::deploy_kv_ttl(database, storage, prefix, ttl).await?; }
-// With port 0, this line is how the caller learns the port.
-println!("listening on {}", listener.local_addr()?);
-http::serve(&listener, &maintenance).await
-};
+    let service = async {
+        if let Some((prefix, ttl)) = rule {
+            maintenance::deploy_kv_ttl(database, storage, prefix, ttl).await?;
+        }
+        // With port 0, this line is how the caller learns the port.
+        println!("listening on {}", listener.local_addr()?);
+        http::serve(&listener, &maintenance).await
+    };
     let served = tokio::select! {
         served = service => served,
         _ = terminate.recv() => Ok(()),

@@ -56,7 +56,12 @@ pub(crate) async fn start(database: &str, storage: &str) -> anyhow::Result<Runti
 ///
 /// # Errors
 /// The plugin rejects the rule, or the database or store fails.
-pub(crate) async fn deploy_kv_ttl(database: &str, storage: &str, prefix: &str, ttl: &str) -> anyhow::Result<()> {
+pub(crate) async fn deploy_kv_ttl(
+    database: &str,
+    storage: &str,
+    prefix: &str,
+    ttl: &str,
+) -> anyhow::Result<()> {
     let mut cluster = Cluster::new(database.parse()?);
     cluster.storage = Some(storage.parse()?);
     // Any Wasm plugin works here, for example one read from a file.

@@ -2,14 +2,16 @@
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::process::{Child, Command, Stdio};
 use std::path::Path;
+use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_clock::SystemClock;
 use aedile_log::{Answer, Log, LogOptions};
-use aedile_state::{CommitRequest, CommitStreamObject, CompactRequest, NOOP, NodeId, ObjectId, StreamId};
+use aedile_state::{
+    CommitRequest, CommitStreamObject, CompactRequest, NOOP, NodeId, ObjectId, StreamId,
+};
 use aedile_storage::object_key;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -79,18 +81,71 @@ async fn populate(log: &Log, store: &Path) {
         let file = store.join(object_key(id));
         std::fs::create_dir_all(file.parent().expect("a parent")).expect("a directory");
         std::fs::write(file, [b'x'; 128]).expect("an object");
-        CommitStreamObject { object: ObjectId(id), object_size: 128, stream, start_offset: id, end_offset: id + 1, attributes: 0 }
+        CommitStreamObject {
+            object: ObjectId(id),
+            object_size: 128,
+            stream,
+            start_offset: id,
+            end_offset: id + 1,
+            attributes: 0,
+        }
     });
-    let commit = CommitRequest { object: NOOP, object_size: 0, attributes: 0, ranges: Vec::new(), stream_objects: objects.collect(), compacted: Vec::new() };
-    let destroy = CompactRequest { object: NOOP, object_size: 0, stream, stream_epoch: 1, start_offset: 0, end_offset: 1, attributes: 0, sources: (LIVE..OBJECTS.into()).map(ObjectId).collect(), operations: Vec::new() };
-    let put = |key: &str| PutKv { key: key.to_owned(), value: b"value".to_vec() };
+    let commit = CommitRequest {
+        object: NOOP,
+        object_size: 0,
+        attributes: 0,
+        ranges: Vec::new(),
+        stream_objects: objects.collect(),
+        compacted: Vec::new(),
+    };
+    let destroy = CompactRequest {
+        object: NOOP,
+        object_size: 0,
+        stream,
+        stream_epoch: 1,
+        start_offset: 0,
+        end_offset: 1,
+        attributes: 0,
+        sources: (LIVE..OBJECTS.into()).map(ObjectId).collect(),
+        operations: Vec::new(),
+    };
+    let put = |key: &str| PutKv {
+        key: key.to_owned(),
+        value: b"value".to_vec(),
+    };
     for command in [
-        RegisterNode { node, node_epoch, http_address: "http://127.0.0.1:1".to_owned(), slots: 8 },
+        RegisterNode {
+            node,
+            node_epoch,
+            http_address: "http://127.0.0.1:1".to_owned(),
+            slots: 8,
+        },
         CreateStream { node, node_epoch },
-        OpenStream { node, node_epoch, stream, epoch: 1 },
-        PrepareObject { node, node_epoch, count: OBJECTS, ttl_ms: 3_600_000, now_ms },
-        CommitStreamSetObject { node, node_epoch, now_ms, request: commit },
-        CompactStreamObject { node, node_epoch, now_ms, request: destroy },
+        OpenStream {
+            node,
+            node_epoch,
+            stream,
+            epoch: 1,
+        },
+        PrepareObject {
+            node,
+            node_epoch,
+            count: OBJECTS,
+            ttl_ms: 3_600_000,
+            now_ms,
+        },
+        CommitStreamSetObject {
+            node,
+            node_epoch,
+            now_ms,
+            request: commit,
+        },
+        CompactStreamObject {
+            node,
+            node_epoch,
+            now_ms,
+            request: destroy,
+        },
         put("sessions/1"),
         put("users/1"),
     ] {

@@ -40,7 +40,11 @@ impl Program {
         self.exchange(&[COMMAND], request).await
     }
 
-    async fn exchange(&self, arguments: &[&str], request: Vec<u8>) -> io::Result<Result<Vec<u8>, Failure>> {
+    async fn exchange(
+        &self,
+        arguments: &[&str],
+        request: Vec<u8>,
+    ) -> io::Result<Result<Vec<u8>, Failure>> {
         let mut command = Command::new(&self.path);
         for (name, _) in std::env::vars_os() {
             if name.to_string_lossy().starts_with("AEDILE_") {
@@ -88,7 +92,9 @@ impl Program {
 impl fmt::Debug for Program {
     /// Omits the variables, which may hold secrets.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Program").field("path", &self.path).finish_non_exhaustive()
+        f.debug_struct("Program")
+            .field("path", &self.path)
+            .finish_non_exhaustive()
     }
 }
 

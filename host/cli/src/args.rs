@@ -135,9 +135,13 @@ pub(crate) fn public() -> Command {
         .subcommands(install::commands())
 }
 
-/// All commands, including the demo's hidden subprocesses.
+/// All commands, including the hidden subprocesses.
 pub(crate) fn command() -> Command {
+    let task = named(aedile_ops::task::COMMAND, &OF_A_NODE)
+        .arg(s::arg(&s::CONFIRM_EMPTY_STORE))
+        .about("Run one admin API task; reads it as JSON from standard input");
     public()
+        .subcommand(task.hide(true))
         .subcommand(hidden(
             "demo-writer",
             "Simulate a PicoMQ node for the demo; reads commands from standard input",

@@ -26,23 +26,6 @@ pub(crate) fn modules() -> impl Iterator<Item = (&'static str, &'static [u8])> {
     PLUGINS.iter().map(|plugin| (plugin.name, plugin.bytes))
 }
 
-/// Whether this configuration loads the built-in plugin; see [`Plugin::needs_config`].
-pub(crate) fn present(config: &Config, name: &str) -> Result<bool, ConfigError> {
-    let enabled = config.plugin(name).enabled || config.enabled()?.contains(&name);
-    Ok(enabled || !find(name).is_some_and(Plugin::needs_config))
-}
-
-/// Explains how to enable `name`, if it is a built-in plugin that needs configuration.
-pub(crate) fn untold(name: &str) -> Option<String> {
-    find(name).is_some_and(Plugin::needs_config).then(|| {
-        format!(
-            "`{name}` is built in, but needs configuration: add \
-             [plugins.{name}] with `enabled = true` and its settings to the configuration file \
-             of each node, and to the one that this command reads"
-        )
-    })
-}
-
 /// The built-in plugins with their configured settings.
 pub(crate) fn configured(config: &Config) -> Result<Vec<Builtin>, ConfigError> {
     let enabled = config.enabled()?;

@@ -3,15 +3,10 @@
 use std::fmt::Write;
 
 use aedile_admin::AdminError;
-use aedile_engine::LoadError;
 use aedile_lease::LeaseError;
-use aedile_log::{LogError, LogErrorKind};
+use aedile_ops::ErrorKind;
 use aedile_runtime::RuntimeError;
-use aedile_runtime::control::{ChangeError, ControlError};
-use aedile_storage::{ModuleError, StorageError};
-use aedile_supply::{SupplyError, SupplyErrorKind};
 
-use crate::commands::control::{Lost, Unfit};
 use crate::commands::parked::Refused;
 use crate::commands::probe::Unwell;
 use crate::config::ConfigError;
@@ -117,39 +112,17 @@ fn class_of(error: &(dyn std::error::Error + 'static)) -> Option<Exit> {
     if error.is::<ConfigError>() || error.is::<Refused>() {
         return Some(Exit::Usage);
     }
-    if error.is::<Lost>() {
-        return Some(Exit::Lost);
-    }
     if error.is::<Unwell>() {
         return Some(Exit::Unwell);
     }
-    if error.is::<Unfit>() {
+    if error.is::<crate::commands::author::Refused>() {
         return Some(Exit::Plugin);
-    }
-    if let Some(error) = error.downcast_ref::<ChangeError>() {
-        return Some(class_of_change(error));
     }
     if let Some(error) = error.downcast_ref::<AdminError>() {
         return Some(match error {
             AdminError::Listen { .. } => Exit::Address,
             _ => Exit::Usage,
         });
-    }
-    if let Some(error) = error.downcast_ref::<ModuleError>() {
-        return Some(match error {
-            ModuleError::TooLarge { .. } => Exit::Plugin,
-            _ => Exit::Storage,
-        });
-    }
-    match error.downcast_ref::<ControlError>() {
-        Some(ControlError::Name(_) | ControlError::TooLarge { .. }) => return Some(Exit::Usage),
-        Some(ControlError::Change(error)) => return Some(class_of_change(error)),
-        Some(ControlError::NoPrevious { .. }) => return Some(Exit::Content),
-        Some(ControlError::Log(error)) => return Some(class_of_log(error)),
-        _ => {}
-    }
-    if let Some(error) = error.downcast_ref::<LogError>() {
-        return Some(class_of_log(error));
     }
     if let Some(error) = error.downcast_ref::<LeaseError>() {
         return Some(match error {
@@ -158,53 +131,23 @@ fn class_of(error: &(dyn std::error::Error + 'static)) -> Option<Exit> {
             _ => Exit::Usage,
         });
     }
-    if let Some(error) = error.downcast_ref::<StorageError>() {
-        return Some(match error {
-            StorageError::BadUri { .. } | StorageError::BadOption { .. } => Exit::Usage,
-            _ => Exit::Storage,
-        });
-    }
-    if error.is::<LoadError>() || error.is::<crate::commands::author::Refused>() {
-        return Some(Exit::Plugin);
-    }
-    if let Some(error) = error.downcast_ref::<SupplyError>() {
-        return Some(match error.kind() {
-            SupplyErrorKind::Configuration => Exit::Usage,
-            _ => Exit::Plugin,
-        });
-    }
-    error.downcast_ref::<RuntimeError>().and_then(runtime)
-}
-
-fn class_of_change(error: &ChangeError) -> Exit {
-    match error {
-        ChangeError::Unreadable(_) => Exit::Content,
-        _ => Exit::Usage,
+    match error.downcast_ref() {
+        Some(RuntimeError::NoLease { .. } | RuntimeError::LeaseLost) => Some(Exit::Lease),
+        Some(RuntimeError::Stopped) => Some(Exit::Stopped),
+        _ => ErrorKind::of_one(error).map(Exit::from),
     }
 }
 
-/// Returns the exit code for a metadata log error.
-pub(crate) fn class_of_log(error: &LogError) -> Exit {
-    match error.kind() {
-        LogErrorKind::Configuration => Exit::Usage,
-        LogErrorKind::Unavailable | LogErrorKind::ReadOnly => Exit::Database,
-        LogErrorKind::Content => Exit::Content,
-        LogErrorKind::Ended => Exit::Internal,
+impl From<ErrorKind> for Exit {
+    fn from(kind: ErrorKind) -> Self {
+        match kind {
+            ErrorKind::Invalid => Self::Usage,
+            ErrorKind::Database => Self::Database,
+            ErrorKind::Content => Self::Content,
+            ErrorKind::Storage => Self::Storage,
+            ErrorKind::Plugin => Self::Plugin,
+            ErrorKind::Conflict => Self::Lost,
+            _ => Self::Internal,
+        }
     }
-}
-
-fn runtime(error: &RuntimeError) -> Option<Exit> {
-    Some(match error {
-        // Built-in modules are valid, so a refusal is caused by their configuration.
-        RuntimeError::Builtin { .. }
-        | RuntimeError::Option { .. }
-        | RuntimeError::Directory { .. } => Exit::Usage,
-        RuntimeError::Storage(_) => Exit::Storage,
-        RuntimeError::NoLease { .. } | RuntimeError::LeaseLost => Exit::Lease,
-        RuntimeError::NotRecorded(_) => Exit::Database,
-        RuntimeError::Stopped => Exit::Stopped,
-        // Classified by its source, which is next in the chain.
-        RuntimeError::Log(_) => return None,
-        _ => Exit::Internal,
-    })
 }

@@ -95,6 +95,9 @@ fn execute(matches: &ArgMatches) -> anyhow::Result<Exit> {
     if let Some(exit) = commands::install::unconfigured(&path, leaf)? {
         return Ok(exit);
     }
+    if path == [aedile_ops::task::COMMAND] {
+        return block_on(commands::task::run(leaf));
+    }
     let config = Config::load(leaf)?;
     let traces = if path == ["run"] {
         logging::start(&config, "info", config.collector()?.as_ref())?
@@ -153,29 +156,14 @@ async fn run(path: &[&str], leaf: &ArgMatches, config: &Config) -> anyhow::Resul
         ["plugin", "bench"] => commands::author::bench(config, leaf, path_of(leaf)).await,
         ["state", "export"] => commands::author::export(config, path_of(leaf)).await,
         ["plugin", "export"] => commands::control::export(config, leaf).await,
-        ["plugin", "import"] => commands::control::import(config, leaf).await,
         ["plugin", "verify"] => commands::supply::verify(config, leaf).await,
         ["plugin", "push"] => commands::supply::push(config, leaf).await,
         ["plugin", "pull"] => commands::supply::pull(config, leaf).await,
-        ["plugin", action] => match *action {
-            "deploy" => commands::control::deploy(config, leaf).await,
-            "show" => commands::control::show(config, leaf).await,
-            "history" => commands::control::history(config, leaf).await,
-            "diff" => commands::control::diff(config, leaf).await,
-            "set" => commands::control::set(config, leaf).await,
-            "enable" => commands::control::enable(config, leaf).await,
-            "disable" => commands::control::disable(config, leaf).await,
-            "grant" => commands::control::grant(config, leaf).await,
-            "revoke" => commands::control::revoke(config, leaf).await,
-            "rollback" => commands::control::rollback(config, leaf).await,
-            "run" => commands::control::run(config, leaf).await,
-            "reset" => commands::control::reset(config, leaf).await,
-            "remove" => commands::control::remove(config, leaf).await,
-            _ => anyhow::bail!(
-                "internal error: no handler for command `{}`",
-                path.join(" ")
-            ),
-        },
+        ["plugin", "show"] => commands::control::show(config, leaf).await,
+        ["plugin", "history"] => commands::control::history(config, leaf).await,
+        ["plugin", "diff"] => commands::control::diff(config, leaf).await,
+        ["plugin", "run"] => commands::control::run(config, leaf).await,
+        ["plugin", action] => commands::control::change(config, leaf, action).await,
         ["state"] => commands::state::run(config).await,
         ["bench", "log"] => commands::bench::log(config).await,
         ["bench", "lease"] => commands::bench::lease(config).await,

@@ -68,7 +68,12 @@ impl Cluster {
         self.change(change, author, true).await
     }
 
-    async fn change(&self, change: Change, author: &Author, dry_run: bool) -> Result<Report, Error> {
+    async fn change(
+        &self,
+        change: Change,
+        author: &Author,
+        dry_run: bool,
+    ) -> Result<Report, Error> {
         let (name, step) = match change {
             Change::Deploy(request) => Step::install(deploy::Upload::deploy(self, request)?),
             Change::Import(request) => Step::install(deploy::Upload::import(self, request)?),
@@ -101,7 +106,11 @@ impl Cluster {
         result
     }
 
-    async fn draft_settings(&self, editor: &Editor<'_>, settings: &Settings) -> Result<Report, Error> {
+    async fn draft_settings(
+        &self,
+        editor: &Editor<'_>,
+        settings: &Settings,
+    ) -> Result<Report, Error> {
         let mut revalidate = settings.config.is_some();
         let report = editor.draft(Action::Set, |record| {
             let limits = record.limits.clone();

@@ -34,7 +34,10 @@ impl Upload {
         let path = Path::new(origin(&request.source));
         let limit = EngineOptions::default().module_bytes as u64;
         let bundle = Bundle::read_from(&request.bundle[..], path, limit)?;
-        let bad = |reason| SupplyError::BadBundle { path: path.to_owned(), reason };
+        let bad = |reason| SupplyError::BadBundle {
+            path: path.to_owned(),
+            reason,
+        };
         let record: Record = serde_json::from_value(bundle.record)
             .map_err(|error| bad(format!("record.json is not a plugin revision: {error}")))?;
         let digest = sha256_hex(&bundle.module);
@@ -67,7 +70,11 @@ impl Upload {
     }
 
     /// Drafts the revision and runs every check that is possible without writing.
-    pub(crate) async fn draft(&self, cluster: &Cluster, editor: &Editor<'_>) -> Result<Report, Error> {
+    pub(crate) async fn draft(
+        &self,
+        cluster: &Cluster,
+        editor: &Editor<'_>,
+    ) -> Result<Report, Error> {
         let (name, requested) = (self.name(), &self.inspection.manifest.grants);
         rollout::check_name_is_free(cluster, name).await?;
         let current = editor.current()?;
@@ -116,7 +123,8 @@ impl Upload {
         request.grants.add_to(&mut record)?;
         request.settings.apply(self.name(), &mut record)?;
         if self.imported.is_none() {
-            record.canary = canary(request.canary, before, &record).map_err(Error::setting("canary"))?;
+            record.canary =
+                canary(request.canary, before, &record).map_err(Error::setting("canary"))?;
         }
         Ok(record)
     }
@@ -126,7 +134,10 @@ impl Upload {
             bytes: self.request.module[..].into(),
             settings: check_manifest(&self.inspection, record).await?,
         };
-        let options = RuntimeOptions { orphans: cluster.orphans, ..RuntimeOptions::default() };
+        let options = RuntimeOptions {
+            orphans: cluster.orphans,
+            ..RuntimeOptions::default()
+        };
         let parts = PlanParts {
             clock: cluster.clock.clone(),
             engine: self.engine.clone(),
@@ -206,7 +217,11 @@ async fn check_manifest(module: &Inspection, record: &Record) -> Result<PluginSe
 }
 
 /// Checks new settings against the module that is already deployed.
-pub(crate) async fn revalidate(engine: &Engine, module: Vec<u8>, record: &Record) -> Result<(), Error> {
+pub(crate) async fn revalidate(
+    engine: &Engine,
+    module: Vec<u8>,
+    record: &Record,
+) -> Result<(), Error> {
     let inspection = engine.inspect(&module)?;
     let settings = check_manifest(&inspection, record).await?;
     let grants = inspection.manifest.grants.into_iter().collect();
@@ -215,7 +230,10 @@ pub(crate) async fn revalidate(engine: &Engine, module: Vec<u8>, record: &Record
 }
 
 /// Asks the plugin to validate its configuration.
-pub(crate) async fn validate_config(plugin: &Plugin, settings: &PluginSettings) -> Result<(), String> {
+pub(crate) async fn validate_config(
+    plugin: &Plugin,
+    settings: &PluginSettings,
+) -> Result<(), String> {
     let config = settings.config.to_string();
     match plugin.validate_config(&config, &settings.limits).await {
         Ok(valid) => valid.map_err(|text| format!("the plugin rejected its configuration: {text}")),

@@ -31,11 +31,21 @@ impl<'a> Editor<'a> {
     ///
     /// # Errors
     /// The name, author or reason is invalid.
-    pub fn new(log: &'a Log, name: &'a str, author: &'a Author, defaults: Option<Record>) -> Result<Self, Error> {
+    pub fn new(
+        log: &'a Log,
+        name: &'a str,
+        author: &'a Author,
+        defaults: Option<Record>,
+    ) -> Result<Self, Error> {
         check_name(name)?;
         control::check_who(&author.who).map_err(Error::setting("who"))?;
         control::check_why(&author.why).map_err(Error::setting("why"))?;
-        Ok(Self { log, name, author, defaults })
+        Ok(Self {
+            log,
+            name,
+            author,
+            defaults,
+        })
     }
 
     /// Writes the edit as a new revision, unless it changes nothing.
@@ -65,7 +75,11 @@ impl<'a> Editor<'a> {
 
     fn check_revision(&self, latest: u64) -> Result<(), Error> {
         match self.author.if_revision {
-            Some(expected) if expected != latest => Err(Error::Stale { plugin: self.name.to_owned(), expected, latest }),
+            Some(expected) if expected != latest => Err(Error::Stale {
+                plugin: self.name.to_owned(),
+                expected,
+                latest,
+            }),
             _ => Ok(()),
         }
     }
@@ -75,7 +89,11 @@ impl<'a> Editor<'a> {
     }
 
     /// Drafts a revision by modifying the settings of an existing plugin.
-    pub(crate) fn draft(&self, action: Action, modify: impl FnOnce(&mut Record) -> Result<(), Error>) -> Result<Report, Error> {
+    pub(crate) fn draft(
+        &self,
+        action: Action,
+        modify: impl FnOnce(&mut Record) -> Result<(), Error>,
+    ) -> Result<Report, Error> {
         let current = self.current()?;
         let mut record = self.attribute(existing(&current, self.name)?, action);
         modify(&mut record)?;
@@ -108,7 +126,10 @@ impl<'a> Editor<'a> {
                 // A rollback must work even if the latest revision is unreadable.
                 let previous = self.current().ok().and_then(|current| current.record);
                 let record = self.attribute(back.record, Action::Rollback);
-                Ok(Report { notes: back.notes, ..Report::draft(self.name, back.previous, previous, record) })
+                Ok(Report {
+                    notes: back.notes,
+                    ..Report::draft(self.name, back.previous, previous, record)
+                })
             }
             Edit::Remove => self.draft_removal(),
         }
@@ -131,7 +152,9 @@ impl<'a> Editor<'a> {
         (record.removed, record.canary) = (true, 0);
         let mut report = Report::draft(name, current.previous, Some(previous), record);
         if self.defaults.is_some() || aedile_builtins::find(name).is_some() {
-            report.notes.push(format!("{name} is built in: each node reverts to its own module and configuration"));
+            report.notes.push(format!(
+                "{name} is built in: each node reverts to its own module and configuration"
+            ));
         }
         Ok(report)
     }
@@ -153,7 +176,10 @@ impl<'a> Editor<'a> {
             }
             Written::Lost { winner } => {
                 let winner = *winner;
-                return Err(Error::Conflict(Box::new(Conflict { attempt: report, winner })));
+                return Err(Error::Conflict(Box::new(Conflict {
+                    attempt: report,
+                    winner,
+                })));
             }
         };
         Ok(report)

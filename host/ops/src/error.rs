@@ -132,7 +132,10 @@ impl fmt::Display for Conflict {
         if !record.why.is_empty() {
             write!(f, " (\"{}\")", record.why)?;
         }
-        write!(f, ". Nothing was written; review `aedile plugin diff {name}`, then try again")
+        write!(
+            f,
+            ". Nothing was written; review `aedile plugin diff {name}`, then try again"
+        )
     }
 }
 
@@ -163,7 +166,8 @@ impl ErrorKind {
         iter::successors(Some(error), |&error| error.source()).find_map(Self::of_one)
     }
 
-    fn of_one(error: &(dyn StdError + 'static)) -> Option<Self> {
+    /// Classifies an error without following its source chain.
+    pub fn of_one(error: &(dyn StdError + 'static)) -> Option<Self> {
         Some(if let Some(error) = error.downcast_ref::<Error>() {
             error.kind()
         } else if let Some(error) = error.downcast_ref::<LogError>() {

@@ -19,13 +19,13 @@
 
 pub mod check;
 mod cluster;
-pub mod format;
-pub mod review;
 mod deploy;
 mod edit;
 mod error;
+pub mod format;
 mod report;
 mod request;
+pub mod review;
 pub mod rollout;
 pub mod schema;
 mod settings;

@@ -65,10 +65,21 @@ pub struct Report {
 
 impl Report {
     /// A change that has not been written yet.
-    pub(crate) fn draft(plugin: &str, follows: u64, previous: Option<Record>, record: Record) -> Self {
-        let unchanged = previous.as_ref().is_some_and(|old| old.same_setting(&record));
+    pub(crate) fn draft(
+        plugin: &str,
+        follows: u64,
+        previous: Option<Record>,
+        record: Record,
+    ) -> Self {
+        let unchanged = previous
+            .as_ref()
+            .is_some_and(|old| old.same_setting(&record));
         Self {
-            outcome: if unchanged { Outcome::Unchanged } else { Outcome::Valid },
+            outcome: if unchanged {
+                Outcome::Unchanged
+            } else {
+                Outcome::Valid
+            },
             plugin: plugin.to_owned(),
             revision: None,
             record,

@@ -19,7 +19,11 @@ pub struct Author {
 impl Author {
     /// An author whose change builds on whichever revision is the latest.
     pub fn new(who: impl Into<String>, why: impl Into<String>) -> Self {
-        Self { who: who.into(), why: why.into(), if_revision: None }
+        Self {
+            who: who.into(),
+            why: why.into(),
+            if_revision: None,
+        }
     }
 }
 
@@ -79,7 +83,11 @@ pub struct Deploy {
 impl Deploy {
     /// Deploys an unsigned module without changing grants or settings.
     pub fn new(module: impl Into<Vec<u8>>, source: impl Into<String>) -> Self {
-        Self { module: module.into(), source: source.into(), ..Self::default() }
+        Self {
+            module: module.into(),
+            source: source.into(),
+            ..Self::default()
+        }
     }
 }
 
@@ -99,7 +107,11 @@ pub struct Import {
 impl Import {
     /// Imports a bundle with additional permissions.
     pub fn new(bundle: Vec<u8>, source: impl Into<String>, grants: Grants) -> Self {
-        Self { bundle, source: source.into(), grants }
+        Self {
+            bundle,
+            source: source.into(),
+            grants,
+        }
     }
 }
 

@@ -26,7 +26,11 @@ pub fn before_start(settings: &NodeSettings, view: &View) -> Result<(), Error> {
 pub(crate) fn node(node: &NodeSettings, view: &View, leases: Option<&[LeaseStatus]>) -> Findings {
     let (state, mut findings) = (&view.state, Findings::default());
     let restriction = DialectStatus::new(view, None).restriction;
-    for warning in restriction.as_deref().into_iter().chain(guess_warning(state)) {
+    for warning in restriction
+        .as_deref()
+        .into_iter()
+        .chain(guess_warning(state))
+    {
         findings.warn("dialect", warning, "");
     }
     let delays_deletes = hold::any(state) || !node.runtime.min_age.is_zero() || node.limits_deletes;
@@ -36,7 +40,9 @@ pub(crate) fn node(node: &NodeSettings, view: &View, leases: Option<&[LeaseStatu
         findings.warn("holds", warning, "");
     }
     match builtins(&node.runtime.builtins, &node.services, state) {
-        Ok(warnings) => warnings.iter().for_each(|text| findings.warn("plugins", text, "")),
+        Ok(warnings) => warnings
+            .iter()
+            .for_each(|text| findings.warn("plugins", text, "")),
         Err(error) => findings.error("plugins", &error),
     }
     findings
@@ -110,4 +116,3 @@ pub fn builtins(
     }
     Ok(warnings)
 }
-

@@ -44,7 +44,9 @@ pub fn plugin<'a>(status: &'a Value, name: &str) -> Option<&'a Value> {
 
 /// The nodes that are running at `now`, according to their heartbeats.
 pub fn live(nodes: &[NodeRecord], now: i64) -> impl Iterator<Item = &NodeRecord> {
-    nodes.iter().filter(move |record| !is_gone(record, now) && record.status["role"] != "stopped")
+    nodes
+        .iter()
+        .filter(move |record| !is_gone(record, now) && record.status["role"] != "stopped")
 }
 
 /// Refuses a name that a file in a live node's plugin directory uses.
@@ -95,7 +97,11 @@ fn progress(status: &Value, name: &str, number: u64, removed: bool) -> Progress 
 ///
 /// # Errors
 /// The database cannot be read. The change stays in effect.
-pub async fn wait(cluster: &Cluster, report: &Report, timeout: Duration) -> Result<Vec<NodeProgress>, Error> {
+pub async fn wait(
+    cluster: &Cluster,
+    report: &Report,
+    timeout: Duration,
+) -> Result<Vec<NodeProgress>, Error> {
     let Some(number @ 1..) = report.revision else {
         return Ok(Vec::new());
     };

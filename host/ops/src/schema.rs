@@ -188,7 +188,10 @@ mod tests {
             json!([]),
         ] {
             let text = against(&schema, json!({"a": "b"})).expect_err("no schema");
-            assert!(text.contains("is not a valid JSON Schema"), "{schema}: {text}");
+            assert!(
+                text.contains("is not a valid JSON Schema"),
+                "{schema}: {text}"
+            );
         }
     }
 

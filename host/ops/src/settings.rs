@@ -111,7 +111,10 @@ fn bounded(text: &Option<String>, min_ms: u64) -> Result<Option<u64>, String> {
 }
 
 fn set_limit(name: &str, text: &str, limits: &mut LimitChanges) -> Result<(), String> {
-    let count = || text.parse().map_err(|_| format!("`{text}` is not a whole number"));
+    let count = || {
+        text.parse()
+            .map_err(|_| format!("`{text}` is not a whole number"))
+    };
     let (limit, parsed) = match name {
         "memory" => (&mut limits.memory, value::size(text)),
         "cpu" => (&mut limits.cpu_ms, millis(text)),

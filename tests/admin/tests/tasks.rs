@@ -45,12 +45,12 @@ pub(crate) async fn a_plugin(client: &Client) {
         (&json!("fits"), &json!(["commands.put-kv"]))
     );
     assert_eq!(dry["first_tick"]["totals"]["commands"], 1);
-// Linux limits one command-line argument to 128 KiB.
-let config = json!({"padding": "x".repeat(200 << 10)});
-let mut large = order.clone();
-large["settings"]["config"] = config.clone();
-assert!(done(client, "/api/v1/deploy", &large).await["record"]["config"] == config);
-order["dry_run"] = json!(false);
+    // Linux limits one command-line argument to 128 KiB.
+    let config = json!({"padding": "x".repeat(200 << 10)});
+    let mut large = order.clone();
+    large["settings"]["config"] = config.clone();
+    assert!(done(client, "/api/v1/deploy", &large).await["record"]["config"] == config);
+    order["dry_run"] = json!(false);
     let deployed = done(client, "/api/v1/deploy", &order).await;
     assert_eq!(written(&deployed), (&json!("written"), &json!(1)));
     let record = &deployed["record"];
@@ -72,10 +72,10 @@ order["dry_run"] = json!(false);
     refused(client, &format!("{notes}/set"), &set(1), 409, "revision 2").await;
     let changed = done(client, &format!("{notes}/set"), &set(2)).await;
     assert_eq!(changed["record"]["config"], json!({"a": 1}));
-let large = json!({"settings": {"config": config}});
-assert!(done(client, &format!("{notes}/set"), &large).await["record"]["config"] == config);
-done(client, &format!("{notes}/set"), &set(4)).await;
-let revoked = done(client, &format!("{notes}/revoke"), &grant).await;
+    let large = json!({"settings": {"config": config}});
+    assert!(done(client, &format!("{notes}/set"), &large).await["record"]["config"] == config);
+    done(client, &format!("{notes}/set"), &set(4)).await;
+    let revoked = done(client, &format!("{notes}/revoke"), &grant).await;
     assert_eq!(revoked["record"]["kv_prefixes"], json!([]));
 
     // Remove the plugin, then restore it from its bundle.

@@ -152,7 +152,11 @@ async fn a_plugin_on_demand_ticks_when_it_is_asked_to() {
     ];
     assert_eq!(nodes(&plugin(site, 0, &args)), ALL);
     let seen = key("night-watch", "seen");
-    assert_eq!(value(site, &seen).await, None, "it ticked without a request");
+    assert_eq!(
+        value(site, &seen).await,
+        None,
+        "it ticked without a request"
+    );
     plugin(site, 0, &["run", "night-watch", "--who", "ann"]);
     until("the tick that was asked for", BOUND, async || {
         value(site, &seen).await.map(|_| ())

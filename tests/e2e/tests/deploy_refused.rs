@@ -102,7 +102,10 @@ async fn configuration_is_validated_by_the_schema_and_the_plugin() {
     let wrong = r#"{"rules": [{"keep": 3}, {"keep": 0}], "rule": 1}"#;
     let parts = ["/rules/1/keep: must be >=1, but got 0", "/: unknown `rule`"];
     place.refuses(6, &with(wrong), &parts).await;
-    let parts = ["--plugin-config", "is neither a JSON object nor a readable file"];
+    let parts = [
+        "--plugin-config",
+        "is neither a JSON object nor a readable file",
+    ];
     place.refuses(2, &with("nowhere.json"), &parts).await;
     place
         .refuses(2, &with("{"), &["--plugin-config", "is not JSON", "line 1"])
@@ -131,8 +134,7 @@ async fn configuration_is_validated_by_the_schema_and_the_plugin() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_failing_first_tick_or_invalid_settings_prevent_a_deploy()
-{
+async fn a_failing_first_tick_or_invalid_settings_prevent_a_deploy() {
     let place = Place::new(Kind::Sqlite).await;
     let trap = place.file("trap.wasm", &guest("trap_in_tick"));
     let parts = [
@@ -148,24 +150,18 @@ async fn a_failing_first_tick_or_invalid_settings_prevent_a_deploy()
         "(memory (export \"memory\") 64)",
     );
     let wide = place.file("wide.wasm", &wide);
-    let parts = [
-        "needs 4.0 MiB of initial memory",
-        "its limit is 1.0 MiB",
-    ];
+    let parts = ["needs 4.0 MiB of initial memory", "its limit is 1.0 MiB"];
     place
         .refuses(6, &["deploy", &wide, "--limit", "memory=1MiB"], &parts)
         .await;
     for (flags, part) in [
         (&["--limit", "memory=1"][..], "memory is 1 bytes"),
         (&["--limit", "fuel=1"], "the limits are memory, cpu"),
-(&["--limit", "memory"], "write NAME=VALUE"),
-(&["--every", "1ms"], "--every"),
+        (&["--limit", "memory"], "write NAME=VALUE"),
+        (&["--every", "1ms"], "--every"),
         (&["--every", "1s", "--on-demand"], "mutually exclusive"),
         (&["--cron", "61 4 * * *"], "--cron"),
-        (
-            &["--grant", "commands.*"],
-            "wildcards are not supported",
-        ),
+        (&["--grant", "commands.*"], "wildcards are not supported"),
         (&["--grant", "network"], "`network` is no grant"),
         (&["--kv-prefix", "aedile/plugin/"], "control range"),
         (&["--canary", "5"], "first deploy cannot be a canary"),

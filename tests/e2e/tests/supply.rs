@@ -138,7 +138,10 @@ fn a_module_goes_to_a_registry_and_comes_back_with_its_signature() {
         &[user[0], ("AEDILE_REGISTRY_PASSWORD", "wrong-one"), user[2]],
     ] {
         let message = refused(6, &pull[..3], variables);
-        assert!(message.contains("refuses access to `team/kv-ttl`"), "{message}");
+        assert!(
+            message.contains("refuses access to `team/kv-ttl`"),
+            "{message}"
+        );
         assert!(!message.contains("wrong-one"), "{message}");
     }
     let message = refused(2, &pull[..3], &user[..1]);
@@ -174,7 +177,10 @@ fn tls_failures_name_the_fix_and_do_not_suggest_a_retry() {
     let [certificate, key] = ["server.crt", "server.key"].map(|name| certificates.path(name));
     for (server, fix) in [
         (Registry::start(), "--plain-http"),
-        (Registry::start_with_tls(&certificate, &key), "SSL_CERT_FILE"),
+        (
+            Registry::start_with_tls(&certificate, &key),
+            "SSL_CERT_FILE",
+        ),
     ] {
         let tag = server.reference("kv-ttl:1");
         for args in [

@@ -22,25 +22,25 @@ const DEFAULT_AUTHOR: &str = "admin API";
 #[serde(deny_unknown_fields)]
 #[schema(as = Rollback)]
 pub(super) struct EditRequest {
-/// The name to record in the history: 1 to 128 characters.
-who: Option<String>,
-/// The reason to record in the history: up to 500 characters.
-#[serde(default)]
-why: String,
-/// The latest revision that you have seen. If another is the latest, nothing is written.
-revision: Option<u64>,
-/// The revision to restore; by default the one that ran before the latest.
-to: Option<u64>,
+    /// The name to record in the history: 1 to 128 characters.
+    who: Option<String>,
+    /// The reason to record in the history: up to 500 characters.
+    #[serde(default)]
+    why: String,
+    /// The latest revision that you have seen. If another is the latest, nothing is written.
+    revision: Option<u64>,
+    /// The revision to restore; by default the one that ran before the latest.
+    to: Option<u64>,
 }
 
 /// A request for an immediate tick.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct RunNow {
-/// The name to record in the history: 1 to 128 characters.
-who: Option<String>,
-/// The latest revision that you have seen. If another is the latest, nothing is written.
-revision: Option<u64>,
+    /// The name to record in the history: 1 to 128 characters.
+    who: Option<String>,
+    /// The latest revision that you have seen. If another is the latest, nothing is written.
+    revision: Option<u64>,
 }
 
 /// The result of an action.
@@ -58,7 +58,11 @@ pub(super) struct Done {
 impl Done {
     /// The result of an action that writes no revision.
     pub(super) fn so(outcome: &'static str, note: String) -> Json<Self> {
-        Json(Self { outcome, revision: None, notes: vec![note] })
+        Json(Self {
+            outcome,
+            revision: None,
+            notes: vec![note],
+        })
     }
 }
 
@@ -73,7 +77,11 @@ pub(super) fn who(given: Option<String>, why: &str) -> Result<String, Problem> {
     Ok(who)
 }
 
-pub(super) fn author(name: Option<String>, why: String, revision: Option<u64>) -> Result<Author, Problem> {
+pub(super) fn author(
+    name: Option<String>,
+    why: String,
+    revision: Option<u64>,
+) -> Result<Author, Problem> {
     let mut author = Author::new(who(name, &why)?, why);
     author.if_revision = revision;
     Ok(author)
@@ -96,8 +104,8 @@ fn editor<'a>(site: &'a Site, name: &'a str, author: &'a Author) -> Result<Edito
 }
 
 async fn apply(site: &Site, name: &str, edit: Edit, body: EditRequest) -> Answer {
-let author = author(body.who, body.why, body.revision)?;
-let report = editor(site, name, &author)?.apply(&edit).await?;
+    let author = author(body.who, body.why, body.revision)?;
+    let report = editor(site, name, &author)?.apply(&edit).await?;
     let written = report.outcome == Outcome::Written;
     Ok(Json(Done {
         outcome: if written { "written" } else { "unchanged" },
@@ -107,26 +115,37 @@ let report = editor(site, name, &author)?.apply(&edit).await?;
 }
 
 /// `POST /api/v1/plugins/{plugin}/enable`.
-pub(super) async fn enable(State(site): App, Name(name): Name, Json(body): Json<EditRequest>) -> Answer {
-apply(&site, &name, Edit::Enable, body).await
+pub(super) async fn enable(
+    State(site): App,
+    Name(name): Name,
+    Json(body): Json<EditRequest>,
+) -> Answer {
+    apply(&site, &name, Edit::Enable, body).await
 }
 
 /// `POST /api/v1/plugins/{plugin}/disable`.
-pub(super) async fn disable(State(site): App, Name(name): Name, Json(body): Json<EditRequest>) -> Answer {
-apply(&site, &name, Edit::Disable, body).await
+pub(super) async fn disable(
+    State(site): App,
+    Name(name): Name,
+    Json(body): Json<EditRequest>,
+) -> Answer {
+    apply(&site, &name, Edit::Disable, body).await
 }
 
 /// `POST /api/v1/plugins/{plugin}/rollback`.
-pub(super) async fn rollback(State(site): App, Name(name): Name, Json(body): Json<EditRequest>) -> Answer {
-apply(&site, &name, Edit::Rollback(body.to), body).await
+pub(super) async fn rollback(
+    State(site): App,
+    Name(name): Name,
+    Json(body): Json<EditRequest>,
+) -> Answer {
+    apply(&site, &name, Edit::Rollback(body.to), body).await
 }
 
 /// `POST /api/v1/plugins/{plugin}/run`.
 pub(super) async fn run(State(site): App, Name(name): Name, Json(body): Json<RunNow>) -> Answer {
-let author = author(body.who, String::new(), body.revision)?;
-let editor = editor(&site, &name, &author)?;
-editor.request_tick(&site.clock).await?;
-let note = "the leader runs the plugin within seconds";
-Ok(Done::so("asked", note.to_owned()))
+    let author = author(body.who, String::new(), body.revision)?;
+    let editor = editor(&site, &name, &author)?;
+    editor.request_tick(&site.clock).await?;
+    let note = "the leader runs the plugin within seconds";
+    Ok(Done::so("asked", note.to_owned()))
 }
-

@@ -32,31 +32,31 @@ type Answer = Result<Response, Problem>;
 #[serde(deny_unknown_fields)]
 #[schema(as = Order)]
 pub(super) struct ChangeRequest {
-/// The name to record in the history: 1 to 128 characters.
-who: Option<String>,
-/// The reason to record in the history: up to 500 characters.
-#[serde(default)]
-why: String,
-/// The latest revision that you have seen. If another is the latest, nothing is written.
-revision: Option<u64>,
+    /// The name to record in the history: 1 to 128 characters.
+    who: Option<String>,
+    /// The reason to record in the history: up to 500 characters.
+    #[serde(default)]
+    why: String,
+    /// The latest revision that you have seen. If another is the latest, nothing is written.
+    revision: Option<u64>,
 }
 
 /// A change to a plugin's settings.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Set {
-/// The name to record in the history: 1 to 128 characters.
-who: Option<String>,
-/// The reason to record in the history: up to 500 characters.
-#[serde(default)]
-why: String,
-/// The latest revision that you have seen. If another is the latest, nothing is written.
-revision: Option<u64>,
-#[serde(default)]
-settings: Settings,
-/// Validate the change and report its effect without writing it.
-#[serde(default)]
-dry_run: bool,
+    /// The name to record in the history: 1 to 128 characters.
+    who: Option<String>,
+    /// The reason to record in the history: up to 500 characters.
+    #[serde(default)]
+    why: String,
+    /// The latest revision that you have seen. If another is the latest, nothing is written.
+    revision: Option<u64>,
+    #[serde(default)]
+    settings: Settings,
+    /// Validate the change and report its effect without writing it.
+    #[serde(default)]
+    dry_run: bool,
 }
 
 /// Permissions to grant or revoke.
@@ -64,72 +64,72 @@ dry_run: bool,
 #[serde(deny_unknown_fields)]
 #[schema(as = GrantOrder)]
 pub(super) struct GrantRequest {
-/// The name to record in the history: 1 to 128 characters.
-who: Option<String>,
-/// The reason to record in the history: up to 500 characters.
-#[serde(default)]
-why: String,
-/// The latest revision that you have seen. If another is the latest, nothing is written.
-revision: Option<u64>,
-/// Grant names, such as `commands.put-kv`.
-#[serde(default)]
-grants: Vec<String>,
-/// Key prefixes that the plugin may write in addition to its own keys.
-#[serde(default)]
-kv_prefixes: Vec<String>,
+    /// The name to record in the history: 1 to 128 characters.
+    who: Option<String>,
+    /// The reason to record in the history: up to 500 characters.
+    #[serde(default)]
+    why: String,
+    /// The latest revision that you have seen. If another is the latest, nothing is written.
+    revision: Option<u64>,
+    /// Grant names, such as `commands.put-kv`.
+    #[serde(default)]
+    grants: Vec<String>,
+    /// Key prefixes that the plugin may write in addition to its own keys.
+    #[serde(default)]
+    kv_prefixes: Vec<String>,
 }
 
 /// A module to deploy.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Deploy {
-/// The name to record in the history: 1 to 128 characters.
-who: Option<String>,
-/// The reason to record in the history: up to 500 characters.
-#[serde(default)]
-why: String,
-/// The latest revision that you have seen. If another is the latest, nothing is written.
-revision: Option<u64>,
-/// The Wasm module in base64.
-#[schema(content_encoding = "base64")]
-module: String,
-/// The text of the module's minisign signature.
-signature: Option<String>,
-/// Dry-run the module alongside the current version for this many ticks first.
-canary: Option<u32>,
-/// Grant names, such as `commands.put-kv`.
-#[serde(default)]
-grants: Vec<String>,
-/// Key prefixes that the plugin may write in addition to its own keys.
-#[serde(default)]
-kv_prefixes: Vec<String>,
-#[serde(default)]
-settings: Settings,
-/// Validate the change and report its effect without writing it.
-#[serde(default)]
-dry_run: bool,
+    /// The name to record in the history: 1 to 128 characters.
+    who: Option<String>,
+    /// The reason to record in the history: up to 500 characters.
+    #[serde(default)]
+    why: String,
+    /// The latest revision that you have seen. If another is the latest, nothing is written.
+    revision: Option<u64>,
+    /// The Wasm module in base64.
+    #[schema(content_encoding = "base64")]
+    module: String,
+    /// The text of the module's minisign signature.
+    signature: Option<String>,
+    /// Dry-run the module alongside the current version for this many ticks first.
+    canary: Option<u32>,
+    /// Grant names, such as `commands.put-kv`.
+    #[serde(default)]
+    grants: Vec<String>,
+    /// Key prefixes that the plugin may write in addition to its own keys.
+    #[serde(default)]
+    kv_prefixes: Vec<String>,
+    #[serde(default)]
+    settings: Settings,
+    /// Validate the change and report its effect without writing it.
+    #[serde(default)]
+    dry_run: bool,
 }
 
 /// An exported plugin to deploy.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Import {
-/// The name to record in the history: 1 to 128 characters.
-who: Option<String>,
-/// The reason to record in the history: up to 500 characters.
-#[serde(default)]
-why: String,
-/// The latest revision that you have seen. If another is the latest, nothing is written.
-revision: Option<u64>,
-/// The exported bundle in base64.
-#[schema(content_encoding = "base64")]
-bundle: String,
-/// Grant names, such as `commands.put-kv`.
-#[serde(default)]
-grants: Vec<String>,
-/// Key prefixes that the plugin may write in addition to its own keys.
-#[serde(default)]
-kv_prefixes: Vec<String>,
+    /// The name to record in the history: 1 to 128 characters.
+    who: Option<String>,
+    /// The reason to record in the history: up to 500 characters.
+    #[serde(default)]
+    why: String,
+    /// The latest revision that you have seen. If another is the latest, nothing is written.
+    revision: Option<u64>,
+    /// The exported bundle in base64.
+    #[schema(content_encoding = "base64")]
+    bundle: String,
+    /// Grant names, such as `commands.put-kv`.
+    #[serde(default)]
+    grants: Vec<String>,
+    /// Key prefixes that the plugin may write in addition to its own keys.
+    #[serde(default)]
+    kv_prefixes: Vec<String>,
 }
 
 /// Options for a plan.
@@ -137,17 +137,16 @@ kv_prefixes: Vec<String>,
 #[serde(deny_unknown_fields)]
 #[schema(as = PlanOrder)]
 pub(super) struct PlanRequest {
-/// Built-in plugins to treat as enabled, such as `orphans`.
-#[serde(default)]
-enable: Vec<String>,
+    /// Built-in plugins to treat as enabled, such as `orphans`.
+    #[serde(default)]
+    enable: Vec<String>,
 }
 
 /// An empty object.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = Nothing)]
-pub(super) struct Empty {
-}
+pub(super) struct Empty {}
 
 /// Runs a task and forwards its JSON report.
 async fn run(site: &Site, task: Task) -> Answer {
@@ -199,91 +198,111 @@ fn trimmed(values: &[String]) -> Vec<String> {
 
 /// `POST /api/v1/deploy`.
 pub(super) async fn deploy(State(site): App, Json(body): Json<Deploy>) -> Answer {
-if body.module.is_empty() {
-let text = "`module` is required: pass the Wasm module as base64";
-return Err(Problem::bad(text.to_owned()));
-}
-if matches!(&body.signature, Some(text) if !text.starts_with(SIGNATURE_START)) {
-let text = format!("`signature` must be minisign text starting with `{SIGNATURE_START}`");
-return Err(Problem::bad(text));
-}
-let author = author(body.who, body.why, body.revision)?;
-let mut deploy = aedile_ops::Deploy::new(decode(body.module, "module")?, SOURCE);
-deploy.signature = body.signature;
-deploy.grants = Grants::new(trimmed(&body.grants), trimmed(&body.kv_prefixes));
-deploy.settings = body.settings;
-deploy.canary = body.canary;
-apply(&site, Change::Deploy(deploy), author, body.dry_run).await
+    if body.module.is_empty() {
+        let text = "`module` is required: pass the Wasm module as base64";
+        return Err(Problem::bad(text.to_owned()));
+    }
+    if matches!(&body.signature, Some(text) if !text.starts_with(SIGNATURE_START)) {
+        let text = format!("`signature` must be minisign text starting with `{SIGNATURE_START}`");
+        return Err(Problem::bad(text));
+    }
+    let author = author(body.who, body.why, body.revision)?;
+    let mut deploy = aedile_ops::Deploy::new(decode(body.module, "module")?, SOURCE);
+    deploy.signature = body.signature;
+    deploy.grants = Grants::new(trimmed(&body.grants), trimmed(&body.kv_prefixes));
+    deploy.settings = body.settings;
+    deploy.canary = body.canary;
+    apply(&site, Change::Deploy(deploy), author, body.dry_run).await
 }
 
 /// `POST /api/v1/import`.
 pub(super) async fn import(State(site): App, Json(body): Json<Import>) -> Answer {
-let author = author(body.who, body.why, body.revision)?;
-let grants = Grants::new(trimmed(&body.grants), trimmed(&body.kv_prefixes));
-let import = aedile_ops::Import::new(decode(body.bundle, "bundle")?, SOURCE, grants);
-run(&site, Task::Apply(Change::Import(import), author)).await
+    let author = author(body.who, body.why, body.revision)?;
+    let grants = Grants::new(trimmed(&body.grants), trimmed(&body.kv_prefixes));
+    let import = aedile_ops::Import::new(decode(body.bundle, "bundle")?, SOURCE, grants);
+    run(&site, Task::Apply(Change::Import(import), author)).await
 }
 
 /// `POST /api/v1/plugins/{plugin}/export`.
 pub(super) async fn export(State(site): App, Name(name): Name, _: Json<Empty>) -> Answer {
-known(&site, &name)?;
-run(&site, Task::Export(name)).await
+    known(&site, &name)?;
+    run(&site, Task::Export(name)).await
 }
 
 /// `POST /api/v1/plugins/{plugin}/set`.
 pub(super) async fn set(State(site): App, Name(name): Name, Json(body): Json<Set>) -> Answer {
-known(&site, &name)?;
-let author = author(body.who, body.why, body.revision)?;
-let change = Change::Set(name, body.settings);
-apply(&site, change, author, body.dry_run).await
+    known(&site, &name)?;
+    let author = author(body.who, body.why, body.revision)?;
+    let change = Change::Set(name, body.settings);
+    apply(&site, change, author, body.dry_run).await
 }
 
-async fn edit_grants(site: &Site, name: String, edit: fn(Grants) -> Edit, body: GrantRequest) -> Answer {
-known(site, &name)?;
-if body.grants.is_empty() && body.kv_prefixes.is_empty() {
-return Err(Problem::bad("`grants` or `kv_prefixes` is required".into()));
-}
-let author = author(body.who, body.why, body.revision)?;
-let edit = edit(Grants::new(body.grants, body.kv_prefixes));
-run(site, Task::Apply(Change::Edit(name, edit), author)).await
+async fn edit_grants(
+    site: &Site,
+    name: String,
+    edit: fn(Grants) -> Edit,
+    body: GrantRequest,
+) -> Answer {
+    known(site, &name)?;
+    if body.grants.is_empty() && body.kv_prefixes.is_empty() {
+        return Err(Problem::bad("`grants` or `kv_prefixes` is required".into()));
+    }
+    let author = author(body.who, body.why, body.revision)?;
+    let edit = edit(Grants::new(body.grants, body.kv_prefixes));
+    run(site, Task::Apply(Change::Edit(name, edit), author)).await
 }
 
 /// `POST /api/v1/plugins/{plugin}/grant`.
-pub(super) async fn grant(State(site): App, Name(name): Name, Json(body): Json<GrantRequest>) -> Answer {
-edit_grants(&site, name, Edit::Grant, body).await
+pub(super) async fn grant(
+    State(site): App,
+    Name(name): Name,
+    Json(body): Json<GrantRequest>,
+) -> Answer {
+    edit_grants(&site, name, Edit::Grant, body).await
 }
 
 /// `POST /api/v1/plugins/{plugin}/revoke`.
-pub(super) async fn revoke(State(site): App, Name(name): Name, Json(body): Json<GrantRequest>) -> Answer {
-edit_grants(&site, name, Edit::Revoke, body).await
+pub(super) async fn revoke(
+    State(site): App,
+    Name(name): Name,
+    Json(body): Json<GrantRequest>,
+) -> Answer {
+    edit_grants(&site, name, Edit::Revoke, body).await
 }
 
 /// `POST /api/v1/plugins/{plugin}/reset`.
-pub(super) async fn reset(State(site): App, Name(name): Name, Json(body): Json<ChangeRequest>) -> Answer {
-known(&site, &name)?;
-let author = author(body.who, body.why, body.revision)?;
-run(&site, Task::Apply(Change::Reset(name), author)).await
+pub(super) async fn reset(
+    State(site): App,
+    Name(name): Name,
+    Json(body): Json<ChangeRequest>,
+) -> Answer {
+    known(&site, &name)?;
+    let author = author(body.who, body.why, body.revision)?;
+    run(&site, Task::Apply(Change::Reset(name), author)).await
 }
 
 /// `POST /api/v1/plugins/{plugin}/remove`.
-pub(super) async fn remove(State(site): App, Name(name): Name, Json(body): Json<ChangeRequest>) -> Answer {
-known(&site, &name)?;
-let author = author(body.who, body.why, body.revision)?;
-run(&site, Task::Apply(Change::Edit(name, Edit::Remove), author)).await
+pub(super) async fn remove(
+    State(site): App,
+    Name(name): Name,
+    Json(body): Json<ChangeRequest>,
+) -> Answer {
+    known(&site, &name)?;
+    let author = author(body.who, body.why, body.revision)?;
+    run(&site, Task::Apply(Change::Edit(name, Edit::Remove), author)).await
 }
 
 /// `POST /api/v1/plan`.
 pub(super) async fn plan(State(site): App, Json(body): Json<PlanRequest>) -> Answer {
-run(&site, Task::Plan(body.enable)).await
+    run(&site, Task::Plan(body.enable)).await
 }
 
 /// `POST /api/v1/check`.
 pub(super) async fn check(State(site): App, _: Json<Empty>) -> Answer {
-run(&site, Task::Check).await
+    run(&site, Task::Check).await
 }
 
 /// `POST /api/v1/objects/{object}/explain`.
 pub(super) async fn explain(State(site): App, Name(name): Name, _: Json<Empty>) -> Answer {
-run(&site, Task::Explain(name)).await
+    run(&site, Task::Explain(name)).await
 }
-

@@ -1,8 +1,8 @@
 //! `aedile check`: validates the configuration, runs the cluster checks and prints the findings.
 
 use aedile_ops::check::{self, Finding, Findings, NodeSettings, Severity};
-use aedile_ops::{ErrorKind, describe};
 use aedile_ops::task::Checked;
+use aedile_ops::{ErrorKind, describe};
 use aedile_runtime::RuntimeOptions;
 
 use crate::commands::{self, run::runtime_options};
@@ -26,7 +26,7 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
     let exit = findings.failure().map_or(Exit::Ok, Exit::from);
     if json {
         let (exit_code, items) = (exit.code(), findings.0);
-output::json(&Checked { exit_code, items })?;
+        output::json(&Checked { exit_code, items })?;
     } else {
         print(&findings.0);
     }
@@ -63,7 +63,11 @@ fn configuration(config: &Config, findings: &mut Findings) {
         findings.warn(TOPIC, warning, "");
     }
     for unread in config.unread() {
-        findings.warn(TOPIC, unread, "use sudo to check with the service's configuration");
+        findings.warn(
+            TOPIC,
+            unread,
+            "use sudo to check with the service's configuration",
+        );
     }
     for setting in settings::ALL {
         let Some(source) = config.source(*setting) else {
@@ -124,7 +128,7 @@ fn configuration(config: &Config, findings: &mut Findings) {
     if version::WITHOUT_GUARD {
         findings.fail(
             TOPIC,
-ErrorKind::Invalid,
+            ErrorKind::Invalid,
             "this build has no guard: it deletes live data",
             "use a build without the feature `without-guard`",
         );
@@ -144,7 +148,12 @@ fn print(findings: &[Finding]) {
             output::line(&format!("                     → {}", item.fix));
         }
     }
-    let count = |state| findings.iter().filter(|item| item.severity == state).count();
+    let count = |state| {
+        findings
+            .iter()
+            .filter(|item| item.severity == state)
+            .count()
+    };
     let (warnings, failures) = (count(Severity::Warn), count(Severity::Fail));
     output::line("");
     let plural = |count: usize, noun: &str| aedile_ops::format::count(count as u64, noun);
@@ -208,10 +217,18 @@ mod tests {
         for setting in all.filter(|setting| !others.contains(setting)) {
             let (findings, starts) = check_setting(*setting, "no such thing");
             assert!(!starts, "{}", setting.name);
-            assert_eq!(findings.failure(), Some(ErrorKind::Invalid), "{}: {findings:?}", setting.name);
+            assert_eq!(
+                findings.failure(),
+                Some(ErrorKind::Invalid),
+                "{}: {findings:?}",
+                setting.name
+            );
         }
         let (findings, starts) = check_setting(settings::ADMIN, "0.0.0.0:7460");
-        assert!(!starts && findings.failure() == Some(ErrorKind::Invalid), "{findings:?}");
+        assert!(
+            !starts && findings.failure() == Some(ErrorKind::Invalid),
+            "{findings:?}"
+        );
         let (findings, starts) = check_setting(settings::ADMIN_TOKEN, "0123456789abcdef");
         assert!(starts && findings.failure().is_none(), "{findings:?}");
         assert!(!format!("{findings:?}").contains("0123456789abcdef"));

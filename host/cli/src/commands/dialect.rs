@@ -1,10 +1,8 @@
-//! The dialect settings, the advice that depends on the dialect, and `aedile log convert`.
+//! The dialect settings and `aedile log convert`.
 
 use aedile_log::DialectOptions;
-use aedile_runtime::compat::DialectStatus;
 use aedile_runtime::status::is_gone;
-use aedile_runtime::{Builtin, LOG_TRIM_WARNING, Services};
-use aedile_state::{Dialect, NodeId, PICOMQ_PREFIXES, Registry, State};
+use aedile_state::{Dialect, NodeId};
 
 use crate::commands::{self, control::refused};
 use crate::config::{Config, ConfigError};
@@ -29,88 +27,6 @@ pub(crate) fn options(config: &Config) -> Result<DialectOptions, ConfigError> {
         options.sender_id = Some(NodeId(id));
     }
     Ok(options)
-}
-
-/// The dialect and its last verification, in one line.
-pub(crate) fn line(status: &DialectStatus, now: i64) -> String {
-    match (status.name, status.verified_index.zip(status.verified_at)) {
-        (None, _) => "none: the log is empty".to_owned(),
-        (Some(name), None) => format!("{name}, not verified against a snapshot yet"),
-        (Some(name), Some((index, at))) => format!(
-            "{name}, verified {} against the snapshot at index {}",
-            figures::ago(at, now),
-            figures::grouped(index)
-        ),
-    }
-}
-
-/// The warning for a log whose dialect is only the default.
-pub(crate) fn guess_warning(state: &State) -> Option<&'static str> {
-    (state.configured_dialect().is_none()
-        && state.counts().nodes == 0
-        && state.dialect().is_prerelease())
-    .then_some(
-        "no PicoMQ node has started on this log, so any change is written in dialect `base`, which \
-         PicoMQ 0.1.2 and later cannot read; start PicoMQ first or set --dialect. \
-         `aedile log convert --dialect NAME` converts what was written",
-    )
-}
-
-/// Checks the enabled built-in plugins against the cluster, and returns the warnings.
-///
-/// # Errors
-/// A `kv-ttl` rule reaches the keys of a released PicoMQ.
-pub(crate) fn review(
-    builtins: &[Builtin],
-    services: &Services,
-    state: &State,
-) -> anyhow::Result<Vec<String>> {
-    let dialect = state.dialect();
-    let rules = |plugin: &'static str, key: &'static str| {
-        let enabled = builtins
-            .iter()
-            .filter(move |builtin| builtin.name == plugin && builtin.settings.enabled);
-        enabled
-            .filter_map(|builtin| builtin.settings.config["rules"].as_array())
-            .flatten()
-            .filter_map(move |rule| rule[key].as_str())
-    };
-    let mut warnings = Vec::new();
-    for prefix in rules("kv-ttl", "prefix") {
-        if let Some(own) = PICOMQ_PREFIXES
-            .iter()
-            .find(|own| own.starts_with(prefix) || prefix.starts_with(**own))
-        {
-            let text = format!(
-                "the kv-ttl rule for {prefix:?} reaches PicoMQ's own keys under {own:?}; expiring \
-                 them can make acknowledged writes unreachable"
-            );
-            if !dialect.is_prerelease() {
-                return Err(refused(format!("{text}. Remove the rule")));
-            }
-            warnings.push(text);
-        } else if state.kv_scan(prefix, None).next().is_none() {
-            warnings.push(format!("the kv-ttl rule for {prefix:?} matches no key"));
-        }
-    }
-    let registry = std::cell::LazyCell::new(|| Registry::of(state));
-    let through_log = services.picomq.is_none();
-    if through_log && !dialect.has_senders() && rules("retention", "streams").next().is_some() {
-        warnings.push(LOG_TRIM_WARNING.to_owned());
-    }
-    for prefix in rules("retention", "streams") {
-        if through_log && dialect.has_senders() {
-            warnings.push(format!(
-                "the retention rule for {prefix:?} cannot act in dialect {dialect}, where only a \
-                 stream's live owner may trim it; set --picomq-url, or use PicoMQ's own retention"
-            ));
-        } else if !registry.iter().any(|(_, name)| name.starts_with(prefix)) {
-            warnings.push(format!(
-                "the retention rule for {prefix:?} matches no stream"
-            ));
-        }
-    }
-    Ok(warnings)
 }
 
 /// `aedile log convert`.

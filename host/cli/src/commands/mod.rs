@@ -20,14 +20,14 @@ pub(crate) mod runs;
 mod start;
 pub(crate) mod state;
 pub(crate) mod status;
-mod store_facts;
 pub(crate) mod supply;
+pub(crate) mod task;
 mod watch;
 
 use std::sync::Arc;
 
 use aedile_clock::{SharedClock, SystemClock};
-use aedile_log::{Log, LogError, LogOptions, NodeRecord, Reader};
+use aedile_log::{Log, NodeRecord, Reader};
 use aedile_state::State;
 
 use crate::config::Config;
@@ -59,30 +59,11 @@ async fn read_state(config: &Config) -> anyhow::Result<State> {
     Ok(view?.state)
 }
 
-/// Opens the log for writing, but never creates it. Otherwise a change sent to a mistyped
-/// URL would succeed without any node seeing it.
+/// Opens the log for writing, but never creates it.
 async fn existing_log(config: &Config, clock: &SharedClock) -> anyhow::Result<Log> {
-    let reader = reader(config, clock).await?;
-    let tables = reader.tables().await;
-    reader.close().await;
-    let missing = tables?
-        .into_iter()
-        .find(|table| table.of_log && !table.present);
-    if let Some(table) = missing {
-        let table = table.name.to_owned();
-        return Err(LogError::MissingTable { table }.into());
-    }
-    let log = Log::open_with(
-        &config.meta_url()?,
-        LogOptions::default(),
-        dialect::options(config)?,
-        clock.clone(),
-    )
-    .await?;
-    if let Some(warning) = dialect::guess_warning(&log.view().state) {
-        tracing::warn!("{warning}");
-    }
-    Ok(log)
+    let mut cluster = aedile_ops::Cluster::new(config.meta_url()?);
+    (cluster.dialect, cluster.clock) = (dialect::options(config)?, clock.clone());
+    Ok(cluster.open_log().await?)
 }
 
 /// Parses the status in a node's heartbeat row. Returns `None` if another version wrote it

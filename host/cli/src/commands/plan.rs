@@ -63,7 +63,7 @@ async fn reviewed_view(
     services: &Services,
 ) -> anyhow::Result<View> {
     let view = reader.view().await?;
-    let mut warnings = commands::dialect::review(&options.builtins, services, &view.state)?;
+    let mut warnings = aedile_ops::review::builtins(&options.builtins, services, &view.state)?;
     warnings.extend(DialectStatus::new(&view, None).restriction);
     for warning in warnings {
         tracing::warn!("{warning}");

@@ -14,9 +14,9 @@ use crate::commands::status::word;
 use crate::commands::{self, told};
 use crate::config::{Config, ConfigError};
 use crate::exit::Exit;
+use crate::output;
 use crate::output::style::Style;
 use crate::output::table::{Align, Table};
-use crate::output;
 use crate::{builtins, settings};
 
 /// A plugin on a node.

@@ -11,13 +11,13 @@ use aedile_clock::SharedClock;
 use aedile_engine::{Engine, EngineOptions};
 use aedile_lease::{Keeper, LeaseOptions};
 use aedile_log::{DialectOptions, Log, LogOptions, MetaUrl, Reader};
-use aedile_runtime::compat::{DialectStatus, unenforced_holds};
+use aedile_ops::check::{NodeSettings, log_store_properties};
 use aedile_runtime::plan::LeftObject;
-use aedile_runtime::{Outcome, Parts, Runtime, RuntimeOptions, Services, hold};
+use aedile_runtime::{Outcome, Parts, Runtime, RuntimeOptions, Services};
 use aedile_storage::{StorageUri, Store, StoreOptions};
 use tokio_util::sync::CancellationToken;
 
-use crate::commands::{dialect, start, store_facts};
+use crate::commands::{dialect, start};
 use crate::config::{Admin, Config, misspelt_variables};
 use crate::exit::Exit;
 use crate::output::{self, figures, progress};
@@ -189,7 +189,7 @@ async fn listen(admin: Admin) -> anyhow::Result<Option<Listener>> {
 pub(super) async fn open(setup: &Setup, clock: SharedClock) -> anyhow::Result<Parts> {
     let engine = Arc::new(Engine::new(EngineOptions::default(), clock.clone())?);
     let store = Store::open(&setup.storage, setup.store.clone(), clock.clone())?;
-    store_facts::say(&store).await?;
+    log_store_properties(&store).await?;
     check_tables(&setup.url, &clock).await?;
     let log = Log::open_with(&setup.url, setup.log.clone(), setup.dialect, clock.clone()).await?;
     let started =
@@ -212,21 +212,12 @@ pub(super) async fn open(setup: &Setup, clock: SharedClock) -> anyhow::Result<Pa
 
 /// Log what this cluster's dialect means for the settings, and refuse unsafe ones.
 fn review(setup: &Setup, log: &Log) -> anyhow::Result<()> {
-    let view = log.view();
-    let state = &view.state;
-    let mut warnings = dialect::review(&setup.runtime.builtins, &setup.services, state)?;
-    warnings.extend(dialect::guess_warning(state).map(str::to_owned));
-    warnings.extend(DialectStatus::new(&view, None).restriction);
-    let promised = hold::any(state)
-        || !setup.runtime.min_age.is_zero()
-        || setup.store.keys_per_second.is_some();
-    if promised && !setup.lease.take_over {
-        warnings.extend(unenforced_holds(state.dialect(), &[]));
-    }
-    for warning in warnings {
-        tracing::warn!("{warning}");
-    }
-    Ok(())
+    let mut node = NodeSettings::default();
+    node.runtime = setup.runtime.clone();
+    node.services = setup.services.clone();
+    node.take_over = setup.lease.take_over;
+    node.limits_deletes = setup.store.keys_per_second.is_some();
+    Ok(aedile_ops::review::before_start(&node, &log.view())?)
 }
 
 /// Checks the tables read-only. Opening the log creates tables and switches SQLite to

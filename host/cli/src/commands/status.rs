@@ -206,10 +206,7 @@ pub(super) fn print(found: &Report) {
     }
     let counts = &found.counted;
     field("log", &format!("index {}", figures::grouped(counts.index)));
-    field(
-        "dialect",
-        &commands::dialect::line(&found.dialect, found.now),
-    );
+    field("dialect", &figures::dialect(&found.dialect, found.now));
     if found.dialect.restriction.is_some() {
         field(
             "",

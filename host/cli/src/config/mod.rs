@@ -153,6 +153,11 @@ impl Config {
         self.values.get(setting.name).map(|(_, source)| source)
     }
 
+    /// Overrides a setting as if it had been given as a flag.
+    pub(crate) fn set(&mut self, setting: Setting, value: String) {
+        self.values.insert(setting.name, (value, Source::Flag));
+    }
+
     /// The text of a setting.
     pub(crate) fn text(&self, setting: Setting) -> Option<&str> {
         self.values.get(setting.name).map(|(text, _)| text.as_str())

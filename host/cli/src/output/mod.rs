@@ -1,6 +1,5 @@
 //! Terminal output: tables, formatting, wrapping and colour.
 
-pub(crate) mod figures;
 pub(crate) mod progress;
 pub(crate) mod screen;
 pub(crate) mod style;
@@ -11,6 +10,7 @@ use std::cell::RefCell;
 use std::io::{self, Write};
 use std::sync::OnceLock;
 
+pub(crate) use aedile_ops::format as figures;
 use serde::Serialize;
 
 thread_local! {

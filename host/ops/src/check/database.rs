@@ -18,7 +18,11 @@ const UNINITIALIZED: &str =
     "for a new cluster, `aedile run` initializes the database; for an existing one, check the URL";
 
 /// Returns the open reader and its view if the log is readable.
-pub(super) async fn check(node: &NodeSettings, clock: &SharedClock, findings: &mut Findings) -> Option<(Reader, View)> {
+pub(super) async fn check(
+    node: &NodeSettings,
+    clock: &SharedClock,
+    findings: &mut Findings,
+) -> Option<(Reader, View)> {
     let url = node.url.as_ref()?;
     let reader = match Reader::open(url, clock).await {
         Ok(reader) => reader.with_dialect(node.dialect),
@@ -72,7 +76,12 @@ fn unreadable(error: &LogError, findings: &mut Findings) {
     }
 }
 
-async fn content(reader: &Reader, url: &MetaUrl, clock: &SharedClock, findings: &mut Findings) -> Option<(View, Option<Verification>)> {
+async fn content(
+    reader: &Reader,
+    url: &MetaUrl,
+    clock: &SharedClock,
+    findings: &mut Findings,
+) -> Option<(View, Option<Verification>)> {
     match aedile_log::check_writable(url, clock).await {
         Ok(()) => findings.ok(TOPIC, "this user may write"),
         Err(error) => findings.error(TOPIC, &error),
@@ -114,13 +123,21 @@ async fn divergences(reader: &Reader, findings: &mut Findings) {
     for record in records {
         let (node, reason, index) = (record.node, record.reason, format::grouped(record.index));
         let text = format!("node {node} has diverged and is halted: {reason} (index {index})");
-        let fix = format!("determine which history is correct, then run: aedile log clear-divergence --node {node}");
+        let fix = format!(
+            "determine which history is correct, then run: aedile log clear-divergence --node {node}"
+        );
         findings.warn(TOPIC, text, &fix);
     }
 }
 
 /// Checks the shared lease, and returns the database's time and all leases.
-async fn leases(node: &NodeSettings, reader: &Reader, policy: Option<LeasePolicy>, clock: &SharedClock, findings: &mut Findings) -> Result<(i64, Vec<LeaseStatus>), LogError> {
+async fn leases(
+    node: &NodeSettings,
+    reader: &Reader,
+    policy: Option<LeasePolicy>,
+    clock: &SharedClock,
+    findings: &mut Findings,
+) -> Result<(i64, Vec<LeaseStatus>), LogError> {
     let now = reader.database_now().await?.0;
     let offset = clock.unix().0.saturating_sub(now);
     if offset.unsigned_abs() > MAX_CLOCK_OFFSET_MS {

@@ -118,8 +118,21 @@ impl Findings {
         self.fail(topic, kind, describe(error), "");
     }
 
-    fn push(&mut self, topic: &'static str, severity: Severity, text: String, fix: &str, kind: Option<ErrorKind>) {
-        self.0.push(Finding { topic, severity, text, fix: fix.to_owned(), kind });
+    fn push(
+        &mut self,
+        topic: &'static str,
+        severity: Severity,
+        text: String,
+        fix: &str,
+        kind: Option<ErrorKind>,
+    ) {
+        self.0.push(Finding {
+            topic,
+            severity,
+            text,
+            fix: fix.to_owned(),
+            kind,
+        });
     }
 }
 

@@ -79,7 +79,14 @@ impl Usage {
 }
 
 /// Reports each missing privilege, or for SQLite each missing file permission.
-pub(super) async fn check(node: &NodeSettings, url: &MetaUrl, tables: &[TableState], policy: Option<LeasePolicy>, clock: &SharedClock, findings: &mut Findings) {
+pub(super) async fn check(
+    node: &NodeSettings,
+    url: &MetaUrl,
+    tables: &[TableState],
+    policy: Option<LeasePolicy>,
+    clock: &SharedClock,
+    findings: &mut Findings,
+) {
     if let Some(path) = url.path() {
         return check_sqlite_files(path, findings);
     }
@@ -105,11 +112,11 @@ pub(super) async fn check(node: &NodeSettings, url: &MetaUrl, tables: &[TableSta
         if complete {
             findings.ok(TOPIC, "the role has every privilege that a node needs");
         }
-Ok::<_, Cause>(role.close().await?)
+        Ok::<_, Cause>(role.close().await?)
     };
     if let Err(error) = checked.await {
-let text = format!("the role's privileges are unverified: {error}");
-findings.warn(TOPIC, text, "");
+        let text = format!("the role's privileges are unverified: {error}");
+        findings.warn(TOPIC, text, "");
     }
 }
 
@@ -162,8 +169,8 @@ fn check_sqlite_files(database: &Path, findings: &mut Findings) {
                 needed.display(),
                 error.desc()
             );
-let fix = "give the user that runs Aedile write access";
-return findings.fail(TOPIC, ErrorKind::Database, text, fix);
+            let fix = "give the user that runs Aedile write access";
+            return findings.fail(TOPIC, ErrorKind::Database, text, fix);
         }
     }
 }

@@ -3,7 +3,10 @@
 use aedile_clock::SharedClock;
 use aedile_log::{Reader, View};
 use aedile_runtime::guard::{StoreVerdict, check_clock, verify_store_with_reader};
-use aedile_storage::{DeleteAccess, Found, Location, StorageError, Store, StoreOptions, StoreProbe, StoreReport, Versioning};
+use aedile_storage::{
+    DeleteAccess, Found, Location, StorageError, Store, StoreOptions, StoreProbe, StoreReport,
+    Versioning,
+};
 
 use super::{Finding, Findings, NodeSettings};
 use crate::ErrorKind;
@@ -11,7 +14,12 @@ use crate::ErrorKind;
 const TOPIC: &str = "storage";
 const MAX_CLOCK_OFFSET_MS: u64 = 60_000;
 
-pub(super) async fn check(node: &NodeSettings, clock: &SharedClock, log: Option<&(Reader, View)>, findings: &mut Findings) -> Result<(), StorageError> {
+pub(super) async fn check(
+    node: &NodeSettings,
+    clock: &SharedClock,
+    log: Option<&(Reader, View)>,
+    findings: &mut Findings,
+) -> Result<(), StorageError> {
     let Some(uri) = &node.storage else {
         return Ok(());
     };

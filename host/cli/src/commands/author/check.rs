@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use aedile_engine::Grant;
+use aedile_ops::schema;
 use aedile_runtime::trial;
 use clap::ArgMatches;
 use serde::Serialize;
@@ -10,7 +11,6 @@ use serde_json::json;
 
 use super::environment;
 use crate::commands;
-use crate::commands::control::schema;
 use crate::config::Config;
 use crate::exit::Exit;
 use crate::output::style::Style;

@@ -17,7 +17,7 @@ use tempfile::TempDir;
 
 use super::capture::{self, Capture};
 use crate::commands;
-use crate::commands::control::changes;
+use crate::commands::control::flags;
 use crate::config::{Config, ConfigError, written};
 use crate::settings;
 
@@ -77,16 +77,21 @@ fn flags(
     leaf: &ArgMatches,
     settings: &mut PluginSettings,
 ) -> anyhow::Result<bool> {
-    if let Some(values) = changes::plugin_config(config)? {
+    let mut given = flags::plugin_settings(config, leaf)?;
+    if let Some(values) = given.config.take() {
         settings.config = values.into();
     }
     let mut limits = LimitChanges::default();
-    changes::limits(leaf, &mut limits)?;
+    given
+        .apply_limits(&mut limits)
+        .map_err(flags::locate(config))?;
     settings.limits = limits.over(settings.limits.clone())?;
     let mut record = Record::new(Action::Deploy, ModuleRef::Embedded, String::new());
     record.grants = std::mem::take(&mut settings.grants);
     let before = record.grants.len();
-    changes::add_grants(leaf, &mut record)?;
+    flags::grants(leaf)?
+        .add_to(&mut record)
+        .map_err(flags::locate(config))?;
     let granted = record.grants.len() > before;
     settings.grants = record.grants;
     settings.kv_prefixes.extend(record.kv_prefixes);

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use aedile_runtime::control::{self, Record, Revision, unreadable};
 use aedile_ops::format;
+use aedile_runtime::control::{self, Record, Revision, unreadable};
 use aedile_state::State;
 use clap::ArgMatches;
 use serde_json::{Value, json};
@@ -12,9 +12,9 @@ use super::{name, refused};
 use crate::commands;
 use crate::config::Config;
 use crate::exit::Exit;
+use crate::output;
 use crate::output::style::Style;
 use crate::output::table::{Align, Table};
-use crate::output;
 use crate::settings;
 
 /// Fields that describe the change rather than the settings.
@@ -57,7 +57,10 @@ pub(crate) async fn diff(config: &Config, leaf: &ArgMatches) -> anyhow::Result<E
     }
     let now = other.record.at_ms;
     output::line(&Style::stdout().bold(&match &one {
-        Some(one) => format!("{name}: revision {} compared with {}", one.number, other.number),
+        Some(one) => format!(
+            "{name}: revision {} compared with {}",
+            one.number, other.number
+        ),
         None => format!("{name}: revision {}, the first", other.number),
     }));
     output::line(&format!(

@@ -103,7 +103,9 @@ fn plugin_config(argument: &str) -> Result<Map<String, Value>, String> {
     } else {
         input::open(Path::new(argument))
             .and_then(|file| file.take(MAX_CONFIG_BYTES + 1).read_to_string(&mut json))
-            .map_err(|error| format!("`{argument}` is neither a JSON object nor a readable file ({error})"))?;
+            .map_err(|error| {
+                format!("`{argument}` is neither a JSON object nor a readable file ({error})")
+            })?;
     }
     if json.len() as u64 > MAX_CONFIG_BYTES {
         return Err(format!("the value is larger than {MAX_CONFIG_BYTES} bytes"));

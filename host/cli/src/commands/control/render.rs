@@ -25,13 +25,15 @@ pub(super) fn title(name: &str, record: &Record) -> String {
 pub(super) fn report(report: &Report, cron: Option<&str>, now: UnixMillis) {
     let (name, record, style) = (&report.plugin, &report.record, Style::stdout());
     let (title, verb) = (title(name, record), style.good(past_tense(record.action)));
-    line(&match (report.outcome, report.revision.or(report.follows)) {
-        (Outcome::Written, Some(number)) => format!("{verb} {title}: revision {number}"),
-        (Outcome::Valid, Some(number)) => format!("{title} would be revision {}", number + 1),
-        (_, Some(0)) => format!("unchanged: `{name}` has no revision"),
-        (_, Some(number)) => format!("unchanged: revision {number} of {name} is identical"),
-        (_, None) => style.bold(&title),
-    });
+    line(
+        &match (report.outcome, report.revision.or(report.follows)) {
+            (Outcome::Written, Some(number)) => format!("{verb} {title}: revision {number}"),
+            (Outcome::Valid, Some(number)) => format!("{title} would be revision {}", number + 1),
+            (_, Some(0)) => format!("unchanged: `{name}` has no revision"),
+            (_, Some(number)) => format!("unchanged: revision {number} of {name} is identical"),
+            (_, None) => style.bold(&title),
+        },
+    );
     if let Some(previous) = &report.previous {
         diff::print(previous.as_ref(), record);
     }
@@ -77,7 +79,8 @@ fn deployment(report: &Report) {
         line(&format!("  grants    {granted}"));
     }
     let unused = list(record.grants.iter().filter(|name| {
-        !HARMLESS.contains(&name.as_str()) && !name.parse().is_ok_and(|grant| requested.contains(&grant))
+        !HARMLESS.contains(&name.as_str())
+            && !name.parse().is_ok_and(|grant| requested.contains(&grant))
     }));
     if !unused.is_empty() {
         line(&format!("  granted but not requested: {unused}"));
@@ -92,11 +95,15 @@ fn deployment(report: &Report) {
         line(&format!("  to grant it: {}", grant_command(name, &missing)));
     }
     if !record.enabled {
-        line(&format!("  disabled; to enable it: aedile plugin enable {name}"));
+        line(&format!(
+            "  disabled; to enable it: aedile plugin enable {name}"
+        ));
     }
     if record.canary > 0 {
         let ticks = format::count(record.canary.into(), "tick");
-        line(&format!("  canary for {ticks}; `aedile plugin show {name}` lists the differences"));
+        line(&format!(
+            "  canary for {ticks}; `aedile plugin show {name}` lists the differences"
+        ));
     }
 }
 
@@ -157,7 +164,10 @@ mod tests {
             ("b", Progress::Waiting("fetching".to_owned())),
             ("c", Progress::Refused("corrupt".to_owned())),
         ]
-        .map(|(node, progress)| NodeProgress { node: node.to_owned(), progress });
+        .map(|(node, progress)| NodeProgress {
+            node: node.to_owned(),
+            progress,
+        });
         let print = |nodes| crate::output::lines(|| rollout(nodes, Duration::from_millis(700)));
         let text = print(&nodes).join("\n");
         for part in ["a after 700 ms", "b: fetching", "c: corrupt"] {

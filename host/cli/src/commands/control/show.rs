@@ -1,8 +1,8 @@
 //! `aedile plugin show` and `history`, and the deployed part of `list`.
 
 use aedile_log::NodeRecord;
-use aedile_runtime::control::{self, Damaged, ModuleRef, Record, Revision};
 use aedile_ops::{format, rollout};
+use aedile_runtime::control::{self, Damaged, ModuleRef, Record, Revision};
 use aedile_state::State;
 use clap::ArgMatches;
 use serde_json::{Value, json};
@@ -11,9 +11,9 @@ use super::{cluster, name, refused, render};
 use crate::commands::{self, LISTED};
 use crate::config::Config;
 use crate::exit::Exit;
+use crate::output;
 use crate::output::style::Style;
 use crate::output::table::{Align, Table};
-use crate::output;
 use crate::settings;
 
 /// Show one plugin.

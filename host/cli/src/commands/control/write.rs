@@ -16,7 +16,11 @@ use crate::output::{self, progress};
 use crate::settings;
 
 /// Runs `aedile plugin ACTION` for each action that writes a revision.
-pub(crate) async fn change(config: &Config, leaf: &ArgMatches, action: &str) -> anyhow::Result<Exit> {
+pub(crate) async fn change(
+    config: &Config,
+    leaf: &ArgMatches,
+    action: &str,
+) -> anyhow::Result<Exit> {
     let (author, timeout) = (flags::author(config)?, flags::wait(config)?);
     let json = config.switch(settings::JSON)?;
     let change = parse(config, leaf, action).await?;
@@ -40,7 +44,10 @@ pub(crate) async fn change(config: &Config, leaf: &ArgMatches, action: &str) -> 
     if report.revision > Some(0) && !timeout.is_zero() {
         let (started, wait) = (clock.boot(), rollout::wait(&cluster, &report, timeout));
         let nodes = progress::during(clock, "waiting for the nodes", wait, || None).await?;
-        if !nodes.iter().all(|node| matches!(node.progress, Progress::Done(_))) {
+        if !nodes
+            .iter()
+            .all(|node| matches!(node.progress, Progress::Done(_)))
+        {
             exit = Exit::Plugin;
         }
         document["nodes"] = json!(nodes);
@@ -134,7 +141,9 @@ pub(crate) async fn run(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Ex
     if json {
         output::json(&json!({"outcome": "asked", "plugin": name, "who": author.who, "at": at}))?;
     } else {
-        output::line(&format!("requested a tick of {name}: the current or next leader runs it within seconds"));
+        output::line(&format!(
+            "requested a tick of {name}: the current or next leader runs it within seconds"
+        ));
     }
     Ok(Exit::Ok)
 }

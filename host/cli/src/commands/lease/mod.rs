@@ -4,13 +4,13 @@ mod freeze;
 mod history;
 mod step_down;
 
+pub(crate) use aedile_ops::format::lease as line;
 pub(crate) use freeze::{freeze, unfreeze};
 pub(crate) use history::history;
 pub(crate) use step_down::step_down;
 
 use std::time::Duration;
 
-use aedile_lease::{RESERVED, frozen_by};
 use aedile_log::Reader;
 use aedile_runtime::{LeaseStatus, TermStatus};
 use clap::ArgMatches;
@@ -28,48 +28,6 @@ use crate::settings;
 const MAX_TERMS: u32 = 2000;
 /// Terms that `show` lists.
 const SHOWN_TERMS: usize = 5;
-
-/// Describes a lease's holder in one line.
-pub(crate) fn line(row: &LeaseStatus, now: i64) -> String {
-    if let Some(by) = &row.frozen {
-        let until = match row.frozen_until(now) {
-            Some(until) => format!("until {}", figures::time(until)),
-            None => "until `aedile lease unfreeze`".to_owned(),
-        };
-        return format!(
-            "FROZEN by {by}: no node leads, {until} (epoch {})",
-            row.epoch
-        );
-    }
-    if let Some(by) = frozen_by(&row.last_holder) {
-        return format!("free; it was frozen by {by}, at epoch {}", row.epoch);
-    }
-    let native = if row.native { " (a PicoMQ node)" } else { "" };
-    match &row.holder {
-        Some(holder) => format!(
-            "{holder}{native}, epoch {}, {} left",
-            row.epoch,
-            figures::span(Duration::from_millis(row.left_ms))
-        ),
-        None if row.last_holder == RESERVED && row.left_ms > 0 => format!(
-            "{RESERVED}; PicoMQ can take it {}",
-            figures::ago(row.expires, now)
-        ),
-        None if row.last_holder.is_empty() => "free; never held".to_owned(),
-        None if row.expires == 0 => {
-            format!(
-                "free; released by {}{native} at epoch {}",
-                row.last_holder, row.epoch
-            )
-        }
-        None => format!(
-            "free; {}{native} let epoch {} expire {}",
-            row.last_holder,
-            row.epoch,
-            figures::ago(row.expires, now)
-        ),
-    }
-}
 
 /// The database's time, and every lease row.
 async fn rows(config: &Config) -> anyhow::Result<(i64, Vec<LeaseStatus>)> {

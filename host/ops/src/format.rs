@@ -1,9 +1,13 @@
-//! Human-readable sizes, durations and times.
+//! Human-readable sizes, durations, times and status lines.
 
 use std::time::Duration;
 
+use aedile_lease::{RESERVED, frozen_by};
+use aedile_runtime::LeaseStatus;
+use aedile_runtime::compat::DialectStatus;
+
 /// A size in bytes.
-pub(crate) fn bytes(count: u64) -> String {
+pub fn bytes(count: u64) -> String {
     const UNITS: [&str; 5] = ["KiB", "MiB", "GiB", "TiB", "PiB"];
     if count < 1024 {
         return format!("{count} B");
@@ -21,7 +25,7 @@ pub(crate) fn bytes(count: u64) -> String {
 }
 
 /// A duration, with a precision that suits its magnitude.
-pub(crate) fn span(duration: Duration) -> String {
+pub fn span(duration: Duration) -> String {
     let millis = duration.as_millis();
     match millis {
         0..1_000 => format!("{millis} ms"),
@@ -33,7 +37,7 @@ pub(crate) fn span(duration: Duration) -> String {
 }
 
 /// How long ago, or how far ahead, a time is, both in Unix milliseconds.
-pub(crate) fn ago(then: i64, now: i64) -> String {
+pub fn ago(then: i64, now: i64) -> String {
     let distance = span(Duration::from_millis(then.abs_diff(now)));
     if then <= now {
         format!("{distance} ago")
@@ -43,7 +47,7 @@ pub(crate) fn ago(then: i64, now: i64) -> String {
 }
 
 /// A count with its noun; the plural takes an s.
-pub(crate) fn count(number: u64, noun: &str) -> String {
+pub fn count(number: u64, noun: &str) -> String {
     if number == 1 {
         format!("1 {noun}")
     } else {
@@ -52,7 +56,7 @@ pub(crate) fn count(number: u64, noun: &str) -> String {
 }
 
 /// A number in groups of three digits.
-pub(crate) fn grouped(number: u64) -> String {
+pub fn grouped(number: u64) -> String {
     let digits = number.to_string();
     let mut text = String::new();
     for (at, digit) in digits.chars().enumerate() {
@@ -65,7 +69,7 @@ pub(crate) fn grouped(number: u64) -> String {
 }
 
 /// A time in Unix milliseconds as UTC.
-pub(crate) fn time(unix_ms: i64) -> String {
+pub fn time(unix_ms: i64) -> String {
     u64::try_from(unix_ms)
         .ok()
         .and_then(|millis| std::time::UNIX_EPOCH.checked_add(Duration::from_millis(millis)))
@@ -78,8 +82,62 @@ pub(crate) fn time(unix_ms: i64) -> String {
 }
 
 /// The beginning of a digest, enough to tell two apart.
-pub(crate) fn short(digest: &str) -> &str {
+pub fn short(digest: &str) -> &str {
     digest.get(..12).unwrap_or(digest)
+}
+
+/// Describes a lease's holder in one line.
+pub fn lease(row: &LeaseStatus, now: i64) -> String {
+    if let Some(by) = &row.frozen {
+        let until = match row.frozen_until(now) {
+            Some(until) => format!("until {}", time(until)),
+            None => "until `aedile lease unfreeze`".to_owned(),
+        };
+        return format!(
+            "FROZEN by {by}: no node leads, {until} (epoch {})",
+            row.epoch
+        );
+    }
+    if let Some(by) = frozen_by(&row.last_holder) {
+        return format!("free; it was frozen by {by}, at epoch {}", row.epoch);
+    }
+    let native = if row.native { " (a PicoMQ node)" } else { "" };
+    match &row.holder {
+        Some(holder) => format!(
+            "{holder}{native}, epoch {}, {} left",
+            row.epoch,
+            span(Duration::from_millis(row.left_ms))
+        ),
+        None if row.last_holder == RESERVED && row.left_ms > 0 => {
+            format!("{RESERVED}; PicoMQ can take it {}", ago(row.expires, now))
+        }
+        None if row.last_holder.is_empty() => "free; never held".to_owned(),
+        None if row.expires == 0 => {
+            format!(
+                "free; released by {}{native} at epoch {}",
+                row.last_holder, row.epoch
+            )
+        }
+        None => format!(
+            "free; {}{native} let epoch {} expire {}",
+            row.last_holder,
+            row.epoch,
+            ago(row.expires, now)
+        ),
+    }
+}
+
+/// The dialect and its last verification, in one line.
+pub fn dialect(status: &DialectStatus, now: i64) -> String {
+    match (status.name, status.verified_index.zip(status.verified_at)) {
+        (None, _) => "none: the log is empty".to_owned(),
+        (Some(name), None) => format!("{name}, not verified against a snapshot yet"),
+        (Some(name), Some((index, at))) => format!(
+            "{name}, verified {} against the snapshot at index {}",
+            ago(at, now),
+            grouped(index)
+        ),
+    }
 }
 
 #[cfg(test)]
