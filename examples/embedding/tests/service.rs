@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
-use aedile_clock::SystemClock;
+use aedile_clock::{Clock as _, SystemClock};
 use aedile_log::{Answer, Log, LogOptions};
 use aedile_state::{
     CommitRequest, CommitStreamObject, CompactRequest, NOOP, NodeId, ObjectId, StreamId,
@@ -165,22 +165,19 @@ async fn the_service_cleans_its_store_and_deploys_a_plugin() {
 
     let service = Service::start(&url, &format!("-2@file://{}", store.display()));
     assert_eq!(service.get("/")["service"], "an example");
-    let finished = async {
-        let mut poll = tokio::time::interval(Duration::from_millis(100));
-        loop {
-            poll.tick().await;
-            let state = &log.catch_up(BOUND).await.expect("a view").state;
-            let status = service.get("/maintenance");
-            let cleaned = state.counts().marks == 0 && state.kv_get("sessions/1").is_none();
-            let mut plugins = status["plugins"].as_array().into_iter().flatten();
-            let deployed = plugins.any(|of| of["name"] == "kv-ttl" && of["revision"] == 1);
-            if cleaned && deployed && status["role"] == "holder" {
-                return status;
-            }
+    let started = SystemClock.boot();
+    let status = loop {
+        let state = &log.catch_up(BOUND).await.expect("a view").state;
+        let status = service.get("/maintenance");
+        let cleaned = state.counts().marks == 0 && state.kv_get("sessions/1").is_none();
+        let mut plugins = status["plugins"].as_array().into_iter().flatten();
+        let deployed = plugins.any(|of| of["name"] == "kv-ttl" && of["revision"] == 1);
+        if cleaned && deployed && status["role"] == "holder" {
+            break status;
         }
+        assert!(SystemClock.boot().since(started) < BOUND, "{status}");
+        SystemClock.sleep(Duration::from_millis(100)).await;
     };
-    let status = tokio::time::timeout(BOUND, finished).await;
-    let status = status.unwrap_or_else(|_| panic!("timed out: {}", service.get("/maintenance")));
     assert_eq!(status["problems"], Value::Array(Vec::new()), "{status}");
     assert!(log.view().state.kv_get("users/1").is_some());
     for id in 0..OBJECTS.into() {

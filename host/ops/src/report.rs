@@ -36,7 +36,6 @@ pub struct Report {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub revision: Option<u64>,
     /// The plugin's complete settings after the change.
-    #[schema(value_type = Object)]
     pub record: Record,
     /// Deploy and import: requested grants that are missing. The module waits for them.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -46,11 +45,10 @@ pub struct Report {
     pub follows: Option<u64>,
     /// Dry run: the settings before the change, or null for a first deploy.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<Object>)]
+    #[schema(value_type = Option<Record>)]
     pub previous: Option<Option<Record>>,
     /// Dry run of a deploy: what the module's first tick would do.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<Object>)]
     pub first_tick: Option<Plan>,
     /// Deploy and import: the grants that the module's manifest requests.
     #[serde(skip)]

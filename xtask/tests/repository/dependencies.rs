@@ -8,7 +8,7 @@ use xtask::{root, text};
 
 /// What each crate of the host may depend on among the others. A crate that is
 /// not here fails the test: its place has to be decided.
-const MAY_SEE: [(&str, &[&str]); 12] = [
+const MAY_SEE: [(&str, &[&str]); 13] = [
     ("aedile-clock", &[]),
     ("aedile-state", &[]),
     ("aedile-sql", &["aedile-clock"]),
@@ -34,8 +34,24 @@ const MAY_SEE: [(&str, &[&str]); 12] = [
     ),
     ("aedile-builtins", &["aedile-runtime"]),
     (
+        "aedile-ops",
+        &[
+            "aedile-builtins",
+            "aedile-clock",
+            "aedile-engine",
+            "aedile-lease",
+            "aedile-log",
+            "aedile-runtime",
+            "aedile-sql",
+            "aedile-state",
+            "aedile-storage",
+            "aedile-supply",
+        ],
+    ),
+    (
         "aedile-admin",
         &[
+            "aedile-ops",
             "aedile-clock",
             "aedile-state",
             "aedile-log",
@@ -46,6 +62,7 @@ const MAY_SEE: [(&str, &[&str]); 12] = [
     (
         "aedile",
         &[
+            "aedile-ops",
             "aedile-admin",
             "aedile-builtins",
             "aedile-sql",

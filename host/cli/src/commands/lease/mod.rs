@@ -9,8 +9,6 @@ pub(crate) use freeze::{freeze, unfreeze};
 pub(crate) use history::history;
 pub(crate) use step_down::step_down;
 
-use std::time::Duration;
-
 use aedile_log::Reader;
 use aedile_runtime::{LeaseStatus, TermStatus};
 use clap::ArgMatches;
