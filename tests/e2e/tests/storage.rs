@@ -242,7 +242,7 @@ async fn a_bucket_whose_bytes_will_not_shrink_is_said_by_check_log_and_status() 
     said(&a, "keeps versions").await;
     let status = ["status", "--meta-url", site.url()];
     until("status says it", BOUND, async || {
-        let text = binary::run_for(0, &status);
+        let text = binary::unwrapped(&binary::run_for(0, &status));
         text.contains("keeps versions").then_some(())
     })
     .await;
