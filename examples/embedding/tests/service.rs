@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
-use aedile_clock::{Clock as _, SystemClock};
+use aedile_clock::{SharedClock, SystemClock};
 use aedile_log::{Answer, Log, LogOptions};
 use aedile_state::{
     CommitRequest, CommitStreamObject, CompactRequest, NOOP, NodeId, ObjectId, StreamId,
@@ -159,13 +159,14 @@ async fn the_service_cleans_its_store_and_deploys_a_plugin() {
     let directory = tempfile::tempdir().expect("a directory");
     let url = format!("sqlite:{}", directory.path().join("meta.db").display());
     let (database, store) = (url.parse().expect("a URL"), directory.path().join("store"));
-    let log = Log::open(&database, LogOptions::default(), Arc::new(SystemClock)).await;
+    let clock: SharedClock = Arc::new(SystemClock);
+    let log = Log::open(&database, LogOptions::default(), clock.clone()).await;
     let log = log.expect("a log");
     populate(&log, &store).await;
 
     let service = Service::start(&url, &format!("-2@file://{}", store.display()));
     assert_eq!(service.get("/")["service"], "an example");
-    let started = SystemClock.boot();
+    let started = clock.boot();
     let status = loop {
         let state = &log.catch_up(BOUND).await.expect("a view").state;
         let status = service.get("/maintenance");
@@ -175,8 +176,8 @@ async fn the_service_cleans_its_store_and_deploys_a_plugin() {
         if cleaned && deployed && status["role"] == "holder" {
             break status;
         }
-        assert!(SystemClock.boot().since(started) < BOUND, "{status}");
-        SystemClock.sleep(Duration::from_millis(100)).await;
+        assert!(clock.boot().since(started) < BOUND, "{status}");
+        clock.sleep(Duration::from_millis(100)).await;
     };
     assert_eq!(status["problems"], Value::Array(Vec::new()), "{status}");
     assert!(log.view().state.kv_get("users/1").is_some());

@@ -239,7 +239,7 @@ async fn a_change_where_no_node_has_started_is_refused_and_makes_nothing() {
         }
         // Whoever sets up a new system is told that it is one.
         let check = ["check", "--meta-url", &url, "--storage", &storage];
-        refused(0, &check, &["warn  database", "`aedile run` makes them"]);
+        refused(0, &check, &["warn  database", "`aedile run` initializes"]);
         assert!(raw.tables().await.unwrap().is_empty(), "{kind:?}: check");
     }
     let dir = tempfile::tempdir().unwrap();

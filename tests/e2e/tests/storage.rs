@@ -236,7 +236,7 @@ async fn a_bucket_whose_bytes_will_not_shrink_is_said_by_check_log_and_status() 
             .iter()
             .any(|item| item["state"] == "warn" && item["text"].as_str().unwrap().contains(part))
     };
-    assert!(warned("bytes will not shrink"), "{found}");
+    assert!(warned("deletes free no space"), "{found}");
     let node = [&place[..], &["--ttl", "2s", "--heartbeat", "1s"]].concat();
     let a = Node::start_with("a", site.dir(), &node, &server.environment());
     said(&a, "keeps versions").await;

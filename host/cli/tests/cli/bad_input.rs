@@ -78,7 +78,7 @@ fn check_reports_a_missing_database_without_creating_it() {
     };
     check("--meta-url=sqlite:new.db")
         .exits(0)
-        .says(&["warn  database", "`aedile run` makes it"]);
+        .says(&["warn  database", "`aedile run` initializes"]);
     assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 0);
     check("--meta-url=sqlite:folder/new.db")
         .exits(3)

@@ -112,7 +112,7 @@ fn a_misspelt_variable_is_a_warning() {
         .unwrap()
         .into();
     ran.exits(0).says(&[
-        "AEDILE_TAKEOVER is not read",
+        "AEDILE_TAKEOVER is ignored",
         "did you mean AEDILE_TAKE_OVER?",
     ]);
 }

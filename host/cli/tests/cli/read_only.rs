@@ -134,10 +134,10 @@ fn a_held_native_lease_is_a_warning_that_says_what_to_do() {
     cluster.sql("UPDATE meta_lease SET expires_at_ms = 4000000000000");
     run(&cluster, &["check"])
         .exits(0)
-        .says(&["warn  lease", "run with --take-over"]);
+        .says(&["warn  lease", "use --take-over"]);
     run(&cluster, &["check", "--take-over"])
         .exits(0)
-        .says(&["everything is as it should be"]);
+        .says(&["all checks passed"]);
     cluster
         .run(&["run", "--until-idle", "--wait", "1s"])
         .exits(9)

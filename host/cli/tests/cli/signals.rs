@@ -120,7 +120,7 @@ fn a_signal_while_waiting_for_the_lease_exits_10() {
     let meta = cluster.meta();
     until("the node has opened the log", || {
         let check = cluster::run(cluster.path(), &["check", "--json", &meta]);
-        check.stdout.contains("aedile_node") && !check.stdout.contains("will make")
+        check.stdout.contains("aedile_node") && !check.stdout.contains("will create")
     });
     node.signal(Signal::SIGTERM);
     assert_eq!(node.code(), Some(10));
