@@ -244,7 +244,7 @@ async fn every_action_is_a_revision_and_changes_only_what_it_names() {
         place.refuses(2, args, &["`nobody`"]).await;
     }
     place
-        .refuses(2, &["enable", "../x"], &["no plugin's name"])
+        .refuses(2, &["enable", "../x"], &["not a valid plugin name"])
         .await;
     place
         .refuses(2, &["set", "watch"], &["nothing to set"])
@@ -411,7 +411,10 @@ async fn a_revision_of_a_later_version_is_named_and_never_built_upon() {
         value: value.to_vec(),
     };
     aedile_tests_e2e::cluster::append(&mut raw, vec![put(2, b"{\"v\":2}")]).await;
-    let parts = ["has the form 2", "use the version of Aedile that wrote it"];
+    let parts = [
+        "has format version 2",
+        "use the version of Aedile that wrote it",
+    ];
     for args in [
         &["deploy", file.as_str()][..],
         &["disable", "watch"],
@@ -424,7 +427,7 @@ async fn a_revision_of_a_later_version_is_named_and_never_built_upon() {
         shown["newest"]["damaged"]
             .as_str()
             .unwrap()
-            .contains("form 2")
+            .contains("format version 2")
     );
     let history = place.json(4, &["history", "watch"]);
     assert_eq!(history["revisions"].as_array().unwrap().len(), 2);

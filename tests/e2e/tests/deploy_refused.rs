@@ -27,7 +27,7 @@ async fn an_incompatible_module_is_refused_without_writing() {
         .await;
     // A WIT version mismatch names both versions and the fix.
     let newer = file("newer.wasm", &guest("wrong_version"));
-    let parts = ["is built for", "this host serves", "0.1.0", "rebuild it"];
+    let parts = ["is built for", "this host supports", "0.1.0", "rebuild it"];
     place.refuses(6, &["deploy", &newer], &parts).await;
     let function = file("function.wasm", &guest("newer_function"));
     place
@@ -48,7 +48,7 @@ async fn an_incompatible_module_is_refused_without_writing() {
     let large = std::fs::File::create(&path).unwrap();
     large.set_len((32 << 20) + 1).unwrap();
     let path = path.display().to_string();
-    let parts = ["it has 33554433 bytes", "at most 33554432"];
+    let parts = ["has 33554433 bytes", "at most 33554432"];
     place.refuses(6, &["deploy", &path], &parts).await;
     place
         .refuses(2, &["deploy", "/nowhere/at/all.wasm"], &["cannot be read"])
@@ -77,7 +77,7 @@ async fn zed_16284_both_versions_are_in_the_message() {
     let parts = [
         "aedile:maintenance/",
         "@0.2",
-        "serves aedile:maintenance@0.1.0",
+        "supports aedile:maintenance@0.1.0",
     ];
     place.refuses(6, &["deploy", &newer], &parts).await;
 }
@@ -128,7 +128,7 @@ async fn configuration_is_validated_by_the_schema_and_the_plugin() {
         .refuses(
             6,
             &["deploy", &picky],
-            &["is refused", "it refuses its configuration"],
+            &["is refused", "rejected its configuration"],
         )
         .await;
 }
@@ -139,7 +139,7 @@ async fn a_failing_first_tick_or_invalid_settings_prevent_a_deploy() {
     let trap = place.file("trap.wasm", &guest("trap_in_tick"));
     let parts = [
         "`trap-in-tick` is refused",
-        "its first tick fails, in a dry run",
+        "first tick failed in a dry run",
     ];
     place.refuses(6, &["deploy", &trap], &parts).await;
     let wide = plugin(
@@ -162,7 +162,7 @@ async fn a_failing_first_tick_or_invalid_settings_prevent_a_deploy() {
         (&["--every", "1s", "--on-demand"], "mutually exclusive"),
         (&["--cron", "61 4 * * *"], "--cron"),
         (&["--grant", "commands.*"], "wildcards are not supported"),
-        (&["--grant", "network"], "`network` is no grant"),
+        (&["--grant", "network"], "`network` is not a grant"),
         (&["--kv-prefix", "aedile/plugin/"], "control range"),
         (&["--canary", "5"], "first deploy cannot be a canary"),
         (&["--canary", "0"], "--canary"),
@@ -262,11 +262,7 @@ async fn istio_37463_a_deploy_from_a_registry_is_pinned_and_outlives_it() {
         (Some(2), &json!("2.0.0"))
     );
     registry.stop();
-    let parts = [
-        "the registry",
-        "does not serve the request",
-        "try again later",
-    ];
+    let parts = ["the registry", "request to the registry", "try again later"];
     place.refuses(6, &deploy, &parts).await;
     assert_eq!(
         place.json(0, &["rollback", "watch"])["record"]["version"],

@@ -62,7 +62,7 @@ fn a_signature_is_verified_from_the_file_beside_the_module() {
     let mut bytes = std::fs::read(&file).expect("read");
     bytes[100] ^= 1;
     std::fs::write(&file, bytes).expect("written");
-    assert!(refused(6, &verify, &[]).contains("does not fit the module"));
+    assert!(refused(6, &verify, &[]).contains("does not match the module"));
     assert!(refused(2, &verify[..3], &[]).contains("--trusted-keys"));
     let broken = [&wrong[..], &["RWbroken"]].concat();
     assert!(refused(2, &broken, &[]).contains("--trusted-keys: RWbroken cannot be read"));
@@ -139,7 +139,7 @@ fn a_module_goes_to_a_registry_and_comes_back_with_its_signature() {
     ] {
         let message = refused(6, &pull[..3], variables);
         assert!(
-            message.contains("refuses access to `team/kv-ttl`"),
+            message.contains("denied access to `team/kv-ttl`"),
             "{message}"
         );
         assert!(!message.contains("wrong-one"), "{message}");

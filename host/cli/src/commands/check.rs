@@ -26,7 +26,7 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
     let exit = findings.failure().map_or(Exit::Ok, Exit::from);
     if json {
         let (exit_code, items) = (exit.code(), findings.0);
-        output::json(&Checked { exit_code, items })?;
+        output::json(&serde_json::json!(Checked { exit_code, items }))?;
     } else {
         print(&findings.0);
     }
