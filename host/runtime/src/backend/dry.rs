@@ -1,4 +1,5 @@
-//! A scratch copy of the state: commands change it, deletes are only noted.
+//! The dry-run backend. Commands change a scratch copy of the state; deletes are only
+//! recorded.
 
 use std::collections::HashSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -17,25 +18,25 @@ use crate::model::orphan::{Orphan, is_note};
 use crate::model::plan::{PlannedClean, PlannedCommand, PlannedDelete, PlannedExpiry};
 use crate::model::report::operation_name;
 
-/// Looks that are taken at the store at once.
+/// Maximum concurrent HEAD requests.
 const LOOKS: usize = 16;
 
-/// What a dry run has noted so far.
+/// The effects that a dry run has recorded.
 #[derive(Debug, Default)]
 pub(crate) struct Noted {
     pub(crate) deletes: Vec<PlannedDelete>,
     pub(crate) cleans: Vec<PlannedClean>,
     pub(crate) expires: Vec<PlannedExpiry>,
     pub(crate) commands: Vec<PlannedCommand>,
-    /// The commands themselves, notes about orphans apart.
+    /// The raw commands, excluding orphan age records.
     pub(crate) proposed: Vec<Command>,
 }
 
-/// What a dry run has come to: the state, and what it has "deleted".
+/// The simulated state of a dry run.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct World {
     pub(crate) view: Arc<View>,
-    /// Absent from then on.
+    /// Objects whose deletion was simulated. They read as absent.
     pub(crate) gone: HashSet<ObjectId>,
 }
 
@@ -51,7 +52,7 @@ struct Scratch {
     explained: usize,
 }
 
-/// A scratch copy of the state over a store that is only looked at.
+/// A scratch copy of the state, with read-only access to the store.
 #[derive(Debug)]
 pub(crate) struct Dry {
     scratch: Mutex<Scratch>,
@@ -71,7 +72,7 @@ impl Dry {
         Self::of(world, now, store, clock)
     }
 
-    /// From where another dry run has come to.
+    /// Continues from the state of another dry run.
     pub(crate) fn of(world: World, now: UnixMillis, store: Store, clock: SharedClock) -> Self {
         Self {
             scratch: Mutex::new(Scratch {
@@ -105,19 +106,19 @@ impl Dry {
         self.scratch.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What it has come to.
+    /// The current simulated state.
     pub(crate) fn world(&self) -> World {
         self.scratch().world.clone()
     }
 
-    /// What was noted.
+    /// Takes the recorded effects.
     pub(crate) fn take_noted(&self) -> Noted {
         std::mem::take(&mut self.scratch().noted)
     }
 }
 
 impl Noted {
-    /// Note a command that the scratch state accepted and that changed it.
+    /// Records a command that changed the scratch state.
     fn command(&mut self, plugin: &str, before: &State, command: &Command) {
         if !is_note(command) {
             self.proposed.push(command.clone());
@@ -265,7 +266,7 @@ impl Backend for Dry {
                 operation: "orphan".to_owned(),
                 part_of: None,
                 reason: format!(
-                    "known to no view, linked by no composite; seen as an orphan for {}",
+                    "not in the catalog or linked by a composite; orphaned for {}",
                     humantime::format_duration(Duration::from_secs(orphan.age.counted.as_secs()))
                 ),
                 plugin: plugin.to_owned(),
@@ -310,20 +311,20 @@ impl Backend for Dry {
     }
 }
 
-/// Why an object may go, for people.
+/// Explains why an object can be deleted.
 fn reason(doomed: &DeleteCandidate, there: bool) -> String {
     let named = match doomed.part_of {
-        Some(of) => format!("part of the composite {of}, which goes with its parts"),
+        Some(of) => format!("part of the composite {of}, which is deleted with its parts"),
         None => "marked destroyed".to_owned(),
     };
     let state = match there {
-        true => "not live, not reserved, not linked by another",
+        true => "not live, not reserved, not linked by another object",
         false => "its bytes are already gone",
     };
     format!("{named}; {state}")
 }
 
-/// What a command is about, for people.
+/// Summarises a command for display.
 fn describe(command: &Command) -> String {
     match command {
         Command::PutKv { key, value } | Command::PutKvIfAbsent { key, value } => {

@@ -38,13 +38,13 @@ pub(crate) struct Live {
     pub(crate) stop: CancellationToken,
     /// How long a call waits for the log.
     pub(crate) catch_up: Duration,
-    /// The term, as the log knows it.
+    /// Identifies the term in fenced writes.
     pub(crate) fence: Fence,
     pub(crate) plugins: Box<dyn PluginLookup>,
 }
 
 impl Live {
-    /// How long one call may take now.
+    /// The time remaining for a call.
     fn bound(&self) -> Result<Duration, BackendError> {
         self.authority().ok_or(BackendError::LeaseLost)
     }
@@ -63,8 +63,8 @@ impl Live {
         let answers = self.log.propose_fenced(commands, &self.fence).await?;
         for answer in &answers {
             if let Answer::FencedOut(reason) = answer {
-                // The row knows better than this node's clock.
-                tracing::warn!(%reason, "the term is over");
+                // The lease row is authoritative, whatever the local clock says.
+                tracing::warn!(%reason, "write was fenced out; ending the term");
                 self.stop.cancel();
                 break;
             }
@@ -123,8 +123,8 @@ impl Backend for Live {
     ) -> Result<Vec<Answer>, BackendError> {
         self.bound()?;
         let names = metrics::names(&commands);
-        // Not bounded here: what was handed to the log may land, and its answer
-        // is waited for. The log bounds its own statements.
+        // No timeout here: a submitted command may commit, so its result must be awaited.
+        // The log times out its own statements.
         let answers = if self.plugins.is_fenced(plugin) || commands.iter().all(writes_key) {
             self.propose_fenced(commands).await
         } else {
@@ -171,7 +171,7 @@ fn writes_key(command: &Command) -> bool {
     )
 }
 
-/// A term as the log knows it.
+/// The fence for writes made during `term`.
 pub(crate) fn fence(term: &Term) -> Fence {
     match &term.lease {
         LeaseName::Shared => Fence::shared(&term.holder, term.epoch),

@@ -1,4 +1,4 @@
-//! Figures of the plugins, for whoever records them.
+//! Metrics for plugin commands and deletes.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use aedile_state::{Command, ObjectId};
 use aedile_storage::DeleteOutcome;
 use metrics::Label;
 
-/// Which plugin a figure is about.
+/// The labels that identify a plugin, followed by `more`.
 pub(crate) fn labels(
     plugin: &str,
     version: &str,
@@ -21,12 +21,12 @@ pub(crate) fn labels(
     labels
 }
 
-/// The commands that a plugin proposes, by their names.
+/// The commands' names, for use as label values.
 pub(crate) fn names(commands: &[Command]) -> Vec<&'static str> {
     commands.iter().map(Command::name).collect()
 }
 
-/// The log has answered them.
+/// Counts commands by name and result.
 pub(crate) fn answers(plugin: &str, version: &str, names: &[&'static str], answers: &[Answer]) {
     let mut counts: BTreeMap<(&'static str, &'static str), u64> = BTreeMap::new();
     for (name, answer) in names.iter().zip(answers) {
@@ -45,7 +45,7 @@ pub(crate) fn answers(plugin: &str, version: &str, names: &[&'static str], answe
     }
 }
 
-/// The store has answered requests to delete.
+/// Counts deletes by outcome.
 pub(crate) fn deletions(plugin: &str, version: &str, outcomes: &[(ObjectId, DeleteOutcome)]) {
     let mut counts: BTreeMap<&'static str, u64> = BTreeMap::new();
     for (_, outcome) in outcomes {
@@ -57,7 +57,7 @@ pub(crate) fn deletions(plugin: &str, version: &str, outcomes: &[(ObjectId, Dele
     }
 }
 
-/// An outcome in a word.
+/// The label value for an outcome.
 pub(crate) fn word(outcome: &DeleteOutcome) -> &'static str {
     match outcome {
         DeleteOutcome::Deleted => "deleted",

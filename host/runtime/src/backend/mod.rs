@@ -1,8 +1,7 @@
-//! What stands below a plugin's calls: the real log and store, or a scratch copy
-//! of the state for a dry run.
+//! Executes plugin calls against the real log and store, or against a scratch copy for a
+//! dry run.
 //!
-//! The host above decides; a backend only carries out. So a plan is what a pass
-//! does: everything but the carrying out is shared.
+//! All decisions are made above this layer, so a plan and a real pass share the same logic.
 
 mod catalog;
 mod clock;
@@ -34,22 +33,22 @@ pub(crate) use live::{Live, PluginLookup, fence};
 pub(crate) enum BackendError {
     /// The term is over: nothing was sent.
     LeaseLost,
-    /// A part failed; the next tick may succeed.
+    /// A dependency failed; the next tick may succeed.
     Unavailable(String),
 }
 
-/// An object whose bytes are to go.
+/// An object selected for deletion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct DeleteCandidate {
     pub(crate) id: ObjectId,
-    /// What the mark says because of which it goes.
+    /// The operation of the mark that causes the delete.
     pub(crate) operation: Operation,
-    /// The composite with which it goes; none if its own mark names it.
+    /// The composite it is deleted with, or `None` if it is deleted for its own mark.
     pub(crate) part_of: Option<ObjectId>,
 }
 
 impl DeleteCandidate {
-    /// One that its own mark names.
+    /// A candidate that is deleted for its own mark.
     pub(crate) fn marked(state: &State, id: ObjectId) -> Self {
         Self {
             id,
@@ -59,13 +58,13 @@ impl DeleteCandidate {
     }
 }
 
-/// What stands below a plugin's calls.
+/// The log and store operations behind a plugin's calls.
 #[async_trait]
 pub(crate) trait Backend: Send + Sync + 'static {
-    /// What is left of the authority; none once nothing may be sent.
+    /// The remaining lease time, or `None` once no request may be sent.
     fn authority(&self) -> Option<Duration>;
 
-    /// Ends when the term does; never where there is none.
+    /// Resolves when the term ends. Never resolves in a dry run.
     async fn over(&self) {
         std::future::pending().await
     }
@@ -91,21 +90,21 @@ pub(crate) trait Backend: Send + Sync + 'static {
         }
     }
 
-    /// Propose commands: one answer each.
+    /// Proposes commands and returns one result for each.
     async fn propose(
         &self,
         plugin: &str,
         commands: Vec<Command>,
     ) -> Result<Vec<Answer>, BackendError>;
 
-    /// Delete the bytes of objects that may go: one outcome each, in order.
+    /// Deletes objects that the guards have approved. Outcomes are in input order.
     async fn delete(
         &self,
         plugin: &str,
         objects: &[DeleteCandidate],
     ) -> Vec<(ObjectId, DeleteOutcome)>;
 
-    /// Delete the bytes of orphans that may go: one outcome each, in order.
+    /// Deletes orphans that the guards have approved. Outcomes are in input order.
     async fn delete_orphans(
         &self,
         plugin: &str,
@@ -122,13 +121,13 @@ pub(crate) trait Backend: Send + Sync + 'static {
         false
     }
 
-    /// For an object that the store lacks: what it had at the moment of a dry
-    /// run's view, if the real cluster has destroyed the object since.
+    /// For an object missing from the store, returns its metadata as of the dry run's view
+    /// if the real cluster has destroyed it since.
     fn destroyed_since(&self, _: ObjectId) -> Option<Stored> {
         None
     }
 
-    /// The store, to look at.
+    /// The store. Callers must only read from it.
     fn store(&self) -> &Store;
 
     /// The clock.

@@ -1,5 +1,4 @@
-//! What the state says of one object: the same on the command line and in the
-//! admin API.
+//! Explains the state of one object, for the CLI and the admin API.
 
 use aedile_log::View;
 use aedile_state::{ObjectId, ObjectKind, StreamId, is_composite};
@@ -9,7 +8,7 @@ use crate::control::hold::{self, Target};
 use crate::model::runs::Deletion;
 use crate::model::status::UndeleteWindow;
 
-/// Most streams that are named.
+/// Maximum number of streams listed.
 const STREAMS: usize = 100;
 
 /// A live object.
@@ -25,78 +24,77 @@ pub struct Live {
     pub committed: i64,
     /// Whether it holds no data of its own but links other objects.
     pub composite: bool,
-    /// Streams of which it holds a part; the first hundred.
+    /// The first 100 streams with data in the object.
     pub streams: Vec<u64>,
 }
 
-/// Its place in the destroyed queue.
+/// An object's entry in the destroyed queue.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Mark {
-    /// The place; marks are handed out in order.
+    /// The mark's sequence number in the queue.
     pub place: u64,
-    /// What is to happen to its bytes.
+    /// The mark's operation: `Delete`, `KeepData` or `DeepDelete`.
     #[cfg_attr(feature = "openapi", schema(schema_with = crate::model::schema::mark_operation))]
     pub operation: &'static str,
 }
 
-/// Why its bytes are still there.
+/// Why an object's deletion is deferred.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Aside {
     /// The reason.
     pub reason: String,
-    /// Whether an operator has to do something.
+    /// Whether operator action is required.
     pub waits: bool,
 }
 
-/// All that is known of an object.
+/// The state and deletion history of an object.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = Object))]
 pub struct Explained {
-    /// The object.
+    /// The object id.
     pub object: u64,
-    /// Index of the view that says it.
+    /// The log index of the view used.
     pub applied_index: u64,
-    /// It in a sentence.
+    /// A one-sentence summary.
     pub answer: String,
-    /// What the catalog has of it; none if it is not live.
+    /// The catalog entry, if the object is live.
     #[cfg_attr(feature = "openapi", schema(required, inline))]
     pub live: Option<Live>,
-    /// Until when it is reserved, in Unix milliseconds.
+    /// The reservation's deadline, in Unix milliseconds.
     #[cfg_attr(feature = "openapi", schema(required))]
     pub reserved_until: Option<i64>,
-    /// Its place in the destroyed queue.
+    /// The object's entry in the destroyed queue.
     #[cfg_attr(feature = "openapi", schema(required, inline))]
     pub mark: Option<Mark>,
-    /// Why its bytes are still there although it is marked.
+    /// Why deletion of the marked object is deferred.
     #[cfg_attr(feature = "openapi", schema(required, inline))]
     pub aside: Option<Aside>,
-    /// By whom it is held, and why: nothing deletes it.
+    /// The owner and reason of a hold that protects the object.
     #[cfg_attr(feature = "openapi", schema(required))]
     pub held: Option<String>,
-    /// Whether its mark is too young for its bytes to go.
+    /// Whether the mark is still within the undelete window.
     pub young: bool,
-    /// What the store answered when it was to be deleted, as far as the run
-    /// history tells; the newest first.
+    /// Delete attempts in the run history, newest first.
     #[cfg_attr(feature = "openapi", schema(inline))]
     pub deletions: Vec<Deletion>,
 }
 
-/// What nodes and runs told of an object.
+/// Information about an object from node status and the run history.
 #[derive(Clone, Debug, Default)]
 pub struct Told {
-    /// Why it was set aside.
+    /// Why its deletion is deferred.
     pub aside: Option<Aside>,
-    /// Why a hold keeps it.
+    /// The reason for a hold on it.
     pub held: Option<String>,
-    /// How long marks wait.
+    /// The undelete window, if enabled.
     pub window: Option<UndeleteWindow>,
-    /// What the store answered.
+    /// The recorded delete attempts.
     pub deletions: Vec<Deletion>,
 }
 
-/// Say all that is known of an object.
+/// Explains an object from the view and its reported history.
 pub fn explain(view: &View, object: ObjectId, told: Told) -> Explained {
     let state = &view.state;
     let live = state.object(object).map(|found| Live {
@@ -118,7 +116,8 @@ pub fn explain(view: &View, object: ObjectId, told: Told) -> Explained {
         place,
         operation: operation.name(),
     });
-    // A live object tells its streams, of a marked one a node has to.
+    // The catalog lists only a live object's streams. For a marked one, rely on node
+    // reports.
     let streams = live.iter().flat_map(|live| &live.streams);
     let streams = streams.map(|&id| Target::Stream(StreamId(id)));
     let held = std::iter::once(Target::Object(object))
@@ -141,36 +140,39 @@ pub fn explain(view: &View, object: ObjectId, told: Told) -> Explained {
     explained
 }
 
-/// It in a sentence.
+/// Summarises the object's state in one sentence.
 fn answer(found: &Explained, unissued: bool) -> String {
     let text = match (&found.live, found.reserved_until, &found.mark, &found.aside) {
         (Some(_), _, Some(_), _) | (_, Some(_), Some(_), _) => {
             "it is marked as destroyed and still in use: a conflict, so nothing is deleted"
         }
-        (Some(_), ..) => "it is live: the catalog names it, and nothing may delete it",
+        (Some(_), ..) => "it is live: it is in the catalog and cannot be deleted",
         (_, None, Some(_), _) if found.held.is_some() => {
             let held = found.held.as_deref().unwrap_or_default();
-            return format!("it is marked, and its bytes stay: {held}");
+            return format!("it is marked but protected by a hold: {held}");
         }
         (_, None, Some(_), _) if found.young => {
-            "it is marked, and its bytes stay until the mark is old enough (--min-age)"
+            "it is marked and will be kept until the undelete window ends (--min-age)"
         }
         (_, Some(_), ..) => {
-            "it is reserved: a node may upload and commit it until its time is over"
+            "it is reserved: a node may upload and commit it until the reservation expires"
         }
         (_, _, Some(_), Some(aside)) if aside.waits => {
-            return format!("it is marked and waits for an operator: {}", aside.reason);
+            return format!("it is marked and needs operator action: {}", aside.reason);
         }
         (_, _, Some(_), Some(aside)) => {
-            return format!("it is marked and will be tried again: {}", aside.reason);
+            return format!(
+                "it is marked and the delete will be retried: {}",
+                aside.reason
+            );
         }
         (_, _, Some(mark), None) if mark.operation == "KeepData" => {
-            "it is marked: the catalog forgets it, and its bytes stay, as a composite links them"
+            "it is marked keep-data: its bytes are kept because a composite links them"
         }
-        (_, _, Some(_), None) => "it is marked: its bytes are to be deleted",
+        (_, _, Some(_), None) => "it is marked and awaiting deletion",
         _ if unissued => "no object has had this id yet",
         _ => {
-            "it is gone: neither the catalog nor the destroyed queue names it; a composite may \
+            "it is gone: it is not in the catalog or the destroyed queue; a composite may \
              still link its bytes"
         }
     };

@@ -1,10 +1,9 @@
-//! Objects set aside: the holder's own memory of what cannot be deleted now.
+//! The leader's in-memory record of deletes that must be retried later.
 //!
-//! A page of the destroyed queue leaves these out, so that one object that can
-//! never be deleted does not delay the others. A successor tries each once more.
-//! What has failed to the end of its curve is due to be parked for good (see
-//! [`crate::control::parked`]), unless nothing at all was deleted meanwhile: then it is the
-//! store that fails, and not these objects.
+//! Deferred objects are hidden from the destroyed queue so that they do not delay others. A
+//! new leader retries them all. An object that exhausts its retries is parked (see
+//! [`crate::control::parked`]), unless no delete has succeeded in the meantime, which
+//! indicates a store-wide failure.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -18,26 +17,26 @@ use crate::control::parked::{CHUNK, ParkedObject};
 use crate::model::entropy::Entropy;
 use crate::model::options::Retries;
 
-/// Wait of an object that is held back: what it waits for is another object.
+/// Retry delay for an object blocked by an unreadable composite.
 const HELD: Duration = Duration::from_secs(300);
-/// Most objects that are remembered: beyond, an object is simply tried again.
+/// Maximum entries. Further objects are retried without backoff.
 const MOST: usize = 1 << 20;
 
-/// Why an object is set aside.
+/// Why a delete is deferred.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum DeferReason {
-    /// The store could not or would not.
+    /// The store failed or denied the request.
     Failed(String),
     /// Its mark contradicts the catalog.
     Conflict(String),
-    /// A live composite that cannot be read may link it.
+    /// The object may be part of an unreadable live composite.
     Held(Doubt),
-    /// Its mark takes what it links, and that cannot be read.
+    /// The object is marked DeepDelete, but its links cannot be read.
     Unreadable(String),
 }
 
 impl DeferReason {
-    /// The text for people.
+    /// The message for operators.
     pub(crate) fn text(&self) -> &str {
         match self {
             Self::Failed(text) | Self::Conflict(text) | Self::Unreadable(text) => text,
@@ -45,7 +44,7 @@ impl DeferReason {
         }
     }
 
-    /// Whether it waits for an operator.
+    /// Whether operator action is required.
     pub(crate) fn waits(&self) -> bool {
         matches!(self, Self::Conflict(_) | Self::Unreadable(_))
     }
@@ -57,7 +56,7 @@ enum Next {
     At(BootInstant),
     /// Not in this pass.
     NotAgain,
-    /// Not before an operator asks: it is to be parked, since then.
+    /// Retries were exhausted at this time, and the object is due to be parked.
     Due(BootInstant),
 }
 
@@ -70,16 +69,16 @@ struct Entry {
     next: Next,
 }
 
-/// Whether an object that was set aside is ever tried again.
+/// The retry policy for deferred objects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Tries {
-    /// On this curve, and then parked.
+    /// Retry on this backoff schedule, then park.
     OnTheCurve(Retries),
-    /// Once: a single pass.
+    /// Never retry, as in a single pass.
     Once,
 }
 
-/// The objects that are set aside.
+/// Deferred objects and their retry times.
 #[derive(Debug)]
 pub(crate) struct DeferredDeletes {
     tries: Tries,
@@ -101,7 +100,7 @@ impl DeferredDeletes {
         self.entries.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Set an object aside, longer than the last time; whether it is a new one.
+    /// Defers an object, increasing its backoff. Returns whether the entry is new.
     pub(crate) fn put(
         &self,
         id: u64,
@@ -141,13 +140,13 @@ impl DeferredDeletes {
         entries.insert(id, entry).is_none()
     }
 
-    /// The store has deleted this object.
+    /// Records a successful delete.
     pub(super) fn deleted(&self, id: u64, now: BootInstant) {
         *self.worked.lock().unwrap_or_else(PoisonError::into_inner) = Some(now);
         self.forget(id);
     }
 
-    /// Whether an object is set aside at this time.
+    /// Whether the object is deferred at `now`.
     pub(crate) fn holds(&self, id: u64, now: BootInstant) -> bool {
         self.entries()
             .get(&id)
@@ -157,7 +156,7 @@ impl DeferredDeletes {
             })
     }
 
-    /// Forget what was held back for a composite that is no longer in doubt.
+    /// Removes entries whose blocking composite is readable again or no longer live.
     pub(super) fn release(&self, in_doubt: impl Fn(ObjectId) -> bool) {
         self.entries().retain(|_, entry| match &entry.why {
             DeferReason::Held(doubt) => in_doubt(doubt.composite),
@@ -165,9 +164,9 @@ impl DeferredDeletes {
         });
     }
 
-    /// What is to be parked, by id; nothing until enough have gathered or the
-    /// first has waited long enough, so that many go with one row. `since` is
-    /// left for the caller, who knows the database's time.
+    /// Returns the objects to park, sorted by id. To batch log writes, returns nothing
+    /// until a chunk is full or one object has waited long enough. The caller sets `since`
+    /// from the database clock.
     pub(crate) fn due(&self, now: BootInstant) -> Vec<ParkedObject> {
         let Tries::OnTheCurve(curve) = self.tries else {
             return Vec::new();
@@ -196,7 +195,7 @@ impl DeferredDeletes {
         due
     }
 
-    /// These found no room where they were to be parked: they are tried on.
+    /// Schedules another retry for objects that did not fit in the parked list.
     pub(crate) fn tried_on(&self, ids: &[u64], now: BootInstant) {
         let Tries::OnTheCurve(curve) = self.tries else {
             return;
@@ -209,7 +208,7 @@ impl DeferredDeletes {
         }
     }
 
-    /// For a mutant: none of these is ever tried.
+    /// Fault injection: defers these objects for a day.
     pub(crate) fn give_up(&self, ids: impl Iterator<Item = u64>, now: BootInstant) {
         let entry = Entry {
             why: DeferReason::Failed("a mutant".to_owned()),
@@ -220,7 +219,7 @@ impl DeferredDeletes {
         self.entries().extend(ids.map(|id| (id, entry.clone())));
     }
 
-    /// Forget an object: it is gone, or its mark is.
+    /// Removes an object's entry.
     pub(crate) fn forget(&self, id: u64) {
         self.entries().remove(&id);
     }
@@ -230,12 +229,12 @@ impl DeferredDeletes {
         self.entries().retain(|&id, _| marked(id));
     }
 
-    /// Why an object is set aside.
+    /// Why the object is deferred, if it is.
     pub(crate) fn why(&self, id: u64) -> Option<DeferReason> {
         self.entries().get(&id).map(|entry| entry.why.clone())
     }
 
-    /// What is set aside, by id.
+    /// All entries, sorted by id.
     pub(crate) fn list(&self) -> Vec<(u64, DeferReason)> {
         let mut list: Vec<_> = self
             .entries()
@@ -283,7 +282,7 @@ mod tests {
             assert!(!aside.holds(9, now));
             expect = (expect * 2).min(Duration::from_secs(3600));
         }
-        // Others went meanwhile.
+        // Other deletes succeeded in the meantime.
         aside.deleted(8, now);
         aside.put(9, failed(), now, &entropy);
         assert!(aside.holds(9, now + Duration::from_secs(1_000_000)));
@@ -297,8 +296,8 @@ mod tests {
         assert!(aside.list().is_empty());
     }
 
-    /// An outage, or a bucket that nobody may delete from: once it is over, nobody has to
-    /// take out again what was tried meanwhile.
+    /// After an outage or a permissions error, operators should not have to unpark
+    /// everything.
     #[test]
     fn nothing_is_parked_for_a_store_that_deletes_nothing() {
         let entropy = Entropy::new(Some(3));
@@ -329,7 +328,7 @@ mod tests {
         assert_eq!(aside.due(now + gather), []);
         aside.put(1, unreadable(), now, &entropy);
         assert_eq!(aside.due(now + gather).len(), 1);
-        // What waits for another object is never parked.
+        // An object blocked by a composite is never parked.
         for _ in 0..100 {
             aside.put(2, held(7), now, &entropy);
         }

@@ -1,12 +1,12 @@
-//! DeepDelete: a composite goes with the parts that nothing else needs.
+//! DeepDelete: deletes a composite and the parts that nothing else needs.
 //!
-//! The order is parts, composite, mark, each confirmed before the next. So a
-//! crash leaves a composite whose remaining parts can still be read from it, and
-//! a composite that is absent has no part left. A part that an other composite
-//! links stays with that one: with a live one for good, with one that is marked
-//! DeepDelete until it goes too. Links are not followed further: PicoMQ links
-//! the parts of a composite that it merges, never the composite, and reads no
-//! link to one.
+//! The order is parts, composite, mark, each confirmed before the next. After a crash, the
+//! composite therefore still lists any remaining parts, and an absent composite has none
+//! left.
+//!
+//! A shared part is kept if a live composite links it, or left for another composite marked
+//! DeepDelete to remove. Links are not followed recursively: when PicoMQ merges a composite
+//! it links the parts directly, and it never reads a link to a composite.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
@@ -21,16 +21,16 @@ use super::links::{Doubt, Look};
 use super::{DeferReason, Guards};
 use crate::backend::{Backend, BackendError, DeleteCandidate};
 
-/// Composites of one step.
+/// Maximum composites per batch.
 const WAVE: usize = 256;
-/// Parts above which a step takes no further composite.
+/// Maximum parts per batch, unless one composite alone has more.
 const PARTS: usize = 100_000;
-/// How often the parts are gone through before a composite waits for the next
-/// tick: each further time only because the catalog changed meanwhile.
+/// Maximum passes over a batch before it is left for the next tick. Extra passes are needed
+/// only if the catalog changes.
 const ROUNDS: usize = 5;
 
-/// The right to delete deeply: two calls at a time could each leave a shared
-/// part to the other.
+/// Exclusive permission to deep-delete. Two concurrent calls could each leave a shared part
+/// to the other.
 struct Turn<'a>(&'a AtomicBool);
 
 impl<'a> Turn<'a> {
@@ -48,19 +48,19 @@ impl Drop for Turn<'_> {
 /// A part, with a composite that links it.
 type Part = (ObjectId, ObjectId);
 
-/// Composites that go together.
+/// Composites that are deleted together.
 #[derive(Debug, Default)]
 struct Wave {
-    /// Those still to go, with their parts.
+    /// The remaining composites and their parts.
     composites: BTreeMap<ObjectId, Arc<[ObjectId]>>,
     /// Parts whose bytes are gone.
     gone: HashSet<ObjectId>,
-    /// Parts that cannot go, and what is said of the composite then.
+    /// Parts that failed to delete, with the outcome to report for their composite.
     failed: HashMap<ObjectId, DeleteOutcome>,
 }
 
 impl<B: Backend> Guards<B> {
-    /// Delete the DeepDelete marks of `ids` with what they link.
+    /// Deletes the composites `ids` and their parts.
     pub(super) async fn delete_deep(
         &self,
         plugin: &str,
@@ -68,8 +68,7 @@ impl<B: Backend> Guards<B> {
         answers: &mut HashMap<ObjectId, Deletion>,
     ) -> Result<(), BackendError> {
         let Some(_turn) = Turn::take(&self.deep) else {
-            let text =
-                "another call is deleting composites with their parts; the next tick goes on";
+            let text = "another deep delete is in progress; retry on the next tick";
             let outcome = Deletion::Outcome(DeleteOutcome::Retry(text.to_owned()));
             answers.extend(ids.iter().map(|&id| (id, outcome.clone())));
             return Ok(());
@@ -85,7 +84,7 @@ impl<B: Backend> Guards<B> {
         Ok(())
     }
 
-    /// One step: as many of `ids` as fit; how many those were.
+    /// Deletes one batch from the front of `ids` and returns how many ids it consumed.
     async fn deep_wave(
         &self,
         plugin: &str,
@@ -95,7 +94,7 @@ impl<B: Backend> Guards<B> {
         let (mut wave, took) = self.gather(ids);
         let view = self.informed().await?;
         let candidates = self.sift(&view.state, &ids[..took], answers);
-        // What is refused is refused once: it counts as one try.
+        // Drop refused composites here, so that a refusal counts as only one attempt.
         wave.composites.retain(|id, _| candidates.contains(id));
         if self
             .trusted(&view.state, &candidates, answers)
@@ -118,14 +117,14 @@ impl<B: Backend> Guards<B> {
             }
             self.delete_parts(plugin, &todo, &mut wave, answers).await?;
         }
-        let text = "the catalog changes faster than its parts go; the next tick goes on";
+        let text = "the catalog kept changing during the deep delete; retry on the next tick";
         for &id in wave.composites.keys() {
             answers.insert(id, Deletion::Outcome(DeleteOutcome::Retry(text.to_owned())));
         }
         Ok(took)
     }
 
-    /// As many of `ids` as make one step, with what they link.
+    /// Builds a batch from the front of `ids`. Also returns how many ids it consumed.
     fn gather(&self, ids: &[ObjectId]) -> (Wave, usize) {
         let links = lock(&self.links);
         let mut wave = Wave::default();
@@ -144,26 +143,25 @@ impl<B: Backend> Guards<B> {
         (wave, ids.len())
     }
 
-    /// Judge the composites of the wave by this view: those that may not go now
-    /// are answered and leave it.
+    /// Removes the composites that `state` does not allow deleting, and records their
+    /// results.
     fn sift_wave(&self, state: &State, wave: &mut Wave, answers: &mut HashMap<ObjectId, Deletion>) {
         let ids: Vec<ObjectId> = wave.composites.keys().copied().collect();
         let allowed: HashSet<ObjectId> = self.sift(state, &ids, answers).into_iter().collect();
-        // The mutant without a guard judges nothing, so it has no parts either.
+        // A build without the guard accepts any mark.
         let deep = |id: &ObjectId| {
             super::WITHOUT_GUARD || matches!(state.mark(*id), Some((_, Operation::DeepDelete)))
         };
         for id in allowed.iter().filter(|id| !deep(id)) {
-            let text = "its mark has just changed; the next tick goes on".to_owned();
+            let text = "the object's mark changed; retry on the next tick".to_owned();
             answers.insert(*id, Deletion::Outcome(DeleteOutcome::Retry(text)));
         }
         wave.composites
             .retain(|id, _| allowed.contains(id) && deep(id));
     }
 
-    /// Judge the wave by this view: composites that may not go now, also
-    /// because of one of their parts, are answered and leave it. The parts that
-    /// are still to go are returned, each with a composite that links it.
+    /// Removes the composites that cannot be deleted, including those blocked by a part,
+    /// and records their results. Returns the parts still to delete.
     fn settle_wave(
         &self,
         state: &State,
@@ -171,7 +169,7 @@ impl<B: Backend> Guards<B> {
         answers: &mut HashMap<ObjectId, Deletion>,
     ) -> Vec<Part> {
         self.sift_wave(state, wave, answers);
-        // A composite that waits keeps the parts that it shares with others.
+        // Repeat until stable, because a blocked composite protects the parts it shares.
         loop {
             let (todo, blocked) = self.judge_parts(state, wave);
             if blocked.is_empty() {
@@ -196,7 +194,7 @@ impl<B: Backend> Guards<B> {
         }
     }
 
-    /// The parts that are to go, and the composites that one of theirs blocks.
+    /// Returns the deletable parts and the composites blocked by a part.
     fn judge_parts(&self, state: &State, wave: &Wave) -> (Vec<Part>, Vec<(ObjectId, Block)>) {
         let stays = self.stays(state);
         let links = lock(&self.links);
@@ -236,7 +234,7 @@ impl<B: Backend> Guards<B> {
         (todo.into_iter().collect(), blocked)
     }
 
-    /// Delete parts, chunk by chunk, each judged right before it is sent.
+    /// Deletes parts in chunks, rechecking each chunk just before it is sent.
     async fn delete_parts(
         &self,
         plugin: &str,
@@ -270,7 +268,7 @@ impl<B: Backend> Guards<B> {
         Ok(())
     }
 
-    /// Those of a chunk that may go by this view.
+    /// The parts in `chunk` that `state` allows deleting.
     fn doomed_parts(&self, state: &State, wave: &Wave, chunk: &[Part]) -> Vec<DeleteCandidate> {
         let stays = self.stays(state);
         let links = lock(&self.links);
@@ -291,7 +289,7 @@ impl<B: Backend> Guards<B> {
             .collect()
     }
 
-    /// Note that the bytes of a part are gone; a mark of its own may go then.
+    /// Records a deleted part, so that its own mark, if any, can be cleaned.
     fn part_gone(&self, state: &State, part: ObjectId, outcome: &DeleteOutcome) {
         if *outcome == DeleteOutcome::Deleted {
             self.counters.deleted.fetch_add(1, Ordering::Relaxed);
@@ -304,14 +302,14 @@ impl<B: Backend> Guards<B> {
     }
 }
 
-/// Why a part keeps its composite from going.
+/// Why a part blocks the deletion of its composite.
 enum Block {
     Held(Doubt),
     Stays(String),
     Failed(DeleteOutcome),
 }
 
-/// A part's failure, told of its composite.
+/// Converts a part's failure into the outcome for its composite.
 fn of_part(part: ObjectId, outcome: DeleteOutcome) -> DeleteOutcome {
     let told = |text: String| format!("its part {part}: {text}");
     match outcome {
@@ -324,6 +322,6 @@ fn of_part(part: ObjectId, outcome: DeleteOutcome) -> DeleteOutcome {
 fn said(outcome: &DeleteOutcome) -> String {
     match outcome {
         DeleteOutcome::Retry(text) | DeleteOutcome::Denied(text) => text.clone(),
-        _ => "the store asks for fewer requests".to_owned(),
+        _ => "the store is throttling requests".to_owned(),
     }
 }

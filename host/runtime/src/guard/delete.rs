@@ -1,4 +1,5 @@
-//! Deletes: which of the objects asked for may go, and what the store says.
+//! Deletes marked objects: checks each against a fresh view, sends the requests, and
+//! records the outcomes.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::atomic::Ordering;
@@ -11,20 +12,21 @@ use super::guards::{CHUNK, lock};
 use super::{Conflict, DeferReason, Deletion, Guards, Refusal, Verdict, judge};
 use crate::backend::{Backend, BackendError, DeleteCandidate};
 
-/// Chunks of one call that are in flight.
+/// Maximum concurrent chunks per call.
 const CHUNKS: usize = 4;
-/// Most refusals that are kept for a report.
+/// Maximum refusals kept for reports.
 const REFUSALS: usize = 10_000;
 
 impl<B: Backend> Guards<B> {
-    /// Delete the bytes of those of `ids` that may go; one answer each, in order.
+    /// Deletes those of `ids` that pass every check. Results are in input order.
     pub(crate) async fn delete(
         &self,
         plugin: &str,
         ids: &[ObjectId],
     ) -> Result<Vec<Deletion>, BackendError> {
         self.authority()?;
-        // By the latest view: each chunk is judged by one of its own.
+        // A stale view is enough to partition, since each chunk is checked against a fresh
+        // one.
         let state = self.backend.latest();
         let deeply =
             |id: &ObjectId| matches!(state.state.mark(*id), Some((_, Operation::DeepDelete)));
@@ -32,8 +34,8 @@ impl<B: Backend> Guards<B> {
         let (deep, plain): (Vec<ObjectId>, Vec<ObjectId>) = unique.into_iter().partition(deeply);
         let mut answers = HashMap::with_capacity(ids.len());
         let mut chunks: Vec<&[ObjectId]> = plain.chunks(CHUNK).collect();
-        // While nothing is known of the store, the first chunk goes alone: it may
-        // be what shows that the store is the wrong one.
+        // Until the store is verified, run the first chunk alone: it may reveal a wrong
+        // store.
         let unverified = !self.trust.is_verified(self.boot());
         let first = (unverified && !chunks.is_empty()).then(|| chunks.remove(0));
         let mut lost = None;
@@ -45,8 +47,7 @@ impl<B: Backend> Guards<B> {
             rest.push(self.one_chunk(plugin, chunk).boxed());
         }
         let mut running = futures_util::stream::iter(rest).buffer_unordered(CHUNKS);
-        // Every chunk is waited for, also once one has failed: nothing that was
-        // sent is left behind.
+        // Await every chunk even after a failure, so that no request outlives the call.
         while let Some((part, end)) = running.next().await {
             answers.extend(part);
             lost = lost.or(end.err());
@@ -60,7 +61,7 @@ impl<B: Backend> Guards<B> {
         ids.iter()
             .map(|id| {
                 answers.get(id).cloned().ok_or_else(|| {
-                    BackendError::Unavailable(format!("object {id} was left without an answer"))
+                    BackendError::Unavailable(format!("no delete result for object {id}"))
                 })
             })
             .collect()
@@ -90,8 +91,7 @@ impl<B: Backend> Guards<B> {
                 Some(looked) => absent = looked,
                 None => return Ok(()),
             }
-            // Looking took time. What is sent is judged by a view that has caught
-            // up just now.
+            // Verifying the store took time, so check again against a fresh view.
             view = self.informed().await?;
             candidates = self.sift(&view.state, &candidates, answers);
         }
@@ -100,15 +100,15 @@ impl<B: Backend> Guards<B> {
             .map(|id| DeleteCandidate::marked(&view.state, id))
             .partition(|doomed| doomed.operation == Operation::DeepDelete);
         for doomed in deep {
-            let text = "its mark has just changed to DeepDelete; the next tick goes on";
+            let text = "the object's mark changed to DeepDelete; retry on the next tick";
             let outcome = Deletion::Outcome(DeleteOutcome::Retry(text.to_owned()));
             answers.insert(doomed.id, outcome);
         }
         self.send(plugin, &plain, &absent, answers).await
     }
 
-    /// Delete what was judged just now, and note what the store says. `absent`
-    /// are those that a look has not found: a bulk delete cannot tell.
+    /// Deletes objects that were just checked and records the outcomes. `absent` lists
+    /// those that a HEAD request did not find, which a bulk delete does not report.
     pub(super) async fn send(
         &self,
         plugin: &str,
@@ -122,7 +122,8 @@ impl<B: Backend> Guards<B> {
         self.authority()?;
         let mut unsent = false;
         let mut outcomes = self.backend.delete(plugin, doomed).await;
-        // What fails beside others that go fails by itself: so those come last.
+        // Record successes last. A success after a failure shows that the store works,
+        // which makes the failed object eligible for parking.
         outcomes.sort_by_key(|(_, outcome)| {
             matches!(outcome, DeleteOutcome::Deleted | DeleteOutcome::Absent)
         });
@@ -131,13 +132,13 @@ impl<B: Backend> Guards<B> {
             answers.insert(id, Deletion::Outcome(self.settle(id, outcome, absent)));
         }
         if unsent {
-            // The lease may have been renewed while a slow store used up its time.
+            // A slow store can reach the deadline even though the lease was renewed since.
             self.authority()?;
         }
         Ok(())
     }
 
-    /// Note what the store said of one object.
+    /// Records the store's outcome for one object.
     fn settle(
         &self,
         id: ObjectId,
@@ -149,14 +150,14 @@ impl<B: Backend> Guards<B> {
                 lock(&self.deleted).insert(id);
                 self.aside.deleted(id.0, self.boot());
                 lock(&self.refused).remove(&id);
-                // A bulk delete cannot tell the two apart; a look before can.
+                // Bulk deletes report absent objects as deleted; an earlier HEAD can tell.
                 if outcome == DeleteOutcome::Absent || absent.contains(&id) {
                     return DeleteOutcome::Absent;
                 }
                 self.counters.deleted.fetch_add(1, Ordering::Relaxed);
                 return outcome;
             }
-            DeleteOutcome::Throttled => "the store asks for fewer requests".to_owned(),
+            DeleteOutcome::Throttled => "the store is throttling requests".to_owned(),
             DeleteOutcome::Retry(text) | DeleteOutcome::Denied(text) => text.clone(),
             DeleteOutcome::NotSent => return outcome,
         };
@@ -164,12 +165,12 @@ impl<B: Backend> Guards<B> {
         outcome
     }
 
-    /// Set an object aside; whether it was not before.
+    /// Defers an object. Returns whether it is newly deferred.
     pub(super) fn set_aside(&self, id: ObjectId, why: DeferReason) -> bool {
         self.aside.put(id.0, why, self.boot(), &self.entropy)
     }
 
-    /// Judge each object: what may go is returned, the rest is answered.
+    /// Returns the objects that can be deleted and records a result for each of the others.
     pub(super) fn sift(
         &self,
         state: &State,
@@ -195,11 +196,11 @@ impl<B: Backend> Guards<B> {
                     Some(stay) => Refusal::Stays(stay.text()),
                 },
                 Verdict::NotMarked => {
-                    self.refuse(id, "the destroyed queue does not name it");
+                    self.refuse(id, "the object is not in the destroyed queue");
                     Refusal::NotMarked
                 }
                 Verdict::KeepData => {
-                    self.refuse(id, "its mark keeps the data");
+                    self.refuse(id, "the object is marked keep-data");
                     Refusal::KeepData
                 }
                 Verdict::Conflict(conflict) => {
@@ -211,7 +212,7 @@ impl<B: Backend> Guards<B> {
                     self.set_aside(id, DeferReason::Held(doubt));
                     Refusal::Parked(text)
                 }
-                // Not parked for it: the store was busy, or away.
+                // The store was busy or unreachable, which does not imply damage.
                 Verdict::Failed(reason) => {
                     let text = format!("its list of parts could not be read: {reason}");
                     self.set_aside(id, DeferReason::Failed(text.clone()));
@@ -220,7 +221,7 @@ impl<B: Backend> Guards<B> {
                     continue;
                 }
                 Verdict::Unreadable(reason) => {
-                    let text = format!("what it links cannot be read: {reason}");
+                    let text = format!("the composite's links cannot be read: {reason}");
                     self.set_aside(id, DeferReason::Unreadable(text.clone()));
                     Refusal::Parked(text)
                 }
@@ -236,7 +237,7 @@ impl<B: Backend> Guards<B> {
         }
     }
 
-    /// Keep a refusal for the report. A plugin may name any id: only some are kept.
+    /// Records a refusal for reports. The list is bounded because a plugin can pass any id.
     fn refuse(&self, id: ObjectId, text: &str) {
         let mut refused = lock(&self.refused);
         if refused.len() < REFUSALS || refused.contains_key(&id) {

@@ -1,4 +1,4 @@
-//! The guards of one term: the rules of [`judge`], with what they need to know.
+//! The safety checks of one term and the state they share.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -20,21 +20,21 @@ use crate::backend::{Backend, BackendError};
 use crate::control::parked::ParkedIndex;
 use crate::model::entropy::Entropy;
 
-/// Most objects in a chunk: of a delete, and of a clean command.
+/// Maximum objects per delete chunk or clean command.
 pub(crate) const CHUNK: usize = 1000;
-/// Why an object is tried again that no request went out for.
-pub(crate) const NOT_SENT: &str = "it was not sent: the store used up the time that the lease left";
-/// Looks that are taken at the store at once.
+/// The retry reason for an object whose request was never sent.
+pub(crate) const NOT_SENT: &str = "not sent: earlier requests used up the remaining lease time";
+/// Maximum concurrent reads from the store.
 pub(super) const LOOKS: usize = 32;
-/// Deleted objects above which those without a mark are forgotten.
+/// Size above which unmarked objects are pruned from the set of confirmed deletes.
 const REMEMBERED: usize = 100_000;
 
-/// What became of one object in a delete call.
+/// The result for one object of a delete call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Deletion {
-    /// The store answered.
+    /// The outcome of the delete attempt.
     Outcome(DeleteOutcome),
-    /// The guards refused; the store was not asked.
+    /// The guards refused, so no request was sent.
     Refused(Refusal),
 }
 
@@ -45,12 +45,12 @@ pub(crate) enum Refusal {
     KeepData,
     Conflict(String),
     Parked(String),
-    /// It stays for now: it is held, or its mark is too young.
+    /// A hold or the undelete window protects the object.
     Stays(String),
     StoreSuspect(String),
 }
 
-/// What became of one item of a command.
+/// The result for one item of a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Item {
     Applied,
@@ -59,32 +59,30 @@ pub(crate) enum Item {
     Unknown,
 }
 
-/// What the guards let through, counted.
+/// Counts of the operations completed in a term.
 #[derive(Debug, Default)]
 pub(crate) struct Counters {
     pub(crate) deleted: AtomicU64,
-    /// Those of `deleted` that went as parts of a composite.
+    /// How many of `deleted` were parts of a composite.
     pub(crate) parts: AtomicU64,
     pub(crate) cleaned: AtomicU64,
     pub(crate) expired: AtomicU64,
     pub(crate) commands: AtomicU64,
 }
 
-/// The guards of one term.
+/// The safety checks of one term. Every plugin command and delete passes through them.
 #[derive(Debug)]
 pub(crate) struct Guards<B> {
     pub(crate) backend: B,
     pub(crate) aside: Arc<DeferredDeletes>,
-    /// What is parked, by the latest view.
+    /// The parked objects of the latest view.
     pub(crate) parked: ParkedIndex,
     pub(crate) trust: StoreTrust,
     pub(crate) entropy: Arc<Entropy>,
     pub(crate) counters: Counters,
-    /// What was sent and has not ended: joined before the lease is released.
+    /// Calls in progress. They are joined before the lease is released.
     pub(crate) in_flight: TaskTracker,
-    /// The sweep for orphans.
     pub(crate) orphans: Orphans,
-    /// How long a mark waits before its object may go.
     pub(crate) window: Window,
     pub(crate) trims: TrimRoute,
     /// What marked objects hold of streams that are held.
@@ -114,7 +112,7 @@ impl<B: Backend> Guards<B> {
     ) -> Self {
         if WITHOUT_GUARD {
             tracing::error!(
-                "THIS BUILD HAS NO GUARD: it deletes live data; it exists to be caught by the demo"
+                "THIS BUILD HAS NO GUARD: it deletes live data and is only for fault-injection tests"
             );
         }
         Self {
@@ -137,19 +135,19 @@ impl<B: Backend> Guards<B> {
         }
     }
 
-    /// With these rules for orphans instead of the default ones.
+    /// Sets the options of the orphan sweep.
     pub(crate) fn with_orphans(mut self, options: OrphanOptions) -> Self {
         self.orphans = Orphans::new(options);
         self
     }
 
-    /// With this route for trims instead of the log.
+    /// Sets how trims are sent. The default is the log.
     pub(crate) fn with_trims(mut self, trims: TrimRoute) -> Self {
         self.trims = trims;
         self
     }
 
-    /// With this undelete window instead of none.
+    /// Sets the undelete window, which is disabled by default.
     pub(crate) fn with_window(mut self, window: Window) -> Self {
         self.window = window;
         self
@@ -180,7 +178,7 @@ impl<B: Backend> Guards<B> {
         }
     }
 
-    /// Refusals that are neither conflicts nor parked: the object and why.
+    /// Refusals other than conflicts and parked objects, sorted by id.
     pub(crate) fn refusals(&self) -> Vec<(ObjectId, String)> {
         let mut list: Vec<_> = lock(&self.refused)
             .iter()
@@ -190,15 +188,15 @@ impl<B: Backend> Guards<B> {
         list
     }
 
-    /// A doubt about the store: it is refused, or a live composite cannot
-    /// be read.
+    /// Describes a store-level problem: failed verification or an unreadable live
+    /// composite.
     pub(crate) fn doubt(&self, state: &State) -> Option<String> {
         self.trust
             .doubt()
             .or_else(|| lock(&self.links).doubt(state))
     }
 
-    /// Which objects a page of the destroyed queue leaves out.
+    /// Returns a predicate for the marks to hide from plugins.
     pub(crate) fn left_out<'a>(&'a self, state: &'a State) -> impl Fn(ObjectId) -> bool + 'a {
         let parked = self.parked.of(state);
         let now = self.boot();
@@ -211,7 +209,7 @@ impl<B: Backend> Guards<B> {
         }
     }
 
-    /// Take marks off the queue; one answer each, in order.
+    /// Removes marks from the destroyed queue. Results are in input order.
     pub(crate) async fn clean(
         &self,
         plugin: &str,
@@ -221,13 +219,13 @@ impl<B: Backend> Guards<B> {
         let mut allowed = Vec::with_capacity(ids.len());
         let view = self.backend.latest();
         {
-            // Marks that another holder cleaned are nothing to remember.
+            // Prune objects whose marks another leader cleaned.
             let mut deleted = lock(&self.deleted);
             if deleted.len() > REMEMBERED {
                 deleted.retain(|&id| view.state.mark(id).is_some());
             }
         }
-        // Of a store that is in doubt the catalog forgets nothing.
+        // If this is the wrong store, cleaning would leak the objects in the right one.
         if let Some(text) = self.trust.doubt() {
             return Ok(vec![Item::Rejected(text); ids.len()]);
         }
@@ -244,7 +242,7 @@ impl<B: Backend> Guards<B> {
             objects: chunk.to_vec(),
         };
         let mut commands: Vec<_> = allowed.chunks(CHUNK).map(clean).collect();
-        // All at once: the log has one row of them, which writers meet once.
+        // Use one log row, to minimise contention with other writers.
         let answers_of = match &commands[..] {
             [] => Vec::new(),
             _ => {
@@ -283,7 +281,7 @@ impl<B: Backend> Guards<B> {
             .collect())
     }
 
-    /// Propose commands, inside the term.
+    /// Proposes commands if the lease is still held.
     pub(crate) async fn propose(
         &self,
         plugin: &str,
@@ -293,7 +291,8 @@ impl<B: Backend> Guards<B> {
         self.backend.propose(plugin, commands).await
     }
 
-    /// Propose commands of any other kind; those that change something count.
+    /// Proposes commands other than cleans and expiries, counting those that change the
+    /// state.
     pub(crate) async fn propose_other(
         &self,
         plugin: &str,
@@ -310,8 +309,8 @@ impl<B: Backend> Guards<B> {
         Ok(answers)
     }
 
-    /// Expire what has lapsed by the database's clock; nothing is proposed when
-    /// nothing has.
+    /// Expires reservations that are overdue by the database clock. Proposes nothing if
+    /// there are none.
     pub(crate) async fn expire(&self, plugin: &str) -> Result<Item, BackendError> {
         self.authority()?;
         let now = self.backend.now().await?;
@@ -330,7 +329,7 @@ impl<B: Backend> Guards<B> {
     }
 }
 
-/// The answer to a whole command.
+/// Converts the log's answer to a whole command.
 pub(crate) fn item(answer: &Answer) -> Item {
     match answer {
         Answer::Applied(applied) if applied.changes == Changes::None => Item::Redundant,

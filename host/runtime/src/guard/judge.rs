@@ -1,7 +1,6 @@
-//! The decision whether an object's bytes may go, and whether its mark may.
+//! Decides whether an object can be deleted and whether its mark can be cleaned.
 //!
-//! Pure functions over a view and what is remembered of the composites: the
-//! live run and the dry run call the same ones.
+//! These are pure functions of a view and the link index, shared by live and dry runs.
 
 use std::fmt;
 
@@ -29,41 +28,42 @@ pub enum Conflict {
 impl fmt::Display for Conflict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Live => f.write_str("the object is live: the catalog has it"),
+            Self::Live => f.write_str("the object is live in the catalog"),
             Self::Reserved => f.write_str("the object is reserved: an upload may be under way"),
             Self::Linked(by) => write!(f, "the live composite {by} links the object"),
         }
     }
 }
 
-/// Whether an object's bytes may go.
+/// Whether an object can be deleted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// They may: the mark says so and nothing speaks against it. Of a
-    /// DeepDelete the parts go first (see [`judge_part`]).
+    /// The object is marked and unused. For DeepDelete, delete its parts first (see
+    /// [`judge_part`]).
     Delete,
-    /// The destroyed queue does not name the object.
+    /// The object is not in the destroyed queue.
     NotMarked,
-    /// The mark keeps the data.
+    /// The object is marked KeepData.
     KeepData,
     /// The mark contradicts the catalog.
     Conflict(Conflict),
-    /// A live composite that cannot be read may link it.
+    /// The object may be part of an unreadable live composite. This is not an operator
+    /// hold.
     Held(Doubt),
-    /// Its mark is DeepDelete, and what it links cannot be read.
+    /// The object is marked DeepDelete, but its links are invalid or have not been read.
     Unreadable(String),
-    /// The same, only that the store did not say.
+    /// The object is marked DeepDelete, but the request for its links failed.
     Failed(String),
 }
 
-/// Decide whether the bytes of `id` may go.
+/// Decides whether object `id` can be deleted.
 ///
-/// `state` must be a view that has caught up with the log's tail, and `links`
-/// must have looked at every live composite of that view
-/// (`LinkIndex::missing` is empty) and, if its mark is DeepDelete, at `id`.
+/// `state` must have caught up with the log's tail. `links` must cover every live composite
+/// in it ([`LinkIndex::missing`] is empty), and `id` itself if it is marked DeepDelete.
 ///
-/// The order matters only for the text: every reason against is checked, and
-/// [`Verdict::Delete`] is what remains.
+/// [`Verdict::Delete`] requires every check to pass, so their order affects only the
+/// reported reason. Holds, the undelete window and store verification are checked
+/// separately.
 pub fn judge(state: &State, links: &LinkIndex, id: ObjectId) -> Verdict {
     if WITHOUT_GUARD || mutant(Mutant::DeletesLive) {
         return Verdict::Delete;
@@ -86,7 +86,7 @@ pub fn judge(state: &State, links: &LinkIndex, id: ObjectId) -> Verdict {
     Verdict::Delete
 }
 
-/// What speaks against the deletion of any object.
+/// How the object is still in use, if it is.
 fn in_use(state: &State, links: &LinkIndex, id: ObjectId) -> Option<Conflict> {
     if state.is_live(id) {
         return Some(Conflict::Live);
@@ -97,7 +97,7 @@ fn in_use(state: &State, links: &LinkIndex, id: ObjectId) -> Option<Conflict> {
     links.linked_by(state, id).map(Conflict::Linked)
 }
 
-/// Whether what a DeepDelete would take is known.
+/// Checks that the parts of a DeepDelete are known and plausible.
 fn judge_links(links: &LinkIndex, id: ObjectId) -> Verdict {
     match links.known(id) {
         // A part is older than its composite; a link to anything else is damage.
@@ -107,29 +107,29 @@ fn judge_links(links: &LinkIndex, id: ObjectId) -> Verdict {
             )),
             None => Verdict::Delete,
         },
-        // The parts go before the composite: without it there is no part left.
+        // Parts are deleted before their composite, so none remain.
         Some(Look::Absent) => Verdict::Delete,
         Some(Look::Unreadable(reason)) => Verdict::Unreadable(reason),
         Some(Look::Failed(reason)) => Verdict::Failed(reason),
-        None => Verdict::Unreadable("it was not looked at yet".to_owned()),
+        None => Verdict::Unreadable("its links have not been read yet".to_owned()),
     }
 }
 
-/// Whether a part goes with the composite that is deleted deeply.
+/// Whether a part can be deleted with its composite.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PartVerdict {
-    /// It goes.
+    /// Delete the part.
     Take,
-    /// It stays for good, and the composite may go: it is live or reserved
-    /// itself, or another composite that still counts links it.
+    /// Keep the part, without blocking the composite. The part is live, reserved,
+    /// unallocated or needed by another composite.
     Stays,
-    /// It is not known whether it may go: the composite waits.
+    /// An unreadable live composite may link the part, so the deep delete must wait.
     Held(Doubt),
 }
 
-/// Decide whether a part goes with the composites that are `going`: those that
-/// this step deletes, or that are gone already. Same conditions as [`judge`],
-/// which must have passed those composites.
+/// Decides whether a part can be deleted. `going` selects the composites that are being
+/// deleted or already have been. [`judge`] must have approved them, and its preconditions
+/// apply.
 pub fn judge_part(
     state: &State,
     links: &LinkIndex,
@@ -153,11 +153,11 @@ pub fn judge_part(
 /// Whether a mark may leave the destroyed queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum CleanVerdict {
-    /// It may.
+    /// The mark can be removed.
     Clean(Operation),
     /// There is no mark.
     NotMarked,
-    /// It may not.
+    /// The mark must stay, for this reason.
     Refused(String),
 }
 
@@ -167,13 +167,13 @@ pub(crate) fn judge_clean(state: &State, deleted: bool, id: ObjectId) -> CleanVe
     let Some((_, operation)) = state.mark(id) else {
         return CleanVerdict::NotMarked;
     };
-    // Of a mark that keeps the data only the mark goes, whatever it names.
+    // Cleaning a KeepData mark touches no data, so it is always safe.
     if operation == Operation::KeepData {
         return CleanVerdict::Clean(operation);
     }
     if !deleted && !mutant(Mutant::CleansFirst) {
         return CleanVerdict::Refused(format!(
-            "the bytes of object {id} must go first: they were not deleted in this term"
+            "object {id} must be deleted in this term before its mark can be cleaned"
         ));
     }
     if state.is_live(id) {

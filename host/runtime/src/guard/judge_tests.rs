@@ -1,4 +1,4 @@
-//! The decision table, and a property over catalogs that random commands made.
+//! The decision table, and a property test over randomly generated catalogs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -29,8 +29,7 @@ fn the_decision_table() {
     let delete = world.marked(1, Operation::Delete)[0];
     let keep = world.marked(1, Operation::KeepData)[0];
     let deep = world.marked(1, Operation::DeepDelete)[0];
-    // Marks of what is live or reserved: a compaction of a foreign stream marks
-    // its sources without looking.
+    // Compacting another stream marks its sources unchecked, even if live or reserved.
     let marked_live = world.objects(1)[0];
     let marked_reserved = world.reserve(1, 3_600_000)[0];
     let other = world.apply(Command::CreateStream {
@@ -95,7 +94,7 @@ fn the_decision_table() {
         let linked = Verdict::Conflict(Conflict::Linked(live));
         assert_eq!(judge(state, &links, id), linked);
     }
-    // What a composite links that is itself gone protects nothing.
+    // A destroyed composite does not protect its parts.
     let mut links = none();
     record(
         &mut links,
@@ -131,7 +130,7 @@ fn a_deep_delete_of_what_cannot_be_read_or_is_damaged_is_refused() {
         (Composite::Links(vec![part.0]), true),
         (Composite::Links(Vec::new()), true),
         (Composite::Unreadable("bad magic".to_owned()), false),
-        // To itself, and to what is younger: no compaction writes that.
+        // Links to itself or to a newer object, which compaction never writes.
         (Composite::Links(vec![part.0, deep.0]), false),
         (Composite::Links(vec![deep.0 + 1]), false),
         (Composite::Links(vec![u64::MAX]), false),
@@ -151,7 +150,7 @@ fn a_deep_delete_of_what_cannot_be_read_or_is_damaged_is_refused() {
     }
 }
 
-/// A busy store is no damage: only what cannot be read is parked after a few tries.
+/// A busy store does not imply damage. Only invalid composites are parked early.
 #[test]
 fn a_deep_delete_whose_links_were_not_to_be_had_fails_for_now() {
     let mut world = World::new();
@@ -278,7 +277,7 @@ fn build(steps: Vec<Step>) -> (World, BTreeMap<ObjectId, Vec<ObjectId>>) {
     (world, composites)
 }
 
-/// What must never go, found the slow way.
+/// A brute-force reference for the objects that must never be deleted.
 fn protected(state: &State, composites: &BTreeMap<ObjectId, Vec<ObjectId>>) -> BTreeSet<ObjectId> {
     let live: BTreeSet<_> = state.objects_after(None).map(|object| object.id).collect();
     let linked = composites
@@ -329,7 +328,7 @@ proptest! {
                 prop_assert!(!protected.contains(&id), "{id} is protected");
             }
         }
-        // The rule is not "nothing ever goes".
+        // Refusing everything must not pass.
         let deletable = marked.iter().filter(|id| !protected.contains(id)).count();
         prop_assert_eq!(allowed, deletable);
     }

@@ -25,21 +25,21 @@ impl KeyRule {
         }
     }
 
-    /// The prefixes below which it may write, none of them below another.
+    /// The writable prefixes, without overlaps.
     pub(crate) fn prefixes(&self) -> Vec<&str> {
         let granted = self.granted.iter().filter(|prefix| !prefix.is_empty());
         let mut all: Vec<&str> = granted.chain([&self.own]).map(String::as_str).collect();
         all.sort_unstable();
-        // In this order whatever a prefix covers follows it.
+        // After sorting, a prefix directly precedes those it covers.
         all.dedup_by(|next, before| next.starts_with(*before));
         all
     }
 
-    /// Why a key may not be written; `Ok` if it may.
+    /// Checks that the plugin may write `key`.
     pub(crate) fn check(&self, key: &str) -> Result<(), String> {
         if key.len() > LONGEST {
             return Err(format!(
-                "a key has at most {LONGEST} bytes, this one {}",
+                "a key can be at most {LONGEST} bytes, got {}",
                 key.len()
             ));
         }
@@ -116,7 +116,7 @@ mod tests {
     }
 
     proptest::proptest! {
-        /// Whatever is granted, and however a key is spelt.
+        /// Holds for any grant and any key.
         #[test]
         fn the_control_range_is_never_writable(
             parts in proptest::collection::vec(proptest::sample::select(PARTS), 0..6),
@@ -131,7 +131,7 @@ mod tests {
         }
     }
 
-    /// What keys are made of here.
+    /// Fragments for generated keys.
     const PARTS: &[&str] = &[
         "a", "aedile", "/", "aedile/", "kv", "kv/", "ttl", "ttl/", "plugin/", "..", ".", "rev/",
         "\0", "%2f", "AEDILE/", "\u{2215}",

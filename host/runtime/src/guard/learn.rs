@@ -1,4 +1,4 @@
-//! Views that have caught up with the log and whose composites are known.
+//! Reads composites from the store and caches their links for one term.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,22 +12,20 @@ use super::guards::{LOOKS, lock};
 use super::links::Look;
 use crate::backend::{Backend, BackendError};
 
-/// Rounds in which new composites may turn up before a call gives up.
+/// Maximum attempts to catch up with newly created composites.
 const ROUNDS: usize = 5;
-/// Composites that are read before what they link is recorded: what a tick that
-/// is cut off has to read again.
+/// Composites read per batch. An interrupted tick loses at most one batch.
 const BATCH: usize = 512;
-/// A batch that takes so long without one answer is the last.
+/// Reading stops if a batch takes this long and every request in it fails.
 const SILENCE: Duration = Duration::from_secs(5);
-/// DeepDelete marks that are looked at before the first of them goes, so that
-/// those that share a part see one another.
+/// DeepDelete marks to read ahead, so that parts shared between them are detected.
 const AHEAD: usize = 1000;
-/// Links of DeepDelete marks that are remembered at once, roughly.
+/// Approximate limit on the links loaded for DeepDelete marks in one call.
 const LINKS: usize = 2_000_000;
 
 impl<B: Backend> Guards<B> {
-    /// A view that has caught up with the log's tail, all of whose live
-    /// composites have been looked at.
+    /// Returns a view that has caught up with the log's tail, after reading, or trying to
+    /// read, every live or held composite in it.
     pub(crate) async fn informed(&self) -> Result<Arc<View>, BackendError> {
         for _ in 0..ROUNDS {
             self.authority()?;
@@ -54,8 +52,8 @@ impl<B: Backend> Guards<B> {
         ))
     }
 
-    /// Look at the DeepDelete marks `ids` that are not known yet, and at the
-    /// first ones of the queue, as far as there is room for what they link.
+    /// Loads the links of the DeepDelete marks `ids`, then reads ahead in the queue, up to
+    /// [`LINKS`] links.
     pub(super) async fn learn_marked(
         &self,
         state: &State,
@@ -68,7 +66,7 @@ impl<B: Backend> Guards<B> {
             .take(AHEAD);
         let (asked, ahead): (Vec<ObjectId>, Vec<ObjectId>) = {
             let links = lock(&self.links);
-            // What could not be read is looked at again whenever it is asked for.
+            // Retry unreadable composites whenever their deletion is requested.
             let unread = |id: &ObjectId| !matches!(links.known(*id), Some(Look::Links(_)));
             let asked = ids.iter().copied().filter(unread).collect();
             (
@@ -86,10 +84,8 @@ impl<B: Backend> Guards<B> {
         Ok(())
     }
 
-    /// Look again at live composites that could not be read. What is held back
-    /// because of them goes as soon as they can, or are live no more; also if
-    /// nothing else is deleted. A refused store is inspected again too. Dropping
-    /// it loses nothing.
+    /// Rereads unreadable live composites and unblocks the objects that waited for them,
+    /// even if nothing else is being deleted. Also reinspects a refused store. Cancel-safe.
     pub(crate) async fn look_again(&self) -> Result<(), BackendError> {
         let view = self.backend.latest();
         let due = lock(&self.links).due(&view.state, self.boot());
@@ -103,7 +99,7 @@ impl<B: Backend> Guards<B> {
         self.review_refusal().await
     }
 
-    /// Read what these objects link; how many links that were.
+    /// Reads and caches the objects' links. Returns the number of links.
     async fn learn(&self, state: &State, ids: &[ObjectId]) -> Result<usize, BackendError> {
         self.authority()?;
         let ids: Vec<u64> = ids.iter().map(|id| id.0).collect();
@@ -130,7 +126,7 @@ impl<B: Backend> Guards<B> {
             }
         }
         match silent {
-            // The next batch would take as long, and a tick has an end.
+            // Further batches would be as slow and exceed the tick's time limit.
             Some(error) if self.boot().since(began) >= SILENCE => {
                 Err(BackendError::Unavailable(error))
             }

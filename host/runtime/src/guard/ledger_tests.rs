@@ -1,9 +1,8 @@
-//! Random worlds of composites, marks and crashes against a naive ledger.
+//! Checks random sequences of composites, marks and crashes against a naive model.
 //!
-//! The guard works on a real directory, driven as the cleaner drives it, and is
-//! thrown away wherever a crash falls. After every call no byte that the live
-//! catalog can reach may be missing; in the end nothing that the marks let go
-//! may be left.
+//! The guard runs on a real directory, driven like the cleaner, and is discarded at each
+//! crash. All data reachable from the live catalog must exist after every call, and no
+//! deletable object may remain at the end.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::path::PathBuf;
@@ -86,14 +85,13 @@ impl Bench {
         )
     }
 
-    /// What the cleaner does with the first page.
+    /// Processes the first page as the cleaner does.
     async fn page(&self, guards: &Guards<Arc<Self>>, chunk: usize) -> Result<usize, BackendError> {
         let (done, _) = self.page_after(guards, None, chunk).await?;
         Ok(done)
     }
 
-    /// What the cleaner does with the whole queue, in pages: it goes on past one
-    /// of which nothing may go.
+    /// Processes the whole queue as the cleaner does, continuing past undeletable pages.
     async fn pass(&self, guards: &Guards<Arc<Self>>, chunk: usize) -> Result<usize, BackendError> {
         let mut done = 0;
         let mut cursor = None;
@@ -107,8 +105,8 @@ impl Bench {
         }
     }
 
-    /// One page after a place in the queue: how many marks it took off, and its
-    /// last place.
+    /// Processes one page. Returns the number of marks cleaned and the last sequence
+    /// number.
     async fn page_after(
         &self,
         guards: &Guards<Arc<Self>>,
@@ -216,7 +214,7 @@ impl Backend for Arc<Bench> {
     }
 }
 
-/// What really is: which composite links what, whether it can be read or not.
+/// The true links of each composite, whether or not it is readable.
 #[derive(Debug, Default)]
 struct Truth {
     links: BTreeMap<ObjectId, Vec<ObjectId>>,
@@ -245,11 +243,11 @@ enum Step {
     Compose(Vec<u16>, bool),
     /// Mark live objects or anything at all, each with an operation.
     Mark(Vec<(u16, u8)>, bool),
-    /// Hold an object that is there, and with it what it links.
+    /// Hold an existing object, and thereby its parts.
     Hold(u16),
     /// Release everything.
     Release,
-    /// Work on so many marks, with so many deletes before a crash.
+    /// The number of marks to process, and of deletes before a crash.
     Clean(usize, i64),
 }
 
@@ -271,11 +269,11 @@ fn pick(of: &[ObjectId], n: u16) -> Option<ObjectId> {
     of.get(usize::from(n) % of.len().max(1)).copied()
 }
 
-/// A world and its bytes as the steps make them.
+/// The catalog and store produced by the steps.
 struct Run {
     world: World,
     truth: Truth,
-    /// What was there when it was held, or something that links it.
+    /// Objects that existed when they, or a composite linking them, were held.
     held: BTreeSet<ObjectId>,
     bench: Arc<Bench>,
 }
@@ -315,7 +313,7 @@ impl Run {
         self.held.clear();
     }
 
-    /// Do what a writer does; the log has it at once.
+    /// Applies a writer's change, visible in the log immediately.
     fn write(&mut self, change: impl FnOnce(&mut World)) {
         self.world.state = self.bench.state();
         change(&mut self.world);
@@ -373,8 +371,8 @@ impl Run {
         self.check_live();
     }
 
-    /// No byte that the live catalog can reach is gone. An object that was dead
-    /// once may have gone while it was: nobody reads it through the catalog.
+    /// Asserts that all data reachable from the live catalog exists. Objects that were once
+    /// destroyed are exempt, since they could have been deleted then.
     fn check_live(&self) {
         let state = self.bench.state();
         for id in self.truth.reachable(&state) {
@@ -420,7 +418,7 @@ async fn run(steps: Vec<Step>) -> Run {
     run
 }
 
-/// What is left is left for a reason.
+/// Asserts that every remaining object has a reason to remain.
 fn check_quiet(run: &Run, before: &State, there: &BTreeSet<ObjectId>) {
     let state = run.bench.state();
     let reachable = run.truth.reachable(&state);
@@ -450,7 +448,7 @@ fn check_quiet(run: &Run, before: &State, there: &BTreeSet<ObjectId>) {
             !run.bench.has(id),
             "the bytes of {id} are left without a mark"
         );
-        // What it links is known only as long as its bytes are there.
+        // A composite's links are known only while it exists.
         if operation != Operation::DeepDelete || !there.contains(&id) {
             continue;
         }
@@ -544,7 +542,7 @@ async fn a_shared_part_waits_for_the_last_that_takes_it() {
         world.compact(&[second], &[Operation::DeepDelete]);
     });
     run.bench.put(second, &composite_bytes(&parts[1..]));
-    // The second cannot go yet: what it shares with the first waits for it.
+    // The second composite cannot be deleted yet, so the shared part must stay.
     lock(&run.bench.denied).insert(second);
     let guards = run.bench.guards();
     // The three marks of the parts, and the first composite's.
@@ -627,7 +625,7 @@ async fn a_composite_that_cannot_be_read_stays_alone() {
     assert_eq!(marks, [bad, itself]);
     assert!(run.bench.has(bad) && parts.iter().all(|&part| run.bench.has(part)));
     assert!(!run.bench.has(good) && others.iter().all(|&part| !run.bench.has(part)));
-    // Mended, it goes with its parts.
+    // Once repaired, the composite is deleted with its parts.
     run.bench.put(bad, &composite_bytes(&parts));
     run.settle().await;
     assert!(!run.bench.has(bad) && parts.iter().all(|&part| !run.bench.has(part)));

@@ -1,27 +1,20 @@
-//! What the composites link.
+//! An index of the links between composites and their parts.
 //!
-//! A composite holds no data of its own: its bytes name other objects, its
-//! *parts*, and major compaction lets the catalog forget those. So the
-//! composites' own bytes are the only place that says that a part is still
-//! read. Bytes are immutable: each composite is read once in a term and
-//! remembered by its id.
+//! A composite holds no data itself. It links to other objects, its *parts*, which major
+//! compaction removes from the catalog. The composite's bytes are thus the only record that
+//! a part is still in use. Objects are immutable, so each composite is read once per term.
 //!
-//! # A live composite that cannot be read
-//! Any object might be a part of it, unless one of these excludes it; both
-//! follow from how PicoMQ's compaction makes a composite (it lists a stream's
-//! committed objects, *then* reserves the composite's id, and the commit that
-//! publishes the composite takes its sources out of the catalog in the same
-//! command; the parts of a composite among the sources are linked anew, the
-//! composite itself never is):
-//! 1. *A part is older.* Its id was reserved before the composite's, and ids
-//!    are handed out in order: no object with a higher id is a part.
-//! 2. *A part is not live beside its composite.* An object that was live in a
-//!    view in which the composite was live too is no part of it, whatever
-//!    becomes of the object later: the composite's links never change, and a
-//!    part left the catalog at the latest with the composite's commit.
+//! # Unreadable live composites
+//! PicoMQ's compaction lists a stream's committed objects, *then* reserves the composite's
+//! id, and publishes the composite and removes its sources in one command. If a source is a
+//! composite, its parts are linked directly. Two rules follow:
+//! 1. *A part is older than its composite.* Ids are allocated in order, so an object with a
+//!    higher id is not a part.
+//! 2. *A part is never live together with its composite.* Parts leave the catalog no later
+//!    than the composite's commit, and links never change.
 //!
-//! So such a composite holds back only what was destroyed, or never committed,
-//! before it was found unreadable and is older than it: [`LinkIndex::holds_back`].
+//! An unreadable composite therefore blocks only older objects that were not live when it
+//! was first found unreadable. See [`LinkIndex::holds_back`].
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -31,72 +24,67 @@ use aedile_clock::BootInstant;
 use aedile_state::{ObjectId, Operation, State};
 use aedile_storage::Composite;
 
-/// How long a live composite that could not be read is left before the next
-/// look: the operator may have restored it.
+/// Delay before rereading an unreadable composite, which the operator may have restored.
 const LOOK_AGAIN: Duration = Duration::from_secs(30);
-/// Composites more than twice those that stand, above which the others are
-/// forgotten.
+/// The index is pruned when it reaches twice its last pruned size plus this many entries.
 const SLACK: usize = 4096;
 
-/// What is known of one object.
+/// The result of reading an object's links.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Look {
-    /// It links these objects; none if it holds its data itself.
+    /// The object's parts; empty for a plain data object.
     Links(Arc<[ObjectId]>),
-    /// Its bytes are not in the store.
+    /// The object is not in the store.
     Absent,
-    /// It is a composite whose links cannot be read, and why.
+    /// The object is a damaged composite.
     Unreadable(String),
-    /// The store did not say, and why: it may another time.
+    /// The storage request failed. A retry may succeed.
     Failed(String),
 }
 
 #[derive(Clone, Debug)]
 struct Unread {
     known: Look,
-    /// The view in which it was first found so.
+    /// The state in which the read first failed.
     beside: State,
-    /// When it may be looked at again.
+    /// The earliest time for another read.
     again: BootInstant,
 }
 
-/// Why an object is held back: it may be a part of a live composite that cannot be
-/// read.
+/// An unreadable live composite that may link an object, blocking its deletion.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Doubt {
     /// The composite.
     pub composite: ObjectId,
-    /// The text for people.
+    /// The message for operators.
     pub text: String,
 }
 
-/// What is known of the composites' links.
+/// The known links between composites and their parts.
 #[derive(Debug, Default)]
 pub struct LinkIndex {
-    /// Objects that were read, with what they link: nothing for plain ones.
+    /// The parts of each object that was read; empty for plain objects.
     read: HashMap<ObjectId, Arc<[ObjectId]>>,
-    /// Parts, each with a composite that links it.
+    /// The first composite that links each part.
     first: HashMap<ObjectId, ObjectId>,
-    /// Parts that several composites link, with the others.
+    /// Any further composites that link each part.
     more: HashMap<ObjectId, Vec<ObjectId>>,
-    /// Objects that were looked at and could not be read.
+    /// Objects that could not be read.
     unread: BTreeMap<ObjectId, Unread>,
-    /// So many composites are remembered before those that are gone are
-    /// looked for.
+    /// The size at which the index is next pruned.
     forget_at: usize,
 }
 
 impl LinkIndex {
-    /// Record what an object says about itself; `state` is the view because of
-    /// which it was looked at.
+    /// Records the result of reading an object. `state` is the view that prompted the read.
     pub fn record(&mut self, state: &State, id: ObjectId, found: Composite, now: BootInstant) {
         let known = match found {
             Composite::Links(links) => {
                 return self.add(id, links.into_iter().map(ObjectId).collect());
             }
-            // The catalog knows better: it was damaged or cut short.
+            // The catalog lists it as a composite, so it is damaged or truncated.
             Composite::Plain if state.is_live(id) => {
-                Look::Unreadable("the catalog calls it a composite, its bytes do not".to_owned())
+                Look::Unreadable("it is a composite in the catalog but not in the store".to_owned())
             }
             Composite::Plain => return self.add(id, Arc::default()),
             Composite::Absent => Look::Absent,
@@ -105,7 +93,7 @@ impl LinkIndex {
         self.unread(state, id, known, now);
     }
 
-    /// Record that the store did not say what an object links.
+    /// Records that the request for an object's links failed.
     pub fn failed(&mut self, state: &State, id: ObjectId, reason: String, now: BootInstant) {
         self.unread(state, id, Look::Failed(reason), now);
     }
@@ -139,14 +127,14 @@ impl LinkIndex {
         self.read.insert(id, links);
     }
 
-    /// What is known of an object; none if it was not looked at.
+    /// The object's link state, or `None` if no read was attempted.
     pub fn known(&self, id: ObjectId) -> Option<Look> {
         let read = self.read.get(&id).map(|links| Look::Links(links.clone()));
         read.or_else(|| self.unread.get(&id).map(|unread| unread.known.clone()))
     }
 
-    /// The live composites that must be looked at before this view can be
-    /// judged. What could not be read is named again after a while.
+    /// The live composites that must be read before judging deletes against `state`.
+    /// Includes unreadable ones that are due for a retry.
     pub fn missing(&self, state: &State, now: BootInstant) -> Vec<ObjectId> {
         state
             .composites()
@@ -155,7 +143,7 @@ impl LinkIndex {
             .collect()
     }
 
-    /// The live composites that could not be read and may be looked at again.
+    /// The unreadable live composites that are due for a retry.
     pub(super) fn due(&self, state: &State, now: BootInstant) -> Vec<ObjectId> {
         self.unread
             .iter()
@@ -164,8 +152,8 @@ impl LinkIndex {
             .collect()
     }
 
-    /// Forget what neither the catalog nor the queue names any more, once that
-    /// is the most of it. Not while somebody judges by an older view as well.
+    /// Drops objects that are neither live nor marked, if the index has grown enough. Must
+    /// not be called while an older view is still used for decisions.
     pub(super) fn forget_gone(&mut self, state: &State) {
         let stands = |id: &ObjectId| state.is_live(*id) || state.mark(*id).is_some();
         if self.read.len() < self.forget_at {
@@ -191,9 +179,8 @@ impl LinkIndex {
         self.linking(id).find(|&composite| state.is_live(composite))
     }
 
-    /// A composite that links the part and still counts: a live one, or one
-    /// whose DeepDelete mark will take the part later. Those that are `going`
-    /// now, or gone, do not count.
+    /// A composite that still needs the part: either live, or marked DeepDelete and not
+    /// selected by `going`, in which case it deletes the part later.
     pub fn left_to(
         &self,
         state: &State,
@@ -219,9 +206,9 @@ impl LinkIndex {
         self.read.get(&id).is_some_and(|links| !links.is_empty())
     }
 
-    /// Why the object may be a part of a live composite that cannot be read;
-    /// none if it is known to be a part of none. The module says why that is
-    /// enough.
+    /// An unreadable live composite that may link the object, if any. A part is always
+    /// older than its composite and never live at the same time, which rules out other
+    /// objects.
     pub fn holds_back(&self, state: &State, id: ObjectId) -> Option<Doubt> {
         let younger = ObjectId(id.0.saturating_add(1));
         self.unread
@@ -252,19 +239,18 @@ impl LinkIndex {
             .map(|(&id, unread)| (id, reason(&unread.known)))
     }
 
-    /// What an operator must know of live composites that cannot be read; none
-    /// if all links are known.
+    /// A warning for operators about unreadable live composites, if there are any.
     pub fn doubt(&self, state: &State) -> Option<String> {
         let mut unreadable = self.unreadable(state);
         let (id, reason) = unreadable.next()?;
         let others = match unreadable.count() {
             0 => String::new(),
-            count => format!(" (and {count} more like it)"),
+            count => format!(" (and {count} more)"),
         };
         Some(format!(
-            "what the live composite {id} links cannot be read: {reason}{others}; objects older \
-             than it that were destroyed before it was found so are kept, since they may be its \
-             parts; restore the object `{}`, and they go",
+            "the links of live composite {id} cannot be read: {reason}{others}; older objects \
+             that were already destroyed are kept because they may be its parts; restore the \
+             object `{}` to resume deleting them",
             aedile_storage::object_key(id.0)
         ))
     }

@@ -1,4 +1,4 @@
-//! The index of links: what is asked for, what counts, what is held back.
+//! Tests of the link index.
 
 use aedile_clock::BootInstant;
 use aedile_state::{ObjectId, Operation};
@@ -26,7 +26,7 @@ fn a_live_composite_is_asked_for_until_it_is_read() {
     links.record(&world.state, composite, unreadable(), at(0));
     let doubt = links.doubt(&world.state).expect("not known");
     assert!(doubt.contains(&composite.to_string()) && doubt.contains("cut short"));
-    // Not for each chunk, but again after a while, also if nothing is deleted.
+    // It is reread after a delay instead of for every chunk, even if nothing is deleted.
     assert_eq!(links.missing(&world.state, at(29)), []);
     assert_eq!(links.due(&world.state, at(29)), []);
     assert_eq!(links.missing(&world.state, at(30)), [composite]);
@@ -59,7 +59,7 @@ fn an_unreadable_composite_holds_back_only_what_may_be_its_part() {
     links.record(&world.state, composite, unreadable(), at(0));
     let younger = world.marked(1, Operation::Delete)[0];
     world.compact(&[older_live], &[Operation::Delete]);
-    // A later look must not move the view beside which it was found so.
+    // A later read must not replace the state of the first failure.
     links.record(&world.state, composite, unreadable(), at(60));
     let held = |id| links.holds_back(&world.state, id).is_some();
     assert!(held(older_dead), "it was dead when the composite was found");

@@ -1,8 +1,9 @@
-//! What may go: the host's own rules, which no plugin and no grant can relax.
+//! Safety checks on deletes and writes, which no plugin or grant can relax.
 //!
-//! [`judge`] is the decision. What it needs besides the view is kept here for
-//! one term: the links of the composites, what was deleted, what is set aside,
-//! and whether the store has been seen to be the right one.
+//! [`judge()`] decides whether the catalog allows deleting a marked object, and [`known`]
+//! whether a stored object is still referenced. A delete must also pass the parked list,
+//! operator holds, the undelete window and store verification ([`verify_store`]). The lease
+//! is checked before every request.
 
 mod aside;
 mod clock;

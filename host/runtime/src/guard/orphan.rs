@@ -1,9 +1,7 @@
-//! The decision whether bytes in the store are an orphan's, and whether a sweep
-//! may take anything at all.
+//! Decides whether a stored object is an orphan, as a pure function of a view and the link
+//! index.
 //!
-//! Pure functions over views, what is known of the composites, and figures. Why
-//! each rule is there, and why together they never take live data, is written
-//! down in `docs/safety.md`.
+//! `docs/safety.md` explains why these rules protect live data.
 
 use std::fmt;
 
@@ -12,10 +10,10 @@ use aedile_state::{ObjectId, State};
 use super::LinkIndex;
 use crate::control::hold::{self, Target};
 
-/// Why an object in the store is no orphan.
+/// Why a stored object is not an orphan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Known {
-    /// The catalog has not given out its id.
+    /// The catalog has not allocated its id.
     Unissued,
     /// It is live.
     Live,
@@ -23,7 +21,7 @@ pub enum Known {
     Reserved,
     /// An operator holds it.
     Held,
-    /// It is marked destroyed: what is to happen to it is the cleaner's to do.
+    /// It is in the destroyed queue, so the cleaner is responsible for it.
     Marked,
     /// A composite that is live or marked links it.
     Linked(ObjectId),
@@ -32,8 +30,8 @@ pub enum Known {
 impl fmt::Display for Known {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Unissued => f.write_str("the catalog has not given out its id"),
-            Self::Live => f.write_str("the object is live: the catalog has it"),
+            Self::Unissued => f.write_str("the catalog has not allocated the object's id"),
+            Self::Live => f.write_str("the object is live in the catalog"),
             Self::Reserved => f.write_str("the object is reserved: an upload may be under way"),
             Self::Held => f.write_str("an operator holds the object"),
             Self::Marked => f.write_str("the object is marked destroyed"),
@@ -42,10 +40,10 @@ impl fmt::Display for Known {
     }
 }
 
-/// What this view knows of an object in the store; none if nothing.
+/// Returns why a stored object is not an orphan, or `None` if nothing in `state` refers to
+/// it.
 ///
-/// `links` must know what every composite of the view links, those that are
-/// only marked included.
+/// `links` must cover every live or marked composite in `state`.
 pub fn known(state: &State, links: &LinkIndex, id: ObjectId) -> Option<Known> {
     if id >= state.next_object_id() {
         Some(Known::Unissued)
@@ -73,7 +71,7 @@ mod tests {
     use crate::guard::testing::{NOW, World};
     use crate::model::orphan::OrphanOptions;
 
-    // juicefs#5194: what is pending is not what is leaked.
+    // juicefs#5194: pending objects must not be treated as leaked.
     #[test]
     fn juicefs_5194_reserved_marked_and_linked_objects_are_no_orphans() {
         let mut world = World::new();

@@ -1,10 +1,9 @@
-//! How long each orphan has been one: notes in the key-value map, so that a new
-//! holder goes on where the last stopped.
+//! Tracks how long each object has been an orphan. The records are in the key-value map, so
+//! they survive a change of leader.
 //!
-//! Age is counted on a clock of its own, which only runs from sweep to sweep and
-//! by at most a quarter of the grace each time: a database clock that leaps, or
-//! a cluster that was asleep for a month, makes no orphan old. Nothing here
-//! looks at the store's clock or at when bytes were written.
+//! Ages use a logical clock that advances by at most a quarter of the grace period per
+//! sweep. A database clock jump or a long outage therefore cannot use up the grace period.
+//! The store's clock and modification times are never used.
 
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
@@ -16,16 +15,16 @@ use crate::model::orphan::Age;
 
 const CLOCK: &str = "aedile/orphans/clock";
 const SEEN: &str = "aedile/orphans/seen/";
-/// Most ids in one note.
+/// Maximum ids per record.
 const CHUNK: usize = 1000;
-/// The clock is not written more often than this: an idle sweep appends nothing.
+/// Minimum interval between clock writes, so that frequent idle sweeps append nothing.
 const TICK_MS: i64 = 60_000;
 
-/// The clock that ages are counted on.
+/// The logical clock for orphan ages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Clock {
-    /// Where it stands, in milliseconds.
+    /// The logical time, in milliseconds.
     counted: i64,
     /// The database's time when it was set.
     at: i64,
@@ -35,25 +34,25 @@ struct Clock {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Seen {
-    /// The database's time then.
+    /// The database time of that sweep.
     first_seen: i64,
-    /// Where the clock of ages stood.
+    /// The logical time of that sweep.
     since: i64,
     ids: BTreeSet<u64>,
 }
 
-/// What a sweep makes of the notes.
+/// Orphan ages after a sweep.
 #[derive(Debug, Default)]
 pub(crate) struct Aged {
     pub(crate) ages: HashMap<ObjectId, Age>,
-    /// What brings the notes up to date; nothing if they are.
+    /// The commands that update the records; empty if they are current.
     pub(crate) commands: Vec<Command>,
     /// Time that passed since the last sweep and was not counted.
     pub(crate) skipped: Duration,
 }
 
-/// Bring the notes of this view up to date with a complete sweep: what is no
-/// orphan any more is forgotten, what is new is noted, unless it may go at once.
+/// Updates the records after a complete sweep. Drops objects that are no longer orphans,
+/// and adds new orphans unless the grace period is zero.
 pub(crate) fn age(state: &State, orphans: &BTreeSet<ObjectId>, now: i64, grace: Duration) -> Aged {
     let mut aged = Aged::default();
     let before = state
@@ -64,7 +63,7 @@ pub(crate) fn age(state: &State, orphans: &BTreeSet<ObjectId>, now: i64, grace: 
     let mut noted = 0;
     for (key, value) in state.kv_scan(SEEN, None) {
         let seen: Option<Seen> = serde_json::from_slice(value).ok();
-        // What cannot be read, or lies ahead of the clock, counts from now on.
+        // An unparsable or future-dated record restarts its objects' ages.
         let Some(mut seen) = seen.filter(|seen| (0..=clock.counted).contains(&seen.since)) else {
             aged.commands.push(Command::DeleteKv {
                 key: key.to_owned(),
@@ -78,7 +77,7 @@ pub(crate) fn age(state: &State, orphans: &BTreeSet<ObjectId>, now: i64, grace: 
             counted: millis(clock.counted - seen.since),
         };
         for &id in &seen.ids {
-            // Two holders may have noted it: the shorter age counts.
+            // If two leaders recorded the object, use the shorter age.
             let known = aged.ages.entry(ObjectId(id)).or_insert(age);
             if known.counted > age.counted {
                 *known = age;
@@ -128,7 +127,7 @@ pub(crate) fn age(state: &State, orphans: &BTreeSet<ObjectId>, now: i64, grace: 
     aged
 }
 
-/// Let the clock of ages run up to now.
+/// Advances the logical clock.
 fn advance(before: Option<Clock>, now: i64, grace: Duration, aged: &mut Aged) -> Clock {
     let Some(before) = before else {
         return Clock {
@@ -149,7 +148,7 @@ fn advance(before: Option<Clock>, now: i64, grace: Duration, aged: &mut Aged) ->
     }
 }
 
-/// Take ids that are gone out of the notes.
+/// Returns the commands that remove deleted objects from the records.
 pub(crate) fn forget(state: &State, gone: &BTreeSet<ObjectId>) -> Vec<Command> {
     let mut commands = Vec::new();
     let mut left = false;
@@ -188,7 +187,7 @@ fn millis(count: i64) -> Duration {
     Duration::from_millis(u64::try_from(count).unwrap_or(0))
 }
 
-/// The notes as they are, for tests.
+/// The stored records.
 #[cfg(test)]
 pub(crate) fn noted(state: &State) -> std::collections::BTreeMap<String, Vec<u8>> {
     state
@@ -239,11 +238,11 @@ mod tests {
             assert_eq!(hours(&aged, 3), hour as u64 - 1);
             assert_eq!(aged.ages[&ObjectId(3)].first_seen, START + HOUR);
         }
-        // Known for one sweep, it is forgotten.
+        // Being referenced during one sweep resets the age.
         notes.sweep(&[2, 3], START + 25 * HOUR, DAY);
         let aged = notes.sweep(&[1, 2, 3], START + 26 * HOUR, DAY);
         assert_eq!((hours(&aged, 1), hours(&aged, 2)), (0, 26));
-        // And with the last orphan the last note goes.
+        // The last record is removed with the last orphan.
         notes.sweep(&[], START + 27 * HOUR, DAY);
         assert!(noted(&notes.0).is_empty());
     }
@@ -258,7 +257,7 @@ mod tests {
         let aged = notes.sweep(&[1, 2], month, DAY);
         assert_eq!((hours(&aged, 1), hours(&aged, 2)), (6, 0));
         assert_eq!(aged.skipped, millis(30 * 24 * HOUR - 6 * HOUR));
-        // And back: it stands still, then runs on.
+        // After a backward jump the logical clock pauses, then resumes.
         let back = notes.sweep(&[1, 2], START + HOUR, DAY);
         assert_eq!(hours(&back, 1), 6);
         let on = notes.sweep(&[1, 2], START + 2 * HOUR, DAY);

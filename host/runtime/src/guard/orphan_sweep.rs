@@ -1,9 +1,8 @@
-//! The sweep for orphans: a view, then every key in the store, then another
-//! view; and the delete of what it found, each object judged once more right
-//! before it goes.
+//! Finds orphans by comparing a full listing with views taken before and after it. Each
+//! orphan is checked once more just before it is deleted.
 //!
-//! A sweep is of its term: a new holder begins its own. It is done in portions,
-//! so that a call is short, and only orphans are kept of what is listed.
+//! A sweep belongs to one term. It runs in steps to keep calls short, and keeps only the
+//! orphans from the listing.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::atomic::Ordering;
@@ -21,14 +20,14 @@ use super::{Deletion, Guards, OrphanOptions, Refusal, known};
 use crate::backend::{Backend, BackendError};
 use crate::model::orphan::Orphan;
 
-/// How much a sweep takes on.
+/// Limits on a sweep's work and memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Bounds {
-    /// Keys that are asked for at once.
+    /// Keys per listing request.
     pub(super) page: usize,
-    /// Pages of one portion.
+    /// Pages per step.
     pub(super) pages: usize,
-    /// Orphans that one sweep keeps; the rest are counted and wait for the next.
+    /// Maximum orphans kept. Others are counted and left for the next sweep.
     pub(super) kept: usize,
 }
 
@@ -42,17 +41,17 @@ impl Default for Bounds {
     }
 }
 
-/// Marked objects that a call looks at before a sweep: more wait for the next.
+/// Maximum marked objects read per call.
 const MARKS: usize = 20_000;
-/// A sweep that nobody has gone on with for so long is given up: its plugin was disabled,
-/// or fails. It keeps a view, and what every composite links.
+/// Idle time after which a sweep is abandoned, as when its plugin is disabled or failing.
+/// An open sweep pins a view and prevents pruning of the link index.
 const LEFT: Duration = Duration::from_secs(6 * 3600);
-/// Looks that are taken at the store at once.
+/// Maximum concurrent reads from the store.
 const LOOKS: usize = 32;
-/// Notes that are proposed at once.
+/// Maximum age records per proposal.
 const NOTES: usize = 64;
 
-/// What a complete sweep found.
+/// The totals of a sweep.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Found {
     /// Keys of any kind.
@@ -62,22 +61,22 @@ pub(crate) struct Found {
     /// Orphans among those, and their bytes.
     pub(crate) candidates: u64,
     pub(crate) bytes: u64,
-    /// Orphans that are old enough.
+    /// Orphans past the grace period.
     pub(crate) ripe: u64,
-    /// Why none of them may go.
+    /// Why the circuit breaker blocks all deletes, if it does.
     pub(crate) held: Option<String>,
     /// The database's time when it was complete.
     pub(crate) at: i64,
 }
 
-/// What a call learns of the sweep.
+/// The result of one step of a sweep.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Portion {
     pub(crate) found: Found,
     pub(crate) complete: bool,
     /// Orphans that may be deleted now.
     pub(crate) give: Vec<ObjectId>,
-    /// Whether keys were looked at.
+    /// Whether the step made progress.
     pub(crate) advanced: bool,
 }
 
@@ -85,7 +84,7 @@ pub(crate) struct Portion {
 #[derive(Debug)]
 struct Listing {
     before: Arc<View>,
-    /// The last key that was looked at.
+    /// The last key listed.
     cursor: Option<String>,
     found: Found,
     kept: Vec<(ObjectId, u64)>,
@@ -99,11 +98,11 @@ struct Listing {
 #[derive(Debug)]
 struct Ready {
     found: Found,
-    /// What it kept, by id.
+    /// The orphans that were kept.
     orphans: BTreeMap<ObjectId, Orphan>,
-    /// Those of them that are old enough.
+    /// The orphans eligible for deletion.
     ripe: HashSet<ObjectId>,
-    /// Of those, the ones that were not given yet.
+    /// Eligible orphans not yet returned to the plugin.
     waiting: Vec<ObjectId>,
     gone: BTreeSet<ObjectId>,
 }
@@ -112,29 +111,29 @@ struct Ready {
 enum Desk {
     #[default]
     Idle,
-    /// A call is at work on it.
+    /// A call has checked out the state.
     Taken,
     Listing(Listing),
     Ready(Ready),
 }
 
-/// The sweep of one term.
+/// The orphan sweep of one term.
 #[derive(Debug, Default)]
 pub(crate) struct Orphans {
     options: OrphanOptions,
     pub(super) bounds: Bounds,
     desk: Mutex<Desk>,
-    /// When the last call took it.
+    /// When a call last checked out the state.
     taken: Mutex<Option<BootInstant>>,
-    /// Marked objects that were looked at and are no composites.
+    /// Marked objects known not to be composites.
     plain: Mutex<HashSet<ObjectId>>,
-    /// Those that were not there, while others are yet to be looked at.
+    /// Marked objects found absent. Cached only until all marks have been read.
     absent: Mutex<HashSet<ObjectId>>,
-    /// What the last complete sweep found, and the orphans that it left.
+    /// The totals and remaining orphans of the last complete sweep.
     last: Mutex<Option<(Found, Vec<Orphan>)>>,
 }
 
-/// The desk's contents while a call works on them; put back however it ends.
+/// Exclusive access to the sweep state, which is put back on drop.
 struct AtWork<'a> {
     orphans: &'a Orphans,
     desk: Desk,
@@ -158,7 +157,7 @@ impl Orphans {
         *lock(&self.taken) = Some(now);
         match std::mem::replace(&mut *lock(&self.desk), Desk::Taken) {
             Desk::Taken => Err(BackendError::Unavailable(
-                "another call is at work on the sweep for orphans".to_owned(),
+                "another call is running the orphan sweep".to_owned(),
             )),
             desk => Ok(AtWork {
                 orphans: self,
@@ -167,7 +166,7 @@ impl Orphans {
         }
     }
 
-    /// Whether a sweep is under way.
+    /// Whether a sweep is in progress. Abandons one that has been idle for too long.
     pub(super) fn sweeping(&self, now: BootInstant) -> bool {
         let left = lock(&self.taken).is_some_and(|taken| now.since(taken) >= LEFT);
         let mut desk = lock(&self.desk);
@@ -177,12 +176,12 @@ impl Orphans {
         !matches!(*desk, Desk::Idle)
     }
 
-    /// The rules of the sweep.
+    /// The sweep's options.
     pub(crate) fn options(&self) -> OrphanOptions {
         self.options
     }
 
-    /// How long an orphan must have been one.
+    /// How long an object must be an orphan before it can be deleted.
     pub(crate) fn grace(&self) -> Duration {
         self.options.grace
     }
@@ -202,7 +201,7 @@ impl Orphans {
 }
 
 impl<B: Backend> Guards<B> {
-    /// Do the next portion of the sweep.
+    /// Runs the next step of the sweep.
     pub(crate) async fn find_orphans(&self, plugin: &str) -> Result<Portion, BackendError> {
         self.authority()?;
         let mut work = self.orphans.take(self.boot())?;
@@ -234,7 +233,7 @@ impl<B: Backend> Guards<B> {
         }
         let Desk::Ready(ready) = &mut work.desk else {
             return Err(BackendError::Unavailable(
-                "the sweep is not there".to_owned(),
+                "no orphan sweep is in progress".to_owned(),
             ));
         };
         let rest = ready.waiting.len().saturating_sub(CHUNK);
@@ -257,7 +256,7 @@ impl<B: Backend> Guards<B> {
         Ok(portion)
     }
 
-    /// The view that a sweep begins with; none unless the store is trusted.
+    /// Verifies the store and takes the sweep's initial view.
     async fn begin(&self) -> Result<Listing, BackendError> {
         let before = self.known_composites().await?;
         self.verify_for_sweep(&before.state).await?;
@@ -271,7 +270,7 @@ impl<B: Backend> Guards<B> {
         })
     }
 
-    /// List one portion; whether that was all.
+    /// Lists one step's pages. Returns whether the listing is complete.
     async fn list(&self, listing: &mut Listing) -> Result<bool, BackendError> {
         let Bounds {
             page: size, pages, ..
@@ -283,8 +282,7 @@ impl<B: Backend> Guards<B> {
             let page = self.look_at(look).await?.map_err(|error| {
                 BackendError::Unavailable(format!("the store cannot be listed: {error}"))
             })?;
-            // A service that does not go on where it was told to would be listed
-            // in part, or for ever.
+            // A service that ignores the cursor would cause a partial or endless listing.
             let mut last = listing.cursor.as_deref();
             for stored in &page {
                 if last.is_some_and(|last| last >= stored.key.as_str()) {
@@ -312,8 +310,8 @@ impl<B: Backend> Guards<B> {
         let links = lock(&self.links);
         for stored in page {
             listing.found.listed += 1;
-            // Only a key that derives from its id again has one: never one of a
-            // log, an index, a probe, a module or somebody else.
+            // Only exact data keys have an id. WAL, index, probe, module and foreign keys
+            // do not.
             let id = stored.id.map(ObjectId);
             let Some(id) = id.filter(|&id| !self.backend.gone(id)) else {
                 continue;
@@ -334,8 +332,8 @@ impl<B: Backend> Guards<B> {
         }
     }
 
-    /// Judge what was listed by a view that has caught up after it, and by how
-    /// long it has been so.
+    /// Checks the candidates against a view taken after the listing, and against the grace
+    /// period.
     async fn conclude(&self, plugin: &str, listing: &mut Listing) -> Result<Ready, BackendError> {
         let after = self.known_composites().await?;
         let now = self.backend.now().await?.0;
@@ -344,7 +342,7 @@ impl<B: Backend> Guards<B> {
         {
             let links = lock(&self.links);
             for &(id, size) in &listing.kept {
-                // What was learnt of composites since counts for both views.
+                // Links read since the sweep began apply to both views.
                 let is_known = known(&listing.before.state, &links, id)
                     .or_else(|| known(&after.state, &links, id))
                     .is_some();
@@ -362,8 +360,8 @@ impl<B: Backend> Guards<B> {
         if !aged.skipped.is_zero() {
             tracing::warn!(
                 skipped = %humantime::format_duration(aged.skipped),
-                "time since the last sweep for orphans is not counted: the database's clock leapt, \
-                 or no node swept"
+                "not counting part of the time since the last orphan sweep: the database clock \
+                 jumped or no node ran a sweep"
             );
         }
         let orphans: BTreeMap<ObjectId, Orphan> = sizes
@@ -385,16 +383,16 @@ impl<B: Backend> Guards<B> {
             .options
             .breaker(found.candidates, found.objects);
         if let Some(held) = &found.held {
-            tracing::error!(reason = %held, "no orphan is deleted");
+            tracing::error!(reason = %held, "circuit breaker tripped; no orphan is deleted");
             waiting.clear();
         } else if grace.is_zero() && !waiting.is_empty() {
             tracing::warn!(
                 count = waiting.len(),
-                "orphans are deleted without any grace: an upload that commits late loses its data"
+                "deleting orphans with no grace period: an upload that commits late loses its data"
             );
         }
         self.note(plugin, aged.commands).await?;
-        // Given from the end: in the order of their ids, which spreads them.
+        // Batches are taken from the end. Id order spreads them across partitions.
         waiting.reverse();
         let left = orphans.values().copied().collect();
         *lock(&self.orphans.last) = Some((found.clone(), left));
@@ -407,7 +405,7 @@ impl<B: Backend> Guards<B> {
         })
     }
 
-    /// Write notes. One that is lost makes an orphan younger, never older.
+    /// Writes age records. A lost write can only make an orphan appear younger.
     async fn note(&self, plugin: &str, commands: Vec<Command>) -> Result<(), BackendError> {
         for chunk in commands.chunks(NOTES) {
             self.propose(plugin, chunk.to_vec()).await?;
@@ -415,8 +413,7 @@ impl<B: Backend> Guards<B> {
         Ok(())
     }
 
-    /// Delete orphans that the sweep has found old enough: one answer each, in
-    /// order.
+    /// Deletes orphans that the sweep found eligible. Results are in input order.
     pub(crate) async fn delete_orphans(
         &self,
         plugin: &str,
@@ -425,7 +422,7 @@ impl<B: Backend> Guards<B> {
         self.authority()?;
         let mut work = self.orphans.take(self.boot())?;
         let Desk::Ready(ready) = &mut work.desk else {
-            let refusal = "no sweep for orphans is complete".to_owned();
+            let refusal = "no sweep for orphans has completed".to_owned();
             return Ok(vec![
                 Deletion::Refused(Refusal::Conflict(refusal));
                 ids.len()
@@ -440,7 +437,8 @@ impl<B: Backend> Guards<B> {
             .filter(|id| {
                 let ripe = ready.ripe.contains(id) && !ready.gone.contains(id);
                 if !ripe {
-                    let refusal = "the sweep did not find it, or not old enough".to_owned();
+                    let refusal =
+                        "the sweep did not find it, or its grace period has not ended".to_owned();
                     answers.insert(*id, Deletion::Refused(Refusal::Conflict(refusal)));
                 }
                 ripe
@@ -454,7 +452,7 @@ impl<B: Backend> Guards<B> {
         if let Some((_, left)) = lock(&self.orphans.last).as_mut() {
             left.retain(|orphan| !gone.contains(&orphan.id));
         }
-        let unanswered = || Deletion::Outcome(DeleteOutcome::Retry("no answer".to_owned()));
+        let unanswered = || Deletion::Outcome(DeleteOutcome::Retry("no delete result".to_owned()));
         Ok(ids
             .iter()
             .map(|id| answers.get(id).cloned().unwrap_or_else(unanswered))
@@ -468,12 +466,11 @@ impl<B: Backend> Guards<B> {
         chunk: &[ObjectId],
         answers: &mut HashMap<ObjectId, Deletion>,
     ) -> Result<(), BackendError> {
-        // First, as they ask the store.
+        // These checks query the store and can be slow, so they come before the final view.
         let holds = self.backend.fresh().await?;
         let held = self.held_orphans(&holds.state, chunk).await?;
         self.verify_for_sweep(&holds.state).await?;
-        // A commit that came late saves its object: what is sent is judged by a
-        // view that has caught up just now.
+        // Check against a fresh view, so that a late commit protects its object.
         let view = self.known_composites().await?;
         let mut send = Vec::with_capacity(chunk.len());
         {
@@ -486,7 +483,7 @@ impl<B: Backend> Guards<B> {
                 match known(&view.state, &links, *id) {
                     Some(known) => {
                         let text = known.to_string();
-                        tracing::info!(object = id.0, reason = %text, "no orphan any more");
+                        tracing::info!(object = id.0, reason = %text, "object is no longer an orphan");
                         answers.insert(*id, Deletion::Refused(Refusal::Conflict(text)));
                     }
                     None => send.extend(ready.orphans.get(id).copied()),
@@ -507,14 +504,13 @@ impl<B: Backend> Guards<B> {
             answers.insert(id, Deletion::Outcome(outcome));
         }
         if unsent {
-            // The lease may have been renewed while a slow store used up its time.
+            // A slow store can reach the deadline even though the lease was renewed since.
             self.authority()?;
         }
         Ok(())
     }
 
-    /// A view that has caught up with the log's tail, of which every composite
-    /// is known: the live ones, and those that are only marked.
+    /// Returns a fresh view after reading the links of all its live and marked composites.
     async fn known_composites(&self) -> Result<Arc<View>, BackendError> {
         let view = self.informed().await?;
         if let Some(doubt) = lock(&self.links).doubt(&view.state) {
@@ -540,7 +536,7 @@ impl<B: Backend> Guards<B> {
             let id = ObjectId(id);
             let unreadable = |reason: String| {
                 BackendError::Unavailable(format!(
-                    "what the marked object {id} links cannot be read: {reason}"
+                    "the links of marked object {id} cannot be read: {reason}"
                 ))
             };
             match found {
@@ -550,7 +546,7 @@ impl<B: Backend> Guards<B> {
                 Ok(Composite::Plain) => {
                     lock(&self.orphans.plain).insert(id);
                 }
-                // Nobody can read anything through it.
+                // An absent composite makes no part reachable.
                 Ok(Composite::Absent) => {
                     lock(&self.orphans.absent).insert(id);
                 }
@@ -560,11 +556,11 @@ impl<B: Backend> Guards<B> {
         }
         if later > 0 {
             return Err(BackendError::Unavailable(format!(
-                "{later} objects of the destroyed queue are yet to be looked at; no sweep for \
-                 orphans before that"
+                "{later} objects of the destroyed queue must still be read before the orphan \
+                 sweep can run"
             )));
         }
-        // Their bytes may come back: each call looks anew.
+        // An absent object could be restored, so check again on the next call.
         lock(&self.orphans.absent).clear();
         Ok(view)
     }

@@ -1,5 +1,4 @@
-//! The sweep over a real directory and a scratch copy of the state, in which a
-//! test lets commands come in between.
+//! Tests the sweep on a real directory and a scratch state, with interleaved commands.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,7 +30,7 @@ struct Site {
 }
 
 impl Site {
-    /// With three live objects, whose bytes are there.
+    /// Starts with three live objects in the store.
     fn new() -> Self {
         let mut world = World::new();
         let live = world.objects(3);
@@ -118,7 +117,7 @@ async fn refused(guards: &Guards<Dry>) -> String {
     }
 }
 
-/// Delete; what became of each.
+/// Deletes the orphans and returns the results.
 async fn delete(guards: &Guards<Dry>, ids: &[ObjectId]) -> Vec<Deletion> {
     guards
         .delete_orphans("orphans", ids)
@@ -157,7 +156,7 @@ fn commit(state: &State, world: &World, id: ObjectId) -> Command {
     }
 }
 
-/// Let commands come in beside the sweep.
+/// Applies commands while the sweep is in progress.
 async fn meanwhile(guards: &Guards<Dry>, commands: Vec<Command>) {
     guards
         .backend
@@ -260,10 +259,10 @@ async fn parts_stay_for_as_long_as_a_composite_links_them() {
     site.world.clean(&parts);
     let none: [ObjectId; 0] = [];
     assert_eq!(sweep(&site.guards(at_once())).await.give, none);
-    // Marked, it still protects them: what the mark says does not matter.
+    // A marked composite protects its parts, whatever the operation.
     site.world.compact(&[id], &[Operation::Delete]);
     assert_eq!(sweep(&site.guards(at_once())).await.give, none);
-    // Its mark gone, it is an orphan itself, and so are they.
+    // Once its mark is cleaned, the composite and its parts are orphans.
     site.world.clean(&[id]);
     let mut given = sweep(&site.guards(at_once())).await.give;
     given.sort_unstable();
@@ -340,7 +339,7 @@ async fn a_store_that_lacks_a_live_object_or_cannot_be_known_stops_the_sweep() {
     std::fs::remove_file(site.dir.path().join(&gone)).expect("it was there");
     let text = refused(&site.guards(at_once())).await;
     assert!(text.contains(&gone), "{text}");
-    // Without a live object only the operator's word counts.
+    // Without a live object, the operator must confirm the store.
     let live = site.live.clone();
     site.world.compact(&live, &[Operation::Delete; 3]);
     site.world.clean(&live);
@@ -351,8 +350,8 @@ async fn a_store_that_lacks_a_live_object_or_cannot_be_known_stops_the_sweep() {
     assert_eq!(sweep(&confirmed).await.give.len(), 3, "two were left over");
 }
 
-// An incomplete listing takes nothing; and ravel#1734, ravel#1880: it does not
-// pass for one that found nothing.
+// ravel#1734, ravel#1880: an incomplete listing must delete nothing and must not be
+// reported as an empty result.
 #[tokio::test]
 async fn ravel_1880_a_listing_that_fails_takes_nothing_and_changes_no_figure() {
     let mut site = Site::new();
@@ -393,7 +392,7 @@ async fn nothing_is_deleted_that_no_complete_sweep_of_the_term_gave() {
     assert_eq!(answers[1], Deletion::Outcome(DeleteOutcome::Deleted));
     assert_eq!(answers[2], answers[1]);
     assert!(conflict(&answers[3]).contains("did not find it"));
-    // Gone is gone: it is not asked for twice.
+    // A deleted orphan is not sent again.
     assert!(conflict(&delete(&guards, &ids[..1]).await[0]).contains("did not find it"));
 }
 
@@ -421,7 +420,7 @@ async fn slatedb_204_an_orphan_waits_for_the_grace_and_a_new_holder_goes_on_coun
             let answers = delete(&guards, &ids).await;
             let gone = Deletion::Outcome(DeleteOutcome::Deleted);
             assert!(answers.iter().all(|answer| *answer == gone));
-            // The call that finds no more takes them out of the notes.
+            // The sweep's final call removes their age records.
             assert!(!noted(&guards.backend.latest().state).is_empty());
             sweep(&guards).await;
         }
@@ -432,7 +431,7 @@ async fn slatedb_204_an_orphan_waits_for_the_grace_and_a_new_holder_goes_on_coun
     assert_eq!(options.grace, DAY);
 }
 
-// juicefs#2989, juicefs#5451: bytes went, and the crash left the record of them.
+// juicefs#2989, juicefs#5451: a crash after a delete left a stale record.
 #[tokio::test]
 async fn juicefs_2989_a_crash_after_the_bytes_leaves_no_note_for_ever() {
     let mut site = Site::new();
@@ -511,7 +510,7 @@ async fn a_long_destroyed_queue_is_looked_at_in_parts_and_then_a_sweep_begins() 
         text.contains("1000 objects of the destroyed queue"),
         "{text}"
     );
-    // It may never be short: where marks wait long before they may go, or are held.
+    // With holds or a long undelete window, the queue may never be short.
     assert_eq!(sweep(&guards).await.give, ids);
 }
 

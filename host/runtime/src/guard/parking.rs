@@ -1,4 +1,4 @@
-//! The holder's part: parking what is due, and doing what operators ask.
+//! Parks objects that exhausted their retries, and applies operator requests.
 
 use aedile_log::Answer;
 
@@ -6,11 +6,10 @@ use super::Guards;
 use crate::backend::{Backend, BackendError};
 use crate::control::parked::{Edit, ParkedObject, edit};
 
-/// Who proposes it, where a dry run would tell.
+/// The proposer shown in a dry run.
 const SELF: &str = "aedile";
 
-/// Bring the parked objects up to date. Proposes nothing when nothing is to
-/// change, and then asks no database.
+/// Updates the parked records. Does not access the database if nothing needs to change.
 pub(crate) async fn keep<B: Backend>(guards: &Guards<B>) -> Result<(), BackendError> {
     let now = guards.backend.clock().boot();
     let due = guards.aside.due(now);
@@ -26,7 +25,7 @@ pub(crate) async fn keep<B: Backend>(guards: &Guards<B>) -> Result<(), BackendEr
         .into_iter()
         .map(|object| ParkedObject { since, ..object })
         .collect();
-    // Decided by what the log has by now, not by what was seen of it last.
+    // Recompute the update from a fresh view before writing.
     let view = guards.backend.fresh().await?;
     let parked = guards.parked.of(&view.state);
     let edit = edit(&view.state, &parked.all, &due);
@@ -37,19 +36,21 @@ pub(crate) async fn keep<B: Backend>(guards: &Guards<B>) -> Result<(), BackendEr
     let answers = guards.propose(SELF, edit.commands.clone()).await?;
     if answers.contains(&Answer::Unknown) {
         return Err(BackendError::Unavailable(
-            "it is not known whether the parked objects were written; that is looked at again"
-                .to_owned(),
+            "the update of parked objects was not acknowledged and will be retried".to_owned(),
         ));
     }
     for (ids, what) in [
         (
             &edit.parked,
-            "parked: not tried again until an operator asks for it",
+            "objects parked; fix the cause, then run `aedile parked retry`",
         ),
-        (&edit.retried, "tried again, as an operator asks"),
+        (
+            &edit.retried,
+            "retrying parked objects at an operator's request",
+        ),
         (
             &edit.forgotten,
-            "forgotten, as an operator asks: the marks are gone, the bytes stay",
+            "objects forgotten at an operator's request: marks removed, data kept",
         ),
     ] {
         if let Some(first) = ids.first() {
@@ -59,7 +60,7 @@ pub(crate) async fn keep<B: Backend>(guards: &Guards<B>) -> Result<(), BackendEr
     if !edit.no_room.is_empty() {
         tracing::warn!(
             objects = edit.no_room.len(),
-            "no room to park more; they are tried on once an hour"
+            "the parked list is full; retrying these objects hourly"
         );
     }
     settle(guards, &due, &edit);
@@ -69,8 +70,8 @@ pub(crate) async fn keep<B: Backend>(guards: &Guards<B>) -> Result<(), BackendEr
     Ok(())
 }
 
-/// Forget what was due: it is parked now, or has lost its mark. What found no
-/// room is tried on.
+/// Drops the deferrals of objects that are parked or unmarked, and reschedules those that
+/// did not fit.
 fn settle<B: Backend>(guards: &Guards<B>, due: &[ParkedObject], edit: &Edit) {
     let now = guards.backend.clock().boot();
     guards.aside.tried_on(&edit.no_room, now);

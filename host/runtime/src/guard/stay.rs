@@ -1,14 +1,12 @@
-//! Marks that stay for now, whoever asks: what they name is held by an operator, or
-//! they are too young.
+//! Retains marked objects that are protected by an operator hold or the undelete window.
 //!
-//! That is no conflict and no failure. A page of the destroyed queue leaves them
-//! out, so that no plugin spends its time on them, and a delete is refused.
+//! Retention is neither a conflict nor a failure. Retained marks are hidden from plugins,
+//! and deletes of them are refused.
 //!
 //! # Held streams
-//! A mark says nothing of streams, and the stream may be gone. What tells is the
-//! object's own end, which names the streams that it holds parts of. It is read once
-//! in a term, before the object is shown to any plugin, and only while a stream is
-//! held.
+//! A mark does not name its streams, which may already be deleted, so they are read from
+//! the object's index. This happens once per term, before any plugin sees the mark, and
+//! only while a stream is held.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::time::Duration;
@@ -22,38 +20,38 @@ use super::{Guards, Item, LinkIndex, item};
 use crate::backend::{Backend, BackendError};
 use crate::control::hold::{Hold, Holds, holds, release};
 
-/// How often holds that have an end are looked at.
+/// Interval between checks for expired holds.
 const RELEASE: Duration = Duration::from_secs(10);
-/// Objects that are read before the authority is asked again.
+/// Objects read between lease checks.
 const BATCH: usize = 512;
 
-/// Why a mark stays for now.
+/// Why a marked object is retained.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Stay {
-    /// An operator holds what it names.
+    /// An operator hold protects it.
     Held(String),
-    /// It is younger than the undelete window.
+    /// Its mark is within the undelete window.
     Young,
 }
 
 impl Stay {
-    /// The text for people.
+    /// The message for operators.
     pub(crate) fn text(self) -> String {
         match self {
             Self::Held(text) => text,
-            Self::Young => "it was marked too short a time ago (--min-age)".to_owned(),
+            Self::Young => "the mark is within the undelete window (--min-age)".to_owned(),
         }
     }
 }
 
-/// What the marked objects hold of the streams that are held.
+/// Caches which marked objects contain data from held streams.
 #[derive(Debug, Default)]
 pub(super) struct Belongings {
-    /// These streams are held.
+    /// The held streams for which the cache is valid.
     streams: BTreeSet<StreamId>,
-    /// Objects that hold no part of them.
+    /// Objects with no data from those streams.
     free: HashSet<ObjectId>,
-    /// Objects that do, or of which it cannot be told.
+    /// Objects with such data, or with an unreadable index.
     held: HashMap<ObjectId, Owner>,
 }
 
@@ -63,14 +61,14 @@ enum Owner {
     Unknown(String),
 }
 
-/// What a view says of marks that stay.
+/// The holds of one view and the cutoff of the undelete window.
 #[derive(Clone, Debug)]
 pub(crate) struct Stays {
     holds: Holds,
     ripe: u64,
 }
 
-/// Why an object is held: by its id, or because a composite that is held links it.
+/// The reason for a hold on the object or on a composite that links it.
 fn kept<'a>(holds: &'a Holds, links: &LinkIndex, id: ObjectId) -> Option<&'a str> {
     if holds.objects.is_empty() {
         return None;
@@ -80,14 +78,14 @@ fn kept<'a>(holds: &'a Holds, links: &LinkIndex, id: ObjectId) -> Option<&'a str
 }
 
 impl Stays {
-    /// Whether no mark can stay because of it.
+    /// Whether there are no holds and no undelete window.
     pub(super) fn keeps_nothing(&self) -> bool {
         self.ripe == u64::MAX && self.holds.is_empty()
     }
 }
 
 impl<B: Backend> Guards<B> {
-    /// The rules as this view has them.
+    /// The retention rules for `state`.
     pub(crate) fn stays(&self, state: &State) -> Stays {
         Stays {
             holds: Holds::of(state),
@@ -95,8 +93,7 @@ impl<B: Backend> Guards<B> {
         }
     }
 
-    /// Why the bytes of a marked object stay for now; none if nothing of this kind
-    /// keeps them.
+    /// Why a marked object is retained, if it is.
     pub(crate) fn stay(
         &self,
         stays: &Stays,
@@ -130,7 +127,7 @@ impl<B: Backend> Guards<B> {
         self.owner(holds, id).map(Stay::Held)
     }
 
-    /// Why an object stays because of a stream that is held.
+    /// Why a stream hold protects the object. An object not yet read counts as protected.
     fn owner(&self, holds: &Holds, id: ObjectId) -> Option<String> {
         let (first, reason) = holds.streams.first_key_value()?;
         let belongings = lock(&self.belongings);
@@ -141,17 +138,17 @@ impl<B: Backend> Guards<B> {
         Some(match belongings.held.get(&id).filter(|_| known) {
             Some(Owner::Stream(stream)) => {
                 let reason = holds.streams.get(stream).unwrap_or(reason);
-                format!("it holds a part of stream {stream}: {reason}")
+                format!("it contains data from stream {stream}: {reason}")
             }
             Some(Owner::Unknown(why)) => {
-                format!("{reason}, and whether it holds a part of it cannot be told: {why}")
+                format!("{reason}, and the object's streams cannot be determined: {why}")
             }
-            None => format!("whether it holds a part of stream {first} is not known yet: {reason}"),
+            None => format!("not yet checked for data from stream {first}: {reason}"),
         })
     }
 
-    /// Why a part stays although its composite may go: it is held itself, or with
-    /// another composite, or its own mark is too young.
+    /// Why a part of a deletable composite is retained: it is held, directly or through
+    /// another composite, or its own mark is within the undelete window.
     pub(super) fn part_stays(
         &self,
         stays: &Stays,
@@ -167,8 +164,8 @@ impl<B: Backend> Guards<B> {
         young.then(|| Stay::Young.text())
     }
 
-    /// Objects that are held and dead, whose links are not known yet: what they link
-    /// stays with them. Those of live composites are known anyway.
+    /// Held objects outside the catalog whose links must be read to protect their parts.
+    /// Live composites are always read.
     pub(super) fn held_unread(&self, state: &State, links: &LinkIndex) -> Vec<ObjectId> {
         let dead = |id: &ObjectId| !state.is_live(*id) && !state.is_reserved(*id);
         let held = Holds::of(state).objects.into_keys();
@@ -176,8 +173,8 @@ impl<B: Backend> Guards<B> {
             .collect()
     }
 
-    /// Find out which marked objects hold parts of streams that are held. Asks
-    /// nothing while none is.
+    /// Determines which marked objects contain data from held streams. Sends no requests if
+    /// no stream is held.
     pub(crate) async fn look_at_owners(&self, state: &State) -> Result<(), BackendError> {
         let streams: BTreeSet<StreamId> = Holds::of(state).streams.into_keys().collect();
         let unread: Vec<u64> = {
@@ -212,7 +209,7 @@ impl<B: Backend> Guards<B> {
             }
             for (id, found) in found {
                 let owner = match found {
-                    // It is asked again at the next tick, and stays until then.
+                    // The object stays protected and is read again on the next tick.
                     Err(_) => continue,
                     Ok(Contents::Absent) => None,
                     Ok(Contents::Unreadable(why)) => Some(Owner::Unknown(why)),
@@ -230,7 +227,7 @@ impl<B: Backend> Guards<B> {
         Ok(())
     }
 
-    /// Of orphans those that stay because of a stream that is held, and why.
+    /// Returns the orphans that a stream hold protects or may protect, with the reasons.
     pub(super) async fn held_orphans(
         &self,
         state: &State,
@@ -258,7 +255,7 @@ impl<B: Backend> Guards<B> {
             .collect())
     }
 
-    /// Keep up the window, and end the holds whose time is over.
+    /// Releases expired holds.
     pub(crate) async fn keep_stays(&self) -> Result<(), BackendError> {
         self.keep_window().await?;
         let timed = |hold: &Hold| hold.until.is_some();
@@ -277,7 +274,7 @@ impl<B: Backend> Guards<B> {
         let answers = self.propose("aedile", ends).await?;
         let answered = over.iter().zip(answers.iter().map(item));
         for (hold, _) in answered.filter(|(_, item)| *item == Item::Applied) {
-            tracing::warn!(reason = %hold.reason(), "no longer held: its time is over");
+            tracing::warn!(reason = %hold.reason(), "hold expired");
         }
         Ok(())
     }
@@ -292,7 +289,7 @@ impl<B: Backend> Guards<B> {
         due
     }
 
-    /// The marks that are held, and why, as far as this holder knows.
+    /// The marks known to be held, with the reasons.
     pub(crate) fn held(&self, state: &State) -> Vec<(ObjectId, Operation, String)> {
         let stays = self.stays(state);
         if stays.holds.is_empty() {
@@ -305,7 +302,7 @@ impl<B: Backend> Guards<B> {
                 marked.extend(&*parts);
             }
         }
-        // Composites wait for a part that stays.
+        // A held part also blocks its composites.
         for part in marked.clone() {
             marked.extend(links.linking(part));
         }

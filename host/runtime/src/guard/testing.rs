@@ -150,8 +150,7 @@ impl World {
         ids
     }
 
-    /// Mark an object that stays live: a compaction of a foreign stream marks its
-    /// sources without looking.
+    /// Marks a live object by compacting another stream, which does not check its sources.
     pub(crate) fn mark_elsewhere(&mut self, object: ObjectId) {
         let Value::Id(stream) = self.apply(Command::CreateStream {
             node: NODE,
@@ -221,7 +220,7 @@ impl World {
     }
 }
 
-/// Ids as the store has them.
+/// Converts ids to the store's representation.
 pub(crate) fn ids(objects: &[ObjectId]) -> Vec<u64> {
     objects.iter().map(|id| id.0).collect()
 }

@@ -1,16 +1,15 @@
-//! The undelete window: how long a mark waits before its object may go.
+//! The undelete window: the minimum age of a mark before its object can be deleted.
 //!
-//! Marks are handed out in order, so one place in the destroyed queue stands for
-//! all marks before it. Kept are a few pairs, in one key: *when the clock of ages
-//! stood here, all marks before this place were there*. A mark is as old as the
-//! first pair behind it, whichever node noted that.
+//! Marks have increasing sequence numbers, so a few checkpoints in one key date them all. A
+//! checkpoint says that every mark below a sequence number existed at a logical time. A
+//! mark's age is that of the first checkpoint after it, whichever node wrote that.
 //!
-//! Why no mark is ever taken for older than it is:
-//! - A pair is true when it is written: the place is read before the time.
-//! - The clock of ages never runs faster than the database's, and a leap of that
-//!   one counts for a quarter of the window at most.
-//! - Two holders may write over each other. What is lost is a pair, or some time on
-//!   the clock: both only make marks younger.
+//! Ages are never overestimated:
+//! - The sequence number is read before the time, so a checkpoint is true when written.
+//! - The logical clock never runs faster than the database clock, and a jump counts for at
+//!   most a quarter of the window.
+//! - If two leaders overwrite each other, a checkpoint or some logical time is lost. Both
+//!   only make marks appear younger.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -25,30 +24,30 @@ use crate::backend::{Backend, BackendError};
 
 /// The key, in the control range, where no plugin writes.
 const KEY: &str = "aedile/marks/seen";
-/// The form of its value.
+/// The format version of the stored value.
 const VERSION: u32 = 1;
-/// Into so many parts the window is divided: so many pairs there are at most, and
-/// so much later than its age a mark may go.
+/// Intervals per window. This bounds the number of checkpoints, and a delete can be late by
+/// one interval.
 const PARTS: i64 = 64;
-/// Who proposes it, where a dry run would tell.
+/// The proposer shown in a dry run.
 const SELF: &str = "aedile";
 
-/// What is kept.
+/// The stored checkpoints.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Seen {
     v: u32,
     /// The database's time when it was written.
     at: i64,
-    /// Where the clock of ages stood, in milliseconds.
+    /// The logical time, in milliseconds.
     counted: i64,
-    /// A place in the queue, and where the clock stood when all marks before it
-    /// were there; ascending.
+    /// Ascending pairs of a sequence number and a logical time at which all earlier marks
+    /// existed.
     marks: Vec<(u64, i64)>,
 }
 
 impl Seen {
-    /// What cannot be read is as if it were not there: every mark begins anew.
+    /// An unparsable value is treated as missing, which restarts every mark's age.
     fn read(state: &State) -> Self {
         let next = state.next_mark_seq();
         let seen = state.kv_get(KEY);
@@ -65,7 +64,7 @@ impl Seen {
         self.counted.saturating_add(passed)
     }
 
-    /// The place before which marks are old enough.
+    /// The sequence number below which marks have left the window.
     fn ripe(&self, now: i64, window: i64) -> u64 {
         let clock = self.clock(now, window);
         let old = |since: i64| clock.saturating_sub(since) >= window;
@@ -73,8 +72,8 @@ impl Seen {
         ripe.map(|(place, _)| *place).max().unwrap_or(0)
     }
 
-    /// What is to be kept when the next mark gets this place; none if it is what
-    /// is kept already, or nearly.
+    /// The updated record, given the next mark's sequence number. `None` if no write is
+    /// needed yet.
     fn after(&self, next: u64, now: i64, window: i64) -> Option<Self> {
         let clock = self.clock(now, window);
         let part = (window / PARTS).max(1);
@@ -103,8 +102,8 @@ fn millis(window: Duration) -> i64 {
     i64::try_from(window.as_millis()).unwrap_or(i64::MAX)
 }
 
-/// The place in the queue before which marks are old enough, by a time of the
-/// database; [`u64::MAX`] without a window.
+/// The sequence number below which marks have left the window at database time `now`.
+/// [`u64::MAX`] if the window is disabled.
 pub(crate) fn ripe(state: &State, now: i64, window: Duration) -> u64 {
     if window.is_zero() {
         return u64::MAX;
@@ -117,7 +116,7 @@ pub(crate) fn ripe(state: &State, now: i64, window: Duration) -> u64 {
 pub(crate) struct Window {
     length: Duration,
     ripe: AtomicU64,
-    /// When it is to be looked at again.
+    /// The time of the next refresh.
     again: Mutex<BootInstant>,
 }
 
@@ -137,25 +136,25 @@ impl Window {
         }
     }
 
-    /// One that stands still, for a dry run beside this one.
+    /// A snapshot for a concurrent dry run.
     pub(crate) fn still(&self) -> Self {
         let window = Self::new(self.length);
         window.ripe.store(self.ripe(), Ordering::Relaxed);
         window
     }
 
-    /// The place in the queue before which marks are old enough.
+    /// The sequence number below which marks have left the window.
     pub(crate) fn ripe(&self) -> u64 {
         self.ripe.load(Ordering::Relaxed)
     }
 
-    /// Look at it by a time of the database.
+    /// Recomputes the cutoff at database time `now`.
     pub(crate) fn look(&self, state: &State, now: i64) {
         self.ripe
             .store(ripe(state, now, self.length), Ordering::Relaxed);
     }
 
-    /// Whether it is time to look again; then it is not for a while.
+    /// Whether a refresh is due. If so, schedules the next one.
     fn due(&self, now: BootInstant) -> bool {
         let mut again = self.again.lock().unwrap_or_else(PoisonError::into_inner);
         let due = *again <= now;
@@ -168,8 +167,8 @@ impl Window {
 }
 
 impl<B: Backend> Guards<B> {
-    /// Note which marks are there, and let those go that are old enough. Without a
-    /// window, or without a mark that waits, it asks nobody anything.
+    /// Records a checkpoint and advances the cutoff. Does no I/O if the window is disabled
+    /// or no mark is waiting.
     pub(crate) async fn keep_window(&self) -> Result<(), BackendError> {
         let ripe = self.window.ripe();
         if ripe == u64::MAX {
@@ -180,7 +179,7 @@ impl<B: Backend> Guards<B> {
             return Ok(());
         }
         self.authority()?;
-        // First the marks, then the time: they were there by then.
+        // Read the marks before the time, so that they all existed at that time.
         let view = self.backend.fresh().await?;
         let now = self.backend.now().await?.0;
         self.window.look(&view.state, now);
@@ -191,7 +190,7 @@ impl<B: Backend> Guards<B> {
                 key: KEY.to_owned(),
                 value: serde_json::to_vec(&seen).unwrap_or_default(),
             };
-            // A lost answer is looked at again: it can only have made marks younger.
+            // The result can be ignored: a lost write only makes marks appear younger.
             self.propose(SELF, vec![put]).await?;
         }
         Ok(())
@@ -206,8 +205,7 @@ mod tests {
 
     const WINDOW: i64 = 6400;
 
-    /// A step of the world: marks that come, time that passes, and a look by a
-    /// holder, of which some know only what was kept a while ago.
+    /// A simulated event: new marks, elapsed time, or a refresh by a possibly stale leader.
     #[derive(Clone, Debug)]
     enum Step {
         Marks(u64),
@@ -227,8 +225,7 @@ mod tests {
     }
 
     proptest! {
-        /// Whatever happens to what is kept, no mark goes before three quarters of
-        /// its window for each leap, and without a leap never before all of it.
+        /// No mark is released early, except by a quarter of the window per clock jump.
         #[test]
         fn no_mark_is_taken_for_older_than_it_is(steps in steps()) {
             let (mut real, mut offset, mut leaps) = (0_i64, 1_800_000_000_000_i64, Vec::new());
@@ -265,7 +262,7 @@ mod tests {
         let mut seen = Seen::default();
         let start = 1_800_000_000_000;
         let part = WINDOW / PARTS;
-        // One mark a moment; a look each half part.
+        // Add one mark per step and refresh every half interval.
         for step in 0..1000 {
             let now = start + step * part / 2;
             let ripe = seen.ripe(now, WINDOW) as i64;
@@ -276,7 +273,7 @@ mod tests {
             }
         }
         assert!(seen.ripe(start + 1000 * part / 2, WINDOW) > 0);
-        // Nothing new, and nothing to be told: nothing is written.
+        // Nothing changed, so nothing is written.
         let idle = seen.after(1000, seen.at, WINDOW);
         assert_eq!(idle, None);
     }

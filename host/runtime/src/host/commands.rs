@@ -1,4 +1,5 @@
-//! The interface `commands`, the destructive ones apart.
+//! Implements the `commands` interface. Checks for destructive commands are in
+//! `destructive`.
 
 use aedile_engine::Call;
 use aedile_engine::wit::{Answer, Put};
@@ -101,7 +102,7 @@ impl<B: Backend> PluginHost<B> {
         self.propose_judged(command, judged).await
     }
 
-    /// Propose what passed; answer each item in its place.
+    /// Proposes the accepted commands and returns a result for every item, in input order.
     async fn propose_judged(
         &self,
         command: &'static str,

@@ -1,5 +1,5 @@
-//! The destructive commands: each item is checked against the view before it is
-//! proposed. A grant lets a plugin ask; it never lets it unindex live data.
+//! Checks destructive commands against the view before they are proposed. No grant lets a
+//! plugin remove live data from the catalog.
 
 use std::collections::BTreeMap;
 
@@ -12,18 +12,18 @@ use aedile_state::{
 
 use crate::control::hold::{self, Target};
 
-/// Most objects of one compaction.
+/// Maximum objects per compaction.
 const OBJECTS: usize = 1000;
 
 type Checked = Result<Command, String>;
 
-/// Refuse what takes data out of the catalog that an operator holds.
+/// Fails if an operator holds the target.
 fn unheld(state: &State, target: Target) -> Result<(), String> {
     hold::held(state, target).map_or(Ok(()), Err)
 }
 
-/// The node in whose name a command goes: the stream's own if it is live, else any
-/// live one.
+/// The node to issue a command as: the stream's owner if it is live, otherwise any live
+/// node.
 fn registered(state: &State, stream: &Stream) -> Result<(NodeId, i64), String> {
     state
         .live_node(stream.node)
@@ -117,7 +117,8 @@ pub(super) fn trim_by_owner(view: &View, trim: Trim) -> Checked {
     })
 }
 
-/// `shared` names an object of several streams for each stream that is in one.
+/// Checks a stream deletion. `shared` maps each stream that has data in a multi-stream
+/// object to one such object.
 pub(super) fn delete(view: &View, at: StreamAt, shared: &BTreeMap<StreamId, ObjectId>) -> Checked {
     let stream = at_epoch(&view.state, at.id, at.epoch)?;
     unheld(&view.state, Target::Stream(stream.id))?;
@@ -154,7 +155,7 @@ pub(super) fn compact(view: &View, compaction: Compaction) -> Checked {
         .map_err(|_| format!("stream {} was never opened", compaction.id))?;
     if compaction.objects.is_empty() || compaction.objects.len() > OBJECTS {
         return Err(format!(
-            "a compaction names 1 to {OBJECTS} objects, this one {}",
+            "a compaction needs 1 to {OBJECTS} objects, got {}",
             compaction.objects.len()
         ));
     }
@@ -181,8 +182,8 @@ pub(super) fn compact(view: &View, compaction: Compaction) -> Checked {
                 range.end_offset, stream.id, stream.start_offset
             ));
         }
-        // The parts of a composite are in no catalog: with a plain delete they
-        // would stay for ever. Those that another composite links do stay.
+        // A composite's parts are not in the catalog, so a plain delete would leak them. A
+        // deep delete still keeps the parts that another composite links.
         operations.push(if is_composite(object.attributes) {
             Operation::DeepDelete
         } else {
@@ -283,7 +284,8 @@ mod tests {
         compact(&view(&world), at(&world, &[])).expect_err("names none");
     }
 
-    /// The plugin `trimmed` tells by the words whether an object or its stream is held.
+    /// The `trimmed` plugin uses the message text to distinguish object holds from stream
+    /// holds.
     #[test]
     fn a_held_object_is_named_and_a_held_stream_refuses_all_in_the_same_words() {
         let mut world = World::new();

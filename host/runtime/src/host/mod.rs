@@ -1,8 +1,8 @@
-//! What a plugin's calls do: the engine's host over the guards of a term.
+//! Implements the engine's host interface on top of a term's guards.
 //!
-//! One for each tick: it pins a view, knows which plugin calls, and counts what
-//! its calls achieved. Every call that sends anything runs as a task of the term,
-//! so that it is joined before the lease is released even if its tick is cut off.
+//! Each tick has its own host, which pins a view and counts the plugin's effects. Calls
+//! that do I/O run as tasks of the term, so they are joined before the lease is released
+//! even if the tick is cancelled.
 
 mod commands;
 mod destructive;
@@ -33,7 +33,7 @@ use crate::backend::{Backend, BackendError};
 use crate::guard::{Guards, Item, KeyRule};
 use crate::host::notes::Notes;
 
-/// What one tick's calls go through.
+/// The host for one tick of one plugin.
 #[derive(Debug)]
 pub(crate) struct PluginHost<B> {
     pub(crate) guards: Arc<Guards<B>>,
@@ -44,17 +44,17 @@ pub(crate) struct PluginHost<B> {
     /// Time of this tick, in milliseconds.
     pub(crate) now: i64,
     pub(crate) keys: KeyRule,
-    /// What its keys may still hold.
+    /// The plugin's key-value quota.
     pub(crate) room: KvQuota,
-    /// The virtual keys of stream names, built on first use.
+    /// The stream names in `view`, built on first use.
     pub(crate) names: OnceLock<State>,
     /// When this tick stops sending trims to PicoMQ. Set by the first one.
     pub(crate) trim_deadline: OnceLock<BootInstant>,
-    /// What its calls achieved.
+    /// The number of completed deletes and applied commands.
     pub(crate) effects: Arc<AtomicU64>,
-    /// Whether it got on with something that takes several ticks.
+    /// Whether the tick advanced a multi-tick operation.
     pub(crate) advanced: Arc<AtomicBool>,
-    /// What it said and was told.
+    /// Log lines and call results for the run history.
     pub(crate) notes: Arc<Notes>,
 }
 
@@ -77,7 +77,7 @@ impl<B: Backend> PluginHost<B> {
             Ok(Ok(answer)) => Ok(Ok(answer)),
             Ok(Err(BackendError::LeaseLost)) => Err(Fatal::LeaseLost),
             Ok(Err(BackendError::Unavailable(text))) => Ok(Err(HostError::Unavailable(text))),
-            Err(error) => Err(Fatal::Failed(format!("a call's task died: {error}"))),
+            Err(error) => Err(Fatal::Failed(format!("host call task failed: {error}"))),
         }
     }
 
@@ -235,7 +235,8 @@ impl<B: Backend + std::fmt::Debug> Host for PluginHost<B> {
 
     async fn delete_stream(&mut self, streams: Vec<StreamAt>) -> Call<Vec<Answer>> {
         let wanted = streams.iter().map(|at| StreamId(at.id)).collect();
-        // One look for all of them, by the view that judges them.
+        // Build these once per call from the fresh view. The tick's cached names could miss
+        // a stream that was named since.
         let (shared, registry) = (OnceLock::new(), OnceLock::new());
         self.checked("DeleteStream", streams, move |view, at| {
             let shared = shared.get_or_init(|| view.state.in_stream_sets(&wanted));

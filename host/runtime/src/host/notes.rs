@@ -1,18 +1,18 @@
-//! What a tick said and what became of its calls, for the run history.
+//! Records a tick's log lines and call results for the run history.
 //!
-//! Bounded, as it lies in a row of the database: the last lines tell why a tick
-//! ended as it did, and of the rest only the number is kept.
+//! The record is stored in a database row, so it is bounded. It keeps the last lines, which
+//! usually explain how the tick ended, and counts the rest.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use serde_json::{Value, json};
 
-/// Most lines that are kept of a run.
+/// Maximum log lines per run.
 const LINES: usize = 20;
 /// Longest line, in characters.
 const LINE: usize = 300;
-/// Most ranges of ids that are kept of a run.
+/// Maximum id ranges per run.
 const RANGES: usize = 100;
 
 /// A line that a plugin logged.
@@ -23,10 +23,10 @@ struct Line {
     text: String,
 }
 
-/// A command's name, and how often the log gave which answer.
+/// Result counts by command name.
 type Commands = BTreeMap<&'static str, BTreeMap<&'static str, u64>>;
 
-/// What is noted of a tick, or of several in a row.
+/// The record of one or more consecutive ticks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Noted {
     lines: VecDeque<Line>,
@@ -34,11 +34,11 @@ pub(crate) struct Noted {
     answers: BTreeMap<&'static str, u64>,
     commands: Commands,
     deletions: BTreeMap<&'static str, u64>,
-    /// Looks at the store, by the call and its outcome: for the figures alone.
+    /// Store reads by call and outcome. Used only for metrics.
     looks: BTreeMap<(&'static str, &'static str), u64>,
-    /// The objects of these deletions, as ranges of their ids, both ends included.
+    /// Inclusive object id ranges by delete outcome.
     objects: BTreeMap<&'static str, Vec<(u64, u64)>>,
-    /// Those that found no room there.
+    /// The number of objects that did not fit in `objects`.
     unlisted: u64,
 }
 
@@ -61,7 +61,7 @@ impl Noted {
         }
     }
 
-    /// Add what came of a further tick.
+    /// Merges in the record of a later tick.
     pub(crate) fn add(&mut self, more: &Self) {
         self.left_out += more.left_out;
         for line in &more.lines {
@@ -92,13 +92,13 @@ impl Noted {
         }
     }
 
-    /// Looks at the store: the call, its outcome, and how often.
+    /// Store reads as call, outcome and count.
     pub(crate) fn looks(&self) -> impl Iterator<Item = (&'static str, &'static str, u64)> {
         let looks = self.looks.iter();
         looks.map(|(&(call, outcome), &count)| (call, outcome, count))
     }
 
-    /// Write it into the detail of a run.
+    /// Adds the record to a run's detail JSON.
     pub(crate) fn tell(&self, detail: &mut Value) {
         detail["answers"] = json!(self.answers);
         detail["commands"] = json!(self.commands);
@@ -114,7 +114,7 @@ impl Noted {
     }
 }
 
-/// What a running tick notes.
+/// Collects the record of a running tick.
 #[derive(Debug, Default)]
 pub(crate) struct Notes(Mutex<Noted>);
 
@@ -123,13 +123,13 @@ impl Notes {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A line for the operator.
+    /// Records a log line.
     pub(crate) fn line(&self, at: i64, level: &'static str, text: &str) {
         let text = text.chars().take(LINE).collect();
         self.noted().line(Line { at, level, text });
     }
 
-    /// The answer to a command.
+    /// Records a command's result.
     pub(crate) fn answer(&self, command: &'static str, answer: &'static str) {
         let mut noted = self.noted();
         *noted.answers.entry(answer).or_default() += 1;
@@ -137,19 +137,19 @@ impl Notes {
         *answers.entry(answer).or_default() += 1;
     }
 
-    /// What came of a look at the store.
+    /// Records the outcome of a store read.
     pub(crate) fn look(&self, call: &'static str, outcome: &'static str) {
         *self.noted().looks.entry((call, outcome)).or_default() += 1;
     }
 
-    /// What became of an object's bytes.
+    /// Records the outcome of a delete.
     pub(crate) fn deletion(&self, id: u64, outcome: &'static str) {
         let mut noted = self.noted();
         *noted.deletions.entry(outcome).or_default() += 1;
         noted.objects(outcome, (id, id));
     }
 
-    /// All of it; nothing is left.
+    /// Takes the record, leaving it empty.
     pub(crate) fn take(&self) -> Noted {
         std::mem::take(&mut *self.noted())
     }

@@ -1,4 +1,4 @@
-//! The sweep for orphans, as plugins drive it. Every rule is the guards'.
+//! Exposes the orphan sweep to plugins. The guards make all decisions.
 
 use std::sync::atomic::Ordering;
 

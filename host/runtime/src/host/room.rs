@@ -1,17 +1,16 @@
-//! What a plugin's keys hold in the replicated state, which every node has in memory.
+//! Limits a plugin's share of the replicated state, which every node keeps in memory.
 
 use std::collections::HashMap;
 
 use aedile_state::State;
 
-/// The room that a plugin's keys have, as one tick sees it. Counts keys and values,
-/// in bytes.
+/// A plugin's key-value quota during one tick, in bytes of keys and values.
 #[derive(Debug)]
 pub(crate) struct KvQuota {
     limit: u64,
-    /// What the keys hold; not counted before the first put.
+    /// Current usage, computed on the first write.
     held: Option<u64>,
-    /// What this tick put, by key, so that writing one again counts once.
+    /// The sizes written in this tick, so that rewriting a key counts once.
     put: HashMap<String, u64>,
 }
 
@@ -24,12 +23,11 @@ impl KvQuota {
         }
     }
 
-    /// Take the room for a value below one of `prefixes`, or give back that of a key
-    /// that goes. What does not grow is never refused: too much is there already, and
-    /// this does not add to it.
+    /// Accounts for a write, or for a delete if `value` is `None`. A change that does not
+    /// increase usage is always allowed, even over the quota.
     ///
     /// # Errors
-    /// What is wrong and what to do, for the plugin.
+    /// Returns a message for the plugin if the write would exceed the quota.
     pub(super) fn take(
         &mut self,
         state: &State,
@@ -55,9 +53,8 @@ impl KvQuota {
         self.held = Some(held);
         if wanted > before && after > self.limit {
             return Err(format!(
-                "its keys hold {held} bytes in the replicated state, and this would make it \
-                 {after}; at most {} are allowed: remove keys that are no longer needed, or have \
-                 the operator raise the limit `kv-bytes`",
+                "this write would grow the plugin's keys from {held} to {after} bytes, over the \
+                 limit of {}; remove unused keys or raise the limit `kv-bytes`",
                 self.limit
             ));
         }

@@ -1,4 +1,4 @@
-//! The interface `storage`.
+//! Implements the `storage` interface.
 
 use std::sync::atomic::Ordering;
 
@@ -21,7 +21,7 @@ impl<B: Backend> PluginHost<B> {
         Ok(deletions.map(|deletions| self.outcomes(&ids, deletions)))
     }
 
-    /// What a plugin is told of deletions, one for each, in order.
+    /// Records delete results and converts them for the plugin, preserving order.
     pub(super) fn outcomes(
         &self,
         ids: &[u64],
@@ -122,7 +122,7 @@ impl<B: Backend> PluginHost<B> {
         Ok(bytes.and_then(|bytes| Ok(self.looked("read", bytes)?.map(|bytes| bytes.to_vec()))))
     }
 
-    /// Count a look at the store by its outcome.
+    /// Counts a store read by outcome and converts its error.
     fn looked<T>(
         &self,
         call: &'static str,
@@ -138,7 +138,7 @@ impl<B: Backend> PluginHost<B> {
     }
 }
 
-/// A page without what a dry run has deleted; only an empty page is the last.
+/// Lists a page, omitting objects that a dry run has deleted. Empty only at the end.
 async fn listed<B: Backend>(
     backend: &B,
     prefix: &str,

@@ -1,4 +1,4 @@
-//! Pages over a view: the interface `state`.
+//! Implements the `state` interface as paged reads of a view.
 
 use aedile_engine::wit;
 use aedile_state::{
@@ -26,8 +26,8 @@ pub(super) fn lapsed(state: &State, now: i64, limit: usize) -> Vec<wit::Reservat
         .collect()
 }
 
-/// The destroyed queue between two places, the last excluded, without what is left
-/// out. It walks on until it has something: only an empty page is the last.
+/// A page of the marks strictly between `after` and `until`, skipping hidden ones. Empty
+/// only at the end.
 pub(super) fn destroyed(
     state: &State,
     (after, until): (Option<u64>, u64),

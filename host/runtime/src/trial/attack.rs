@@ -1,4 +1,4 @@
-//! The runs of a trial.
+//! Runs a plugin with and without injected faults.
 
 use std::sync::{Arc, Mutex};
 
@@ -15,38 +15,38 @@ use crate::model::entropy::Entropy;
 use crate::scheduler::{LeaderIdentity, TickResult, left_over, tick_on};
 use crate::source::{GrantSource, LoadedPlugin, load};
 
-/// Ticks after which a run is given up whatever it does.
+/// Maximum ticks per run.
 const TICKS: usize = 10_000;
-/// Ticks in a row that may ask for a retry after an attack.
+/// Maximum consecutive retries in a run with a fault.
 const RETRIES: usize = 3;
-/// Ticks of which the one that must not run twice is looked for.
+/// Maximum ticks searched to find the one that is unsafe to repeat.
 const DOUBLED: usize = 32;
 
 /// How a run ended.
 #[derive(Debug)]
 struct Ended {
-    /// The states between which it rests: one, as a rule.
+    /// The final cycle of states, usually just one.
     rest: Vec<World>,
     ticks: Vec<TickResult>,
     journal: SharedJournal,
     guards: Arc<Guards<Dry>>,
-    /// Why it does not rest.
+    /// Why the run did not converge.
     failure: Option<String>,
 }
 
-/// What is done to the plugin.
+/// The fault to inject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Disturb {
     Nothing,
     /// Run each tick twice on the view that it began with.
     Double,
-    /// Only this one.
+    /// Run only this tick twice.
     DoubleOne(usize),
-    /// At this call.
+    /// Interrupt this call.
     At(usize, Stop),
 }
 
-/// A plugin on its ground.
+/// A plugin loaded in a test environment.
 #[derive(Debug)]
 pub(super) struct Attack<'a> {
     ground: &'a Ground,
@@ -84,7 +84,7 @@ impl<'a> Attack<'a> {
         })
     }
 
-    /// A holder that knows nothing but the state.
+    /// Creates the guards of a new leader, with empty caches.
     pub(super) fn holder(&self, world: World) -> Arc<Guards<Dry>> {
         let ground = self.ground;
         let backend = Dry::of(
@@ -156,8 +156,8 @@ impl<'a> Attack<'a> {
             }
             ended.ticks.push(ticked.clone());
             if lock(&ended.journal).stopped && !disturbed {
-                // Another holder goes on; also after a lost answer, when this
-                // one may have set an object aside.
+                // Continue as a new leader. This applies after a lost response too, since
+                // the old leader may have deferred an object.
                 disturbed = true;
                 ended.guards = self.holder(ended.guards.backend.world());
                 continue;
@@ -186,15 +186,17 @@ impl<'a> Attack<'a> {
             if seen.len() > RESTLESS {
                 let last = seen.last().and_then(|last| difference(last, &world));
                 ended.failure = Some(format!(
-                    "it does not come to rest: {RESTLESS} ticks at the same time, and each changes \
-                     something; the last: {}",
+                    "the plugin does not converge: {RESTLESS} ticks with the same timestamp \
+                     each changed the state; last change: {}",
                     last.unwrap_or_default()
                 ));
                 return ended;
             }
             seen.push(world);
         }
-        ended.failure = Some(format!("it still asks for more after {TICKS} ticks"));
+        ended.failure = Some(format!(
+            "the plugin still reports more work after {TICKS} ticks"
+        ));
         ended
     }
 
@@ -244,7 +246,7 @@ impl<'a> Attack<'a> {
         trial
     }
 
-    /// What the undisturbed run did.
+    /// Adds the baseline run's results to the report.
     fn tell(&self, plain: &Ended, until: u64, trial: &mut Trial) {
         let guards = &plain.guards;
         let noted = guards.backend.take_noted();
@@ -264,10 +266,10 @@ impl<'a> Attack<'a> {
         trial.boundary = journal.boundary.clone();
     }
 
-    /// Which tick must not run twice.
+    /// Finds the tick that is unsafe to repeat.
     async fn doubled(&self, plain: &Ended, text: String) -> Divergence {
         let mut divergence = Divergence {
-            attack: "each tick run twice on the view that it began with".to_owned(),
+            attack: "each tick run twice on the same view".to_owned(),
             at: None,
             call: None,
             stop: None,
@@ -276,10 +278,7 @@ impl<'a> Attack<'a> {
         for number in 0..plain.ticks.len().min(DOUBLED) {
             let one = self.settle(Disturb::DoubleOne(number)).await;
             if let Some(text) = other_end(plain, &one) {
-                divergence.attack = format!(
-                    "tick {} run twice on the view that it began with",
-                    number + 1
-                );
+                divergence.attack = format!("tick {} run twice on the same view", number + 1);
                 divergence.difference = text;
                 break;
             }
@@ -310,13 +309,13 @@ fn points(trial: &Trial) -> Vec<(usize, Stop)> {
 fn words(how: Stop) -> &'static str {
     match how {
         Stop::Before => "stopped before the call had any effect",
-        Stop::After => "stopped right after the call, with its whole effect",
+        Stop::After => "stopped right after the call took effect",
         Stop::Half => "stopped in the middle of the call, with the first half of its items done",
-        Stop::AnswerLost => "the call's answer was lost, with its whole effect",
+        Stop::AnswerLost => "the call took effect but its response was lost",
     }
 }
 
-/// In what an end differs from that of the undisturbed run; none if in nothing.
+/// Describes how a run's final state differs from the baseline, if it does.
 fn other_end(plain: &Ended, other: &Ended) -> Option<String> {
     if let Some(failure) = &other.failure {
         return Some(failure.clone());

@@ -1,4 +1,4 @@
-//! In what two end states differ, for people.
+//! Describes the difference between two final states.
 
 use std::cmp::Ordering;
 use std::fmt::Debug;
@@ -11,8 +11,7 @@ use crate::model::report::operation_name;
 /// Longest value that is shown, in bytes.
 const SHOWN: usize = 64;
 
-/// The first difference; none if the worlds are equal. The place of a mark in
-/// the destroyed queue is not one: it is in whatever order the marks were made.
+/// Returns the first difference, if any. Ignores the order of marks in the destroyed queue.
 pub(super) fn difference(one: &World, other: &World) -> Option<String> {
     let (a, b) = (&one.view.state, &other.view.state);
     first("key", keys(a), keys(b))
@@ -57,7 +56,7 @@ pub(super) fn difference(one: &World, other: &World) -> Option<String> {
         .or_else(|| first("the bytes of object", gone(one), gone(other)))
 }
 
-/// Things with their order and how they look.
+/// Sorted keys with their display values.
 type Listed<K> = Vec<(K, String)>;
 
 fn keys(state: &State) -> Listed<String> {

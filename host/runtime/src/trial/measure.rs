@@ -1,4 +1,4 @@
-//! What a plugin's ticks cost, each figure beside its limit.
+//! Measures a plugin's resource usage against its limits.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -11,21 +11,21 @@ use super::watched::{Boundary, Journal, lock};
 use super::{Ground, Subject, TrialError};
 use crate::backend::Backend as _;
 
-/// A figure beside its limit.
+/// The usage of one resource and its limit.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Share {
-    /// What is measured; the limit's own name where it has one.
+    /// The resource, named after its limit if it has one.
     pub what: String,
-    /// In which unit.
+    /// The unit of `used` and `limit`.
     pub unit: String,
-    /// How much of it.
+    /// The amount used.
     pub used: f64,
-    /// How much is allowed; none where nothing bounds it.
+    /// The limit, if any.
     pub limit: Option<f64>,
 }
 
 impl Share {
-    /// The used part of the limit, in percent.
+    /// Usage as a percentage of the limit.
     pub fn percent(&self) -> Option<f64> {
         self.limit
             .filter(|limit| *limit > 0.0)
@@ -33,7 +33,7 @@ impl Share {
     }
 }
 
-/// What a plugin's ticks cost.
+/// The measured resource usage of a plugin's ticks.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Measured {
     /// The plugin's name.
@@ -44,24 +44,24 @@ pub struct Measured {
     pub digest: String,
     /// Ticks that were timed, each on the captured state.
     pub runs: usize,
-    /// Time to compile it.
+    /// Time to compile the module, in milliseconds.
     pub load_ms: f64,
-    /// How the ticks ended, in one word.
+    /// The outcome of the first tick.
     pub outcome: String,
-    /// What the first tick said, or what went wrong.
+    /// The first tick's summary or error message.
     pub text: String,
-    /// Median of the CPU time of a tick, in microseconds.
+    /// Median CPU time per tick, in microseconds.
     pub cpu_us: f64,
-    /// The time below which 99 of 100 ticks lie, in microseconds.
+    /// 99th percentile of CPU time per tick, in microseconds.
     pub cpu_p99_us: f64,
-    /// Median of the time from start to end of a tick, in microseconds.
+    /// Median wall time per tick, in microseconds.
     pub wall_us: f64,
     /// Instructions of one tick, in wasmtime's unit of fuel: the same on every
     /// machine.
     pub fuel: u64,
-    /// What crosses the boundary in one tick.
+    /// Host call traffic in one tick.
     pub boundary: Boundary,
-    /// Each figure beside its limit.
+    /// The usage and limit of each resource.
     pub shares: Vec<Share>,
 }
 
@@ -72,7 +72,7 @@ impl Measured {
     }
 }
 
-/// Why nothing was measured.
+/// A measurement could not be started.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum MeasureError {
@@ -84,8 +84,8 @@ pub enum MeasureError {
     Engine(#[from] EngineError),
 }
 
-/// Measure `runs` ticks, each a first one on the captured state, and one more
-/// whose instructions are counted.
+/// Times `runs` ticks, each starting from the captured state, and runs one more to count
+/// instructions.
 ///
 /// # Errors
 /// The plugin does not load, or an engine does not start.

@@ -1,19 +1,16 @@
-//! A plugin tried on a captured state: with the production host, its limits and
-//! its guards, on copies that are its own.
+//! Tests a plugin on a captured state, with the production host, limits and guards.
 //!
-//! First the plugin ticks until it is at rest: until a tick changes nothing any
-//! more, or brings back a state that was there before. That is the end that
-//! every other run must come to. Then its idempotency is attacked:
+//! A baseline run ticks until it converges, meaning that a tick changes nothing or returns
+//! to an earlier state. Further runs test idempotency by injecting faults, and must reach
+//! the same final state:
 //!
-//! - each tick runs twice on the view that it began with, as on two nodes of
-//!   which one does not know yet that its term is over;
-//! - at every call that sends something, the tick is stopped: before the call,
-//!   after it, and with half of its items done. A holder that knows nothing of
-//!   the one before goes on from there;
-//! - at every such call, the answer is lost.
+//! - Each tick runs twice on the same view, as when two leaders overlap.
+//! - The tick is stopped before, halfway through or after each mutating call, and a new
+//!   leader continues.
+//! - The response to each mutating call is lost.
 //!
-//! Nothing is written: commands change a scratch copy of the state, and what is
-//! deleted is absent from then on for the run that deleted it.
+//! Nothing is written. Commands change a scratch copy of the state, and deleted objects
+//! only appear absent within that run.
 
 mod attack;
 mod differ;
@@ -38,86 +35,85 @@ use crate::model::settings::PluginSettings;
 pub use measure::{MeasureError, Measured, Share, measure};
 pub use watched::{Boundary, Sent, Stop};
 
-/// Ticks that a run may take until it is at rest, backlogs apart.
+/// Maximum ticks to converge, excluding ticks that continue a backlog.
 pub(super) const RESTLESS: usize = 64;
 
-/// What a trial is made on. None of it is written to.
+/// The read-only environment of a plugin test.
 #[derive(Clone, Debug)]
 pub struct Ground {
-    /// Time.
+    /// The clock.
     pub clock: SharedClock,
     /// The Wasm engine.
     pub engine: Arc<Engine>,
     /// The captured state.
     pub view: View,
-    /// The time of the ticks. It stands still.
+    /// The fixed timestamp of all ticks.
     pub now: UnixMillis,
-    /// The object store; only looked at.
+    /// The object store, which is only read.
     pub store: Store,
-    /// The operator confirms that the store is the right one although no object
-    /// of the catalog is in it.
+    /// Accept the store even though no catalog object identifies it.
     pub confirm_empty_store: bool,
-    /// The rules of the sweep for orphans.
+    /// Options for the orphan sweep.
     pub orphans: OrphanOptions,
 }
 
-/// What is tried.
+/// The plugin under test.
 #[derive(Clone, Debug)]
 pub struct Subject {
     /// The module.
     pub bytes: Arc<[u8]>,
     /// Configuration, prefixes and limits.
     pub settings: PluginSettings,
-    /// Whether it gets what its manifest wants, whatever the settings grant.
+    /// Whether to grant everything the manifest requests, regardless of the settings.
     pub grant_wanted: bool,
 }
 
-/// Why there is no trial.
+/// A plugin test could not be started.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum TrialError {
-    /// The plugin does not load, or refuses its configuration.
+    /// The plugin failed to load or rejected its configuration.
     #[error("{0}")]
     Unfit(String),
 }
 
-/// A tick of the undisturbed run.
+/// A tick of the baseline run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct TrialTick {
-    /// How it ended, in one word.
+    /// The tick's outcome.
     pub outcome: String,
-    /// What it says of itself, or what went wrong.
+    /// The plugin's summary or the error message.
     pub text: String,
-    /// Whether it asked for the next tick at once.
+    /// Whether the plugin requested another tick immediately.
     pub more: bool,
-    /// What it says that it did.
+    /// Items the plugin reported as done.
     pub done: u64,
-    /// What it says that it left because it failed.
+    /// Items the plugin reported as failed.
     pub failed: u64,
     /// Objects deleted and commands that changed something.
     pub effects: u64,
-    /// What it added to counters.
+    /// Counter increments.
     pub counters: BTreeMap<String, u64>,
-    /// Its gauges.
+    /// Gauge values.
     pub gauges: BTreeMap<String, f64>,
 }
 
-/// An attack after which the end was another one.
+/// An injected fault that changed the final state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Divergence {
-    /// What was done to the plugin.
+    /// A description of the fault.
     pub attack: String,
-    /// At which of the calls that send something, from 1; none if at none.
+    /// The 1-based index of the interrupted mutating call, if any.
     pub at: Option<usize>,
-    /// That call.
+    /// The interrupted call.
     pub call: Option<Sent>,
-    /// How it was stopped there.
+    /// How the call was interrupted.
     pub stop: Option<Stop>,
-    /// In what the end differs, or why there was none.
+    /// How the final state differs, or why the run did not converge.
     pub difference: String,
 }
 
-/// What a trial found.
+/// The report of a plugin test.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Trial {
     /// The plugin's name.
@@ -130,13 +126,13 @@ pub struct Trial {
     pub index: u64,
     /// Time of the ticks, in Unix milliseconds.
     pub now: i64,
-    /// The ticks of the undisturbed run.
+    /// The ticks of the baseline run.
     pub ticks: Vec<TrialTick>,
-    /// The calls of those ticks that sent something.
+    /// The mutating calls of those ticks.
     pub sent: Vec<Sent>,
     /// Commands that changed the state, other than those below.
     pub commands: Vec<PlannedCommand>,
-    /// Bytes that went.
+    /// Simulated deletes.
     pub deletes: Vec<PlannedDelete>,
     /// Marks that left the destroyed queue.
     pub cleans: Vec<PlannedClean>,
@@ -144,32 +140,32 @@ pub struct Trial {
     pub expires: Vec<PlannedExpiry>,
     /// Objects that the host refused to delete or to clean.
     pub refused: Vec<LeftObject>,
-    /// A doubt about the store as a whole; nothing is deleted while it stands.
+    /// A store-level problem that blocks deletes.
     pub store_suspect: Option<String>,
-    /// Why the undisturbed run came to no end; none if it did.
+    /// Why the baseline run did not converge, if it did not.
     pub failure: Option<String>,
-    /// What crossed the boundary in the undisturbed run.
+    /// Host call traffic in the baseline run.
     pub boundary: Boundary,
-    /// Attacks that could be made: each tick doubled, and each call stopped in
-    /// each way.
+    /// The number of possible faults: one for repeated ticks, plus each way to interrupt
+    /// each call.
     pub attacks: usize,
-    /// Attacks that were made.
+    /// The number of faults injected.
     pub tried: usize,
-    /// Those after which the end was another one.
+    /// The faults that changed the final state.
     pub divergences: Vec<Divergence>,
 }
 
 impl Trial {
-    /// Whether it came to an end, and to the same one whatever was done to it.
+    /// Whether every run converged to the same state.
     pub fn passed(&self) -> bool {
         self.failure.is_none() && self.divergences.is_empty()
     }
 }
 
-/// Try a plugin; at most `attacks` attacks are made, spread over the calls.
+/// Tests a plugin, injecting at most `attacks` faults spread evenly over its calls.
 ///
 /// # Errors
-/// [`TrialError`] if it does not load.
+/// Fails if the plugin cannot be loaded.
 pub async fn trial(
     ground: &Ground,
     subject: &Subject,

@@ -1,5 +1,4 @@
-//! A host between plugin and production host: it notes what crosses the
-//! boundary, and can stop the tick at one of its calls.
+//! Wraps the production host to record calls and inject faults.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -13,38 +12,38 @@ use serde::{Deserialize, Serialize};
 
 use super::wire::{Wire, answered};
 
-/// What becomes of the call at which a tick is stopped.
+/// How a call is interrupted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Stop {
     /// The tick ends before the call has done anything.
     Before,
-    /// The call has its whole effect, and the tick ends.
+    /// The call takes effect, then the tick ends.
     After,
-    /// The first half of the call's items has its effect, and the tick ends.
+    /// The first half of the call's items takes effect, then the tick ends.
     Half,
-    /// The call has its whole effect, its answer is lost (`unknown`, or a delete
-    /// to retry), and the tick goes on.
+    /// The call takes effect but returns `unknown` or a retryable delete. The tick
+    /// continues.
     AnswerLost,
 }
 
-/// A call that sends something.
+/// A mutating host call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sent {
-    /// Its function, as a grant: `commands.put-kv`.
+    /// The function's grant name, such as `commands.put-kv`.
     pub function: String,
     /// Items in its list; 1 for a call without a list.
     pub items: usize,
 }
 
-/// What crossed the boundary in the ticks of a run.
+/// Traffic between plugin and host during a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Boundary {
     /// Calls of any kind.
     pub calls: u64,
     /// Bytes that the plugin passed to the host.
     pub to_host: u64,
-    /// Bytes that the host answered.
+    /// Bytes that the host returned.
     pub to_plugin: u64,
     /// The most bytes that one call carried in one direction.
     pub largest: u64,
@@ -54,16 +53,16 @@ pub struct Boundary {
     pub log: u64,
 }
 
-/// What the watched ticks of one run did.
+/// The recorded calls of one run.
 #[derive(Debug, Default)]
 pub(super) struct Journal {
     pub(super) sent: Vec<Sent>,
     pub(super) boundary: Boundary,
-    /// Where to stop: a place in `sent`, and how.
+    /// The index in `sent` of the call to interrupt, and how.
     stop: Option<(usize, Stop)>,
-    /// Whether it came to that.
+    /// Whether the fault was injected.
     pub(super) stopped: bool,
-    /// Log lines are not passed on: they were by another run of the same ticks.
+    /// Suppresses log lines, which the baseline run has already emitted.
     pub(super) quiet: bool,
 }
 
@@ -94,7 +93,7 @@ impl Journal {
         }
     }
 
-    /// Note a call that sends something; how the tick is to be stopped at it.
+    /// Records a mutating call and returns the fault to inject, if any.
     fn sends(&mut self, function: &str, items: usize) -> Option<Stop> {
         let here = self.sent.len();
         self.sent.push(Sent {
@@ -112,19 +111,19 @@ impl Journal {
 /// Shared with the run that reads it.
 pub(super) type SharedJournal = Arc<Mutex<Journal>>;
 
-/// What is noted is whole also after a panic.
+/// Ignores poisoning, because the journal stays consistent after a panic.
 pub(super) fn lock(journal: &SharedJournal) -> MutexGuard<'_, Journal> {
     journal.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// A host whose calls are watched.
+/// A host that records its calls.
 #[derive(Debug)]
 pub(super) struct Watched<H> {
     pub(super) host: H,
     pub(super) journal: SharedJournal,
 }
 
-/// An answer that a lost reply leaves of a call.
+/// Replaces a result with what the plugin would see if the response were lost.
 trait Lost {
     fn lose(&mut self);
 }
@@ -137,11 +136,11 @@ impl Lost for Answer {
 
 impl Lost for DeleteOutcome {
     fn lose(&mut self) {
-        *self = Self::Retry("the answer was lost".to_owned());
+        *self = Self::Retry("the response was lost".to_owned());
     }
 }
 
-/// A sweep is asked for again by the next call.
+/// The plugin requests the sweep again with its next call.
 impl Lost for Sweep {
     fn lose(&mut self) {
         self.ripe.clear();
@@ -172,7 +171,7 @@ impl<H: Host> Watched<H> {
     }
 }
 
-/// A call with a list: watched, and stopped where the run says so.
+/// Forwards and records a call that takes a list, injecting any scheduled fault.
 macro_rules! send {
     ($self:ident, $function:literal, $method:ident, $items:ident) => {{
         let (to_host, most) = ($items.wire(), $items.len());

@@ -1,5 +1,5 @@
-//! How large a value is when it crosses the boundary: what it takes in the
-//! host's memory, which is what `limits.host-call-bytes` counts.
+//! Measures host call values by their size in host memory, as `limits.host-call-bytes`
+//! does.
 
 use aedile_engine::Call;
 use aedile_engine::wit::{
@@ -7,12 +7,12 @@ use aedile_engine::wit::{
     Refusal, Reservation, Stored, Stream, StreamAt, StreamObject, Sweep, Transfer, Trim,
 };
 
-/// A value that crosses the boundary.
+/// A value passed between plugin and host.
 pub(super) trait Wire {
-    /// Bytes that it points to, besides its own.
+    /// The heap bytes that the value owns.
     fn heap(&self) -> usize;
 
-    /// All of its bytes.
+    /// The total of inline and heap bytes.
     fn wire(&self) -> usize
     where
         Self: Sized,

@@ -28,7 +28,7 @@ struct Inner {
     client: Client,
     /// A stream created here has appeared in this database's log.
     verified: AtomicBool,
-    /// A change that was confirmed here has not.
+    /// A change that this API confirmed is missing from this database's log.
     foreign: AtomicBool,
 }
 
@@ -37,7 +37,7 @@ struct Inner {
 pub(crate) enum Refusal {
     /// The cause is specific to this stream or its owner.
     Stream(String),
-    /// Other streams would fare no better.
+    /// The cause affects all streams.
     Cluster(String),
 }
 
@@ -190,7 +190,7 @@ impl PicomqApi {
     /// Whether the URL is known to lead to this database's cluster.
     ///
     /// # Errors
-    /// It is known not to.
+    /// Fails if the URL is known to lead to another cluster.
     pub(crate) fn is_verified(&self) -> Result<bool, Refusal> {
         if self.0.foreign.load(Ordering::Relaxed) {
             return Err(self.mark_foreign());

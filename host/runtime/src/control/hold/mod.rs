@@ -1,15 +1,15 @@
-//! Holds: what no node deletes, because an operator says so.
+//! Operator holds, which stop Aedile from deleting an object or a stream's data.
 //!
-//! A hold is a key of its own below [`PREFIX`] in the replicated key-value map, and
-//! lasts until the key is removed: by an operator, or by the node that leads once
-//! its time is over. So whoever judges a delete needs the view and no clock, and
-//! several operators can hold the same thing, each for a reason of their own.
+//! Each hold is a key under [`PREFIX`] in the replicated key-value map. It applies until an
+//! operator removes the key, or the leader does so on expiry. Checking a delete therefore
+//! needs only a view and no clock, and several operators can hold the same target
+//! independently. PicoMQ's own cleaner ignores holds.
 //!
-//! # Layout, below [`PREFIX`]
-//! - `object/<id>/…`: the object's bytes stay, and those of its parts.
-//! - `stream/<id>/…`: so do those of every object that holds a part of the stream.
+//! # Key layout
+//! - `object/<id>/…` protects the object and its parts.
+//! - `stream/<id>/…` protects every object that contains data from the stream.
 //!
-//! A value that cannot be read holds all the same.
+//! A hold applies even if its value cannot be parsed.
 
 mod lost;
 
@@ -25,12 +25,12 @@ use serde::{Deserialize, Serialize};
 pub(crate) use self::lost::LostHolds;
 use crate::control::{ControlError, nonce};
 
-/// Where all of it is.
+/// The key prefix of holds.
 pub const PREFIX: &str = "aedile/hold/";
-/// The form of a value.
+/// The format version of stored values.
 const VERSION: u32 = 1;
 
-/// What can be held.
+/// The target of a hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(tag = "kind", content = "id", rename_all = "kebab-case")]
@@ -38,7 +38,7 @@ pub enum Target {
     /// One object.
     #[cfg_attr(feature = "openapi", schema(value_type = u64))]
     Object(#[serde(serialize_with = "number")] ObjectId),
-    /// Every object that holds a part of a stream.
+    /// Every object that contains data from a stream.
     #[cfg_attr(feature = "openapi", schema(value_type = u64))]
     Stream(#[serde(serialize_with = "number_of_stream")] StreamId),
 }
@@ -63,7 +63,7 @@ impl Target {
     /// gives one target for each partition.
     ///
     /// # Errors
-    /// The text is no target, or no stream has the name.
+    /// Fails if the syntax is invalid or no stream has that name.
     pub fn resolve(text: &str, state: &State) -> Result<Vec<Self>, String> {
         let error = match text.parse() {
             Ok(target) => return Ok(vec![target]),
@@ -95,7 +95,7 @@ impl Target {
         }
     }
 
-    /// For people: `stream 7 (/orders)`.
+    /// A display label, such as `stream 7 (/orders)`.
     pub fn label(self, registry: &Registry) -> String {
         match self.name(registry) {
             Some(name) => format!("{self} ({})", name.escape_debug()),
@@ -103,26 +103,26 @@ impl Target {
         }
     }
 
-    /// Whether there is something to hold.
+    /// Checks that the target can be held.
     ///
     /// # Errors
-    /// Why not, and what was probably meant.
+    /// Fails if the id has not been allocated or the object no longer exists.
     pub fn check(self, state: &State) -> Result<(), String> {
         match self {
             Self::Object(id) if id >= state.next_object_id() => Err(format!(
-                "no object has had the id {id} yet; the next one gets {}",
+                "no object has had the id {id} yet; the next id is {}",
                 state.next_object_id()
             )),
             Self::Object(id)
                 if !state.is_live(id) && !state.is_reserved(id) && state.mark(id).is_none() =>
             {
                 Err(format!(
-                    "object {id} is gone: neither the catalog nor the destroyed queue names it. \
-                     `aedile explain {id}` tells what became of it"
+                    "object {id} is gone: it is not in the catalog or the destroyed queue; run \
+                     `aedile explain {id}` for its history"
                 ))
             }
             Self::Stream(id) if id >= state.next_stream_id() => Err(format!(
-                "there has been no stream {id} yet; the next one gets {}",
+                "stream {id} does not exist yet; the next id is {}",
                 state.next_stream_id()
             )),
             _ => Ok(()),
@@ -146,7 +146,7 @@ impl FromStr for Target {
     fn from_str(text: &str) -> Result<Self, String> {
         let (kind, id) = text.split_once(':').unwrap_or(("object", text));
         let shown = text.escape_debug();
-        let wanted = "an object is named by its id, as 46, a stream as stream:7";
+        let wanted = "expected an object id such as 46, or a stream such as stream:7";
         let Ok(id) = id.parse() else {
             return Err(format!(
                 "`{shown}` is neither an object nor a stream: {wanted}"
@@ -174,19 +174,19 @@ impl FromStr for Target {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Hold {
-    /// Its key.
+    /// The hold's key in the key-value map.
     pub key: String,
-    /// What is held.
+    /// The protected object or stream.
     #[serde(flatten)]
     #[cfg_attr(feature = "openapi", schema(inline))]
     pub target: Target,
-    /// Who holds it; empty if the value cannot be read.
+    /// Who placed the hold; empty if the value cannot be parsed.
     pub who: String,
-    /// Why; may be empty.
+    /// The reason for the hold; may be empty.
     pub why: String,
-    /// Since when, in Unix milliseconds by the database's clock.
+    /// The creation time, in Unix milliseconds by the database clock.
     pub since: i64,
-    /// Until when; none: until it is removed.
+    /// The expiry time in Unix milliseconds, if the hold expires.
     #[cfg_attr(feature = "openapi", schema(required))]
     pub until: Option<i64>,
 }
@@ -224,7 +224,7 @@ impl Hold {
         })
     }
 
-    /// What its release came to, for people. Somebody else may still hold the same.
+    /// A message confirming this hold's release. Other holds on the target may remain.
     pub fn released(&self) -> String {
         let why = match self.why.as_str() {
             "" => String::new(),
@@ -240,7 +240,7 @@ impl Hold {
         }
     }
 
-    /// Why something stays, for people.
+    /// A message naming the hold's target, owner and reason.
     pub fn reason(&self) -> String {
         let who = self.holder();
         let why = match self.why.as_str() {
@@ -251,7 +251,7 @@ impl Hold {
     }
 }
 
-/// Every hold of a view, by what is held and by age.
+/// Returns all holds, sorted by target and then by creation time.
 pub fn holds(state: &State) -> Vec<Hold> {
     let mut holds: Vec<Hold> = state
         .kv_scan(PREFIX, None)
@@ -279,16 +279,16 @@ pub fn of_all(state: &State, targets: &[Target]) -> Result<Vec<Hold>, String> {
     }
 }
 
-/// Why something is held; none if it is not.
+/// The reason for a hold on `target`, if there is one.
 pub(crate) fn held(state: &State, target: Target) -> Option<String> {
-    // Nearly always there is none at all.
+    // Fast path: there are usually no holds.
     state.kv_scan(PREFIX, None).next()?;
     let prefix = target.prefix();
     let (key, value) = state.kv_scan(&prefix, None).next()?;
     Some(Hold::read(key, value)?.reason())
 }
 
-/// The holds of a view, to be asked often.
+/// A view's holds, indexed by target.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Holds {
     pub(crate) objects: BTreeMap<ObjectId, String>,
@@ -308,7 +308,7 @@ impl Holds {
         found
     }
 
-    /// The marked objects that are held by their ids, and why.
+    /// The marked objects that are held directly, with the reasons.
     pub(crate) fn marked(&self, state: &State) -> Vec<(ObjectId, Operation, String)> {
         let marked = self.objects.iter().filter_map(|(&id, reason)| {
             let (_, operation) = state.mark(id)?;
@@ -324,10 +324,10 @@ impl Holds {
     }
 }
 
-/// Hold something; the time since when it is held.
+/// Places a hold and returns its creation time in Unix milliseconds.
 ///
 /// # Errors
-/// The log does not take it.
+/// Fails if the log does not confirm the write.
 pub async fn add(
     log: &Log,
     clock: &SharedClock,
@@ -353,10 +353,10 @@ pub async fn add(
     }
 }
 
-/// Release what is held by these keys.
+/// Releases these holds.
 ///
 /// # Errors
-/// The log does not take it.
+/// Fails if the log does not confirm the write.
 pub async fn remove(log: &Log, holds: &[Hold]) -> Result<(), ControlError> {
     let removed = log.propose(holds.iter().map(release).collect()).await?;
     if !removed
@@ -375,10 +375,10 @@ pub(crate) fn release(hold: &Hold) -> Command {
     }
 }
 
-/// The holds of one thing.
+/// Returns the holds on `target`.
 ///
 /// # Errors
-/// It is not held; what is, if that was probably meant.
+/// Fails if there are none. The message suggests a similar held target, if any.
 pub fn of(state: &State, target: Target) -> Result<Vec<Hold>, String> {
     let all = holds(state);
     let found: Vec<Hold> = all
@@ -398,7 +398,7 @@ pub fn of(state: &State, target: Target) -> Result<Vec<Hold>, String> {
         .filter(|(distance, _)| *distance <= 2);
     Err(match near {
         Some((_, near)) => format!("{text} is not held; did you mean {near}?"),
-        None => format!("{text} is not held; `aedile hold list` shows what is"),
+        None => format!("{text} is not held; see `aedile hold list`"),
     })
 }
 

@@ -1,4 +1,4 @@
-//! Asking for something: the same from the command line and the admin API.
+//! Validates and submits operator requests, for the CLI and the admin API.
 
 use std::collections::BTreeSet;
 
@@ -9,20 +9,21 @@ use aedile_state::{ObjectId, State};
 use super::{Asked, Parked, Request};
 use crate::control::{ControlError, nonce};
 
-/// Most ids that a refusal names.
+/// Maximum number of ids listed in an error.
 const NAMED: usize = 20;
 
-/// Whether a mark contradicts the catalog: the object that it names is live, or an upload
-/// may be under way. An operator may have such a mark dropped; the object stays as it is.
+/// Whether a marked object is also live or reserved. An operator can drop such a mark,
+/// which leaves the object unchanged.
 pub fn is_conflict(state: &State, id: ObjectId) -> bool {
     state.mark(id).is_some() && (state.is_live(id) || state.is_reserved(id))
 }
 
 impl Asked {
-    /// Check that it names nothing that was never shown to an operator: that is a slip.
+    /// Checks that every object is parked or, for [`Self::Forget`], in conflict. Any other
+    /// id is probably a typo.
     ///
     /// # Errors
-    /// What it names so, in a sentence.
+    /// Returns a message listing the ineligible ids.
     pub fn check(&self, state: &State) -> Result<(), String> {
         let (ids, what, or) = match self {
             Self::RetryAll => return Ok(()),
@@ -51,15 +52,15 @@ impl Asked {
         };
         let slips = slips[..slips.len().min(NAMED)].join(" ");
         Err(format!(
-            "{what}: {slips}{more}; `aedile parked list`{or} shows what is. Nothing was asked for"
+            "{what}: {slips}{more}; see `aedile parked list`{or}. No request was submitted"
         ))
     }
 }
 
-/// Leave a request for the node that leads, or the next one that does.
+/// Queues a request for the current or next leader.
 ///
 /// # Errors
-/// The log does not take it.
+/// Fails if the log does not confirm the write.
 pub async fn ask(
     log: &Log,
     clock: &SharedClock,

@@ -1,4 +1,4 @@
-//! What the holder changes: a pure function from a view to commands.
+//! Computes updates to the parked records, as a pure function of a view.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
@@ -7,26 +7,26 @@ use aedile_state::{Command, ObjectId, State};
 use super::request::Asked;
 use super::{CHUNK, CHUNKS, Parked, ParkedObject, chunk_key, encode, is_conflict};
 
-/// Most ids in one clean command.
+/// Maximum ids in one clean command.
 const CLEAN: usize = 1000;
 
-/// What is to be proposed, and what it means for the holder's own memory.
+/// The commands of an update and the objects they affect.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Edit {
-    /// The commands, in order, for one propose; empty if nothing is to change.
+    /// The commands to propose together, in order; empty if nothing changes.
     pub(crate) commands: Vec<Command>,
-    /// Objects that are parked by it.
+    /// Newly parked objects.
     pub(crate) parked: Vec<u64>,
-    /// Objects that are to be tried again.
+    /// Objects to retry.
     pub(crate) retried: Vec<u64>,
-    /// Objects whose marks are dropped although their bytes stay.
+    /// Objects whose marks are dropped without deleting their data.
     pub(crate) forgotten: Vec<u64>,
-    /// Objects that found no room.
+    /// Objects that could not be parked because the list is full.
     pub(crate) no_room: Vec<u64>,
 }
 
-/// Carry out the requests, park what is `due`, and drop entries whose mark is
-/// gone. Doing it twice is doing it once.
+/// Applies pending requests, parks `due`, and drops entries that are no longer marked.
+/// Idempotent.
 pub(crate) fn edit(state: &State, parked: &Parked, due: &[ParkedObject]) -> Edit {
     let mut edit = Edit::default();
     let mut leave: HashSet<u64> = HashSet::new();
@@ -42,9 +42,9 @@ pub(crate) fn edit(state: &State, parked: &Parked, due: &[ParkedObject]) -> Edit
                 edit.retried.extend(&here);
             }
             Asked::Forget { objects } => {
-                // Only what was shown to the operator: what is parked, and marks that
-                // contradict the catalog. Should such an object die at this very moment,
-                // its bytes are left, and live data never goes.
+                // Accept only parked objects and conflicts, which the operator could see.
+                // If one is destroyed concurrently, its bytes leak, but no live data is
+                // lost.
                 let known = objects
                     .iter()
                     .filter(|id| here.contains(id) || is_conflict(state, ObjectId(**id)));
@@ -105,14 +105,14 @@ pub(crate) fn edit(state: &State, parked: &Parked, due: &[ParkedObject]) -> Edit
             _ => Command::DeleteKv { key },
         }
     }));
-    // The requests go last: should only a part land, they are carried out again.
+    // Remove the requests last, so that they are repeated after a partial write.
     clean.append(&mut edit.commands);
     edit.commands = clean;
     edit
 }
 
-/// The chunk that takes the next object: one with room, else a new one. The
-/// number of one that cannot be read is never used.
+/// Chooses a chunk with free space, or a new one. Never reuses the number of an unreadable
+/// chunk.
 fn room(chunks: &BTreeMap<u32, Vec<ParkedObject>>, taken: &[u32]) -> Option<u32> {
     let free = chunks.iter().find(|(_, objects)| objects.len() < CHUNK);
     if let Some((&number, _)) = free {

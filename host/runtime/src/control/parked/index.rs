@@ -1,4 +1,4 @@
-//! The parked objects of the latest view, read again only when they changed.
+//! Caches the parsed parked records until they change.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -22,13 +22,12 @@ impl ParkedById {
 
 #[derive(Debug, Default)]
 struct Read {
-    /// The view that was read. It keeps the values alive, so that a value at the
-    /// same place in memory is the same value.
+    /// The state that was parsed. Keeping its values alive makes pointer comparison valid.
     state: State,
     parked: Arc<ParkedById>,
 }
 
-/// What was read last.
+/// A cache of the most recently parsed records.
 #[derive(Debug, Default)]
 pub(crate) struct ParkedIndex {
     read: Mutex<Read>,

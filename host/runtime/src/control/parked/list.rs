@@ -1,5 +1,4 @@
-//! The parked objects as people are shown them: the same on the command line and in the
-//! admin API.
+//! Lists parked objects for the CLI and the admin API.
 
 use aedile_state::{ObjectId, State};
 use serde::Serialize;
@@ -7,7 +6,7 @@ use serde::Serialize;
 use super::{Parked, ParkedObject, ParkedProblem, Request};
 use crate::model::report::operation_name;
 
-/// A parked object, with what only the catalog and the store know.
+/// A parked object with its storage key and mark operation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Listed {
@@ -17,28 +16,29 @@ pub struct Listed {
     pub object: ParkedObject,
     /// Its key in the store.
     pub key: String,
-    /// What its mark wants: `delete`, `deep-delete`, `keep-data`; `none` if it is gone.
+    /// The mark's operation: `delete`, `deep-delete` or `keep-data`; `none` if it is
+    /// unmarked.
     #[cfg_attr(feature = "openapi", schema(schema_with = crate::model::schema::parked_operation))]
     pub operation: &'static str,
 }
 
-/// All that is parked.
+/// All parked objects and pending requests.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = Parked))]
 pub struct ParkedList {
     /// The objects.
     #[cfg_attr(feature = "openapi", schema(inline))]
     pub parked: Vec<Listed>,
-    /// What operators have asked for and no holder has carried out yet.
+    /// Operator requests that the leader has not yet applied.
     #[cfg_attr(feature = "openapi", schema(inline))]
     pub requests: Vec<Request>,
-    /// What cannot be read.
+    /// Records that cannot be parsed.
     #[cfg_attr(feature = "openapi", schema(inline))]
     pub problems: Vec<ParkedProblem>,
 }
 
 impl ParkedList {
-    /// What a view has.
+    /// Builds the list from a state.
     pub fn of(state: &State) -> Self {
         let parked = Parked::read(state);
         let listed = parked.objects().map(|object| Listed {

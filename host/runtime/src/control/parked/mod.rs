@@ -1,20 +1,18 @@
-//! Parked objects: what cannot be deleted, kept in the replicated key-value map.
+//! Persistent records of objects that repeatedly failed to delete.
 //!
-//! At the end of its curve an object is written there by the holder, with its
-//! reason. From then on no holder tries it by itself: it is out of the pages of
-//! the destroyed queue on every node, across handovers and restarts, until the
-//! operator has it retried or forgotten. The mark stays in the queue.
+//! When an object exhausts its retries, the leader parks it in the replicated key-value map
+//! with the reason. Its mark stays in the destroyed queue but is hidden from plugins on
+//! every node, across handovers and restarts, until an operator retries or forgets it.
 //!
-//! # Layout, below [`PREFIX`]
-//! - `chunk/NNNNNNNN`: up to [`CHUNK`] objects as JSON. Only the holder writes
-//!   chunks, many objects in one row; two holders at a time can lose an entry,
-//!   which then takes its curve once more.
-//! - `request/…`: what an operator asks for, each under a key of its own and
-//!   never overwritten. The holder carries it out and removes it in one row; if
-//!   there is none, the next holder does.
+//! # Key layout under [`PREFIX`]
+//! - `chunk/NNNNNNNN`: up to [`CHUNK`] objects as JSON, written in batches by the leader
+//!   only. If overlapping leaders lose an entry, that object goes through its retries
+//!   again.
+//! - `request/…`: one operator request per key, never overwritten. The current or next
+//!   leader applies and removes it in one log row.
 //!
-//! No plugin may write there. A value that cannot be read is left as it is and
-//! named; its objects are tried again, and nothing is written over it.
+//! Plugins cannot write these keys. An unparsable value is reported and never overwritten,
+//! and its objects are retried.
 
 mod ask;
 mod edit;
@@ -34,13 +32,13 @@ pub(crate) use index::ParkedIndex;
 pub use list::{Listed, ParkedList};
 pub use request::{Asked, Request};
 
-/// Where all of it is.
+/// The key prefix of parked records.
 pub const PREFIX: &str = "aedile/parked/";
-/// Most objects under one key.
+/// Maximum objects per key.
 pub const CHUNK: usize = 1000;
-/// Most keys: what does not fit is tried on, once an hour.
+/// Maximum number of chunks. Objects that do not fit are retried hourly.
 const CHUNKS: usize = 100;
-/// The form of a value.
+/// The format version of stored values.
 const VERSION: u32 = 1;
 
 const CHUNK_PREFIX: &str = "aedile/parked/chunk/";
@@ -50,13 +48,13 @@ const REQUEST_PREFIX: &str = "aedile/parked/request/";
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ParkedObject {
-    /// The object.
+    /// The object id.
     pub id: u64,
-    /// Why it could not be deleted, the last time.
+    /// The reason for the last failure.
     pub reason: String,
-    /// Since when it has been parked, in Unix milliseconds by the database's clock.
+    /// When the object was parked, in Unix milliseconds by the database clock.
     pub since: i64,
-    /// How often it was tried.
+    /// The number of delete attempts.
     pub tries: u32,
 }
 
@@ -67,14 +65,14 @@ pub(crate) struct Chunk {
     pub(crate) objects: Vec<ParkedObject>,
 }
 
-/// Everything that is parked, as a view has it.
+/// The parked records of a view.
 #[derive(Clone, Debug, Default)]
 pub struct Parked {
     pub(crate) chunks: Vec<Chunk>,
     pub(crate) requests: Vec<(String, Request)>,
     /// Numbers of chunks whose value cannot be read.
     pub(crate) taken: Vec<u32>,
-    /// What cannot be read.
+    /// Records that cannot be parsed.
     pub problems: Vec<ParkedProblem>,
 }
 
@@ -84,12 +82,12 @@ pub struct Parked {
 struct Form {
     version: u32,
     reasons: Vec<String>,
-    /// Id, number of the reason, since, tries.
+    /// Object id, index into `reasons`, time parked, and attempts.
     objects: Vec<(u64, usize, i64, u32)>,
 }
 
 impl Parked {
-    /// Read what a view has.
+    /// Parses the records in `state`.
     pub fn read(state: &State) -> Self {
         let mut parked = Self::default();
         for (key, value) in state.kv_scan(PREFIX, None) {
@@ -97,8 +95,8 @@ impl Parked {
                 parked.problems.push(ParkedProblem {
                     key: key.to_owned(),
                     text: format!(
-                        "{text}; it is left as it is. Mend the value, or remove the key to have \
-                         its objects tried again"
+                        "{text}; it was left unchanged. Fix the value, or remove the key to \
+                         retry its objects"
                     ),
                 });
             }
@@ -116,7 +114,7 @@ impl Parked {
             .strip_prefix(CHUNK_PREFIX)
             .and_then(|number| number.parse().ok())
             .filter(|&number| chunk_key(number) == key)
-            .ok_or_else(|| "it is no key of Aedile's".to_owned())?;
+            .ok_or_else(|| "unrecognised key".to_owned())?;
         match decode(value) {
             Ok(objects) => self.chunks.push(Chunk { number, objects }),
             Err(text) => {
@@ -127,12 +125,12 @@ impl Parked {
         Ok(())
     }
 
-    /// The parked objects, by key and place.
+    /// The parked objects, in stored order.
     pub fn objects(&self) -> impl Iterator<Item = &ParkedObject> {
         self.chunks.iter().flat_map(|chunk| &chunk.objects)
     }
 
-    /// What operators have asked for and no holder has carried out yet.
+    /// Operator requests that the leader has not yet applied.
     pub fn requests(&self) -> impl Iterator<Item = &Request> {
         self.requests.iter().map(|(_, request)| request)
     }
@@ -149,10 +147,10 @@ fn chunk_key(number: u32) -> String {
 
 fn decode(value: &[u8]) -> Result<Vec<ParkedObject>, String> {
     let form: Form = serde_json::from_slice(value)
-        .map_err(|error| format!("the value is no list of parked objects ({error})"))?;
+        .map_err(|error| format!("the value is not a list of parked objects ({error})"))?;
     if form.version != VERSION {
         return Err(format!(
-            "the value has the form {}, this version of Aedile knows {VERSION}",
+            "the value has format version {}, but this Aedile supports {VERSION}",
             form.version
         ));
     }

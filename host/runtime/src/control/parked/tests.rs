@@ -1,5 +1,4 @@
-//! What is kept of parked objects, what a holder makes of it, and what it
-//! leaves alone.
+//! Tests of how parked records are stored and updated.
 
 use std::collections::BTreeSet;
 
@@ -21,7 +20,7 @@ fn due(ids: &[ObjectId]) -> Vec<ParkedObject> {
     ids.iter().map(park).collect()
 }
 
-/// Do what a holder does once.
+/// Computes and applies one update, as the leader does.
 fn hold(state: &mut State, due: &[ParkedObject]) -> Edit {
     let edit = edit(state, &Parked::read(state), due);
     for command in &edit.commands {
@@ -55,7 +54,7 @@ fn many_objects_take_few_keys_and_read_back_as_they_were() {
     let read = Parked::read(&world.state);
     assert_eq!(read.problems, []);
     assert_eq!(read.objects().cloned().collect::<Vec<_>>(), due(&marked));
-    // Once more changes nothing, and proposes nothing.
+    // Repeating the update proposes nothing.
     assert_eq!(hold(&mut world.state, &due(&marked)).commands, []);
 }
 

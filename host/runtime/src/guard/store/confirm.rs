@@ -17,7 +17,7 @@ use crate::model::error::RuntimeError;
 
 /// Keys listed per request.
 const PAGE: usize = 1000;
-/// Most ranges of lost objects in the record.
+/// Maximum ranges of lost objects in the record.
 const RANGES: usize = 1000;
 /// How long the log may take to catch up.
 const CATCH_UP: Duration = Duration::from_secs(30);
@@ -28,7 +28,7 @@ const CATCH_UP: Duration = Duration::from_secs(30);
 pub struct ConfirmStore {
     /// Who confirms it.
     pub who: String,
-    /// Why.
+    /// The reason for the confirmation.
     pub why: String,
     /// Keep the recorded locations, because this is another address of the same
     /// store. By default they are replaced.
@@ -43,7 +43,7 @@ pub struct StoreConfirmation {
     pub locations: Vec<String>,
     /// Live objects that are in the store.
     pub present: u64,
-    /// Live objects that are not.
+    /// Live objects that are missing from the store.
     pub missing: u64,
     /// Stored objects whose ids the database has not issued.
     pub unissued: u64,

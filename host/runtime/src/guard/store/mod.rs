@@ -33,14 +33,15 @@ use crate::model::options::RuntimeOptions;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum StoreVerdict {
-    /// It does.
+    /// The store belongs to the database.
     Verified(String),
-    /// It does, but some live objects are missing, unreadable or of the wrong size.
+    /// The store belongs to the database, but some live objects are missing, unreadable or
+    /// of the wrong size.
     Damaged(String),
     /// Nothing identifies the store, and nothing waits to be deleted from it. This
     /// is the normal state of a new cluster.
     Undetermined(String),
-    /// Nothing is deleted from it. The text also says what to do.
+    /// Verification failed, so nothing is deleted. The text says what to do.
     Refused(String),
 }
 

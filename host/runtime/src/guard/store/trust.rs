@@ -75,7 +75,9 @@ impl StoreTrust {
         let verdict = StoreVerdict::of(evidence);
         let mut inner = lock(&self.inner);
         match (verdict.refusal(), &inner.refusal) {
-            (Some(reason), None) => tracing::warn!(%reason, "nothing is deleted"),
+            (Some(reason), None) => {
+                tracing::warn!(%reason, "store verification failed; nothing is deleted")
+            }
             (None, Some(_)) => tracing::info!("the store is no longer refused"),
             _ => {}
         }
@@ -137,9 +139,9 @@ impl<B: Backend> Guards<B> {
         Ok(())
     }
 
-    /// Verify the store before `candidates` are deleted, and return the objects
-    /// that were seen to be absent. `None` if nothing may be deleted; the
-    /// candidates are answered then.
+    /// Verifies the store before `candidates` are deleted. Returns the objects seen to be
+    /// absent, or `None` if nothing may be deleted, in which case the refusals are added to
+    /// `answers`.
     pub(in crate::guard) async fn trusted(
         &self,
         state: &State,
