@@ -1,54 +1,27 @@
 //! The safety checks of one term and the state they share.
 
-use std::collections::{BTreeSet, HashMap, HashSet};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use aedile_clock::{BootInstant, Mutant, mutant};
-use aedile_log::Answer;
-use aedile_state::{Changes, Command, ObjectId, State};
-use aedile_storage::DeleteOutcome;
+use aedile_log::{Answer, View};
+use aedile_state::{Changes, Command, ObjectId, Operation, State};
 use tokio_util::task::TaskTracker;
 
-use super::stay::Belongings;
+use super::delete::DeleteState;
+use super::holds::{HoldFilter, Stays, held_unread};
+use super::link_cache::LinkCache;
 use super::{
-    CleanVerdict, DeferredDeletes, LinkIndex, OrphanOptions, Orphans, StoreTrust, WITHOUT_GUARD,
-    Window, judge_clean,
+    DeferredDeletes, Deletion, OrphanOptions, Orphans, Portion, StoreTrust, WITHOUT_GUARD, Window,
+    term,
 };
 use crate::backend::services::TrimRoute;
 use crate::backend::{Backend, BackendError};
 use crate::control::parked::ParkedIndex;
 use crate::model::entropy::Entropy;
 
-/// Maximum objects per delete chunk or clean command.
-pub(crate) const CHUNK: usize = 1000;
-/// The retry reason for an object whose request was never sent.
-pub(crate) const NOT_SENT: &str = "not sent: earlier requests used up the remaining lease time";
-/// Maximum concurrent reads from the store.
-pub(super) const LOOKS: usize = 32;
-/// Size above which unmarked objects are pruned from the set of confirmed deletes.
-const REMEMBERED: usize = 100_000;
-
-/// The result for one object of a delete call.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Deletion {
-    /// The outcome of the delete attempt.
-    Outcome(DeleteOutcome),
-    /// The guards refused, so no request was sent.
-    Refused(Refusal),
-}
-
-/// Why the guards refused a delete.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Refusal {
-    NotMarked,
-    KeepData,
-    Conflict(String),
-    Parked(String),
-    /// A hold or the undelete window protects the object.
-    Stays(String),
-    StoreSuspect(String),
-}
+/// Maximum attempts to catch up with newly created composites.
+const ROUNDS: usize = 5;
 
 /// The result for one item of a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -85,22 +58,9 @@ pub(crate) struct Guards<B> {
     pub(crate) orphans: Orphans,
     pub(crate) window: Window,
     pub(crate) trims: TrimRoute,
-    /// What marked objects hold of streams that are held.
-    pub(super) belongings: Mutex<Belongings>,
-    /// When holds that have an end are looked at again.
-    pub(super) release: Mutex<BootInstant>,
-    pub(super) links: Mutex<LinkIndex>,
-    /// Whether a call is deleting composites with their parts.
-    pub(super) deep: AtomicBool,
-    /// Objects whose bytes the store confirmed gone in this term.
-    pub(super) deleted: Mutex<HashSet<ObjectId>>,
-    /// Other refusals that a report lists.
-    pub(super) refused: Mutex<HashMap<ObjectId, String>>,
-}
-
-/// What a lock guards is whole also after a panic: each holder writes at once.
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(super) holds: HoldFilter,
+    pub(super) links: LinkCache,
+    pub(super) deletes: DeleteState,
 }
 
 impl<B: Backend> Guards<B> {
@@ -126,12 +86,9 @@ impl<B: Backend> Guards<B> {
             orphans: Orphans::default(),
             window: Window::default(),
             trims: TrimRoute::Log,
-            belongings: Mutex::default(),
-            release: Mutex::default(),
-            links: Mutex::default(),
-            deep: AtomicBool::new(false),
-            deleted: Mutex::default(),
-            refused: Mutex::default(),
+            holds: HoldFilter::default(),
+            links: LinkCache::default(),
+            deletes: DeleteState::default(),
         }
     }
 
@@ -157,35 +114,99 @@ impl<B: Backend> Guards<B> {
         self.backend.clock().boot()
     }
 
-    /// Refuse when the term is over.
+    /// Fails if the term has ended.
     pub(crate) fn authority(&self) -> Result<(), BackendError> {
-        self.backend
-            .authority()
-            .map(|_| ())
-            .ok_or(BackendError::LeaseLost)
+        term::check_lease(&self.backend)
     }
 
-    /// What a look at the store finds. It is dropped when the term ends: a store that
-    /// hangs keeps no lease from being handed over.
+    /// Awaits a store read, cancelling it if the term ends.
     pub(crate) async fn look_at<T>(
         &self,
-        look: impl Future<Output = T>,
+        read: impl Future<Output = T>,
     ) -> Result<T, BackendError> {
-        tokio::select! {
-            biased;
-            () = self.backend.over() => Err(BackendError::LeaseLost),
-            found = look => Ok(found),
-        }
+        term::until_end(&self.backend, read).await
     }
 
-    /// Refusals other than conflicts and parked objects, sorted by id.
-    pub(crate) fn refusals(&self) -> Vec<(ObjectId, String)> {
-        let mut list: Vec<_> = lock(&self.refused)
-            .iter()
-            .map(|(&id, text)| (id, text.clone()))
-            .collect();
-        list.sort_unstable_by_key(|&(id, _)| id);
-        list
+    /// Returns a view that has caught up with the log's tail, after reading, or trying to
+    /// read, every live or held composite in it.
+    pub(crate) async fn informed(&self) -> Result<Arc<View>, BackendError> {
+        for _ in 0..ROUNDS {
+            self.authority()?;
+            let view = self.backend.fresh().await?;
+            let sweeping = self.orphans.sweeping(self.boot());
+            let missing = {
+                let mut links = self.links.lock();
+                if !sweeping {
+                    links.forget_gone(&view.state);
+                }
+                let mut missing = links.missing(&view.state, self.boot());
+                missing.extend(held_unread(&view.state, &links));
+                missing
+            };
+            if missing.is_empty() {
+                return Ok(view);
+            }
+            self.links
+                .load(&self.backend, &view.state, &missing)
+                .await?;
+        }
+        Err(BackendError::Unavailable(
+            "composites appear faster than their links can be read".to_owned(),
+        ))
+    }
+
+    /// Rereads unreadable live composites and unblocks the objects that waited for them,
+    /// even if nothing else is being deleted. Also reinspects a refused store. Cancel-safe.
+    pub(crate) async fn look_again(&self) -> Result<(), BackendError> {
+        let view = self.backend.latest();
+        let due = self.links.lock().due(&view.state, self.boot());
+        self.links.load(&self.backend, &view.state, &due).await?;
+        {
+            let links = self.links.lock();
+            self.aside.release(|id| links.in_doubt(&view.state, id));
+        }
+        self.trust.review_refusal(&self.backend).await
+    }
+
+    /// Verifies the store at the start of a pass. Returns `true` if it is refused.
+    pub(crate) async fn in_doubt(&self) -> Result<bool, BackendError> {
+        self.trust.in_doubt(&self.backend).await
+    }
+
+    /// The holds in `state` and the current cutoff of the undelete window.
+    pub(super) fn stays(&self, state: &State) -> Stays {
+        Stays::new(state, self.window.ripe())
+    }
+
+    /// Advances the undelete window and releases expired holds.
+    pub(crate) async fn keep_stays(&self) -> Result<(), BackendError> {
+        self.window.refresh(&self.backend).await?;
+        self.holds.release_expired(&self.backend).await
+    }
+
+    /// Determines which marked objects contain data from held streams.
+    pub(crate) async fn look_at_owners(&self, state: &State) -> Result<(), BackendError> {
+        self.holds.look_at_owners(&self.backend, state).await
+    }
+
+    /// The marks known to be held, with the reasons.
+    pub(crate) fn held(&self, state: &State) -> Vec<(ObjectId, Operation, String)> {
+        self.holds
+            .held(&self.stays(state), state, &self.links.lock())
+    }
+
+    /// Runs the next step of the orphan sweep.
+    pub(crate) async fn find_orphans(&self, plugin: &str) -> Result<Portion, BackendError> {
+        self.orphans.step(self, plugin).await
+    }
+
+    /// Deletes orphans that the sweep found eligible. Results are in input order.
+    pub(crate) async fn delete_orphans(
+        &self,
+        plugin: &str,
+        ids: &[ObjectId],
+    ) -> Result<Vec<Deletion>, BackendError> {
+        self.orphans.delete(self, plugin, ids).await
     }
 
     /// Describes a store-level problem: failed verification or an unreadable live
@@ -193,7 +214,7 @@ impl<B: Backend> Guards<B> {
     pub(crate) fn doubt(&self, state: &State) -> Option<String> {
         self.trust
             .doubt()
-            .or_else(|| lock(&self.links).doubt(state))
+            .or_else(|| self.links.lock().doubt(state))
     }
 
     /// Returns a predicate for the marks to hide from plugins.
@@ -205,80 +226,11 @@ impl<B: Backend> Guards<B> {
             parked.get(id).is_some()
                 || self.aside.holds(id.0, now)
                 || (!stays.keeps_nothing()
-                    && self.stay(&stays, state, &lock(&self.links), id).is_some())
+                    && self
+                        .holds
+                        .stay(&stays, state, &self.links.lock(), id)
+                        .is_some())
         }
-    }
-
-    /// Removes marks from the destroyed queue. Results are in input order.
-    pub(crate) async fn clean(
-        &self,
-        plugin: &str,
-        ids: &[ObjectId],
-    ) -> Result<Vec<Item>, BackendError> {
-        let mut answers: HashMap<ObjectId, Item> = HashMap::with_capacity(ids.len());
-        let mut allowed = Vec::with_capacity(ids.len());
-        let view = self.backend.latest();
-        {
-            // Prune objects whose marks another leader cleaned.
-            let mut deleted = lock(&self.deleted);
-            if deleted.len() > REMEMBERED {
-                deleted.retain(|&id| view.state.mark(id).is_some());
-            }
-        }
-        // If this is the wrong store, cleaning would leak the objects in the right one.
-        if let Some(text) = self.trust.doubt() {
-            return Ok(vec![Item::Rejected(text); ids.len()]);
-        }
-        for id in ids.iter().copied().collect::<BTreeSet<_>>() {
-            let deleted = lock(&self.deleted).contains(&id);
-            match judge_clean(&view.state, deleted, id) {
-                CleanVerdict::Clean(_) => allowed.push(id),
-                // Nothing to propose: an idle cluster's log does not grow.
-                CleanVerdict::NotMarked => drop(answers.insert(id, Item::Redundant)),
-                CleanVerdict::Refused(text) => drop(answers.insert(id, Item::Rejected(text))),
-            }
-        }
-        let clean = |chunk: &[ObjectId]| Command::CleanDestroyedObjects {
-            objects: chunk.to_vec(),
-        };
-        let mut commands: Vec<_> = allowed.chunks(CHUNK).map(clean).collect();
-        // Use one log row, to minimise contention with other writers.
-        let answers_of = match &commands[..] {
-            [] => Vec::new(),
-            _ => {
-                commands.extend(self.store_record(&view.state));
-                self.propose(plugin, commands).await?
-            }
-        };
-        for (number, chunk) in allowed.chunks(CHUNK).enumerate() {
-            for (at, &id) in chunk.iter().enumerate() {
-                let item = match answers_of.get(number) {
-                    Some(Answer::Applied(applied)) => match &applied.changes {
-                        Changes::Items(items) if !items.get(at).copied().unwrap_or(false) => {
-                            Item::Redundant
-                        }
-                        Changes::None => Item::Redundant,
-                        _ => Item::Applied,
-                    },
-                    Some(Answer::Redundant(_)) => Item::Redundant,
-                    Some(Answer::Rejected(rejection)) => Item::Rejected(rejection.to_string()),
-                    Some(Answer::FencedOut(reason)) => Item::Rejected(reason.clone()),
-                    _ => Item::Unknown,
-                };
-                if item == Item::Applied {
-                    self.counters.cleaned.fetch_add(1, Ordering::Relaxed);
-                }
-                if matches!(item, Item::Applied | Item::Redundant) {
-                    lock(&self.deleted).remove(&id);
-                    self.aside.forget(id.0);
-                }
-                answers.insert(id, item);
-            }
-        }
-        Ok(ids
-            .iter()
-            .map(|id| answers.get(id).cloned().unwrap_or(Item::Unknown))
-            .collect())
     }
 
     /// Proposes commands if the lease is still held.
@@ -287,8 +239,7 @@ impl<B: Backend> Guards<B> {
         plugin: &str,
         commands: Vec<Command>,
     ) -> Result<Vec<Answer>, BackendError> {
-        self.authority()?;
-        self.backend.propose(plugin, commands).await
+        term::propose(&self.backend, plugin, commands).await
     }
 
     /// Proposes commands other than cleans and expiries, counting those that change the

@@ -5,30 +5,23 @@
 //! operator holds, the undelete window and store verification ([`verify_store`]). The lease
 //! is checked before every request.
 
-mod aside;
 mod clock;
 mod decision;
-mod deep;
 mod delete;
 mod guards;
+mod holds;
 mod judge;
 #[cfg(test)]
 mod judge_tests;
 mod keys;
-mod learn;
-#[cfg(test)]
-mod ledger_tests;
+mod link_cache;
 mod links;
 #[cfg(test)]
 mod links_tests;
-mod orphan;
-mod orphan_notes;
-mod orphan_sweep;
-#[cfg(test)]
-mod orphan_tests;
+mod orphans;
 mod parking;
-mod stay;
 mod store;
+mod term;
 #[cfg(test)]
 pub(crate) mod testing;
 mod window;
@@ -37,21 +30,27 @@ pub use clock::{accept_clock, check_clock};
 pub(crate) use judge::{CleanVerdict, judge_clean};
 pub use judge::{Conflict, PartVerdict, Verdict, WITHOUT_GUARD, judge, judge_part};
 pub use links::{LinkIndex, Look};
-pub use orphan::{Known, known};
+pub use orphans::judge::{Known, known};
 pub use store::{
     ConfirmStore, StoreConfirmation, StoreVerdict, confirm_store, verify_store,
     verify_store_with_reader,
 };
 
-pub(crate) use aside::{DeferReason, DeferredDeletes, Tries};
-pub(crate) use guards::{Deletion, Guards, Item, NOT_SENT, Refusal, item};
+pub(crate) use delete::deferred::{DeferReason, DeferredDeletes, Tries};
+pub(crate) use delete::{Deletion, NOT_SENT, Refusal};
+pub(crate) use guards::{Guards, Item, item};
 pub(crate) use keys::KeyRule;
 #[cfg(test)]
-pub(crate) use orphan_notes::age as notes_age;
-pub(crate) use orphan_sweep::{Orphans, Portion};
+pub(crate) use orphans::ages::age as notes_age;
+pub(crate) use orphans::{Orphans, Portion};
 pub(crate) use parking::keep;
 pub(crate) use store::StoreTrust;
 pub(crate) use window::{Window, ripe};
 
 pub use crate::backend::ClockJump;
 pub use crate::model::orphan::OrphanOptions;
+
+/// Maximum objects per delete chunk or clean command.
+const CHUNK: usize = 1000;
+/// Maximum concurrent reads from the store.
+const LOOKS: usize = 32;

@@ -19,7 +19,7 @@ use aedile_clock::BootInstant;
 use aedile_state::{Command, State};
 use serde::{Deserialize, Serialize};
 
-use super::Guards;
+use super::term;
 use crate::backend::{Backend, BackendError};
 
 /// The key, in the control range, where no plugin writes.
@@ -164,34 +164,32 @@ impl Window {
         }
         due
     }
-}
 
-impl<B: Backend> Guards<B> {
     /// Records a checkpoint and advances the cutoff. Does no I/O if the window is disabled
     /// or no mark is waiting.
-    pub(crate) async fn keep_window(&self) -> Result<(), BackendError> {
-        let ripe = self.window.ripe();
+    pub(super) async fn refresh(&self, backend: &impl Backend) -> Result<(), BackendError> {
+        let ripe = self.ripe();
         if ripe == u64::MAX {
             return Ok(());
         }
         let waits = |state: &State| state.marks_after(ripe.checked_sub(1)).next().is_some();
-        if !waits(&self.backend.latest().state) || !self.window.due(self.boot()) {
+        if !waits(&backend.latest().state) || !self.due(backend.clock().boot()) {
             return Ok(());
         }
-        self.authority()?;
+        term::check_lease(backend)?;
         // Read the marks before the time, so that they all existed at that time.
-        let view = self.backend.fresh().await?;
-        let now = self.backend.now().await?.0;
-        self.window.look(&view.state, now);
+        let view = backend.fresh().await?;
+        let now = backend.now().await?.0;
+        self.look(&view.state, now);
         let next = view.state.next_mark_seq();
-        let seen = Seen::read(&view.state).after(next, now, millis(self.window.length));
+        let seen = Seen::read(&view.state).after(next, now, millis(self.length));
         if let Some(seen) = seen {
             let put = Command::PutKv {
                 key: KEY.to_owned(),
                 value: serde_json::to_vec(&seen).unwrap_or_default(),
             };
             // The result can be ignored: a lost write only makes marks appear younger.
-            self.propose(SELF, vec![put]).await?;
+            term::propose(backend, SELF, vec![put]).await?;
         }
         Ok(())
     }

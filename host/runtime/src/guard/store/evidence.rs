@@ -8,7 +8,7 @@ use aedile_storage::{Composite, StorageError, Store, Stored};
 use super::record::{Confirmation, Record};
 use super::verdict::{Evidence, Finding, OLDEST, Recorded, judge_store};
 use crate::backend::{Catalog, stored_size};
-use crate::guard::guards::LOOKS;
+use crate::guard::LOOKS;
 use crate::model::error::RuntimeError;
 
 /// Objects sampled across the catalog, or across the destroyed queue.

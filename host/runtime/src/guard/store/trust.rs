@@ -1,6 +1,6 @@
 //! Applies the store verdict to the deletes of one term.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use std::sync::Mutex;
 use std::time::Duration;
 
@@ -12,9 +12,9 @@ use super::evidence::{Inspector, deletable};
 use super::record::Record;
 use super::verdict::{Evidence, Finding, judge_store};
 use crate::backend::{Backend, BackendError};
-use crate::guard::guards::lock;
-use crate::guard::{Deletion, Guards};
+use crate::guard::term;
 use crate::model::error::chain;
+use crate::model::lock;
 
 /// How long a verdict is used before the store is inspected again.
 const VALIDITY: Duration = Duration::from_secs(30);
@@ -88,82 +88,73 @@ impl StoreTrust {
         inner.reached = (finding != Finding::NothingToDelete).then_some(now);
         inner.refusal.clone().map_or(Ok(()), Err)
     }
-}
 
-impl<B: Backend> Guards<B> {
     async fn inspect_store(
         &self,
+        backend: &impl Backend,
         state: &State,
         candidates: &[ObjectId],
     ) -> Result<Evidence, BackendError> {
-        self.authority()?;
+        term::check_lease(backend)?;
         let (verified, suspects) = {
-            let inner = lock(&self.trust.inner);
+            let inner = lock(&self.inner);
             (inner.verified.is_some(), inner.suspects.clone())
         };
-        let catalog = self.backend.catalog();
+        let catalog = backend.catalog();
         let inspector = Inspector {
-            store: self.backend.store(),
+            store: backend.store(),
             catalog: catalog.as_deref(),
-            attested: self.trust.confirmed || verified,
+            attested: self.confirmed || verified,
             suspects: &suspects,
             candidates,
         };
-        let evidence = self.look_at(Box::pin(inspector.gather(state))).await?;
+        let evidence = term::until_end(backend, Box::pin(inspector.gather(state))).await?;
         evidence.map_err(|error| BackendError::Unavailable(chain(&error)))
     }
 
     /// Verify the store at the start of a pass; `true` if it is refused.
-    pub(crate) async fn in_doubt(&self) -> Result<bool, BackendError> {
-        let view = self.backend.fresh().await?;
-        let evidence = self.inspect_store(&view.state, &[]).await?;
+    pub(crate) async fn in_doubt(&self, backend: &impl Backend) -> Result<bool, BackendError> {
+        let view = backend.fresh().await?;
+        let evidence = self.inspect_store(backend, &view.state, &[]).await?;
         // A pass that has nothing to delete does not need the objects.
         let idle = deletable(&view.state).next().is_none();
         if idle && judge_store(&evidence) == Finding::MostlyMissing {
             return Ok(false);
         }
-        Ok(self.trust.update(&evidence, self.boot()).is_err())
+        Ok(self.update(&evidence, backend.clock().boot()).is_err())
     }
 
     /// Inspect a refused store again once the verdict has expired, so that the
     /// refusal also ends when no plugin asks for a delete.
-    pub(crate) async fn review_refusal(&self) -> Result<(), BackendError> {
-        if self.trust.doubt().is_none() || self.trust.current(self.boot()).is_some() {
+    pub(crate) async fn review_refusal(&self, backend: &impl Backend) -> Result<(), BackendError> {
+        if self.doubt().is_none() || self.current(backend.clock().boot()).is_some() {
             return Ok(());
         }
         // If the store does not answer, the refusal stands for another period.
-        lock(&self.trust.inner).reached = Some(self.boot());
-        let view = self.backend.latest();
-        let evidence = self.inspect_store(&view.state, &[]).await?;
-        let _ = self.trust.update(&evidence, self.boot());
+        lock(&self.inner).reached = Some(backend.clock().boot());
+        let view = backend.latest();
+        let evidence = self.inspect_store(backend, &view.state, &[]).await?;
+        let _ = self.update(&evidence, backend.clock().boot());
         Ok(())
     }
 
-    /// Verifies the store before `candidates` are deleted. Returns the objects seen to be
-    /// absent, or `None` if nothing may be deleted, in which case the refusals are added to
-    /// `answers`.
-    pub(in crate::guard) async fn trusted(
+    /// Verifies the store before `candidates` are deleted. The inner result is the objects
+    /// seen to be absent, or the reason why nothing may be deleted.
+    pub(in crate::guard) async fn verify_for_delete(
         &self,
+        backend: &impl Backend,
         state: &State,
         candidates: &[ObjectId],
-        answers: &mut HashMap<ObjectId, Deletion>,
-    ) -> Result<Option<HashSet<ObjectId>>, BackendError> {
-        if candidates.is_empty() {
-            return Ok(None);
-        }
-        let (verdict, absent) = match self.trust.current(self.boot()) {
+    ) -> Result<Result<HashSet<ObjectId>, String>, BackendError> {
+        let (verdict, absent) = match self.current(backend.clock().boot()) {
             Some(verdict) => (verdict, Vec::new()),
             None => {
-                let evidence = self.inspect_store(state, candidates).await?;
-                let verdict = self.trust.update(&evidence, self.boot());
+                let evidence = self.inspect_store(backend, state, candidates).await?;
+                let verdict = self.update(&evidence, backend.clock().boot());
                 (verdict, evidence.marked_absent)
             }
         };
-        if let Err(reason) = verdict {
-            self.refuse_all(candidates, &reason, answers);
-            return Ok(None);
-        }
-        Ok(Some(absent.into_iter().collect()))
+        Ok(verdict.map(|()| absent.into_iter().collect()))
     }
 
     /// Verify the store for the orphan sweep, which deletes what the catalog does
@@ -171,10 +162,11 @@ impl<B: Backend> Guards<B> {
     /// and without one needs the operator's confirmation.
     pub(in crate::guard) async fn verify_for_sweep(
         &self,
+        backend: &impl Backend,
         state: &State,
     ) -> Result<(), BackendError> {
-        let evidence = self.inspect_store(state, &[]).await?;
-        let verdict = self.trust.update(&evidence, self.boot());
+        let evidence = self.inspect_store(backend, state, &[]).await?;
+        let verdict = self.update(&evidence, backend.clock().boot());
         verdict.map_err(BackendError::Unavailable)?;
         if let Some(id) = evidence.missing.first().or(evidence.unreadable.first()) {
             return Err(BackendError::Unavailable(format!(
@@ -185,7 +177,7 @@ impl<B: Backend> Guards<B> {
         }
         let (_, confirmation) = Record::lookup(state, &evidence.location);
         let identified = evidence.present > 0 && judge_store(&evidence) == Finding::Verified;
-        if identified || self.trust.confirmed || confirmation.is_some() {
+        if identified || self.confirmed || confirmation.is_some() {
             return Ok(());
         }
         Err(BackendError::Unavailable(
@@ -197,10 +189,14 @@ impl<B: Backend> Guards<B> {
 
     /// The command that records the verified store, if none is recorded yet. It
     /// is sent along with other work, so an idle node appends nothing.
-    pub(in crate::guard) fn store_record(&self, state: &State) -> Option<Command> {
-        if self.backend.is_dry_run() || Record::read(state).is_some() {
+    pub(in crate::guard) fn store_record(
+        &self,
+        backend: &impl Backend,
+        state: &State,
+    ) -> Option<Command> {
+        if backend.is_dry_run() || Record::read(state).is_some() {
             return None;
         }
-        lock(&self.trust.inner).verified.clone().map(Record::first)
+        lock(&self.inner).verified.clone().map(Record::first)
     }
 }

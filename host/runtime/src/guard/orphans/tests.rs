@@ -9,13 +9,13 @@ use aedile_state::{Command, CommitRequest, CommitStreamObject, NOOP, ObjectId, O
 use aedile_storage::{DeleteOutcome, StorageUri, Store, StoreOptions, object_key};
 use tempfile::TempDir;
 
-use super::orphan_notes::noted;
-use super::orphan_sweep::Bounds;
-use super::testing::{EPOCH, NODE, NOW, World};
-use super::{
+use super::Bounds;
+use super::ages::noted;
+use crate::backend::{Backend as _, BackendError, Dry};
+use crate::guard::testing::{EPOCH, NODE, NOW, World};
+use crate::guard::{
     DeferredDeletes, Deletion, Guards, OrphanOptions, Portion, Refusal, StoreTrust, Tries,
 };
-use crate::backend::{Backend as _, BackendError, Dry};
 use crate::model::entropy::Entropy;
 use crate::tests::cluster::composite;
 

@@ -1,21 +1,62 @@
 //! Deletes marked objects: checks each against a fresh view, sends the requests, and
 //! records the outcomes.
 
+mod clean;
+mod deep;
+pub(super) mod deferred;
+#[cfg(test)]
+mod tests;
+
 use std::collections::{BTreeSet, HashMap, HashSet};
-use std::sync::atomic::Ordering;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use aedile_state::{ObjectId, Operation, State};
 use aedile_storage::DeleteOutcome;
 use futures_util::{FutureExt as _, StreamExt as _};
 
-use super::guards::{CHUNK, lock};
-use super::{Conflict, DeferReason, Deletion, Guards, Refusal, Verdict, judge};
+use super::{CHUNK, Conflict, DeferReason, Guards, Verdict, judge};
 use crate::backend::{Backend, BackendError, DeleteCandidate};
+use crate::model::lock;
 
 /// Maximum concurrent chunks per call.
 const CHUNKS: usize = 4;
 /// Maximum refusals kept for reports.
 const REFUSALS: usize = 10_000;
+/// The retry reason for an object whose request was never sent.
+pub(crate) const NOT_SENT: &str = "not sent: earlier requests used up the remaining lease time";
+
+/// The result for one object of a delete call.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Deletion {
+    /// The outcome of the delete attempt.
+    Outcome(DeleteOutcome),
+    /// The guards refused, so no request was sent.
+    Refused(Refusal),
+}
+
+/// Why the guards refused a delete.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Refusal {
+    NotMarked,
+    KeepData,
+    Conflict(String),
+    Parked(String),
+    /// A hold or the undelete window protects the object.
+    Stays(String),
+    StoreSuspect(String),
+}
+
+/// The delete path's state for one term.
+#[derive(Debug, Default)]
+pub(super) struct DeleteState {
+    /// Whether a deep delete is in progress.
+    deep: AtomicBool,
+    /// Objects whose deletion the store confirmed in this term.
+    deleted: Mutex<HashSet<ObjectId>>,
+    /// Refusals for reports, other than conflicts and parked objects.
+    refused: Mutex<HashMap<ObjectId, String>>,
+}
 
 impl<B: Backend> Guards<B> {
     /// Deletes those of `ids` that pass every check. Results are in input order.
@@ -109,7 +150,7 @@ impl<B: Backend> Guards<B> {
 
     /// Deletes objects that were just checked and records the outcomes. `absent` lists
     /// those that a HEAD request did not find, which a bulk delete does not report.
-    pub(super) async fn send(
+    async fn send(
         &self,
         plugin: &str,
         doomed: &[DeleteCandidate],
@@ -147,9 +188,9 @@ impl<B: Backend> Guards<B> {
     ) -> DeleteOutcome {
         let failed = match &outcome {
             DeleteOutcome::Deleted | DeleteOutcome::Absent => {
-                lock(&self.deleted).insert(id);
+                lock(&self.deletes.deleted).insert(id);
                 self.aside.deleted(id.0, self.boot());
-                lock(&self.refused).remove(&id);
+                lock(&self.deletes.refused).remove(&id);
                 // Bulk deletes report absent objects as deleted; an earlier HEAD can tell.
                 if outcome == DeleteOutcome::Absent || absent.contains(&id) {
                     return DeleteOutcome::Absent;
@@ -166,12 +207,12 @@ impl<B: Backend> Guards<B> {
     }
 
     /// Defers an object. Returns whether it is newly deferred.
-    pub(super) fn set_aside(&self, id: ObjectId, why: DeferReason) -> bool {
+    fn set_aside(&self, id: ObjectId, why: DeferReason) -> bool {
         self.aside.put(id.0, why, self.boot(), &self.entropy)
     }
 
     /// Returns the objects that can be deleted and records a result for each of the others.
-    pub(super) fn sift(
+    fn sift(
         &self,
         state: &State,
         ids: &[ObjectId],
@@ -179,7 +220,7 @@ impl<B: Backend> Guards<B> {
     ) -> Vec<ObjectId> {
         let parked = self.parked.of(state);
         let stays = self.stays(state);
-        let links = lock(&self.links);
+        let links = self.links.lock();
         let mut candidates = Vec::with_capacity(ids.len());
         for &id in ids {
             if let Some(parked) = parked.get(id) {
@@ -188,7 +229,7 @@ impl<B: Backend> Guards<B> {
                 continue;
             }
             let refusal = match judge(state, &links, id) {
-                Verdict::Delete => match self.stay(&stays, state, &links, id) {
+                Verdict::Delete => match self.holds.stay(&stays, state, &links, id) {
                     None => {
                         candidates.push(id);
                         continue;
@@ -239,24 +280,46 @@ impl<B: Backend> Guards<B> {
 
     /// Records a refusal for reports. The list is bounded because a plugin can pass any id.
     fn refuse(&self, id: ObjectId, text: &str) {
-        let mut refused = lock(&self.refused);
+        let mut refused = lock(&self.deletes.refused);
         if refused.len() < REFUSALS || refused.contains_key(&id) {
             refused.insert(id, text.to_owned());
         }
     }
 
-    pub(super) fn refuse_all(
+    /// Refusals other than conflicts and parked objects, sorted by id.
+    pub(crate) fn refusals(&self) -> Vec<(ObjectId, String)> {
+        let mut list: Vec<_> = lock(&self.deletes.refused)
+            .iter()
+            .map(|(&id, text)| (id, text.clone()))
+            .collect();
+        list.sort_unstable_by_key(|&(id, _)| id);
+        list
+    }
+
+    /// Verifies the store before `candidates` are deleted. Returns the objects seen to be
+    /// absent, or `None` if nothing may be deleted. Refusals are added to `answers`.
+    async fn trusted(
         &self,
-        ids: &[ObjectId],
-        text: &str,
+        state: &State,
+        candidates: &[ObjectId],
         answers: &mut HashMap<ObjectId, Deletion>,
-    ) {
-        for &id in ids {
-            self.refuse(id, text);
-            answers.insert(
-                id,
-                Deletion::Refused(Refusal::StoreSuspect(text.to_owned())),
-            );
+    ) -> Result<Option<HashSet<ObjectId>>, BackendError> {
+        if candidates.is_empty() {
+            return Ok(None);
+        }
+        match self
+            .trust
+            .verify_for_delete(&self.backend, state, candidates)
+            .await?
+        {
+            Ok(absent) => Ok(Some(absent)),
+            Err(reason) => {
+                for &id in candidates {
+                    self.refuse(id, &reason);
+                    answers.insert(id, Deletion::Refused(Refusal::StoreSuspect(reason.clone())));
+                }
+                Ok(None)
+            }
         }
     }
 }

@@ -18,11 +18,12 @@ use async_trait::async_trait;
 use proptest::prelude::*;
 use tempfile::TempDir;
 
-use super::guards::{Deletion, lock};
-use super::testing::{World, composite_bytes};
-use super::{DeferredDeletes, Guards, StoreTrust, Tries};
+use super::Deletion;
 use crate::backend::{Backend, BackendError, Catalog, DatabaseTime, DeleteCandidate};
+use crate::guard::testing::{World, composite_bytes};
+use crate::guard::{DeferredDeletes, Guards, StoreTrust, Tries};
 use crate::model::entropy::Entropy;
+use crate::model::lock;
 use crate::model::orphan::Orphan;
 
 /// A log in memory over a real directory, with a store that stops at a crash.
@@ -537,7 +538,7 @@ async fn a_shared_part_waits_for_the_last_that_takes_it() {
     run.write(|world| second = world.reserve(1, -1)[0]);
     run.write(|world| {
         drop(world.apply(Command::ExpirePreparedObjects {
-            now_ms: super::testing::NOW,
+            now_ms: crate::guard::testing::NOW,
         }));
         world.compact(&[second], &[Operation::DeepDelete]);
     });

@@ -12,8 +12,8 @@ use std::time::Duration;
 use aedile_clock::BootInstant;
 use aedile_state::ObjectId;
 
-use super::links::Doubt;
 use crate::control::parked::{CHUNK, ParkedObject};
+use crate::guard::links::Doubt;
 use crate::model::entropy::Entropy;
 use crate::model::options::Retries;
 
@@ -157,7 +157,7 @@ impl DeferredDeletes {
     }
 
     /// Removes entries whose blocking composite is readable again or no longer live.
-    pub(super) fn release(&self, in_doubt: impl Fn(ObjectId) -> bool) {
+    pub(in crate::guard) fn release(&self, in_doubt: impl Fn(ObjectId) -> bool) {
         self.entries().retain(|_, entry| match &entry.why {
             DeferReason::Held(doubt) => in_doubt(doubt.composite),
             _ => true,

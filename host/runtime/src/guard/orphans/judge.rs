@@ -7,8 +7,8 @@ use std::fmt;
 
 use aedile_state::{ObjectId, State};
 
-use super::LinkIndex;
 use crate::control::hold::{self, Target};
+use crate::guard::LinkIndex;
 
 /// Why a stored object is not an orphan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -9,16 +9,18 @@
 //! only while a stream is held.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
+use std::sync::Mutex;
 use std::time::Duration;
 
+use aedile_clock::BootInstant;
 use aedile_state::{ObjectId, Operation, State, StreamId};
 use aedile_storage::{Contents, StorageError};
 
-use super::guards::{LOOKS, lock};
 use super::links::Look;
-use super::{Guards, Item, LinkIndex, item};
+use super::{Item, LOOKS, LinkIndex, item, term};
 use crate::backend::{Backend, BackendError};
 use crate::control::hold::{Hold, Holds, holds, release};
+use crate::model::lock;
 
 /// Interval between checks for expired holds.
 const RELEASE: Duration = Duration::from_secs(10);
@@ -27,7 +29,7 @@ const BATCH: usize = 512;
 
 /// Why a marked object is retained.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Stay {
+pub(super) enum Stay {
     /// An operator hold protects it.
     Held(String),
     /// Its mark is within the undelete window.
@@ -36,7 +38,7 @@ pub(crate) enum Stay {
 
 impl Stay {
     /// The message for operators.
-    pub(crate) fn text(self) -> String {
+    pub(super) fn text(self) -> String {
         match self {
             Self::Held(text) => text,
             Self::Young => "the mark is within the undelete window (--min-age)".to_owned(),
@@ -63,7 +65,7 @@ enum Owner {
 
 /// The holds of one view and the cutoff of the undelete window.
 #[derive(Clone, Debug)]
-pub(crate) struct Stays {
+pub(super) struct Stays {
     holds: Holds,
     ripe: u64,
 }
@@ -78,23 +80,46 @@ fn kept<'a>(holds: &'a Holds, links: &LinkIndex, id: ObjectId) -> Option<&'a str
 }
 
 impl Stays {
+    pub(super) fn new(state: &State, ripe: u64) -> Self {
+        Self {
+            holds: Holds::of(state),
+            ripe,
+        }
+    }
+
+    /// Why a part of a deletable composite is retained: it is held, directly or through
+    /// another composite, or its own mark is within the undelete window.
+    pub(super) fn part_stays(
+        &self,
+
+        state: &State,
+        links: &LinkIndex,
+        part: ObjectId,
+    ) -> Option<String> {
+        if let Some(reason) = kept(&self.holds, links, part) {
+            return Some(reason.to_owned());
+        }
+        let (place, operation) = state.mark(part)?;
+        let young = place >= self.ripe && operation != Operation::KeepData;
+        young.then(|| Stay::Young.text())
+    }
+
     /// Whether there are no holds and no undelete window.
     pub(super) fn keeps_nothing(&self) -> bool {
         self.ripe == u64::MAX && self.holds.is_empty()
     }
 }
 
-impl<B: Backend> Guards<B> {
-    /// The retention rules for `state`.
-    pub(crate) fn stays(&self, state: &State) -> Stays {
-        Stays {
-            holds: Holds::of(state),
-            ripe: self.window.ripe(),
-        }
-    }
+/// Applies operator holds to marked objects and releases expired holds.
+#[derive(Debug, Default)]
+pub(super) struct HoldFilter {
+    belongings: Mutex<Belongings>,
+    next_expiry_check: Mutex<BootInstant>,
+}
 
+impl HoldFilter {
     /// Why a marked object is retained, if it is.
-    pub(crate) fn stay(
+    pub(super) fn stay(
         &self,
         stays: &Stays,
         state: &State,
@@ -147,35 +172,13 @@ impl<B: Backend> Guards<B> {
         })
     }
 
-    /// Why a part of a deletable composite is retained: it is held, directly or through
-    /// another composite, or its own mark is within the undelete window.
-    pub(super) fn part_stays(
-        &self,
-        stays: &Stays,
-        state: &State,
-        links: &LinkIndex,
-        part: ObjectId,
-    ) -> Option<String> {
-        if let Some(reason) = kept(&stays.holds, links, part) {
-            return Some(reason.to_owned());
-        }
-        let (place, operation) = state.mark(part)?;
-        let young = place >= stays.ripe && operation != Operation::KeepData;
-        young.then(|| Stay::Young.text())
-    }
-
-    /// Held objects outside the catalog whose links must be read to protect their parts.
-    /// Live composites are always read.
-    pub(super) fn held_unread(&self, state: &State, links: &LinkIndex) -> Vec<ObjectId> {
-        let dead = |id: &ObjectId| !state.is_live(*id) && !state.is_reserved(*id);
-        let held = Holds::of(state).objects.into_keys();
-        held.filter(|id| dead(id) && links.known(*id).is_none())
-            .collect()
-    }
-
     /// Determines which marked objects contain data from held streams. Sends no requests if
     /// no stream is held.
-    pub(crate) async fn look_at_owners(&self, state: &State) -> Result<(), BackendError> {
+    pub(super) async fn look_at_owners(
+        &self,
+        backend: &impl Backend,
+        state: &State,
+    ) -> Result<(), BackendError> {
         let streams: BTreeSet<StreamId> = Holds::of(state).streams.into_keys().collect();
         let unread: Vec<u64> = {
             let mut belongings = lock(&self.belongings);
@@ -199,9 +202,9 @@ impl<B: Backend> Guards<B> {
                 .collect()
         };
         for batch in unread.chunks(BATCH) {
-            self.authority()?;
-            let look = self.backend.store().contents_many(batch, LOOKS);
-            let found = self.look_at(look).await?;
+            term::check_lease(backend)?;
+            let look = backend.store().contents_many(batch, LOOKS);
+            let found = term::until_end(backend, look).await?;
             let mut belongings = lock(&self.belongings);
             if belongings.streams != streams {
                 // Another tick has seen a newer view meanwhile.
@@ -227,51 +230,22 @@ impl<B: Backend> Guards<B> {
         Ok(())
     }
 
-    /// Returns the orphans that a stream hold protects or may protect, with the reasons.
-    pub(super) async fn held_orphans(
-        &self,
-        state: &State,
-        ids: &[ObjectId],
-    ) -> Result<HashMap<ObjectId, String>, BackendError> {
-        let held = Holds::of(state).streams;
-        if held.is_empty() {
-            return Ok(HashMap::new());
-        }
-        let ids: Vec<u64> = ids.iter().map(|id| id.0).collect();
-        let look = self.backend.store().contents_many(&ids, LOOKS);
-        let found = self.look_at(look).await?;
-        let why = |found: Result<Contents, StorageError>| match found {
-            Ok(Contents::Absent) => None,
-            Ok(Contents::Streams(of)) => of
-                .into_iter()
-                .find_map(|id| held.get(&StreamId(id)))
-                .cloned(),
-            Ok(Contents::Unreadable(why)) => Some(why),
-            Err(error) => Some(error.to_string()),
-        };
-        let held = found.into_iter();
-        Ok(held
-            .filter_map(|(id, found)| Some((ObjectId(id), why(found)?)))
-            .collect())
-    }
-
     /// Releases expired holds.
-    pub(crate) async fn keep_stays(&self) -> Result<(), BackendError> {
-        self.keep_window().await?;
+    pub(super) async fn release_expired(&self, backend: &impl Backend) -> Result<(), BackendError> {
         let timed = |hold: &Hold| hold.until.is_some();
-        let holds = holds(&self.backend.latest().state);
-        if !holds.iter().any(timed) || !self.is_release_due() {
+        let holds = holds(&backend.latest().state);
+        if !holds.iter().any(timed) || !self.is_release_due(backend.clock().boot()) {
             return Ok(());
         }
-        self.authority()?;
-        let now = self.backend.now().await?.0;
+        term::check_lease(backend)?;
+        let now = backend.now().await?.0;
         let over = |hold: &&Hold| hold.until.is_some_and(|until| until <= now);
         let over: Vec<&Hold> = holds.iter().filter(over).collect();
         if over.is_empty() {
             return Ok(());
         }
         let ends = over.iter().map(|hold| release(hold)).collect();
-        let answers = self.propose("aedile", ends).await?;
+        let answers = term::propose(backend, "aedile", ends).await?;
         let answered = over.iter().zip(answers.iter().map(item));
         for (hold, _) in answered.filter(|(_, item)| *item == Item::Applied) {
             tracing::warn!(reason = %hold.reason(), "hold expired");
@@ -279,9 +253,8 @@ impl<B: Backend> Guards<B> {
         Ok(())
     }
 
-    fn is_release_due(&self) -> bool {
-        let now = self.boot();
-        let mut again = lock(&self.release);
+    fn is_release_due(&self, now: BootInstant) -> bool {
+        let mut again = lock(&self.next_expiry_check);
         let due = *again <= now;
         if due {
             *again = now + RELEASE;
@@ -290,12 +263,16 @@ impl<B: Backend> Guards<B> {
     }
 
     /// The marks known to be held, with the reasons.
-    pub(crate) fn held(&self, state: &State) -> Vec<(ObjectId, Operation, String)> {
-        let stays = self.stays(state);
+    pub(super) fn held(
+        &self,
+        stays: &Stays,
+        state: &State,
+        links: &LinkIndex,
+    ) -> Vec<(ObjectId, Operation, String)> {
         if stays.holds.is_empty() {
             return Vec::new();
         }
-        let links = lock(&self.links);
+
         let mut marked: BTreeSet<ObjectId> = stays.holds.objects.keys().copied().collect();
         for id in marked.clone() {
             if let Some(Look::Links(parts)) = links.known(id) {
@@ -307,10 +284,47 @@ impl<B: Backend> Guards<B> {
             marked.extend(links.linking(part));
         }
         marked.extend(lock(&self.belongings).held.keys());
-        let held = |id| match self.stay(&stays, state, &links, id) {
+        let held = |id| match self.stay(stays, state, links, id) {
             Some(Stay::Held(reason)) => Some((id, state.mark(id)?.1, reason)),
             _ => None,
         };
         marked.into_iter().filter_map(held).collect()
     }
+}
+
+/// Held objects outside the catalog whose links must be read to protect their parts.
+/// Live composites are always read.
+pub(super) fn held_unread(state: &State, links: &LinkIndex) -> Vec<ObjectId> {
+    let dead = |id: &ObjectId| !state.is_live(*id) && !state.is_reserved(*id);
+    let held = Holds::of(state).objects.into_keys();
+    held.filter(|id| dead(id) && links.known(*id).is_none())
+        .collect()
+}
+
+/// Returns the orphans that a stream hold protects or may protect, with the reasons.
+pub(super) async fn held_orphans(
+    backend: &impl Backend,
+    state: &State,
+    ids: &[ObjectId],
+) -> Result<HashMap<ObjectId, String>, BackendError> {
+    let held = Holds::of(state).streams;
+    if held.is_empty() {
+        return Ok(HashMap::new());
+    }
+    let ids: Vec<u64> = ids.iter().map(|id| id.0).collect();
+    let look = backend.store().contents_many(&ids, LOOKS);
+    let found = term::until_end(backend, look).await?;
+    let why = |found: Result<Contents, StorageError>| match found {
+        Ok(Contents::Absent) => None,
+        Ok(Contents::Streams(of)) => of
+            .into_iter()
+            .find_map(|id| held.get(&StreamId(id)))
+            .cloned(),
+        Ok(Contents::Unreadable(why)) => Some(why),
+        Err(error) => Some(error.to_string()),
+    };
+    let held = found.into_iter();
+    Ok(held
+        .filter_map(|(id, found)| Some((ObjectId(id), why(found)?)))
+        .collect())
 }

@@ -4,6 +4,11 @@
 //! A sweep belongs to one term. It runs in steps to keep calls short, and keeps only the
 //! orphans from the listing.
 
+pub(super) mod ages;
+pub(super) mod judge;
+#[cfg(test)]
+mod tests;
+
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
@@ -14,10 +19,10 @@ use aedile_log::View;
 use aedile_state::{Command, ObjectId};
 use aedile_storage::{Composite, DeleteOutcome, Stored};
 
-use super::guards::{CHUNK, lock};
-use super::orphan_notes;
-use super::{Deletion, Guards, OrphanOptions, Refusal, known};
+use super::holds::held_orphans;
+use super::{CHUNK, Deletion, Guards, LOOKS, OrphanOptions, Refusal, known};
 use crate::backend::{Backend, BackendError};
+use crate::model::lock;
 use crate::model::orphan::Orphan;
 
 /// Limits on a sweep's work and memory.
@@ -46,8 +51,6 @@ const MARKS: usize = 20_000;
 /// Idle time after which a sweep is abandoned, as when its plugin is disabled or failing.
 /// An open sweep pins a view and prevents pruning of the link index.
 const LEFT: Duration = Duration::from_secs(6 * 3600);
-/// Maximum concurrent reads from the store.
-const LOOKS: usize = 32;
 /// Maximum age records per proposal.
 const NOTES: usize = 64;
 
@@ -198,18 +201,20 @@ impl Orphans {
             .map(|(_, left)| left.clone())
             .unwrap_or_default()
     }
-}
 
-impl<B: Backend> Guards<B> {
     /// Runs the next step of the sweep.
-    pub(crate) async fn find_orphans(&self, plugin: &str) -> Result<Portion, BackendError> {
-        self.authority()?;
-        let mut work = self.orphans.take(self.boot())?;
+    pub(super) async fn step(
+        &self,
+        guards: &Guards<impl Backend>,
+        plugin: &str,
+    ) -> Result<Portion, BackendError> {
+        guards.authority()?;
+        let mut work = self.take(guards.boot())?;
         if matches!(work.desk, Desk::Idle) {
-            work.desk = Desk::Listing(self.begin().await?);
+            work.desk = Desk::Listing(self.begin(guards).await?);
         }
         if let Desk::Listing(listing) = &mut work.desk {
-            let end = self.list(listing).await?;
+            let end = self.list(guards, listing).await?;
             if !end {
                 return Ok(Portion {
                     found: listing.found.clone(),
@@ -221,14 +226,18 @@ impl<B: Backend> Guards<B> {
             if let (Some(highest), Some((_, newest))) =
                 (listing.highest_unissued, listing.newest_unissued)
             {
-                self.trust.set_suspects(vec![highest, newest]);
-                if let Err(trouble) = self.verify_for_sweep(&self.backend.latest().state).await {
+                guards.trust.set_suspects(vec![highest, newest]);
+                if let Err(trouble) = guards
+                    .trust
+                    .verify_for_sweep(&guards.backend, &guards.backend.latest().state)
+                    .await
+                {
                     // Once these two are gone, only a new listing shows whether there are others.
                     work.desk = Desk::Idle;
                     return Err(trouble);
                 }
             }
-            let ready = self.conclude(plugin, listing).await?;
+            let ready = self.conclude(guards, plugin, listing).await?;
             work.desk = Desk::Ready(ready);
         }
         let Desk::Ready(ready) = &mut work.desk else {
@@ -245,21 +254,24 @@ impl<B: Backend> Guards<B> {
             give,
         };
         if portion.give.is_empty() {
-            let view = self.backend.latest();
-            let mut commands = orphan_notes::forget(&view.state, &ready.gone);
+            let view = guards.backend.latest();
+            let mut commands = ages::forget(&view.state, &ready.gone);
             if !ready.gone.is_empty() {
-                commands.extend(self.store_record(&view.state));
+                commands.extend(guards.trust.store_record(&guards.backend, &view.state));
             }
-            self.note(plugin, commands).await?;
+            self.note(guards, plugin, commands).await?;
             work.desk = Desk::Idle;
         }
         Ok(portion)
     }
 
     /// Verifies the store and takes the sweep's initial view.
-    async fn begin(&self) -> Result<Listing, BackendError> {
-        let before = self.known_composites().await?;
-        self.verify_for_sweep(&before.state).await?;
+    async fn begin(&self, guards: &Guards<impl Backend>) -> Result<Listing, BackendError> {
+        let before = self.known_composites(guards).await?;
+        guards
+            .trust
+            .verify_for_sweep(&guards.backend, &before.state)
+            .await?;
         Ok(Listing {
             before,
             cursor: None,
@@ -271,15 +283,19 @@ impl<B: Backend> Guards<B> {
     }
 
     /// Lists one step's pages. Returns whether the listing is complete.
-    async fn list(&self, listing: &mut Listing) -> Result<bool, BackendError> {
+    async fn list(
+        &self,
+        guards: &Guards<impl Backend>,
+        listing: &mut Listing,
+    ) -> Result<bool, BackendError> {
         let Bounds {
             page: size, pages, ..
-        } = self.orphans.bounds;
+        } = self.bounds;
         for _ in 0..pages {
-            self.authority()?;
+            guards.authority()?;
             let cursor = listing.cursor.as_deref();
-            let look = self.backend.store().list("", cursor, size);
-            let page = self.look_at(look).await?.map_err(|error| {
+            let look = guards.backend.store().list("", cursor, size);
+            let page = guards.look_at(look).await?.map_err(|error| {
                 BackendError::Unavailable(format!("the store cannot be listed: {error}"))
             })?;
             // A service that ignores the cursor would cause a partial or endless listing.
@@ -294,7 +310,7 @@ impl<B: Backend> Guards<B> {
                 }
                 last = Some(&stored.key);
             }
-            self.look_through(listing, &page);
+            self.look_through(guards, listing, &page);
             let end = page.len() < size;
             if let Some(last) = page.into_iter().last() {
                 listing.cursor = Some(last.key);
@@ -306,14 +322,14 @@ impl<B: Backend> Guards<B> {
         Ok(false)
     }
 
-    fn look_through(&self, listing: &mut Listing, page: &[Stored]) {
-        let links = lock(&self.links);
+    fn look_through(&self, guards: &Guards<impl Backend>, listing: &mut Listing, page: &[Stored]) {
+        let links = guards.links.lock();
         for stored in page {
             listing.found.listed += 1;
             // Only exact data keys have an id. WAL, index, probe, module and foreign keys
             // do not.
             let id = stored.id.map(ObjectId);
-            let Some(id) = id.filter(|&id| !self.backend.gone(id)) else {
+            let Some(id) = id.filter(|&id| !guards.backend.gone(id)) else {
                 continue;
             };
             listing.found.objects += 1;
@@ -326,7 +342,7 @@ impl<B: Backend> Guards<B> {
             }
             listing.found.candidates += 1;
             listing.found.bytes += stored.size;
-            if listing.kept.len() < self.orphans.bounds.kept {
+            if listing.kept.len() < self.bounds.kept {
                 listing.kept.push((id, stored.size));
             }
         }
@@ -334,13 +350,18 @@ impl<B: Backend> Guards<B> {
 
     /// Checks the candidates against a view taken after the listing, and against the grace
     /// period.
-    async fn conclude(&self, plugin: &str, listing: &mut Listing) -> Result<Ready, BackendError> {
-        let after = self.known_composites().await?;
-        let now = self.backend.now().await?.0;
+    async fn conclude(
+        &self,
+        guards: &Guards<impl Backend>,
+        plugin: &str,
+        listing: &mut Listing,
+    ) -> Result<Ready, BackendError> {
+        let after = self.known_composites(guards).await?;
+        let now = guards.backend.now().await?.0;
         let mut found = listing.found.clone();
         let mut sizes = BTreeMap::new();
         {
-            let links = lock(&self.links);
+            let links = guards.links.lock();
             for &(id, size) in &listing.kept {
                 // Links read since the sweep began apply to both views.
                 let is_known = known(&listing.before.state, &links, id)
@@ -354,9 +375,9 @@ impl<B: Backend> Guards<B> {
                 }
             }
         }
-        let grace = self.orphans.options.grace;
+        let grace = self.options.grace;
         let ids: BTreeSet<ObjectId> = sizes.keys().copied().collect();
-        let aged = orphan_notes::age(&after.state, &ids, now, grace);
+        let aged = ages::age(&after.state, &ids, now, grace);
         if !aged.skipped.is_zero() {
             tracing::warn!(
                 skipped = %humantime::format_duration(aged.skipped),
@@ -378,10 +399,7 @@ impl<B: Backend> Guards<B> {
             .collect();
         found.ripe = waiting.len() as u64;
         found.at = now;
-        found.held = self
-            .orphans
-            .options
-            .breaker(found.candidates, found.objects);
+        found.held = self.options.breaker(found.candidates, found.objects);
         if let Some(held) = &found.held {
             tracing::error!(reason = %held, "circuit breaker tripped; no orphan is deleted");
             waiting.clear();
@@ -391,11 +409,11 @@ impl<B: Backend> Guards<B> {
                 "deleting orphans with no grace period: an upload that commits late loses its data"
             );
         }
-        self.note(plugin, aged.commands).await?;
+        self.note(guards, plugin, aged.commands).await?;
         // Batches are taken from the end. Id order spreads them across partitions.
         waiting.reverse();
         let left = orphans.values().copied().collect();
-        *lock(&self.orphans.last) = Some((found.clone(), left));
+        *lock(&self.last) = Some((found.clone(), left));
         Ok(Ready {
             found,
             orphans,
@@ -406,21 +424,27 @@ impl<B: Backend> Guards<B> {
     }
 
     /// Writes age records. A lost write can only make an orphan appear younger.
-    async fn note(&self, plugin: &str, commands: Vec<Command>) -> Result<(), BackendError> {
+    async fn note(
+        &self,
+        guards: &Guards<impl Backend>,
+        plugin: &str,
+        commands: Vec<Command>,
+    ) -> Result<(), BackendError> {
         for chunk in commands.chunks(NOTES) {
-            self.propose(plugin, chunk.to_vec()).await?;
+            guards.propose(plugin, chunk.to_vec()).await?;
         }
         Ok(())
     }
 
     /// Deletes orphans that the sweep found eligible. Results are in input order.
-    pub(crate) async fn delete_orphans(
+    pub(super) async fn delete(
         &self,
+        guards: &Guards<impl Backend>,
         plugin: &str,
         ids: &[ObjectId],
     ) -> Result<Vec<Deletion>, BackendError> {
-        self.authority()?;
-        let mut work = self.orphans.take(self.boot())?;
+        guards.authority()?;
+        let mut work = self.take(guards.boot())?;
         let Desk::Ready(ready) = &mut work.desk else {
             let refusal = "no sweep for orphans has completed".to_owned();
             return Ok(vec![
@@ -445,11 +469,11 @@ impl<B: Backend> Guards<B> {
             })
             .collect();
         for chunk in asked.chunks(CHUNK) {
-            self.delete_orphan_chunk(plugin, ready, chunk, &mut answers)
+            self.delete_orphan_chunk(guards, plugin, ready, chunk, &mut answers)
                 .await?;
         }
         let gone = ready.gone.clone();
-        if let Some((_, left)) = lock(&self.orphans.last).as_mut() {
+        if let Some((_, left)) = lock(&self.last).as_mut() {
             left.retain(|orphan| !gone.contains(&orphan.id));
         }
         let unanswered = || Deletion::Outcome(DeleteOutcome::Retry("no delete result".to_owned()));
@@ -461,20 +485,24 @@ impl<B: Backend> Guards<B> {
 
     async fn delete_orphan_chunk(
         &self,
+        guards: &Guards<impl Backend>,
         plugin: &str,
         ready: &mut Ready,
         chunk: &[ObjectId],
         answers: &mut HashMap<ObjectId, Deletion>,
     ) -> Result<(), BackendError> {
         // These checks query the store and can be slow, so they come before the final view.
-        let holds = self.backend.fresh().await?;
-        let held = self.held_orphans(&holds.state, chunk).await?;
-        self.verify_for_sweep(&holds.state).await?;
+        let holds = guards.backend.fresh().await?;
+        let held = held_orphans(&guards.backend, &holds.state, chunk).await?;
+        guards
+            .trust
+            .verify_for_sweep(&guards.backend, &holds.state)
+            .await?;
         // Check against a fresh view, so that a late commit protects its object.
-        let view = self.known_composites().await?;
+        let view = self.known_composites(guards).await?;
         let mut send = Vec::with_capacity(chunk.len());
         {
-            let links = lock(&self.links);
+            let links = guards.links.lock();
             for id in chunk {
                 if let Some(text) = held.get(id) {
                     answers.insert(*id, Deletion::Refused(Refusal::Stays(text.clone())));
@@ -490,13 +518,13 @@ impl<B: Backend> Guards<B> {
                 }
             }
         }
-        self.authority()?;
+        guards.authority()?;
         let mut unsent = false;
-        for (id, outcome) in self.backend.delete_orphans(plugin, &send).await {
+        for (id, outcome) in guards.backend.delete_orphans(plugin, &send).await {
             match &outcome {
                 DeleteOutcome::Deleted | DeleteOutcome::Absent => {
                     ready.gone.insert(id);
-                    self.counters.deleted.fetch_add(1, Ordering::Relaxed);
+                    guards.counters.deleted.fetch_add(1, Ordering::Relaxed);
                 }
                 DeleteOutcome::NotSent => unsent = true,
                 _ => {}
@@ -505,22 +533,25 @@ impl<B: Backend> Guards<B> {
         }
         if unsent {
             // A slow store can reach the deadline even though the lease was renewed since.
-            self.authority()?;
+            guards.authority()?;
         }
         Ok(())
     }
 
     /// Returns a fresh view after reading the links of all its live and marked composites.
-    async fn known_composites(&self) -> Result<Arc<View>, BackendError> {
-        let view = self.informed().await?;
-        if let Some(doubt) = lock(&self.links).doubt(&view.state) {
+    async fn known_composites(
+        &self,
+        guards: &Guards<impl Backend>,
+    ) -> Result<Arc<View>, BackendError> {
+        let view = guards.informed().await?;
+        if let Some(doubt) = guards.links.lock().doubt(&view.state) {
             return Err(BackendError::Unavailable(doubt));
         }
         let mut ids: Vec<u64> = {
-            let mut plain = lock(&self.orphans.plain);
+            let mut plain = lock(&self.plain);
             plain.retain(|&id| view.state.mark(id).is_some());
-            let absent = lock(&self.orphans.absent);
-            let links = lock(&self.links);
+            let absent = lock(&self.absent);
+            let links = guards.links.lock();
             view.state
                 .marks_after(None)
                 .map(|(_, id, _)| id)
@@ -531,8 +562,8 @@ impl<B: Backend> Guards<B> {
         };
         let later = ids.len().saturating_sub(MARKS);
         ids.truncate(MARKS);
-        let look = self.backend.store().links_many(&ids, LOOKS);
-        for (id, found) in self.look_at(look).await? {
+        let look = guards.backend.store().links_many(&ids, LOOKS);
+        for (id, found) in guards.look_at(look).await? {
             let id = ObjectId(id);
             let unreadable = |reason: String| {
                 BackendError::Unavailable(format!(
@@ -541,14 +572,17 @@ impl<B: Backend> Guards<B> {
             };
             match found {
                 Ok(found @ Composite::Links(_)) => {
-                    lock(&self.links).record(&view.state, id, found, self.boot());
+                    guards
+                        .links
+                        .lock()
+                        .record(&view.state, id, found, guards.boot());
                 }
                 Ok(Composite::Plain) => {
-                    lock(&self.orphans.plain).insert(id);
+                    lock(&self.plain).insert(id);
                 }
                 // An absent composite makes no part reachable.
                 Ok(Composite::Absent) => {
-                    lock(&self.orphans.absent).insert(id);
+                    lock(&self.absent).insert(id);
                 }
                 Ok(Composite::Unreadable(reason)) => return Err(unreadable(reason)),
                 Err(error) => return Err(unreadable(error.to_string())),
@@ -561,7 +595,7 @@ impl<B: Backend> Guards<B> {
             )));
         }
         // An absent object could be restored, so check again on the next call.
-        lock(&self.orphans.absent).clear();
+        lock(&self.absent).clear();
         Ok(view)
     }
 }

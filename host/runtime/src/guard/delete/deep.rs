@@ -15,11 +15,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use aedile_state::{ObjectId, Operation, State};
 use aedile_storage::DeleteOutcome;
 
-use super::guards::{CHUNK, Deletion, NOT_SENT, Refusal, lock};
-use super::judge::{PartVerdict, judge_part};
-use super::links::{Doubt, Look};
-use super::{DeferReason, Guards};
+use super::{Deletion, NOT_SENT, Refusal};
 use crate::backend::{Backend, BackendError, DeleteCandidate};
+use crate::guard::judge::{PartVerdict, judge_part};
+use crate::guard::links::{Doubt, Look};
+use crate::guard::{CHUNK, DeferReason, Guards};
+use crate::model::lock;
 
 /// Maximum composites per batch.
 const WAVE: usize = 256;
@@ -67,7 +68,7 @@ impl<B: Backend> Guards<B> {
         ids: &[ObjectId],
         answers: &mut HashMap<ObjectId, Deletion>,
     ) -> Result<(), BackendError> {
-        let Some(_turn) = Turn::take(&self.deep) else {
+        let Some(_turn) = Turn::take(&self.deletes.deep) else {
             let text = "another deep delete is in progress; retry on the next tick";
             let outcome = Deletion::Outcome(DeleteOutcome::Retry(text.to_owned()));
             answers.extend(ids.iter().map(|&id| (id, outcome.clone())));
@@ -77,7 +78,9 @@ impl<B: Backend> Guards<B> {
         while !rest.is_empty() {
             let view = self.informed().await?;
             let (next, _) = rest.split_at(rest.len().min(WAVE));
-            self.learn_marked(&view.state, next).await?;
+            self.links
+                .learn_marked(&self.backend, &view.state, next)
+                .await?;
             let took = self.deep_wave(plugin, next, answers).await?;
             rest = rest.get(took..).unwrap_or_default();
         }
@@ -126,7 +129,7 @@ impl<B: Backend> Guards<B> {
 
     /// Builds a batch from the front of `ids`. Also returns how many ids it consumed.
     fn gather(&self, ids: &[ObjectId]) -> (Wave, usize) {
-        let links = lock(&self.links);
+        let links = self.links.lock();
         let mut wave = Wave::default();
         let mut parts = 0;
         for (took, id) in ids.iter().enumerate() {
@@ -150,7 +153,8 @@ impl<B: Backend> Guards<B> {
         let allowed: HashSet<ObjectId> = self.sift(state, &ids, answers).into_iter().collect();
         // A build without the guard accepts any mark.
         let deep = |id: &ObjectId| {
-            super::WITHOUT_GUARD || matches!(state.mark(*id), Some((_, Operation::DeepDelete)))
+            crate::guard::WITHOUT_GUARD
+                || matches!(state.mark(*id), Some((_, Operation::DeepDelete)))
         };
         for id in allowed.iter().filter(|id| !deep(id)) {
             let text = "the object's mark changed; retry on the next tick".to_owned();
@@ -197,8 +201,8 @@ impl<B: Backend> Guards<B> {
     /// Returns the deletable parts and the composites blocked by a part.
     fn judge_parts(&self, state: &State, wave: &Wave) -> (Vec<Part>, Vec<(ObjectId, Block)>) {
         let stays = self.stays(state);
-        let links = lock(&self.links);
-        let deleted = lock(&self.deleted);
+        let links = self.links.lock();
+        let deleted = lock(&self.deletes.deleted);
         let going = |id: ObjectId| wave.composites.contains_key(&id) || deleted.contains(&id);
         let mut todo = BTreeMap::new();
         let mut blocked = Vec::new();
@@ -209,7 +213,7 @@ impl<B: Backend> Guards<B> {
                 }
                 let verdict = judge_part(state, &links, part, going);
                 if verdict == PartVerdict::Take
-                    && let Some(text) = self.part_stays(&stays, state, &links, part)
+                    && let Some(text) = stays.part_stays(state, &links, part)
                 {
                     blocked.push((id, Block::Stays(format!("its part {part}: {text}"))));
                     break;
@@ -271,12 +275,12 @@ impl<B: Backend> Guards<B> {
     /// The parts in `chunk` that `state` allows deleting.
     fn doomed_parts(&self, state: &State, wave: &Wave, chunk: &[Part]) -> Vec<DeleteCandidate> {
         let stays = self.stays(state);
-        let links = lock(&self.links);
-        let deleted = lock(&self.deleted);
+        let links = self.links.lock();
+        let deleted = lock(&self.deletes.deleted);
         let going = |id: ObjectId| wave.composites.contains_key(&id) || deleted.contains(&id);
         let takes = |part| {
             judge_part(state, &links, part, going) == PartVerdict::Take
-                && self.part_stays(&stays, state, &links, part).is_none()
+                && stays.part_stays(state, &links, part).is_none()
         };
         chunk
             .iter()
@@ -296,7 +300,7 @@ impl<B: Backend> Guards<B> {
             self.counters.parts.fetch_add(1, Ordering::Relaxed);
         }
         if state.mark(part).is_some() {
-            lock(&self.deleted).insert(part);
+            lock(&self.deletes.deleted).insert(part);
             self.aside.forget(part.0);
         }
     }

@@ -1,0 +1,88 @@
+//! Removes marks from the destroyed queue once their objects are confirmed deleted.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::atomic::Ordering;
+
+use aedile_log::Answer;
+use aedile_state::{Changes, Command, ObjectId};
+
+use crate::backend::{Backend, BackendError};
+use crate::guard::{CHUNK, CleanVerdict, Guards, Item, judge_clean};
+use crate::model::lock;
+
+/// Size above which unmarked objects are pruned from the set of confirmed deletes.
+const REMEMBERED: usize = 100_000;
+
+impl<B: Backend> Guards<B> {
+    /// Removes marks from the destroyed queue. Results are in input order.
+    pub(crate) async fn clean(
+        &self,
+        plugin: &str,
+        ids: &[ObjectId],
+    ) -> Result<Vec<Item>, BackendError> {
+        let mut answers: HashMap<ObjectId, Item> = HashMap::with_capacity(ids.len());
+        let mut allowed = Vec::with_capacity(ids.len());
+        let view = self.backend.latest();
+        {
+            // Prune objects whose marks another leader cleaned.
+            let mut deleted = lock(&self.deletes.deleted);
+            if deleted.len() > REMEMBERED {
+                deleted.retain(|&id| view.state.mark(id).is_some());
+            }
+        }
+        // If this is the wrong store, cleaning would leak the objects in the right one.
+        if let Some(text) = self.trust.doubt() {
+            return Ok(vec![Item::Rejected(text); ids.len()]);
+        }
+        for id in ids.iter().copied().collect::<BTreeSet<_>>() {
+            let deleted = lock(&self.deletes.deleted).contains(&id);
+            match judge_clean(&view.state, deleted, id) {
+                CleanVerdict::Clean(_) => allowed.push(id),
+                // Nothing to propose: an idle cluster's log does not grow.
+                CleanVerdict::NotMarked => drop(answers.insert(id, Item::Redundant)),
+                CleanVerdict::Refused(text) => drop(answers.insert(id, Item::Rejected(text))),
+            }
+        }
+        let clean = |chunk: &[ObjectId]| Command::CleanDestroyedObjects {
+            objects: chunk.to_vec(),
+        };
+        let mut commands: Vec<_> = allowed.chunks(CHUNK).map(clean).collect();
+        // Use one log row, to minimise contention with other writers.
+        let answers_of = match &commands[..] {
+            [] => Vec::new(),
+            _ => {
+                commands.extend(self.trust.store_record(&self.backend, &view.state));
+                self.propose(plugin, commands).await?
+            }
+        };
+        for (number, chunk) in allowed.chunks(CHUNK).enumerate() {
+            for (at, &id) in chunk.iter().enumerate() {
+                let item = match answers_of.get(number) {
+                    Some(Answer::Applied(applied)) => match &applied.changes {
+                        Changes::Items(items) if !items.get(at).copied().unwrap_or(false) => {
+                            Item::Redundant
+                        }
+                        Changes::None => Item::Redundant,
+                        _ => Item::Applied,
+                    },
+                    Some(Answer::Redundant(_)) => Item::Redundant,
+                    Some(Answer::Rejected(rejection)) => Item::Rejected(rejection.to_string()),
+                    Some(Answer::FencedOut(reason)) => Item::Rejected(reason.clone()),
+                    _ => Item::Unknown,
+                };
+                if item == Item::Applied {
+                    self.counters.cleaned.fetch_add(1, Ordering::Relaxed);
+                }
+                if matches!(item, Item::Applied | Item::Redundant) {
+                    lock(&self.deletes.deleted).remove(&id);
+                    self.aside.forget(id.0);
+                }
+                answers.insert(id, item);
+            }
+        }
+        Ok(ids
+            .iter()
+            .map(|id| answers.get(id).cloned().unwrap_or(Item::Unknown))
+            .collect())
+    }
+}
