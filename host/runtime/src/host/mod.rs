@@ -28,6 +28,7 @@ use aedile_log::View;
 use aedile_state::{Registry, State, StreamId};
 use async_trait::async_trait;
 
+use self::names::StreamNames;
 pub(crate) use self::room::KvQuota;
 use crate::backend::{Backend, BackendError};
 use crate::guard::{Guards, Item, KeyRule};
@@ -47,7 +48,7 @@ pub(crate) struct PluginHost<B> {
     /// The plugin's key-value quota.
     pub(crate) room: KvQuota,
     /// The stream names in `view`, built on first use.
-    pub(crate) names: OnceLock<State>,
+    pub(crate) names: OnceLock<StreamNames>,
     /// When this tick stops sending trims to PicoMQ. Set by the first one.
     pub(crate) trim_deadline: OnceLock<BootInstant>,
     /// The number of completed deletes and applied commands.
@@ -59,10 +60,14 @@ pub(crate) struct PluginHost<B> {
 }
 
 impl<B: Backend> PluginHost<B> {
+    fn stream_names(&self) -> &StreamNames {
+        self.names.get_or_init(|| StreamNames::of(&self.view.state))
+    }
+
     /// The state that answers reads of this key or prefix.
     fn keys_for(&self, key: &str) -> &State {
         if key.starts_with(names::PREFIX) {
-            self.names.get_or_init(|| names::keys(&self.view.state))
+            self.stream_names().keys()
         } else {
             &self.view.state
         }

@@ -44,13 +44,9 @@ impl<B: Backend> PluginHost<B> {
                 Ok(answers)
             }
             TrimRoute::SimulatedApi => {
-                let names = Registry::of(&self.view.state);
-                self.checked(
-                    COMMAND,
-                    trims,
-                    |view, trim| Ok(check(view, &names, trim)?.0),
-                )
-                .await
+                let names = &self.stream_names().registry;
+                self.checked(COMMAND, trims, |view, trim| Ok(check(view, names, trim)?.0))
+                    .await
             }
             TrimRoute::Api(api) => self.trim_through(api, trims).await,
         }
@@ -63,7 +59,7 @@ impl<B: Backend> PluginHost<B> {
         if clock.boot() >= deadline {
             return Ok(Err(HostError::Unavailable(POSTPONED.to_owned())));
         }
-        let names = Arc::new(Registry::of(&self.view.state));
+        let names = &self.stream_names().registry;
         let mut answers = Vec::with_capacity(trims.len());
         for trim in trims {
             let item = if clock.boot() < deadline {
