@@ -19,7 +19,7 @@ use crate::model::plan::{PlannedClean, PlannedCommand, PlannedDelete, PlannedExp
 use crate::model::report::operation_name;
 
 /// Maximum concurrent HEAD requests.
-const LOOKS: usize = 16;
+const READ_CONCURRENCY: usize = 16;
 
 /// The effects that a dry run has recorded.
 #[derive(Debug, Default)]
@@ -215,12 +215,12 @@ impl Backend for Dry {
         plugin: &str,
         objects: &[DeleteCandidate],
     ) -> Vec<(ObjectId, DeleteOutcome)> {
-        let ids: Vec<u64> = objects.iter().map(|doomed| doomed.id.0).collect();
-        let looks = self.store.head_many(&ids, LOOKS).await;
+        let ids: Vec<u64> = objects.iter().map(|selected| selected.id.0).collect();
+        let looks = self.store.head_many(&ids, READ_CONCURRENCY).await;
         let mut scratch = self.scratch();
         let mut outcomes = Vec::with_capacity(objects.len());
-        for (doomed, (_, look)) in objects.iter().zip(looks) {
-            let id = doomed.id;
+        for (selected, (_, look)) in objects.iter().zip(looks) {
+            let id = selected.id;
             let bytes = match look {
                 Ok(stored) if !scratch.world.gone.contains(&id) => stored.map(|stored| stored.size),
                 Ok(_) => None,
@@ -241,9 +241,9 @@ impl Backend for Dry {
                 id: id.0,
                 key: object_key(id.0),
                 bytes,
-                operation: operation_name(doomed.operation).to_owned(),
-                part_of: doomed.part_of.map(|of| of.0),
-                reason: reason(doomed, bytes.is_some()),
+                operation: operation_name(selected.operation).to_owned(),
+                part_of: selected.part_of.map(|of| of.0),
+                reason: reason(selected, bytes.is_some()),
                 plugin: plugin.to_owned(),
             });
         }
@@ -312,8 +312,8 @@ impl Backend for Dry {
 }
 
 /// Explains why an object can be deleted.
-fn reason(doomed: &DeleteCandidate, there: bool) -> String {
-    let named = match doomed.part_of {
+fn reason(selected: &DeleteCandidate, there: bool) -> String {
+    let named = match selected.part_of {
         Some(of) => format!("part of the composite {of}, which is deleted with its parts"),
         None => "marked destroyed".to_owned(),
     };

@@ -140,7 +140,7 @@ impl Backend for Live {
         plugin: &str,
         objects: &[DeleteCandidate],
     ) -> Vec<(ObjectId, DeleteOutcome)> {
-        let ids: Vec<u64> = objects.iter().map(|doomed| doomed.id.0).collect();
+        let ids: Vec<u64> = objects.iter().map(|selected| selected.id.0).collect();
         self.unlink(plugin, &ids).await
     }
 

@@ -83,7 +83,7 @@ pub struct Explained {
 
 /// Information about an object from node status and the run history.
 #[derive(Clone, Debug, Default)]
-pub struct Told {
+pub struct ObjectHistory {
     /// Why its deletion is deferred.
     pub aside: Option<Aside>,
     /// The reason for a hold on it.
@@ -95,7 +95,7 @@ pub struct Told {
 }
 
 /// Explains an object from the view and its reported history.
-pub fn explain(view: &View, object: ObjectId, told: Told) -> Explained {
+pub fn explain(view: &View, object: ObjectId, history: ObjectHistory) -> Explained {
     let state = &view.state;
     let live = state.object(object).map(|found| Live {
         kind: match found.kind {
@@ -123,18 +123,22 @@ pub fn explain(view: &View, object: ObjectId, told: Told) -> Explained {
     let held = std::iter::once(Target::Object(object))
         .chain(streams)
         .find_map(|target| hold::held(state, target));
-    let young = |mark: &Mark| told.window.is_some_and(|window| mark.place >= window.ripe);
+    let young = |mark: &Mark| {
+        history
+            .window
+            .is_some_and(|window| mark.place >= window.ripe)
+    };
     let mut explained = Explained {
-        held: held.or(told.held),
+        held: held.or(history.held),
         young: mark.as_ref().is_some_and(young),
         object: object.0,
         applied_index: view.index,
         answer: String::new(),
         live,
         reserved_until: state.reservation(object),
-        aside: told.aside.filter(|_| mark.is_some()),
+        aside: history.aside.filter(|_| mark.is_some()),
         mark,
-        deletions: told.deletions,
+        deletions: history.deletions,
     };
     explained.answer = answer(&explained, object >= state.next_object_id());
     explained
@@ -178,3 +182,7 @@ fn answer(found: &Explained, unissued: bool) -> String {
     };
     text.to_owned()
 }
+
+// Released names.
+#[doc(no_inline)]
+pub use self::ObjectHistory as Told;

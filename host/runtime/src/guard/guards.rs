@@ -9,11 +9,11 @@ use aedile_state::{Changes, Command, ObjectId, Operation, State};
 use tokio_util::task::TaskTracker;
 
 use super::delete::DeleteState;
-use super::holds::{HoldFilter, Stays, held_unread};
+use super::holds::{HoldFilter, RetentionRules, unread_held_objects};
 use super::link_cache::LinkCache;
 use super::{
-    DeferredDeletes, Deletion, OrphanOptions, Orphans, Portion, StoreTrust, WITHOUT_GUARD, Window,
-    term,
+    DeferredDeletes, Deletion, OrphanOptions, OrphanSweeper, StoreTrust, SweepStep, WITHOUT_GUARD,
+    Window, term,
 };
 use crate::backend::services::TrimRoute;
 use crate::backend::{Backend, BackendError};
@@ -55,7 +55,7 @@ pub(crate) struct Guards<B> {
     pub(crate) counters: Counters,
     /// Calls in progress. They are joined before the lease is released.
     pub(crate) in_flight: TaskTracker,
-    pub(crate) orphans: Orphans,
+    pub(crate) orphans: OrphanSweeper,
     pub(crate) window: Window,
     pub(crate) trims: TrimRoute,
     pub(super) holds: HoldFilter,
@@ -83,7 +83,7 @@ impl<B: Backend> Guards<B> {
             entropy,
             counters: Counters::default(),
             in_flight: TaskTracker::new(),
-            orphans: Orphans::default(),
+            orphans: OrphanSweeper::default(),
             window: Window::default(),
             trims: TrimRoute::Log,
             holds: HoldFilter::default(),
@@ -94,7 +94,7 @@ impl<B: Backend> Guards<B> {
 
     /// Sets the options of the orphan sweep.
     pub(crate) fn with_orphans(mut self, options: OrphanOptions) -> Self {
-        self.orphans = Orphans::new(options);
+        self.orphans = OrphanSweeper::new(options);
         self
     }
 
@@ -120,7 +120,7 @@ impl<B: Backend> Guards<B> {
     }
 
     /// Awaits a store read, cancelling it if the term ends.
-    pub(crate) async fn look_at<T>(
+    pub(crate) async fn read_store<T>(
         &self,
         read: impl Future<Output = T>,
     ) -> Result<T, BackendError> {
@@ -129,7 +129,7 @@ impl<B: Backend> Guards<B> {
 
     /// Returns a view that has caught up with the log's tail, after reading, or trying to
     /// read, every live or held composite in it.
-    pub(crate) async fn informed(&self) -> Result<Arc<View>, BackendError> {
+    pub(crate) async fn synced_view(&self) -> Result<Arc<View>, BackendError> {
         for _ in 0..ROUNDS {
             self.authority()?;
             let view = self.backend.fresh().await?;
@@ -137,10 +137,10 @@ impl<B: Backend> Guards<B> {
             let missing = {
                 let mut links = self.links.lock();
                 if !sweeping {
-                    links.forget_gone(&view.state);
+                    links.prune(&view.state);
                 }
                 let mut missing = links.missing(&view.state, self.boot());
-                missing.extend(held_unread(&view.state, &links));
+                missing.extend(unread_held_objects(&view.state, &links));
                 missing
             };
             if missing.is_empty() {
@@ -174,8 +174,8 @@ impl<B: Backend> Guards<B> {
     }
 
     /// The holds in `state` and the current cutoff of the undelete window.
-    pub(super) fn stays(&self, state: &State) -> Stays {
-        Stays::new(state, self.window.ripe())
+    pub(super) fn retention_rules(&self, state: &State) -> RetentionRules {
+        RetentionRules::new(state, self.window.ripe())
     }
 
     /// Advances the undelete window and releases expired holds.
@@ -192,11 +192,11 @@ impl<B: Backend> Guards<B> {
     /// The marks known to be held, with the reasons.
     pub(crate) fn held(&self, state: &State) -> Vec<(ObjectId, Operation, String)> {
         self.holds
-            .held(&self.stays(state), state, &self.links.lock())
+            .held(&self.retention_rules(state), state, &self.links.lock())
     }
 
     /// Runs the next step of the orphan sweep.
-    pub(crate) async fn find_orphans(&self, plugin: &str) -> Result<Portion, BackendError> {
+    pub(crate) async fn find_orphans(&self, plugin: &str) -> Result<SweepStep, BackendError> {
         self.orphans.step(self, plugin).await
     }
 
@@ -218,17 +218,17 @@ impl<B: Backend> Guards<B> {
     }
 
     /// Returns a predicate for the marks to hide from plugins.
-    pub(crate) fn left_out<'a>(&'a self, state: &'a State) -> impl Fn(ObjectId) -> bool + 'a {
+    pub(crate) fn hidden_marks<'a>(&'a self, state: &'a State) -> impl Fn(ObjectId) -> bool + 'a {
         let parked = self.parked.of(state);
         let now = self.boot();
-        let stays = self.stays(state);
+        let retention = self.retention_rules(state);
         move |id| {
             parked.get(id).is_some()
-                || self.aside.holds(id.0, now)
-                || (!stays.keeps_nothing()
+                || self.aside.is_deferred(id.0, now)
+                || (!retention.is_empty()
                     && self
                         .holds
-                        .stay(&stays, state, &self.links.lock(), id)
+                        .retain_reason(&retention, state, &self.links.lock(), id)
                         .is_some())
         }
     }

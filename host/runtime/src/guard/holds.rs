@@ -16,39 +16,39 @@ use aedile_clock::BootInstant;
 use aedile_state::{ObjectId, Operation, State, StreamId};
 use aedile_storage::{Contents, StorageError};
 
-use super::links::Look;
-use super::{Item, LOOKS, LinkIndex, item, term};
+use super::links::LinkState;
+use super::{Item, LinkIndex, READ_CONCURRENCY, item, term};
 use crate::backend::{Backend, BackendError};
 use crate::control::hold::{Hold, Holds, holds, release};
 use crate::model::lock;
 
 /// Interval between checks for expired holds.
-const RELEASE: Duration = Duration::from_secs(10);
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(10);
 /// Objects read between lease checks.
 const BATCH: usize = 512;
 
 /// Why a marked object is retained.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Stay {
+pub(super) enum RetainReason {
     /// An operator hold protects it.
     Held(String),
     /// Its mark is within the undelete window.
-    Young,
+    UndeleteWindow,
 }
 
-impl Stay {
+impl RetainReason {
     /// The message for operators.
     pub(super) fn text(self) -> String {
         match self {
             Self::Held(text) => text,
-            Self::Young => "the mark is within the undelete window (--min-age)".to_owned(),
+            Self::UndeleteWindow => "the mark is within the undelete window (--min-age)".to_owned(),
         }
     }
 }
 
 /// Caches which marked objects contain data from held streams.
 #[derive(Debug, Default)]
-pub(super) struct Belongings {
+pub(super) struct HeldStreamCache {
     /// The held streams for which the cache is valid.
     streams: BTreeSet<StreamId>,
     /// Objects with no data from those streams.
@@ -65,13 +65,13 @@ enum Owner {
 
 /// The holds of one view and the cutoff of the undelete window.
 #[derive(Clone, Debug)]
-pub(super) struct Stays {
+pub(super) struct RetentionRules {
     holds: Holds,
     ripe: u64,
 }
 
 /// The reason for a hold on the object or on a composite that links it.
-fn kept<'a>(holds: &'a Holds, links: &LinkIndex, id: ObjectId) -> Option<&'a str> {
+fn object_hold<'a>(holds: &'a Holds, links: &LinkIndex, id: ObjectId) -> Option<&'a str> {
     if holds.objects.is_empty() {
         return None;
     }
@@ -79,7 +79,7 @@ fn kept<'a>(holds: &'a Holds, links: &LinkIndex, id: ObjectId) -> Option<&'a str
     of.find_map(|id| holds.objects.get(&id)).map(String::as_str)
 }
 
-impl Stays {
+impl RetentionRules {
     pub(super) fn new(state: &State, ripe: u64) -> Self {
         Self {
             holds: Holds::of(state),
@@ -89,23 +89,23 @@ impl Stays {
 
     /// Why a part of a deletable composite is retained: it is held, directly or through
     /// another composite, or its own mark is within the undelete window.
-    pub(super) fn part_stays(
+    pub(super) fn part_reason(
         &self,
 
         state: &State,
         links: &LinkIndex,
         part: ObjectId,
     ) -> Option<String> {
-        if let Some(reason) = kept(&self.holds, links, part) {
+        if let Some(reason) = object_hold(&self.holds, links, part) {
             return Some(reason.to_owned());
         }
         let (place, operation) = state.mark(part)?;
         let young = place >= self.ripe && operation != Operation::KeepData;
-        young.then(|| Stay::Young.text())
+        young.then(|| RetainReason::UndeleteWindow.text())
     }
 
     /// Whether there are no holds and no undelete window.
-    pub(super) fn keeps_nothing(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.ripe == u64::MAX && self.holds.is_empty()
     }
 }
@@ -113,54 +113,54 @@ impl Stays {
 /// Applies operator holds to marked objects and releases expired holds.
 #[derive(Debug, Default)]
 pub(super) struct HoldFilter {
-    belongings: Mutex<Belongings>,
+    stream_cache: Mutex<HeldStreamCache>,
     next_expiry_check: Mutex<BootInstant>,
 }
 
 impl HoldFilter {
     /// Why a marked object is retained, if it is.
-    pub(super) fn stay(
+    pub(super) fn retain_reason(
         &self,
-        stays: &Stays,
+        retention: &RetentionRules,
         state: &State,
         links: &LinkIndex,
         id: ObjectId,
-    ) -> Option<Stay> {
-        if stays.keeps_nothing() {
+    ) -> Option<RetainReason> {
+        if retention.is_empty() {
             return None;
         }
         let (place, operation) = state.mark(id)?;
-        if place >= stays.ripe {
-            return Some(Stay::Young);
+        if place >= retention.ripe {
+            return Some(RetainReason::UndeleteWindow);
         }
-        if operation == Operation::KeepData || stays.holds.is_empty() {
+        if operation == Operation::KeepData || retention.holds.is_empty() {
             return None;
         }
-        let holds = &stays.holds;
-        if let Some(reason) = kept(holds, links, id) {
-            return Some(Stay::Held(reason.to_owned()));
+        let holds = &retention.holds;
+        if let Some(reason) = object_hold(holds, links, id) {
+            return Some(RetainReason::Held(reason.to_owned()));
         }
         if operation == Operation::DeepDelete
             && !holds.objects.is_empty()
-            && let Some(Look::Links(parts)) = links.known(id)
+            && let Some(LinkState::Links(parts)) = links.known(id)
             && let Some((part, reason)) = parts
                 .iter()
-                .find_map(|&part| Some((part, kept(holds, links, part)?)))
+                .find_map(|&part| Some((part, object_hold(holds, links, part)?)))
         {
-            return Some(Stay::Held(format!("its part {part}: {reason}")));
+            return Some(RetainReason::Held(format!("its part {part}: {reason}")));
         }
-        self.owner(holds, id).map(Stay::Held)
+        self.stream_hold(holds, id).map(RetainReason::Held)
     }
 
     /// Why a stream hold protects the object. An object not yet read counts as protected.
-    fn owner(&self, holds: &Holds, id: ObjectId) -> Option<String> {
+    fn stream_hold(&self, holds: &Holds, id: ObjectId) -> Option<String> {
         let (first, reason) = holds.streams.first_key_value()?;
-        let belongings = lock(&self.belongings);
-        let known = belongings.streams.iter().eq(holds.streams.keys());
-        if known && belongings.free.contains(&id) {
+        let stream_cache = lock(&self.stream_cache);
+        let known = stream_cache.streams.iter().eq(holds.streams.keys());
+        if known && stream_cache.free.contains(&id) {
             return None;
         }
-        Some(match belongings.held.get(&id).filter(|_| known) {
+        Some(match stream_cache.held.get(&id).filter(|_| known) {
             Some(Owner::Stream(stream)) => {
                 let reason = holds.streams.get(stream).unwrap_or(reason);
                 format!("it contains data from stream {stream}: {reason}")
@@ -181,32 +181,32 @@ impl HoldFilter {
     ) -> Result<(), BackendError> {
         let streams: BTreeSet<StreamId> = Holds::of(state).streams.into_keys().collect();
         let unread: Vec<u64> = {
-            let mut belongings = lock(&self.belongings);
-            if belongings.streams != streams {
-                *belongings = Belongings {
+            let mut stream_cache = lock(&self.stream_cache);
+            if stream_cache.streams != streams {
+                *stream_cache = HeldStreamCache {
                     streams: streams.clone(),
-                    ..Belongings::default()
+                    ..HeldStreamCache::default()
                 };
             }
             if streams.is_empty() {
                 return Ok(());
             }
-            belongings.free.retain(|&id| state.mark(id).is_some());
-            belongings.held.retain(|&id, _| state.mark(id).is_some());
+            stream_cache.free.retain(|&id| state.mark(id).is_some());
+            stream_cache.held.retain(|&id, _| state.mark(id).is_some());
             state
                 .marks_after(None)
                 .filter(|(_, _, operation)| *operation != Operation::KeepData)
                 .map(|(_, id, _)| id)
-                .filter(|id| !belongings.free.contains(id) && !belongings.held.contains_key(id))
+                .filter(|id| !stream_cache.free.contains(id) && !stream_cache.held.contains_key(id))
                 .map(|id| id.0)
                 .collect()
         };
         for batch in unread.chunks(BATCH) {
             term::check_lease(backend)?;
-            let look = backend.store().contents_many(batch, LOOKS);
-            let found = term::until_end(backend, look).await?;
-            let mut belongings = lock(&self.belongings);
-            if belongings.streams != streams {
+            let read = backend.store().contents_many(batch, READ_CONCURRENCY);
+            let found = term::until_end(backend, read).await?;
+            let mut stream_cache = lock(&self.stream_cache);
+            if stream_cache.streams != streams {
                 // Another tick has seen a newer view meanwhile.
                 return Ok(());
             }
@@ -222,8 +222,8 @@ impl HoldFilter {
                     }
                 };
                 match owner {
-                    None => drop(belongings.free.insert(ObjectId(id))),
-                    Some(owner) => drop(belongings.held.insert(ObjectId(id), owner)),
+                    None => drop(stream_cache.free.insert(ObjectId(id))),
+                    Some(owner) => drop(stream_cache.held.insert(ObjectId(id), owner)),
                 }
             }
         }
@@ -257,7 +257,7 @@ impl HoldFilter {
         let mut again = lock(&self.next_expiry_check);
         let due = *again <= now;
         if due {
-            *again = now + RELEASE;
+            *again = now + EXPIRY_INTERVAL;
         }
         due
     }
@@ -265,17 +265,17 @@ impl HoldFilter {
     /// The marks known to be held, with the reasons.
     pub(super) fn held(
         &self,
-        stays: &Stays,
+        retention: &RetentionRules,
         state: &State,
         links: &LinkIndex,
     ) -> Vec<(ObjectId, Operation, String)> {
-        if stays.holds.is_empty() {
+        if retention.holds.is_empty() {
             return Vec::new();
         }
 
-        let mut marked: BTreeSet<ObjectId> = stays.holds.objects.keys().copied().collect();
+        let mut marked: BTreeSet<ObjectId> = retention.holds.objects.keys().copied().collect();
         for id in marked.clone() {
-            if let Some(Look::Links(parts)) = links.known(id) {
+            if let Some(LinkState::Links(parts)) = links.known(id) {
                 marked.extend(&*parts);
             }
         }
@@ -283,9 +283,9 @@ impl HoldFilter {
         for part in marked.clone() {
             marked.extend(links.linking(part));
         }
-        marked.extend(lock(&self.belongings).held.keys());
-        let held = |id| match self.stay(stays, state, links, id) {
-            Some(Stay::Held(reason)) => Some((id, state.mark(id)?.1, reason)),
+        marked.extend(lock(&self.stream_cache).held.keys());
+        let held = |id| match self.retain_reason(retention, state, links, id) {
+            Some(RetainReason::Held(reason)) => Some((id, state.mark(id)?.1, reason)),
             _ => None,
         };
         marked.into_iter().filter_map(held).collect()
@@ -294,7 +294,7 @@ impl HoldFilter {
 
 /// Held objects outside the catalog whose links must be read to protect their parts.
 /// Live composites are always read.
-pub(super) fn held_unread(state: &State, links: &LinkIndex) -> Vec<ObjectId> {
+pub(super) fn unread_held_objects(state: &State, links: &LinkIndex) -> Vec<ObjectId> {
     let dead = |id: &ObjectId| !state.is_live(*id) && !state.is_reserved(*id);
     let held = Holds::of(state).objects.into_keys();
     held.filter(|id| dead(id) && links.known(*id).is_none())
@@ -312,8 +312,8 @@ pub(super) async fn held_orphans(
         return Ok(HashMap::new());
     }
     let ids: Vec<u64> = ids.iter().map(|id| id.0).collect();
-    let look = backend.store().contents_many(&ids, LOOKS);
-    let found = term::until_end(backend, look).await?;
+    let read = backend.store().contents_many(&ids, READ_CONCURRENCY);
+    let found = term::until_end(backend, read).await?;
     let why = |found: Result<Contents, StorageError>| match found {
         Ok(Contents::Absent) => None,
         Ok(Contents::Streams(of)) => of

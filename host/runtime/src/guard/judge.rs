@@ -8,7 +8,7 @@ use aedile_clock::{Mutant, mutant};
 use aedile_state::{ObjectId, Operation, State};
 
 use super::LinkIndex;
-use super::links::{Doubt, Look};
+use super::links::{LinkState, UnreadableComposite};
 
 /// Whether this build approves every delete, to test the demo's verdict. That takes
 /// both the feature `without-guard` and `--cfg aedile_fault_injection`.
@@ -49,7 +49,7 @@ pub enum Verdict {
     Conflict(Conflict),
     /// The object may be part of an unreadable live composite. This is not an operator
     /// hold.
-    Held(Doubt),
+    Held(UnreadableComposite),
     /// The object is marked DeepDelete, but its links are invalid or have not been read.
     Unreadable(String),
     /// The object is marked DeepDelete, but the request for its links failed.
@@ -101,16 +101,16 @@ fn in_use(state: &State, links: &LinkIndex, id: ObjectId) -> Option<Conflict> {
 fn judge_links(links: &LinkIndex, id: ObjectId) -> Verdict {
     match links.known(id) {
         // A part is older than its composite; a link to anything else is damage.
-        Some(Look::Links(parts)) => match parts.iter().find(|&&part| part >= id) {
+        Some(LinkState::Links(parts)) => match parts.iter().find(|&&part| part >= id) {
             Some(part) => Verdict::Unreadable(format!(
                 "it links object {part}, which is not older than the composite itself"
             )),
             None => Verdict::Delete,
         },
         // Parts are deleted before their composite, so none remain.
-        Some(Look::Absent) => Verdict::Delete,
-        Some(Look::Unreadable(reason)) => Verdict::Unreadable(reason),
-        Some(Look::Failed(reason)) => Verdict::Failed(reason),
+        Some(LinkState::Absent) => Verdict::Delete,
+        Some(LinkState::Unreadable(reason)) => Verdict::Unreadable(reason),
+        Some(LinkState::Failed(reason)) => Verdict::Failed(reason),
         None => Verdict::Unreadable("its links have not been read yet".to_owned()),
     }
 }
@@ -124,7 +124,7 @@ pub enum PartVerdict {
     /// unallocated or needed by another composite.
     Stays,
     /// An unreadable live composite may link the part, so the deep delete must wait.
-    Held(Doubt),
+    Held(UnreadableComposite),
 }
 
 /// Decides whether a part can be deleted. `going` selects the composites that are being

@@ -7,7 +7,7 @@ const CONTROL: &str = "aedile/";
 /// The part of it where plugins have their keys.
 const PLUGINS: &str = "aedile/kv/";
 /// Longest key that is proposed, in bytes.
-const LONGEST: usize = 1024;
+const MAX_KEY_BYTES: usize = 1024;
 
 /// The rule for one plugin.
 #[derive(Clone, Debug)]
@@ -37,9 +37,9 @@ impl KeyRule {
 
     /// Checks that the plugin may write `key`.
     pub(crate) fn check(&self, key: &str) -> Result<(), String> {
-        if key.len() > LONGEST {
+        if key.len() > MAX_KEY_BYTES {
             return Err(format!(
-                "a key can be at most {LONGEST} bytes, got {}",
+                "a key can be at most {MAX_KEY_BYTES} bytes, got {}",
                 key.len()
             ));
         }
@@ -101,7 +101,10 @@ mod tests {
         ] {
             assert!(rule.check(refused).is_err(), "{refused}");
         }
-        assert!(rule.check(&format!("tmp/{}", "x".repeat(LONGEST))).is_err());
+        assert!(
+            rule.check(&format!("tmp/{}", "x".repeat(MAX_KEY_BYTES)))
+                .is_err()
+        );
     }
 
     #[test]

@@ -6,19 +6,19 @@ use std::time::Duration;
 use aedile_state::{ObjectId, Operation, State};
 use aedile_storage::Composite;
 
-use super::links::Look;
-use super::{LOOKS, LinkIndex, term};
+use super::links::LinkState;
+use super::{LinkIndex, READ_CONCURRENCY, term};
 use crate::backend::{Backend, BackendError};
 use crate::model::lock;
 
 /// Composites read per batch. An interrupted tick loses at most one batch.
 const BATCH: usize = 512;
 /// Reading stops if a batch takes this long and every request in it fails.
-const SILENCE: Duration = Duration::from_secs(5);
+const UNRESPONSIVE_AFTER: Duration = Duration::from_secs(5);
 /// DeepDelete marks to read ahead, so that parts shared between them are detected.
-const AHEAD: usize = 1000;
+const READ_AHEAD: usize = 1000;
 /// Approximate limit on the links loaded for DeepDelete marks in one call.
-const LINKS: usize = 2_000_000;
+const MAX_LINKS: usize = 2_000_000;
 
 /// A term's [`LinkIndex`], filled from the store on demand.
 #[derive(Debug, Default)]
@@ -43,8 +43,8 @@ impl LinkCache {
     }
 
     /// Loads the links of the DeepDelete marks `ids`, then reads ahead in the queue, up to
-    /// [`LINKS`] links.
-    pub(super) async fn learn_marked(
+    /// [`MAX_LINKS`] links.
+    pub(super) async fn load_marked(
         &self,
         backend: &impl Backend,
         state: &State,
@@ -54,21 +54,21 @@ impl LinkCache {
             .marks_after(None)
             .filter(|&(_, id, operation)| operation == Operation::DeepDelete && !state.is_live(id))
             .map(|(_, id, _)| id)
-            .take(AHEAD);
+            .take(READ_AHEAD);
         let (asked, ahead): (Vec<ObjectId>, Vec<ObjectId>) = {
             let links = self.lock();
             // Retry unreadable composites whenever their deletion is requested.
-            let unread = |id: &ObjectId| !matches!(links.known(*id), Some(Look::Links(_)));
+            let unread = |id: &ObjectId| !matches!(links.known(*id), Some(LinkState::Links(_)));
             let asked = ids.iter().copied().filter(unread).collect();
             (
                 asked,
                 ahead.filter(|&id| links.known(id).is_none()).collect(),
             )
         };
-        let mut room = LINKS;
+        let mut budget = MAX_LINKS;
         for batch in asked.chunks(BATCH).chain(ahead.chunks(BATCH)) {
-            room = room.saturating_sub(self.load_batch(backend, state, batch).await?);
-            if room == 0 {
+            budget = budget.saturating_sub(self.load_batch(backend, state, batch).await?);
+            if budget == 0 {
                 break;
             }
         }
@@ -85,8 +85,8 @@ impl LinkCache {
         term::check_lease(backend)?;
         let ids: Vec<u64> = ids.iter().map(|id| id.0).collect();
         let began = backend.clock().boot();
-        let look = backend.store().links_many(&ids, LOOKS);
-        let found = term::until_end(backend, look).await?;
+        let read = backend.store().links_many(&ids, READ_CONCURRENCY);
+        let found = term::until_end(backend, read).await?;
         let mut count = 0;
         let silent = match found.first() {
             Some((_, Err(error))) if found.iter().all(|(_, found)| found.is_err()) => {
@@ -113,7 +113,7 @@ impl LinkCache {
         }
         match silent {
             // Further batches would be as slow and exceed the tick's time limit.
-            Some(error) if backend.clock().boot().since(began) >= SILENCE => {
+            Some(error) if backend.clock().boot().since(began) >= UNRESPONSIVE_AFTER => {
                 Err(BackendError::Unavailable(error))
             }
             _ => Ok(count),

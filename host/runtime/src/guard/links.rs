@@ -25,13 +25,13 @@ use aedile_state::{ObjectId, Operation, State};
 use aedile_storage::Composite;
 
 /// Delay before rereading an unreadable composite, which the operator may have restored.
-const LOOK_AGAIN: Duration = Duration::from_secs(30);
+const REREAD_DELAY: Duration = Duration::from_secs(30);
 /// The index is pruned when it reaches twice its last pruned size plus this many entries.
 const SLACK: usize = 4096;
 
 /// The result of reading an object's links.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Look {
+pub enum LinkState {
     /// The object's parts; empty for a plain data object.
     Links(Arc<[ObjectId]>),
     /// The object is not in the store.
@@ -44,16 +44,16 @@ pub enum Look {
 
 #[derive(Clone, Debug)]
 struct Unread {
-    known: Look,
+    known: LinkState,
     /// The state in which the read first failed.
-    beside: State,
+    first_failed_in: State,
     /// The earliest time for another read.
-    again: BootInstant,
+    retry_at: BootInstant,
 }
 
 /// An unreadable live composite that may link an object, blocking its deletion.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Doubt {
+pub struct UnreadableComposite {
     /// The composite.
     pub composite: ObjectId,
     /// The message for operators.
@@ -72,7 +72,7 @@ pub struct LinkIndex {
     /// Objects that could not be read.
     unread: BTreeMap<ObjectId, Unread>,
     /// The size at which the index is next pruned.
-    forget_at: usize,
+    prune_at: usize,
 }
 
 impl LinkIndex {
@@ -83,30 +83,30 @@ impl LinkIndex {
                 return self.add(id, links.into_iter().map(ObjectId).collect());
             }
             // The catalog lists it as a composite, so it is damaged or truncated.
-            Composite::Plain if state.is_live(id) => {
-                Look::Unreadable("it is a composite in the catalog but not in the store".to_owned())
-            }
+            Composite::Plain if state.is_live(id) => LinkState::Unreadable(
+                "it is a composite in the catalog but not in the store".to_owned(),
+            ),
             Composite::Plain => return self.add(id, Arc::default()),
-            Composite::Absent => Look::Absent,
-            Composite::Unreadable(reason) => Look::Unreadable(reason),
+            Composite::Absent => LinkState::Absent,
+            Composite::Unreadable(reason) => LinkState::Unreadable(reason),
         };
         self.unread(state, id, known, now);
     }
 
     /// Records that the request for an object's links failed.
     pub fn failed(&mut self, state: &State, id: ObjectId, reason: String, now: BootInstant) {
-        self.unread(state, id, Look::Failed(reason), now);
+        self.unread(state, id, LinkState::Failed(reason), now);
     }
 
-    fn unread(&mut self, state: &State, id: ObjectId, known: Look, now: BootInstant) {
-        let again = now + LOOK_AGAIN;
+    fn unread(&mut self, state: &State, id: ObjectId, known: LinkState, now: BootInstant) {
+        let retry_at = now + REREAD_DELAY;
         self.unread
             .entry(id)
-            .and_modify(|unread| (unread.known, unread.again) = (known.clone(), again))
+            .and_modify(|unread| (unread.known, unread.retry_at) = (known.clone(), retry_at))
             .or_insert_with(|| Unread {
                 known,
-                beside: state.clone(),
-                again,
+                first_failed_in: state.clone(),
+                retry_at,
             });
     }
 
@@ -128,8 +128,11 @@ impl LinkIndex {
     }
 
     /// The object's link state, or `None` if no read was attempted.
-    pub fn known(&self, id: ObjectId) -> Option<Look> {
-        let read = self.read.get(&id).map(|links| Look::Links(links.clone()));
+    pub fn known(&self, id: ObjectId) -> Option<LinkState> {
+        let read = self
+            .read
+            .get(&id)
+            .map(|links| LinkState::Links(links.clone()));
         read.or_else(|| self.unread.get(&id).map(|unread| unread.known.clone()))
     }
 
@@ -139,7 +142,11 @@ impl LinkIndex {
         state
             .composites()
             .filter(|id| !self.read.contains_key(id))
-            .filter(|id| self.unread.get(id).is_none_or(|unread| unread.again <= now))
+            .filter(|id| {
+                self.unread
+                    .get(id)
+                    .is_none_or(|unread| unread.retry_at <= now)
+            })
             .collect()
     }
 
@@ -147,26 +154,26 @@ impl LinkIndex {
     pub(super) fn due(&self, state: &State, now: BootInstant) -> Vec<ObjectId> {
         self.unread
             .iter()
-            .filter(|(id, unread)| unread.again <= now && state.is_live(**id))
+            .filter(|(id, unread)| unread.retry_at <= now && state.is_live(**id))
             .map(|(&id, _)| id)
             .collect()
     }
 
     /// Drops objects that are neither live nor marked, if the index has grown enough. Must
     /// not be called while an older view is still used for decisions.
-    pub(super) fn forget_gone(&mut self, state: &State) {
-        let stands = |id: &ObjectId| state.is_live(*id) || state.mark(*id).is_some();
-        if self.read.len() < self.forget_at {
+    pub(super) fn prune(&mut self, state: &State) {
+        let referenced = |id: &ObjectId| state.is_live(*id) || state.mark(*id).is_some();
+        if self.read.len() < self.prune_at {
             return;
         }
-        self.unread.retain(|id, _| stands(id));
+        self.unread.retain(|id, _| referenced(id));
         let read = std::mem::take(&mut self.read);
         self.first.clear();
         self.more.clear();
-        for (id, links) in read.into_iter().filter(|(id, _)| stands(id)) {
+        for (id, links) in read.into_iter().filter(|(id, _)| referenced(id)) {
             self.add(id, links);
         }
-        self.forget_at = 2 * self.read.len() + SLACK;
+        self.prune_at = 2 * self.read.len() + SLACK;
     }
 
     pub(super) fn linking(&self, part: ObjectId) -> impl Iterator<Item = ObjectId> + '_ {
@@ -209,12 +216,14 @@ impl LinkIndex {
     /// An unreadable live composite that may link the object, if any. A part is always
     /// older than its composite and never live at the same time, which rules out other
     /// objects.
-    pub fn holds_back(&self, state: &State, id: ObjectId) -> Option<Doubt> {
+    pub fn holds_back(&self, state: &State, id: ObjectId) -> Option<UnreadableComposite> {
         let younger = ObjectId(id.0.saturating_add(1));
         self.unread
             .range(younger..)
-            .find(|(composite, unread)| state.is_live(**composite) && !unread.beside.is_live(id))
-            .map(|(&composite, unread)| Doubt {
+            .find(|(composite, unread)| {
+                state.is_live(**composite) && !unread.first_failed_in.is_live(id)
+            })
+            .map(|(&composite, unread)| UnreadableComposite {
                 composite,
                 text: format!(
                     "it may be a part of the live composite {composite}, which cannot be read ({})",
@@ -256,10 +265,10 @@ impl LinkIndex {
     }
 }
 
-fn reason(known: &Look) -> String {
+fn reason(known: &LinkState) -> String {
     match known {
-        Look::Links(_) => String::new(),
-        Look::Absent => "its bytes are not in the store".to_owned(),
-        Look::Unreadable(reason) | Look::Failed(reason) => reason.clone(),
+        LinkState::Links(_) => String::new(),
+        LinkState::Absent => "its bytes are not in the store".to_owned(),
+        LinkState::Unreadable(reason) | LinkState::Failed(reason) => reason.clone(),
     }
 }

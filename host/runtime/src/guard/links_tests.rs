@@ -5,7 +5,7 @@ use aedile_state::{ObjectId, Operation};
 use aedile_storage::Composite;
 
 use super::LinkIndex;
-use super::links::Look;
+use super::links::LinkState;
 use super::testing::World;
 use super::testing::ids;
 
@@ -46,7 +46,10 @@ fn a_live_composite_is_asked_for_until_it_is_read() {
     // A composite whose bytes are a plain object's is not read.
     let (damaged, _) = world.composite();
     links.record(&world.state, damaged, Composite::Plain, at(0));
-    assert!(matches!(links.known(damaged), Some(Look::Unreadable(_))));
+    assert!(matches!(
+        links.known(damaged),
+        Some(LinkState::Unreadable(_))
+    ));
 }
 
 #[test]
@@ -110,7 +113,7 @@ fn what_is_gone_is_forgotten() {
         let found = Composite::Links(vec![parts[0].0]);
         links.record(&world.state, ObjectId(id), found, at(0));
     }
-    links.forget_gone(&world.state);
+    links.prune(&world.state);
     assert_eq!(links.known(ObjectId(1_000_000)), None);
     assert_eq!(links.linked_by(&world.state, parts[0]), Some(kept));
 }

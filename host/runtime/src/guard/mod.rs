@@ -29,8 +29,8 @@ mod window;
 pub use clock::{accept_clock, check_clock};
 pub(crate) use judge::{CleanVerdict, judge_clean};
 pub use judge::{Conflict, PartVerdict, Verdict, WITHOUT_GUARD, judge, judge_part};
-pub use links::{LinkIndex, Look};
-pub use orphans::judge::{Known, known};
+pub use links::{LinkIndex, LinkState};
+pub use orphans::judge::{NotOrphan, known};
 pub use store::{
     ConfirmStore, StoreConfirmation, StoreVerdict, confirm_store, verify_store,
     verify_store_with_reader,
@@ -42,7 +42,7 @@ pub(crate) use guards::{Guards, Item, item};
 pub(crate) use keys::KeyRule;
 #[cfg(test)]
 pub(crate) use orphans::ages::age as notes_age;
-pub(crate) use orphans::{Orphans, Portion};
+pub(crate) use orphans::{OrphanSweeper, SweepStep};
 pub(crate) use parking::keep;
 pub(crate) use store::StoreTrust;
 pub(crate) use window::{Window, ripe};
@@ -53,4 +53,8 @@ pub use crate::model::orphan::OrphanOptions;
 /// Maximum objects per delete chunk or clean command.
 const CHUNK: usize = 1000;
 /// Maximum concurrent reads from the store.
-const LOOKS: usize = 32;
+const READ_CONCURRENCY: usize = 32;
+
+// Released names.
+#[doc(no_inline)]
+pub use self::{LinkState as Look, NotOrphan as Known};

@@ -7,7 +7,7 @@ use crate::backend::{Backend, BackendError};
 use crate::control::parked::{Edit, ParkedObject, edit};
 
 /// The proposer shown in a dry run.
-const SELF: &str = "aedile";
+const PROPOSER: &str = "aedile";
 
 /// Updates the parked records. Does not access the database if nothing needs to change.
 pub(crate) async fn keep<B: Backend>(guards: &Guards<B>) -> Result<(), BackendError> {
@@ -33,7 +33,7 @@ pub(crate) async fn keep<B: Backend>(guards: &Guards<B>) -> Result<(), BackendEr
         settle(guards, &due, &edit);
         return Ok(());
     }
-    let answers = guards.propose(SELF, edit.commands.clone()).await?;
+    let answers = guards.propose(PROPOSER, edit.commands.clone()).await?;
     if answers.contains(&Answer::Unknown) {
         return Err(BackendError::Unavailable(
             "the update of parked objects was not acknowledged and will be retried".to_owned(),
@@ -74,7 +74,7 @@ pub(crate) async fn keep<B: Backend>(guards: &Guards<B>) -> Result<(), BackendEr
 /// did not fit.
 fn settle<B: Backend>(guards: &Guards<B>, due: &[ParkedObject], edit: &Edit) {
     let now = guards.backend.clock().boot();
-    guards.aside.tried_on(&edit.no_room, now);
+    guards.aside.reschedule(&edit.no_room, now);
     for object in due {
         if !edit.no_room.contains(&object.id) {
             guards.aside.forget(object.id);

@@ -28,14 +28,14 @@ const KEY: &str = "aedile/marks/seen";
 const VERSION: u32 = 1;
 /// Intervals per window. This bounds the number of checkpoints, and a delete can be late by
 /// one interval.
-const PARTS: i64 = 64;
+const INTERVALS: i64 = 64;
 /// The proposer shown in a dry run.
-const SELF: &str = "aedile";
+const PROPOSER: &str = "aedile";
 
 /// The stored checkpoints.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Seen {
+struct Checkpoints {
     v: u32,
     /// The database's time when it was written.
     at: i64,
@@ -46,7 +46,7 @@ struct Seen {
     marks: Vec<(u64, i64)>,
 }
 
-impl Seen {
+impl Checkpoints {
     /// An unparsable value is treated as missing, which restarts every mark's age.
     fn read(state: &State) -> Self {
         let next = state.next_mark_seq();
@@ -76,7 +76,7 @@ impl Seen {
     /// needed yet.
     fn after(&self, next: u64, now: i64, window: i64) -> Option<Self> {
         let clock = self.clock(now, window);
-        let part = (window / PARTS).max(1);
+        let part = (window / INTERVALS).max(1);
         let last = self.marks.last();
         let unseen = last.is_none_or(|(place, _)| *place < next);
         let apart = last.is_none_or(|(_, since)| clock.saturating_sub(*since) >= part);
@@ -108,7 +108,7 @@ pub(crate) fn ripe(state: &State, now: i64, window: Duration) -> u64 {
     if window.is_zero() {
         return u64::MAX;
     }
-    Seen::read(state).ripe(now, millis(window))
+    Checkpoints::read(state).ripe(now, millis(window))
 }
 
 /// The window of one term.
@@ -117,7 +117,7 @@ pub(crate) struct Window {
     length: Duration,
     ripe: AtomicU64,
     /// The time of the next refresh.
-    again: Mutex<BootInstant>,
+    next_refresh: Mutex<BootInstant>,
 }
 
 impl Default for Window {
@@ -132,7 +132,7 @@ impl Window {
         Self {
             length,
             ripe: AtomicU64::new(ripe),
-            again: Mutex::default(),
+            next_refresh: Mutex::default(),
         }
     }
 
@@ -156,11 +156,14 @@ impl Window {
 
     /// Whether a refresh is due. If so, schedules the next one.
     fn due(&self, now: BootInstant) -> bool {
-        let mut again = self.again.lock().unwrap_or_else(PoisonError::into_inner);
-        let due = *again <= now;
+        let mut next_refresh = self
+            .next_refresh
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        let due = *next_refresh <= now;
         if due {
-            let part = self.length / u32::try_from(PARTS).unwrap_or(u32::MAX);
-            *again = now + part.clamp(Duration::from_millis(100), Duration::from_secs(60));
+            let part = self.length / u32::try_from(INTERVALS).unwrap_or(u32::MAX);
+            *next_refresh = now + part.clamp(Duration::from_millis(100), Duration::from_secs(60));
         }
         due
     }
@@ -182,14 +185,14 @@ impl Window {
         let now = backend.now().await?.0;
         self.look(&view.state, now);
         let next = view.state.next_mark_seq();
-        let seen = Seen::read(&view.state).after(next, now, millis(self.length));
+        let seen = Checkpoints::read(&view.state).after(next, now, millis(self.length));
         if let Some(seen) = seen {
             let put = Command::PutKv {
                 key: KEY.to_owned(),
                 value: serde_json::to_vec(&seen).unwrap_or_default(),
             };
             // The result can be ignored: a lost write only makes marks appear younger.
-            term::propose(backend, SELF, vec![put]).await?;
+            term::propose(backend, PROPOSER, vec![put]).await?;
         }
         Ok(())
     }
@@ -209,7 +212,7 @@ mod tests {
         Marks(u64),
         Time(i64),
         Leap(i64),
-        Look { stale: bool },
+        LinkState { stale: bool },
     }
 
     fn steps() -> impl Strategy<Value = Vec<Step>> {
@@ -217,7 +220,7 @@ mod tests {
             (1..5_u64).prop_map(Step::Marks),
             (0..WINDOW / 8).prop_map(Step::Time),
             (-WINDOW..WINDOW * 100).prop_map(Step::Leap),
-            any::<bool>().prop_map(|stale| Step::Look { stale }),
+            any::<bool>().prop_map(|stale| Step::LinkState { stale }),
         ];
         proptest::collection::vec(step, 0..400)
     }
@@ -228,7 +231,7 @@ mod tests {
         fn no_mark_is_taken_for_older_than_it_is(steps in steps()) {
             let (mut real, mut offset, mut leaps) = (0_i64, 1_800_000_000_000_i64, Vec::new());
             let mut came: Vec<i64> = Vec::new();
-            let (mut kept, mut before) = (Seen::default(), Seen::default());
+            let (mut kept, mut before) = (Checkpoints::default(), Checkpoints::default());
             for step in steps {
                 match step {
                     Step::Marks(count) => came.extend((0..count).map(|_| real)),
@@ -237,7 +240,7 @@ mod tests {
                         offset += by;
                         leaps.push(real);
                     }
-                    Step::Look { stale } => {
+                    Step::LinkState { stale } => {
                         let now = real + offset;
                         let ripe = kept.ripe(now, WINDOW);
                         for &at in came.iter().take(ripe as usize) {
@@ -246,7 +249,7 @@ mod tests {
                         }
                         let base = if stale { &before } else { &kept };
                         if let Some(new) = base.after(came.len() as u64, now, WINDOW) {
-                            prop_assert!(new.marks.len() <= PARTS as usize + 2);
+                            prop_assert!(new.marks.len() <= INTERVALS as usize + 2);
                             before = std::mem::replace(&mut kept, new);
                         }
                     }
@@ -257,9 +260,9 @@ mod tests {
 
     #[test]
     fn a_mark_goes_within_a_part_of_its_age() {
-        let mut seen = Seen::default();
+        let mut seen = Checkpoints::default();
         let start = 1_800_000_000_000;
-        let part = WINDOW / PARTS;
+        let part = WINDOW / INTERVALS;
         // Add one mark per step and refresh every half interval.
         for step in 0..1000 {
             let now = start + step * part / 2;

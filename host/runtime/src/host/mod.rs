@@ -9,7 +9,7 @@ mod destructive;
 mod names;
 pub(crate) mod notes;
 mod orphans;
-mod room;
+mod quota;
 mod storage;
 mod trim;
 mod view;
@@ -29,7 +29,7 @@ use aedile_state::{Registry, State, StreamId};
 use async_trait::async_trait;
 
 use self::names::StreamNames;
-pub(crate) use self::room::KvQuota;
+pub(crate) use self::quota::KvQuota;
 use crate::backend::{Backend, BackendError};
 use crate::guard::{Guards, Item, KeyRule};
 use crate::host::notes::Notes;
@@ -152,7 +152,7 @@ impl<B: Backend + std::fmt::Debug> Host for PluginHost<B> {
     }
 
     fn destroyed(&mut self, after: Option<u64>, limit: usize) -> Vec<Mark> {
-        let left_out = self.guards.left_out(&self.view.state);
+        let left_out = self.guards.hidden_marks(&self.view.state);
         let until = self.guards.window.ripe();
         view::destroyed(&self.view.state, (after, until), limit, left_out)
     }

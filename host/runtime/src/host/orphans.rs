@@ -9,7 +9,7 @@ use aedile_state::ObjectId;
 use super::PluginHost;
 use crate::backend::Backend;
 use crate::control::compat::require_confirmed;
-use crate::guard::Portion;
+use crate::guard::SweepStep;
 
 impl<B: Backend> PluginHost<B> {
     pub(super) async fn sweep(&self) -> Call<Sweep> {
@@ -29,10 +29,10 @@ impl<B: Backend> PluginHost<B> {
             .await?;
         Ok(portion.map(|portion| {
             self.advanced.fetch_or(portion.advanced, Ordering::Relaxed);
-            let Portion {
+            let SweepStep {
                 found,
                 complete,
-                give,
+                eligible,
                 ..
             } = portion;
             Sweep {
@@ -40,7 +40,7 @@ impl<B: Backend> PluginHost<B> {
                 candidates: found.candidates,
                 bytes: found.bytes,
                 complete,
-                ripe: give.into_iter().map(|id| id.0).collect(),
+                ripe: eligible.into_iter().map(|id| id.0).collect(),
                 held: found.held,
             }
         }))

@@ -27,8 +27,9 @@ impl<B: Backend> PluginHost<B> {
         ids: &[u64],
         deletions: Vec<guard::Deletion>,
     ) -> Vec<DeleteOutcome> {
-        let told = ids.iter().zip(deletions);
-        told.map(|(&id, deletion)| self.outcome(id, deletion))
+        let results = ids.iter().zip(deletions);
+        results
+            .map(|(&id, deletion)| self.outcome(id, deletion))
             .collect()
     }
 
@@ -37,14 +38,14 @@ impl<B: Backend> PluginHost<B> {
         let outcome = match deletion {
             guard::Deletion::Outcome(outcome) => outcome,
             guard::Deletion::Refused(refusal) => {
-                let stays = matches!(refusal, guard::Refusal::Stays(_));
-                let word = if stays { "held" } else { "refused" };
+                let retained = matches!(refusal, guard::Refusal::Retained(_));
+                let word = if retained { "held" } else { "refused" };
                 self.notes.deletion(id, word);
                 return DeleteOutcome::Refused(match refusal {
                     guard::Refusal::NotMarked => Refusal::NotMarked,
                     guard::Refusal::KeepData => Refusal::KeepData,
                     guard::Refusal::Conflict(text) => Refusal::Conflict(text),
-                    guard::Refusal::Parked(text) | guard::Refusal::Stays(text) => {
+                    guard::Refusal::Parked(text) | guard::Refusal::Retained(text) => {
                         Refusal::Parked(text)
                     }
                     guard::Refusal::StoreSuspect(text) => Refusal::StoreSuspect(text),
@@ -76,11 +77,11 @@ impl<B: Backend> PluginHost<B> {
             .tracked(async move {
                 guards.authority()?;
                 let look = listed(&guards.backend, &prefix, after, limit);
-                guards.look_at(look).await
+                guards.read_store(look).await
             })
             .await?;
         Ok(page.and_then(|page| {
-            let page = self.looked("list", page.map(Some))?;
+            let page = self.record_read("list", page.map(Some))?;
             Ok(page.into_iter().flatten().map(stored).collect())
         }))
     }
@@ -94,12 +95,12 @@ impl<B: Backend> PluginHost<B> {
                     return Ok(Ok(None));
                 }
                 let look = guards.backend.store().head(id);
-                let found = guards.look_at(look).await?;
+                let found = guards.read_store(look).await?;
                 let earlier = || guards.backend.destroyed_since(ObjectId(id));
                 Ok(found.map(|found| found.or_else(earlier)))
             })
             .await?;
-        Ok(found.and_then(|found| Ok(self.looked("head", found)?.map(stored))))
+        Ok(found.and_then(|found| Ok(self.record_read("head", found)?.map(stored))))
     }
 
     pub(super) async fn read_object(
@@ -116,14 +117,17 @@ impl<B: Backend> PluginHost<B> {
                     return Ok(Ok(None));
                 }
                 let look = guards.backend.store().read(id, offset, length);
-                guards.look_at(look).await
+                guards.read_store(look).await
             })
             .await?;
-        Ok(bytes.and_then(|bytes| Ok(self.looked("read", bytes)?.map(|bytes| bytes.to_vec()))))
+        Ok(
+            bytes
+                .and_then(|bytes| Ok(self.record_read("read", bytes)?.map(|bytes| bytes.to_vec()))),
+        )
     }
 
     /// Counts a store read by outcome and converts its error.
-    fn looked<T>(
+    fn record_read<T>(
         &self,
         call: &'static str,
         answer: Result<Option<T>, StorageError>,

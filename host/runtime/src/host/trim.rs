@@ -100,8 +100,8 @@ enum Stop {
 }
 
 impl From<BackendError> for Stop {
-    fn from(trouble: BackendError) -> Self {
-        Self::Call(trouble)
+    fn from(error: BackendError) -> Self {
+        Self::Call(error)
     }
 }
 
@@ -133,7 +133,7 @@ impl<B: Backend> Attempt<B> {
                 Ok(Item::Applied)
             }
             Err(Stop::Item(item)) => Ok(item),
-            Err(Stop::Call(trouble)) => Err(trouble),
+            Err(Stop::Call(error)) => Err(error),
         }
     }
 

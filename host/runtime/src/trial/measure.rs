@@ -6,9 +6,9 @@ use std::time::Duration;
 use aedile_engine::{Engine, EngineError, EngineOptions};
 use serde::{Deserialize, Serialize};
 
-use super::attack::Attack;
-use super::watched::{Boundary, Journal, lock};
-use super::{Ground, Subject, TrialError};
+use super::recording::{Boundary, Journal, lock};
+use super::runner::Runner;
+use super::{Subject, TestEnvironment, TrialError};
 use crate::backend::Backend as _;
 
 /// The usage of one resource and its limit.
@@ -90,13 +90,13 @@ pub enum MeasureError {
 /// # Errors
 /// The plugin does not load, or an engine does not start.
 pub async fn measure(
-    ground: &Ground,
+    environment: &TestEnvironment,
     subject: &Subject,
     runs: usize,
 ) -> Result<Measured, MeasureError> {
-    let began = ground.clock.boot();
-    let attack = Attack::prepare(ground, subject).await?;
-    let load = ground.clock.boot().since(began);
+    let began = environment.clock.boot();
+    let runner = Runner::prepare(environment, subject).await?;
+    let load = environment.clock.boot().since(began);
     let mut cpu = Vec::with_capacity(runs);
     let mut wall = Vec::with_capacity(runs);
     let mut measured = Measured {
@@ -106,7 +106,7 @@ pub async fn measure(
     };
     let mut peak = 0;
     for run in 0..runs.max(1) {
-        let ticked = once(&attack, run > 0).await;
+        let ticked = once(&runner, run > 0).await;
         if run == 0 {
             measured.outcome = ticked.0.end.outcome.to_owned();
             measured.text = ticked.0.end.text.clone();
@@ -125,14 +125,14 @@ pub async fn measure(
         count_fuel: true,
         ..EngineOptions::default()
     };
-    let counted = Ground {
-        engine: Arc::new(Engine::new(counting, ground.clock.clone())?),
-        ..ground.clone()
+    let counted = TestEnvironment {
+        engine: Arc::new(Engine::new(counting, environment.clock.clone())?),
+        ..environment.clone()
     };
-    let counted = Attack::prepare(&counted, subject).await?;
+    let counted = Runner::prepare(&counted, subject).await?;
     let (ticked, _) = once(&counted, true).await;
     measured.fuel = ticked.usage.fuel;
-    let plugin = &attack.loaded.plugin;
+    let plugin = &runner.loaded.plugin;
     measured.plugin.clone_from(&plugin.manifest().name);
     measured.version = plugin.manifest().version.to_string();
     measured.digest = plugin.digest().to_owned();
@@ -205,15 +205,15 @@ pub async fn measure(
 }
 
 /// One tick of a new holder on the captured state.
-async fn once(attack: &Attack<'_>, quiet: bool) -> (crate::scheduler::TickResult, Boundary) {
+async fn once(runner: &Runner<'_>, quiet: bool) -> (crate::scheduler::TickResult, Boundary) {
     let journal = match quiet {
         true => Journal::quiet(),
         false => Journal::default(),
     };
     let journal = Arc::new(Mutex::new(journal));
-    let guards = attack.holder(attack.start());
+    let guards = runner.holder(runner.start());
     let view = guards.backend.latest();
-    let ticked = attack.tick(&guards, &journal, view).await;
+    let ticked = runner.tick(&guards, &journal, view).await;
     let boundary = lock(&journal).boundary.clone();
     (ticked, boundary)
 }

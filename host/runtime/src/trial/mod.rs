@@ -12,10 +12,10 @@
 //! Nothing is written. Commands change a scratch copy of the state, and deleted objects
 //! only appear absent within that run.
 
-mod attack;
-mod differ;
+mod diff;
 mod measure;
-mod watched;
+mod recording;
+mod runner;
 mod wire;
 
 use std::collections::BTreeMap;
@@ -33,14 +33,14 @@ use crate::model::report::LeftObject;
 use crate::model::settings::PluginSettings;
 
 pub use measure::{MeasureError, Measured, Share, measure};
-pub use watched::{Boundary, Sent, Stop};
+pub use recording::{Boundary, Sent, Stop};
 
 /// Maximum ticks to converge, excluding ticks that continue a backlog.
-pub(super) const RESTLESS: usize = 64;
+pub(super) const CONVERGENCE_TICKS: usize = 64;
 
 /// The read-only environment of a plugin test.
 #[derive(Clone, Debug)]
-pub struct Ground {
+pub struct TestEnvironment {
     /// The clock.
     pub clock: SharedClock,
     /// The Wasm engine.
@@ -167,10 +167,14 @@ impl Trial {
 /// # Errors
 /// Fails if the plugin cannot be loaded.
 pub async fn trial(
-    ground: &Ground,
+    environment: &TestEnvironment,
     subject: &Subject,
     attacks: usize,
 ) -> Result<Trial, TrialError> {
-    let attack = attack::Attack::prepare(ground, subject).await?;
+    let attack = runner::Runner::prepare(environment, subject).await?;
     Ok(attack.run(attacks).await)
 }
+
+// Released names.
+#[doc(no_inline)]
+pub use self::TestEnvironment as Ground;

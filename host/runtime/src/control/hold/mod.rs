@@ -193,7 +193,7 @@ pub struct Hold {
 
 #[derive(Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Form {
+struct StoredHold {
     v: u32,
     who: String,
     why: String,
@@ -211,8 +211,8 @@ impl Hold {
             _ => return None,
         };
         let form = serde_json::from_slice(value).ok();
-        let form: Form = form
-            .filter(|form: &Form| form.v == VERSION)
+        let form: StoredHold = form
+            .filter(|form: &StoredHold| form.v == VERSION)
             .unwrap_or_default();
         Some(Self {
             key: key.to_owned(),
@@ -336,7 +336,7 @@ pub async fn add(
     until: Option<i64>,
 ) -> Result<i64, ControlError> {
     let at = log.database_now().await?.0;
-    let form = Form {
+    let form = StoredHold {
         v: VERSION,
         who: who.to_owned(),
         why: why.to_owned(),

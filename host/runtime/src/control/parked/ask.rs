@@ -10,7 +10,7 @@ use super::{Asked, Parked, Request};
 use crate::control::{ControlError, nonce};
 
 /// Maximum number of ids listed in an error.
-const NAMED: usize = 20;
+const MAX_LISTED: usize = 20;
 
 /// Whether a marked object is also live or reserved. An operator can drop such a mark,
 /// which leaves the object unchanged.
@@ -37,22 +37,22 @@ impl Asked {
         let parked = Parked::read(state);
         let parked: BTreeSet<u64> = parked.objects().map(|object| object.id).collect();
         let forget = matches!(self, Self::Forget { .. });
-        let slips: Vec<String> = ids
+        let ineligible: Vec<String> = ids
             .iter()
             .filter(|id| !parked.contains(id))
             .filter(|id| !(forget && is_conflict(state, ObjectId(**id))))
             .map(u64::to_string)
             .collect();
-        if slips.is_empty() {
+        if ineligible.is_empty() {
             return Ok(());
         }
-        let more = match slips.len().saturating_sub(NAMED) {
+        let more = match ineligible.len().saturating_sub(MAX_LISTED) {
             0 => String::new(),
             more => format!(" and {more} more"),
         };
-        let slips = slips[..slips.len().min(NAMED)].join(" ");
+        let ineligible = ineligible[..ineligible.len().min(MAX_LISTED)].join(" ");
         Err(format!(
-            "{what}: {slips}{more}; see `aedile parked list`{or}. No request was submitted"
+            "{what}: {ineligible}{more}; see `aedile parked list`{or}. No request was submitted"
         ))
     }
 }

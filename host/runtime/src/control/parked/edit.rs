@@ -86,7 +86,7 @@ pub(crate) fn edit(state: &State, parked: &Parked, due: &[ParkedObject]) -> Edit
         if forgotten || here.contains(&object.id) || state.mark(ObjectId(object.id)).is_none() {
             continue;
         }
-        match room(&chunks, &parked.taken) {
+        match room(&chunks, &parked.unreadable) {
             Some(number) => {
                 chunks.entry(number).or_default().push(object.clone());
                 changed.insert(number);
@@ -113,13 +113,13 @@ pub(crate) fn edit(state: &State, parked: &Parked, due: &[ParkedObject]) -> Edit
 
 /// Chooses a chunk with free space, or a new one. Never reuses the number of an unreadable
 /// chunk.
-fn room(chunks: &BTreeMap<u32, Vec<ParkedObject>>, taken: &[u32]) -> Option<u32> {
+fn room(chunks: &BTreeMap<u32, Vec<ParkedObject>>, unreadable: &[u32]) -> Option<u32> {
     let free = chunks.iter().find(|(_, objects)| objects.len() < CHUNK);
     if let Some((&number, _)) = free {
         return Some(number);
     }
-    if chunks.len() + taken.len() >= CHUNKS {
+    if chunks.len() + unreadable.len() >= CHUNKS {
         return None;
     }
-    (0..).find(|number| !chunks.contains_key(number) && !taken.contains(number))
+    (0..).find(|number| !chunks.contains_key(number) && !unreadable.contains(number))
 }

@@ -71,7 +71,7 @@ pub struct Parked {
     pub(crate) chunks: Vec<Chunk>,
     pub(crate) requests: Vec<(String, Request)>,
     /// Numbers of chunks whose value cannot be read.
-    pub(crate) taken: Vec<u32>,
+    pub(crate) unreadable: Vec<u32>,
     /// Records that cannot be parsed.
     pub problems: Vec<ParkedProblem>,
 }
@@ -79,7 +79,7 @@ pub struct Parked {
 /// A chunk's value. Objects that share a reason share its text.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Form {
+struct StoredChunk {
     version: u32,
     reasons: Vec<String>,
     /// Object id, index into `reasons`, time parked, and attempts.
@@ -118,7 +118,7 @@ impl Parked {
         match decode(value) {
             Ok(objects) => self.chunks.push(Chunk { number, objects }),
             Err(text) => {
-                self.taken.push(number);
+                self.unreadable.push(number);
                 return Err(text);
             }
         }
@@ -146,7 +146,7 @@ fn chunk_key(number: u32) -> String {
 }
 
 fn decode(value: &[u8]) -> Result<Vec<ParkedObject>, String> {
-    let form: Form = serde_json::from_slice(value)
+    let form: StoredChunk = serde_json::from_slice(value)
         .map_err(|error| format!("the value is not a list of parked objects ({error})"))?;
     if form.version != VERSION {
         return Err(format!(
@@ -184,7 +184,7 @@ fn encode(objects: &[ParkedObject]) -> Vec<u8> {
             (parked.id, number, parked.since, parked.tries)
         })
         .collect();
-    let form = Form {
+    let form = StoredChunk {
         version: VERSION,
         reasons,
         objects: rows,

@@ -11,7 +11,7 @@ use crate::guard::{CHUNK, CleanVerdict, Guards, Item, judge_clean};
 use crate::model::lock;
 
 /// Size above which unmarked objects are pruned from the set of confirmed deletes.
-const REMEMBERED: usize = 100_000;
+const PRUNE_THRESHOLD: usize = 100_000;
 
 impl<B: Backend> Guards<B> {
     /// Removes marks from the destroyed queue. Results are in input order.
@@ -26,7 +26,7 @@ impl<B: Backend> Guards<B> {
         {
             // Prune objects whose marks another leader cleaned.
             let mut deleted = lock(&self.deletes.deleted);
-            if deleted.len() > REMEMBERED {
+            if deleted.len() > PRUNE_THRESHOLD {
                 deleted.retain(|&id| view.state.mark(id).is_some());
             }
         }

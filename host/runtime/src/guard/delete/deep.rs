@@ -18,29 +18,29 @@ use aedile_storage::DeleteOutcome;
 use super::{Deletion, NOT_SENT, Refusal};
 use crate::backend::{Backend, BackendError, DeleteCandidate};
 use crate::guard::judge::{PartVerdict, judge_part};
-use crate::guard::links::{Doubt, Look};
+use crate::guard::links::{LinkState, UnreadableComposite};
 use crate::guard::{CHUNK, DeferReason, Guards};
 use crate::model::lock;
 
 /// Maximum composites per batch.
-const WAVE: usize = 256;
+const MAX_COMPOSITES: usize = 256;
 /// Maximum parts per batch, unless one composite alone has more.
-const PARTS: usize = 100_000;
+const MAX_PARTS: usize = 100_000;
 /// Maximum passes over a batch before it is left for the next tick. Extra passes are needed
 /// only if the catalog changes.
 const ROUNDS: usize = 5;
 
 /// Exclusive permission to deep-delete. Two concurrent calls could each leave a shared part
 /// to the other.
-struct Turn<'a>(&'a AtomicBool);
+struct Permit<'a>(&'a AtomicBool);
 
-impl<'a> Turn<'a> {
+impl<'a> Permit<'a> {
     fn take(flag: &'a AtomicBool) -> Option<Self> {
         (!flag.swap(true, Ordering::AcqRel)).then_some(Self(flag))
     }
 }
 
-impl Drop for Turn<'_> {
+impl Drop for Permit<'_> {
     fn drop(&mut self) {
         self.0.store(false, Ordering::Release);
     }
@@ -51,7 +51,7 @@ type Part = (ObjectId, ObjectId);
 
 /// Composites that are deleted together.
 #[derive(Debug, Default)]
-struct Wave {
+struct Batch {
     /// The remaining composites and their parts.
     composites: BTreeMap<ObjectId, Arc<[ObjectId]>>,
     /// Parts whose bytes are gone.
@@ -68,7 +68,7 @@ impl<B: Backend> Guards<B> {
         ids: &[ObjectId],
         answers: &mut HashMap<ObjectId, Deletion>,
     ) -> Result<(), BackendError> {
-        let Some(_turn) = Turn::take(&self.deletes.deep) else {
+        let Some(_permit) = Permit::take(&self.deletes.deep) else {
             let text = "another deep delete is in progress; retry on the next tick";
             let outcome = Deletion::Outcome(DeleteOutcome::Retry(text.to_owned()));
             answers.extend(ids.iter().map(|&id| (id, outcome.clone())));
@@ -76,81 +76,91 @@ impl<B: Backend> Guards<B> {
         };
         let mut rest = ids;
         while !rest.is_empty() {
-            let view = self.informed().await?;
-            let (next, _) = rest.split_at(rest.len().min(WAVE));
+            let view = self.synced_view().await?;
+            let (next, _) = rest.split_at(rest.len().min(MAX_COMPOSITES));
             self.links
-                .learn_marked(&self.backend, &view.state, next)
+                .load_marked(&self.backend, &view.state, next)
                 .await?;
-            let took = self.deep_wave(plugin, next, answers).await?;
-            rest = rest.get(took..).unwrap_or_default();
+            let consumed = self.delete_batch(plugin, next, answers).await?;
+            rest = rest.get(consumed..).unwrap_or_default();
         }
         Ok(())
     }
 
     /// Deletes one batch from the front of `ids` and returns how many ids it consumed.
-    async fn deep_wave(
+    async fn delete_batch(
         &self,
         plugin: &str,
         ids: &[ObjectId],
         answers: &mut HashMap<ObjectId, Deletion>,
     ) -> Result<usize, BackendError> {
-        let (mut wave, took) = self.gather(ids);
-        let view = self.informed().await?;
-        let candidates = self.sift(&view.state, &ids[..took], answers);
+        let (mut batch, consumed) = self.next_batch(ids);
+        let view = self.synced_view().await?;
+        let candidates = self.filter_deletable(&view.state, &ids[..consumed], answers);
         // Drop refused composites here, so that a refusal counts as only one attempt.
-        wave.composites.retain(|id, _| candidates.contains(id));
+        batch.composites.retain(|id, _| candidates.contains(id));
         if self
-            .trusted(&view.state, &candidates, answers)
+            .verify_store_for(&view.state, &candidates, answers)
             .await?
             .is_none()
         {
-            return Ok(took);
+            return Ok(consumed);
         }
         for _ in 0..ROUNDS {
-            let view = self.informed().await?;
-            let todo = self.settle_wave(&view.state, &mut wave, answers);
+            let view = self.synced_view().await?;
+            let todo = self.plan_batch(&view.state, &mut batch, answers);
             if todo.is_empty() {
-                let doomed: Vec<DeleteCandidate> = wave
+                let selected: Vec<DeleteCandidate> = batch
                     .composites
                     .keys()
                     .map(|&id| DeleteCandidate::marked(&view.state, id))
                     .collect();
-                self.send(plugin, &doomed, &HashSet::new(), answers).await?;
-                return Ok(took);
+                self.send(plugin, &selected, &HashSet::new(), answers)
+                    .await?;
+                return Ok(consumed);
             }
-            self.delete_parts(plugin, &todo, &mut wave, answers).await?;
+            self.delete_parts(plugin, &todo, &mut batch, answers)
+                .await?;
         }
         let text = "the catalog kept changing during the deep delete; retry on the next tick";
-        for &id in wave.composites.keys() {
+        for &id in batch.composites.keys() {
             answers.insert(id, Deletion::Outcome(DeleteOutcome::Retry(text.to_owned())));
         }
-        Ok(took)
+        Ok(consumed)
     }
 
     /// Builds a batch from the front of `ids`. Also returns how many ids it consumed.
-    fn gather(&self, ids: &[ObjectId]) -> (Wave, usize) {
+    fn next_batch(&self, ids: &[ObjectId]) -> (Batch, usize) {
         let links = self.links.lock();
-        let mut wave = Wave::default();
+        let mut batch = Batch::default();
         let mut parts = 0;
-        for (took, id) in ids.iter().enumerate() {
+        for (consumed, id) in ids.iter().enumerate() {
             let linked = match links.known(*id) {
-                Some(Look::Links(linked)) => linked,
+                Some(LinkState::Links(linked)) => linked,
                 _ => Arc::default(),
             };
             parts += linked.len();
-            if took > 0 && parts > PARTS {
-                return (wave, took);
+            if consumed > 0 && parts > MAX_PARTS {
+                return (batch, consumed);
             }
-            wave.composites.insert(*id, linked);
+            batch.composites.insert(*id, linked);
         }
-        (wave, ids.len())
+        (batch, ids.len())
     }
 
     /// Removes the composites that `state` does not allow deleting, and records their
     /// results.
-    fn sift_wave(&self, state: &State, wave: &mut Wave, answers: &mut HashMap<ObjectId, Deletion>) {
-        let ids: Vec<ObjectId> = wave.composites.keys().copied().collect();
-        let allowed: HashSet<ObjectId> = self.sift(state, &ids, answers).into_iter().collect();
+    fn filter_batch(
+        &self,
+        state: &State,
+        batch: &mut Batch,
+        answers: &mut HashMap<ObjectId, Deletion>,
+    ) {
+        let ids: Vec<ObjectId> = batch.composites.keys().copied().collect();
+        let allowed: HashSet<ObjectId> = self
+            .filter_deletable(state, &ids, answers)
+            .into_iter()
+            .collect();
         // A build without the guard accepts any mark.
         let deep = |id: &ObjectId| {
             crate::guard::WITHOUT_GUARD
@@ -160,36 +170,37 @@ impl<B: Backend> Guards<B> {
             let text = "the object's mark changed; retry on the next tick".to_owned();
             answers.insert(*id, Deletion::Outcome(DeleteOutcome::Retry(text)));
         }
-        wave.composites
+        batch
+            .composites
             .retain(|id, _| allowed.contains(id) && deep(id));
     }
 
     /// Removes the composites that cannot be deleted, including those blocked by a part,
     /// and records their results. Returns the parts still to delete.
-    fn settle_wave(
+    fn plan_batch(
         &self,
         state: &State,
-        wave: &mut Wave,
+        batch: &mut Batch,
         answers: &mut HashMap<ObjectId, Deletion>,
     ) -> Vec<Part> {
-        self.sift_wave(state, wave, answers);
+        self.filter_batch(state, batch, answers);
         // Repeat until stable, because a blocked composite protects the parts it shares.
         loop {
-            let (todo, blocked) = self.judge_parts(state, wave);
+            let (todo, blocked) = self.judge_parts(state, batch);
             if blocked.is_empty() {
                 return todo;
             }
             for (id, block) in blocked {
-                wave.composites.remove(&id);
+                batch.composites.remove(&id);
                 let deletion = match block {
                     Block::Held(doubt) => {
                         let text = doubt.text.clone();
-                        self.set_aside(id, DeferReason::Held(doubt));
+                        self.defer(id, DeferReason::Held(doubt));
                         Deletion::Refused(Refusal::Parked(text))
                     }
-                    Block::Stays(text) => Deletion::Refused(Refusal::Stays(text)),
+                    Block::Retained(text) => Deletion::Refused(Refusal::Retained(text)),
                     Block::Failed(outcome) => {
-                        self.set_aside(id, DeferReason::Failed(said(&outcome)));
+                        self.defer(id, DeferReason::Failed(failure_reason(&outcome)));
                         Deletion::Outcome(outcome)
                     }
                 };
@@ -199,23 +210,23 @@ impl<B: Backend> Guards<B> {
     }
 
     /// Returns the deletable parts and the composites blocked by a part.
-    fn judge_parts(&self, state: &State, wave: &Wave) -> (Vec<Part>, Vec<(ObjectId, Block)>) {
-        let stays = self.stays(state);
+    fn judge_parts(&self, state: &State, batch: &Batch) -> (Vec<Part>, Vec<(ObjectId, Block)>) {
+        let retention = self.retention_rules(state);
         let links = self.links.lock();
         let deleted = lock(&self.deletes.deleted);
-        let going = |id: ObjectId| wave.composites.contains_key(&id) || deleted.contains(&id);
+        let going = |id: ObjectId| batch.composites.contains_key(&id) || deleted.contains(&id);
         let mut todo = BTreeMap::new();
         let mut blocked = Vec::new();
-        for (&id, parts) in &wave.composites {
+        for (&id, parts) in &batch.composites {
             for &part in parts.iter() {
-                if wave.gone.contains(&part) || todo.contains_key(&part) {
+                if batch.gone.contains(&part) || todo.contains_key(&part) {
                     continue;
                 }
                 let verdict = judge_part(state, &links, part, going);
                 if verdict == PartVerdict::Take
-                    && let Some(text) = stays.part_stays(state, &links, part)
+                    && let Some(text) = retention.part_reason(state, &links, part)
                 {
-                    blocked.push((id, Block::Stays(format!("its part {part}: {text}"))));
+                    blocked.push((id, Block::Retained(format!("its part {part}: {text}"))));
                     break;
                 }
                 match verdict {
@@ -225,7 +236,7 @@ impl<B: Backend> Guards<B> {
                         blocked.push((id, Block::Held(doubt)));
                         break;
                     }
-                    PartVerdict::Take => match wave.failed.get(&part) {
+                    PartVerdict::Take => match batch.failed.get(&part) {
                         None => drop(todo.insert(part, id)),
                         Some(outcome) => {
                             blocked.push((id, Block::Failed(outcome.clone())));
@@ -243,29 +254,29 @@ impl<B: Backend> Guards<B> {
         &self,
         plugin: &str,
         todo: &[Part],
-        wave: &mut Wave,
+        batch: &mut Batch,
         answers: &mut HashMap<ObjectId, Deletion>,
     ) -> Result<(), BackendError> {
         for chunk in todo.chunks(CHUNK) {
-            let view = self.informed().await?;
-            self.sift_wave(&view.state, wave, answers);
-            let doomed = self.doomed_parts(&view.state, wave, chunk);
-            if doomed.is_empty() {
+            let view = self.synced_view().await?;
+            self.filter_batch(&view.state, batch, answers);
+            let selected = self.deletable_parts(&view.state, batch, chunk);
+            if selected.is_empty() {
                 continue;
             }
             self.authority()?;
-            for (part, outcome) in self.backend.delete(plugin, &doomed).await {
+            for (part, outcome) in self.backend.delete(plugin, &selected).await {
                 match outcome {
                     DeleteOutcome::Deleted | DeleteOutcome::Absent => {
-                        self.part_gone(&view.state, part, &outcome);
-                        wave.gone.insert(part);
+                        self.record_deleted_part(&view.state, part, &outcome);
+                        batch.gone.insert(part);
                     }
                     DeleteOutcome::NotSent => {
                         self.authority()?;
                         let late = DeleteOutcome::Retry(NOT_SENT.to_owned());
-                        wave.failed.insert(part, late);
+                        batch.failed.insert(part, late);
                     }
-                    failed => drop(wave.failed.insert(part, of_part(part, failed))),
+                    failed => drop(batch.failed.insert(part, of_part(part, failed))),
                 }
             }
         }
@@ -273,18 +284,23 @@ impl<B: Backend> Guards<B> {
     }
 
     /// The parts in `chunk` that `state` allows deleting.
-    fn doomed_parts(&self, state: &State, wave: &Wave, chunk: &[Part]) -> Vec<DeleteCandidate> {
-        let stays = self.stays(state);
+    fn deletable_parts(
+        &self,
+        state: &State,
+        batch: &Batch,
+        chunk: &[Part],
+    ) -> Vec<DeleteCandidate> {
+        let retention = self.retention_rules(state);
         let links = self.links.lock();
         let deleted = lock(&self.deletes.deleted);
-        let going = |id: ObjectId| wave.composites.contains_key(&id) || deleted.contains(&id);
+        let going = |id: ObjectId| batch.composites.contains_key(&id) || deleted.contains(&id);
         let takes = |part| {
             judge_part(state, &links, part, going) == PartVerdict::Take
-                && stays.part_stays(state, &links, part).is_none()
+                && retention.part_reason(state, &links, part).is_none()
         };
         chunk
             .iter()
-            .filter(|(part, of)| wave.composites.contains_key(of) && takes(*part))
+            .filter(|(part, of)| batch.composites.contains_key(of) && takes(*part))
             .map(|&(id, of)| DeleteCandidate {
                 id,
                 operation: Operation::DeepDelete,
@@ -294,7 +310,7 @@ impl<B: Backend> Guards<B> {
     }
 
     /// Records a deleted part, so that its own mark, if any, can be cleaned.
-    fn part_gone(&self, state: &State, part: ObjectId, outcome: &DeleteOutcome) {
+    fn record_deleted_part(&self, state: &State, part: ObjectId, outcome: &DeleteOutcome) {
         if *outcome == DeleteOutcome::Deleted {
             self.counters.deleted.fetch_add(1, Ordering::Relaxed);
             self.counters.parts.fetch_add(1, Ordering::Relaxed);
@@ -308,22 +324,22 @@ impl<B: Backend> Guards<B> {
 
 /// Why a part blocks the deletion of its composite.
 enum Block {
-    Held(Doubt),
-    Stays(String),
+    Held(UnreadableComposite),
+    Retained(String),
     Failed(DeleteOutcome),
 }
 
 /// Converts a part's failure into the outcome for its composite.
 fn of_part(part: ObjectId, outcome: DeleteOutcome) -> DeleteOutcome {
-    let told = |text: String| format!("its part {part}: {text}");
+    let with_part = |text: String| format!("its part {part}: {text}");
     match outcome {
-        DeleteOutcome::Retry(text) => DeleteOutcome::Retry(told(text)),
-        DeleteOutcome::Denied(text) => DeleteOutcome::Denied(told(text)),
+        DeleteOutcome::Retry(text) => DeleteOutcome::Retry(with_part(text)),
+        DeleteOutcome::Denied(text) => DeleteOutcome::Denied(with_part(text)),
         other => other,
     }
 }
 
-fn said(outcome: &DeleteOutcome) -> String {
+fn failure_reason(outcome: &DeleteOutcome) -> String {
     match outcome {
         DeleteOutcome::Retry(text) | DeleteOutcome::Denied(text) => text.clone(),
         _ => "the store is throttling requests".to_owned(),

@@ -13,14 +13,14 @@ use aedile_clock::BootInstant;
 use aedile_state::ObjectId;
 
 use crate::control::parked::{CHUNK, ParkedObject};
-use crate::guard::links::Doubt;
+use crate::guard::links::UnreadableComposite;
 use crate::model::entropy::Entropy;
 use crate::model::options::Retries;
 
 /// Retry delay for an object blocked by an unreadable composite.
-const HELD: Duration = Duration::from_secs(300);
+const BLOCKED_DELAY: Duration = Duration::from_secs(300);
 /// Maximum entries. Further objects are retried without backoff.
-const MOST: usize = 1 << 20;
+const MAX_ENTRIES: usize = 1 << 20;
 
 /// Why a delete is deferred.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,7 +30,7 @@ pub(crate) enum DeferReason {
     /// Its mark contradicts the catalog.
     Conflict(String),
     /// The object may be part of an unreadable live composite.
-    Held(Doubt),
+    Held(UnreadableComposite),
     /// The object is marked DeepDelete, but its links cannot be read.
     Unreadable(String),
 }
@@ -55,7 +55,7 @@ impl DeferReason {
 enum Next {
     At(BootInstant),
     /// Not in this pass.
-    NotAgain,
+    Never,
     /// Retries were exhausted at this time, and the object is due to be parked.
     Due(BootInstant),
 }
@@ -84,7 +84,7 @@ pub(crate) struct DeferredDeletes {
     tries: Tries,
     entries: Mutex<HashMap<u64, Entry>>,
     /// When the store last deleted something.
-    worked: Mutex<Option<BootInstant>>,
+    last_success: Mutex<Option<BootInstant>>,
 }
 
 impl DeferredDeletes {
@@ -92,7 +92,7 @@ impl DeferredDeletes {
         Self {
             tries,
             entries: Mutex::default(),
-            worked: Mutex::default(),
+            last_success: Mutex::default(),
         }
     }
 
@@ -109,25 +109,32 @@ impl DeferredDeletes {
         entropy: &Entropy,
     ) -> bool {
         let mut entries = self.entries();
-        if entries.len() >= MOST && !entries.contains_key(&id) {
+        if entries.len() >= MAX_ENTRIES && !entries.contains_key(&id) {
             return false;
         }
         let (before, since) = entries
             .get(&id)
             .map_or((0, now), |entry| (entry.tries, entry.since));
         let tries = before.saturating_add(1);
-        let worked = *self.worked.lock().unwrap_or_else(PoisonError::into_inner);
+        let last_success = *self
+            .last_success
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         let store_fails =
-            matches!(why, DeferReason::Failed(_)) && worked.is_none_or(|at| at < since);
+            matches!(why, DeferReason::Failed(_)) && last_success.is_none_or(|at| at < since);
         let next = match (self.tries, &why) {
-            (Tries::Once, _) => Next::NotAgain,
-            (Tries::OnTheCurve(_), DeferReason::Held(_)) => Next::At(now + entropy.spread(HELD)),
-            (Tries::OnTheCurve(curve), DeferReason::Unreadable(_)) if tries >= curve.unreadable => {
+            (Tries::Once, _) => Next::Never,
+            (Tries::OnTheCurve(_), DeferReason::Held(_)) => {
+                Next::At(now + entropy.spread(BLOCKED_DELAY))
+            }
+            (Tries::OnTheCurve(backoff), DeferReason::Unreadable(_))
+                if tries >= backoff.unreadable =>
+            {
                 Next::Due(now)
             }
-            (Tries::OnTheCurve(curve), _) => match curve.wait(before) {
+            (Tries::OnTheCurve(backoff), _) => match backoff.wait(before) {
                 Some(wait) => Next::At(now + entropy.spread(wait)),
-                None if store_fails => Next::At(now + entropy.spread(curve.longest)),
+                None if store_fails => Next::At(now + entropy.spread(backoff.longest)),
                 None => Next::Due(now),
             },
         };
@@ -142,17 +149,20 @@ impl DeferredDeletes {
 
     /// Records a successful delete.
     pub(super) fn deleted(&self, id: u64, now: BootInstant) {
-        *self.worked.lock().unwrap_or_else(PoisonError::into_inner) = Some(now);
+        *self
+            .last_success
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner) = Some(now);
         self.forget(id);
     }
 
     /// Whether the object is deferred at `now`.
-    pub(crate) fn holds(&self, id: u64, now: BootInstant) -> bool {
+    pub(crate) fn is_deferred(&self, id: u64, now: BootInstant) -> bool {
         self.entries()
             .get(&id)
             .is_some_and(|entry| match entry.next {
                 Next::At(until) => now < until,
-                Next::NotAgain | Next::Due(_) => true,
+                Next::Never | Next::Due(_) => true,
             })
     }
 
@@ -168,7 +178,7 @@ impl DeferredDeletes {
     /// until a chunk is full or one object has waited long enough. The caller sets `since`
     /// from the database clock.
     pub(crate) fn due(&self, now: BootInstant) -> Vec<ParkedObject> {
-        let Tries::OnTheCurve(curve) = self.tries else {
+        let Tries::OnTheCurve(backoff) = self.tries else {
             return Vec::new();
         };
         let entries = self.entries();
@@ -179,7 +189,7 @@ impl DeferredDeletes {
                 let Next::Due(since) = entry.next else {
                     return None;
                 };
-                waited |= now.since(since) >= curve.gather;
+                waited |= now.since(since) >= backoff.gather;
                 Some(ParkedObject {
                     id,
                     reason: entry.why.text().to_owned(),
@@ -196,14 +206,14 @@ impl DeferredDeletes {
     }
 
     /// Schedules another retry for objects that did not fit in the parked list.
-    pub(crate) fn tried_on(&self, ids: &[u64], now: BootInstant) {
-        let Tries::OnTheCurve(curve) = self.tries else {
+    pub(crate) fn reschedule(&self, ids: &[u64], now: BootInstant) {
+        let Tries::OnTheCurve(backoff) = self.tries else {
             return;
         };
         let mut entries = self.entries();
         for id in ids {
             if let Some(entry) = entries.get_mut(id) {
-                entry.next = Next::At(now + curve.longest);
+                entry.next = Next::At(now + backoff.longest);
             }
         }
     }
@@ -255,37 +265,37 @@ mod tests {
     }
 
     fn held(composite: u64) -> DeferReason {
-        DeferReason::Held(Doubt {
+        DeferReason::Held(UnreadableComposite {
             composite: ObjectId(composite),
             text: "a part".to_owned(),
         })
     }
 
-    fn curve() -> DeferredDeletes {
+    fn backoff() -> DeferredDeletes {
         DeferredDeletes::new(Tries::OnTheCurve(Retries::default()))
     }
 
     #[test]
     fn the_curve_runs_from_a_second_to_an_hour_and_ends() {
         let entropy = Entropy::new(Some(3));
-        let aside = curve();
+        let aside = backoff();
         let gather = Retries::default().gather;
         let mut now = BootInstant::from_boot(Duration::from_secs(100));
         let mut expect = Duration::from_secs(1);
         // 1 s, 2 s, … 2048 s, and once an hour.
         for _ in 0..13 {
             aside.put(9, failed(), now, &entropy);
-            assert!(aside.holds(9, now));
-            assert!(aside.holds(9, now + expect * 3 / 4 - Duration::from_nanos(1)));
+            assert!(aside.is_deferred(9, now));
+            assert!(aside.is_deferred(9, now + expect * 3 / 4 - Duration::from_nanos(1)));
             assert_eq!(aside.due(now + gather), [], "not at its end yet");
             now = now + expect;
-            assert!(!aside.holds(9, now));
+            assert!(!aside.is_deferred(9, now));
             expect = (expect * 2).min(Duration::from_secs(3600));
         }
         // Other deletes succeeded in the meantime.
         aside.deleted(8, now);
         aside.put(9, failed(), now, &entropy);
-        assert!(aside.holds(9, now + Duration::from_secs(1_000_000)));
+        assert!(aside.is_deferred(9, now + Duration::from_secs(1_000_000)));
         assert_eq!(aside.due(now), [], "others may follow");
         let due = aside.due(now + gather);
         assert_eq!(
@@ -301,7 +311,7 @@ mod tests {
     #[test]
     fn nothing_is_parked_for_a_store_that_deletes_nothing() {
         let entropy = Entropy::new(Some(3));
-        let aside = curve();
+        let aside = backoff();
         let gather = Retries::default().gather;
         let mut now = BootInstant::from_boot(Duration::from_secs(100));
         aside.deleted(1, now);
@@ -309,7 +319,7 @@ mod tests {
             now = now + Duration::from_secs(3600);
             aside.put(9, failed(), now, &entropy);
             assert_eq!(aside.due(now + gather), []);
-            assert!(!aside.holds(9, now + Duration::from_secs(3600 * 5 / 4)));
+            assert!(!aside.is_deferred(9, now + Duration::from_secs(3600 * 5 / 4)));
         }
         aside.deleted(2, now);
         aside.put(9, failed(), now, &entropy);
@@ -319,7 +329,7 @@ mod tests {
     #[test]
     fn what_is_not_mended_by_waiting_is_due_after_a_few_tries() {
         let entropy = Entropy::new(Some(3));
-        let aside = curve();
+        let aside = backoff();
         let now = BootInstant::from_boot(Duration::ZERO);
         let gather = Retries::default().gather;
         let unreadable = || DeferReason::Unreadable("bad magic".to_owned());
@@ -353,8 +363,10 @@ mod tests {
             );
         }
         assert_eq!(aside.due(now).len(), CHUNK);
-        aside.tried_on(&[7], now);
-        assert!(aside.holds(7, now) && !aside.holds(7, now + Duration::from_secs(3600)));
+        aside.reschedule(&[7], now);
+        assert!(
+            aside.is_deferred(7, now) && !aside.is_deferred(7, now + Duration::from_secs(3600))
+        );
     }
 
     #[test]
@@ -363,21 +375,25 @@ mod tests {
         let start = BootInstant::from_boot(Duration::ZERO);
         let once = DeferredDeletes::new(Tries::Once);
         once.put(1, failed(), start, &entropy);
-        assert!(once.holds(1, start + Duration::from_secs(1_000_000)));
+        assert!(once.is_deferred(1, start + Duration::from_secs(1_000_000)));
     }
 
     #[test]
     fn what_was_held_back_is_released_and_what_is_unmarked_forgotten() {
         let entropy = Entropy::new(Some(3));
         let start = BootInstant::from_boot(Duration::ZERO);
-        let aside = curve();
+        let aside = backoff();
         aside.put(1, held(7), start, &entropy);
         aside.put(2, failed(), start, &entropy);
         aside.put(3, failed(), start, &entropy);
         aside.put(4, held(8), start, &entropy);
         aside.release(|composite| composite == ObjectId(8));
-        assert!(!aside.holds(1, start) && aside.holds(2, start) && aside.holds(4, start));
+        assert!(
+            !aside.is_deferred(1, start)
+                && aside.is_deferred(2, start)
+                && aside.is_deferred(4, start)
+        );
         aside.retain(|id| id != 2);
-        assert!(!aside.holds(2, start) && aside.holds(3, start));
+        assert!(!aside.is_deferred(2, start) && aside.is_deferred(3, start));
     }
 }

@@ -20,9 +20,9 @@ use crate::backend::{Backend, BackendError, DeleteCandidate};
 use crate::model::lock;
 
 /// Maximum concurrent chunks per call.
-const CHUNKS: usize = 4;
+const CONCURRENT_CHUNKS: usize = 4;
 /// Maximum refusals kept for reports.
-const REFUSALS: usize = 10_000;
+const MAX_REFUSALS: usize = 10_000;
 /// The retry reason for an object whose request was never sent.
 pub(crate) const NOT_SENT: &str = "not sent: earlier requests used up the remaining lease time";
 
@@ -43,7 +43,7 @@ pub(crate) enum Refusal {
     Conflict(String),
     Parked(String),
     /// A hold or the undelete window protects the object.
-    Stays(String),
+    Retained(String),
     StoreSuspect(String),
 }
 
@@ -79,7 +79,7 @@ impl<B: Backend> Guards<B> {
         // store.
         let unverified = !self.trust.is_verified(self.boot());
         let first = (unverified && !chunks.is_empty()).then(|| chunks.remove(0));
-        let mut lost = None;
+        let mut first_error = None;
         if let Some(chunk) = first {
             self.delete_chunk(plugin, chunk, &mut answers).await?;
         }
@@ -87,14 +87,14 @@ impl<B: Backend> Guards<B> {
         for chunk in chunks {
             rest.push(self.one_chunk(plugin, chunk).boxed());
         }
-        let mut running = futures_util::stream::iter(rest).buffer_unordered(CHUNKS);
+        let mut running = futures_util::stream::iter(rest).buffer_unordered(CONCURRENT_CHUNKS);
         // Await every chunk even after a failure, so that no request outlives the call.
         while let Some((part, end)) = running.next().await {
             answers.extend(part);
-            lost = lost.or(end.err());
+            first_error = first_error.or(end.err());
         }
-        if let Some(trouble) = lost {
-            return Err(trouble);
+        if let Some(error) = first_error {
+            return Err(error);
         }
         if !deep.is_empty() {
             self.delete_deep(plugin, &deep, &mut answers).await?;
@@ -124,26 +124,29 @@ impl<B: Backend> Guards<B> {
         ids: &[ObjectId],
         answers: &mut HashMap<ObjectId, Deletion>,
     ) -> Result<(), BackendError> {
-        let mut view = self.informed().await?;
-        let mut candidates = self.sift(&view.state, ids, answers);
+        let mut view = self.synced_view().await?;
+        let mut candidates = self.filter_deletable(&view.state, ids, answers);
         let mut absent = HashSet::new();
         if !self.trust.is_verified(self.boot()) {
-            match self.trusted(&view.state, &candidates, answers).await? {
+            match self
+                .verify_store_for(&view.state, &candidates, answers)
+                .await?
+            {
                 Some(looked) => absent = looked,
                 None => return Ok(()),
             }
             // Verifying the store took time, so check again against a fresh view.
-            view = self.informed().await?;
-            candidates = self.sift(&view.state, &candidates, answers);
+            view = self.synced_view().await?;
+            candidates = self.filter_deletable(&view.state, &candidates, answers);
         }
         let (deep, plain): (Vec<DeleteCandidate>, Vec<DeleteCandidate>) = candidates
             .into_iter()
             .map(|id| DeleteCandidate::marked(&view.state, id))
-            .partition(|doomed| doomed.operation == Operation::DeepDelete);
-        for doomed in deep {
+            .partition(|selected| selected.operation == Operation::DeepDelete);
+        for selected in deep {
             let text = "the object's mark changed to DeepDelete; retry on the next tick";
             let outcome = Deletion::Outcome(DeleteOutcome::Retry(text.to_owned()));
-            answers.insert(doomed.id, outcome);
+            answers.insert(selected.id, outcome);
         }
         self.send(plugin, &plain, &absent, answers).await
     }
@@ -153,16 +156,16 @@ impl<B: Backend> Guards<B> {
     async fn send(
         &self,
         plugin: &str,
-        doomed: &[DeleteCandidate],
+        selected: &[DeleteCandidate],
         absent: &HashSet<ObjectId>,
         answers: &mut HashMap<ObjectId, Deletion>,
     ) -> Result<(), BackendError> {
-        if doomed.is_empty() {
+        if selected.is_empty() {
             return Ok(());
         }
         self.authority()?;
         let mut unsent = false;
-        let mut outcomes = self.backend.delete(plugin, doomed).await;
+        let mut outcomes = self.backend.delete(plugin, selected).await;
         // Record successes last. A success after a failure shows that the store works,
         // which makes the failed object eligible for parking.
         outcomes.sort_by_key(|(_, outcome)| {
@@ -170,7 +173,10 @@ impl<B: Backend> Guards<B> {
         });
         for (id, outcome) in outcomes {
             unsent |= outcome == DeleteOutcome::NotSent;
-            answers.insert(id, Deletion::Outcome(self.settle(id, outcome, absent)));
+            answers.insert(
+                id,
+                Deletion::Outcome(self.record_outcome(id, outcome, absent)),
+            );
         }
         if unsent {
             // A slow store can reach the deadline even though the lease was renewed since.
@@ -180,7 +186,7 @@ impl<B: Backend> Guards<B> {
     }
 
     /// Records the store's outcome for one object.
-    fn settle(
+    fn record_outcome(
         &self,
         id: ObjectId,
         outcome: DeleteOutcome,
@@ -202,24 +208,24 @@ impl<B: Backend> Guards<B> {
             DeleteOutcome::Retry(text) | DeleteOutcome::Denied(text) => text.clone(),
             DeleteOutcome::NotSent => return outcome,
         };
-        self.set_aside(id, DeferReason::Failed(failed));
+        self.defer(id, DeferReason::Failed(failed));
         outcome
     }
 
     /// Defers an object. Returns whether it is newly deferred.
-    fn set_aside(&self, id: ObjectId, why: DeferReason) -> bool {
+    fn defer(&self, id: ObjectId, why: DeferReason) -> bool {
         self.aside.put(id.0, why, self.boot(), &self.entropy)
     }
 
     /// Returns the objects that can be deleted and records a result for each of the others.
-    fn sift(
+    fn filter_deletable(
         &self,
         state: &State,
         ids: &[ObjectId],
         answers: &mut HashMap<ObjectId, Deletion>,
     ) -> Vec<ObjectId> {
         let parked = self.parked.of(state);
-        let stays = self.stays(state);
+        let retention = self.retention_rules(state);
         let links = self.links.lock();
         let mut candidates = Vec::with_capacity(ids.len());
         for &id in ids {
@@ -229,12 +235,12 @@ impl<B: Backend> Guards<B> {
                 continue;
             }
             let refusal = match judge(state, &links, id) {
-                Verdict::Delete => match self.holds.stay(&stays, state, &links, id) {
+                Verdict::Delete => match self.holds.retain_reason(&retention, state, &links, id) {
                     None => {
                         candidates.push(id);
                         continue;
                     }
-                    Some(stay) => Refusal::Stays(stay.text()),
+                    Some(stay) => Refusal::Retained(stay.text()),
                 },
                 Verdict::NotMarked => {
                     self.refuse(id, "the object is not in the destroyed queue");
@@ -250,20 +256,20 @@ impl<B: Backend> Guards<B> {
                 }
                 Verdict::Held(doubt) => {
                     let text = doubt.text.clone();
-                    self.set_aside(id, DeferReason::Held(doubt));
+                    self.defer(id, DeferReason::Held(doubt));
                     Refusal::Parked(text)
                 }
                 // The store was busy or unreachable, which does not imply damage.
                 Verdict::Failed(reason) => {
                     let text = format!("its list of parts could not be read: {reason}");
-                    self.set_aside(id, DeferReason::Failed(text.clone()));
+                    self.defer(id, DeferReason::Failed(text.clone()));
                     let outcome = Deletion::Outcome(DeleteOutcome::Retry(text));
                     answers.insert(id, outcome);
                     continue;
                 }
                 Verdict::Unreadable(reason) => {
                     let text = format!("the composite's links cannot be read: {reason}");
-                    self.set_aside(id, DeferReason::Unreadable(text.clone()));
+                    self.defer(id, DeferReason::Unreadable(text.clone()));
                     Refusal::Parked(text)
                 }
             };
@@ -273,7 +279,7 @@ impl<B: Backend> Guards<B> {
     }
 
     fn conflict(&self, id: ObjectId, conflict: Conflict) {
-        if self.set_aside(id, DeferReason::Conflict(conflict.to_string())) {
+        if self.defer(id, DeferReason::Conflict(conflict.to_string())) {
             tracing::warn!(object = id.0, %conflict, "a mark contradicts the catalog; nothing is deleted");
         }
     }
@@ -281,7 +287,7 @@ impl<B: Backend> Guards<B> {
     /// Records a refusal for reports. The list is bounded because a plugin can pass any id.
     fn refuse(&self, id: ObjectId, text: &str) {
         let mut refused = lock(&self.deletes.refused);
-        if refused.len() < REFUSALS || refused.contains_key(&id) {
+        if refused.len() < MAX_REFUSALS || refused.contains_key(&id) {
             refused.insert(id, text.to_owned());
         }
     }
@@ -298,7 +304,7 @@ impl<B: Backend> Guards<B> {
 
     /// Verifies the store before `candidates` are deleted. Returns the objects seen to be
     /// absent, or `None` if nothing may be deleted. Refusals are added to `answers`.
-    async fn trusted(
+    async fn verify_store_for(
         &self,
         state: &State,
         candidates: &[ObjectId],

@@ -115,10 +115,10 @@ impl Bench {
         chunk: usize,
     ) -> Result<(usize, Option<u64>), BackendError> {
         let state = self.state();
-        let left_out = guards.left_out(&state);
+        let hidden_marks = guards.hidden_marks(&state);
         let marks: Vec<(u64, ObjectId, Operation)> = state
             .marks_after(after)
-            .filter(|&(_, id, _)| !left_out(id))
+            .filter(|&(_, id, _)| !hidden_marks(id))
             .take(chunk)
             .collect();
         let last = marks.last().map(|&(seq, _, _)| seq);
@@ -126,7 +126,7 @@ impl Bench {
             .into_iter()
             .map(|(_, id, operation)| (id, operation))
             .collect();
-        let doomed: Vec<ObjectId> = page
+        let selected: Vec<ObjectId> = page
             .iter()
             .filter(|(_, operation)| *operation != Operation::KeepData)
             .map(|&(id, _)| id)
@@ -136,7 +136,10 @@ impl Bench {
             .filter(|(_, operation)| *operation == Operation::KeepData)
             .map(|&(id, _)| id)
             .collect();
-        for (id, deletion) in doomed.iter().zip(guards.delete("cleaner", &doomed).await?) {
+        for (id, deletion) in selected
+            .iter()
+            .zip(guards.delete("cleaner", &selected).await?)
+        {
             if let Deletion::Outcome(DeleteOutcome::Deleted | DeleteOutcome::Absent) = deletion {
                 gone.push(*id);
             }
@@ -187,17 +190,17 @@ impl Backend for Arc<Bench> {
 
     async fn delete(&self, _: &str, objects: &[DeleteCandidate]) -> Vec<(ObjectId, DeleteOutcome)> {
         let mut outcomes = Vec::new();
-        for doomed in objects {
-            let outcome = if lock(&self.denied).contains(&doomed.id) {
+        for selected in objects {
+            let outcome = if lock(&self.denied).contains(&selected.id) {
                 DeleteOutcome::Denied("locked".to_owned())
             } else if self.fuel.fetch_sub(1, Ordering::Relaxed) <= 0 {
                 DeleteOutcome::NotSent
             } else {
-                lock(&self.sent).push(doomed.id);
+                lock(&self.sent).push(selected.id);
                 let gate = || Some(Duration::from_secs(60));
-                self.store.delete(&[doomed.id.0], &gate).await.remove(0).1
+                self.store.delete(&[selected.id.0], &gate).await.remove(0).1
             };
-            outcomes.push((doomed.id, outcome));
+            outcomes.push((selected.id, outcome));
         }
         outcomes
     }
@@ -460,9 +463,9 @@ fn check_quiet(run: &Run, before: &State, there: &BTreeSet<ObjectId>) {
             state.marks_after(None).any(|mark| links(&mark))
         };
         for part in run.truth.links(id) {
-            let stays = reachable.contains(part) || waits(part);
+            let retention = reachable.contains(part) || waits(part);
             assert!(
-                stays || !run.bench.has(*part),
+                retention || !run.bench.has(*part),
                 "part {part} of {id} is left for nothing"
             );
         }

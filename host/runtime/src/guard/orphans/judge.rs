@@ -12,7 +12,7 @@ use crate::guard::LinkIndex;
 
 /// Why a stored object is not an orphan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Known {
+pub enum NotOrphan {
     /// The catalog has not allocated its id.
     Unissued,
     /// It is live.
@@ -27,7 +27,7 @@ pub enum Known {
     Linked(ObjectId),
 }
 
-impl fmt::Display for Known {
+impl fmt::Display for NotOrphan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Unissued => f.write_str("the catalog has not allocated the object's id"),
@@ -44,19 +44,19 @@ impl fmt::Display for Known {
 /// it.
 ///
 /// `links` must cover every live or marked composite in `state`.
-pub fn known(state: &State, links: &LinkIndex, id: ObjectId) -> Option<Known> {
+pub fn known(state: &State, links: &LinkIndex, id: ObjectId) -> Option<NotOrphan> {
     if id >= state.next_object_id() {
-        Some(Known::Unissued)
+        Some(NotOrphan::Unissued)
     } else if state.is_live(id) {
-        Some(Known::Live)
+        Some(NotOrphan::Live)
     } else if state.is_reserved(id) {
-        Some(Known::Reserved)
+        Some(NotOrphan::Reserved)
     } else if state.mark(id).is_some() {
-        Some(Known::Marked)
+        Some(NotOrphan::Marked)
     } else if hold::held(state, Target::Object(id)).is_some() {
-        Some(Known::Held)
+        Some(NotOrphan::Held)
     } else {
-        links.held_by(state, id).map(Known::Linked)
+        links.held_by(state, id).map(NotOrphan::Linked)
     }
 }
 
@@ -87,14 +87,14 @@ mod tests {
         let now = aedile_clock::BootInstant::from_boot(std::time::Duration::ZERO);
         links.record(&world.state, composite, found, now);
         let judge = |world: &World, id| known(&world.state, &links, id);
-        assert_eq!(judge(&world, live), Some(Known::Live));
-        assert_eq!(judge(&world, marked), Some(Known::Marked));
-        assert_eq!(judge(&world, kept), Some(Known::Marked));
+        assert_eq!(judge(&world, live), Some(NotOrphan::Live));
+        assert_eq!(judge(&world, marked), Some(NotOrphan::Marked));
+        assert_eq!(judge(&world, kept), Some(NotOrphan::Marked));
         // A reservation protects whatever its deadline says.
-        assert_eq!(judge(&world, lapsed), Some(Known::Reserved));
-        assert_eq!(judge(&world, parts[1]), Some(Known::Linked(composite)));
-        assert_eq!(judge(&world, next), Some(Known::Unissued));
-        assert_eq!(judge(&world, ObjectId(u64::MAX)), Some(Known::Unissued));
+        assert_eq!(judge(&world, lapsed), Some(NotOrphan::Reserved));
+        assert_eq!(judge(&world, parts[1]), Some(NotOrphan::Linked(composite)));
+        assert_eq!(judge(&world, next), Some(NotOrphan::Unissued));
+        assert_eq!(judge(&world, ObjectId(u64::MAX)), Some(NotOrphan::Unissued));
 
         world.apply(aedile_state::Command::ExpirePreparedObjects { now_ms: NOW });
         assert_eq!(judge(&world, lapsed), None);
@@ -108,7 +108,7 @@ mod tests {
             Operation::DeepDelete,
         ] {
             world.compact(&[composite], &[operation]);
-            assert_eq!(judge(&world, parts[0]), Some(Known::Linked(composite)));
+            assert_eq!(judge(&world, parts[0]), Some(NotOrphan::Linked(composite)));
         }
         world.clean(&[composite]);
         assert_eq!(judge(&world, parts[0]), None);

@@ -20,7 +20,7 @@ use aedile_state::{Command, ObjectId};
 use aedile_storage::{Composite, DeleteOutcome, Stored};
 
 use super::holds::held_orphans;
-use super::{CHUNK, Deletion, Guards, LOOKS, OrphanOptions, Refusal, known};
+use super::{CHUNK, Deletion, Guards, OrphanOptions, READ_CONCURRENCY, Refusal, known};
 use crate::backend::{Backend, BackendError};
 use crate::model::lock;
 use crate::model::orphan::Orphan;
@@ -47,16 +47,16 @@ impl Default for Bounds {
 }
 
 /// Maximum marked objects read per call.
-const MARKS: usize = 20_000;
+const MAX_MARKS: usize = 20_000;
 /// Idle time after which a sweep is abandoned, as when its plugin is disabled or failing.
 /// An open sweep pins a view and prevents pruning of the link index.
-const LEFT: Duration = Duration::from_secs(6 * 3600);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(6 * 3600);
 /// Maximum age records per proposal.
-const NOTES: usize = 64;
+const RECORDS_PER_PROPOSAL: usize = 64;
 
 /// The totals of a sweep.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Found {
+pub(crate) struct SweepTotals {
     /// Keys of any kind.
     pub(crate) listed: u64,
     /// Data objects among them.
@@ -74,11 +74,11 @@ pub(crate) struct Found {
 
 /// The result of one step of a sweep.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Portion {
-    pub(crate) found: Found,
+pub(crate) struct SweepStep {
+    pub(crate) found: SweepTotals,
     pub(crate) complete: bool,
     /// Orphans that may be deleted now.
-    pub(crate) give: Vec<ObjectId>,
+    pub(crate) eligible: Vec<ObjectId>,
     /// Whether the step made progress.
     pub(crate) advanced: bool,
 }
@@ -89,7 +89,7 @@ struct Listing {
     before: Arc<View>,
     /// The last key listed.
     cursor: Option<String>,
-    found: Found,
+    found: SweepTotals,
     kept: Vec<(ObjectId, u64)>,
     /// Of the objects whose ids `before` has not issued, the highest and the one
     /// written last.
@@ -100,7 +100,7 @@ struct Listing {
 /// A sweep that is complete.
 #[derive(Debug)]
 struct Ready {
-    found: Found,
+    found: SweepTotals,
     /// The orphans that were kept.
     orphans: BTreeMap<ObjectId, Orphan>,
     /// The orphans eligible for deletion.
@@ -111,7 +111,7 @@ struct Ready {
 }
 
 #[derive(Debug, Default)]
-enum Desk {
+enum SweepState {
     #[default]
     Idle,
     /// A call has checked out the state.
@@ -122,10 +122,10 @@ enum Desk {
 
 /// The orphan sweep of one term.
 #[derive(Debug, Default)]
-pub(crate) struct Orphans {
+pub(crate) struct OrphanSweeper {
     options: OrphanOptions,
     pub(super) bounds: Bounds,
-    desk: Mutex<Desk>,
+    state: Mutex<SweepState>,
     /// When a call last checked out the state.
     taken: Mutex<Option<BootInstant>>,
     /// Marked objects known not to be composites.
@@ -133,22 +133,22 @@ pub(crate) struct Orphans {
     /// Marked objects found absent. Cached only until all marks have been read.
     absent: Mutex<HashSet<ObjectId>>,
     /// The totals and remaining orphans of the last complete sweep.
-    last: Mutex<Option<(Found, Vec<Orphan>)>>,
+    last: Mutex<Option<(SweepTotals, Vec<Orphan>)>>,
 }
 
 /// Exclusive access to the sweep state, which is put back on drop.
-struct AtWork<'a> {
-    orphans: &'a Orphans,
-    desk: Desk,
+struct Checkout<'a> {
+    orphans: &'a OrphanSweeper,
+    state: SweepState,
 }
 
-impl Drop for AtWork<'_> {
+impl Drop for Checkout<'_> {
     fn drop(&mut self) {
-        *lock(&self.orphans.desk) = std::mem::take(&mut self.desk);
+        *lock(&self.orphans.state) = std::mem::take(&mut self.state);
     }
 }
 
-impl Orphans {
+impl OrphanSweeper {
     pub(crate) fn new(options: OrphanOptions) -> Self {
         Self {
             options,
@@ -156,27 +156,27 @@ impl Orphans {
         }
     }
 
-    fn take(&self, now: BootInstant) -> Result<AtWork<'_>, BackendError> {
+    fn take(&self, now: BootInstant) -> Result<Checkout<'_>, BackendError> {
         *lock(&self.taken) = Some(now);
-        match std::mem::replace(&mut *lock(&self.desk), Desk::Taken) {
-            Desk::Taken => Err(BackendError::Unavailable(
+        match std::mem::replace(&mut *lock(&self.state), SweepState::Taken) {
+            SweepState::Taken => Err(BackendError::Unavailable(
                 "another call is running the orphan sweep".to_owned(),
             )),
-            desk => Ok(AtWork {
+            state => Ok(Checkout {
                 orphans: self,
-                desk,
+                state,
             }),
         }
     }
 
     /// Whether a sweep is in progress. Abandons one that has been idle for too long.
     pub(super) fn sweeping(&self, now: BootInstant) -> bool {
-        let left = lock(&self.taken).is_some_and(|taken| now.since(taken) >= LEFT);
-        let mut desk = lock(&self.desk);
-        if left && !matches!(*desk, Desk::Taken) {
-            *desk = Desk::Idle;
+        let left = lock(&self.taken).is_some_and(|taken| now.since(taken) >= IDLE_TIMEOUT);
+        let mut state = lock(&self.state);
+        if left && !matches!(*state, SweepState::Taken) {
+            *state = SweepState::Idle;
         }
-        !matches!(*desk, Desk::Idle)
+        !matches!(*state, SweepState::Idle)
     }
 
     /// The sweep's options.
@@ -190,7 +190,7 @@ impl Orphans {
     }
 
     /// What the last complete sweep of this term found.
-    pub(crate) fn found(&self) -> Option<Found> {
+    pub(crate) fn found(&self) -> Option<SweepTotals> {
         lock(&self.last).as_ref().map(|(found, _)| found.clone())
     }
 
@@ -207,19 +207,19 @@ impl Orphans {
         &self,
         guards: &Guards<impl Backend>,
         plugin: &str,
-    ) -> Result<Portion, BackendError> {
+    ) -> Result<SweepStep, BackendError> {
         guards.authority()?;
         let mut work = self.take(guards.boot())?;
-        if matches!(work.desk, Desk::Idle) {
-            work.desk = Desk::Listing(self.begin(guards).await?);
+        if matches!(work.state, SweepState::Idle) {
+            work.state = SweepState::Listing(self.begin(guards).await?);
         }
-        if let Desk::Listing(listing) = &mut work.desk {
+        if let SweepState::Listing(listing) = &mut work.state {
             let end = self.list(guards, listing).await?;
             if !end {
-                return Ok(Portion {
+                return Ok(SweepStep {
                     found: listing.found.clone(),
                     complete: false,
-                    give: Vec::new(),
+                    eligible: Vec::new(),
                     advanced: true,
                 });
             }
@@ -227,40 +227,40 @@ impl Orphans {
                 (listing.highest_unissued, listing.newest_unissued)
             {
                 guards.trust.set_suspects(vec![highest, newest]);
-                if let Err(trouble) = guards
+                if let Err(error) = guards
                     .trust
                     .verify_for_sweep(&guards.backend, &guards.backend.latest().state)
                     .await
                 {
                     // Once these two are gone, only a new listing shows whether there are others.
-                    work.desk = Desk::Idle;
-                    return Err(trouble);
+                    work.state = SweepState::Idle;
+                    return Err(error);
                 }
             }
             let ready = self.conclude(guards, plugin, listing).await?;
-            work.desk = Desk::Ready(ready);
+            work.state = SweepState::Ready(ready);
         }
-        let Desk::Ready(ready) = &mut work.desk else {
+        let SweepState::Ready(ready) = &mut work.state else {
             return Err(BackendError::Unavailable(
                 "no orphan sweep is in progress".to_owned(),
             ));
         };
         let rest = ready.waiting.len().saturating_sub(CHUNK);
-        let give = ready.waiting.split_off(rest);
-        let portion = Portion {
+        let eligible = ready.waiting.split_off(rest);
+        let portion = SweepStep {
             found: ready.found.clone(),
             complete: true,
-            advanced: !give.is_empty(),
-            give,
+            advanced: !eligible.is_empty(),
+            eligible,
         };
-        if portion.give.is_empty() {
+        if portion.eligible.is_empty() {
             let view = guards.backend.latest();
             let mut commands = ages::forget(&view.state, &ready.gone);
             if !ready.gone.is_empty() {
                 commands.extend(guards.trust.store_record(&guards.backend, &view.state));
             }
-            self.note(guards, plugin, commands).await?;
-            work.desk = Desk::Idle;
+            self.write_ages(guards, plugin, commands).await?;
+            work.state = SweepState::Idle;
         }
         Ok(portion)
     }
@@ -275,7 +275,7 @@ impl Orphans {
         Ok(Listing {
             before,
             cursor: None,
-            found: Found::default(),
+            found: SweepTotals::default(),
             kept: Vec::new(),
             highest_unissued: None,
             newest_unissued: None,
@@ -294,8 +294,8 @@ impl Orphans {
         for _ in 0..pages {
             guards.authority()?;
             let cursor = listing.cursor.as_deref();
-            let look = guards.backend.store().list("", cursor, size);
-            let page = guards.look_at(look).await?.map_err(|error| {
+            let read = guards.backend.store().list("", cursor, size);
+            let page = guards.read_store(read).await?.map_err(|error| {
                 BackendError::Unavailable(format!("the store cannot be listed: {error}"))
             })?;
             // A service that ignores the cursor would cause a partial or endless listing.
@@ -310,7 +310,7 @@ impl Orphans {
                 }
                 last = Some(&stored.key);
             }
-            self.look_through(guards, listing, &page);
+            self.scan_page(guards, listing, &page);
             let end = page.len() < size;
             if let Some(last) = page.into_iter().last() {
                 listing.cursor = Some(last.key);
@@ -322,7 +322,7 @@ impl Orphans {
         Ok(false)
     }
 
-    fn look_through(&self, guards: &Guards<impl Backend>, listing: &mut Listing, page: &[Stored]) {
+    fn scan_page(&self, guards: &Guards<impl Backend>, listing: &mut Listing, page: &[Stored]) {
         let links = guards.links.lock();
         for stored in page {
             listing.found.listed += 1;
@@ -409,7 +409,7 @@ impl Orphans {
                 "deleting orphans with no grace period: an upload that commits late loses its data"
             );
         }
-        self.note(guards, plugin, aged.commands).await?;
+        self.write_ages(guards, plugin, aged.commands).await?;
         // Batches are taken from the end. Id order spreads them across partitions.
         waiting.reverse();
         let left = orphans.values().copied().collect();
@@ -424,13 +424,13 @@ impl Orphans {
     }
 
     /// Writes age records. A lost write can only make an orphan appear younger.
-    async fn note(
+    async fn write_ages(
         &self,
         guards: &Guards<impl Backend>,
         plugin: &str,
         commands: Vec<Command>,
     ) -> Result<(), BackendError> {
-        for chunk in commands.chunks(NOTES) {
+        for chunk in commands.chunks(RECORDS_PER_PROPOSAL) {
             guards.propose(plugin, chunk.to_vec()).await?;
         }
         Ok(())
@@ -445,7 +445,7 @@ impl Orphans {
     ) -> Result<Vec<Deletion>, BackendError> {
         guards.authority()?;
         let mut work = self.take(guards.boot())?;
-        let Desk::Ready(ready) = &mut work.desk else {
+        let SweepState::Ready(ready) = &mut work.state else {
             let refusal = "no sweep for orphans has completed".to_owned();
             return Ok(vec![
                 Deletion::Refused(Refusal::Conflict(refusal));
@@ -505,7 +505,7 @@ impl Orphans {
             let links = guards.links.lock();
             for id in chunk {
                 if let Some(text) = held.get(id) {
-                    answers.insert(*id, Deletion::Refused(Refusal::Stays(text.clone())));
+                    answers.insert(*id, Deletion::Refused(Refusal::Retained(text.clone())));
                     continue;
                 }
                 match known(&view.state, &links, *id) {
@@ -543,7 +543,7 @@ impl Orphans {
         &self,
         guards: &Guards<impl Backend>,
     ) -> Result<Arc<View>, BackendError> {
-        let view = guards.informed().await?;
+        let view = guards.synced_view().await?;
         if let Some(doubt) = guards.links.lock().doubt(&view.state) {
             return Err(BackendError::Unavailable(doubt));
         }
@@ -560,10 +560,10 @@ impl Orphans {
                 .map(|id| id.0)
                 .collect()
         };
-        let later = ids.len().saturating_sub(MARKS);
-        ids.truncate(MARKS);
-        let look = guards.backend.store().links_many(&ids, LOOKS);
-        for (id, found) in guards.look_at(look).await? {
+        let later = ids.len().saturating_sub(MAX_MARKS);
+        ids.truncate(MAX_MARKS);
+        let read = guards.backend.store().links_many(&ids, READ_CONCURRENCY);
+        for (id, found) in guards.read_store(read).await? {
             let id = ObjectId(id);
             let unreadable = |reason: String| {
                 BackendError::Unavailable(format!(

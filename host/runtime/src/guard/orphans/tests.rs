@@ -14,7 +14,7 @@ use super::ages::noted;
 use crate::backend::{Backend as _, BackendError, Dry};
 use crate::guard::testing::{EPOCH, NODE, NOW, World};
 use crate::guard::{
-    DeferredDeletes, Deletion, Guards, OrphanOptions, Portion, Refusal, StoreTrust, Tries,
+    DeferredDeletes, Deletion, Guards, OrphanOptions, Refusal, StoreTrust, SweepStep, Tries,
 };
 use crate::model::entropy::Entropy;
 use crate::tests::cluster::composite;
@@ -99,13 +99,13 @@ fn at_once() -> OrphanOptions {
 }
 
 /// Sweep until it is complete.
-async fn sweep(guards: &Guards<Dry>) -> Portion {
+async fn sweep(guards: &Guards<Dry>) -> SweepStep {
     for _ in 0..100 {
         let portion = guards.find_orphans("orphans").await.expect("a portion");
         if portion.complete {
             return portion;
         }
-        assert!(portion.give.is_empty(), "given before it is complete");
+        assert!(portion.eligible.is_empty(), "given before it is complete");
     }
     panic!("the sweep never ends");
 }
@@ -172,7 +172,7 @@ async fn infino_549_a_commit_after_the_sweep_saves_its_object() {
     let mut site = Site::new();
     let ids = site.abandoned(3);
     let guards = site.guards(at_once());
-    assert_eq!(sweep(&guards).await.give, [ids[2], ids[1], ids[0]]);
+    assert_eq!(sweep(&guards).await.eligible, [ids[2], ids[1], ids[0]]);
     let late = commit(&guards.backend.latest().state, &site.world, ids[1]);
     meanwhile(&guards, vec![late]).await;
     let answers = delete(&guards, &ids).await;
@@ -217,7 +217,7 @@ async fn what_is_committed_or_uploaded_while_keys_are_listed_is_no_orphan() {
         .filter(|id| *id != ids[3])
         .rev()
         .collect();
-    assert_eq!(found.give, expected);
+    assert_eq!(found.eligible, expected);
     assert_eq!((found.found.listed, found.found.candidates), (16, 11));
 }
 
@@ -243,7 +243,7 @@ async fn only_the_very_keys_of_data_objects_are_looked_at() {
     }
     let guards = site.guards(at_once());
     let portion = sweep(&guards).await;
-    assert_eq!(portion.give, [id]);
+    assert_eq!(portion.eligible, [id]);
     assert_eq!(
         (portion.found.listed, portion.found.objects),
         (4 + others.len() as u64, 4)
@@ -258,13 +258,13 @@ async fn parts_stay_for_as_long_as_a_composite_links_them() {
     site.put(&object_key(id.0), &composite(&parts));
     site.world.clean(&parts);
     let none: [ObjectId; 0] = [];
-    assert_eq!(sweep(&site.guards(at_once())).await.give, none);
+    assert_eq!(sweep(&site.guards(at_once())).await.eligible, none);
     // A marked composite protects its parts, whatever the operation.
     site.world.compact(&[id], &[Operation::Delete]);
-    assert_eq!(sweep(&site.guards(at_once())).await.give, none);
+    assert_eq!(sweep(&site.guards(at_once())).await.eligible, none);
     // Once its mark is cleaned, the composite and its parts are orphans.
     site.world.clean(&[id]);
-    let mut given = sweep(&site.guards(at_once())).await.give;
+    let mut given = sweep(&site.guards(at_once())).await.eligible;
     given.sort_unstable();
     let mut expected = parts.clone();
     expected.push(id);
@@ -292,7 +292,7 @@ async fn a_composite_that_ends_while_keys_are_listed_still_protects_its_parts() 
     after.clean(&[id]);
     let commands = after.commands[site.world.commands.len()..].to_vec();
     meanwhile(&guards, commands).await;
-    assert_eq!(sweep(&guards).await.give, []);
+    assert_eq!(sweep(&guards).await.eligible, []);
 }
 
 /// As when a replica lagged, or what was deleted by mistake is restored.
@@ -309,7 +309,7 @@ async fn a_marked_composite_that_comes_back_protects_its_parts_again() {
     let first = guards.find_orphans("orphans").await.expect("a portion");
     assert!(!first.complete);
     site.put(&object_key(id.0), &composite(&parts));
-    assert_eq!(sweep(&guards).await.give, []);
+    assert_eq!(sweep(&guards).await.eligible, []);
 }
 
 #[tokio::test]
@@ -328,7 +328,7 @@ async fn a_composite_that_cannot_be_read_stops_the_sweep_live_or_marked() {
     let text = refused(&site.guards(at_once())).await;
     assert!(text.contains(&format!("marked object {id}")), "{text}");
     site.put(&object_key(id.0), &whole);
-    assert_eq!(sweep(&site.guards(at_once())).await.give.len(), 1);
+    assert_eq!(sweep(&site.guards(at_once())).await.eligible.len(), 1);
 }
 
 #[tokio::test]
@@ -347,7 +347,11 @@ async fn a_store_that_lacks_a_live_object_or_cannot_be_known_stops_the_sweep() {
     assert!(text.contains("--confirm-empty-store"), "{text}");
     let state = site.world.state.clone();
     let confirmed = site.guards_of(state, NOW, at_once(), true);
-    assert_eq!(sweep(&confirmed).await.give.len(), 3, "two were left over");
+    assert_eq!(
+        sweep(&confirmed).await.eligible.len(),
+        3,
+        "two were left over"
+    );
 }
 
 // ravel#1734, ravel#1880: an incomplete listing must delete nothing and must not be
@@ -363,7 +367,7 @@ async fn ravel_1880_a_listing_that_fails_takes_nothing_and_changes_no_figure() {
         ..Bounds::default()
     };
     let portion = sweep(&guards).await;
-    assert_eq!((portion.found.candidates, portion.give.len()), (8, 0));
+    assert_eq!((portion.found.candidates, portion.eligible.len()), (8, 0));
     let before = guards.orphans.found();
     assert!(before.is_some());
     let first = guards
@@ -410,7 +414,7 @@ async fn slatedb_204_an_orphan_waits_for_the_grace_and_a_new_holder_goes_on_coun
         let guards = site.guards_of(state.clone(), NOW + hour * HOUR_MS, options, false);
         let portion = sweep(&guards).await;
         assert_eq!(portion.found.candidates, 2, "hour {hour}");
-        given = portion.give.len();
+        given = portion.eligible.len();
         assert_eq!(given, if hour < 24 { 0 } else { 2 }, "hour {hour}");
         if given == 0 {
             let left = guards.orphans.left();
@@ -461,17 +465,17 @@ async fn ravel_528_too_many_at_once_are_held_until_the_operator_raises_the_break
     let portion = sweep(&guards).await;
     let held = portion.found.held.expect("held");
     assert!(held.contains("20 of the 23"), "{held}");
-    assert_eq!((portion.give.len(), portion.found.ripe), (0, 20));
+    assert_eq!((portion.eligible.len(), portion.found.ripe), (0, 20));
     let raised = OrphanOptions {
         breaker_count: 20,
         ..tight
     };
-    assert_eq!(sweep(&site.guards(raised)).await.give.len(), 20);
+    assert_eq!(sweep(&site.guards(raised)).await.eligible.len(), 20);
     let share = OrphanOptions {
         breaker_percent: 87,
         ..tight
     };
-    assert_eq!(sweep(&site.guards(share)).await.give.len(), 20);
+    assert_eq!(sweep(&site.guards(share)).await.eligible.len(), 20);
 }
 
 // iceberg#3703, iceberg#4152, paimon#9409: the list of candidates outgrew memory.
@@ -485,12 +489,12 @@ async fn iceberg_3703_a_sweep_keeps_a_bounded_number_and_the_next_takes_the_rest
     for expected in [(25, 10), (15, 10), (5, 5)] {
         let portion = sweep(&guards).await;
         assert_eq!(
-            (portion.found.candidates, portion.give.len()),
+            (portion.found.candidates, portion.eligible.len()),
             (expected.0, expected.1)
         );
-        delete(&guards, &portion.give).await;
-        gone.extend(portion.give);
-        assert_eq!(sweep(&guards).await.give, [], "that sweep has no more");
+        delete(&guards, &portion.eligible).await;
+        gone.extend(portion.eligible);
+        assert_eq!(sweep(&guards).await.eligible, [], "that sweep has no more");
     }
     gone.sort_unstable();
     assert_eq!(gone, ids);
@@ -511,7 +515,7 @@ async fn a_long_destroyed_queue_is_looked_at_in_parts_and_then_a_sweep_begins() 
         "{text}"
     );
     // With holds or a long undelete window, the queue may never be short.
-    assert_eq!(sweep(&guards).await.give, ids);
+    assert_eq!(sweep(&guards).await.eligible, ids);
 }
 
 /// Its plugin was disabled, or fails each time.
@@ -520,7 +524,7 @@ async fn a_sweep_that_nobody_goes_on_with_is_given_up() {
     let mut site = Site::new();
     site.abandoned(1);
     let guards = site.guards(at_once());
-    assert_eq!(sweep(&guards).await.give.len(), 1);
+    assert_eq!(sweep(&guards).await.eligible.len(), 1);
     let now = guards.boot();
     assert!(guards.orphans.sweeping(now));
     assert!(guards.orphans.sweeping(now + Duration::from_secs(5 * 3600)));

@@ -8,7 +8,7 @@ use aedile_storage::{Composite, StorageError, Store, Stored};
 use super::record::{Confirmation, Record};
 use super::verdict::{Evidence, Finding, OLDEST, Recorded, judge_store};
 use crate::backend::{Catalog, stored_size};
-use crate::guard::LOOKS;
+use crate::guard::READ_CONCURRENCY;
 use crate::model::error::RuntimeError;
 
 /// Objects sampled across the catalog, or across the destroyed queue.
@@ -150,7 +150,7 @@ impl Inspector<'_> {
     async fn look_up(&self, ids: BTreeSet<ObjectId>) -> Lookups {
         let ids: Vec<u64> = ids.into_iter().map(|id| id.0).collect();
         let mut lookups = Lookups::default();
-        for (id, result) in self.store.head_many(&ids, LOOKS).await {
+        for (id, result) in self.store.head_many(&ids, READ_CONCURRENCY).await {
             match result {
                 Ok(Some(object)) => drop(lookups.found.insert(ObjectId(id), object)),
                 Ok(None) => lookups.absent.push(ObjectId(id)),
@@ -213,7 +213,11 @@ impl Inspector<'_> {
             .into_iter()
             .filter_map(|id| is_composite(state.object(id)?.attributes).then_some(id.0))
             .collect();
-        let read = self.store.links_many(&ids, LOOKS).await.into_iter();
+        let read = self
+            .store
+            .links_many(&ids, READ_CONCURRENCY)
+            .await
+            .into_iter();
         read.filter_map(|(id, result)| match result {
             Ok(Composite::Links(_)) => Some((ObjectId(id), true)),
             Ok(Composite::Plain) => Some((ObjectId(id), false)),

@@ -118,7 +118,7 @@ pub(super) fn lock(journal: &SharedJournal) -> MutexGuard<'_, Journal> {
 
 /// A host that records its calls.
 #[derive(Debug)]
-pub(super) struct Watched<H> {
+pub(super) struct RecordingHost<H> {
     pub(super) host: H,
     pub(super) journal: SharedJournal,
 }
@@ -153,7 +153,7 @@ impl<T: Lost> Lost for Vec<T> {
     }
 }
 
-impl<H: Host> Watched<H> {
+impl<H: Host> RecordingHost<H> {
     /// A call that reads memory.
     fn reads<T: Wire>(
         &mut self,
@@ -212,7 +212,7 @@ macro_rules! send_bare {
 }
 
 #[async_trait]
-impl<H: Host> Host for Watched<H> {
+impl<H: Host> Host for RecordingHost<H> {
     fn log(&mut self, level: Level, line: &str) {
         let mut journal = lock(&self.journal);
         journal.boundary.log += line.len() as u64;

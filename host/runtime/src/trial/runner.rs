@@ -6,9 +6,11 @@ use aedile_engine::Control;
 use aedile_log::View;
 use tokio_util::sync::CancellationToken;
 
-use super::differ::difference;
-use super::watched::{Journal, SharedJournal, Stop, Watched, lock};
-use super::{Divergence, Ground, RESTLESS, Subject, Trial, TrialError, TrialTick};
+use super::diff::difference;
+use super::recording::{Journal, RecordingHost, SharedJournal, Stop, lock};
+use super::{
+    CONVERGENCE_TICKS, Divergence, Subject, TestEnvironment, Trial, TrialError, TrialTick,
+};
 use crate::backend::{Backend as _, Dry, World};
 use crate::guard::{DeferredDeletes, Guards, StoreTrust, Tries};
 use crate::model::entropy::Entropy;
@@ -24,7 +26,7 @@ const DOUBLED: usize = 32;
 
 /// How a run ended.
 #[derive(Debug)]
-struct Ended {
+struct RunResult {
     /// The final cycle of states, usually just one.
     rest: Vec<World>,
     ticks: Vec<TickResult>,
@@ -36,7 +38,7 @@ struct Ended {
 
 /// The fault to inject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Disturb {
+enum Fault {
     Nothing,
     /// Run each tick twice on the view that it began with.
     Double,
@@ -48,21 +50,24 @@ enum Disturb {
 
 /// A plugin loaded in a test environment.
 #[derive(Debug)]
-pub(super) struct Attack<'a> {
-    ground: &'a Ground,
+pub(super) struct Runner<'a> {
+    environment: &'a TestEnvironment,
     pub(super) loaded: Arc<LoadedPlugin>,
     identity: LeaderIdentity,
     start: World,
 }
 
-impl<'a> Attack<'a> {
-    pub(super) async fn prepare(ground: &'a Ground, subject: &Subject) -> Result<Self, TrialError> {
+impl<'a> Runner<'a> {
+    pub(super) async fn prepare(
+        environment: &'a TestEnvironment,
+        subject: &Subject,
+    ) -> Result<Self, TrialError> {
         let granting = match subject.grant_wanted {
             true => GrantSource::Builtin,
             false => GrantSource::Settings,
         };
         let loaded = load(
-            &ground.engine,
+            &environment.engine,
             subject.bytes.clone(),
             subject.settings.clone(),
             granting,
@@ -71,14 +76,14 @@ impl<'a> Attack<'a> {
         .await
         .map_err(|unfit| TrialError::Unfit(unfit.text))?;
         Ok(Self {
-            ground,
+            environment,
             loaded,
             identity: LeaderIdentity {
                 node: "trial".to_owned(),
                 epoch: 1,
             },
             start: World {
-                view: Arc::new(ground.view.clone()),
+                view: Arc::new(environment.view.clone()),
                 ..World::default()
             },
         })
@@ -86,20 +91,20 @@ impl<'a> Attack<'a> {
 
     /// Creates the guards of a new leader, with empty caches.
     pub(super) fn holder(&self, world: World) -> Arc<Guards<Dry>> {
-        let ground = self.ground;
+        let environment = self.environment;
         let backend = Dry::of(
             world,
-            ground.now,
-            ground.store.clone(),
-            ground.clock.clone(),
+            environment.now,
+            environment.store.clone(),
+            environment.clock.clone(),
         );
         let guards = Guards::new(
             backend,
             Arc::new(DeferredDeletes::new(Tries::Once)),
-            StoreTrust::new(ground.confirm_empty_store),
+            StoreTrust::new(environment.confirm_empty_store),
             Arc::new(Entropy::new(Some(1))),
         );
-        Arc::new(guards.with_orphans(ground.orphans))
+        Arc::new(guards.with_orphans(environment.orphans))
     }
 
     pub(super) fn start(&self) -> World {
@@ -124,19 +129,19 @@ impl<'a> Attack<'a> {
             &self.identity,
             control,
             view,
-            |host| Box::new(Watched { host, journal }),
+            |host| Box::new(RecordingHost { host, journal }),
         )
         .await
     }
 
     /// Tick until nothing changes any more.
-    async fn settle(&self, disturb: Disturb) -> Ended {
-        let journal = match disturb {
-            Disturb::Nothing => Journal::default(),
-            Disturb::Double | Disturb::DoubleOne(_) => Journal::quiet(),
-            Disturb::At(at, how) => Journal::stopping(at, how),
+    async fn converge(&self, fault: Fault) -> RunResult {
+        let journal = match fault {
+            Fault::Nothing => Journal::default(),
+            Fault::Double | Fault::DoubleOne(_) => Journal::quiet(),
+            Fault::At(at, how) => Journal::stopping(at, how),
         };
-        let mut ended = Ended {
+        let mut ended = RunResult {
             rest: Vec::new(),
             ticks: Vec::new(),
             journal: Arc::new(Mutex::new(journal)),
@@ -149,7 +154,7 @@ impl<'a> Attack<'a> {
             let number = ended.ticks.len();
             let view = ended.guards.backend.latest();
             let mut ticked = self.tick(&ended.guards, &ended.journal, view.clone()).await;
-            if disturb == Disturb::Double || disturb == Disturb::DoubleOne(number) {
+            if fault == Fault::Double || fault == Fault::DoubleOne(number) {
                 let twin = self.holder(ended.guards.backend.world());
                 ticked = self.tick(&twin, &ended.journal, view).await;
                 ended.guards = twin;
@@ -162,7 +167,7 @@ impl<'a> Attack<'a> {
                 ended.guards = self.holder(ended.guards.backend.world());
                 continue;
             }
-            if ticked.end.outcome == "retry" && disturb != Disturb::Nothing && retries < RETRIES {
+            if ticked.end.outcome == "retry" && fault != Fault::Nothing && retries < RETRIES {
                 retries += 1;
                 ended.guards = self.holder(ended.guards.backend.world());
                 continue;
@@ -183,10 +188,10 @@ impl<'a> Attack<'a> {
                 ended.rest = seen.split_off(at);
                 return ended;
             }
-            if seen.len() > RESTLESS {
+            if seen.len() > CONVERGENCE_TICKS {
                 let last = seen.last().and_then(|last| difference(last, &world));
                 ended.failure = Some(format!(
-                    "the plugin does not converge: {RESTLESS} ticks with the same timestamp \
+                    "the plugin does not converge: {CONVERGENCE_TICKS} ticks with the same timestamp \
                      each changed the state; last change: {}",
                     last.unwrap_or_default()
                 ));
@@ -207,12 +212,12 @@ impl<'a> Attack<'a> {
             version: manifest.version.to_string(),
             digest: self.loaded.plugin.digest().to_owned(),
             index: self.start.view.index,
-            now: self.ground.now.0,
+            now: self.environment.now.0,
             ..Trial::default()
         };
         let until = self.start.view.state.next_mark_seq();
-        let plain = self.settle(Disturb::Nothing).await;
-        self.tell(&plain, until, &mut trial);
+        let baseline = self.converge(Fault::Nothing).await;
+        self.report(&baseline, until, &mut trial);
         if trial.failure.is_some() {
             return trial;
         }
@@ -221,21 +226,21 @@ impl<'a> Attack<'a> {
         if most == 0 {
             return trial;
         }
-        let doubled = self.settle(Disturb::Double).await;
+        let doubled = self.converge(Fault::Double).await;
         trial.tried = 1;
-        if let Some(text) = other_end(&plain, &doubled) {
-            let divergence = self.doubled(&plain, text).await;
+        if let Some(text) = compare_runs(&baseline, &doubled) {
+            let divergence = self.doubled(&baseline, text).await;
             trial.divergences.push(divergence);
         }
         // Spread evenly where there are too many.
         let most = most.saturating_sub(1).min(points.len());
         for nth in 0..most {
             let (at, how) = points[nth * points.len() / most];
-            let ended = self.settle(Disturb::At(at, how)).await;
+            let ended = self.converge(Fault::At(at, how)).await;
             trial.tried += 1;
-            if let Some(difference) = other_end(&plain, &ended) {
+            if let Some(difference) = compare_runs(&baseline, &ended) {
                 trial.divergences.push(Divergence {
-                    attack: words(how).to_owned(),
+                    attack: describe(how).to_owned(),
                     at: Some(at + 1),
                     call: trial.sent.get(at).cloned(),
                     stop: Some(how),
@@ -247,12 +252,12 @@ impl<'a> Attack<'a> {
     }
 
     /// Adds the baseline run's results to the report.
-    fn tell(&self, plain: &Ended, until: u64, trial: &mut Trial) {
-        let guards = &plain.guards;
+    fn report(&self, baseline: &RunResult, until: u64, trial: &mut Trial) {
+        let guards = &baseline.guards;
         let noted = guards.backend.take_noted();
         let state = guards.backend.latest().state.clone();
         let left = left_over(guards, &state, until);
-        trial.ticks = plain.ticks.iter().map(told).collect();
+        trial.ticks = baseline.ticks.iter().map(tick_report).collect();
         trial.commands = noted.commands;
         trial.deletes = noted.deletes;
         trial.cleans = noted.cleans;
@@ -260,14 +265,14 @@ impl<'a> Attack<'a> {
         trial.refused = left.refused;
         trial.refused.extend(left.conflicts);
         trial.store_suspect = guards.doubt(&state);
-        trial.failure = plain.failure.clone();
-        let journal = lock(&plain.journal);
+        trial.failure = baseline.failure.clone();
+        let journal = lock(&baseline.journal);
         trial.sent = journal.sent.clone();
         trial.boundary = journal.boundary.clone();
     }
 
     /// Finds the tick that is unsafe to repeat.
-    async fn doubled(&self, plain: &Ended, text: String) -> Divergence {
+    async fn doubled(&self, baseline: &RunResult, text: String) -> Divergence {
         let mut divergence = Divergence {
             attack: "each tick run twice on the same view".to_owned(),
             at: None,
@@ -275,9 +280,9 @@ impl<'a> Attack<'a> {
             stop: None,
             difference: text,
         };
-        for number in 0..plain.ticks.len().min(DOUBLED) {
-            let one = self.settle(Disturb::DoubleOne(number)).await;
-            if let Some(text) = other_end(plain, &one) {
+        for number in 0..baseline.ticks.len().min(DOUBLED) {
+            let one = self.converge(Fault::DoubleOne(number)).await;
+            if let Some(text) = compare_runs(baseline, &one) {
                 divergence.attack = format!("tick {} run twice on the same view", number + 1);
                 divergence.difference = text;
                 break;
@@ -306,7 +311,7 @@ fn points(trial: &Trial) -> Vec<(usize, Stop)> {
         .collect()
 }
 
-fn words(how: Stop) -> &'static str {
+fn describe(how: Stop) -> &'static str {
     match how {
         Stop::Before => "stopped before the call had any effect",
         Stop::After => "stopped right after the call took effect",
@@ -316,12 +321,12 @@ fn words(how: Stop) -> &'static str {
 }
 
 /// Describes how a run's final state differs from the baseline, if it does.
-fn other_end(plain: &Ended, other: &Ended) -> Option<String> {
+fn compare_runs(baseline: &RunResult, other: &RunResult) -> Option<String> {
     if let Some(failure) = &other.failure {
         return Some(failure.clone());
     }
     let same = |world: &World| {
-        plain
+        baseline
             .rest
             .iter()
             .any(|rest| difference(rest, world).is_none())
@@ -329,11 +334,11 @@ fn other_end(plain: &Ended, other: &Ended) -> Option<String> {
     if other.rest.iter().any(same) {
         return None;
     }
-    let (expected, found) = (plain.rest.first()?, other.rest.first()?);
+    let (expected, found) = (baseline.rest.first()?, other.rest.first()?);
     difference(expected, found)
 }
 
-fn told(ticked: &TickResult) -> TrialTick {
+fn tick_report(ticked: &TickResult) -> TrialTick {
     TrialTick {
         outcome: ticked.end.outcome.to_owned(),
         text: ticked.end.text.clone(),
