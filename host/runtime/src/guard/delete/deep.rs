@@ -36,7 +36,11 @@ struct Permit<'a>(&'a AtomicBool);
 
 impl<'a> Permit<'a> {
     fn take(flag: &'a AtomicBool) -> Option<Self> {
-        (!flag.swap(true, Ordering::AcqRel)).then_some(Self(flag))
+        // Construct it only on success: dropping an unused permit would clear the flag.
+        if flag.swap(true, Ordering::AcqRel) {
+            return None;
+        }
+        Some(Self(flag))
     }
 }
 
@@ -343,5 +347,20 @@ fn failure_reason(outcome: &DeleteOutcome) -> String {
     match outcome {
         DeleteOutcome::Retry(text) | DeleteOutcome::Denied(text) => text.clone(),
         _ => "the store is throttling requests".to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_attempt_does_not_release_the_permit() {
+        let flag = AtomicBool::new(false);
+        let permit = Permit::take(&flag).expect("the flag is clear");
+        assert!(Permit::take(&flag).is_none());
+        assert!(Permit::take(&flag).is_none());
+        drop(permit);
+        assert!(Permit::take(&flag).is_some());
     }
 }
