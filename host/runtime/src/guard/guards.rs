@@ -140,7 +140,7 @@ impl<B: Backend> Guards<B> {
                     links.prune(&view.state);
                 }
                 let mut missing = links.missing(&view.state, self.boot());
-                missing.extend(unread_held_objects(&view.state, &links));
+                missing.extend(unread_held_objects(&view.state, &links, self.boot()));
                 missing
             };
             if missing.is_empty() {

@@ -99,6 +99,17 @@ impl RetentionRules {
         if let Some(reason) = object_hold(&self.holds, links, part) {
             return Some(reason.to_owned());
         }
+        // A failed request must not lift a hold. `judge_part` covers live composites.
+        if !self.holds.objects.is_empty()
+            && let Some(reason) = links
+                .failed_after(part)
+                .filter(|&id| !state.is_live(id))
+                .find_map(|id| self.holds.objects.get(&id))
+        {
+            return Some(format!(
+                "a held object that could not be read may link it: {reason}"
+            ));
+        }
         let (place, operation) = state.mark(part)?;
         let young = place >= self.ripe && operation != Operation::KeepData;
         young.then(|| RetainReason::UndeleteWindow.text())
@@ -294,10 +305,14 @@ impl HoldFilter {
 
 /// Held objects outside the catalog whose links must be read to protect their parts.
 /// Live composites are always read.
-pub(super) fn unread_held_objects(state: &State, links: &LinkIndex) -> Vec<ObjectId> {
+pub(super) fn unread_held_objects(
+    state: &State,
+    links: &LinkIndex,
+    now: BootInstant,
+) -> Vec<ObjectId> {
     let dead = |id: &ObjectId| !state.is_live(*id) && !state.is_reserved(*id);
     let held = Holds::of(state).objects.into_keys();
-    held.filter(|id| dead(id) && links.known(*id).is_none())
+    held.filter(|id| dead(id) && links.needs_read(*id, now))
         .collect()
 }
 

@@ -150,6 +150,22 @@ impl LinkIndex {
             .collect()
     }
 
+    /// Whether the object has never been read, or its request failed and a retry is due.
+    pub(super) fn needs_read(&self, id: ObjectId, now: BootInstant) -> bool {
+        match self.unread.get(&id) {
+            Some(unread) => matches!(unread.known, LinkState::Failed(_)) && unread.retry_at <= now,
+            None => !self.read.contains_key(&id),
+        }
+    }
+
+    /// The objects newer than `part` whose read request failed. Any of them may link it.
+    pub(super) fn failed_after(&self, part: ObjectId) -> impl Iterator<Item = ObjectId> + '_ {
+        self.unread
+            .range(ObjectId(part.0.saturating_add(1))..)
+            .filter(|(_, unread)| matches!(unread.known, LinkState::Failed(_)))
+            .map(|(&id, _)| id)
+    }
+
     /// The unreadable live composites that are due for a retry.
     pub(super) fn due(&self, state: &State, now: BootInstant) -> Vec<ObjectId> {
         self.unread

@@ -634,3 +634,42 @@ async fn a_composite_that_cannot_be_read_stays_alone() {
     run.settle().await;
     assert!(!run.bench.has(bad) && parts.iter().all(|&part| !run.bench.has(part)));
 }
+
+#[tokio::test]
+async fn a_failed_read_of_a_held_composite_does_not_expose_its_parts() {
+    let mut run = Run::new();
+    let (composite, parts) = deep(&mut run);
+    let mut held = ObjectId(0);
+    run.write(|world| held = world.marked(1, Operation::Delete)[0]);
+    run.bench.put(held, &composite_bytes(&parts));
+    let key = format!("{}object/{held}/1", crate::control::hold::PREFIX);
+    let value = Vec::new();
+    run.write(|world| drop(world.apply(Command::PutKv { key, value })));
+
+    let guards = run.bench.guards();
+    let now = guards.boot();
+    guards
+        .links
+        .lock()
+        .failed(&run.bench.state(), held, "timed out".to_owned(), now);
+    assert!(!guards.links.lock().needs_read(held, now));
+    assert!(
+        guards
+            .links
+            .lock()
+            .needs_read(held, now + Duration::from_secs(30))
+    );
+
+    let results = guards
+        .delete("cleaner", &[composite])
+        .await
+        .expect("results");
+    assert!(
+        matches!(
+            results[..],
+            [Deletion::Refused(super::Refusal::Retained(_))]
+        ),
+        "{results:?}"
+    );
+    assert!(parts.iter().all(|&part| run.bench.has(part)));
+}
