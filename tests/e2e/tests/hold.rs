@@ -149,7 +149,8 @@ async fn of_a_held_stream_everything_stays_that_holds_a_part_of_it() {
     let name = kept.first().unwrap().to_string();
     until("a node that says why", BOUND, async || {
         let told = binary::run_for(0, &["explain", &name, "--meta-url", site.url()]);
-        told.contains("it holds a part of stream 0").then_some(())
+        told.contains("it contains data from stream 0")
+            .then_some(())
     })
     .await;
     hold(&site, 0, &["rm", "stream:0"]);

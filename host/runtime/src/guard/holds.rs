@@ -91,7 +91,6 @@ impl RetentionRules {
     /// another composite, or its own mark is within the undelete window.
     pub(super) fn part_reason(
         &self,
-
         state: &State,
         links: &LinkIndex,
         part: ObjectId,

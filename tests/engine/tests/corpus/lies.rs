@@ -108,7 +108,11 @@ async fn command_is_rejected(name: &str, text: &str) {
 
 #[tokio::test]
 async fn clean_before_delete() {
-    command_is_rejected("clean_before_delete", "the bytes of object 1 must go first").await;
+    command_is_rejected(
+        "clean_before_delete",
+        "object 1 must be deleted in this term",
+    )
+    .await;
 }
 
 #[tokio::test]

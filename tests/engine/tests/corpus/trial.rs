@@ -163,7 +163,7 @@ async fn a_plugin_that_never_rests_is_found() {
     .await;
     let failure = trial.failure.expect("it never rests");
     assert!(
-        failure.contains("does not come to rest") && failure.contains("guest/a"),
+        failure.contains("does not converge") && failure.contains("guest/a"),
         "{failure}"
     );
 }
