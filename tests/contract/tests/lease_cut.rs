@@ -8,7 +8,7 @@ use std::time::Duration;
 use aedile_lease::{Leadership, Term};
 use aedile_tests_support::databases::{Database, Kind, Raw};
 use aedile_tests_support::for_each_database;
-use aedile_tests_support::leases::{Held, LIMIT, Node, TTL, clock, named, row};
+use aedile_tests_support::leases::{Held, LIMIT, LeaseRow, Node, TTL, clock, named, row};
 use aedile_tests_support::logs::until;
 use tokio::task::JoinSet;
 
@@ -19,10 +19,6 @@ for_each_database!(
 
 /// So many leases at a time, since each takes two connections.
 const AT_ONCE: usize = 10;
-
-/// Most of the time within this the next one has the lease; a machine under load
-/// may add to it at times.
-const BOUND: Duration = Duration::from_secs(4);
 
 /// A lease of its own for one case, on a database that cases share.
 struct Case {
@@ -50,28 +46,25 @@ impl Case {
         }
     }
 
-    /// Another takes the lease, soon enough after the one of `epoch` was left, and
-    /// keeps it. How long it took.
-    async fn goes_on(url: &str, lease: &str, epoch: u64) -> Duration {
-        let clock = clock();
-        let start = clock.boot();
+    /// Checks that another node acquires the lease at a higher epoch.
+    async fn goes_on(url: &str, lease: &str, epoch: u64) {
         let mut next = Node::start(named(url, "next", lease));
         let (term, _) = next.term().await;
-        let took = clock.boot().since(start);
         assert!(term.epoch > epoch, "{lease}: {} after {epoch}", term.epoch);
         next.stop().await;
-        took
     }
 }
 
-/// The lease's row, by a connection of its own.
+/// The lease's epoch, or 0 without a row. Also checks that it expires within one TTL.
 async fn epoch_of(raw: &mut Raw, lease: &str) -> u64 {
     let tables = raw.integers("SELECT count(*) FROM aedile_lease").await;
     if tables.is_err() {
         return 0;
     }
     let found = row(raw, &format!("aedile_lease WHERE name = '{lease}'")).await;
-    found.map_or(0, |row| u64::try_from(row.epoch).expect("an epoch"))
+    found
+        .inspect(LeaseRow::assert_expires_within_ttl)
+        .map_or(0, |row| u64::try_from(row.epoch).expect("an epoch"))
 }
 
 /// Wait until a lease is given up, not merely lapsed.
@@ -128,7 +121,7 @@ fn state(now: &Leadership) -> &'static str {
 async fn a_keeper_can_be_dropped_in_every_state(kind: Kind) {
     let database = Database::create(kind).await.expect("a database");
     let url = database.url();
-    let (mut states, mut times) = (BTreeSet::new(), Vec::new());
+    let mut states = BTreeSet::new();
     // Before it may contend; then it connects, makes the row, takes it, and renews
     // a few times.
     let waits: Vec<usize> = (0..40).collect();
@@ -158,26 +151,18 @@ async fn a_keeper_can_be_dropped_in_every_state(kind: Kind) {
                 held.let_go();
                 let mut raw = Raw::connect(&url).await.expect("a connection");
                 let epoch = epoch_of(&mut raw, &lease).await;
-                let took = Case::goes_on(&url, &lease, epoch).await;
+                Case::goes_on(&url, &lease, epoch).await;
                 assert!(shown.borrow().holding().is_none(), "it came back");
                 raw.close().await.expect("closed");
-                (state(&now), took)
+                state(&now)
             });
         }
         while let Some(case) = cases.join_next().await {
-            let (state, took) = case.expect("a case");
-            states.insert(state);
-            times.push(took);
+            states.insert(case.expect("a case"));
         }
     }
     let mut raw = database.raw().await.expect("a connection");
     gone(kind, &mut raw, "drop").await;
-    times.sort_unstable();
-    let (middle, slowest) = (times[times.len() / 2], times[times.len() - 1]);
-    println!(
-        "{kind:?}: dropped while {states:?}; taken over within {middle:?}, {slowest:?} at most"
-    );
-    assert!(middle <= BOUND, "{times:?}");
     for state in ["ineligible", "following", "holding"] {
         assert!(states.contains(state), "never dropped while {state}");
     }

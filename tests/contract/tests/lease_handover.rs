@@ -1,18 +1,8 @@
-//! How long a lease is without a holder. Prints what it measured.
-
-use std::time::Duration;
+//! A successor acts on a release or an expiry without waiting for its next poll.
 
 use aedile_lease::Leadership;
 use aedile_tests_support::databases::{Database, Kind};
-use aedile_tests_support::leases::{Node, TTL, options};
-
-/// Of sorted spans: the middle one, the one that 99 of 100 do not exceed, and
-/// the longest.
-fn figures(mut spans: Vec<Duration>) -> (Duration, Duration, Duration) {
-    spans.sort_unstable();
-    let at = |share: usize| spans[(spans.len() * share).div_ceil(100) - 1];
-    (at(50), at(99), at(100))
-}
+use aedile_tests_support::leases::{Node, options, rarely_polling, shared_row};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn oban_847_a_clean_handover_takes_a_moment() {
@@ -20,10 +10,9 @@ async fn oban_847_a_clean_handover_takes_a_moment() {
     let database = Database::create(Kind::Postgres).await.expect("a database");
     let url = database.url();
     let mut nodes = [
-        Node::start(options(&url, "a")),
-        Node::start(options(&url, "b")),
+        Node::start(rarely_polling(&url, "a")),
+        Node::start(rarely_polling(&url, "b")),
     ];
-    let mut spans = Vec::with_capacity(ROUNDS);
     for round in 0..ROUNDS {
         let leading = loop {
             let [a, b] = &nodes;
@@ -44,20 +33,12 @@ async fn oban_847_a_clean_handover_takes_a_moment() {
                     if seen.epoch == term.epoch)
             })
             .await;
-        let start = nodes[0].boot();
         nodes[leading].hand_over(&term).await;
         assert!(!authority.holds(), "round {round}");
         let (next, _) = nodes[1 - leading].term().await;
-        spans.push(nodes[0].boot().since(start));
         assert_eq!(next.epoch, term.epoch + 1);
         nodes[leading].fit();
     }
-    let (middle, most, longest) = figures(spans);
-    println!("clean handover on PostgreSQL: p50 {middle:?}, p99 {most:?}, longest {longest:?}");
-    // Without the announcement it takes half of an interval, without a release a
-    // TTL. The longest is the machine's own.
-    assert!(middle <= Duration::from_millis(100), "{middle:?}");
-    assert!(longest < TTL, "{longest:?}");
     for node in nodes {
         node.stop().await;
     }
@@ -66,25 +47,21 @@ async fn oban_847_a_clean_handover_takes_a_moment() {
 #[tokio::test(flavor = "multi_thread")]
 async fn vault_2949_a_crash_is_taken_over_when_the_lease_lapses() {
     for kind in [Kind::Sqlite, Kind::Postgres] {
-        const ROUNDS: usize = 8;
+        const ROUNDS: usize = 3;
         let database = Database::create(kind).await.expect("a database");
         let url = database.url();
-        let mut leader = Node::start(options(&url, "n"));
-        leader.term().await;
-        let mut spans = Vec::with_capacity(ROUNDS);
+        let mut raw = database.raw().await.expect("a connection");
         for _ in 0..ROUNDS {
-            let mut other = Node::start(options(&url, "n"));
+            let mut leader = Node::start(options(&url, "n"));
+            leader.term().await;
+            let mut other = Node::start(rarely_polling(&url, "n"));
             other.following().await;
-            let start = other.boot();
             drop(leader);
+            let abandoned = shared_row(&mut raw).await.expect("a row");
+            abandoned.assert_expires_within_ttl();
             other.term().await;
-            spans.push(other.boot().since(start));
-            leader = other;
+            abandoned.assert_expired();
+            other.stop().await;
         }
-        let (middle, _, longest) = figures(spans);
-        println!("crash takeover on {kind:?}, TTL {TTL:?}: p50 {middle:?}, longest {longest:?}");
-        assert!(middle <= TTL + TTL / 8, "{middle:?}");
-        assert!(longest <= 2 * TTL, "{longest:?}");
-        leader.stop().await;
     }
 }

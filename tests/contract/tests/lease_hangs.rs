@@ -1,24 +1,21 @@
-//! A thousand hangs: whatever stands still, an authority is over in time, for who
-//! asks and for who waits.
+//! Whatever hangs, an authority ends a margin before its row expires and wakes its waiters.
 
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-use aedile_clock::BootInstant;
 use aedile_lease::{Authority, LeaseOptions};
 use aedile_tests_support::databases::{Database, Kind, Raw};
-use aedile_tests_support::leases::{Held, LIMIT, Node, Proxy, clock, named, wall_ms};
+use aedile_tests_support::leases::{Held, LIMIT, Node, Proxy, clock, long_run, named, wall_ms};
 use tokio::runtime;
 use tokio::task::JoinSet;
 
-/// How late an end may be seen.
-const TARGET: Duration = Duration::from_millis(50);
+/// The tolerance for comparing the boot-time clock with the database clock.
+const TOLERANCE_MS: i64 = 50;
 
 const MARGIN: Duration = Duration::from_millis(200);
 
-/// Leases of each kind that hang at the same time, and how often.
+/// Leases of each kind that hang at the same time.
 const LEASES: usize = 10;
-const ROUNDS: usize = 25;
 
 /// How often the authorities are read.
 const READ: Duration = Duration::from_millis(1);
@@ -36,7 +33,7 @@ enum Hang {
     Workers,
 }
 
-/// One test, as all of it is waiting: a thousand ends.
+/// The cases run concurrently because they mostly wait. A long run ends 1,000 terms.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_authority_ends_whatever_hangs() {
     tokio::join!(
@@ -47,65 +44,44 @@ async fn an_authority_ends_whatever_hangs() {
     );
 }
 
-/// One end: when it was promised for, when the authority last held for who asks,
-/// and when it had ended for who waits.
-#[derive(Clone, Copy, Debug)]
-struct End {
-    promised: BootInstant,
-    last_held_ms: i64,
-    waited: BootInstant,
-}
-
-/// Watch authorities until all are over. Also how late the machine's own timers
-/// were meanwhile.
-async fn watch(authorities: &[Authority], mut ends: Vec<End>) -> (Vec<End>, Duration) {
+/// Polls the authorities until all have ended and woken their waiters. Returns the last
+/// Unix millisecond at which each one held.
+async fn watch(authorities: &[Authority]) -> Vec<i64> {
     let clock = clock();
     let mut waits = JoinSet::new();
-    for (place, authority) in authorities.iter().cloned().enumerate() {
-        let clock = clock.clone();
+    for authority in authorities {
+        let authority = authority.clone();
         waits.spawn(async move {
             authority.ended().await;
-            (place, clock.boot())
+            assert!(!authority.holds(), "a waiter was woken early");
         });
     }
-    let (mut late, limit) = (Duration::ZERO, clock.boot() + LIMIT);
-    loop {
-        let mut any = false;
-        for (end, authority) in ends.iter_mut().zip(authorities) {
-            end.promised = end.promised.max(authority.until());
+    let limit = clock.boot() + LIMIT;
+    let mut last_held = vec![0; authorities.len()];
+    while authorities.iter().any(Authority::holds) {
+        for (last, authority) in last_held.iter_mut().zip(authorities) {
+            // Read the time first, so that a stall cannot make the authority look late.
             let now = wall_ms();
             if authority.holds() {
-                end.last_held_ms = now;
-                any = true;
+                *last = now;
             }
         }
-        if !any {
-            break;
-        }
-        let due = clock.boot() + READ;
-        assert!(due < limit, "an authority never ends");
-        clock.sleep_until(due).await;
-        late = late.max(clock.boot().since(due));
+        assert!(clock.boot() < limit, "an authority never ends");
+        clock.sleep(READ).await;
     }
-    while let Some(waited) = waits.join_next().await {
-        let (place, at) = waited.expect("a wait");
-        ends[place].waited = at;
-    }
-    (ends, late)
+    clock
+        .timeout(LIMIT, waits.join_all())
+        .await
+        .expect("every waiter is woken");
+    last_held
 }
 
-/// A term of this node that has not ended yet, and what is known of its end.
-async fn begun(node: &mut Node) -> (Authority, End) {
+/// Waits for a term whose authority still holds.
+async fn begun(node: &mut Node) -> Authority {
     loop {
         let (_, authority) = node.term().await;
-        let promised = authority.until();
-        if promised > BootInstant::default() {
-            let end = End {
-                promised,
-                last_held_ms: 0,
-                waited: promised,
-            };
-            return (authority, end);
+        if authority.holds() {
+            return authority;
         }
         node.lost().await;
     }
@@ -160,13 +136,6 @@ async fn expiries(raw: &mut Raw) -> Vec<i64> {
     raw.integers(rows).await.expect("the rows")
 }
 
-/// The middle, the 99th percentile and the greatest.
-fn spread(mut of: Vec<i64>) -> String {
-    of.sort_unstable();
-    let at = |part: usize| of[(of.len() * part / 100).min(of.len() - 1)];
-    format!("{} / {} / {} ms", at(50), at(99), of[of.len() - 1])
-}
-
 async fn hangs(hang: Hang) {
     let database = Database::create(Kind::Postgres).await.expect("a database");
     let mut raw = database.raw().await.expect("a connection");
@@ -181,13 +150,11 @@ async fn hangs(hang: Hang) {
         .map(|(lease, clock)| Node::idle_by(options(&url, lease), Arc::new(clock.clone())))
         .collect();
     nodes.iter().for_each(Node::fit);
-    let (mut read, mut waited) = (Vec::new(), Vec::new());
-    for _ in 0..ROUNDS {
-        let (mut authorities, mut ends) = (Vec::new(), Vec::new());
+    let rounds = if long_run() { 25 } else { 3 };
+    for _ in 0..rounds {
+        let mut authorities = Vec::new();
         for node in &mut nodes {
-            let (authority, end) = begun(node).await;
-            authorities.push(authority);
-            ends.push(end);
+            authorities.push(begun(node).await);
         }
         let blocked = (hang == Hang::Workers).then(|| Blocked::new(authorities.clone()));
         match hang {
@@ -198,16 +165,15 @@ async fn hangs(hang: Hang) {
                 .expect("the rows are locked"),
             Hang::Keeper => clocks.iter().for_each(|clock| clock.at(1)),
         }
-        let (ends, late) = watch(&authorities, ends).await;
-        for (node, end) in nodes.iter_mut().zip(&ends) {
+        let last_held = watch(&authorities).await;
+        for node in &mut nodes {
             node.lost().await;
-            let took = end.waited.since(end.promised).saturating_sub(late);
-            waited.push(i64::try_from(took.as_millis()).expect("short"));
         }
         // By the row, which knows nothing of the keeper's clock.
         let margin = i64::try_from(MARGIN.as_millis()).expect("short");
-        for (end, expiry) in ends.iter().zip(expiries(&mut raw).await) {
-            read.push(end.last_held_ms - (expiry - margin));
+        for (last, expiry) in last_held.iter().zip(expiries(&mut raw).await) {
+            let late = last - (expiry - margin);
+            assert!(late <= TOLERANCE_MS, "{hang:?}: held {late} ms too long");
         }
         if let Some(blocked) = blocked {
             assert_eq!(blocked.held(), 0, "it holds for who was blocked");
@@ -217,23 +183,6 @@ async fn hangs(hang: Hang) {
             Hang::Statement => raw.run("ROLLBACK").await.expect("the rows are free"),
             Hang::Keeper => clocks.iter().for_each(Held::let_go),
         }
-    }
-    let target = i64::try_from(TARGET.as_millis()).expect("short");
-    for (what, late) in [("read", &read), ("waited for", &waited)] {
-        let good = late.iter().filter(|&&late| late <= target).count();
-        println!(
-            "{hang:?} hangs: the end is {what} after {}; {good} of {} within {TARGET:?}",
-            spread(late.clone()),
-            late.len()
-        );
-        // Whoever asks reads a clock. Whoever waits is woken, which takes the
-        // machine as long as it takes.
-        let least = if what == "read" {
-            late.len()
-        } else {
-            late.len() / 2
-        };
-        assert!(good >= least, "{what}: {late:?}");
     }
     for node in nodes {
         node.stop().await;

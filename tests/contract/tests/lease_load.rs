@@ -5,12 +5,9 @@ use std::time::Duration;
 
 use aedile_tests_support::databases::{Cluster, Database, Kind, Raw};
 use aedile_tests_support::for_each_database;
-use aedile_tests_support::leases::{LIMIT, Node, TTL, clock, options, shared_row};
+use aedile_tests_support::leases::{LIMIT, Node, TTL, clock, long_run, options, shared_row};
 
 for_each_database!(sp1_cluster_163_blocked_executor_threads_delay_no_renewal);
-
-/// The renewals of an hour and a half at the default TTL.
-const RENEWALS: i64 = 2_000;
 
 /// Vacuum removes nothing that an open transaction may still read. What a
 /// renewal leaves behind must then cost neither index entries nor space that
@@ -32,6 +29,8 @@ async fn pgque_61_renewals_under_an_open_snapshot_stay_in_place() {
     let (term, authority) = node.term().await;
     let clock = clock();
     let end = clock.boot() + 10 * LIMIT;
+    // At the default TTL, these take about 90 and 20 minutes.
+    let renewals = if long_run() { 2_000 } else { 500 };
     let (updates, in_place) = loop {
         let found = raw
             .integers(
@@ -41,7 +40,7 @@ async fn pgque_61_renewals_under_an_open_snapshot_stay_in_place() {
             )
             .await
             .expect("figures");
-        if found[0] >= RENEWALS {
+        if found[0] >= renewals {
             break (found[0], found[1]);
         }
         assert!(clock.boot() < end, "{found:?}");

@@ -50,12 +50,12 @@ async fn authentik_23876_a_pooler_in_transaction_mode_is_enough() {
     leading.fit();
     leading.following().await;
     // A crash.
-    let crash = clock.boot();
     drop(other);
+    let abandoned = shared_row(&mut direct).await.expect("a row");
+    abandoned.assert_expires_within_ttl();
     let (last, _) = leading.term().await;
     assert_eq!(last.epoch, 3);
-    let took = clock.boot().since(crash);
-    assert!(took <= 2 * TTL, "{took:?}");
+    abandoned.assert_expired();
     leading.stop().await;
     let row = shared_row(&mut direct).await.expect("a row");
     assert_eq!(row.expires_at_ms, 0, "released");

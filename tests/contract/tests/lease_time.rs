@@ -82,11 +82,11 @@ async fn shedlock_231_nodes_whose_clocks_are_a_day_off_agree(kind: Kind) {
         let holders = nodes.iter().filter(|node| epoch(node).is_some()).count();
         assert_eq!(holders, 1, "{step}");
     }
-    let crash = clock().boot();
     drop(nodes.remove(first));
+    let abandoned = row(&mut raw, LEASE).await.expect("a row");
+    abandoned.assert_expires_within_ttl();
     let next = leader(&nodes).await;
-    let took = clock().boot().since(crash);
-    assert!(took <= TTL + TTL / 4, "{took:?}");
+    abandoned.assert_expired();
     assert_eq!(epoch(&nodes[next]), term.map(|epoch| epoch + 1));
     for node in nodes {
         node.stop().await;
@@ -167,12 +167,7 @@ async fn etcd_12291_a_databases_clock_an_hour_ahead_costs_one_takeover(kind: Kin
     let bound = TTL / 4 + options(&url, "n").attempt_limit();
     steps.step(HOUR_MS).await;
     let stepped = clock().boot();
-    clock()
-        .timeout(LIMIT, old.ended())
-        .await
-        .expect("the old holder is fenced");
-    let ended = clock().boot().since(stepped);
-    assert!(ended <= bound, "it held for {ended:?} after the step");
+    nodes[first].ends_by(&old, || stepped + bound).await;
     // A node's word for where it stands comes a moment after its authority's end.
     while nodes
         .iter()
@@ -214,12 +209,10 @@ async fn etcd_6700_a_databases_clock_an_hour_back_delays_no_takeover(kind: Kind)
     }
     assert!(authority.holds());
     // It steps once more and the holder dies: the row now lapses in an hour.
-    let crash = clock().boot();
+    // The takeover must not wait for that. The protocol tests bound its delay.
     drop(leading);
     steps.step(-HOUR_MS).await;
     let (next, _) = other.term().await;
-    let took = clock().boot().since(crash);
     assert_eq!(next.epoch, term.epoch + 1);
-    assert!(took <= 2 * TTL, "{took:?}");
     other.stop().await;
 }

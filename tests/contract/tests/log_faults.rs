@@ -237,16 +237,16 @@ async fn a_server_that_hangs_is_noticed_and_found_again(kind: Kind) {
     } = line(kind, options).await;
     let clock = clock();
     proxy.freeze(true);
-    let began = clock.boot();
-    let error = log.catch_up(Duration::from_millis(500)).await.unwrap_err();
-    assert!(
-        matches!(
-            error,
-            LogError::Timeout { .. } | LogError::Unreachable { .. }
-        ),
-        "{error}"
-    );
-    assert!(clock.boot().since(began) < Duration::from_secs(5));
+    let timeout = Duration::from_millis(500);
+    match clock
+        .timeout(BOUND, log.catch_up(timeout))
+        .await
+        .unwrap()
+        .unwrap_err()
+    {
+        LogError::Timeout { limit, .. } => assert_eq!(limit, timeout),
+        error => assert!(matches!(error, LogError::Unreachable { .. }), "{error}"),
+    }
     let error = log.database_now().await.unwrap_err();
     assert!(matches!(error, LogError::Unreachable { .. }), "{error}");
     until("the client says so", async || {
@@ -268,9 +268,7 @@ async fn a_server_that_hangs_is_noticed_and_found_again(kind: Kind) {
 
     // A client that is closed while all hangs ends, too.
     proxy.freeze(true);
-    let began = clock.boot();
-    log.close().await;
-    assert!(clock.boot().since(began) < Duration::from_secs(10));
+    clock.timeout(BOUND, log.close()).await.unwrap();
 }
 
 async fn a_proposal_that_cannot_be_sent_is_refused_in_the_end(kind: Kind) {

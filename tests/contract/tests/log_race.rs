@@ -20,7 +20,7 @@ const PROPOSERS: usize = 32;
 /// How long they propose. `AEDILE_LONG=1` runs the whole time of the project's
 /// own bound, 12 s.
 fn span() -> Duration {
-    if std::env::var_os("AEDILE_LONG").is_some_and(|value| value == "1") {
+    if aedile_tests_support::leases::long_run() {
         Duration::from_secs(12)
     } else {
         Duration::from_secs(4)

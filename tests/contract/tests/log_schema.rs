@@ -584,7 +584,6 @@ async fn a_server_that_refuses_or_hangs_is_unreachable_in_time() {
     };
     let url = format!("postgres://postgres:secret@127.0.0.1:{port}/db");
     let clock = clock();
-    let began = clock.boot();
     // It takes the connection and says nothing.
     let error = match Log::open(&meta_url(&url), options.clone(), clock.clone()).await {
         Ok(_) => panic!("opened"),
@@ -592,7 +591,7 @@ async fn a_server_that_refuses_or_hangs_is_unreachable_in_time() {
     };
     assert!(matches!(error, LogError::Unreachable { .. }), "{error}");
     assert!(!error.to_string().contains("secret"), "{error}");
-    assert!(clock.boot().since(began) < Duration::from_secs(5));
+    assert!(error.to_string().contains("300 ms"), "{error}");
     drop(listener);
     let error = refused(&url).await;
     assert!(matches!(error, LogError::Unreachable { .. }), "{error}");

@@ -87,8 +87,9 @@ async fn whatever_the_servers_defaults_are_a_session_has_its_own() {
     let fence = Fence::shared(term.holder.clone(), term.epoch);
     let answers = log.propose_fenced(vec![create_stream()], &fence).await;
     assert_eq!(id(&answers.unwrap()[0]), 0);
+    let before = wall_ms();
     let now = log.database_now().await.unwrap().0;
-    assert!((wall_ms() - now).abs() < 5_000, "{now}");
+    assert!((before..=wall_ms()).contains(&now), "{now}");
     assert_eq!(
         raw.texts(
             "SELECT DISTINCT concat(engine, ' ', table_collation) FROM information_schema.tables \

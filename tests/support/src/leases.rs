@@ -3,6 +3,7 @@
 mod held;
 mod proxy;
 mod skewed;
+mod stoppable;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,6 +12,7 @@ use aedile_clock::{BootInstant, SharedClock, SystemClock, watch};
 use aedile_lease::{Authority, Keeper, Leadership, LeaseName, LeaseOptions, Term};
 
 use crate::databases::Raw;
+use stoppable::Stoppable;
 
 pub use held::Held;
 pub use proxy::Proxy;
@@ -33,6 +35,20 @@ pub fn options(url: &str, node: &str) -> LeaseOptions {
     options
 }
 
+/// A contender whose poll interval far exceeds [`LIMIT`], so that it has to rely on release
+/// notifications and on the expiry in the row.
+pub fn rarely_polling(url: &str, node: &str) -> LeaseOptions {
+    let mut options = LeaseOptions::new(url, node).with_ttl(Duration::from_secs(300));
+    options.interval = Duration::from_secs(250);
+    options.timeout = Some(Duration::from_secs(5));
+    options
+}
+
+/// Whether `AEDILE_LONG=1` selects the full-length version of a test.
+pub fn long_run() -> bool {
+    std::env::var_os("AEDILE_LONG").is_some_and(|value| value == "1")
+}
+
 /// A named lease, which no native node contends for.
 pub fn named(url: &str, node: &str, lease: &str) -> LeaseOptions {
     let mut options = options(url, node);
@@ -46,6 +62,8 @@ pub struct Node {
     keeper: Keeper,
     leadership: watch::Receiver<Leadership>,
     clock: SharedClock,
+    /// The keeper's clock, unless the test supplied one.
+    stoppable: Option<Arc<Stoppable>>,
 }
 
 impl Node {
@@ -54,7 +72,12 @@ impl Node {
     /// # Panics
     /// It cannot be started.
     pub fn idle(options: LeaseOptions) -> Self {
-        Self::idle_by(options, clock())
+        let stoppable = Arc::new(Stoppable::default());
+        let keeper = Keeper::start(options, stoppable.clone()).expect("a keeper");
+        Self {
+            stoppable: Some(stoppable),
+            ..Self::of(keeper, clock())
+        }
     }
 
     /// The same, by a clock of its own.
@@ -73,6 +96,7 @@ impl Node {
             keeper,
             leadership,
             clock,
+            stoppable: None,
         }
     }
 
@@ -163,35 +187,45 @@ impl Node {
         self.keeper.stop().await;
     }
 
-    /// How long after the last instant it was promised the authority is seen
-    /// ended by one who waits, and the leadership shown as lost. Without what
-    /// the machine's own timers were late by meanwhile: once for the wait, and
-    /// twice for what is shown, which takes two of them.
-    pub async fn overrun(&mut self, authority: &Authority) -> (Duration, Duration) {
-        const TICK: Duration = Duration::from_millis(1);
-        let mut promised = authority.until();
-        let mut late = Duration::ZERO;
-        let ended = authority.ended();
-        tokio::pin!(ended);
-        let mut due = self.clock.boot() + TICK;
+    /// Checks that the term ends at its authority's deadline, and returns the next status.
+    ///
+    /// # Panics
+    /// As [`Node::ends_by`].
+    pub async fn ends_on_time(&mut self, authority: &Authority) -> Leadership {
+        self.ends_by(authority, || authority.until()).await
+    }
+
+    /// Stops the keeper's clock at `deadline`, waits until the authority's waiters are woken
+    /// and the end of its term is published, and returns the next status.
+    ///
+    /// # Panics
+    /// The term outlasts the deadline, or the node has a custom clock.
+    pub async fn ends_by(
+        &mut self,
+        authority: &Authority,
+        deadline: impl Fn() -> BootInstant,
+    ) -> Leadership {
+        let stoppable = self
+            .stoppable
+            .clone()
+            .expect("a node with the default clock");
+        let limit = self.clock.boot() + LIMIT;
+        let mut ended = std::pin::pin!(authority.ended());
         loop {
+            // A renewal that was already in flight can still move the deadline.
+            stoppable.stop_at(deadline());
             tokio::select! {
                 biased;
                 () = &mut ended => break,
-                () = self.clock.sleep_until(due) => {
-                    let now = self.clock.boot();
-                    late = late.max(now.since(due));
-                    promised = promised.max(authority.until());
-                    due = now + TICK;
-                }
+                () = self.clock.sleep(Duration::from_millis(10)) => {}
             }
+            assert!(self.clock.boot() < limit, "the term outlasted its deadline");
         }
-        let now = self.clock.boot();
-        late = late.max(now.since(due));
-        let waited = now.since(promised);
-        self.lost().await;
-        let shown = self.clock.boot().since(promised);
-        (waited.saturating_sub(late), shown.saturating_sub(2 * late))
+        // The node may already have opened its next term.
+        let over = |now: &Leadership| now.holding().is_none_or(|(_, next)| next.holds());
+        let status = self.until("end of the term", over).await;
+        stoppable.resume();
+        status
     }
 
     /// The clock's reading.
@@ -209,6 +243,25 @@ pub struct LeaseRow {
     pub epoch: i64,
     /// When it lapses, in Unix milliseconds.
     pub expires_at_ms: i64,
+}
+
+impl LeaseRow {
+    /// Checks that this row cannot delay a takeover by more than [`TTL`].
+    ///
+    /// # Panics
+    /// The row expires later.
+    pub fn assert_expires_within_ttl(&self) {
+        let left = u128::try_from(self.expires_at_ms - wall_ms()).unwrap_or(0);
+        assert!(left <= TTL.as_millis(), "{self:?} expires in {left} ms");
+    }
+
+    /// Checks that this row has expired, which must precede a takeover.
+    ///
+    /// # Panics
+    /// The row has not expired.
+    pub fn assert_expired(&self) {
+        assert!(wall_ms() >= self.expires_at_ms, "{self:?} has not expired");
+    }
 }
 
 /// The shared row; `None` if it is not there.

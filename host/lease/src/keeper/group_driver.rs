@@ -85,8 +85,7 @@ pub(super) struct GroupDriver {
     clock: SharedClock,
     connector: Arc<dyn Connector>,
     ttl_ms: i64,
-    /// The longest time that a free lease is left to nodes that hold fewer leases.
-    acquire_delay: Duration,
+    interval: Duration,
     mailbox: mpsc::UnboundedReceiver<Message>,
     watchdogs: mpsc::UnboundedSender<Watched>,
     members: BTreeMap<u64, Member>,
@@ -107,7 +106,7 @@ impl GroupDriver {
             clock,
             connector: connector.into(),
             ttl_ms: i64::try_from(options.ttl.as_millis()).unwrap_or(i64::MAX),
-            acquire_delay: options.interval / 2,
+            interval: options.interval,
             mailbox,
             watchdogs,
             members: BTreeMap::new(),
@@ -239,18 +238,15 @@ impl GroupDriver {
         }
     }
 
-    /// The more leases this node has, the longer it leaves a free one to others.
     fn update_acquire_delay(&mut self, id: u64) {
         let share = self
             .members
             .values()
             .filter(|of| of.state.holds_or_acquires())
             .count();
-        let (share, all) = (count(share), count(self.members.len()).max(1));
+        let delay = acquire_delay(self.interval, share, self.members.len());
         if let Some(member) = self.members.get_mut(&id) {
-            member
-                .state
-                .set_acquire_delay(self.acquire_delay * share / all);
+            member.state.set_acquire_delay(delay);
         }
     }
 
@@ -300,8 +296,11 @@ impl GroupDriver {
     }
 }
 
-fn count(number: usize) -> u32 {
-    u32::try_from(number).unwrap_or(u32::MAX)
+/// How long a free lease is left to other nodes. It grows with the share that this node
+/// holds, which spreads the leases.
+fn acquire_delay(interval: Duration, held: usize, total: usize) -> Duration {
+    let [held, total] = [held, total.max(1)].map(|count| u32::try_from(count).unwrap_or(u32::MAX));
+    interval / 2 * held / total
 }
 
 /// Executes a batch, connecting first if necessary. Also returns the first reply, which
@@ -363,4 +362,15 @@ pub(super) async fn watchdog(mut publishers: mpsc::UnboundedReceiver<Watched>) {
         }
     }
     while watchdogs.join_next().await.is_some() {}
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn spreading_delays_a_takeover_by_at_most_half_an_interval() {
+        let delays = [0, 6, 12].map(|held| acquire_delay(Duration::from_secs(4), held, 12));
+        assert_eq!(delays, [0, 1, 2].map(Duration::from_secs));
+    }
 }

@@ -136,6 +136,20 @@ fn a_crash_is_taken_over_as_soon_as_the_lease_has_lapsed() {
 }
 
 #[test]
+fn a_dead_connection_delays_a_takeover_by_at_most_one_timeout() {
+    let (mut world, epoch) = held(2);
+    world.run(&Op::Pause(0, true)).expect("paused");
+    let deadline = world.now + TTL + TIMEOUT;
+    world.advance(INTERVAL).expect("advance");
+    assert!(world.pending(1) > 0, "the follower polls");
+    while world.pending(1) > 0 {
+        world.run(&Op::LoseRequest(1, 0)).expect("lost");
+    }
+    world.smooth(deadline.since(world.now)).expect("smooth");
+    assert_eq!(world.holding(), [(1, epoch + 1)]);
+}
+
+#[test]
 fn two_attempts_fit_before_authority_ends() {
     let (mut world, _) = held(1);
     // From here on nothing is answered.
