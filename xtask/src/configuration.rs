@@ -1,4 +1,4 @@
-//! The page of settings, from the command line's own table.
+//! Generates the configuration reference from the CLI's settings table.
 
 use std::fmt::Write as _;
 
@@ -6,51 +6,50 @@ use aedile::settings::{self, Setting};
 
 use crate::text;
 
-/// Where the page lies.
+/// Path of the page.
 pub const PAGE: &str = "docs/configuration.md";
 
 const HEAD: &str = "\
 # Configuration
 
-Made from `host/cli/src/settings.rs` and `host/cli/reference.toml` by `make generated`;
-change it there.
+Generated from `host/cli/src/settings.rs` and `host/cli/reference.toml` by `make generated`;
+do not edit.
 
-A setting is a flag, an environment variable or a key of `aedile.toml`. A flag wins over
-the environment, the environment over the file, the file over the default. The file is
-the one that `--config` names, else `aedile.toml` in the working directory, else that of
-the machine's service, `/etc/aedile/aedile.toml`; a key that is unknown there is an error.
-`aedile COMMAND --help` has the flags of a command, and `aedile check` says what is set
-and where.
+Flags override environment variables, which override the configuration file.
+`aedile COMMAND --help` lists a command's flags, and `aedile check` shows where each
+value came from.
 
-With the service's file goes `/etc/aedile/credentials`, which has variables, one a line, as
-`AEDILE_META_URL=…` and `AWS_SECRET_ACCESS_KEY=…`. They count like the environment, and
-after it. Only root reads that file: `sudo aedile status`. Neither is read where another
-file is named or lies in the working directory.
+Aedile reads one file: the one named by `--config`, otherwise `./aedile.toml`, otherwise
+`/etc/aedile/aedile.toml`. Unknown keys are errors.
 
-A DURATION has its unit: `500ms`, `10s`, `1m`, `24h`, `7d`. A switch is on as a flag
-alone or as `true`, off as `false`. A variable that is empty counts as not set.
+If neither of the first two applies, it also reads `/etc/aedile/credentials`, which holds
+variables such as `AEDILE_META_URL=…`, one per line. The process environment overrides
+them. Only root should be able to read that file, so use `sudo aedile status`.
+
+Durations need a unit: `500ms`, `10s`, `1m`, `24h`, `7d`. A boolean flag without a value
+means `true`. An empty variable counts as unset.
 [connections.md](connections.md#values) has the full syntax of values.
 ";
 
 const REST: &str = "
-## Variables of others
+## Other environment variables
 
 | variable | for |
 |---|---|
 | `PICO_META_URL`, `PICO_STORAGE` | `meta-url` and `storage`, if nothing else sets them |
 | `AWS_*`, `SSL_CERT_FILE`, `HTTPS_PROXY` | S3 credentials, endpoint and TLS: see [connections.md](connections.md) |
-| `CONFIGURATION_DIRECTORY` | the folder that stands for `/etc/aedile`, as systemd sets it for a unit with `ConfigurationDirectory=` |
-| `DOCKER_CONFIG` | the folder with the `config.json` in which `docker login` notes users of registries; else `~/.docker` |
-| `NO_COLOR` | no colours, if it is set |
+| `CONFIGURATION_DIRECTORY` | replaces `/etc/aedile`; systemd sets it for a unit with `ConfigurationDirectory=` |
+| `DOCKER_CONFIG` | the directory of the `config.json` with registry credentials; by default `~/.docker` |
+| `NO_COLOR` | disables colour |
 
-## A whole file
+## Example file
 
 Each line that begins with `#: ` shows the default, or an example where there is none.
 
 ```toml
 ";
 
-/// The page.
+/// Renders the page.
 #[must_use]
 pub fn page() -> String {
     let mut page = HEAD.to_owned();
@@ -59,13 +58,13 @@ pub fn page() -> String {
     let columns = "variable | value | default | meaning |\n|---|---|---|---|---|\n";
     let _ = write!(
         page,
-        "\n## Flags, variables and keys of the file\n\nThe key is the flag without its dashes.\n\n\
+        "\n## General settings\n\nThe file key is the flag without the leading `--`.\n\n\
          | flag | {columns}"
     );
     file.iter().for_each(|setting| row(&mut page, setting));
     let _ = write!(
         page,
-        "\n## Flags and variables\n\nThese are for one start or one command.\n\n| flag | {columns}"
+        "\n## Command options\n\nThese cannot be set in the file.\n\n| flag | {columns}"
     );
     rest.iter().for_each(|setting| row(&mut page, setting));
     page.push_str(REST);

@@ -1,5 +1,4 @@
-//! What is generated from the contract in `wit/`: its page in the docs, and the
-//! bindings for C.
+//! Generates the WIT reference and the C bindings from `wit/`.
 
 use std::fmt::Write as _;
 
@@ -11,22 +10,22 @@ use wit_parser::{
 
 use crate::root;
 
-/// Where the page lies.
+/// Path of the page.
 pub const PAGE: &str = "docs/wit.md";
 
-/// Where the bindings for C lie.
+/// Directory of the C bindings.
 pub const C: &str = "sdk/c/bindings";
 
 const HEAD: &str = "\
 # The contract, item by item
 
-Made from [`wit/`](../wit) by `make generated`; change it there.
+Generated from [`wit/`](../wit) by `make generated`; do not edit.
 
-What a plugin can call and what the host calls is all here. [plugins.md](plugins.md)
-tells how the parts go together, [`sdk/`](../sdk) has them in each language.
+This is the complete interface between plugins and the host. See
+[Writing plugins](writing-plugins.md) for a guide and [`sdk/`](../sdk) for language bindings.
 ";
 
-/// All that is generated: paths and contents.
+/// Returns the path and contents of each file generated from `wit/`.
 #[must_use]
 pub fn generated() -> Vec<(String, Vec<u8>)> {
     let mut files = vec![(PAGE.to_owned(), page().0.into_bytes())];
@@ -54,7 +53,7 @@ fn c() -> Vec<(String, Vec<u8>)> {
         .collect()
 }
 
-/// The page, and the items that have no text.
+/// Renders the page, and lists the undocumented items.
 #[must_use]
 pub fn page() -> (String, Vec<String>) {
     let (resolve, world) = resolve();
@@ -107,7 +106,7 @@ impl Page<'_> {
                     _ => "none needed".to_owned(),
                 };
                 let called = if name == "types" {
-                    "words of the others"
+                    "shared types"
                 } else {
                     called
                 };
@@ -151,7 +150,7 @@ impl Page<'_> {
         }
     }
 
-    /// Whether a type is another interface's, made known by a `use`.
+    /// Whether a type is imported from another interface with `use`.
     fn is_used(&self, ty: &TypeDef) -> bool {
         match ty.kind {
             TypeDefKind::Type(Type::Id(id)) => self.resolve.types[id].owner != ty.owner,
@@ -210,7 +209,7 @@ impl Page<'_> {
                 let _ = writeln!(self.text, "`type {name} = {}`\n", self.written(*other));
                 return self.docs(&path, &ty.docs);
             }
-            other => panic!("{path}: the page does not know a {} yet", other.as_str()),
+            other => panic!("{path}: cannot render a {}", other.as_str()),
         };
         let _ = writeln!(self.text, "`{head} {name}`\n");
         self.docs(&path, &ty.docs);
@@ -238,7 +237,7 @@ impl Page<'_> {
         }
     }
 
-    /// A type as WIT writes it.
+    /// Formats a type in WIT syntax.
     fn written(&self, ty: Type) -> String {
         let name = match ty {
             Type::Bool => "bool",
@@ -277,7 +276,7 @@ impl Page<'_> {
                 let parts: Vec<_> = of.types.iter().map(|ty| self.written(*ty)).collect();
                 format!("tuple<{}>", parts.join(", "))
             }
-            other => panic!("the page does not know a {} yet", other.as_str()),
+            other => panic!("cannot render a {}", other.as_str()),
         }
     }
 }

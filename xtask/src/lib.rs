@@ -1,10 +1,10 @@
-//! What the tests of the tree share: where it is, its files, hashes of them.
+//! File generators, and helpers for the repository lints.
 
 pub mod configuration;
 pub mod contract;
 pub mod evidence;
-pub mod issues;
 pub mod metrics;
+pub mod mutants;
 pub mod named;
 
 use std::fs;
@@ -12,7 +12,20 @@ use std::path::{Path, PathBuf};
 
 use sha2::{Digest, Sha256};
 
-/// The top of the tree.
+/// Returns the path and contents of every generated file.
+#[must_use]
+pub fn generated() -> Vec<(String, Vec<u8>)> {
+    let pages = [
+        (configuration::PAGE, configuration::page()),
+        (evidence::PAGE, evidence::page()),
+        (metrics::PAGE, metrics::page()),
+    ];
+    let mut all = contract::generated();
+    all.extend(pages.map(|(path, page)| (path.to_owned(), page.into_bytes())));
+    all
+}
+
+/// Returns the repository root.
 #[must_use]
 pub fn root() -> PathBuf {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));
@@ -21,8 +34,8 @@ pub fn root() -> PathBuf {
         .to_path_buf()
 }
 
-/// Regular files below a folder, by their paths from the top, with `/`. Links
-/// and folders named `target` are left out.
+/// Lists the regular files under a directory, relative to the repository root. Skips
+/// symlinks, `target` and `node_modules`.
 ///
 /// # Panics
 /// If the folder cannot be read.
@@ -36,7 +49,7 @@ pub fn files(folder: &str) -> Vec<String> {
         let name = entry.file_name().into_string().expect("a name in UTF-8");
         let kind = entry.file_type().expect("the kind of the entry");
         let path = format!("{folder}/{name}");
-        if kind.is_dir() && name != "target" {
+        if kind.is_dir() && name != "target" && name != "node_modules" {
             found.extend(files(&path));
         } else if kind.is_file() {
             found.push(path);

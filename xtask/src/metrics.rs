@@ -1,29 +1,28 @@
-//! The page of metrics, from the admin listener's own table.
+//! Generates the metrics reference from the admin crate's table.
 
 use std::fmt::Write as _;
 
-// The table alone: the crate that it belongs to takes minutes to build.
+// The admin crate does not export this table.
 #[path = "../../host/admin/src/metrics/table.rs"]
 pub mod table;
 
-/// Where the page lies.
+/// Path of the page.
 pub const PAGE: &str = "docs/metrics.md";
 
 const HEAD: &str = "\
 # Metrics
 
-Made from `host/admin/src/metrics/table.rs` by `make generated`; change it there.
+Generated from `host/admin/src/metrics/table.rs` by `make generated`; do not edit.
 
-`GET /metrics` of the admin listener has them in the text form of Prometheus.
-[examples/monitoring](../examples/monitoring) has alarms and a Grafana dashboard that
-use them. The unit is in the name: seconds, bytes; what ends in `_total` only grows.
-What is counted begins at 0 with the process.
+`GET /metrics` serves these in the Prometheus text format. Names include the unit.
+Counters end in `_total` and start at 0 with the process.
+[examples/monitoring](../examples/monitoring) has alerts and a Grafana dashboard.
 
 | name | kind | labels | meaning |
 |---|---|---|---|
 ";
 
-/// The page.
+/// Renders the page.
 #[must_use]
 pub fn page() -> String {
     let mut page = HEAD.to_owned();

@@ -1,62 +1,45 @@
-//! Tests by their names, as tables and pages have them.
+//! An index of function names, for checking references to tests.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
-use crate::{files, root, text};
+use crate::{files, text};
 
-/// The functions in all sources, each with the file that it is in.
+/// The names of all Rust functions in the product and its tests.
 #[derive(Debug)]
-pub struct Functions(BTreeMap<String, String>);
+pub struct Functions(BTreeSet<String>);
 
 impl Functions {
-    /// Read the tree.
+    /// Scans the repository.
     ///
     /// # Panics
-    /// If it cannot be read.
+    /// A source file cannot be read.
     #[must_use]
     pub fn read() -> Self {
-        let mut found = BTreeMap::new();
-        for folder in ["host", "plugins", "sdk/rust", "examples", "tests"] {
-            if !root().join(folder).is_dir() {
-                continue;
-            }
-            for path in files(folder) {
-                if !path.ends_with(".rs") {
-                    continue;
-                }
-                for line in text(&path).lines() {
-                    if let Some(name) = function(line) {
-                        found.entry(name.to_owned()).or_insert(path.clone());
-                    }
-                }
-            }
+        let folders = ["host", "plugins", "sdk/rust", "examples", "tests"];
+        let paths = folders.into_iter().flat_map(files);
+        let mut names = BTreeSet::new();
+        for path in paths.filter(|path| path.ends_with(".rs")) {
+            names.extend(text(&path).lines().filter_map(function).map(str::to_owned));
         }
-        Self(found)
+        Self(names)
     }
 
-    /// The names.
+    /// Iterates over the names.
     pub fn names(&self) -> impl Iterator<Item = &str> {
-        self.0.keys().map(String::as_str)
+        self.0.iter().map(String::as_str)
     }
 
-    /// The file of a function.
+    /// Whether a function has this name. A trailing `*` matches any suffix.
     #[must_use]
-    pub fn file(&self, name: &str) -> Option<&str> {
-        self.0.get(name).map(String::as_str)
-    }
-
-    /// Whether a name stands for a function: itself, or the beginning of some if
-    /// it ends with `*`.
-    #[must_use]
-    pub fn has(&self, name: &str) -> bool {
-        match name.strip_suffix('*') {
-            Some(beginning) => self.names().any(|name| name.starts_with(beginning)),
-            None => self.0.contains_key(name),
+    pub fn has(&self, pattern: &str) -> bool {
+        match pattern.strip_suffix('*') {
+            Some(prefix) => self.names().any(|name| name.starts_with(prefix)),
+            None => self.0.contains(pattern),
         }
     }
 }
 
-/// The name in the line that begins a function.
+/// Returns the name of the function that this line declares.
 fn function(line: &str) -> Option<&str> {
     let (before, rest) = line.split_once("fn ")?;
     let begins = before.trim().is_empty() || before.ends_with(' ');

@@ -1,38 +1,42 @@
-//! The page of evidence is what its sources give.
+//! The files in `tests/evidence` are well formed and name existing tests.
 
-use xtask::evidence::{self, claims};
+use serde::Deserialize;
+use xtask::named::Functions;
 use xtask::text;
 
+const CLAIMS: &str = "tests/evidence/claims.toml";
+
+#[derive(Deserialize)]
+struct Claims {
+    claim: Vec<Claim>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Claim {
+    claim: String,
+    tests: Vec<String>,
+}
+
 #[test]
-fn the_page_of_evidence_is_up_to_date() {
+fn every_claim_names_existing_tests() {
+    let claims = toml::from_str::<Claims>(&text(CLAIMS)).expect(CLAIMS).claim;
+    assert!(claims.len() > 5, "only {} claims", claims.len());
+    let functions = Functions::read();
+    let mut missing = Vec::new();
+    for Claim { claim, tests } in claims {
+        assert!(!tests.is_empty(), "no tests for: {claim}");
+        missing.extend(tests.into_iter().filter(|name| !functions.has(name)));
+    }
     assert!(
-        text(evidence::PAGE) == evidence::page(),
-        "{} is not what tests/evidence and docs/benchmarks.md give: run `make evidence`",
-        evidence::PAGE
+        missing.is_empty(),
+        "{CLAIMS} names unknown tests: {missing:#?}"
     );
 }
 
-/// The first column of the table of guarantees.
-fn guarantees(readme: &str) -> Vec<String> {
-    readme
-        .lines()
-        .skip_while(|line| !line.starts_with("| guarantee |"))
-        .skip(2)
-        .map_while(|line| Some(line.strip_prefix("| ")?.split(" | ").next()?.to_owned()))
-        .collect()
-}
-
 #[test]
-fn every_guarantee_of_the_readme_has_its_tests() {
-    let guarantees = guarantees(&text("README.md"));
-    assert!(guarantees.len() > 5, "{guarantees:?}");
-    let claims: Vec<String> = claims().into_iter().map(|claim| claim.claim).collect();
-    assert_eq!(guarantees, claims);
-}
-
-#[test]
-fn what_long_runs_found_is_whole() {
-    for (name, found) in aedile_tests_evidence::read().expect("whole files") {
+fn long_run_results_are_well_formed() {
+    for (name, found) in aedile_tests_evidence::read().expect("valid result files") {
         assert!(!found.is_empty(), "{name}");
         for found in found {
             let texts = [&found.claim, &found.command, &found.figure, &found.date];

@@ -1,48 +1,31 @@
-//! What is generated from the contract and from the tables of metrics and of
-//! settings is what they give.
+//! Generated files match their sources.
 
-use xtask::{configuration, contract, files, metrics, read, text};
+use xtask::{configuration, contract, files, generated, read};
 
 #[test]
-fn what_is_generated_is_up_to_date() {
-    let generated = contract::generated();
+fn generated_files_are_up_to_date() {
+    let generated = generated();
     for (path, bytes) in &generated {
         assert!(
             read(path) == *bytes,
-            "{path} is not what wit/ gives: run `make generated`"
+            "{path} is stale: run `make generated`"
         );
     }
     for path in files(contract::C) {
         let known = generated.iter().any(|(generated, _)| *generated == path);
-        assert!(known, "{path} is not generated any more: remove it");
+        assert!(known, "{path} is no longer generated: remove it");
     }
 }
 
 #[test]
-fn the_page_of_metrics_is_made_from_their_table() {
-    assert!(
-        text(metrics::PAGE) == metrics::page(),
-        "{} is not what the table says: run `make generated`",
-        metrics::PAGE
-    );
+fn a_setting_is_listed_with_its_variable_type_and_default() {
+    assert!(configuration::page().contains("| `--ttl` | `AEDILE_TTL` | DURATION | 10s |"));
 }
 
 #[test]
-fn the_page_of_settings_is_made_from_their_table() {
-    let page = configuration::page();
-    assert!(
-        text(configuration::PAGE) == page,
-        "{} is not what the table says: run `make generated`",
-        configuration::PAGE
-    );
-    let ttl = "| `--ttl` | `AEDILE_TTL` | DURATION | 10s | How long the lease lasts";
-    assert!(page.contains(ttl), "the row of --ttl");
-}
-
-#[test]
-fn every_item_of_the_contract_has_a_text_on_the_page() {
-    let (page, bare) = contract::page();
-    assert_eq!(bare, Vec::<String>::new(), "items without a text");
+fn the_wit_reference_documents_every_item() {
+    let (page, undocumented) = contract::page();
+    assert!(undocumented.is_empty(), "{undocumented:#?}");
     for item in [
         "`kv-scan: func(",
         "`record report`",

@@ -1,9 +1,10 @@
-//! Repository lints: crate layering, generated files, and the tests that the docs name.
+//! Repository lints: crate layering, generated files, links and references to tests.
 
 mod dependencies;
 mod evidence;
 mod generated;
+mod issues;
+mod links;
 mod modules;
-mod safety;
 mod sources;
 mod wit;

@@ -1,4 +1,4 @@
-//! The committed modules are those of the committed sources.
+//! The committed Wasm modules were built from the committed sources.
 
 use toml::Table;
 use wasmparser::{Parser, Payload};
@@ -24,7 +24,7 @@ fn lock() -> Table {
         .expect("modules.lock is TOML")
 }
 
-/// What goes into a module: the set that `plugins/build.sh` hashes.
+/// The build inputs that `plugins/build.sh` hashes.
 fn inputs() -> Vec<String> {
     let endings = [".rs", ".toml", ".json", ".wit", ".sh"];
     let mut inputs: Vec<_> = ["wit", "plugins", "sdk/rust"]
@@ -49,7 +49,7 @@ fn the_lock_names_the_sources_that_the_modules_were_built_from() {
     ] {
         assert!(
             inputs.iter().any(|path| path == needed),
-            "{needed} is no input"
+            "{needed} is not a build input"
         );
     }
     let lines: String = inputs
@@ -156,7 +156,7 @@ fn every_module_carries_its_manifest_and_imports_just_what_it_asks_for() {
         asked.sort_unstable();
         assert_eq!(
             used, asked,
-            "{name}: what it imports, and what its manifest asks for"
+            "{name}: imports differ from the grants in the manifest"
         );
     }
 }

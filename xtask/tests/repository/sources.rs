@@ -1,13 +1,13 @@
-//! The size of source files.
+//! Source lints: file length and determinism.
 
 use xtask::{files, text};
 
-/// The most lines of a source file.
+/// Maximum number of lines in a source file.
 const MOST: usize = 700;
 
-/// Where a branch is drawn at random, no seed of the simulation repeats.
+/// An unbiased `select!` picks a random branch, which makes simulation seeds unrepeatable.
 #[test]
-fn every_select_of_the_host_has_an_order() {
+fn every_select_in_the_host_is_biased() {
     let crates = files("host").into_iter();
     let mut looked = 0;
     for path in crates.filter(|path| path.ends_with(".rs") && !path.starts_with("host/cli/")) {
@@ -25,9 +25,9 @@ fn every_select_of_the_host_has_an_order() {
     assert!(looked > 20, "only {looked} were found");
 }
 
-/// Tokio wakes whoever waits for a value in an order drawn at random.
+/// Tokio's watch channel wakes its receivers in random order.
 #[test]
-fn the_host_watches_values_in_order() {
+fn the_host_uses_the_deterministic_watch_channel() {
     for path in files("host")
         .into_iter()
         .filter(|path| path.ends_with(".rs"))
@@ -47,7 +47,7 @@ fn the_host_watches_values_in_order() {
 }
 
 #[test]
-fn no_source_file_is_longer_than_a_reader_can_hold() {
+fn source_files_are_within_the_line_limit() {
     let sources: Vec<_> = ["host", "plugins", "sdk/rust", "examples", "tests"]
         .into_iter()
         .flat_map(files)

@@ -1,17 +1,15 @@
-//! The public contract: every item has its text and its version, and every
-//! copy is the same.
+//! Every WIT item is documented and versioned, and all copies of the WIT are identical.
 
 use std::fs;
 
 use xtask::{files, root, text};
 
-/// What begins an item at the depth where it stands: the keywords of WIT, and
-/// functions, fields and cases, which have none.
+/// The kind of a WIT item, which determines the annotations that it needs.
 #[derive(Debug, PartialEq, Eq)]
 enum Item {
-    /// Needs a text and `@since`.
+    /// Needs a doc comment and `@since`.
     Versioned,
-    /// A field or a case: part of its type, needs a text only.
+    /// A field or a case: part of its type, needs only a doc comment.
     Part,
 }
 
@@ -46,13 +44,13 @@ fn items(wit: &str) -> Vec<(Item, String, Vec<String>)> {
 }
 
 #[test]
-fn every_item_has_a_text_and_the_version_that_brought_it() {
+fn every_item_is_documented_and_versioned() {
     let mut versioned = 0;
     for path in files("wit") {
         for (kind, line, before) in items(&text(&path)) {
             assert!(
                 before.iter().any(|line| line.starts_with("/// ")),
-                "{path}: `{line}` has no text (`///`)"
+                "{path}: `{line}` has no doc comment (`///`)"
             );
             if kind == Item::Versioned {
                 versioned += 1;
@@ -72,7 +70,7 @@ fn every_item_has_a_text_and_the_version_that_brought_it() {
 }
 
 #[test]
-fn the_reader_finds_what_lacks() {
+fn the_parser_detects_missing_annotations() {
     let wit = "/// a\n@since(version = 0.1.0)\ninterface a {\n  use b.{c, d};\n  /// r\n  record r {\n    f: u8,\n  }\n}\n";
     let items = items(wit);
     let lines: Vec<_> = items

@@ -1,21 +1,20 @@
-//! Sums up what `make mutants` found: how many changes to the code the unit tests
-//! noticed, for the page of evidence, and in `tests/mutants.json` which they did not.
+//! Records mutation scores in `tests/evidence` and surviving mutants in `tests/mutants.json`.
 
 use std::fs;
 use std::io;
 
 use aedile_tests_evidence::Found;
 use serde_json::{Map, Value, json};
-use xtask::root;
 
-/// Where it is summed up.
+use crate::root;
+
 const SUMMARY: &str = "tests/mutants.json";
 
 fn read(path: &str) -> io::Result<Value> {
     Ok(serde_json::from_slice(&fs::read(root().join(path))?)?)
 }
 
-/// The changes that no test of a run noticed.
+/// Returns the mutants that survived a run.
 fn missed(run: &Value) -> Vec<String> {
     let outcomes = run["outcomes"].as_array().into_iter().flatten();
     outcomes
@@ -25,8 +24,12 @@ fn missed(run: &Value) -> Vec<String> {
         .collect()
 }
 
-fn main() -> io::Result<()> {
-    // What was not tried this time stays as it was.
+/// Records the results in `target/mutants`.
+///
+/// # Errors
+/// A result cannot be read or written.
+pub fn record() -> io::Result<()> {
+    // Parts that were not run keep their recorded results.
     let before = read(SUMMARY).unwrap_or_default();
     let mut summary = before.as_object().cloned().unwrap_or_else(Map::new);
     for (part, what) in [
@@ -35,15 +38,14 @@ fn main() -> io::Result<()> {
         ("storage", "aedile-storage"),
     ] {
         let folder = format!("target/mutants/{part}");
-        // Written once the first run has seen every change.
+        // Written once the first run has tried every mutant.
         let first = format!("{folder}/quick.json");
         if !root().join(&first).is_file() {
             continue;
         }
         let run = read(&format!("{folder}/mutants.out/outcomes.json"))?;
         let first = read(&first)?;
-        // A later run tries what is left, and some that were not asked for. A change that
-        // makes tests run for ever is noticed.
+        // A rerun tries the survivors and some other mutants. A timeout counts as caught.
         let left = missed(&first);
         let survivors: Vec<String> = missed(&run)
             .into_iter()
@@ -58,9 +60,9 @@ fn main() -> io::Result<()> {
             Ok(which) => {
                 let which = which.trim();
                 let command = format!("AEDILE_MUTANTS={part} tests/mutants {which}");
-                (command, "changes of a sample")
+                (command, "sampled mutants")
             }
-            Err(_) => ("make mutants".to_owned(), "changes"),
+            Err(_) => ("make mutants".to_owned(), "mutants"),
         };
         let figures = json!({
             "begun": first["start_time"],
@@ -71,10 +73,10 @@ fn main() -> io::Result<()> {
             "survivors": survivors,
         });
         let score = Found::today(
-            format!("Unit tests notice what is changed in the code of {what}"),
+            format!("Unit tests catch mutations in {what}"),
             &command,
             format!(
-                "{noticed} of {viable} {of} noticed ({:.1} %)",
+                "{noticed} of {viable} {of} caught ({:.1} %)",
                 noticed as f64 * 100.0 / viable.max(1) as f64,
             ),
         );

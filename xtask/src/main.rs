@@ -1,0 +1,38 @@
+//! Repository tasks: `cargo run -p xtask -- COMMAND`.
+
+use std::process::ExitCode;
+use std::{env, fs, io};
+
+use xtask::{generated, mutants, root};
+
+const USAGE: &str = "\
+Usage: xtask COMMAND
+
+Commands:
+  generate  Write the reference pages, long-run results and C bindings
+  mutants   Record the results of `make mutants`, then generate";
+
+fn generate() -> io::Result<()> {
+    for (path, bytes) in generated() {
+        fs::write(root().join(&path), bytes)
+            .map_err(|error| io::Error::other(format!("cannot write {path}: {error}")))?;
+    }
+    Ok(())
+}
+
+fn main() -> ExitCode {
+    let arguments: Vec<_> = env::args_os().skip(1).collect();
+    let result = match arguments.as_slice() {
+        [command] if command == "generate" => generate(),
+        [command] if command == "mutants" => mutants::record().and_then(|()| generate()),
+        _ => {
+            eprintln!("{USAGE}");
+            return ExitCode::from(2);
+        }
+    };
+    if let Err(error) = result {
+        eprintln!("error: {error}");
+        return ExitCode::FAILURE;
+    }
+    ExitCode::SUCCESS
+}

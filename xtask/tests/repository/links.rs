@@ -1,0 +1,99 @@
+//! Relative links and anchors in Markdown resolve.
+//!
+//! Only the syntax that this repository uses is recognised: inline links, `#` headings and
+//! `<a id="…">` anchors.
+
+use std::fs;
+
+use xtask::{files, root, text};
+
+/// The alerts of the first release, whose rule files link to `docs/operations.md`.
+const RELEASED_ALERTS: &str = "nonode nodegone nobodyleads twolead frozen namedleaseunheld \
+    notready logstopped renewalsmissed leasechangeshands pluginquarantined pluginrefused \
+    pluginfails deletesstuck reservationsstuck objectsparked conflicts clockoff tokenguessed";
+
+/// Returns the lines outside fenced code blocks.
+fn prose(page: &str) -> impl Iterator<Item = &str> {
+    let mut fenced = false;
+    page.lines().filter(move |line| {
+        let fence = line.trim_start().starts_with("```");
+        fenced ^= fence;
+        !fenced && !fence
+    })
+}
+
+fn relative_links(page: &str) -> Vec<String> {
+    // A code span can continue on the next line.
+    let prose = prose(page).collect::<Vec<_>>().join("\n");
+    let outside_code = prose.split('`').step_by(2);
+    outside_code
+        .flat_map(|part| part.split("](").skip(1))
+        .filter_map(|rest| Some(rest.split_once(')')?.0.to_owned()))
+        .filter(|target| !target.contains(':'))
+        .collect()
+}
+
+/// Returns the anchor that GitHub gives a heading.
+fn slug(heading: &str) -> String {
+    let mut slug = heading.trim_start_matches('#').trim().replace(' ', "-");
+    slug.retain(|char| char.is_alphanumeric() || matches!(char, '-' | '_'));
+    slug.to_lowercase()
+}
+
+fn has_anchor(page: &str, anchor: &str) -> bool {
+    let explicit = format!("<a id=\"{anchor}\">");
+    prose(page)
+        .any(|line| line.contains(&explicit) || (line.starts_with('#') && slug(line) == anchor))
+}
+
+fn resolves(page: &str, link: &str) -> bool {
+    let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
+    let mut target = root().join(page);
+    if !file.is_empty() {
+        target.pop();
+        target.push(file);
+    }
+    if anchor.is_empty() {
+        return target.exists();
+    }
+    if target.is_dir() {
+        target.push("README.md");
+    }
+    fs::read_to_string(target).is_ok_and(|page| has_anchor(&page, anchor))
+}
+
+#[test]
+fn relative_links_resolve() {
+    let folders = ["docs", "examples", "host", "plugins", "sdk", "tests"];
+    let top = ["README.md", "CHANGELOG.md", "CONTRIBUTING.md"].map(str::to_owned);
+    let paths = folders.into_iter().flat_map(files).chain(top);
+    let mut links = Vec::new();
+    for page in paths.filter(|path| path.ends_with(".md")) {
+        for link in relative_links(&text(&page)) {
+            links.push((page.clone(), link));
+        }
+    }
+    assert!(links.len() > 100, "only {} links found", links.len());
+    links.retain(|(page, link)| !resolves(page, link));
+    assert!(links.is_empty(), "broken links: {links:#?}");
+}
+
+#[test]
+fn links_in_released_alert_rules_resolve() {
+    let page = text("docs/operations.md");
+    for alert in RELEASED_ALERTS.split_whitespace() {
+        assert!(has_anchor(&page, &format!("aedile{alert}")), "{alert}");
+    }
+}
+
+#[test]
+fn the_checker_ignores_code_and_detects_missing_targets() {
+    let page = "## The `kv-ttl` rule, again\n[`a`](a.md#b) `[c](c)` [d](https://d.example)\n\
+                ```sh\n# comment\n[e](e)\n```\n![f](f.png)";
+    assert_eq!(relative_links(page), ["a.md#b", "f.png"]);
+    assert!(has_anchor(page, "the-kv-ttl-rule-again"));
+    assert!(!has_anchor(page, "comment"));
+    assert!(resolves("docs/safety.md", "../README.md#aedile"));
+    assert!(!resolves("docs/safety.md", "../README.md#missing"));
+    assert!(!resolves("docs/safety.md", "missing.md"));
+}
