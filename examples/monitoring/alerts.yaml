@@ -10,7 +10,7 @@ groups:
           severity: page
         annotations:
           summary: No Aedile node is reachable
-          runbook: docs/operations.md#aedilenonode
+          runbook: docs/runbook.md#aedilenonode
       - alert: AedileNodeGone
         # AedileNoNode covers the case where all nodes are down.
         expr: up{job="aedile"} == 0 unless on () absent(aedile_build_info)
@@ -19,14 +19,14 @@ groups:
           severity: warn
         annotations:
           summary: "{{ $labels.instance }} is unreachable; other nodes are up"
-          runbook: docs/operations.md#aedilenodegone
+          runbook: docs/runbook.md#aedilenodegone
       - alert: AedileNobodyLeads
         expr: min(aedile_lease_leaderless_seconds) > 60 unless max(aedile_lease_frozen) == 1
         labels:
           severity: page
         annotations:
           summary: No leader for {{ $value | humanizeDuration }}; maintenance has stopped
-          runbook: docs/operations.md#aedilenobodyleads
+          runbook: docs/runbook.md#aedilenobodyleads
       - alert: AedileTwoLead
         expr: sum(aedile_lease_held) > 1
         for: 10m
@@ -34,14 +34,14 @@ groups:
           severity: page
         annotations:
           summary: "{{ $value }} nodes each hold the lease; they are using different databases"
-          runbook: docs/operations.md#aediletwolead
+          runbook: docs/runbook.md#aediletwolead
       - alert: AedileHeldDataLost
         expr: max(aedile_holds_lost) > 0
         labels:
           severity: page
         annotations:
           summary: Data under a hold has disappeared from the store
-          runbook: docs/operations.md#aedilehelddatalost
+          runbook: docs/runbook.md#aedilehelddatalost
       - alert: AedileFrozen
         expr: max(aedile_lease_frozen) == 1
         for: 1h
@@ -49,7 +49,7 @@ groups:
           severity: warn
         annotations:
           summary: All maintenance has been frozen for more than an hour
-          runbook: docs/operations.md#aedilefrozen
+          runbook: docs/runbook.md#aedilefrozen
       - alert: AedileNamedLeaseUnheld
         expr: max by (lease) (aedile_named_lease_held) == 0 unless on () max(aedile_lease_frozen) == 1
         for: 5m
@@ -57,7 +57,7 @@ groups:
           severity: warn
         annotations:
           summary: No node holds the lease {{ $labels.lease }}; its plugins are not running
-          runbook: docs/operations.md#aedilenamedleaseunheld
+          runbook: docs/runbook.md#aedilenamedleaseunheld
       - alert: AedileNotReady
         expr: min by (instance, check) (aedile_ready) == 0
         for: 2m
@@ -65,35 +65,35 @@ groups:
           severity: warn
         annotations:
           summary: "{{ $labels.instance }} is not ready: the {{ $labels.check }} check is failing"
-          runbook: docs/operations.md#aedilenotready
+          runbook: docs/runbook.md#aedilenotready
       - alert: AedileLogStopped
         expr: aedile_log_state{state=~"poisoned|went-back|diverged"} == 1
         labels:
           severity: page
         annotations:
           summary: "{{ $labels.instance }} has stopped reading the metadata log: {{ $labels.state }}"
-          runbook: docs/operations.md#aedilelogstopped
+          runbook: docs/runbook.md#aedilelogstopped
       - alert: AedileRenewalsMissed
         expr: increase(aedile_lease_missed_renewals_total[10m]) > 5
         labels:
           severity: warn
         annotations:
           summary: "{{ $labels.instance }} keeps failing to renew its lease: the database is slow or unreachable"
-          runbook: docs/operations.md#aedilerenewalsmissed
+          runbook: docs/runbook.md#aedilerenewalsmissed
       - alert: AedileLeaseChangesHands
         expr: changes(max(aedile_lease_epoch)[30m:30s]) > 6
         labels:
           severity: warn
         annotations:
           summary: The lease holder changed at least {{ $value }} times in 30 minutes
-          runbook: docs/operations.md#aedileleasechangeshands
+          runbook: docs/runbook.md#aedileleasechangeshands
       - alert: AedilePluginQuarantined
         expr: max by (plugin) (aedile_plugin_quarantined) == 1
         labels:
           severity: page
         annotations:
           summary: "{{ $labels.plugin }} is quarantined after too many consecutive failures"
-          runbook: docs/operations.md#aedilepluginquarantined
+          runbook: docs/runbook.md#aedilepluginquarantined
       - alert: AedilePluginRefused
         # The delay ignores a plugin file that is rejected while it is still being copied.
         expr: max(aedile_plugins_refused) > 0
@@ -102,7 +102,7 @@ groups:
           severity: warn
         annotations:
           summary: "A node cannot run {{ $value }} plugin files or revisions"
-          runbook: docs/operations.md#aedilepluginrefused
+          runbook: docs/runbook.md#aedilepluginrefused
       - alert: AedilePluginFails
         expr: >
           sum by (plugin) (increase(aedile_plugin_ticks_total{outcome=~"trap|limit|reject|host-error"}[15m])) > 3
@@ -110,7 +110,7 @@ groups:
           severity: warn
         annotations:
           summary: "{{ $labels.plugin }} is failing repeatedly"
-          runbook: docs/operations.md#aedilepluginfails
+          runbook: docs/runbook.md#aedilepluginfails
       - alert: AedileDeletesStuck
         # Also fires when a PicoMQ node leads. AedileNobodyLeads covers a missing leader.
         expr: >
@@ -122,7 +122,7 @@ groups:
           severity: warn
         annotations:
           summary: A destroyed object has waited for {{ $value | humanizeDuration }} to be deleted
-          runbook: docs/operations.md#aediledeletesstuck
+          runbook: docs/runbook.md#aediledeletesstuck
       - alert: AedileReservationsStuck
         expr: max(aedile_reservation_overdue_seconds) > 900
         for: 5m
@@ -130,7 +130,7 @@ groups:
           severity: warn
         annotations:
           summary: A reservation is {{ $value | humanizeDuration }} past its deadline and has not been expired
-          runbook: docs/operations.md#aedilereservationsstuck
+          runbook: docs/runbook.md#aedilereservationsstuck
       - alert: AedileObjectsParked
         expr: max(aedile_parked_objects) > 0
         for: 10m
@@ -138,7 +138,7 @@ groups:
           severity: warn
         annotations:
           summary: "{{ $value }} objects could not be deleted and need operator action"
-          runbook: docs/operations.md#aedileobjectsparked
+          runbook: docs/runbook.md#aedileobjectsparked
       - alert: AedileConflicts
         expr: max(aedile_conflict_objects) > 0
         for: 10m
@@ -146,7 +146,7 @@ groups:
           severity: warn
         annotations:
           summary: "{{ $value }} deletion marks conflict with the catalog"
-          runbook: docs/operations.md#aedileconflicts
+          runbook: docs/runbook.md#aedileconflicts
       - alert: AedileClockOff
         expr: abs(aedile_database_clock_offset_seconds) > 5
         for: 10m
@@ -154,25 +154,25 @@ groups:
           severity: warn
         annotations:
           summary: "The clock of {{ $labels.instance }} differs from the database clock by {{ $value | humanizeDuration }}"
-          runbook: docs/operations.md#aedileclockoff
+          runbook: docs/runbook.md#aedileclockoff
       - alert: AedileClockJumped
         expr: aedile_database_clock_jumped == 1
         labels:
           severity: page
         annotations:
           summary: "{{ $labels.instance }} saw the database clock jump; age-based decisions are paused"
-          runbook: docs/operations.md#aedileclockjumped
+          runbook: docs/runbook.md#aedileclockjumped
       - alert: AedileOrphanBreaker
         expr: max(aedile_orphan_breaker_tripped) == 1
         labels:
           severity: warn
         annotations:
           summary: Orphan deletion is suspended because the sweep found too many orphans
-          runbook: docs/operations.md#aedileorphanbreaker
+          runbook: docs/runbook.md#aedileorphanbreaker
       - alert: AedileTokenGuessed
         expr: increase(aedile_admin_refused_total{reason="token"}[10m]) > 20
         labels:
           severity: warn
         annotations:
           summary: "{{ $labels.instance }} is receiving requests with an invalid token"
-          runbook: docs/operations.md#aediletokenguessed
+          runbook: docs/runbook.md#aediletokenguessed

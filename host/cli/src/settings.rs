@@ -103,7 +103,7 @@ settings! {
     ENABLE = "enable", "AEDILE_ENABLE", Some("NAMES"), file: false, secret: false,
         "Enable optional built-in plugins: orphans, scrub, trimmed",
         "A comma-separated list. In the configuration file, set `enabled = true` under \
-         [plugins.NAME]; kv-ttl and retention also need rules there. Read docs/safety.md first, \
+         [plugins.NAME]; kv-ttl and retention also need rules there. Read docs/builtin-plugins.md first, \
          and preview the effect with `aedile plan --enable orphans,trimmed`.";
     MIN_AGE = "min-age", "AEDILE_MIN_AGE", Some("DURATION"), file: true, secret: false,
         "How long to keep a destroyed object before deleting it [default: 0s]",

@@ -108,10 +108,10 @@ async fn three_nodes_on_sqlite_come_through_everything() {
 fn note(on: &str, seconds: u64, nodes: usize, verdict: &Verdict) {
     let (fenced, unfenced) = (&verdict.fenced, &verdict.unfenced);
     let found = aedile_tests_evidence::Found::today(
-        format!("{nodes} nodes on {on} come through every fault, under load"),
+        format!("{nodes} nodes on {on} survive the injected faults under load"),
         format!("AEDILE_CHAOS_SECONDS={seconds} make chaos"),
         format!(
-            "{seconds} s: {} live objects whole, {} destroyed ones gone to the byte; the fenced \
+            "{seconds} s: {} live objects intact, {} destroyed objects deleted; the fenced \
              register had {} writes and {} anomalies, the one with default settings {} and {}",
             verdict.live,
             verdict.destroyed,

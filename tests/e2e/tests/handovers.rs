@@ -78,8 +78,8 @@ async fn no_tick_of_two_terms_overlaps() {
     gaps.sort_unstable();
     let overlaps = runs::overlaps(&ticks);
     let figure = format!(
-        "{} clean handovers, {} ticks: {} overlapped; from the last tick of one to the first of the \
-         other {} ms in the middle, {} ms at the 99th percentile, {} ms at most",
+        "{} clean handovers, {} ticks: {} overlapped; the gap between leaders was \
+         {} ms at the median, {} ms at the 99th percentile, {} ms at most",
         gaps.len(),
         ticks.len(),
         overlaps.len(),
@@ -92,7 +92,7 @@ async fn no_tick_of_two_terms_overlaps() {
     assert!(overlaps.is_empty(), "{overlaps:?}");
     if gaps.len() >= LONG {
         let found = aedile_tests_evidence::Found::today(
-            "No tick of two terms overlaps in a clean handover between real nodes",
+            "Ticks do not overlap in a clean handover between real nodes",
             format!(
                 "AEDILE_HANDOVERS={count} cargo test --workspace --test e2e -- no_tick_of_two_terms_overlaps"
             ),

@@ -76,7 +76,7 @@ fn credentials(site: &Site) -> BTreeMap<String, String> {
     assert_eq!(values("EnvironmentFile"), ["-/etc/aedile/credentials"]);
     let file = site.dir().join("credentials");
     std::fs::write(&file, format!("AEDILE_META_URL={}\n", site.url())).unwrap();
-    let page = text("docs/operations.md");
+    let page = text("docs/http-api.md");
     let mut lines = page.lines();
     let line = lines
         .find(|line| line.contains("AEDILE_ADMIN_TOKEN=$("))

@@ -1,5 +1,4 @@
-//! What long runs found: one file for each, written by the run. `README.md` says
-//! how the page of evidence is made of them.
+//! Stores the results of long test runs, one JSON file per kind of run.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -9,22 +8,22 @@ use aedile_clock::{Clock as _, SystemClock};
 use chrono::DateTime;
 use serde::{Deserialize, Serialize};
 
-/// What a run found.
+/// One result of a run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Found {
-    /// What it was to show.
+    /// The property that was tested.
     pub claim: String,
-    /// What repeats it.
+    /// The command that repeats the run.
     pub command: String,
-    /// What came of it.
+    /// The measured result.
     pub figure: String,
-    /// The day, as `2026-12-17`.
+    /// The UTC date, such as `2026-12-17`.
     pub date: String,
 }
 
 impl Found {
-    /// Found today.
+    /// Creates a result dated today.
     pub fn today(
         claim: impl Into<String>,
         command: impl Into<String>,
@@ -44,8 +43,7 @@ fn folder() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).to_path_buf()
 }
 
-/// Note what a run found, instead of what its last one did: `name` has hyphens for
-/// spaces, and is the heading.
+/// Replaces the results in `NAME.json`.
 ///
 /// # Errors
 /// The file cannot be written.
@@ -55,10 +53,10 @@ pub fn write(name: &str, found: &[Found]) -> io::Result<()> {
     std::fs::write(folder().join(format!("{name}.json")), text)
 }
 
-/// All that was noted, by name.
+/// Reads all results, keyed by file name.
 ///
 /// # Errors
-/// A file cannot be read, or is not as it must be: the error names it.
+/// A file cannot be read or parsed.
 pub fn read() -> io::Result<BTreeMap<String, Vec<Found>>> {
     let mut all = BTreeMap::new();
     for entry in std::fs::read_dir(folder())? {

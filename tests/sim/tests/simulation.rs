@@ -28,7 +28,7 @@ fn whatever_befalls_a_cluster_what_must_hold_holds() {
             first => format!("AEDILE_SIM_SEED={first} "),
         };
         let found = Found::today(
-            "Whatever befalls a cluster, no invariant breaks",
+            "Simulated clusters keep every invariant",
             format!("{from}AEDILE_SIM_SEEDS={} make simulation", ended.seeds),
             format!(
                 "{} seeds, 0 violations, {} s",
@@ -38,7 +38,7 @@ fn whatever_befalls_a_cluster_what_must_hold_holds() {
         );
         let handed = ended.fired.get("a lease was handed over");
         let handovers = Found::today(
-            "A tick begins only while its node's lease stands, and has ended when that is released",
+            "Simulated ticks start under a valid lease and end before its release",
             found.command.clone(),
             format!("{} clean handovers, 0 overlaps", handed.unwrap_or(&0)),
         );

@@ -68,14 +68,14 @@ async fn in_turn(longer: Duration) {
 
 fn note(longer: Duration, rounds: usize, more: usize) {
     let found = Found::today(
-        "The built-in plugins, the lease and live data outlast every hostile plugin, and the \
-         process takes no more than a plugin may have and 8 MiB",
+        "Built-in plugins, the lease and live data survive every hostile plugin; memory grows \
+         by at most a plugin's limit plus 8 MiB",
         format!(
             "{LONGER}={} cargo test --workspace --test beside",
             longer.as_secs()
         ),
         format!(
-            "{} plugins in {rounds} rounds, one term, at most {} MiB more of {}",
+            "{} plugins in {rounds} rounds, one term, at most {} MiB of growth against a limit of {}",
             GUESTS.len(),
             more >> 20,
             MEMORY >> 20
