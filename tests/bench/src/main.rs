@@ -46,7 +46,7 @@ async fn main() -> anyhow::Result<()> {
         let names: Vec<_> = ALL.iter().map(|bench| bench.name).collect();
         anyhow::ensure!(
             names.contains(&name.as_str()),
-            "no benchmark `{name}`; there are: {}",
+            "unknown benchmark `{name}`; choose from: {}",
             names.join(", ")
         );
     }
@@ -75,7 +75,7 @@ async fn main() -> anyhow::Result<()> {
         }
     }
     if missed > 0 {
-        println!("{missed} of the bars did not hold");
+        println!("targets missed: {missed}");
     }
     Ok(())
 }

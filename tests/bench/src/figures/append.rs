@@ -12,12 +12,11 @@ use crate::measure::{alternate, rate};
 use crate::waiting::Waiting;
 use crate::{Bar, Context, Figure, Samples, Unit, raw};
 
-pub(super) const ABOUT: &str = "Each proposer appends one command and waits for its answer before \
-the next; what they propose at the same time shares rows. The baseline is a client that waits \
-until its row is applied before it sends the next, written with the same SQL crate, its pool \
-warm, alone on its database and without any check. One proposer also stands beside the raw rate of the \
-database: rows inserted one after another, each committed by itself. PicoMQ's own reach 1 990, 15 400 and 132 000 \
-commands/s on SQLite and 1 530, 12 400 and 99 000 on PostgreSQL.";
+pub(super) const ABOUT: &str = "Each proposer appends one command and waits for the result. \
+Concurrent commands share rows. The serial client waits for each row to be applied before sending \
+the next; it uses the same SQL crate, a warm pool, its own database and no safety checks. Raw \
+inserts commit one row at a time. With 1, 16 and 256 proposers, PicoMQ reaches 1 990, 15 400 and \
+132 000 commands/s on SQLite, and 1 530, 12 400 and 99 000 on PostgreSQL.";
 
 pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
     let mut figures = Vec::new();
@@ -50,17 +49,16 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
             .await?;
             figures.push(
                 Figure::new(
-                    format!("{name}, {proposers} proposers"),
+                    format!("{name}, concurrency {proposers}"),
                     Unit::PerSecond("commands"),
                     product,
                 )
-                .beside("a client that waits", baseline)
+                .beside("serial client", baseline)
                 .must(Bar::RatioAtLeast(bar)),
             );
-            let what = format!("{name}, {proposers} proposers: one append");
-            figures.push(
-                Figure::new(what, Unit::Milliseconds, own).beside("a client that waits", theirs),
-            );
+            let what = format!("{name}, concurrency {proposers}: latency");
+            figures
+                .push(Figure::new(what, Unit::Milliseconds, own).beside("serial client", theirs));
         }
     }
     Ok(figures)
@@ -84,8 +82,8 @@ async fn beside_inserts(context: &Context, name: &str, kind: Kind) -> anyhow::Re
         },
     )
     .await?;
-    let what = format!("{name}, 1 proposer");
-    Ok(Figure::new(what, Unit::PerSecond("commands"), product).beside("inserted rows", baseline))
+    let what = format!("{name}, concurrency 1");
+    Ok(Figure::new(what, Unit::PerSecond("commands"), product).beside("raw inserts", baseline))
 }
 
 /// A command that changes the state.

@@ -12,15 +12,12 @@ use crate::other::Other;
 use crate::overheard::Overheard;
 use crate::{Bar, Context, Figure, Samples, Unit};
 
-pub(super) const ABOUT: &str = "A node ticks its two built-in plugins ten times a second each and \
-renews its lease twenty times a second: alone, and with every hostile plugin of \
-`tests/engine/guests` in its directory, with the limits of production but a second of computing. \
-A sample is the 99th percentile of twenty seconds; they alternate. That of the hostile ones begins \
-when all are loaded and have ticked; what they cost until then is told apart. The same while \
-another node has them, in a process and on a database of its own, tells what of it is the \
-machine's: two nodes share processors, disk and database server, and nothing else. A SQLite file \
-has one writer at a time: what that alone costs a renewal is shown by a bare client, which changes \
-a row of its own as often.";
+pub(super) const ABOUT: &str = "A node ticks two built-in plugins 10 times per second each and \
+renews its lease 20 times per second. Runs alternate with and without all hostile plugins from \
+`tests/engine/guests`, under production limits except for 1 s of CPU time. A sample is the 99th \
+percentile over 20 s, after all plugins have loaded and ticked. Running them on another node and \
+database shows the cost of sharing only the CPU, disk and server. A plain client that updates its \
+own row at the renewal rate shows the cost of SQLite's single writer.";
 
 /// Where the hostile plugins are.
 const PLACES: usize = 3;
@@ -81,22 +78,19 @@ async fn measure(context: &Context, kind: Kind, on: &str) -> anyhow::Result<Vec<
     }
     node.stop().await;
     let mut figures = Vec::new();
-    for (what, samples) in [
-        ("a tick of a built-in plugin", ticks),
-        ("a renewal of the lease", leases),
-    ] {
+    for (what, samples) in [("built-in tick", ticks), ("lease renewal", leases)] {
         let figure = |title: String, place: usize| {
             Figure::new(title, Unit::Microseconds, samples[place].clone())
                 .beside("alone", samples[NOWHERE].clone())
         };
         figures.push(figure(format!("{on}: {what}, p99"), HERE).must(Bar::RatioAtMost(1.1)));
-        let elsewhere = format!("{on}: {what} while another node has them, p99");
+        let elsewhere = format!("{on}: {what}, hostile plugins on another node, p99");
         figures.push(figure(elsewhere, ELSEWHERE));
     }
-    let until_then = format!("{on}: a tick while they are loaded, p99");
+    let until_then = format!("{on}: tick while hostile plugins load, p99");
     figures.push(Figure::new(until_then, Unit::Microseconds, loading));
     if writer.is_some() {
-        let what = format!("{on}: a bare client's change, p99");
+        let what = format!("{on}: plain client update, p99");
         let [alone, _, beside] = bare;
         figures.push(Figure::new(what, Unit::Microseconds, beside).beside("alone", alone));
     }

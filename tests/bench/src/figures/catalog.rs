@@ -8,11 +8,10 @@ use crate::child::{self, Task};
 use crate::measure::alternate;
 use crate::{Bar, Context, Figure, Samples, Unit, database, world};
 
-pub(super) const ABOUT: &str = "1 000 000 objects (half stream objects, half stream-set objects \
-of three ranges) in 100 000 streams, in a SQLite file that holds a snapshot. Each run is a \
-process of its own; its resident memory is the system's word. The baseline of a cold start reads \
-the snapshot's bytes and decodes nothing. PicoMQ needs 362 bytes an object and decodes in 0.7 s. \
-Decoding and cold starts include dialect detection.";
+pub(super) const ABOUT: &str = "A SQLite snapshot holds 1 000 000 objects in 100 000 streams: \
+half stream objects, and half stream-set objects with three ranges. Each run is a new process, \
+with memory as reported by the operating system. Decoding and cold starts include dialect \
+detection. The baseline reads the snapshot without decoding it.";
 
 pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
     let mut all = Vec::new();
@@ -92,7 +91,7 @@ async fn measure(context: &Context, dialect: Dialect) -> anyhow::Result<Vec<Figu
         .await?;
         figures.push(
             Figure::new(what, Unit::Seconds, product)
-                .beside("its bytes alone", baseline)
+                .beside("read only", baseline)
                 .must(Bar::AtMost(2.0, "")),
         );
         figures.push(Figure::new(

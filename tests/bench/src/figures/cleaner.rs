@@ -7,13 +7,13 @@ use crate::measure::{alternate, rate};
 use crate::stores::{Bucket, Files, delete_all};
 use crate::{Bar, Context, Figure, Samples, Unit};
 
-pub(super) const ABOUT: &str = "The destroyed queue is drained through the module that ships, and \
-by the same source built natively: the same host functions and guards, chunks and concurrency; \
-only the boundary differs. One after another is the loop of PicoMQ's own cleaner: a delete, then \
-the next, and one clean for every 2000. Without feedback means the bulk deletes of the crate \
-`object_store`, which stops at the first error and tells of no object; its pages of 1000 go out \
-as many at a time as it likes. The S3 server runs in the same process, on the same \
-cores; what it reaches without the guards is told first, and bounds the rest.";
+pub(super) const ABOUT: &str = "Drains the destroyed queue with the shipped Wasm cleaner, in a \
+separate run for each baseline. The native baseline compiles the same source for the host, with \
+the same guards, batches and concurrency. The sequential baseline imitates PicoMQ's cleaner: one \
+delete at a time, and one clean per 2000. The `object_store` baseline uses that crate's bulk \
+delete, with pages of 1000 at its own concurrency; it stops at the first error and gives no \
+per-object results. The S3 server shares the process and cores and adds the stated latency. The \
+unguarded rows show its capacity.";
 
 /// The latency that the bar of bulk deletes speaks of, and the bar.
 const USUAL: Duration = Duration::from_millis(30);
@@ -104,11 +104,15 @@ async fn bucket(
     let per_second = Unit::PerSecond("objects");
     let mut figures = vec![
         Figure::new(
-            format!("{what}: looks alone, 128 at a time"),
+            format!("{what}: unguarded HEAD requests, 128 at a time"),
             per_second,
             looks,
         ),
-        Figure::new(format!("{what}: bulk deletes alone"), per_second, deletes),
+        Figure::new(
+            format!("{what}: unguarded bulk deletes"),
+            per_second,
+            deletes,
+        ),
     ];
 
     let through = async |way| {
@@ -147,8 +151,8 @@ async fn bucket(
     )
     .await?;
     figures.push(
-        Figure::new(format!("{what}: through Wasm"), per_second, bulk)
-            .beside("bulk deletes without feedback", without),
+        Figure::new(format!("{what}: Wasm cleaner"), per_second, bulk)
+            .beside("`object_store`", without),
     );
     let bar = if latency == USUAL {
         AT_USUAL
@@ -169,11 +173,11 @@ fn pair(
 ) -> Vec<Figure> {
     let per_second = Unit::PerSecond("objects");
     vec![
-        Figure::new(format!("{what}: through Wasm"), per_second, wasm)
+        Figure::new(format!("{what}: Wasm cleaner"), per_second, wasm)
             .beside("native", native)
             .must(Bar::RatioAtLeast(0.9)),
-        Figure::new(format!("{what}: through Wasm"), per_second, again)
-            .beside("one after another", one)
+        Figure::new(format!("{what}: Wasm cleaner"), per_second, again)
+            .beside("sequential", one)
             .must(bar),
     ]
 }

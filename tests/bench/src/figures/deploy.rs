@@ -16,10 +16,9 @@ use tempfile::TempDir;
 
 use crate::{Bar, Context, Figure, Samples, Unit};
 
-pub(super) const ABOUT: &str = "Three nodes on one database and one directory; a module of 500 KB \
-of code is uploaded and deployed, each time another one, and the time runs until its first tick \
-has written a key. Fetching, verifying, compiling on all three nodes at once and swapping are in \
-it. Public reports of other systems name 10 to 30 minutes (istio#37463), or nothing.";
+pub(super) const ABOUT: &str = "Three nodes share a database and a directory. Each run uploads \
+and deploys a different module with 500 KB of code, and ends when its first tick writes a key. \
+This includes fetching, verifying, compiling on all three nodes and swapping.";
 
 /// The plugin.
 const NAME: &str = "bench";

@@ -11,15 +11,13 @@ use crate::bare::{Bare, bare_error};
 use crate::child::{self, Task};
 use crate::{Bar, Context, Figure, Samples, Unit};
 
-pub(super) const ABOUT: &str = "An empty tick is timed from the call to its end, in a task as a \
-term runs it: a fresh store and instance, the call, and what they leave. The baseline is the same \
-with wasmtime alone: store, instance, call, and dropping them, without limits, watch or meter; \
-each in turn. Nearly all of that is the kernel's: memory and stack are mapped and given back, and \
-each page that is touched faults in. A tick over 2000 marks is the cleaner's, which reads, deletes \
-and cleans them on a host that answers at once. A swap is what it takes until the next version of \
-a running plugin has ticked: compiled, checked, and run once. The host's part is the difference of a tick and the bare one \
-after it. Idle plugins are loaded in a process of its own, each compiled anew from the module of \
-`kv-ttl` (Rust, 90 KB), and tick once.";
+pub(super) const ABOUT: &str = "An empty tick creates a store and instance, calls the plugin and \
+drops both. The baseline does the same in Wasmtime without limits or metering, and host overhead \
+is the difference within each pair. Most of the time goes to memory mapping and page faults. The \
+cleaner tick reads, deletes and cleans marks on a host that responds instantly. A swap loads, \
+checks and ticks a module; recently used modules are not recompiled. Idle plugins are \
+copies of `kv-ttl` (Rust, 90 KB), each loaded and ticked once in one separate process. They share \
+compiled code, so distinct modules need more memory.";
 
 const MIB: f64 = 1024.0 * 1024.0;
 /// Marks in a page.
@@ -37,28 +35,27 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
     let (marks, swaps) = tokio::spawn(worked(context.clone())).await??;
     let one = |value: f64| std::iter::once(value).collect::<Samples>();
     Ok(vec![
-        Figure::new("an empty tick", Unit::Microseconds, empty.ticks)
+        Figure::new("empty tick", Unit::Microseconds, empty.ticks)
             .beside("wasmtime alone", empty.bare),
-        Figure::new("the host's part of it", Unit::Microseconds, added)
-            .must(Bar::AtMost(25.0, "the goal")),
+        Figure::new("host overhead", Unit::Microseconds, added).must(Bar::AtMost(25.0, "")),
         Figure::new(
-            format!("a tick over {MARKS} marks"),
+            format!("cleaner tick over {MARKS} marks"),
             Unit::Microseconds,
             marks,
         ),
-        Figure::new("a swap to another module", Unit::Milliseconds, swaps),
+        Figure::new("swap to a cached module", Unit::Milliseconds, swaps),
         Figure::new(
-            format!("resident memory of an idle plugin, of {plugins}"),
+            format!("resident memory per idle plugin, {plugins} loaded"),
             Unit::Mebibytes,
             one(each / MIB),
         )
-        .must(Bar::AtMost(1.0, "the goal")),
+        .must(Bar::AtMost(1.0, "")),
         Figure::new(
-            format!("resident memory of 1000 idle plugins, by {plugins}"),
+            format!("resident memory of 1000 idle plugins, scaled from {plugins}"),
             Unit::Mebibytes,
             one(each * MANY / MIB),
         )
-        .must(Bar::AtMost(1024.0, "the goal")),
+        .must(Bar::AtMost(1024.0, "")),
     ])
 }
 

@@ -14,15 +14,12 @@ use crate::numbers::Numbers;
 use crate::other::Other;
 use crate::{Bar, Context, Figure, Samples, Unit, database};
 
-pub(super) const ABOUT: &str = "A writer appends a command every 5 ms to a log on PostgreSQL and \
-waits for its answer, alone and while a node in a process of its own cleans a backlog of \
-1 000 000 objects at the 3500 keys a second that S3 grants a partition, from a service that takes \
-30 ms for a request. Every 1000 appends that node ends, or another begins, so that what the machine \
-itself does hits both alike. A sample is the 99th percentile of one run's appends. The same beside \
-a node that cleans another database tells what of it is the machine's: that node shares processors \
-and server with the writer, and no log. What remains is that each clean takes the place in the log \
-that the writer was about to take: that append is sent twice, and its answer waits until the clean \
-is applied.";
+pub(super) const ABOUT: &str = "A writer appends one command every 5 ms on PostgreSQL and waits \
+for the result. Another process cleans 1 000 000 objects at 3500 keys per second, with 30 ms of \
+store latency. It is started or stopped every 1000 appends, so machine noise affects both cases. \
+A sample is one run's 99th percentile. Cleaning another database shows the cost of sharing only \
+the CPU and server. On the same log, a clean can also take the writer's position; that append is \
+resent and waits for the clean to be applied.";
 
 /// Between two appends.
 const PACE: Duration = Duration::from_millis(5);
@@ -63,7 +60,7 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
     let [ours, theirs] = &measured[..] else {
         anyhow::bail!("two were measured");
     };
-    let title = |what: &str| format!("p99 of an append beside {what} of {backlog}");
+    let title = |what: &str| format!("append p99 while cleaning {what} of {backlog}");
     let mut figures = vec![
         Figure::new(title("a backlog"), Unit::Milliseconds, ours.beside.clone())
             .beside("alone", ours.alone.clone())
@@ -82,7 +79,7 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
     ];
     // A small backlog may be gone before any was met.
     if ours.twice.runs() > 0 {
-        let what = "an append whose place a clean had taken";
+        let what = "append that collides with a clean";
         figures.push(Figure::new(what, Unit::Milliseconds, ours.twice.clone()));
     }
     Ok(figures)

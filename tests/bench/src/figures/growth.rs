@@ -8,9 +8,9 @@ use super::replay;
 use crate::child::{self, Task};
 use crate::{Context, Figure, Samples, Unit, world};
 
-pub(super) const ABOUT: &str = "The catalog of `catalog` at several sizes. The baseline is the size \
-ten times smaller, so the ratio is the growth: 1 is none. Commands are prepares and commits of \
-four objects, applied to the catalog as it is; a view is what readers are given after each row.";
+pub(super) const ABOUT: &str = "Shows how costs scale with the size of the `catalog` workload; \
+use that section for absolute snapshot and memory costs. Each baseline is ten times smaller, so a \
+ratio of 1 means no growth. Commands prepare and commit four objects.";
 
 /// Smaller catalogs say nothing.
 const LEAST: usize = 10_000;
@@ -32,8 +32,8 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
         let measured = measure(context, objects).await?;
         for (at, (what, unit)) in [
             ("prepare + commit", Unit::Microseconds),
-            ("encoding, an object", Unit::Microseconds),
-            ("decoding, an object", Unit::Microseconds),
+            ("encoding per object", Unit::Microseconds),
+            ("decoding per object", Unit::Microseconds),
             ("resident memory", Unit::Bytes("object")),
             ("publishing a view", Unit::Microseconds),
         ]
@@ -41,9 +41,9 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
         .enumerate()
         {
             let samples = measured[at].clone();
-            let figure = Figure::new(format!("{what}, of {objects}"), unit, samples);
+            let figure = Figure::new(format!("{what}, {objects} objects"), unit, samples);
             figures.push(match &smaller {
-                Some(smaller) => figure.beside("a tenth of them", smaller[at].clone()),
+                Some(smaller) => figure.beside("previous size", smaller[at].clone()),
                 None => figure,
             });
         }

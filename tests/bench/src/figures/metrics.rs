@@ -15,9 +15,9 @@ use tokio::net::TcpStream;
 use super::deploy;
 use crate::{Bar, Context, Figure, Samples, Unit};
 
-pub(super) const ABOUT: &str = "A node with idle plugins is asked for `/metrics`, which is put \
-together for each that asks; a connection each time. The baseline is `/livez` of the same node, \
-in turn, which is nearly all connection.";
+pub(super) const ABOUT: &str = "Requests `/metrics` from a node with idle plugins. Each request \
+opens a connection and renders the page. The `/livez` baseline is almost entirely connection \
+cost.";
 
 /// Longest wait for the first ticks.
 const LIMIT: Duration = Duration::from_secs(120);
@@ -71,7 +71,7 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
     Ok(vec![
         Figure::new(what, Unit::Milliseconds, metrics)
             .beside("`/livez`", alive)
-            .must(Bar::AtMost(10.0, "the goal")),
+            .must(Bar::AtMost(10.0, "")),
     ])
 }
 

@@ -8,11 +8,10 @@ use crate::node::Place;
 use crate::numbers::Numbers;
 use crate::{Bar, Context, Figure, Samples, Unit, database, world};
 
-pub(super) const ABOUT: &str = "A new holder sweeps a bucket for orphans, by the host functions that \
-the plugin calls: every key listed, judged by two views, and what was found noted. All but 16 of \
-the objects are orphans, the most that there can be. The service runs beside it on the same \
-cores and answers from arithmetic. The baseline lists the same pages and does nothing with them. \
-Each run is a process of its own, its start included.";
+pub(super) const ABOUT: &str = "A new leader lists every key, checks it against two views and \
+records the result, through the host functions that the plugin calls. All but 16 objects are \
+orphans, which is the worst case. A simulated S3 service shares the cores. Each run is a new \
+process and includes its startup.";
 
 /// Longest time for the larger one, and the most memory.
 const SECONDS: f64 = 60.0;
@@ -51,7 +50,7 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
         .await?;
         figures.push(
             Figure::new(format!("{keys} keys"), Unit::Seconds, swept)
-                .beside("its pages alone", listed)
+                .beside("listing only", listed)
                 .must(Bar::AtMost(SECONDS, "")),
         );
         figures.push(

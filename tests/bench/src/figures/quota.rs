@@ -9,12 +9,10 @@ use crate::node::Place;
 use crate::numbers::Numbers;
 use crate::{Bar, Context, Figure, Samples, Unit, database};
 
-pub(super) const ABOUT: &str = "The destroyed queue is drained through the module that ships, in a \
-process of its own, against a service beside it that answers from arithmetic. With a quota it \
-grants 3500 keys a second, as S3 does for a partition, and refuses a request that is over it as a \
-whole; the node is not told and has to find out. What the quota had saved up before the first \
-request is not counted. Without a quota the figure is the processor time of the node's process, \
-on all its threads.";
+pub(super) const ABOUT: &str = "The shipped cleaner runs in its own process against a simulated \
+S3 service. The service allows 3500 keys per second, like an S3 partition, and rejects whole \
+requests above that. The node must discover the quota. The initial burst allowance is not \
+counted. CPU time covers all of the node's threads.";
 
 /// Keys that S3 grants a partition in a second.
 const QUOTA: usize = 3500;
@@ -54,10 +52,8 @@ async fn quota(context: &Context, keys: usize) -> anyhow::Result<Vec<Figure>> {
         rejected.push(100.0 * over as f64 / requests as f64);
     }
     Ok(vec![
-        Figure::new("of a quota of 3500 keys/s in use", Unit::Percent, sustained)
-            .must(Bar::AtLeast(95.0, "")),
-        Figure::new("requests that are refused for it", Unit::Percent, rejected)
-            .must(Bar::AtMost(2.0, "")),
+        Figure::new("quota utilisation", Unit::Percent, sustained).must(Bar::AtLeast(95.0, "")),
+        Figure::new("throttled requests", Unit::Percent, rejected).must(Bar::AtMost(2.0, "")),
     ])
 }
 
@@ -70,7 +66,7 @@ async fn cpu(context: &Context, keys: usize) -> anyhow::Result<Figure> {
         spent.push(report.cpu * 1e6 / keys as f64);
     }
     Ok(Figure::new(
-        "processor time of the node for a key, without a quota",
+        "CPU time per key, without a quota",
         Unit::Microseconds,
         spent,
     )

@@ -13,11 +13,9 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{Bar, Context, Figure, Samples, Unit};
 
-pub(super) const ABOUT: &str = "On a PostgreSQL server of its own. A holder renews while others \
-contend, each looking at the row every 2.5 s as nodes do, all of them over four connections; the \
-baseline is a renewal without any. Then the write-ahead log that one follower causes in an hour \
-of these looks, beside the statements with which others try to take such a row: an upsert that \
-replaces a lapsed row, a delete of a lapsed row and an insert, an update of a lapsed row.";
+pub(super) const ABOUT: &str = "A holder renews on a dedicated PostgreSQL server while contenders \
+poll every 2.5 s over four shared connections. The last rows compare the write-ahead log from one \
+follower's polling with three other ways of trying to acquire an expired row.";
 
 const INTERVAL: Duration = Duration::from_millis(2500);
 const CONNECTIONS: usize = 4;
@@ -84,11 +82,11 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
         }
         figures.push(
             Figure::new(
-                format!("a renewal beside {contenders} contenders"),
+                format!("renewal, contenders: {contenders}"),
                 Unit::Milliseconds,
                 beside,
             )
-            .beside("without any", alone)
+            .beside("no contenders", alone)
             .must(Bar::P99AtMost(20.0, "")),
         );
     }
@@ -160,7 +158,7 @@ async fn wal(context: &Context, url: &str) -> anyhow::Result<Vec<Figure>> {
             ours.push((between - before) / looks as f64 * HOURLY);
             theirs.push((after - between) / looks as f64 * HOURLY);
         }
-        figures.push(Figure::new("write-ahead log of a look", unit, ours).beside(name, theirs));
+        figures.push(Figure::new("write-ahead log from polling", unit, ours).beside(name, theirs));
     }
     connection.close().await?;
     Ok(figures)

@@ -6,9 +6,8 @@ use crate::measure::{alternate, rate};
 use crate::world::World;
 use crate::{Bar, Context, Figure, Unit};
 
-pub(super) const ABOUT: &str = "Rows of 256 commands are decoded and applied to an empty state. \
-The baseline applies the same rows and publishes a view after each command instead of at the \
-end. The bar is five times what PicoMQ's own crates reach.";
+pub(super) const ABOUT: &str = "Decodes rows of 256 commands and applies them to an empty state. \
+The baseline publishes a view after each command instead of at the end.";
 
 /// Streams that the committed objects belong to.
 const STREAMS: usize = 1000;

@@ -12,11 +12,10 @@ use tokio::task::JoinSet;
 use crate::polling::Polling;
 use crate::{Bar, Context, Figure, Samples, Unit};
 
-pub(super) const ABOUT: &str = "Two contenders for each of several leases on PostgreSQL; one \
-releases, or its process dies without a word, and the time runs until the other holds. The \
-baseline looks at its row every quarter of the TTL, as PicoMQ's nodes do; theirs take 10 / 706 / \
-2 072 ms (lowest, median, highest) after a release and 8.9 / 9.5 / 11.0 s after a crash, at the \
-TTL of 10 s.";
+pub(super) const ABOUT: &str = "Two nodes contend for each of several leases on PostgreSQL. The \
+time runs from the holder's release or crash until the other node holds the lease. The baseline \
+polls every quarter of the TTL, as PicoMQ does. With a 10 s TTL, PicoMQ takes 10 / 706 / 2 072 ms \
+(minimum, median, maximum) after a release, and 8.9 / 9.5 / 11.0 s after a crash.";
 
 /// Longest wait for a term.
 const LIMIT: Duration = Duration::from_secs(60);
@@ -102,7 +101,7 @@ async fn figure(
     };
     Ok(
         Figure::new(format!("{what}, TTL {seconds} s"), Unit::Milliseconds, ours)
-            .beside("a contender that polls", theirs)
+            .beside("polling", theirs)
             .must(bar),
     )
 }

@@ -9,9 +9,8 @@ use crate::measure::alternate;
 use crate::stores::{Bucket, Files};
 use crate::{Bar, Context, Figure, Unit};
 
-pub(super) const ABOUT: &str = "One object in a hundred cannot be deleted: on local files because \
-something else lies at its key, on S3 because the service denies it. The time until all others \
-are gone and nothing is left to try, beside a queue of which all can go.";
+pub(super) const ABOUT: &str = "Time to drain a queue in which 1% of the objects cannot be \
+deleted. On local files their path is obstructed; on S3 the server denies the delete.";
 
 /// Rounds for each that others have: what is told apart is a tenth.
 const MORE_ROUNDS: usize = 2;
@@ -37,7 +36,7 @@ async fn seconds(
 
 fn figure(what: String, (product, clean): (crate::Samples, crate::Samples)) -> Figure {
     Figure::new(what, Unit::Seconds, product)
-        .beside("all can go", clean)
+        .beside("all deletable", clean)
         .must(Bar::RatioAtMost(1.1))
 }
 
