@@ -2,9 +2,7 @@
 
 use std::fmt::Write as _;
 
-// The admin crate does not export this table.
-#[path = "../../host/admin/src/metrics/table.rs"]
-pub mod table;
+use aedile_admin::metrics::TABLE;
 
 /// Path of the page.
 pub const PAGE: &str = "docs/metrics.md";
@@ -26,7 +24,7 @@ Counters end in `_total` and start at 0 with the process.
 #[must_use]
 pub fn page() -> String {
     let mut page = HEAD.to_owned();
-    for metric in table::TABLE {
+    for metric in TABLE {
         let labels: Vec<String> = metric.labels.iter().map(|of| format!("`{of}`")).collect();
         let _ = writeln!(
             page,

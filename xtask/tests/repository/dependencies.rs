@@ -1,4 +1,4 @@
-//! Which crate may see which, by `cargo metadata`.
+//! Checks the dependencies between crates with `cargo metadata`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
@@ -6,8 +6,7 @@ use std::process::Command;
 use cargo_metadata::{DependencyKind, Metadata, MetadataCommand};
 use xtask::{root, text};
 
-/// What each crate of the host may depend on among the others. A crate that is
-/// not here fails the test: its place has to be decided.
+/// The host crates that each host crate may depend on. Every crate must be listed.
 const MAY_SEE: [(&str, &[&str]); 13] = [
     ("aedile-clock", &[]),
     ("aedile-state", &[]),
@@ -101,8 +100,7 @@ const NEVER: [(&str, &[&str]); 6] = [
     ("aedile-supply", &["sqlx", "wasmtime", "object_store"]),
 ];
 
-/// The graph as it is built here: for this platform, so that nothing beyond
-/// what the build took has to be fetched.
+/// The dependency graph for this platform only, so that nothing has to be downloaded.
 fn metadata() -> Metadata {
     MetadataCommand::new()
         .manifest_path(root().join("Cargo.toml"))
@@ -121,8 +119,7 @@ fn platform() -> String {
     line.expect("rustc names its platform").to_owned()
 }
 
-/// Direct dependencies of each crate below `host/`, without those that only its
-/// own tests have. What lies below `tests/` may see everything.
+/// Direct dependencies of each crate below `host/`, excluding dev-dependencies.
 fn direct(metadata: &Metadata) -> BTreeMap<String, BTreeSet<String>> {
     metadata
         .workspace_packages()
@@ -144,7 +141,7 @@ fn direct(metadata: &Metadata) -> BTreeMap<String, BTreeSet<String>> {
 }
 
 #[test]
-fn every_crate_sees_only_what_lies_below_it() {
+fn crates_depend_only_on_lower_layers() {
     let metadata = metadata();
     let direct = direct(&metadata);
     let may_see: BTreeMap<_, _> = MAY_SEE.into_iter().collect();
@@ -153,11 +150,11 @@ fn every_crate_sees_only_what_lies_below_it() {
     for (name, dependencies) in &direct {
         let allowed = may_see
             .get(name.as_str())
-            .unwrap_or_else(|| panic!("{name} has no place in MAY_SEE: add it to {}", file!()));
+            .unwrap_or_else(|| panic!("{name} is missing from MAY_SEE: add it to {}", file!()));
         for dependency in dependencies.intersection(&ours) {
             assert!(
                 allowed.contains(&dependency.as_str()),
-                "{name} must not see {dependency}"
+                "{name} must not depend on {dependency}"
             );
         }
     }
@@ -170,7 +167,7 @@ fn every_crate_sees_only_what_lies_below_it() {
 }
 
 #[test]
-fn each_outer_part_has_one_place() {
+fn external_dependencies_stay_in_their_crates() {
     for (name, dependencies) in &direct(&metadata()) {
         for (dependency, places) in ONLY {
             let allowed = places.contains(&name.as_str());
@@ -184,7 +181,7 @@ fn each_outer_part_has_one_place() {
 }
 
 #[test]
-fn what_is_pure_stays_pure_at_any_depth() {
+fn banned_dependencies_are_not_reached_transitively() {
     let metadata = metadata();
     let resolve = metadata.resolve.as_ref().expect("a resolved graph");
     let nodes: BTreeMap<_, _> = resolve.nodes.iter().map(|node| (&node.id, node)).collect();
@@ -219,7 +216,7 @@ fn what_is_pure_stays_pure_at_any_depth() {
 }
 
 #[test]
-fn guests_know_nothing_of_the_host() {
+fn plugins_do_not_depend_on_host_crates() {
     let lock: toml::Table = text("plugins/Cargo.lock").parse().expect("TOML");
     let packages = lock["package"].as_array().expect("a list of packages");
     let names: Vec<_> = packages

@@ -16,8 +16,8 @@ fn every_select_in_the_host_is_biased() {
             let rest = text[at..].trim_start_matches("select! {").trim_start();
             assert!(
                 rest.starts_with("biased;"),
-                "{path}: a `select!` without `biased;`; put first what must not wait, and last \
-                 what may be ready for ever"
+                "{path}: a `select!` without `biased;`; put urgent branches first, and \
+                 branches that may always be ready last"
             );
             looked += 1;
         }
