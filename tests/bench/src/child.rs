@@ -131,7 +131,7 @@ pub async fn run(task: Task, input: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Plugins that have ticked once and are idle, each compiled anew.
+/// Loads and ticks `count` copies of one module, which share its compiled code.
 async fn plugins(clock: &SharedClock, count: usize) -> anyhow::Result<Vec<Plugin>> {
     let engine = Engine::new(EngineOptions::default(), clock.clone())?;
     let mut plugins = Vec::with_capacity(count);
