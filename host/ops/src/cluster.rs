@@ -252,3 +252,34 @@ impl Step {
         (upload.name().to_owned(), Self::Install(Box::new(upload)))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Edit, ErrorKind, Outcome};
+
+    #[tokio::test]
+    async fn dry_runs_and_stale_changes_write_nothing() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let url = format!("sqlite:{}/meta.db", directory.path().display());
+        let cluster = Cluster::new(url.parse().expect("a URL"));
+        let log = Log::open(&cluster.url, LogOptions::default(), cluster.clock.clone()).await;
+        log.expect("a log").close().await;
+        let edit = |edit| Change::Edit("cleaner".to_owned(), edit);
+        let mut author = Author::new("test", "");
+        author.if_revision = Some(0);
+        // Embedders spawn operations, so their futures must be `Send`.
+        let task = tokio::spawn(async move {
+            let dry = cluster.dry_run(edit(Edit::Disable), &author).await;
+            assert_eq!(dry.expect("valid").outcome, Outcome::Valid);
+            let first = cluster.apply(edit(Edit::Disable), &author).await;
+            assert_eq!(first.expect("written").revision, Some(1));
+            let stale = cluster.apply(edit(Edit::Enable), &author).await;
+            assert_eq!(stale.expect_err("stale").kind(), ErrorKind::Conflict);
+            author.if_revision = Some(1);
+            let again = cluster.apply(edit(Edit::Disable), &author).await;
+            assert_eq!(again.expect("valid").outcome, Outcome::Unchanged);
+        });
+        task.await.expect("no panic");
+    }
+}
