@@ -187,7 +187,10 @@ impl Cluster {
         };
         let manifest = self.engine()?.inspect(&builtin.bytes)?.manifest;
         let grants = manifest.grants.iter().map(ToString::to_string).collect();
-        Ok(Some(control::by_itself(builtin.settings.clone(), grants)))
+        Ok(Some(control::builtin_record(
+            builtin.settings.clone(),
+            grants,
+        )))
     }
 
     /// Opens the log for writing, without creating it: with a mistyped URL, a change would

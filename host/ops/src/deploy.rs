@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use aedile_engine::{Engine, EngineOptions, Grant, Inspection, Plugin};
 use aedile_runtime::control::{self, Action, ModuleRef, Record, StoredModule};
-use aedile_runtime::{Candidate, Plan, PlanParts, PluginSettings, RuntimeOptions, TrialError};
+use aedile_runtime::{Candidate, Plan, PlanParts, PluginSettings, PreflightError, RuntimeOptions};
 use aedile_storage::Store;
 use aedile_supply::{Bundle, SupplyError, Verdict, check_signature_text, sha256_hex};
 
@@ -83,7 +83,7 @@ impl Upload {
         let plan = self.first_tick(cluster, &record).await?;
         let previous = before.filter(|_| current.previous > 0).cloned();
         let mut report = Report::draft(name, current.previous, previous, record);
-        let missing = control::lacking(requested, &report.record);
+        let missing = control::missing_grants(requested, &report.record);
         report.needs_approval = Some(missing.iter().map(ToString::to_string).collect());
         report.first_tick = Some(plan);
         report.requested.clone_from(requested);
@@ -144,9 +144,9 @@ impl Upload {
             reader: cluster.reader().await?,
             store: self.store.clone(),
         };
-        let plan = aedile_runtime::try_out(candidate, &options, parts).await;
+        let plan = aedile_runtime::preflight(candidate, &options, parts).await;
         plan.map_err(|error| match error {
-            TrialError::Runtime(error) => error.into(),
+            PreflightError::Runtime(error) => error.into(),
             error => Error::refused(&format!("`{}`", self.name()))(error),
         })
     }

@@ -2,7 +2,9 @@
 
 use aedile_clock::SharedClock;
 use aedile_log::Log;
-use aedile_runtime::control::{self, Action, ChangeError, ControlError, Current, Record, Written};
+use aedile_runtime::control::{
+    self, Action, ChangeError, ControlError, Current, Record, WriteOutcome,
+};
 
 use crate::report::added_destructive;
 use crate::{Author, Conflict, Edit, Error, Outcome, Report};
@@ -121,7 +123,7 @@ impl<'a> Editor<'a> {
                 Ok(())
             }),
             Edit::Rollback(to) => {
-                let back = control::back(&self.log.view().state, self.name, *to)?;
+                let back = control::prepare_rollback(&self.log.view().state, self.name, *to)?;
                 self.check_revision(back.previous)?;
                 // A rollback must work even if the latest revision is unreadable.
                 let previous = self.current().ok().and_then(|current| current.record);
@@ -165,8 +167,8 @@ impl<'a> Editor<'a> {
         (report.previous, report.first_tick) = (None, None);
         let written = control::write(self.log, self.name, follows, report.record.clone()).await?;
         (report.outcome, report.revision) = match written {
-            Written::Unchanged { number } => (Outcome::Unchanged, Some(number)),
-            Written::Written { number } => {
+            WriteOutcome::Unchanged { number } => (Outcome::Unchanged, Some(number)),
+            WriteOutcome::Written { number } => {
                 // The stored record has the database's timestamp.
                 let stored = control::revision(&self.log.view().state, self.name, number);
                 if let Some(Ok(stored)) = stored {
@@ -174,7 +176,7 @@ impl<'a> Editor<'a> {
                 }
                 (Outcome::Written, Some(number))
             }
-            Written::Lost { winner } => {
+            WriteOutcome::Lost { winner } => {
                 let winner = *winner;
                 return Err(Error::Conflict(Box::new(Conflict {
                     attempt: report,

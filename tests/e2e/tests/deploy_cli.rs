@@ -218,7 +218,7 @@ async fn every_action_is_a_revision_and_changes_only_what_it_names() {
         .refuses(
             2,
             &["enable", "watch"],
-            &["was removed by bob, with revision 10"],
+            &["was removed by bob in revision 10"],
         )
         .await;
     let back = place.json(0, &["rollback", "watch", "--to", "1"]);

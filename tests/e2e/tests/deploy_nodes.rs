@@ -238,7 +238,7 @@ async fn a_canary_is_promoted_automatically() {
     assert_eq!(promoted["action"], "promote");
     let text = |key: &str| promoted[key].as_str().unwrap();
     assert!(text("who").starts_with("aedile@"), "{promoted}");
-    assert!(text("why").contains("3 ticks on trial"), "{promoted}");
+    assert!(text("why").contains("3 canary ticks"), "{promoted}");
     let seen = key("night-watch", "seen");
     until("two is seen", BOUND, async || {
         (value(site, &seen).await.as_deref() == Some(b"two")).then_some(())

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use aedile_engine::{Engine, EngineOptions, Inspection, Kind};
+use aedile_engine::{Engine, EngineOptions, Grant, Inspection, Kind};
 use aedile_ops::format;
 use aedile_runtime::PluginStatus;
 use anyhow::Context;
@@ -11,8 +11,8 @@ use serde::Serialize;
 use serde_json::json;
 
 use crate::commands::status::word;
-use crate::commands::{self, told};
-use crate::config::{Config, ConfigError};
+use crate::commands::{self, supply, told};
+use crate::config::Config;
 use crate::exit::Exit;
 use crate::output;
 use crate::output::style::Style;
@@ -69,7 +69,7 @@ pub(crate) async fn list(config: &Config) -> anyhow::Result<Exit> {
     }
     if let Some(deployed) = deployed {
         output::line(&Style::stdout().bold("deployed"));
-        show(&deployed);
+        print_indented(&deployed);
         output::line("");
     }
     print_nodes(&on_nodes, now);
@@ -97,7 +97,7 @@ pub(crate) async fn list(config: &Config) -> anyhow::Result<Exit> {
             manifest.description,
         ]);
     }
-    show(&table);
+    print_indented(&table);
     Ok(Exit::Ok)
 }
 
@@ -131,10 +131,10 @@ fn print_nodes(on_nodes: &[NodePlugin], now: i64) {
             plugin.origin.clone(),
         ]);
     }
-    show(&table);
+    print_indented(&table);
 }
 
-fn show(table: &Table) {
+pub(super) fn print_indented(table: &Table) {
     for line in table.lines() {
         output::line(&format!("  {line}"));
     }
@@ -144,10 +144,8 @@ fn show(table: &Table) {
 pub(crate) async fn inspect(config: &Config, file: &Path) -> anyhow::Result<Exit> {
     let json = config.switch(settings::JSON)?;
     let bytes = bytes(file)?;
-    let engine = Engine::new(EngineOptions::default(), commands::clock())?;
-    let found = engine
-        .inspect(&bytes)
-        .with_context(|| format!("{} is refused", file.display()))?;
+    let found =
+        supply::inspect(&bytes).with_context(|| format!("{} is refused", file.display()))?;
     if json {
         output::json(&as_json(&found))?;
     } else {
@@ -158,26 +156,15 @@ pub(crate) async fn inspect(config: &Config, file: &Path) -> anyhow::Result<Exit
 
 /// Read a module file, falling back to the built-in plugin of that name.
 pub(crate) fn bytes(file: &Path) -> anyhow::Result<Arc<[u8]>> {
-    let error = match std::fs::read(file) {
-        Ok(bytes) => return Ok(Arc::from(bytes)),
-        Err(error) => error,
-    };
-    let named = builtins::modules().find(|(name, _)| file.to_str() == Some(*name));
-    match named {
-        Some((_, bytes)) => Ok(Arc::from(bytes)),
-        None => Err(ConfigError::Argument {
-            what: file.display().to_string(),
-            reason: format!("the file cannot be read: {error}"),
-        }
-        .into()),
-    }
+    supply::read(file).map(Arc::from).or_else(|error| {
+        let builtin = file.to_str().and_then(aedile_builtins::find);
+        builtin.map(|plugin| plugin.bytes.into()).ok_or(error)
+    })
 }
 
 fn as_json(found: &Inspection) -> serde_json::Value {
     let manifest = &found.manifest;
-    let text = |grants: &[aedile_engine::Grant]| {
-        grants.iter().map(ToString::to_string).collect::<Vec<_>>()
-    };
+    let text = |grants: &[Grant]| grants.iter().map(ToString::to_string).collect::<Vec<_>>();
     json!({
         "name": manifest.name,
         "version": manifest.version,
@@ -203,13 +190,9 @@ fn form(kind: Kind) -> &'static str {
     }
 }
 
-fn destructive(found: &Inspection) -> Vec<aedile_engine::Grant> {
-    found
-        .imports
-        .iter()
-        .copied()
-        .filter(aedile_engine::Grant::destructive)
-        .collect()
+fn destructive(found: &Inspection) -> Vec<Grant> {
+    let imports = found.imports.iter().copied();
+    imports.filter(Grant::destructive).collect()
 }
 
 fn print(found: &Inspection) {

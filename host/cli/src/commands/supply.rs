@@ -24,10 +24,7 @@ use crate::settings;
 pub(crate) async fn verify(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Exit> {
     let json = config.switch(settings::JSON)?;
     if config.text(settings::TRUSTED_KEYS).is_none() {
-        return Err(ConfigError::Missing {
-            setting: settings::TRUSTED_KEYS,
-        }
-        .into());
+        return Err(config.missing(settings::TRUSTED_KEYS).into());
     }
     let trust = Trust::new(config.trust()?.keys().clone(), true)?;
     let file = file(leaf);
@@ -107,7 +104,7 @@ pub(crate) async fn pull(config: &Config, leaf: &ArgMatches) -> anyhow::Result<E
         None => PathBuf::from(format!("{}.wasm", found.manifest.name)),
     };
     // Write the signature first, so that the module never appears unsigned.
-    let signature_path = signature_path(&path);
+    let signature_path = path.with_added_extension("minisig");
     if path.exists() {
         return Err(exists(&path));
     }
@@ -138,7 +135,7 @@ pub(crate) async fn pull(config: &Config, leaf: &ArgMatches) -> anyhow::Result<E
     Ok(Exit::Ok)
 }
 
-fn inspect(module: &[u8]) -> anyhow::Result<Inspection> {
+pub(super) fn inspect(module: &[u8]) -> anyhow::Result<Inspection> {
     let engine = Engine::new(EngineOptions::default(), commands::clock())?;
     Ok(engine.inspect(module)?)
 }
@@ -152,18 +149,14 @@ fn reference(leaf: &ArgMatches) -> Result<OciReference, SupplyError> {
     text.map_or("", String::as_str).parse()
 }
 
-fn read(file: &Path) -> Result<Vec<u8>, ConfigError> {
-    std::fs::read(file).map_err(|error| ConfigError::Argument {
-        what: file.display().to_string(),
-        reason: format!("the file cannot be read: {error}"),
-    })
+fn file_error(path: &Path, reason: String) -> anyhow::Error {
+    let what = path.display().to_string();
+    ConfigError::Argument { what, reason }.into()
 }
 
-/// Where minisign puts a file's signature.
-fn signature_path(file: &Path) -> PathBuf {
-    let mut name = file.as_os_str().to_owned();
-    name.push(".minisig");
-    PathBuf::from(name)
+pub(super) fn read(file: &Path) -> anyhow::Result<Vec<u8>> {
+    let bytes = std::fs::read(file);
+    bytes.map_err(|error| file_error(file, format!("the file cannot be read: {error}")))
 }
 
 /// The signature from `--sign-file`, or else the `.minisig` file next to the module.
@@ -171,12 +164,8 @@ pub(crate) fn signature(config: &Config, file: &Path) -> Result<Option<String>, 
     if let Some(text) = config.text(settings::SIGN_FILE) {
         return named_signature(text).map(Some);
     }
-    let signature_path = signature_path(file);
-    if signature_path.exists() {
-        read_signature(&signature_path).map(Some)
-    } else {
-        Ok(None)
-    }
+    let path = file.with_added_extension("minisig");
+    path.exists().then(|| read_signature(&path)).transpose()
 }
 
 /// Reads a signature given as a path or as inline text.
@@ -189,11 +178,8 @@ pub(crate) fn named_signature(text: &str) -> Result<String, SupplyError> {
 }
 
 fn exists(path: &Path) -> anyhow::Error {
-    ConfigError::Argument {
-        what: path.display().to_string(),
-        reason: "the file already exists; choose another path with --output".to_owned(),
-    }
-    .into()
+    let reason = "the file already exists; choose another path with --output";
+    file_error(path, reason.to_owned())
 }
 
 /// Creates a file, failing if it exists.
@@ -202,10 +188,6 @@ fn create(path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
     let written = opened.and_then(|mut file| file.write_all(bytes));
     written.map_err(|error| match error.kind() {
         std::io::ErrorKind::AlreadyExists => exists(path),
-        _ => ConfigError::Argument {
-            what: path.display().to_string(),
-            reason: format!("the file cannot be written: {error}"),
-        }
-        .into(),
+        _ => file_error(path, format!("the file cannot be written: {error}")),
     })
 }

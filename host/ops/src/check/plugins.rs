@@ -4,7 +4,7 @@ use std::path::Path;
 
 use aedile_clock::SharedClock;
 use aedile_engine::{Engine, EngineOptions, Grants, Plugin};
-use aedile_runtime::control::stays_shared;
+use aedile_runtime::control::check_named_lease_allowed;
 use aedile_runtime::source::parse_settings;
 use aedile_runtime::{Builtin, PluginSettings, RuntimeOptions};
 
@@ -77,7 +77,7 @@ async fn check_builtin(engine: &Engine, builtin: &Builtin) -> Result<(), Cause> 
 
 async fn check_settings(plugin: &Plugin, settings: &PluginSettings) -> Result<(), Cause> {
     if settings.lease.is_some() {
-        stays_shared(&plugin.manifest().name)?;
+        check_named_lease_allowed(&plugin.manifest().name)?;
     }
     if settings.enabled {
         validate_config(plugin, settings).await?;

@@ -97,9 +97,7 @@ pub(super) fn print(before: Option<&Record>, after: &Record) {
     for (key, before, after) in changes {
         table.row([key, cell(&before), cell(&after)]);
     }
-    for line in table.lines() {
-        output::line(&format!("  {line}"));
-    }
+    commands::plugin::print_indented(&table);
 }
 
 fn cell(value: &Value) -> String {

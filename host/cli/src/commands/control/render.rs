@@ -6,7 +6,7 @@ use aedile_clock::UnixMillis;
 use aedile_engine::Grant;
 use aedile_ops::rollout::{NodeProgress, Progress};
 use aedile_ops::{Conflict, Outcome, Report, format};
-use aedile_runtime::control::{Action, HARMLESS, Record, grant_command, lacking};
+use aedile_runtime::control::{Action, HARMLESS, Record, grant_command, missing_grants};
 use serde_json::{Value, json};
 
 use super::diff;
@@ -73,7 +73,7 @@ pub(super) fn report(report: &Report, cron: Option<&str>, now: UnixMillis) {
 /// Prints a new module's grants, and anything that keeps it from running.
 fn deployment(report: &Report) {
     let (name, record, requested) = (&report.plugin, &report.record, &report.requested);
-    let missing = lacking(requested, record);
+    let missing = missing_grants(requested, record);
     let granted = list(requested.iter().filter(|grant| !missing.contains(grant)));
     if !granted.is_empty() {
         line(&format!("  grants    {granted}"));

@@ -133,11 +133,7 @@ fn print_settings(record: &Record, style: Style) {
         if let Some(source) = &stored.source {
             output::line(&format!("source    {source}"));
         }
-        let signed = if stored.signature.is_some() {
-            "yes"
-        } else {
-            "no"
-        };
+        let signed = stored.signature.as_ref().map_or("no", |_| "yes");
         output::line(&format!("signed    {signed}"));
     }
     let enabled = if record.enabled {
@@ -238,9 +234,7 @@ fn print_nodes(on_nodes: &[(&NodeRecord, &Value)], now: i64) {
             }
         }
     }
-    for line in table.lines() {
-        output::line(&format!("  {line}"));
-    }
+    commands::plugin::print_indented(&table);
     details.iter().for_each(|line| output::line(line));
 }
 
@@ -297,17 +291,11 @@ fn row(found: &Result<Revision, Damaged>, now: i64) -> [String; 7] {
             record.who.clone(),
             record.why.clone(),
         ],
-        Err(damaged) => [
-            damaged
-                .number
-                .map_or("?".to_owned(), |number| number.to_string()),
-            String::new(),
-            "unreadable".to_owned(),
-            String::new(),
-            String::new(),
-            String::new(),
-            damaged.damage.to_string(),
-        ],
+        Err(damaged) => {
+            let number = damaged.number.map_or("?".to_owned(), |n| n.to_string());
+            let reason = damaged.damage.to_string();
+            [number.as_str(), "", "unreadable", "", "", "", &reason].map(str::to_owned)
+        }
     }
 }
 
@@ -322,10 +310,7 @@ fn digest(record: &Record) -> String {
 pub(crate) fn deployed(state: &State, now: i64) -> (Option<Table>, Value) {
     let all: Vec<(String, Result<Revision, Damaged>)> = control::names(state)
         .into_iter()
-        .filter_map(|name| {
-            let newest = control::latest(state, &name)?;
-            Some((name, newest))
-        })
+        .filter_map(|name| control::latest(state, &name).map(|newest| (name, newest)))
         .collect();
     let json = all
         .iter()
