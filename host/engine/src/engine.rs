@@ -16,7 +16,7 @@ use crate::grant::Grants;
 use crate::load::{self, Inspection};
 use crate::options::EngineOptions;
 use crate::plugin::Plugin;
-use crate::run::{Context, CpuPermits};
+use crate::run::{Context, CpuPermits, wasi};
 use crate::text::sanitize;
 use crate::ticker::Ticker;
 
@@ -103,6 +103,7 @@ impl Engine {
         let mut linker = Linker::new(&wasm);
         World::add_to_linker::<_, HasSelf<Context>>(&mut linker, |context| context)
             .map_err(setup)?;
+        wasi::add_to_linker(&mut linker).map_err(setup)?;
         let (ticker, background) = threads(&wasm).map_err(EngineError::Threads)?;
         let compilations = Arc::new(Semaphore::new(options.compilations));
         Ok(Self {

@@ -72,7 +72,7 @@ pub enum LoadError {
     /// A core module for WASI preview 1.
     #[error(
         "the module targets WASI preview 1 (it imports `{import}`), which is not supported; \
-         rebuild it without WASI: cargo build --release --target wasm32-unknown-unknown"
+         rebuild it for wasm32-wasip2, or without WASI: cargo build --release --target wasm32-unknown-unknown"
     )]
     Preview1 {
         /// The first such import.
@@ -189,11 +189,11 @@ pub enum LoadError {
 }
 
 fn import_hint(import: &str) -> &'static str {
-    if import.starts_with("wasi:http") || import.starts_with("wasi:sockets") {
-        ": a plugin has no network (componentize-js: disable the features http and fetch-event)"
+    if import.starts_with("wasi:http") {
+        ": a plugin has no network except through Aedile's own HTTP interface \
+         (componentize-js: disable the features http and fetch-event)"
     } else if import.starts_with("wasi:") {
-        ": WASI is not supported (Rust: build for wasm32-unknown-unknown; componentize-js: disable \
-         its features; componentize-py: --stub-wasi)"
+        ": only cli, clocks, filesystem, io, random and sockets of WASI 0.2 can be imported"
     } else {
         ""
     }

@@ -26,7 +26,7 @@ pub(super) fn check(scan: &Scan) -> Result<World, LoadError> {
     let types = &scan.types;
     let mut grants = BTreeSet::new();
     let mut functions = BTreeSet::new();
-    for name in &scan.imports {
+    for name in scan.imports.iter().filter(|name| !is_wasi(name)) {
         let foreign = || LoadError::ForeignImport {
             import: sanitize_to(name, NAME_BYTES),
         };
@@ -49,6 +49,16 @@ pub(super) fn check(scan: &Scan) -> Result<World, LoadError> {
         grants: grants.into_iter().collect(),
         functions: functions.into_iter().collect(),
     })
+}
+
+/// Whether `name` is in a WASI package that the engine links. These need no grant.
+fn is_wasi(name: &str) -> bool {
+    const PACKAGES: [&str; 6] = ["cli", "clocks", "filesystem", "io", "random", "sockets"];
+    let parts = || {
+        let (package, rest) = name.strip_prefix("wasi:")?.split_once('/')?;
+        Some((package, semver_track(rest.split_once('@')?.1)?))
+    };
+    parts().is_some_and(|(package, track)| PACKAGES.contains(&package) && track == "0.2")
 }
 
 /// The version of the exported interface `maintenance`.
@@ -169,6 +179,20 @@ fn format_names(names: &[String]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_linked_wasi_packages_are_accepted() {
+        for (name, accepted) in [
+            ("wasi:io/poll@0.2.0", true),
+            ("wasi:cli/stdout@0.2.12", true),
+            ("wasi:cli/stdout@0.3.0", false),
+            ("wasi:cli/stdout@0.2.0-rc-2023-12-05", false),
+            ("wasi:cli/stdout", false),
+            ("wasi:http/types@0.2.0", false),
+        ] {
+            assert_eq!(is_wasi(name), accepted, "{name}");
+        }
+    }
 
     #[test]
     fn versions_are_compatible_within_their_track() {

@@ -1,10 +1,10 @@
 //! Maps Wasmtime errors to tick outcomes.
 
-use wasmtime::Trap;
+use wasmtime::{Trap, WasmBacktrace};
 
 use crate::host::Fatal;
 use crate::limits::LimitName;
-use crate::text::sanitize;
+use crate::text::{NAME_BYTES, sanitize, sanitize_to};
 use crate::tick::TickEnd;
 
 /// The reason the host aborted a tick. It unwinds the plugin as an uncatchable error.
@@ -43,8 +43,12 @@ impl From<AbortReason> for TickEnd {
 }
 
 /// Classifies the error that ended a tick. `last_error` is the plugin's last error log
-/// line, usually a panic message.
-pub(crate) fn classify(error: &wasmtime::Error, last_error: Option<&str>) -> TickEnd {
+/// line, where the SDKs report a panic. `stderr` is the end of its standard error.
+pub(crate) fn classify(
+    error: &wasmtime::Error,
+    last_error: Option<&str>,
+    stderr: Option<&str>,
+) -> TickEnd {
     if let Some(reason) = error.downcast_ref::<AbortReason>() {
         return reason.clone().into();
     }
@@ -77,9 +81,29 @@ pub(crate) fn classify(error: &wasmtime::Error, last_error: Option<&str>) -> Tic
             " (possibly a stack overflow caused by deep recursion or large local variables)",
         );
     }
-    if let Some(logged) = last_error {
-        message.push_str("; its last error: ");
-        message.push_str(logged);
+    let stack = (last_error.or(stderr).is_none())
+        .then(|| call_stack(error))
+        .flatten();
+    for (label, text) in [
+        ("; its last error: ", last_error),
+        ("; stderr: ", stderr),
+        ("; call stack: ", stack.as_deref()),
+    ] {
+        if let Some(text) = text {
+            message.push_str(label);
+            message.push_str(text);
+        }
     }
     TickEnd::Trap { message }
+}
+
+/// The innermost functions of a trap, if the module has a name section.
+fn call_stack(error: &wasmtime::Error) -> Option<String> {
+    const FRAMES: usize = 4;
+    let frames = error.downcast_ref::<WasmBacktrace>()?.frames().iter();
+    let names: Vec<_> = frames
+        .take(FRAMES)
+        .filter_map(|frame| Some(sanitize_to(frame.func_name()?, NAME_BYTES)))
+        .collect();
+    (!names.is_empty()).then(|| names.join(" < "))
 }

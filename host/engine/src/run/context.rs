@@ -12,6 +12,7 @@ use super::abort::AbortReason;
 use super::meter::Meter;
 use super::permits::PermitSlot;
 use super::quota::Quota;
+use super::wasi::Wasi;
 use crate::TRACES;
 use crate::host::{Call, Host};
 use crate::limits::{LimitName, Limits};
@@ -54,6 +55,8 @@ pub(crate) struct Context {
     pub(crate) logged: usize,
     /// The last line logged as an error.
     pub(crate) last_error: Option<String>,
+    /// `None` until the plugin uses WASI.
+    pub(crate) wasi: Option<Box<Wasi>>,
 }
 
 impl Context {
@@ -75,6 +78,7 @@ impl Context {
             metrics: Metrics::default(),
             logged: 0,
             last_error: None,
+            wasi: None,
             clock,
             input,
             host,
@@ -132,6 +136,7 @@ impl Context {
         call: impl for<'a> FnOnce(&'a mut dyn Host) -> Pending<'a, T> + Send,
     ) -> Result<Result<T, HostError>, AbortReason> {
         self.check_runnable()?;
+        self.log_output();
         let meter = self.meter.clone();
         let host = self
             .host

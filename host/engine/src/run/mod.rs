@@ -11,6 +11,7 @@ mod meter;
 mod page;
 mod permits;
 mod quota;
+pub(crate) mod wasi;
 
 use std::future::Future;
 use std::panic::AssertUnwindSafe;
@@ -137,11 +138,16 @@ async fn run_in_store(
         .supervise(meter.charged(invoke(&mut store, &pre, call)))
         .await;
     let left = if counts { store.get_fuel().ok() } else { None };
-    let context = store.into_data();
+    let mut context = store.into_data();
+    let stderr = context.finish_output();
     context.slot.release();
     let end = match returned {
         Ok(Ok(returned)) => Ok(returned),
-        Ok(Err(error)) => Err(classify(&error, context.last_error.as_deref())),
+        Ok(Err(error)) => Err(classify(
+            &error,
+            context.last_error.as_deref(),
+            stderr.as_deref(),
+        )),
         Err(reason) => Err(reason.into()),
     };
     let usage = Usage {
@@ -186,8 +192,8 @@ struct Watchdog {
 
 impl Watchdog {
     /// Awaits `call`. After an abort, an in-flight host call gets the grace period; then
-    /// `call` is dropped and the reason returned. A plugin waiting for a CPU permit has no
-    /// host call in flight and is dropped immediately.
+    /// `call` is dropped and the reason returned. A plugin that sleeps or waits for a CPU
+    /// permit has no host call in flight and is dropped immediately.
     async fn supervise<F: Future>(&self, call: F) -> Result<F::Output, AbortReason> {
         let clock = &self.shared.clock;
         let started = clock.boot();

@@ -9,23 +9,30 @@ const LINE_OVERHEAD: usize = 32;
 
 impl Host for Context {
     fn log(&mut self, level: Level, message: String) -> wasmtime::Result<()> {
+        // Keeps printed and logged lines in order.
+        self.log_output();
         let line = sanitize(&message);
+        self.log_line(level, &line);
         if level == Level::Error {
-            self.last_error = Some(line.clone());
+            self.last_error = Some(line);
         }
-        let Some(host) = &mut self.host else {
-            return Ok(());
-        };
+        Ok(())
+    }
+}
+
+impl Context {
+    /// Forwards a sanitised line to the host if it fits the log limit.
+    pub(crate) fn log_line(&mut self, level: Level, line: &str) {
+        let Some(host) = &mut self.host else { return };
         // Drop everything after the first line that does not fit. Dropping only long lines
         // would leave gaps in the log.
         self.logged = self.logged.saturating_add(line.len() + LINE_OVERHEAD);
         if self.logged > self.limits.log_bytes {
             self.logged = usize::MAX;
             self.usage.log_dropped += 1;
-            return Ok(());
+            return;
         }
         self.usage.log_lines += 1;
-        host.log(level, &line);
-        Ok(())
+        host.log(level, line);
     }
 }

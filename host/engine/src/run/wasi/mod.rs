@@ -1,0 +1,69 @@
+//! The WASI 0.2 environment that language runtimes and standard libraries expect.
+//!
+//! A plugin gets standard output and error, clocks and seeded randomness. The file system
+//! and socket interfaces are linked, because toolchains import them unconditionally, but
+//! there is no directory to open and creating a socket is denied.
+
+mod clocks;
+mod output;
+
+use rand::rngs::StdRng;
+use rand::{RngExt as _, SeedableRng as _};
+use wasmtime::component::{Linker, ResourceTable};
+use wasmtime_wasi::{WasiCtx, WasiCtxView, WasiView};
+
+use super::context::Context;
+use output::Output;
+
+/// Adds the WASI interfaces to `linker`.
+pub(crate) fn add_to_linker(linker: &mut Linker<Context>) -> wasmtime::Result<()> {
+    wasmtime_wasi::p2::add_to_linker_async(linker)?;
+    linker.allow_shadowing(true);
+    clocks::add_to_linker(linker)?;
+    linker.allow_shadowing(false);
+    Ok(())
+}
+
+/// One tick's WASI state. It is created on first use, so other ticks do not pay for it.
+pub(crate) struct Wasi {
+    ctx: WasiCtx,
+    /// Every entry belongs to a guest handle, so the handle limit bounds this table.
+    table: ResourceTable,
+    output: Output,
+}
+
+impl Wasi {
+    fn new(seed: u64, max_random_bytes: usize) -> Self {
+        let output = Output::default();
+        let mut random = StdRng::seed_from_u64(seed);
+        let ctx = WasiCtx::builder()
+            .stdout(output.stdout.clone())
+            .stderr(output.stderr.clone())
+            .insecure_random_seed(random.random())
+            .insecure_random(StdRng::from_rng(&mut random))
+            .secure_random(random)
+            .max_random_size(max_random_bytes as u64)
+            .allow_tcp(false)
+            .allow_udp(false)
+            .allow_ip_name_lookup(false)
+            .build();
+        Self {
+            ctx,
+            table: ResourceTable::new(),
+            output,
+        }
+    }
+}
+
+impl WasiView for Context {
+    fn ctx(&mut self) -> WasiCtxView<'_> {
+        // Every write passes through here first, so at most one write is ever buffered.
+        self.log_output();
+        let create = || Box::new(Wasi::new(self.input.seed, self.limits.host_call_bytes));
+        let wasi = self.wasi.get_or_insert_with(create);
+        WasiCtxView {
+            ctx: &mut wasi.ctx,
+            table: &mut wasi.table,
+        }
+    }
+}
