@@ -135,7 +135,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_more_wait_than_may() {
+    fn the_cleanup_queue_is_bounded() {
         let folders = DirCleanup::default();
         assert!((0..WAITING_MAX as u64).all(|id| folders.enqueue(id)));
         assert!(!folders.enqueue(0));

@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn what_it_takes_is_found_from_what_was_taken() {
+    fn capacity_is_estimated_from_accepted_keys() {
         let limiter = AdaptiveLimiter::new(None);
         limiter.throttled(at(0), 1_000, 0);
         assert_eq!(limiter.keys_per_second(), None, "once says nothing");
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_found_counts_below_the_cap_and_ends_far_above() {
+    fn the_estimate_applies_below_the_cap_and_is_dropped_when_large() {
         let limiter = AdaptiveLimiter::new(NonZeroU32::new(100));
         limiter.throttled(at(0), 200, 0);
         limiter.throttled(at(100), 200, 0);

@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn what_may_pass_by_itself_is_told() {
+    fn transient_module_errors_are_identified() {
         let (place, reason) = (String::new(), String::new());
         let denied = StorageError::Denied {
             place: place.clone(),

@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_whole_page_is_refused() {
+    fn an_incomplete_page_is_rejected() {
         let whole = format!("<ListBucketResult>{}</ListBucketResult>", entry("a"));
         for end in 0..whole.len() {
             assert!(Page::read(&whole.as_bytes()[..end]).is_err(), "{end}");

@@ -407,7 +407,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_answer_is_refused() {
+    fn an_invalid_bulk_response_is_rejected() {
         for body in [
             "",
             "OK",
@@ -479,7 +479,7 @@ mod tests {
 
     /// The status and the code are each sufficient to classify an error.
     #[test]
-    fn what_would_help_follows_from_status_or_code() {
+    fn errors_are_classified_by_status_or_code() {
         type Follows = fn(&ErrorResponse) -> bool;
         let table: [(Follows, &[u16], &[&str]); 6] = [
             (ErrorResponse::is_auth_error, &[401], &AUTH_CODES),

@@ -23,7 +23,7 @@ const READ_CONCURRENCY: usize = 16;
 
 /// The effects that a dry run has recorded.
 #[derive(Debug, Default)]
-pub(crate) struct Noted {
+pub(crate) struct Effects {
     pub(crate) deletes: Vec<PlannedDelete>,
     pub(crate) cleans: Vec<PlannedClean>,
     pub(crate) expires: Vec<PlannedExpiry>,
@@ -43,7 +43,7 @@ pub(crate) struct World {
 #[derive(Debug)]
 struct Scratch {
     world: World,
-    noted: Noted,
+    effects: Effects,
     /// A later view of the real database, read to explain absent objects.
     later: Option<Arc<View>>,
     /// Live objects that the store was seen to lack.
@@ -77,7 +77,7 @@ impl Dry {
         Self {
             scratch: Mutex::new(Scratch {
                 world,
-                noted: Noted::default(),
+                effects: Effects::default(),
                 later: None,
                 absent: HashSet::new(),
                 explained: 0,
@@ -112,12 +112,12 @@ impl Dry {
     }
 
     /// Takes the recorded effects.
-    pub(crate) fn take_noted(&self) -> Noted {
-        std::mem::take(&mut self.scratch().noted)
+    pub(crate) fn take_effects(&self) -> Effects {
+        std::mem::take(&mut self.scratch().effects)
     }
 }
 
-impl Noted {
+impl Effects {
     /// Records a command that changed the scratch state.
     fn command(&mut self, plugin: &str, before: &State, command: &Command) {
         if !is_note(command) {
@@ -198,7 +198,7 @@ impl Backend for Dry {
             answers.push(match state.apply(command) {
                 Ok(applied) if applied.changes == Changes::None => Answer::Redundant(applied.value),
                 Ok(applied) => {
-                    scratch.noted.command(plugin, &before, command);
+                    scratch.effects.command(plugin, &before, command);
                     Answer::Applied(applied)
                 }
                 Err(Rejection::Redundant) => Answer::Redundant(Value::Unit),
@@ -237,7 +237,7 @@ impl Backend for Dry {
                 },
             ));
             scratch.world.gone.insert(id);
-            scratch.noted.deletes.push(PlannedDelete {
+            scratch.effects.deletes.push(PlannedDelete {
                 id: id.0,
                 key: object_key(id.0),
                 bytes,
@@ -259,7 +259,7 @@ impl Backend for Dry {
         let mut outcomes = Vec::with_capacity(orphans.len());
         for orphan in orphans {
             scratch.world.gone.insert(orphan.id);
-            scratch.noted.deletes.push(PlannedDelete {
+            scratch.effects.deletes.push(PlannedDelete {
                 id: orphan.id.0,
                 key: object_key(orphan.id.0),
                 bytes: Some(orphan.size),

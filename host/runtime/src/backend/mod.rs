@@ -25,7 +25,7 @@ use crate::model::orphan::Orphan;
 pub(crate) use catalog::{Catalog, Tailed, stored_size};
 pub use clock::ClockJump;
 pub(crate) use clock::{ClockGuard, DatabaseTime, clock_acceptance};
-pub(crate) use dry::{Dry, Noted, World};
+pub(crate) use dry::{Dry, Effects, World};
 pub(crate) use live::{Live, PluginLookup, fence};
 
 /// Why a backend could not serve a call.

@@ -47,7 +47,7 @@ pub(crate) struct Counters {
 #[derive(Debug)]
 pub(crate) struct Guards<B> {
     pub(crate) backend: B,
-    pub(crate) aside: Arc<DeferredDeletes>,
+    pub(crate) deferred: Arc<DeferredDeletes>,
     /// The parked objects of the latest view.
     pub(crate) parked: ParkedIndex,
     pub(crate) trust: StoreTrust,
@@ -66,7 +66,7 @@ pub(crate) struct Guards<B> {
 impl<B: Backend> Guards<B> {
     pub(crate) fn new(
         backend: B,
-        aside: Arc<DeferredDeletes>,
+        deferred: Arc<DeferredDeletes>,
         trust: StoreTrust,
         entropy: Arc<Entropy>,
     ) -> Self {
@@ -77,7 +77,7 @@ impl<B: Backend> Guards<B> {
         }
         Self {
             backend,
-            aside,
+            deferred,
             parked: ParkedIndex::default(),
             trust,
             entropy,
@@ -157,36 +157,36 @@ impl<B: Backend> Guards<B> {
 
     /// Rereads unreadable live composites and unblocks the objects that waited for them,
     /// even if nothing else is being deleted. Also reinspects a refused store. Cancel-safe.
-    pub(crate) async fn look_again(&self) -> Result<(), BackendError> {
+    pub(crate) async fn recheck_blockers(&self) -> Result<(), BackendError> {
         let view = self.backend.latest();
         let due = self.links.lock().due(&view.state, self.boot());
         self.links.load(&self.backend, &view.state, &due).await?;
         {
             let links = self.links.lock();
-            self.aside.release(|id| links.in_doubt(&view.state, id));
+            self.deferred.release(|id| links.in_doubt(&view.state, id));
         }
         self.trust.review_refusal(&self.backend).await
     }
 
     /// Verifies the store at the start of a pass. Returns `true` if it is refused.
-    pub(crate) async fn in_doubt(&self) -> Result<bool, BackendError> {
-        self.trust.in_doubt(&self.backend).await
+    pub(crate) async fn is_store_refused(&self) -> Result<bool, BackendError> {
+        self.trust.is_refused(&self.backend).await
     }
 
     /// The holds in `state` and the current cutoff of the undelete window.
     pub(super) fn retention_rules(&self, state: &State) -> RetentionRules {
-        RetentionRules::new(state, self.window.ripe())
+        RetentionRules::new(state, self.window.cutoff())
     }
 
     /// Advances the undelete window and releases expired holds.
-    pub(crate) async fn keep_stays(&self) -> Result<(), BackendError> {
+    pub(crate) async fn refresh_retention(&self) -> Result<(), BackendError> {
         self.window.refresh(&self.backend).await?;
         self.holds.release_expired(&self.backend).await
     }
 
     /// Determines which marked objects contain data from held streams.
-    pub(crate) async fn look_at_owners(&self, state: &State) -> Result<(), BackendError> {
-        self.holds.look_at_owners(&self.backend, state).await
+    pub(crate) async fn load_held_streams(&self, state: &State) -> Result<(), BackendError> {
+        self.holds.load_held_streams(&self.backend, state).await
     }
 
     /// The marks known to be held, with the reasons.
@@ -211,9 +211,9 @@ impl<B: Backend> Guards<B> {
 
     /// Describes a store-level problem: failed verification or an unreadable live
     /// composite.
-    pub(crate) fn doubt(&self, state: &State) -> Option<String> {
+    pub(crate) fn store_problem(&self, state: &State) -> Option<String> {
         self.trust
-            .doubt()
+            .refusal()
             .or_else(|| self.links.lock().doubt(state))
     }
 
@@ -224,7 +224,7 @@ impl<B: Backend> Guards<B> {
         let retention = self.retention_rules(state);
         move |id| {
             parked.get(id).is_some()
-                || self.aside.is_deferred(id.0, now)
+                || self.deferred.is_deferred(id.0, now)
                 || (!retention.is_empty()
                     && self
                         .holds

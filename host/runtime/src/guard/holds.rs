@@ -184,7 +184,7 @@ impl HoldFilter {
 
     /// Determines which marked objects contain data from held streams. Sends no requests if
     /// no stream is held.
-    pub(super) async fn look_at_owners(
+    pub(super) async fn load_held_streams(
         &self,
         backend: &impl Backend,
         state: &State,

@@ -152,7 +152,7 @@ fn a_deep_delete_of_what_cannot_be_read_or_is_damaged_is_refused() {
 
 /// A busy store does not imply damage. Only invalid composites are parked early.
 #[test]
-fn a_deep_delete_whose_links_were_not_to_be_had_fails_for_now() {
+fn a_failed_link_read_is_retryable() {
     let mut world = World::new();
     let deep = world.marked(1, Operation::DeepDelete)[0];
     let mut links = none();

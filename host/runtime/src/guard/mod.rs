@@ -36,14 +36,14 @@ pub use store::{
     verify_store_with_reader,
 };
 
-pub(crate) use delete::deferred::{DeferReason, DeferredDeletes, Tries};
+pub(crate) use delete::deferred::{DeferReason, DeferredDeletes, RetryPolicy};
 pub(crate) use delete::{Deletion, NOT_SENT, Refusal};
 pub(crate) use guards::{Guards, Item, item};
 pub(crate) use keys::KeyRule;
 #[cfg(test)]
 pub(crate) use orphans::ages::age as notes_age;
 pub(crate) use orphans::{OrphanSweeper, SweepStep};
-pub(crate) use parking::keep;
+pub(crate) use parking::update_parked;
 pub(crate) use store::StoreTrust;
 pub(crate) use window::{Window, ripe};
 

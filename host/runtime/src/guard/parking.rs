@@ -10,9 +10,9 @@ use crate::control::parked::{Edit, ParkedObject, edit};
 const PROPOSER: &str = "aedile";
 
 /// Updates the parked records. Does not access the database if nothing needs to change.
-pub(crate) async fn keep<B: Backend>(guards: &Guards<B>) -> Result<(), BackendError> {
+pub(crate) async fn update_parked<B: Backend>(guards: &Guards<B>) -> Result<(), BackendError> {
     let now = guards.backend.clock().boot();
-    let due = guards.aside.due(now);
+    let due = guards.deferred.due(now);
     let view = guards.backend.latest();
     let planned = edit(&view.state, &guards.parked.of(&view.state).all, &due);
     if planned.commands.is_empty() {
@@ -65,7 +65,7 @@ pub(crate) async fn keep<B: Backend>(guards: &Guards<B>) -> Result<(), BackendEr
     }
     settle(guards, &due, &edit);
     for id in edit.retried.iter().chain(&edit.forgotten) {
-        guards.aside.forget(*id);
+        guards.deferred.forget(*id);
     }
     Ok(())
 }
@@ -74,10 +74,10 @@ pub(crate) async fn keep<B: Backend>(guards: &Guards<B>) -> Result<(), BackendEr
 /// did not fit.
 fn settle<B: Backend>(guards: &Guards<B>, due: &[ParkedObject], edit: &Edit) {
     let now = guards.backend.clock().boot();
-    guards.aside.reschedule(&edit.no_room, now);
+    guards.deferred.reschedule(&edit.no_room, now);
     for object in due {
         if !edit.no_room.contains(&object.id) {
-            guards.aside.forget(object.id);
+            guards.deferred.forget(object.id);
         }
     }
 }

@@ -65,7 +65,7 @@ impl Checkpoints {
     }
 
     /// The sequence number below which marks have left the window.
-    fn ripe(&self, now: i64, window: i64) -> u64 {
+    fn cutoff(&self, now: i64, window: i64) -> u64 {
         let clock = self.clock(now, window);
         let old = |since: i64| clock.saturating_sub(since) >= window;
         let ripe = self.marks.iter().filter(|(_, since)| old(*since));
@@ -83,7 +83,7 @@ impl Checkpoints {
         if !(unseen && apart) && (0..part).contains(&now.saturating_sub(self.at)) {
             return None;
         }
-        let ripe = self.ripe(now, window);
+        let ripe = self.cutoff(now, window);
         let mut marks = self.marks.clone();
         marks.retain(|(place, _)| *place >= ripe);
         if unseen && apart {
@@ -108,7 +108,7 @@ pub(crate) fn ripe(state: &State, now: i64, window: Duration) -> u64 {
     if window.is_zero() {
         return u64::MAX;
     }
-    Checkpoints::read(state).ripe(now, millis(window))
+    Checkpoints::read(state).cutoff(now, millis(window))
 }
 
 /// The window of one term.
@@ -137,19 +137,19 @@ impl Window {
     }
 
     /// A snapshot for a concurrent dry run.
-    pub(crate) fn still(&self) -> Self {
+    pub(crate) fn snapshot(&self) -> Self {
         let window = Self::new(self.length);
-        window.ripe.store(self.ripe(), Ordering::Relaxed);
+        window.ripe.store(self.cutoff(), Ordering::Relaxed);
         window
     }
 
     /// The sequence number below which marks have left the window.
-    pub(crate) fn ripe(&self) -> u64 {
+    pub(crate) fn cutoff(&self) -> u64 {
         self.ripe.load(Ordering::Relaxed)
     }
 
     /// Recomputes the cutoff at database time `now`.
-    pub(crate) fn look(&self, state: &State, now: i64) {
+    pub(crate) fn update(&self, state: &State, now: i64) {
         self.ripe
             .store(ripe(state, now, self.length), Ordering::Relaxed);
     }
@@ -171,7 +171,7 @@ impl Window {
     /// Records a checkpoint and advances the cutoff. Does no I/O if the window is disabled
     /// or no mark is waiting.
     pub(super) async fn refresh(&self, backend: &impl Backend) -> Result<(), BackendError> {
-        let ripe = self.ripe();
+        let ripe = self.cutoff();
         if ripe == u64::MAX {
             return Ok(());
         }
@@ -183,7 +183,7 @@ impl Window {
         // Read the marks before the time, so that they all existed at that time.
         let view = backend.fresh().await?;
         let now = backend.now().await?.0;
-        self.look(&view.state, now);
+        self.update(&view.state, now);
         let next = view.state.next_mark_seq();
         let seen = Checkpoints::read(&view.state).after(next, now, millis(self.length));
         if let Some(seen) = seen {
@@ -242,7 +242,7 @@ mod tests {
                     }
                     Step::LinkState { stale } => {
                         let now = real + offset;
-                        let ripe = kept.ripe(now, WINDOW);
+                        let ripe = kept.cutoff(now, WINDOW);
                         for &at in came.iter().take(ripe as usize) {
                             let leapt = leaps.iter().filter(|leap| **leap >= at).count() as i64;
                             prop_assert!(real - at >= WINDOW - leapt * (WINDOW / 4));
@@ -259,21 +259,21 @@ mod tests {
     }
 
     #[test]
-    fn a_mark_goes_within_a_part_of_its_age() {
+    fn a_mark_is_released_soon_after_its_window() {
         let mut seen = Checkpoints::default();
         let start = 1_800_000_000_000;
         let part = WINDOW / INTERVALS;
         // Add one mark per step and refresh every half interval.
         for step in 0..1000 {
             let now = start + step * part / 2;
-            let ripe = seen.ripe(now, WINDOW) as i64;
+            let ripe = seen.cutoff(now, WINDOW) as i64;
             let oldest = step - ripe;
             assert!(oldest * part / 2 <= WINDOW + 3 * part, "{step}: {oldest}");
             if let Some(new) = seen.after(step as u64 + 1, now, WINDOW) {
                 seen = new;
             }
         }
-        assert!(seen.ripe(start + 1000 * part / 2, WINDOW) > 0);
+        assert!(seen.cutoff(start + 1000 * part / 2, WINDOW) > 0);
         // Nothing changed, so nothing is written.
         let idle = seen.after(1000, seen.at, WINDOW);
         assert_eq!(idle, None);
@@ -282,7 +282,7 @@ mod tests {
     #[test]
     fn without_a_window_every_mark_may_go_and_nothing_is_read() {
         assert_eq!(ripe(&State::new(), 0, Duration::ZERO), u64::MAX);
-        assert_eq!(Window::default().ripe(), u64::MAX);
-        assert_eq!(Window::new(Duration::from_secs(1)).ripe(), 0);
+        assert_eq!(Window::default().cutoff(), u64::MAX);
+        assert_eq!(Window::new(Duration::from_secs(1)).cutoff(), 0);
     }
 }

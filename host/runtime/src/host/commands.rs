@@ -30,7 +30,7 @@ impl<B: Backend> PluginHost<B> {
     }
 
     pub(super) async fn put(&mut self, entries: Vec<Put>, if_absent: bool) -> Call<Vec<Answer>> {
-        let (keys, room, state) = (&self.keys, &mut self.room, &self.view.state);
+        let (keys, quota, state) = (&self.keys, &mut self.quota, &self.view.state);
         let prefixes = keys.prefixes();
         let mut judge = |key: &str, value: &[u8]| {
             keys.check(key)?;
@@ -38,7 +38,7 @@ impl<B: Backend> PluginHost<B> {
             if if_absent && state.kv_get(key).is_some() {
                 return Ok(());
             }
-            room.take(state, &prefixes, key, Some(value))
+            quota.take(state, &prefixes, key, Some(value))
         };
         let judged = entries
             .into_iter()
@@ -53,12 +53,12 @@ impl<B: Backend> PluginHost<B> {
     }
 
     pub(super) async fn remove(&mut self, keys: Vec<String>) -> Call<Vec<Answer>> {
-        let (rule, room, state) = (&self.keys, &mut self.room, &self.view.state);
+        let (rule, quota, state) = (&self.keys, &mut self.quota, &self.view.state);
         let prefixes = rule.prefixes();
         let mut judge = |key: &str| {
             rule.check(key)?;
             spare_picomq_key(state, key)?;
-            room.take(state, &prefixes, key, None)
+            quota.take(state, &prefixes, key, None)
         };
         let judged = keys
             .into_iter()

@@ -32,7 +32,7 @@ use self::names::StreamNames;
 pub(crate) use self::quota::KvQuota;
 use crate::backend::{Backend, BackendError};
 use crate::guard::{Guards, Item, KeyRule};
-use crate::host::notes::Notes;
+use crate::host::notes::TickRecorder;
 
 /// The host for one tick of one plugin.
 #[derive(Debug)]
@@ -46,7 +46,7 @@ pub(crate) struct PluginHost<B> {
     pub(crate) now: i64,
     pub(crate) keys: KeyRule,
     /// The plugin's key-value quota.
-    pub(crate) room: KvQuota,
+    pub(crate) quota: KvQuota,
     /// The stream names in `view`, built on first use.
     pub(crate) names: OnceLock<StreamNames>,
     /// When this tick stops sending trims to PicoMQ. Set by the first one.
@@ -56,7 +56,7 @@ pub(crate) struct PluginHost<B> {
     /// Whether the tick advanced a multi-tick operation.
     pub(crate) advanced: Arc<AtomicBool>,
     /// Log lines and call results for the run history.
-    pub(crate) notes: Arc<Notes>,
+    pub(crate) notes: Arc<TickRecorder>,
 }
 
 impl<B: Backend> PluginHost<B> {
@@ -153,7 +153,7 @@ impl<B: Backend + std::fmt::Debug> Host for PluginHost<B> {
 
     fn destroyed(&mut self, after: Option<u64>, limit: usize) -> Vec<Mark> {
         let left_out = self.guards.hidden_marks(&self.view.state);
-        let until = self.guards.window.ripe();
+        let until = self.guards.window.cutoff();
         view::destroyed(&self.view.state, (after, until), limit, left_out)
     }
 

@@ -28,21 +28,21 @@ type Commands = BTreeMap<&'static str, BTreeMap<&'static str, u64>>;
 
 /// The record of one or more consecutive ticks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Noted {
+pub(crate) struct TickRecord {
     lines: VecDeque<Line>,
     left_out: u64,
     answers: BTreeMap<&'static str, u64>,
     commands: Commands,
     deletions: BTreeMap<&'static str, u64>,
     /// Store reads by call and outcome. Used only for metrics.
-    looks: BTreeMap<(&'static str, &'static str), u64>,
+    reads: BTreeMap<(&'static str, &'static str), u64>,
     /// Inclusive object id ranges by delete outcome.
     objects: BTreeMap<&'static str, Vec<(u64, u64)>>,
     /// The number of objects that did not fit in `objects`.
     unlisted: u64,
 }
 
-impl Noted {
+impl TickRecord {
     fn line(&mut self, line: Line) {
         if self.lines.len() >= LINES {
             self.lines.pop_front();
@@ -52,11 +52,11 @@ impl Noted {
     }
 
     fn objects(&mut self, outcome: &'static str, (first, last): (u64, u64)) {
-        let room = self.objects.values().map(Vec::len).sum::<usize>() < RANGES;
+        let fits = self.objects.values().map(Vec::len).sum::<usize>() < RANGES;
         let ranges = self.objects.entry(outcome).or_default();
         match ranges.last_mut() {
             Some(range) if range.1.checked_add(1) == Some(first) => range.1 = last,
-            _ if room => ranges.push((first, last)),
+            _ if fits => ranges.push((first, last)),
             _ => self.unlisted += last - first + 1,
         }
     }
@@ -81,8 +81,8 @@ impl Noted {
                 *into.entry(answer).or_default() += count;
             }
         }
-        for (&look, count) in &more.looks {
-            *self.looks.entry(look).or_default() += count;
+        for (&read, count) in &more.reads {
+            *self.reads.entry(read).or_default() += count;
         }
         self.unlisted += more.unlisted;
         for (&outcome, ranges) in &more.objects {
@@ -93,13 +93,13 @@ impl Noted {
     }
 
     /// Store reads as call, outcome and count.
-    pub(crate) fn looks(&self) -> impl Iterator<Item = (&'static str, &'static str, u64)> {
-        let looks = self.looks.iter();
-        looks.map(|(&(call, outcome), &count)| (call, outcome, count))
+    pub(crate) fn reads(&self) -> impl Iterator<Item = (&'static str, &'static str, u64)> {
+        let reads = self.reads.iter();
+        reads.map(|(&(call, outcome), &count)| (call, outcome, count))
     }
 
     /// Adds the record to a run's detail JSON.
-    pub(crate) fn tell(&self, detail: &mut Value) {
+    pub(crate) fn write_detail(&self, detail: &mut Value) {
         detail["answers"] = json!(self.answers);
         detail["commands"] = json!(self.commands);
         detail["deletions"] = json!(self.deletions);
@@ -116,10 +116,10 @@ impl Noted {
 
 /// Collects the record of a running tick.
 #[derive(Debug, Default)]
-pub(crate) struct Notes(Mutex<Noted>);
+pub(crate) struct TickRecorder(Mutex<TickRecord>);
 
-impl Notes {
-    fn noted(&self) -> MutexGuard<'_, Noted> {
+impl TickRecorder {
+    fn noted(&self) -> MutexGuard<'_, TickRecord> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -138,8 +138,8 @@ impl Notes {
     }
 
     /// Records the outcome of a store read.
-    pub(crate) fn look(&self, call: &'static str, outcome: &'static str) {
-        *self.noted().looks.entry((call, outcome)).or_default() += 1;
+    pub(crate) fn read(&self, call: &'static str, outcome: &'static str) {
+        *self.noted().reads.entry((call, outcome)).or_default() += 1;
     }
 
     /// Records the outcome of a delete.
@@ -150,7 +150,7 @@ impl Notes {
     }
 
     /// Takes the record, leaving it empty.
-    pub(crate) fn take(&self) -> Noted {
+    pub(crate) fn take(&self) -> TickRecord {
         std::mem::take(&mut *self.noted())
     }
 }
@@ -161,24 +161,24 @@ mod tests {
 
     #[test]
     fn the_last_lines_are_kept_and_the_rest_is_counted() {
-        let notes = Notes::default();
+        let notes = TickRecorder::default();
         for at in 0..30 {
             notes.line(at, "info", &"x".repeat(1000));
         }
         notes.answer("PutKv", "applied");
         let mut sum = notes.take();
-        assert_eq!(notes.take(), Noted::default());
+        assert_eq!(notes.take(), TickRecord::default());
         notes.line(99, "error", "the last");
         notes.answer("PutKv", "applied");
         notes.deletion(7, "absent");
         for outcome in ["failed", "found", "failed"] {
-            notes.look("head", outcome);
+            notes.read("head", outcome);
         }
         sum.add(&notes.take());
-        let looks: Vec<_> = sum.looks().collect();
-        assert_eq!(looks, [("head", "failed", 2), ("head", "found", 1)]);
+        let reads: Vec<_> = sum.reads().collect();
+        assert_eq!(reads, [("head", "failed", 2), ("head", "found", 1)]);
         let mut detail = json!({});
-        sum.tell(&mut detail);
+        sum.write_detail(&mut detail);
         let log = detail["log"].as_array().expect("a list");
         assert_eq!(log.len(), LINES);
         assert_eq!(
@@ -195,7 +195,7 @@ mod tests {
 
     #[test]
     fn objects_are_kept_as_ranges_and_no_more_than_fit() {
-        let notes = Notes::default();
+        let notes = TickRecorder::default();
         for id in 10..5000 {
             notes.deletion(id, "deleted");
         }
@@ -206,7 +206,7 @@ mod tests {
         }
         sum.add(&notes.take());
         let mut detail = json!({});
-        sum.tell(&mut detail);
+        sum.write_detail(&mut detail);
         assert_eq!(detail["objects"]["deleted"], json!([[10, 5000]]));
         let absent = detail["objects"]["absent"].as_array().expect("a list");
         assert_eq!(absent.len(), RANGES - 1);

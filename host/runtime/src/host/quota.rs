@@ -87,10 +87,10 @@ mod tests {
     fn only_what_grows_beyond_the_limit_is_refused() {
         // 5 + 45 bytes of its own; another's do not count.
         let state = state(&[("own/a", 45), ("other", 1000)]);
-        let mut room = KvQuota::new(100);
+        let mut quota = KvQuota::new(100);
         let mut take = |key: &str, length: usize| {
             let value = vec![0; length];
-            let taken = room.take(&state, OWN, key, Some(&value));
+            let taken = quota.take(&state, OWN, key, Some(&value));
             taken.map_err(|text| assert!(text.contains("`kv-bytes`"), "{text}"))
         };
         assert_eq!(take("own/b", 45), Ok(()));
@@ -100,17 +100,17 @@ mod tests {
         assert_eq!(take("own/a", 35), Ok(()));
         assert_eq!(take("own/c", 5), Ok(()));
         assert_eq!(take("own/c", 6), Err(()));
-        assert_eq!(room.take(&state, OWN, "own/b", None), Ok(()));
-        assert_eq!(room.take(&state, OWN, "own/d", Some(&[0; 45])), Ok(()));
-        assert!(room.take(&state, OWN, "own/d", Some(&[0; 46])).is_err());
+        assert_eq!(quota.take(&state, OWN, "own/b", None), Ok(()));
+        assert_eq!(quota.take(&state, OWN, "own/d", Some(&[0; 45])), Ok(()));
+        assert!(quota.take(&state, OWN, "own/d", Some(&[0; 46])).is_err());
     }
 
     #[test]
-    fn what_is_too_much_already_may_shrink() {
+    fn usage_over_the_quota_can_shrink() {
         let state = state(&[("own/a", 1000)]);
-        let mut room = KvQuota::new(100);
-        assert!(room.take(&state, OWN, "own/b", Some(b"")).is_err());
-        assert_eq!(room.take(&state, OWN, "own/a", Some(&[0; 900])), Ok(()));
-        assert!(room.take(&state, OWN, "own/a", Some(&[0; 901])).is_err());
+        let mut quota = KvQuota::new(100);
+        assert!(quota.take(&state, OWN, "own/b", Some(b"")).is_err());
+        assert_eq!(quota.take(&state, OWN, "own/a", Some(&[0; 900])), Ok(()));
+        assert!(quota.take(&state, OWN, "own/a", Some(&[0; 901])).is_err());
     }
 }

@@ -76,8 +76,8 @@ impl<B: Backend> PluginHost<B> {
         let page = self
             .tracked(async move {
                 guards.authority()?;
-                let look = listed(&guards.backend, &prefix, after, limit);
-                guards.read_store(look).await
+                let read = listed(&guards.backend, &prefix, after, limit);
+                guards.read_store(read).await
             })
             .await?;
         Ok(page.and_then(|page| {
@@ -94,8 +94,8 @@ impl<B: Backend> PluginHost<B> {
                 if guards.backend.gone(ObjectId(id)) {
                     return Ok(Ok(None));
                 }
-                let look = guards.backend.store().head(id);
-                let found = guards.read_store(look).await?;
+                let read = guards.backend.store().head(id);
+                let found = guards.read_store(read).await?;
                 let earlier = || guards.backend.destroyed_since(ObjectId(id));
                 Ok(found.map(|found| found.or_else(earlier)))
             })
@@ -116,8 +116,8 @@ impl<B: Backend> PluginHost<B> {
                 if guards.backend.gone(ObjectId(id)) {
                     return Ok(Ok(None));
                 }
-                let look = guards.backend.store().read(id, offset, length);
-                guards.read_store(look).await
+                let read = guards.backend.store().read(id, offset, length);
+                guards.read_store(read).await
             })
             .await?;
         Ok(
@@ -137,7 +137,7 @@ impl<B: Backend> PluginHost<B> {
             Ok(None) => "absent",
             Err(_) => "failed",
         };
-        self.notes.look(call, outcome);
+        self.notes.read(call, outcome);
         answer.map_err(|error| HostError::Unavailable(error.to_string()))
     }
 }

@@ -16,7 +16,7 @@ use crate::backend::{ClockGuard, Live, fence};
 use crate::control::hold::{self, LostHolds};
 use crate::control::parked::ParkedIndex;
 use crate::control::stop_file::{self, StopList};
-use crate::guard::{DeferredDeletes, Guards, StoreTrust, Tries, Window};
+use crate::guard::{DeferredDeletes, Guards, RetryPolicy, StoreTrust, Window};
 use crate::model::entropy::Entropy;
 use crate::model::options::RuntimeOptions;
 use crate::model::schedule::FailurePolicy;
@@ -91,7 +91,7 @@ impl NodeContext {
         deps: Dependencies,
         leases: LeaseState,
         set: PluginSet,
-        tries: Tries,
+        tries: RetryPolicy,
     ) -> Arc<Self> {
         Arc::new(Self {
             plugins: Plugins::new(&deps, set),
@@ -111,7 +111,7 @@ impl NodeContext {
     pub(crate) fn store_suspect(&self) -> Option<String> {
         let view = self.deps.log.view();
         self.leases
-            .find_in_terms(|guards| guards.doubt(&view.state))
+            .find_in_terms(|guards| guards.store_problem(&view.state))
             .or_else(|| self.store_health.problem())
     }
 

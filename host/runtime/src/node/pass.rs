@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::backend::{BackendError, Live};
 use crate::control::lease_history::record;
-use crate::guard::{Guards, keep};
+use crate::guard::{Guards, update_parked};
 use crate::model::error::RuntimeError;
 use crate::model::report::{Outcome, PassTotals};
 use crate::node::context::NodeContext;
@@ -199,7 +199,10 @@ async fn lead(
             stop,
         }
     };
-    if let Err(error) = keep(guards).await.and(guards.keep_stays().await) {
+    if let Err(error) = update_parked(guards)
+        .await
+        .and(guards.refresh_retention().await)
+    {
         match error {
             BackendError::LeaseLost if stop.is_cancelled() => return Err(RuntimeError::Stopped),
             BackendError::LeaseLost => return Err(RuntimeError::LeaseLost),
@@ -256,7 +259,7 @@ async fn lead(
             Some(("orphans".to_owned(), text))
         }))
         .collect();
-    let store_suspect = guards.doubt(&view.state);
+    let store_suspect = guards.store_problem(&view.state);
     let nothing = left.parked.is_empty()
         && left.conflicts.is_empty()
         && left.failed.is_empty()

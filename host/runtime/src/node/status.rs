@@ -214,7 +214,7 @@ impl<'a> StatusBuilder<'a> {
                     (&mut status.backlog.parked, &mut status.parked)
                 }
                 DeferReason::Conflict(_) => (&mut status.backlog.conflicts, &mut status.conflicts),
-                DeferReason::Failed(_) | DeferReason::Held(_) => {
+                DeferReason::Failed(_) | DeferReason::Blocked(_) => {
                     (&mut status.backlog.backed_off, &mut status.failing)
                 }
             };

@@ -12,7 +12,7 @@ use super::{Plan, PlanTotals, PlannedOrphan, PlannedOrphans, PlannedTicks};
 use crate::backend::services::Services;
 use crate::backend::{Backend as _, ClockGuard, DatabaseTime, Dry};
 use crate::control::stop_file;
-use crate::guard::{DeferredDeletes, Guards, StoreTrust, Tries, Window};
+use crate::guard::{DeferredDeletes, Guards, RetryPolicy, StoreTrust, Window};
 use crate::model::entropy::Entropy;
 use crate::model::error::RuntimeError;
 use crate::model::options::RuntimeOptions;
@@ -159,14 +159,14 @@ impl DryRun {
         let until = view.state.next_mark_seq();
         let window = Window::new(options.min_age);
         if jump.is_none() {
-            window.look(&view.state, now.0);
+            window.update(&view.state, now.0);
         }
         let guards = Arc::new(
             Guards::new(
                 Dry::new(view, now, store, clock)
                     .with_catalog(Some(reader.clone()))
                     .with_clock_jump(jump),
-                Arc::new(DeferredDeletes::new(Tries::Once)),
+                Arc::new(DeferredDeletes::new(RetryPolicy::Once)),
                 StoreTrust::new(options.confirm_empty_store),
                 Arc::new(Entropy::new(options.seed)),
             )
@@ -191,7 +191,7 @@ impl DryRun {
         let guards = &self.guards;
         let end = guards.backend.latest();
         let left = left_over(guards, &end.state, self.until);
-        let noted = guards.backend.take_noted();
+        let noted = guards.backend.take_effects();
         let mut plan = Plan {
             index: self.index,
             now: self.now,
@@ -203,7 +203,7 @@ impl DryRun {
             conflicts: left.conflicts,
             refused: left.refused,
             held: left.held,
-            store_suspect: guards.doubt(&end.state),
+            store_suspect: guards.store_problem(&end.state),
             orphans: orphans(guards),
             plugins: result
                 .iter()

@@ -14,8 +14,8 @@ use aedile_state::Command;
 
 use super::tick::tick_seeded;
 use super::{LeaderIdentity, PluginHealthRegistry};
-use crate::backend::{Backend as _, BackendError, Dry, Live, Noted};
-use crate::guard::{DeferredDeletes, Guards, StoreTrust, Tries};
+use crate::backend::{Backend as _, BackendError, Dry, Effects, Live};
+use crate::guard::{DeferredDeletes, Guards, RetryPolicy, StoreTrust};
 use crate::model::schedule::Failure;
 use crate::source::{Canary, LoadedPlugin};
 
@@ -103,7 +103,7 @@ impl Progress {
 pub(crate) struct Actions(BTreeMap<String, u64>);
 
 impl Actions {
-    fn of(noted: Noted) -> Self {
+    fn of(noted: Effects) -> Self {
         let mut actions = Self::default();
         for delete in noted.deletes {
             actions.add(format!("delete {}", delete.key));
@@ -199,7 +199,7 @@ pub(crate) async fn step(
             Box::new(host)
         })
         .await;
-        (ticked, Actions::of(scratch.backend.take_noted()))
+        (ticked, Actions::of(scratch.backend.take_effects()))
     };
     let (ticked, new) = plan(&canary.loaded).await;
     match ticked.end.failure {
@@ -232,13 +232,13 @@ fn scratch(guards: &Guards<Live>, view: &Arc<View>, now: UnixMillis) -> Arc<Guar
     Arc::new(
         Guards::new(
             dry,
-            Arc::new(DeferredDeletes::new(Tries::Once)),
+            Arc::new(DeferredDeletes::new(RetryPolicy::Once)),
             StoreTrust::new(guards.trust.confirmed()),
             guards.entropy.clone(),
         )
         .with_orphans(guards.orphans.options())
         .with_trims(guards.trims.simulated())
-        .with_window(guards.window.still()),
+        .with_window(guards.window.snapshot()),
     )
 }
 

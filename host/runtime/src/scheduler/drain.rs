@@ -51,7 +51,7 @@ pub(crate) async fn drain<B: Backend + std::fmt::Debug>(
         .collect();
     // If the store is refused, only the audit runs. The ticks themselves report an
     // unreachable store.
-    let refused = matches!(guards.in_doubt().await, Ok(true));
+    let refused = matches!(guards.is_store_refused().await, Ok(true));
     let runs = |result: &PluginPass| {
         result.failure.is_none() && (!refused || audit::is_audit(&result.loaded))
     };
@@ -114,11 +114,11 @@ pub(crate) struct Remaining {
 pub(crate) fn left_over<B: Backend>(guards: &Guards<B>, state: &State, until: u64) -> Remaining {
     let mut left_over = Remaining::default();
     // A suspect store is reported once, not for each object.
-    let doubt = guards.trust.doubt().is_some();
+    let doubt = guards.trust.refusal().is_some();
     let aside: std::collections::HashMap<u64, DeferReason> =
-        guards.aside.list().into_iter().collect();
+        guards.deferred.list().into_iter().collect();
     let parked = guards.parked.of(state);
-    let ripe = guards.window.ripe();
+    let ripe = guards.window.cutoff();
     let held = guards.held(state).into_iter();
     let held: std::collections::HashMap<_, _> = held.map(|(id, _, why)| (id, why)).collect();
     for (seq, id, operation) in state.marks_after(None) {
@@ -141,7 +141,7 @@ pub(crate) fn left_over<B: Backend>(guards: &Guards<B>, state: &State, until: u6
             Some(DeferReason::Conflict(text)) => {
                 left_over.conflicts.push(left(id.0, operation, text))
             }
-            Some(why @ (DeferReason::Failed(_) | DeferReason::Held(_))) => {
+            Some(why @ (DeferReason::Failed(_) | DeferReason::Blocked(_))) => {
                 left_over.failed.push(left(id.0, operation, why.text()));
             }
             None if seq < until && !doubt => {

@@ -26,7 +26,7 @@ pub(crate) fn tick(loaded: &LoadedPlugin, ticked: &TickResult) {
     ] {
         metrics::counter!(metric, of(&[])).increment(count);
     }
-    for (call, outcome, count) in ticked.noted.looks() {
+    for (call, outcome, count) in ticked.noted.reads() {
         let labels = of(&[("call", call), ("outcome", outcome)]);
         metrics::counter!("aedile_plugin_storage_looks_total", labels).increment(count);
     }

@@ -10,7 +10,7 @@ use aedile_clock::{BootInstant, SharedClock, UnixMillis};
 use aedile_log::{Log, RunRecord};
 
 use super::{LeaderIdentity, PluginHealthRegistry, TickResult};
-use crate::host::notes::Noted;
+use crate::host::notes::TickRecord;
 use crate::model::error::chain;
 use crate::source::{Canary, LoadedPlugin};
 
@@ -29,7 +29,7 @@ struct Streak {
     effects: u64,
     cpu_ms: u64,
     requests: u64,
-    noted: Noted,
+    noted: TickRecord,
 }
 
 impl Streak {
@@ -104,7 +104,7 @@ impl RunRecorder {
             "peak_memory": ticked.peak_memory,
         "log_dropped": ticked.usage.log_dropped,
         });
-        streak.noted.tell(&mut detail);
+        streak.noted.write_detail(&mut detail);
         if !ticked.asked.is_empty() {
             detail["asked_by"] = ticked.asked.clone().into();
         }

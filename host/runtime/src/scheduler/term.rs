@@ -14,7 +14,7 @@ use super::{LeaderIdentity, PluginHealthRegistry};
 use crate::backend::{Backend as _, BackendError, Live};
 use crate::control::StepDown;
 use crate::control::stop_file::StopList;
-use crate::guard::{Guards, keep};
+use crate::guard::{Guards, update_parked};
 use crate::source::PluginSet;
 
 /// How long a tick may continue after it is asked to stop.
@@ -91,10 +91,10 @@ async fn housekeeping(term: Arc<TermContext>) {
             term.soft.cancel();
             return;
         }
-        let mut kept = term.guards.keep_stays().await;
+        let mut kept = term.guards.refresh_retention().await;
         if lease.is_none() {
             kept = kept.and(record_clock_jump(&term.guards).await);
-            kept = kept.and(keep(&term.guards).await);
+            kept = kept.and(update_parked(&term.guards).await);
         }
         match kept {
             Ok(()) => {}
@@ -110,7 +110,7 @@ async fn housekeeping(term: Arc<TermContext>) {
             () = term.soft.cancelled() => return,
             () = term.guards.backend.authority.ended() => return,
             // A later round retries any failure.
-            _ = term.guards.look_again() => {}
+            _ = term.guards.recheck_blockers() => {}
         }
         tokio::select! {
             biased;

@@ -13,7 +13,7 @@ use tracing::{Instrument as _, Span};
 
 use crate::backend::{Backend, BackendError};
 use crate::guard::{Guards, KeyRule};
-use crate::host::notes::{Noted, Notes};
+use crate::host::notes::{TickRecord, TickRecorder};
 use crate::host::{KvQuota, PluginHost};
 use crate::model::entropy::tick_seed;
 use crate::model::tick::{TickOutcome, describe};
@@ -51,7 +51,7 @@ pub(crate) struct TickResult {
     pub(crate) counters: BTreeMap<String, u64>,
     pub(crate) gauges: BTreeMap<String, f64>,
     /// The tick's log lines and call results.
-    pub(crate) noted: Noted,
+    pub(crate) noted: TickRecord,
 }
 
 impl TickResult {
@@ -82,7 +82,7 @@ impl TickResult {
             peak_memory: 0,
             counters: BTreeMap::new(),
             gauges: BTreeMap::new(),
-            noted: Noted::default(),
+            noted: TickRecord::default(),
         }
     }
 
@@ -176,7 +176,7 @@ async fn untraced<B: Backend + std::fmt::Debug>(
     let (began, started) = (clock.boot(), clock.unix());
     let view = async {
         let view = guards.backend.fresh().await?;
-        guards.look_at_owners(&view.state).await?;
+        guards.load_held_streams(&view.state).await?;
         Ok(view)
     };
     match view.await {
@@ -233,7 +233,7 @@ pub(crate) async fn tick_seeded<B: Backend + std::fmt::Debug>(
     };
     let effects = Arc::new(AtomicU64::new(0));
     let advanced = Arc::new(AtomicBool::new(false));
-    let notes = Arc::new(Notes::default());
+    let notes = Arc::new(TickRecorder::default());
     let name = loaded.name();
     let input = TickInput {
         now: now.0,
@@ -249,7 +249,7 @@ pub(crate) async fn tick_seeded<B: Backend + std::fmt::Debug>(
         view,
         now: now.0,
         keys: KeyRule::new(name, loaded.settings.kv_prefixes.clone()),
-        room: KvQuota::new(loaded.settings.limits.kv_bytes),
+        quota: KvQuota::new(loaded.settings.limits.kv_bytes),
         names: std::sync::OnceLock::new(),
         trim_deadline: std::sync::OnceLock::new(),
         effects: effects.clone(),

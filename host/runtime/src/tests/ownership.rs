@@ -12,8 +12,8 @@ use super::cluster::Cluster;
 use crate::backend::{Backend as _, BackendError, Dry};
 use crate::guard::testing::{NOW, World};
 use crate::guard::{
-    ConfirmStore, DeferredDeletes, Deletion, Guards, Refusal, StoreTrust, Tries, confirm_store,
-    verify_store_with_reader,
+    ConfirmStore, DeferredDeletes, Deletion, Guards, Refusal, RetryPolicy, StoreTrust,
+    confirm_store, verify_store_with_reader,
 };
 use crate::model::entropy::Entropy;
 use crate::{OrphanOptions, Outcome, RuntimeError, RuntimeOptions, StoreVerdict, verify_store};
@@ -109,7 +109,7 @@ impl Site {
         let dry = Dry::new(view, UnixMillis(NOW), store, Arc::new(clock.clone()));
         let guards = Guards::new(
             dry.with_catalog(Some(Arc::new(self.reader().await))),
-            Arc::new(DeferredDeletes::new(Tries::Once)),
+            Arc::new(DeferredDeletes::new(RetryPolicy::Once)),
             StoreTrust::new(false),
             Arc::new(Entropy::new(Some(1))),
         );
@@ -244,7 +244,7 @@ async fn the_sweep_of_a_clone_keeps_uploads_that_production_committed() {
     // Neither probed nor on the first page: only the full listing shows it.
     site.cluster.put(&[ObjectId(0xffff)], b"data");
     let (guards, _) = site.guards().await;
-    assert_eq!(guards.in_doubt().await, Ok(false));
+    assert_eq!(guards.is_store_refused().await, Ok(false));
     let swept = guards.find_orphans("orphans").await;
     assert!(
         matches!(&swept, Err(BackendError::Unavailable(text)) if text.contains("object 65535")),
@@ -258,7 +258,7 @@ async fn the_sweep_of_a_clone_keeps_uploads_that_production_committed() {
         .delete("cleaner", &site.marked)
         .await
         .expect("answers");
-    assert_eq!(guards.backend.take_noted().deletes, []);
+    assert_eq!(guards.backend.take_effects().deletes, []);
 }
 
 #[tokio::test]
@@ -281,8 +281,8 @@ async fn the_verdict_is_renewed_during_a_term() {
     ));
     site.cluster.remove(&[ObjectId(7)]);
     clock.advance(Duration::from_secs(30));
-    guards.look_again().await.expect("inspected");
-    assert_eq!(guards.trust.doubt(), None);
+    guards.recheck_blockers().await.expect("inspected");
+    assert_eq!(guards.trust.refusal(), None);
     assert_eq!(delete(1).await, Deletion::Outcome(DeleteOutcome::Deleted));
 }
 

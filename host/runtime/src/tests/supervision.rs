@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 use super::cluster::{Cluster, KV_TTL, LONG};
 use crate::backend::Live;
 use crate::guard::testing::World;
-use crate::guard::{DeferredDeletes, Guards, StoreTrust, Tries};
+use crate::guard::{DeferredDeletes, Guards, RetryPolicy, StoreTrust};
 use crate::model::entropy::Entropy;
 use crate::source::PluginSet;
 use crate::{Parts, PluginState, Role, Runtime};
@@ -110,7 +110,7 @@ async fn overlapping_leaders_clean_each_mark_once() {
         };
         Guards::new(
             live,
-            Arc::new(DeferredDeletes::new(Tries::Once)),
+            Arc::new(DeferredDeletes::new(RetryPolicy::Once)),
             StoreTrust::new(false),
             Arc::new(Entropy::new(Some(1))),
         )
@@ -168,7 +168,7 @@ async fn past_its_authority_a_holder_sends_nothing() {
             fence: Fence::shared("nobody", 0),
             plugins: Box::new(watch::channel(Arc::<PluginSet>::default()).1),
         },
-        Arc::new(DeferredDeletes::new(Tries::Once)),
+        Arc::new(DeferredDeletes::new(RetryPolicy::Once)),
         StoreTrust::new(false),
         Arc::new(Entropy::new(Some(1))),
     );

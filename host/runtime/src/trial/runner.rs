@@ -12,7 +12,7 @@ use super::{
     CONVERGENCE_TICKS, Divergence, Subject, TestEnvironment, Trial, TrialError, TrialTick,
 };
 use crate::backend::{Backend as _, Dry, World};
-use crate::guard::{DeferredDeletes, Guards, StoreTrust, Tries};
+use crate::guard::{DeferredDeletes, Guards, RetryPolicy, StoreTrust};
 use crate::model::entropy::Entropy;
 use crate::scheduler::{LeaderIdentity, TickResult, left_over, tick_on};
 use crate::source::{GrantSource, LoadedPlugin, load};
@@ -100,7 +100,7 @@ impl<'a> Runner<'a> {
         );
         let guards = Guards::new(
             backend,
-            Arc::new(DeferredDeletes::new(Tries::Once)),
+            Arc::new(DeferredDeletes::new(RetryPolicy::Once)),
             StoreTrust::new(environment.confirm_empty_store),
             Arc::new(Entropy::new(Some(1))),
         );
@@ -254,7 +254,7 @@ impl<'a> Runner<'a> {
     /// Adds the baseline run's results to the report.
     fn report(&self, baseline: &RunResult, until: u64, trial: &mut Trial) {
         let guards = &baseline.guards;
-        let noted = guards.backend.take_noted();
+        let noted = guards.backend.take_effects();
         let state = guards.backend.latest().state.clone();
         let left = left_over(guards, &state, until);
         trial.ticks = baseline.ticks.iter().map(tick_report).collect();
@@ -264,7 +264,7 @@ impl<'a> Runner<'a> {
         trial.expires = noted.expires;
         trial.refused = left.refused;
         trial.refused.extend(left.conflicts);
-        trial.store_suspect = guards.doubt(&state);
+        trial.store_suspect = guards.store_problem(&state);
         trial.failure = baseline.failure.clone();
         let journal = lock(&baseline.journal);
         trial.sent = journal.sent.clone();

@@ -115,7 +115,7 @@ async fn a_refused_request_is_charged_to_no_object() {
 }
 
 #[tokio::test]
-async fn what_is_no_answer_at_all_has_each_tried_alone() {
+async fn a_malformed_response_falls_back_to_single_deletes() {
     for body in [
         "OK",
         "<html/>",
@@ -162,7 +162,7 @@ async fn a_service_that_takes_no_keys_at_all_is_not_asked_for_ever() {
 }
 
 #[tokio::test]
-async fn one_by_one_is_more_at_a_time() {
+async fn single_deletes_use_higher_concurrency() {
     let place = Fixture::with(options(1, 10), |asked| match asked.method {
         Method::POST => Reply::error(501, "NotImplemented"),
         _ => confirm(asked, &[]),
@@ -317,7 +317,7 @@ async fn bytes_that_stay_under_a_marker_are_told() {
 
 /// Several concurrent requests detect the same condition.
 #[tokio::test]
-async fn what_is_found_out_of_a_service_is_said_once() {
+async fn a_detected_limitation_is_logged_once() {
     // A second dispatcher keeps other tests' threads from disabling these call sites.
     let _second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new());
     for (word, status, code) in [

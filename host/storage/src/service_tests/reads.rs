@@ -209,7 +209,7 @@ async fn a_refused_read_says_what_is_wrong() {
 
 /// A HEAD response has no body, and so no error code.
 #[tokio::test]
-async fn a_refused_look_finds_nothing_absent() {
+async fn a_denied_head_does_not_mean_absent() {
     for (status, absent) in [(404, true), (403, false), (400, false)] {
         let place = Fixture::new(move |_| Reply::status(status, ""));
         let found = place.run(place.store.head(1)).await;
@@ -310,7 +310,7 @@ async fn a_listing_that_cannot_go_on_is_refused() {
 }
 
 #[tokio::test]
-async fn what_is_no_listing_is_no_empty_bucket() {
+async fn an_invalid_listing_is_not_an_empty_bucket() {
     let place = Fixture::new(|_| Reply::ok("<html>log in</html>"));
     let error = place.run(place.store.check()).await.unwrap_err();
     assert!(error.to_string().contains("ListBucketResult"), "{error}");
@@ -427,7 +427,7 @@ async fn a_service_without_bulk_deletes_is_found_out_before_anything_is_deleted(
 }
 
 #[tokio::test]
-async fn what_may_not_be_asked_is_unknown() {
+async fn a_denied_probe_is_unknown() {
     let place = Fixture::new(|_| Reply::error(403, "AccessDenied"));
     let probe = place.run(place.store.probe()).await.unwrap();
     let why = || "HTTP 403 AccessDenied".to_owned();

@@ -431,7 +431,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_held_is_named_and_a_slip_is_told() {
+    fn targets_parse_and_typos_get_suggestions() {
         assert_eq!("46".parse(), Ok(Target::Object(ObjectId(46))));
         assert_eq!("object:46".parse(), Ok(Target::Object(ObjectId(46))));
         assert_eq!("stream:7".parse(), Ok(Target::Stream(StreamId(7))));

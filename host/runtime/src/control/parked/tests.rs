@@ -181,7 +181,7 @@ fn a_value_that_cannot_be_read_is_named_left_and_never_written_over() {
 }
 
 #[test]
-fn beyond_the_room_nothing_is_parked_and_it_is_said() {
+fn a_full_parked_list_reports_overflow() {
     let mut world = World::new();
     for number in 0..CHUNKS as u32 - 1 {
         let key = super::chunk_key(number);

@@ -31,7 +31,7 @@ impl<B: Backend> Guards<B> {
             }
         }
         // If this is the wrong store, cleaning would leak the objects in the right one.
-        if let Some(text) = self.trust.doubt() {
+        if let Some(text) = self.trust.refusal() {
             return Ok(vec![Item::Rejected(text); ids.len()]);
         }
         for id in ids.iter().copied().collect::<BTreeSet<_>>() {
@@ -75,7 +75,7 @@ impl<B: Backend> Guards<B> {
                 }
                 if matches!(item, Item::Applied | Item::Redundant) {
                     lock(&self.deletes.deleted).remove(&id);
-                    self.aside.forget(id.0);
+                    self.deferred.forget(id.0);
                 }
                 answers.insert(id, item);
             }

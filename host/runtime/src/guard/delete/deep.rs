@@ -199,7 +199,7 @@ impl<B: Backend> Guards<B> {
                 let deletion = match block {
                     Block::Held(doubt) => {
                         let text = doubt.text.clone();
-                        self.defer(id, DeferReason::Held(doubt));
+                        self.defer(id, DeferReason::Blocked(doubt));
                         Deletion::Refused(Refusal::Parked(text))
                     }
                     Block::Retained(text) => Deletion::Refused(Refusal::Retained(text)),
@@ -321,7 +321,7 @@ impl<B: Backend> Guards<B> {
         }
         if state.mark(part).is_some() {
             lock(&self.deletes.deleted).insert(part);
-            self.aside.forget(part.0);
+            self.deferred.forget(part.0);
         }
     }
 }

@@ -30,7 +30,7 @@ pub(crate) enum DeferReason {
     /// Its mark contradicts the catalog.
     Conflict(String),
     /// The object may be part of an unreadable live composite.
-    Held(UnreadableComposite),
+    Blocked(UnreadableComposite),
     /// The object is marked DeepDelete, but its links cannot be read.
     Unreadable(String),
 }
@@ -40,7 +40,7 @@ impl DeferReason {
     pub(crate) fn text(&self) -> &str {
         match self {
             Self::Failed(text) | Self::Conflict(text) | Self::Unreadable(text) => text,
-            Self::Held(doubt) => &doubt.text,
+            Self::Blocked(doubt) => &doubt.text,
         }
     }
 
@@ -71,9 +71,9 @@ struct Entry {
 
 /// The retry policy for deferred objects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Tries {
+pub(crate) enum RetryPolicy {
     /// Retry on this backoff schedule, then park.
-    OnTheCurve(Retries),
+    Backoff(Retries),
     /// Never retry, as in a single pass.
     Once,
 }
@@ -81,14 +81,14 @@ pub(crate) enum Tries {
 /// Deferred objects and their retry times.
 #[derive(Debug)]
 pub(crate) struct DeferredDeletes {
-    tries: Tries,
+    tries: RetryPolicy,
     entries: Mutex<HashMap<u64, Entry>>,
     /// When the store last deleted something.
     last_success: Mutex<Option<BootInstant>>,
 }
 
 impl DeferredDeletes {
-    pub(crate) fn new(tries: Tries) -> Self {
+    pub(crate) fn new(tries: RetryPolicy) -> Self {
         Self {
             tries,
             entries: Mutex::default(),
@@ -123,16 +123,16 @@ impl DeferredDeletes {
         let store_fails =
             matches!(why, DeferReason::Failed(_)) && last_success.is_none_or(|at| at < since);
         let next = match (self.tries, &why) {
-            (Tries::Once, _) => Next::Never,
-            (Tries::OnTheCurve(_), DeferReason::Held(_)) => {
+            (RetryPolicy::Once, _) => Next::Never,
+            (RetryPolicy::Backoff(_), DeferReason::Blocked(_)) => {
                 Next::At(now + entropy.spread(BLOCKED_DELAY))
             }
-            (Tries::OnTheCurve(backoff), DeferReason::Unreadable(_))
+            (RetryPolicy::Backoff(backoff), DeferReason::Unreadable(_))
                 if tries >= backoff.unreadable =>
             {
                 Next::Due(now)
             }
-            (Tries::OnTheCurve(backoff), _) => match backoff.wait(before) {
+            (RetryPolicy::Backoff(backoff), _) => match backoff.wait(before) {
                 Some(wait) => Next::At(now + entropy.spread(wait)),
                 None if store_fails => Next::At(now + entropy.spread(backoff.longest)),
                 None => Next::Due(now),
@@ -169,7 +169,7 @@ impl DeferredDeletes {
     /// Removes entries whose blocking composite is readable again or no longer live.
     pub(in crate::guard) fn release(&self, in_doubt: impl Fn(ObjectId) -> bool) {
         self.entries().retain(|_, entry| match &entry.why {
-            DeferReason::Held(doubt) => in_doubt(doubt.composite),
+            DeferReason::Blocked(doubt) => in_doubt(doubt.composite),
             _ => true,
         });
     }
@@ -178,7 +178,7 @@ impl DeferredDeletes {
     /// until a chunk is full or one object has waited long enough. The caller sets `since`
     /// from the database clock.
     pub(crate) fn due(&self, now: BootInstant) -> Vec<ParkedObject> {
-        let Tries::OnTheCurve(backoff) = self.tries else {
+        let RetryPolicy::Backoff(backoff) = self.tries else {
             return Vec::new();
         };
         let entries = self.entries();
@@ -207,7 +207,7 @@ impl DeferredDeletes {
 
     /// Schedules another retry for objects that did not fit in the parked list.
     pub(crate) fn reschedule(&self, ids: &[u64], now: BootInstant) {
-        let Tries::OnTheCurve(backoff) = self.tries else {
+        let RetryPolicy::Backoff(backoff) = self.tries else {
             return;
         };
         let mut entries = self.entries();
@@ -265,45 +265,45 @@ mod tests {
     }
 
     fn held(composite: u64) -> DeferReason {
-        DeferReason::Held(UnreadableComposite {
+        DeferReason::Blocked(UnreadableComposite {
             composite: ObjectId(composite),
             text: "a part".to_owned(),
         })
     }
 
     fn backoff() -> DeferredDeletes {
-        DeferredDeletes::new(Tries::OnTheCurve(Retries::default()))
+        DeferredDeletes::new(RetryPolicy::Backoff(Retries::default()))
     }
 
     #[test]
-    fn the_curve_runs_from_a_second_to_an_hour_and_ends() {
+    fn backoff_grows_from_a_second_to_an_hour_then_parks() {
         let entropy = Entropy::new(Some(3));
-        let aside = backoff();
+        let deferred = backoff();
         let gather = Retries::default().gather;
         let mut now = BootInstant::from_boot(Duration::from_secs(100));
         let mut expect = Duration::from_secs(1);
         // 1 s, 2 s, … 2048 s, and once an hour.
         for _ in 0..13 {
-            aside.put(9, failed(), now, &entropy);
-            assert!(aside.is_deferred(9, now));
-            assert!(aside.is_deferred(9, now + expect * 3 / 4 - Duration::from_nanos(1)));
-            assert_eq!(aside.due(now + gather), [], "not at its end yet");
+            deferred.put(9, failed(), now, &entropy);
+            assert!(deferred.is_deferred(9, now));
+            assert!(deferred.is_deferred(9, now + expect * 3 / 4 - Duration::from_nanos(1)));
+            assert_eq!(deferred.due(now + gather), [], "not at its end yet");
             now = now + expect;
-            assert!(!aside.is_deferred(9, now));
+            assert!(!deferred.is_deferred(9, now));
             expect = (expect * 2).min(Duration::from_secs(3600));
         }
         // Other deletes succeeded in the meantime.
-        aside.deleted(8, now);
-        aside.put(9, failed(), now, &entropy);
-        assert!(aside.is_deferred(9, now + Duration::from_secs(1_000_000)));
-        assert_eq!(aside.due(now), [], "others may follow");
-        let due = aside.due(now + gather);
+        deferred.deleted(8, now);
+        deferred.put(9, failed(), now, &entropy);
+        assert!(deferred.is_deferred(9, now + Duration::from_secs(1_000_000)));
+        assert_eq!(deferred.due(now), [], "others may follow");
+        let due = deferred.due(now + gather);
         assert_eq!(
             (due[0].id, due[0].tries, due[0].reason.as_str()),
             (9, 14, "denied")
         );
-        aside.forget(9);
-        assert!(aside.list().is_empty());
+        deferred.forget(9);
+        assert!(deferred.list().is_empty());
     }
 
     /// After an outage or a permissions error, operators should not have to unpark
@@ -311,61 +311,62 @@ mod tests {
     #[test]
     fn nothing_is_parked_for_a_store_that_deletes_nothing() {
         let entropy = Entropy::new(Some(3));
-        let aside = backoff();
+        let deferred = backoff();
         let gather = Retries::default().gather;
         let mut now = BootInstant::from_boot(Duration::from_secs(100));
-        aside.deleted(1, now);
+        deferred.deleted(1, now);
         for _ in 0..100 {
             now = now + Duration::from_secs(3600);
-            aside.put(9, failed(), now, &entropy);
-            assert_eq!(aside.due(now + gather), []);
-            assert!(!aside.is_deferred(9, now + Duration::from_secs(3600 * 5 / 4)));
+            deferred.put(9, failed(), now, &entropy);
+            assert_eq!(deferred.due(now + gather), []);
+            assert!(!deferred.is_deferred(9, now + Duration::from_secs(3600 * 5 / 4)));
         }
-        aside.deleted(2, now);
-        aside.put(9, failed(), now, &entropy);
-        assert_eq!(aside.due(now + gather).len(), 1);
+        deferred.deleted(2, now);
+        deferred.put(9, failed(), now, &entropy);
+        assert_eq!(deferred.due(now + gather).len(), 1);
     }
 
     #[test]
-    fn what_is_not_mended_by_waiting_is_due_after_a_few_tries() {
+    fn unreadable_composites_are_parked_early() {
         let entropy = Entropy::new(Some(3));
-        let aside = backoff();
+        let deferred = backoff();
         let now = BootInstant::from_boot(Duration::ZERO);
         let gather = Retries::default().gather;
         let unreadable = || DeferReason::Unreadable("bad magic".to_owned());
-        aside.put(1, unreadable(), now, &entropy);
-        aside.put(1, unreadable(), now, &entropy);
-        assert_eq!(aside.due(now + gather), []);
-        aside.put(1, unreadable(), now, &entropy);
-        assert_eq!(aside.due(now + gather).len(), 1);
+        deferred.put(1, unreadable(), now, &entropy);
+        deferred.put(1, unreadable(), now, &entropy);
+        assert_eq!(deferred.due(now + gather), []);
+        deferred.put(1, unreadable(), now, &entropy);
+        assert_eq!(deferred.due(now + gather).len(), 1);
         // An object blocked by a composite is never parked.
         for _ in 0..100 {
-            aside.put(2, held(7), now, &entropy);
+            deferred.put(2, held(7), now, &entropy);
         }
-        assert_eq!(aside.due(now + gather).len(), 1);
+        assert_eq!(deferred.due(now + gather).len(), 1);
     }
 
     #[test]
-    fn a_full_chunk_does_not_wait_and_what_finds_no_room_is_tried_on() {
+    fn a_full_chunk_is_parked_at_once_and_overflow_is_retried() {
         let entropy = Entropy::new(Some(3));
-        let aside = DeferredDeletes::new(Tries::OnTheCurve(Retries {
+        let deferred = DeferredDeletes::new(RetryPolicy::Backoff(Retries {
             unreadable: 1,
             ..Retries::default()
         }));
         let now = BootInstant::from_boot(Duration::ZERO);
         for id in 0..CHUNK as u64 {
-            assert_eq!(aside.due(now), []);
-            aside.put(
+            assert_eq!(deferred.due(now), []);
+            deferred.put(
                 id,
                 DeferReason::Unreadable("bad magic".to_owned()),
                 now,
                 &entropy,
             );
         }
-        assert_eq!(aside.due(now).len(), CHUNK);
-        aside.reschedule(&[7], now);
+        assert_eq!(deferred.due(now).len(), CHUNK);
+        deferred.reschedule(&[7], now);
         assert!(
-            aside.is_deferred(7, now) && !aside.is_deferred(7, now + Duration::from_secs(3600))
+            deferred.is_deferred(7, now)
+                && !deferred.is_deferred(7, now + Duration::from_secs(3600))
         );
     }
 
@@ -373,7 +374,7 @@ mod tests {
     fn a_single_pass_tries_once() {
         let entropy = Entropy::new(Some(3));
         let start = BootInstant::from_boot(Duration::ZERO);
-        let once = DeferredDeletes::new(Tries::Once);
+        let once = DeferredDeletes::new(RetryPolicy::Once);
         once.put(1, failed(), start, &entropy);
         assert!(once.is_deferred(1, start + Duration::from_secs(1_000_000)));
     }
@@ -382,18 +383,18 @@ mod tests {
     fn what_was_held_back_is_released_and_what_is_unmarked_forgotten() {
         let entropy = Entropy::new(Some(3));
         let start = BootInstant::from_boot(Duration::ZERO);
-        let aside = backoff();
-        aside.put(1, held(7), start, &entropy);
-        aside.put(2, failed(), start, &entropy);
-        aside.put(3, failed(), start, &entropy);
-        aside.put(4, held(8), start, &entropy);
-        aside.release(|composite| composite == ObjectId(8));
+        let deferred = backoff();
+        deferred.put(1, held(7), start, &entropy);
+        deferred.put(2, failed(), start, &entropy);
+        deferred.put(3, failed(), start, &entropy);
+        deferred.put(4, held(8), start, &entropy);
+        deferred.release(|composite| composite == ObjectId(8));
         assert!(
-            !aside.is_deferred(1, start)
-                && aside.is_deferred(2, start)
-                && aside.is_deferred(4, start)
+            !deferred.is_deferred(1, start)
+                && deferred.is_deferred(2, start)
+                && deferred.is_deferred(4, start)
         );
-        aside.retain(|id| id != 2);
-        assert!(!aside.is_deferred(2, start) && aside.is_deferred(3, start));
+        deferred.retain(|id| id != 2);
+        assert!(!deferred.is_deferred(2, start) && deferred.is_deferred(3, start));
     }
 }

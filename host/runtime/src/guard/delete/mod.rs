@@ -195,7 +195,7 @@ impl<B: Backend> Guards<B> {
         let failed = match &outcome {
             DeleteOutcome::Deleted | DeleteOutcome::Absent => {
                 lock(&self.deletes.deleted).insert(id);
-                self.aside.deleted(id.0, self.boot());
+                self.deferred.deleted(id.0, self.boot());
                 lock(&self.deletes.refused).remove(&id);
                 // Bulk deletes report absent objects as deleted; an earlier HEAD can tell.
                 if outcome == DeleteOutcome::Absent || absent.contains(&id) {
@@ -214,7 +214,7 @@ impl<B: Backend> Guards<B> {
 
     /// Defers an object. Returns whether it is newly deferred.
     fn defer(&self, id: ObjectId, why: DeferReason) -> bool {
-        self.aside.put(id.0, why, self.boot(), &self.entropy)
+        self.deferred.put(id.0, why, self.boot(), &self.entropy)
     }
 
     /// Returns the objects that can be deleted and records a result for each of the others.
@@ -256,7 +256,7 @@ impl<B: Backend> Guards<B> {
                 }
                 Verdict::Held(doubt) => {
                     let text = doubt.text.clone();
-                    self.defer(id, DeferReason::Held(doubt));
+                    self.defer(id, DeferReason::Blocked(doubt));
                     Refusal::Parked(text)
                 }
                 // The store was busy or unreachable, which does not imply damage.

@@ -21,7 +21,7 @@ use tempfile::TempDir;
 use super::Deletion;
 use crate::backend::{Backend, BackendError, Catalog, DatabaseTime, DeleteCandidate};
 use crate::guard::testing::{World, composite_bytes};
-use crate::guard::{DeferredDeletes, Guards, StoreTrust, Tries};
+use crate::guard::{DeferredDeletes, Guards, RetryPolicy, StoreTrust};
 use crate::model::entropy::Entropy;
 use crate::model::lock;
 use crate::model::orphan::Orphan;
@@ -80,7 +80,7 @@ impl Bench {
     fn guards(self: &Arc<Self>) -> Guards<Arc<Self>> {
         Guards::new(
             self.clone(),
-            Arc::new(DeferredDeletes::new(Tries::Once)),
+            Arc::new(DeferredDeletes::new(RetryPolicy::Once)),
             StoreTrust::new(true),
             Arc::new(Entropy::new(Some(1))),
         )
@@ -605,7 +605,7 @@ async fn a_composite_with_a_held_part_stays_whole_and_is_no_failure() {
         .map(|(id, ..)| id)
         .collect();
     assert_eq!(held, [composite]);
-    assert!(guards.aside.list().is_empty(), "it was set aside");
+    assert!(guards.deferred.list().is_empty(), "it was set aside");
     run.release();
     run.settle().await;
     assert!(!run.bench.has(composite) && parts.iter().all(|&part| !run.bench.has(part)));

@@ -14,7 +14,7 @@ use super::ages::noted;
 use crate::backend::{Backend as _, BackendError, Dry};
 use crate::guard::testing::{EPOCH, NODE, NOW, World};
 use crate::guard::{
-    DeferredDeletes, Deletion, Guards, OrphanOptions, Refusal, StoreTrust, SweepStep, Tries,
+    DeferredDeletes, Deletion, Guards, OrphanOptions, Refusal, RetryPolicy, StoreTrust, SweepStep,
 };
 use crate::model::entropy::Entropy;
 use crate::tests::cluster::composite;
@@ -83,7 +83,7 @@ impl Site {
         let store = Store::open(&uri, StoreOptions::default(), clock.clone()).expect("a store");
         Guards::new(
             Dry::new(View { index: 1, state }, UnixMillis(now), store, clock),
-            Arc::new(DeferredDeletes::new(Tries::Once)),
+            Arc::new(DeferredDeletes::new(RetryPolicy::Once)),
             StoreTrust::new(confirmed),
             Arc::new(Entropy::new(Some(1))),
         )
@@ -179,7 +179,7 @@ async fn infino_549_a_commit_after_the_sweep_saves_its_object() {
     assert_eq!(answers[0], Deletion::Outcome(DeleteOutcome::Deleted));
     assert!(conflict(&answers[1]).contains("live"));
     assert_eq!(answers[2], Deletion::Outcome(DeleteOutcome::Deleted));
-    let planned = guards.backend.take_noted().deletes;
+    let planned = guards.backend.take_effects().deletes;
     let planned: Vec<u64> = planned.iter().map(|delete| delete.id).collect();
     assert_eq!(planned, [ids[0].0, ids[2].0]);
 }
@@ -520,7 +520,7 @@ async fn a_long_destroyed_queue_is_looked_at_in_parts_and_then_a_sweep_begins() 
 
 /// Its plugin was disabled, or fails each time.
 #[tokio::test]
-async fn a_sweep_that_nobody_goes_on_with_is_given_up() {
+async fn an_idle_sweep_is_abandoned() {
     let mut site = Site::new();
     site.abandoned(1);
     let guards = site.guards(at_once());

@@ -52,7 +52,7 @@ impl StoreTrust {
     }
 
     /// Why the latest verdict refused the store, if it did.
-    pub(crate) fn doubt(&self) -> Option<String> {
+    pub(crate) fn refusal(&self) -> Option<String> {
         lock(&self.inner).refusal.clone()
     }
 
@@ -113,7 +113,7 @@ impl StoreTrust {
     }
 
     /// Verify the store at the start of a pass; `true` if it is refused.
-    pub(crate) async fn in_doubt(&self, backend: &impl Backend) -> Result<bool, BackendError> {
+    pub(crate) async fn is_refused(&self, backend: &impl Backend) -> Result<bool, BackendError> {
         let view = backend.fresh().await?;
         let evidence = self.inspect_store(backend, &view.state, &[]).await?;
         // A pass that has nothing to delete does not need the objects.
@@ -127,7 +127,7 @@ impl StoreTrust {
     /// Inspect a refused store again once the verdict has expired, so that the
     /// refusal also ends when no plugin asks for a delete.
     pub(crate) async fn review_refusal(&self, backend: &impl Backend) -> Result<(), BackendError> {
-        if self.doubt().is_none() || self.current(backend.clock().boot()).is_some() {
+        if self.refusal().is_none() || self.current(backend.clock().boot()).is_some() {
             return Ok(());
         }
         // If the store does not answer, the refusal stands for another period.

@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Parts, build_context, close};
 use crate::backend::{Backend as _, BackendError, Live};
-use crate::guard::{Guards, KeyRule, Tries};
+use crate::guard::{Guards, KeyRule, RetryPolicy};
 use crate::host::{KvQuota, PluginHost};
 use crate::model::error::RuntimeError;
 use crate::model::options::RuntimeOptions;
@@ -42,7 +42,7 @@ impl Ticks {
             parts,
             crate::backend::services::Services::default(),
             PluginSet::default(),
-            Tries::Once,
+            RetryPolicy::Once,
         );
         let stop = CancellationToken::new();
         match AcquiredTerm::begin(&context, &keeper, Some(wait), &stop).await {
@@ -80,7 +80,7 @@ impl Ticks {
             view,
             now,
             keys: KeyRule::new(plugin, Vec::new()),
-            room: KvQuota::new(aedile_engine::Limits::default().kv_bytes),
+            quota: KvQuota::new(aedile_engine::Limits::default().kv_bytes),
             names: std::sync::OnceLock::new(),
             trim_deadline: std::sync::OnceLock::new(),
             effects: Arc::default(),

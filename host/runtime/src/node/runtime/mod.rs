@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 use crate::backend::services::Services;
 use crate::control::compat::LeasePolicy;
 use crate::control::stop_file;
-use crate::guard::Tries;
+use crate::guard::RetryPolicy;
 use crate::model::entropy::Entropy;
 use crate::model::error::RuntimeError;
 use crate::model::options::RuntimeOptions;
@@ -87,7 +87,7 @@ impl Runtime {
         };
         let path = options.plugin_dir.clone();
         let log = parts.log.clone();
-        let tries = Tries::OnTheCurve(options.retries);
+        let tries = RetryPolicy::Backoff(options.retries);
         let (context, keeper) = build_context(options, parts, services, set, tries);
         let stop = CancellationToken::new();
         let status = watch::Sender::new(Arc::new(StatusBuilder::new(&context).build()));
@@ -166,7 +166,7 @@ impl Runtime {
                 return Err(error);
             }
         };
-        let (context, keeper) = build_context(options, parts, services, set, Tries::Once);
+        let (context, keeper) = build_context(options, parts, services, set, RetryPolicy::Once);
         let mut election = Election::new(keeper);
         let outcome = crate::node::pass::run(&context, &mut election, wait, &stop).await;
         election.stop(&context).await;
@@ -209,7 +209,7 @@ fn build_context(
     parts: Parts,
     services: Services,
     set: PluginSet,
-    tries: Tries,
+    tries: RetryPolicy,
 ) -> (Arc<NodeContext>, Keeper) {
     let deps = Dependencies {
         entropy: Arc::new(Entropy::new(options.seed)),
