@@ -232,7 +232,7 @@ fn a_record_becomes_what_the_plugin_runs_with() {
     let mistakes: [(Change, &str); 7] = [
         (
             |record| record.grants.push("network".to_owned()),
-            "`grants`: `network` is no grant",
+            "`grants`: `network` is not a grant",
         ),
         (
             |record| record.kv_prefixes.push("aedile/plugin/".to_owned()),
