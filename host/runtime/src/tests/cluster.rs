@@ -19,11 +19,7 @@ use crate::{
     RuntimeOptions, Status,
 };
 
-pub(super) const CLEANER: &[u8] = include_bytes!("../../../builtins/modules/cleaner.wasm");
-pub(super) const EXPIRY: &[u8] = include_bytes!("../../../builtins/modules/expiry.wasm");
-pub(super) const SCRUB: &[u8] = include_bytes!("../../../builtins/modules/scrub.wasm");
-pub(crate) const KV_TTL: &[u8] = include_bytes!("../../../builtins/modules/kv_ttl.wasm");
-pub(super) const KV_TTL_NEXT: &[u8] = include_bytes!("../../../builtins/modules/kv_ttl_next.wasm");
+pub(crate) use aedile_builtins::{CLEANER, EXPIRY, KV_TTL, KV_TTL_NEXT, SCRUB};
 
 /// Timeout for waits, generous enough for a loaded machine.
 pub(super) const LONG: Duration = Duration::from_secs(60);
