@@ -29,6 +29,8 @@ struct FileFingerprint {
     length: u64,
     modified: Option<std::time::SystemTime>,
     inode: u64,
+    /// The inode's change time. Unlike `modified`, tools such as `cp -p` cannot preserve it.
+    changed: (i64, i64),
 }
 
 /// Fingerprints of a module, its settings and its signature.
@@ -374,13 +376,17 @@ fn stamp(module: &Path) -> io::Result<PluginFingerprint> {
 fn fingerprint(path: &Path) -> io::Result<FileFingerprint> {
     let metadata = std::fs::metadata(path)?;
     #[cfg(unix)]
-    let inode = std::os::unix::fs::MetadataExt::ino(&metadata);
+    let (inode, changed) = {
+        use std::os::unix::fs::MetadataExt as _;
+        (metadata.ino(), (metadata.ctime(), metadata.ctime_nsec()))
+    };
     #[cfg(not(unix))]
-    let inode = 0;
+    let (inode, changed) = (0, (0, 0));
     Ok(FileFingerprint {
         length: metadata.len(),
         modified: metadata.modified().ok(),
         inode,
+        changed,
     })
 }
 
