@@ -2,12 +2,13 @@
 
 use aedile_clock::SharedClock;
 use aedile_log::Log;
+use aedile_runtime::PluginSettings;
 use aedile_runtime::control::{
     self, Action, ChangeError, ControlError, Current, Record, WriteOutcome,
 };
 
 use crate::report::added_destructive;
-use crate::{Author, Conflict, Edit, Error, Outcome, Report};
+use crate::{Author, Conflict, Edit, Error, Outcome, Report, local};
 
 /// Checks the syntax of a plugin name.
 ///
@@ -63,7 +64,20 @@ impl<'a> Editor<'a> {
     /// # Errors
     /// The plugin is unknown or disabled, or the request cannot be written.
     pub async fn request_tick(&self, clock: &SharedClock) -> Result<i64, Error> {
-        let current = self.current()?;
+        let mut current = self.current()?;
+        let deployed = current.previous > 0 && current.removed.is_none();
+        let runs_locally = match &current.record {
+            Some(record) if deployed || record.enabled => false,
+            Some(_) => local::is_enabled(self.log, self.name).await?,
+            None => local::discover(self.log, clock, self.name).await?,
+        };
+        if runs_locally {
+            // The nodes have its settings; a request needs to know only that it is enabled.
+            current.record = Some(control::builtin_record(
+                PluginSettings::default(),
+                Vec::new(),
+            ));
+        }
         existing(&current, self.name)?;
         Ok(control::ask_for_tick(self.log, clock, &current, self.name, &self.author.who).await?)
     }

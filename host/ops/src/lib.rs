@@ -23,6 +23,7 @@ mod deploy;
 mod edit;
 mod error;
 pub mod format;
+mod local;
 mod report;
 mod request;
 pub mod review;
