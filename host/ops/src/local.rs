@@ -47,7 +47,7 @@ fn find(nodes: &[NodeRecord], name: &str) -> Result<bool, ChangeError> {
     if let Some(owner) = nodes.iter().find(enabled) {
         let shared = plugin(&owner.status, name).is_some_and(|plugin| plugin["lease"].is_null());
         // A crashed leader looks live until its heartbeat expires.
-        let leaders = nodes.iter().filter(|node| node.status["role"] == "leader");
+        let leaders = nodes.iter().filter(|node| node.status["role"] == "holder");
         return match leaders.max_by_key(|node| node.status["epoch"].as_u64()) {
             Some(leader) if shared && !enabled(&leader) => refuse(format!(
                 "is enabled on node {}, but not on the leader, {}; add it there",
