@@ -1,5 +1,7 @@
 //! The engine shared by all plugins.
 
+mod flight;
+
 use std::fmt;
 use std::io;
 use std::sync::Arc;
@@ -8,6 +10,7 @@ use aedile_clock::SharedClock;
 use tokio::sync::Semaphore;
 use wasmtime::component::{HasSelf, Linker};
 
+use self::flight::SingleFlight;
 use crate::background::Background;
 use crate::bindings::generated::{Plugin as World, PluginPre};
 use crate::cache::{CompiledModule, ModuleCache};
@@ -36,6 +39,8 @@ pub(crate) struct Shared {
     pub(crate) clock: SharedClock,
     compilations: Arc<Semaphore>,
     modules: Arc<ModuleCache>,
+    /// The compilations in progress, by digest.
+    flights: SingleFlight<Result<CompiledModule, LoadError>>,
     /// Limits how many CPU-heavy ticks run at once.
     pub(crate) permits: CpuPermits,
     /// Runs CPU-heavy ticks and compilations.
@@ -86,6 +91,7 @@ impl Engine {
                 clock,
                 compilations: shared.compilations.clone(),
                 modules: shared.modules.clone(),
+                flights: SingleFlight::new(),
                 permits: shared.permits.clone(),
                 background: Background::none(),
             }),
@@ -115,10 +121,16 @@ impl Engine {
                 clock,
                 compilations,
                 modules: Arc::default(),
+                flights: SingleFlight::new(),
                 permits: CpuPermits::new(),
                 background,
             }),
         })
+    }
+
+    /// The options that the engine was created with.
+    pub fn options(&self) -> &EngineOptions {
+        &self.shared.options
     }
 
     /// Validates and describes a module without compiling it.
@@ -135,7 +147,8 @@ impl Engine {
     }
 
     /// Validates, compiles and links a module without running any of its code. Recently
-    /// loaded modules are cached by digest.
+    /// loaded modules are cached by digest, and concurrent loads share one compilation. One that
+    /// times out is cached when it ends.
     ///
     /// # Errors
     /// Fails if [`Engine::inspect`] would, if an import is not in `grants`, or if compiling
@@ -148,46 +161,52 @@ impl Engine {
         let bytes = bytes.into();
         let shared = self.shared.clone();
         let digest = load::digest(&bytes);
-        if let Some(CompiledModule { inspection, pre }) = shared.modules.get(&digest) {
-            inspection.check_grants(grants)?;
-            return Ok(Plugin::new(shared, inspection, pre));
-        }
-        let grants = grants.clone();
         let limit = shared.options.compile_timeout;
-        let compile = async {
-            let permit = shared
-                .compilations
-                .clone()
-                .acquire_owned()
+        let CompiledModule { inspection, pre } = match shared.modules.get(&digest) {
+            Some(cached) => cached,
+            None => shared
+                .clock
+                .timeout(limit, compile(&shared, bytes, digest, grants.clone()))
                 .await
-                .expect("the semaphore is never closed");
-            let shared = shared.clone();
-            let task = shared.background.compile({
-                let shared = shared.clone();
-                move || {
-                    // A compilation that times out keeps running, so it keeps its permit.
-                    let _permit = permit;
-                    build(&shared, &bytes, digest, &grants)
-                }
-            });
-            match task.await {
-                Ok(built) => built,
-                Err(failed) => Err(LoadError::CompilerPanic {
-                    detail: sanitize(&failed.to_string()),
-                }),
-            }
+                .map_err(|_| LoadError::CompileTimeout { limit })??,
         };
-        let (inspection, pre) = shared
-            .clock
-            .timeout(limit, compile)
-            .await
-            .map_err(|_| LoadError::CompileTimeout { limit })??;
-        shared.modules.insert(CompiledModule {
-            inspection: inspection.clone(),
-            pre: pre.clone(),
-        });
+        inspection.check_grants(grants)?;
         Ok(Plugin::new(shared, inspection, pre))
     }
+}
+
+/// Compiles and caches a module, or waits for the caller that is already doing so.
+async fn compile(
+    shared: &Arc<Shared>,
+    bytes: Arc<[u8]>,
+    digest: String,
+    grants: Grants,
+) -> Result<CompiledModule, LoadError> {
+    let turn = shared.flights.join(&digest).await;
+    if let Some(result) = turn
+        .result()
+        .or_else(|| shared.modules.get(&digest).map(Ok))
+    {
+        return result;
+    }
+    let permit = shared.compilations.clone().acquire_owned().await;
+    let permit = permit.expect("the semaphore is never closed");
+    let task = shared.background.compile({
+        let shared = shared.clone();
+        move || {
+            // A compilation that times out keeps running, so it keeps its permit and turn.
+            let _permit = permit;
+            match build(&shared, &bytes, digest, &grants) {
+                // The next caller may have the grant.
+                Err(error @ LoadError::NotGranted { .. }) => Err(error),
+                built => turn.finish(built.inspect(|module| shared.modules.insert(module.clone()))),
+            }
+        }
+    });
+    task.await.unwrap_or_else(|failed| {
+        let detail = sanitize(&failed.to_string());
+        Err(LoadError::CompilerPanic { detail })
+    })
 }
 
 fn build(
@@ -195,7 +214,7 @@ fn build(
     bytes: &[u8],
     digest: String,
     grants: &Grants,
-) -> Result<(Inspection, PluginPre<Context>), LoadError> {
+) -> Result<CompiledModule, LoadError> {
     let validated = load::validate(bytes, digest, &shared.options)?;
     validated.inspection.check_grants(grants)?;
     let component = wasmtime::component::Component::from_binary(&shared.wasm, &validated.component)
@@ -208,7 +227,8 @@ fn build(
         .instantiate_pre(&component)
         .and_then(PluginPre::new)
         .map_err(|error| load::mismatch(&error))?;
-    Ok((validated.inspection, pre))
+    let inspection = validated.inspection;
+    Ok(CompiledModule { inspection, pre })
 }
 
 fn config(count_fuel: bool) -> wasmtime::Config {

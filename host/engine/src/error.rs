@@ -174,7 +174,7 @@ pub enum LoadError {
     },
     /// Compilation timed out.
     #[error(
-        "compilation timed out after {limit:?}; make the module smaller or raise the compile timeout"
+        "compilation timed out after {limit:?}; make the module smaller or raise `compile-timeout`"
     )]
     CompileTimeout {
         /// The limit.
