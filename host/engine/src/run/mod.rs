@@ -11,6 +11,7 @@ mod meter;
 mod page;
 mod permits;
 mod quota;
+mod uncaught;
 pub(crate) mod wasi;
 
 use std::future::Future;
@@ -142,7 +143,7 @@ async fn run_in_store(
     let stderr = context.finish_output();
     context.slot.release();
     let end = match returned {
-        Ok(Ok(returned)) => Ok(returned),
+        Ok(Ok(returned)) => uncaught::check(returned, context.last_error.as_deref()),
         Ok(Err(error)) => Err(classify(
             &error,
             context.last_error.as_deref(),
