@@ -24,6 +24,7 @@ mod edit;
 mod error;
 pub mod format;
 mod local;
+mod prune;
 mod report;
 mod request;
 pub mod review;

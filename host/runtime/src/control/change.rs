@@ -174,9 +174,10 @@ pub fn prepare_rollback(
         Some(to) => match revision(state, name, to) {
             Some(target) => target.map_err(|damaged| unreadable(name, &damaged))?,
             None => {
+                let first = super::first_number(state, name);
                 return refused(format!(
-                    "`{name}` has no revision {to}; it has 1 to {number} (see `aedile plugin \
-                     history {name}`)"
+                    "`{name}` has no revision {to}; it has {first} to {number} (see `aedile \
+                     plugin history {name}`)"
                 ));
             }
         },

@@ -3,8 +3,8 @@
 //! Plugin revisions are stored in the control range of the replicated key-value map, so
 //! every node learns of a deploy by applying the log. The log has no compare-and-set, so
 //! entries are never overwritten. Each change is one `PutKvIfAbsent` of the next revision,
-//! and the loser of a race is given the winning revision. Revisions are never deleted: they
-//! are the plugin's history.
+//! and the loser of a race is given the winning revision. Revisions are the plugin's
+//! history, and only a [`Prune`] deletes them.
 //!
 //! # Keys below [`PREFIX`]
 //! - `<name>/rev/NNNNNNNNNN`: a [`Record`] as JSON, numbered consecutively from 1. It
@@ -26,8 +26,10 @@ mod freeze;
 pub mod hold;
 pub(crate) mod lease_history;
 pub mod parked;
+mod prune;
 mod read;
 mod record;
+pub(crate) mod rollback;
 mod run_now;
 mod settings;
 mod step_down;
@@ -42,8 +44,10 @@ pub use change::{
     prepare_rollback, unreadable,
 };
 pub use freeze::{freeze, freeze_scope, freezer_for, unfreeze};
-pub use read::{Damage, Damaged, Revision, before, history, latest, names, revision};
+pub use prune::Prune;
+pub use read::{Damage, Damaged, Revision, before, first_number, history, latest, names, revision};
 pub use record::{Action, LimitChanges, ModuleRef, Record, Schedule, StoredModule};
+pub use rollback::is_healthy;
 pub(crate) use run_now::nonce;
 pub use run_now::{RunRequest, ask_for_tick, run_now, run_requests};
 pub use settings::{

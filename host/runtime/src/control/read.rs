@@ -2,7 +2,10 @@
 
 use aedile_state::State;
 
-use super::{PREFIX, Record, VERSION, is_name, revision_key};
+use super::{Action, PREFIX, Record, VERSION, is_name, revision_key};
+
+/// Key prefix of the markers `<name>/NNNNNNNNNN`, below which revisions have been pruned.
+pub(super) const PRUNED_PREFIX: &str = "aedile/plugin-pruned/";
 
 /// One numbered revision of a plugin.
 #[derive(Clone, Debug, PartialEq)]
@@ -68,10 +71,21 @@ pub fn names(state: &State) -> Vec<String> {
     }
 }
 
+/// The number of a plugin's oldest revision: 1, unless its history was pruned.
+pub fn first_number(state: &State, name: &str) -> u64 {
+    let prefix = format!("{PRUNED_PREFIX}{name}/");
+    state
+        .kv_scan(&prefix, None)
+        .filter_map(|(key, _)| key[prefix.len()..].parse().ok())
+        .fold(1, u64::max)
+}
+
 /// All revisions of a plugin, oldest first.
 pub fn history(state: &State, name: &str) -> Vec<Result<Revision, Damaged>> {
+    let first = first_number(state, name);
     state
         .kv_scan(&format!("{PREFIX}{name}/rev/"), None)
+        .filter(|(key, _)| number(name, key).is_none_or(|number| number >= first))
         .map(|(key, value)| read(name, key, value))
         .collect()
 }
@@ -90,7 +104,7 @@ pub fn latest(state: &State, name: &str) -> Option<Result<Revision, Damaged>> {
 pub fn revision(state: &State, name: &str, number: u64) -> Option<Result<Revision, Damaged>> {
     let key = revision_key(name, number);
     let value = state.kv_get(&key)?;
-    Some(read(name, &key, value))
+    (number >= first_number(state, name)).then(|| read(name, &key, value))
 }
 
 /// The default rollback target for revision `number`: the latest earlier revision with
@@ -102,7 +116,12 @@ pub fn before(state: &State, name: &str, number: u64) -> Option<Revision> {
     let current = find(number)?;
     let mut origin = current;
     while let Some(earlier) = origin.record.of.filter(|&of| of < origin.number) {
-        origin = find(earlier)?;
+        origin = match find(earlier) {
+            Some(revision) => revision,
+            None if origin.record.action == Action::Rollback => return None,
+            // Later changes inherit `of`, which may refer to a pruned revision.
+            None => break,
+        };
     }
     all.iter()
         .rev()

@@ -1,9 +1,9 @@
 //! Writes a plugin's next revision.
 
 use aedile_log::{Answer, Log, LogError};
-use aedile_state::{Command, Value};
+use aedile_state::{Command, State, Value};
 
-use super::read::read;
+use super::read::{first_number, read};
 use super::{
     ChangeError, Damaged, MAX_RECORD_BYTES, MAX_REVISION, Record, Revision, is_name, latest,
     revision, revision_key,
@@ -89,6 +89,9 @@ pub async fn write(
         return Err(ControlError::Name(name.escape_debug().to_string()));
     }
     let state = &log.view().state;
+    if let Some(lost) = overtaken(state, name, previous.max(1)) {
+        return Ok(lost);
+    }
     let before = match previous {
         0 => None,
         number => Some(revision(state, name, number).ok_or_else(|| {
@@ -126,6 +129,11 @@ pub async fn write(
         value: value.clone(),
     };
     let answer = log.propose(vec![put]).await?.into_iter().next();
+    if let Some(lost) = overtaken(&log.view().state, name, number) {
+        // Readers ignore the key. If this fails, the next prune deletes it.
+        let _ = log.propose(vec![Command::DeleteKv { key }]).await;
+        return Ok(lost);
+    }
     match answer {
         Some(Answer::Applied(_)) => Ok(WriteOutcome::Written { number }),
         // An earlier attempt succeeded, but its reply was lost.
@@ -140,4 +148,13 @@ pub async fn write(
             _ => "the write was not acknowledged".to_owned(),
         })),
     }
+}
+
+/// The lost race of a change that involves revision `number`, if that has been pruned.
+fn overtaken(state: &State, name: &str, number: u64) -> Option<WriteOutcome> {
+    if number >= first_number(state, name) {
+        return None;
+    }
+    let winner = Box::new(latest(state, name)?);
+    Some(WriteOutcome::Lost { winner })
 }

@@ -8,7 +8,7 @@ use aedile_log::NodeRecord;
 use tokio_util::sync::CancellationToken;
 
 use crate::model::error::chain;
-use crate::model::status::{Role, Status, StopFile};
+use crate::model::status::{Role, Status, StopFile, WantedState};
 use crate::node::context::NodeContext;
 use crate::node::status::StatusBuilder;
 
@@ -44,6 +44,7 @@ struct PluginSummary {
     name: String,
     digest: String,
     healthy: bool,
+    canary_ticks: u32,
     revision: Option<u64>,
     desired: Option<(u64, &'static str)>,
 }
@@ -175,7 +176,11 @@ fn summarize(status: &Status) -> Summary {
     let plugins = status.plugins.iter().map(|plugin| PluginSummary {
         name: plugin.name.clone(),
         digest: plugin.digest.clone(),
-        healthy: plugin.failures == 0,
+        healthy: plugin.error.is_none(),
+        canary_ticks: match plugin.wanted.as_ref().map(|wanted| &wanted.state) {
+            Some(WantedState::Canary { done, .. }) => *done,
+            _ => 0,
+        },
         revision: plugin.revision,
         desired: plugin
             .wanted

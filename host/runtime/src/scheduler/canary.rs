@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use aedile_clock::UnixMillis;
 use aedile_engine::Control;
@@ -22,6 +23,10 @@ use crate::source::{Canary, LoadedPlugin};
 /// Maximum number of differences listed in a summary.
 const MAX_LISTED: usize = 3;
 
+/// A canary fails once it has asked for this many retries in a row that the current version
+/// did not need.
+const MAX_RETRIES: u32 = 5;
+
 /// A canary's progress on this node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Progress {
@@ -30,6 +35,10 @@ pub(crate) struct Progress {
     done: u32,
     differing: u32,
     last: Option<String>,
+    /// Consecutive retries that count against the canary.
+    retries: u32,
+    /// Why the last tick did not advance the count.
+    obstacle: Option<String>,
 }
 
 /// The result of one canary tick.
@@ -49,8 +58,15 @@ pub(crate) enum Step {
     },
     /// The new version failed.
     Failed(String),
-    /// The tick does not count, because the log or the store was unavailable.
-    Inconclusive,
+    /// The tick does not count, for example because the log or the store was unavailable.
+    Inconclusive {
+        /// The explanation, unless the previous tick did not count either.
+        news: Option<String>,
+        /// The delay that the plugin asked for.
+        after: Duration,
+    },
+    /// The term ended or the canary was replaced.
+    Interrupted,
 }
 
 impl Progress {
@@ -71,8 +87,41 @@ impl Progress {
         (self.done, self.differing, self.last.clone())
     }
 
+    /// Why the canary is not advancing, if it is not.
+    pub(crate) fn obstacle(&self) -> Option<String> {
+        self.obstacle.clone()
+    }
+
+    /// Records a failure. It stays in the status if the canary cannot be rolled back.
+    fn failed(&mut self, error: String) -> Step {
+        self.obstacle = Some(format!("canary failed: {error}"));
+        Step::Failed(error)
+    }
+
+    /// Records a retry. `alone` means that the current version did not need one.
+    fn retried(&mut self, reason: &str, after: Duration, alone: bool) -> Step {
+        self.retries = if alone {
+            self.retries.saturating_add(1)
+        } else {
+            0
+        };
+        if self.retries >= MAX_RETRIES {
+            return self.failed(format!(
+                "it asked for {MAX_RETRIES} retries in a row: {reason}"
+            ));
+        }
+        let text = format!("canary tick will be retried: {reason}");
+        let news = self
+            .obstacle
+            .replace(text.clone())
+            .is_none()
+            .then_some(text);
+        Step::Inconclusive { news, after }
+    }
+
     /// Records one comparison.
     fn compared(&mut self, difference: Option<String>) -> Step {
+        (self.retries, self.obstacle) = (0, None);
         self.done = self.done.saturating_add(1);
         if difference.is_some() {
             self.differing = self.differing.saturating_add(1);
@@ -188,8 +237,19 @@ pub(crate) async fn step(
 ) -> Step {
     let backend = &guards.backend;
     let pinned = async { Ok::<_, BackendError>((backend.fresh().await?, backend.now().await?)) };
-    let Ok((view, now)) = pinned.await else {
-        return Step::Inconclusive;
+    let update = |change: &dyn Fn(&mut Progress) -> Step| {
+        // The canary may have been replaced during its tick.
+        let step = health.canary(loaded.name(), |progress| {
+            (progress.revision == canary.revision).then(|| change(progress))
+        });
+        step.flatten().unwrap_or(Step::Interrupted)
+    };
+    let (view, now) = match pinned.await {
+        Ok(pinned) => pinned,
+        Err(BackendError::LeaseLost) => return Step::Interrupted,
+        Err(BackendError::Unavailable(reason)) => {
+            return update(&|progress| progress.retried(&reason, Duration::ZERO, false));
+        }
     };
     let seed = crate::model::entropy::tick_seed(loaded.plugin.digest(), view.index);
     let plan = async |loaded: &LoadedPlugin| {
@@ -202,10 +262,16 @@ pub(crate) async fn step(
         (ticked, Actions::of(scratch.backend.take_effects()))
     };
     let (ticked, new) = plan(&canary.loaded).await;
+    let text = &ticked.end.text;
     match ticked.end.failure {
-        Some(Failure::Reject | Failure::Fault) => return Step::Failed(ticked.end.text),
-        Some(Failure::Retry(_)) => return Step::Inconclusive,
-        None if ticked.end.lost => return Step::Inconclusive,
+        Some(Failure::Reject | Failure::Fault) => {
+            return update(&|progress| progress.failed(text.clone()));
+        }
+        Some(Failure::Retry(after)) => {
+            let alone = !loaded.canary_only && plan(loaded).await.0.end.failure.is_none();
+            return update(&|progress| progress.retried(text, after, alone));
+        }
+        None if ticked.end.lost => return Step::Interrupted,
         None => {}
     }
     let old = if loaded.canary_only {
@@ -214,9 +280,7 @@ pub(crate) async fn step(
         plan(loaded).await.1
     };
     let difference = Actions::difference(&old, &new);
-    health
-        .canary(loaded.name(), |progress| progress.compared(difference))
-        .unwrap_or(Step::Inconclusive)
+    update(&|progress| progress.compared(difference.clone()))
 }
 
 /// Guards for a dry run on `view`, configured like those of the term.

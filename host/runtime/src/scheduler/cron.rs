@@ -6,10 +6,10 @@
 use std::time::Duration;
 
 use aedile_clock::UnixMillis;
-use aedile_log::Answer;
-use aedile_state::{Command, State};
+use aedile_state::State;
 
-use crate::backend::{Backend, BackendError};
+use super::last_run;
+use crate::backend::Backend;
 use crate::control;
 use crate::guard::Guards;
 use crate::model::timetable::Cron;
@@ -51,8 +51,13 @@ pub(crate) fn next(cron: &Cron, done: UnixMillis, now: UnixMillis) -> Option<Nex
     })
 }
 
-/// The later of a plugin's last completed run and its deploy time, if either is known.
-pub(crate) fn done(state: &State, name: &str, revision: Option<u64>) -> Option<UnixMillis> {
+/// The later of a plugin's last completed run and its deploy time, if either is plausible.
+pub(crate) fn done(
+    state: &State,
+    name: &str,
+    revision: Option<u64>,
+    now: UnixMillis,
+) -> Option<UnixMillis> {
     let noted = state
         .kv_get(&format!("{DONE_PREFIX}{name}"))
         .and_then(|value| std::str::from_utf8(value).ok()?.parse().ok());
@@ -60,30 +65,15 @@ pub(crate) fn done(state: &State, name: &str, revision: Option<u64>) -> Option<U
         .and_then(|number| control::revision(state, name, number)?.ok())
         .map(|revision| revision.record.at_ms);
     // A new schedule does not make up for times before it was set.
-    noted.max(deployed).map(UnixMillis)
+    let times = [noted, deployed].into_iter().flatten().map(UnixMillis);
+    times
+        .filter(|time| last_run::is_plausible(*time, now))
+        .max()
 }
 
 /// Records that the runs up to `done` are complete.
 pub(crate) async fn note<B: Backend>(guards: &Guards<B>, name: &str, done: UnixMillis) {
-    // An empty log has no known format yet.
-    if guards.backend.latest().index == 0 {
-        return;
-    }
-    let put = Command::PutKv {
-        key: format!("{DONE_PREFIX}{name}"),
-        value: done.0.to_string().into_bytes(),
-    };
-    match guards.propose("aedile", vec![put]).await {
-        Ok(answers) if matches!(answers[..], [Answer::Applied(_) | Answer::Redundant(_)]) => {}
-        Err(BackendError::LeaseLost) => {}
-        Ok(_) => tracing::warn!(
-            plugin = name,
-            "the log did not confirm the record of a cron run"
-        ),
-        Err(BackendError::Unavailable(reason)) => {
-            tracing::warn!(plugin = name, %reason, "failed to record a cron run; the next leader may repeat it");
-        }
-    }
+    last_run::write(guards, DONE_PREFIX, name, done.0.to_string()).await;
 }
 
 #[cfg(test)]

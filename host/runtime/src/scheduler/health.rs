@@ -94,8 +94,8 @@ impl PluginHealthRegistry {
             .send_modify(|count| *count = count.wrapping_add(1));
     }
 
-    /// Registers the current plugins. A new module or configuration resets the failure
-    /// count.
+    /// Registers the current plugins. A new module, configuration or revision resets the
+    /// failure count.
     pub(crate) fn install(&self, set: &PluginSet) {
         let mut entries = self.entries();
         entries.retain(|name, _| set.plugins.contains_key(name));
@@ -114,6 +114,8 @@ impl PluginHealthRegistry {
             if entry.revision != loaded.revision {
                 entry.revision = loaded.revision;
                 entry.probation = Probation::default();
+                entry.breaker = CircuitBreaker::default();
+                entry.not_before = None;
             }
             entry.canary.track(loaded.canary.as_deref());
         }
@@ -170,7 +172,10 @@ impl PluginHealthRegistry {
         let before = entry.breaker.clone();
         let wait = match ticked.end.failure {
             // A newer version was installed during this tick. Do not charge it.
-            _ if entry.digest != loaded.plugin.digest() || entry.config != loaded.config => {
+            _ if entry.revision != loaded.revision
+                || entry.digest != loaded.plugin.digest()
+                || entry.config != loaded.config =>
+            {
                 Some(Duration::ZERO)
             }
             None => {
@@ -219,6 +224,19 @@ impl PluginHealthRegistry {
             // against its successor or trigger a rollback.
             _ => Probation::default().judge(ticked, 0),
         }
+    }
+
+    /// Shortens the backoff to `wait` if more failures, up to `after`, would roll the
+    /// revision back. Returns whether it did.
+    pub(crate) fn shorten_backoff(&self, name: &str, wait: Duration, after: u32) -> bool {
+        match self.entries().get_mut(name) {
+            Some(entry) if entry.probation.is_open(after) => {
+                entry.not_before = entry.not_before.min(Some(self.clock.boot() + wait));
+            }
+            _ => return false,
+        }
+        self.due_in(name, Some(wait));
+        true
     }
 
     /// Updates the plugin's canary progress.
@@ -338,6 +356,7 @@ impl PluginHealthRegistry {
                 && let Some(entry) = entries.get(&plugin.name)
             {
                 (*done, *differing, *last) = entry.canary.counts();
+                plugin.error = entry.canary.obstacle().or(plugin.error.take());
             }
             let other = plugin.revision != Some(wanted.number);
             if wanted.state == WantedState::Running && plugin.state == PluginState::Running && other

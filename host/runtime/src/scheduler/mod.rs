@@ -7,6 +7,7 @@ mod drain;
 mod health;
 #[cfg(test)]
 mod health_tests;
+mod last_run;
 mod metrics;
 mod plugin_task;
 mod probation;

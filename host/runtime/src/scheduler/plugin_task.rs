@@ -11,14 +11,20 @@ use super::canary::{self, Step};
 use super::probation::{self, RevisionWriter, Verdict};
 use super::requests::Requests;
 use super::term::GRACE;
-use super::{RunRecorder, TermContext, TickResult, cron, tick};
+use super::{RunRecorder, TermContext, TickResult, cron, last_run, tick};
 use crate::backend::Backend as _;
+use crate::control::is_healthy;
 use crate::control::stop_file::StopList;
+use crate::model::schedule::{Failure, Interval};
 use crate::model::timetable::{Cron, Timetable};
 use crate::source::{LoadedPlugin, PluginSet};
 
-/// Delay before retrying a failed read of the database clock.
+/// Delay before retrying a failed read of the database clock or a canary tick.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// Longest delay before retrying a canary tick.
+const MAX_CANARY_DELAY: Duration = Duration::from_secs(60);
+/// Longest backoff of a revision that further failures would roll back.
+const PROBATION_BACKOFF: Duration = Duration::from_secs(2);
 
 /// When the next tick is due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,7 +33,7 @@ enum Due {
     At(BootInstant),
     /// At this instant, for this cron time.
     Slot(BootInstant, UnixMillis),
-    /// Later: recompute the cron wait at this instant.
+    /// Later: recompute the wait at this instant.
     Recheck(BootInstant),
     /// Only on request.
     OnRequest,
@@ -51,6 +57,8 @@ struct PluginTask {
     /// The time up to which cron runs are complete.
     done: Option<UnixMillis>,
     due: Due,
+    /// When the canary ticks by itself. If `None`, it ticks before each live tick.
+    canary_due: Option<BootInstant>,
 }
 
 /// Ticks one plugin until it must stop. A new version is swapped in between ticks, and
@@ -73,6 +81,7 @@ pub(super) async fn run_plugin(
             term.health.clone(),
         ),
         due: Due::OnRequest,
+        canary_due: None,
         done: None,
         requests: Requests::default(),
         term: term.clone(),
@@ -94,7 +103,7 @@ pub(super) async fn run_plugin(
             .as_ref()
             .is_some_and(|now| Arc::ptr_eq(now, &loaded));
         if !same {
-            if current.is_some() {
+            if current.is_some() || loaded.canary.is_some() {
                 // Reset the health record before the new version's first tick.
                 let now = set.borrow().clone();
                 term.health.install(&now);
@@ -110,8 +119,9 @@ pub(super) async fn run_plugin(
             task.requests.waiting(&state, &name)
         };
         if asked.is_empty() {
+            let wake = task.next_wake(&loaded);
             let due = async {
-                match task.due.time() {
+                match wake {
                     Some(time) if !stopped => term.clock.sleep_until(time).await,
                     _ => std::future::pending().await,
                 }
@@ -139,18 +149,26 @@ pub(super) async fn run_plugin(
         if stop.is_cancelled() || !term.guards.backend.authority.holds() {
             return;
         }
-        if asked.is_empty() && matches!(task.due, Due::Recheck(_)) {
-            task.recheck_cron(&loaded).await;
+        let requested = !asked.is_empty();
+        let canary_is_due = task.canary_due.map(|time| time <= term.clock.boot());
+        if !requested && canary_is_due != Some(true) && matches!(task.due, Due::Recheck(_)) {
+            task.resume(&loaded).await;
             continue;
         }
         let was_due = task.is_due();
         if let Some(canary) = &loaded.canary {
-            task.canary_tick(&loaded, canary, &stop).await;
+            if requested || canary_is_due.unwrap_or(was_due) {
+                task.canary_tick(&loaded, canary, &stop).await;
+            }
+            if !requested && !was_due {
+                continue;
+            }
             if loaded.canary_only {
                 task.requests.answer(&term.guards, &name, asked).await;
                 let entropy = &term.guards.entropy;
                 let wait = loaded.timetable.wait(Duration::ZERO, entropy);
-                task.schedule_next(&loaded, wait, None, was_due).await;
+                task.complete_run(&loaded, None, was_due).await;
+                task.schedule_next(&loaded, wait, false).await;
                 continue;
             }
         }
@@ -165,110 +183,181 @@ pub(super) async fn run_plugin(
             "tick finished"
         );
         let wait = term.health.ended(&loaded, &ticked, &term.guards.entropy);
+        let cut_short = ticked.end.lost || (ticked.more && stop.is_cancelled());
+        let complete = ticked.end.failure.is_none() && !ticked.should_continue() && !cut_short;
+        if complete {
+            task.complete_run(&loaded, Some(&ticked), was_due).await;
+        }
         task.runs.note(&loaded, &ticked).await;
         if ticked.end.lost && !halted {
             return;
         }
-        if !asked.is_empty() {
+        if requested {
             task.requests.answer(&term.guards, &name, asked).await;
         }
         task.judge(&loaded, &ticked).await;
-        task.schedule_next(&loaded, wait, Some(&ticked), was_due)
-            .await;
+        let retry = task.probation_backoff(&loaded, &ticked, wait);
+        let continues = retry.is_some() || (was_due && !complete);
+        task.schedule_next(&loaded, retry.or(wait), continues).await;
     }
 }
 
 impl PluginTask {
     fn is_due(&self) -> bool {
-        let now = self.term.clock.boot();
-        self.due.time().is_some_and(|time| time <= now)
+        matches!(self.due, Due::At(time) | Due::Slot(time, _) if time <= self.term.clock.boot())
     }
 
-    /// Schedules the first tick of a version.
+    /// When the plugin or its canary next needs attention.
+    fn next_wake(&mut self, loaded: &LoadedPlugin) -> Option<BootInstant> {
+        let term = &self.term;
+        let follows_live = loaded.canary.is_some() && self.canary_due.is_none();
+        // The canary may be the fix for the live version, so it does not share its backoff.
+        if follows_live && term.health.not_before(&self.name).is_some() {
+            let wait = loaded.timetable.wait(Duration::ZERO, &term.guards.entropy);
+            self.canary_due = wait.map(|wait| term.clock.boot() + wait);
+        }
+        self.due.time().into_iter().chain(self.canary_due).min()
+    }
+
+    /// Schedules the first tick of a version. A canary starts at once on any schedule.
     async fn begin(&mut self, loaded: &LoadedPlugin) {
-        let now = self.term.clock.boot();
-        let backoff_end = self.term.health.not_before(&self.name);
-        match &loaded.timetable {
-            Timetable::Every(_) => self.due = Due::At(backoff_end.unwrap_or(now)),
+        self.canary_due = loaded.canary.as_ref().map(|_| self.term.clock.boot());
+        self.resume(loaded).await;
+        self.due = match (self.term.health.not_before(&self.name), self.due) {
+            (Some(backoff_end), Due::At(_)) => Due::At(backoff_end),
+            (Some(backoff_end), Due::Slot(at, slot)) => Due::Slot(backoff_end.max(at), slot),
+            (_, due) => due,
+        };
+    }
+
+    /// Computes the next tick from the last recorded run.
+    async fn resume(&mut self, loaded: &LoadedPlugin) {
+        let due = match &loaded.timetable {
+            Timetable::Every(period) => self.resume_interval(loaded, period).await,
+            Timetable::Cron(cron) => self.resume_cron(loaded, cron).await,
             Timetable::OnDemand => {
-                self.due = Due::OnRequest;
                 self.term.health.due_in(&self.name, None);
+                Some(Due::OnRequest)
             }
-            Timetable::Cron(_) => {
-                let state = self.term.guards.backend.log.view().state.clone();
-                self.done = cron::done(&state, &self.name, loaded.revision).max(self.done);
-                self.recheck_cron(loaded).await;
-                if let (Some(backoff_end), Due::Slot(at, slot)) = (backoff_end, self.due) {
-                    self.due = Due::Slot(backoff_end.max(at), slot);
-                }
+        };
+        self.due = due.unwrap_or(Due::Recheck(self.term.clock.boot() + RETRY_DELAY));
+    }
+
+    /// The time that schedules follow; `None` if the database is unavailable.
+    async fn now(&self) -> Option<UnixMillis> {
+        let time = self.term.guards.backend.time().await.ok()?;
+        Some(self.without_jump(time.now))
+    }
+
+    /// Corrects a database time for a clock jump that has not been accepted.
+    fn without_jump(&self, time: UnixMillis) -> UnixMillis {
+        let jump = self.term.guards.backend.clock_guard.jump();
+        UnixMillis(time.0.saturating_sub(jump.map_or(0, |jump| jump.by_ms)))
+    }
+
+    async fn resume_interval(&self, loaded: &LoadedPlugin, period: &Interval) -> Option<Due> {
+        let (term, mut wait) = (&self.term, Duration::ZERO);
+        let last = last_run::read(&term.guards.backend.latest().state, loaded);
+        if let Some(last) = last {
+            // The previous leader may have stopped between its two writes.
+            if let Some(revision) = loaded.revision {
+                probation::mark_healthy(&term.guards, &self.name, revision).await;
+            }
+            let now = self.now().await?;
+            if last_run::is_plausible(last, now) {
+                let elapsed = u64::try_from(now.0.saturating_sub(last.0)).unwrap_or(0);
+                wait = period.wait(Duration::from_millis(elapsed), &term.guards.entropy);
+                term.health.due_in(&self.name, Some(wait));
             }
         }
+        Some(Due::At(term.clock.boot() + wait))
     }
 
-    /// Recomputes the next cron time from the database clock.
-    async fn recheck_cron(&mut self, loaded: &LoadedPlugin) {
-        let Timetable::Cron(cron) = &loaded.timetable else {
-            return;
-        };
+    async fn resume_cron(&mut self, loaded: &LoadedPlugin, cron: &Cron) -> Option<Due> {
+        let (now, guards) = (self.now().await?, &self.term.guards);
         let boot = self.term.clock.boot();
-        let Ok(now) = self.term.guards.backend.now().await else {
-            self.due = Due::Recheck(boot + RETRY_DELAY);
-            return;
-        };
-        self.plan_slot(cron, now);
-    }
-
-    fn plan_slot(&mut self, cron: &Cron, now: UnixMillis) {
-        let boot = self.term.clock.boot();
+        let recorded = cron::done(
+            &guards.backend.latest().state,
+            &self.name,
+            loaded.revision,
+            now,
+        );
+        self.done = recorded.max(self.done.filter(|done| last_run::is_plausible(*done, now)));
+        if self.done.is_none() {
+            // Without a starting point, the next leader could not detect a missed first run.
+            cron::note(guards, &self.name, now).await;
+        }
         let done = *self.done.get_or_insert(now);
         let next = cron::next(cron, done, now);
-        self.due = match next {
-            None => Due::OnRequest,
-            Some(next) => match next.slot {
-                Some(slot) => Due::Slot(boot + next.wait, slot),
-                None => Due::Recheck(boot + next.wait),
-            },
-        };
         self.term
             .health
             .due_in(&self.name, next.map(|next| next.left));
+        Some(next.map_or(Due::OnRequest, |next| match next.slot {
+            Some(slot) => Due::Slot(boot + next.wait, slot),
+            None => Due::Recheck(boot + next.wait),
+        }))
     }
 
-    /// Schedules the next tick. `was_due` is false if the last one ran only on request.
+    /// Records a complete run for the next leader. `ticked` is its last live tick, and
+    /// `was_due` is false if it ran only on request.
+    async fn complete_run(
+        &mut self,
+        loaded: &LoadedPlugin,
+        ticked: Option<&TickResult>,
+        was_due: bool,
+    ) {
+        let started = ticked.and_then(|ticked| Some(self.without_jump(ticked.now?)));
+        match (&loaded.timetable, self.due) {
+            (Timetable::Every(period), _) => {
+                if let Some((ticked, started)) = ticked.zip(started)
+                    && last_run::is_worth_recording(period.interval, ticked)
+                {
+                    last_run::record(&self.term.guards, loaded, started).await;
+                }
+            }
+            // A requested tick does not affect the cron schedule.
+            (Timetable::Cron(_), Due::Slot(_, slot)) if was_due => {
+                let done = started.map_or(slot, |started| started.max(slot));
+                self.done = Some(done);
+                cron::note(&self.term.guards, &self.name, done).await;
+            }
+            _ => {}
+        }
+    }
+
+    /// Schedules the next tick. A cron run that `continues` does so after `wait`, without
+    /// waiting for the next cron time.
     async fn schedule_next(
         &mut self,
         loaded: &LoadedPlugin,
         wait: Option<Duration>,
-        ticked: Option<&TickResult>,
-        was_due: bool,
+        continues: bool,
     ) {
-        let boot = self.term.clock.boot();
-        if !matches!(loaded.timetable, Timetable::Cron(_)) {
-            self.due = match wait {
-                Some(wait) => Due::At(boot + wait),
-                None => Due::OnRequest,
-            };
-            return;
+        let at = wait.map(|wait| self.term.clock.boot() + wait);
+        if matches!(loaded.timetable, Timetable::Cron(_)) && !(continues && at.is_some()) {
+            return self.resume(loaded).await;
         }
-        let ended =
-            ticked.is_none_or(|ticked| ticked.end.failure.is_none() && !ticked.should_continue());
-        match (self.due, wait) {
-            // Continue or retry the run without waiting for the next cron time.
-            (Due::Slot(_, slot), Some(wait)) if !ended && was_due => {
-                self.due = Due::Slot(boot + wait, slot);
-                return;
-            }
-            (Due::Slot(_, slot), _) if ended && was_due => {
-                let done = ticked
-                    .and_then(|ticked| ticked.now)
-                    .map_or(slot, |now| now.max(slot));
-                self.done = Some(done);
-                cron::note(&self.term.guards, &self.name, done).await;
-            }
-            // A requested tick does not affect the cron schedule.
-            _ => {}
-        }
-        self.recheck_cron(loaded).await;
+        self.due = match (at, self.due) {
+            (Some(at), Due::Slot(_, slot)) if self.is_due() => Due::Slot(at, slot),
+            (Some(at), _) => Due::At(at),
+            (None, _) => Due::OnRequest,
+        };
+    }
+
+    /// The shortened backoff after a failure that brings a new revision closer to rollback.
+    fn probation_backoff(
+        &self,
+        loaded: &LoadedPlugin,
+        ticked: &TickResult,
+        wait: Option<Duration>,
+    ) -> Option<Duration> {
+        let (term, revision, wait) = (&self.term, loaded.revision?, wait?.min(PROBATION_BACKOFF));
+        let shortened = matches!(ticked.end.failure, Some(Failure::Reject | Failure::Fault))
+            && !is_healthy(&term.guards.backend.latest().state, &self.name, revision)
+            && term
+                .health
+                .shorten_backoff(&self.name, wait, term.roll_back_after);
+        shortened.then_some(wait)
     }
 
     /// Runs one tick. If the stop file lists the plugin meanwhile, the tick is asked to end
@@ -304,7 +393,7 @@ impl PluginTask {
 
     /// Runs a canary tick, then promotes or rolls back the canary if that decides it.
     async fn canary_tick(
-        &self,
+        &mut self,
         loaded: &LoadedPlugin,
         canary: &crate::source::Canary,
         stop: &CancellationToken,
@@ -321,12 +410,20 @@ impl PluginTask {
             &term.health,
         )
         .await;
+        self.canary_due = match step {
+            Step::Inconclusive { after, .. } => {
+                Some(term.clock.boot() + after.clamp(RETRY_DELAY, MAX_CANARY_DELAY))
+            }
+            _ => None,
+        };
         let revision_writer = self.revision_writer();
         match step {
-            Step::Inconclusive | Step::Continue { difference: None } => {}
-            Step::Continue {
-                difference: Some(difference),
-            } => self.runs.canary(canary, "canary", difference).await,
+            Step::Interrupted => {}
+            Step::Inconclusive { news, .. } | Step::Continue { difference: news } => {
+                if let Some(news) = news {
+                    self.runs.canary(canary, "canary", news).await;
+                }
+            }
             Step::Passed { summary, .. } => {
                 self.runs.canary(canary, "promoted", summary.clone()).await;
                 revision_writer.promote(canary.revision, &summary).await;
@@ -352,7 +449,7 @@ impl PluginTask {
             Verdict::Healthy => probation::mark_healthy(&term.guards, &self.name, revision).await,
             Verdict::Failed(error) => {
                 let state = term.guards.backend.log.view().state.clone();
-                if !probation::is_healthy(&state, &self.name, revision) {
+                if !is_healthy(&state, &self.name, revision) {
                     self.revision_writer().roll_back(revision, &error).await;
                 }
             }

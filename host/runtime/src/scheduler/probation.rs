@@ -4,24 +4,18 @@
 //! failures only cause backoff and quarantine. If its first ticks all fail, the leader
 //! writes a rollback revision.
 
-use std::collections::BTreeSet;
-
 use aedile_clock::{Mutant, mutant};
 use aedile_log::Answer;
-use aedile_state::{Command, State};
+use aedile_state::Command;
 
 use super::TickResult;
 use crate::backend::{Backend, BackendError};
-use crate::control::{self, Action, ModuleRef, Record, Revision, WriteOutcome};
+use crate::control::rollback::{
+    AUTOMATIC_AUTHOR, back_to, healthy_key, is_automatic_rollback, rollback_target,
+};
+use crate::control::{self, Action, Record, Revision, WriteOutcome, is_healthy};
 use crate::guard::Guards;
 use crate::model::schedule::Failure;
-use crate::source::AUTOMATIC_AUTHOR;
-
-/// Key prefix of the markers of healthy revisions.
-const HEALTHY_PREFIX: &str = "aedile/plugin-good/";
-
-/// How many revisions to search for a rollback target.
-const DEPTH: u64 = 1000;
 
 /// The state of a revision's probation after a tick.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,6 +34,11 @@ pub(crate) struct Probation {
 }
 
 impl Probation {
+    /// Whether further failures, up to `after`, would cause a rollback.
+    pub(crate) fn is_open(&self, after: u32) -> bool {
+        !self.good && self.failures < after
+    }
+
     /// Records a tick. The revision is bad once it fails `after` times without a success.
     pub(crate) fn judge(&mut self, ticked: &TickResult, after: u32) -> Verdict {
         match ticked.end.failure {
@@ -60,15 +59,6 @@ impl Probation {
             }
         }
     }
-}
-
-fn healthy_key(name: &str, number: u64) -> String {
-    format!("{HEALTHY_PREFIX}{name}/{number:010}")
-}
-
-/// Whether a revision has been marked as healthy.
-pub(crate) fn is_healthy(state: &State, name: &str, number: u64) -> bool {
-    state.kv_get(&healthy_key(name, number)).is_some()
 }
 
 /// Marks a revision as healthy, unless it already is.
@@ -92,140 +82,6 @@ pub(crate) async fn mark_healthy<B: Backend>(guards: &Guards<B>, name: &str, num
         Err(BackendError::Unavailable(reason)) => {
             tracing::warn!(plugin = name, revision = number, %reason, "failed to mark revision as healthy");
         }
-    }
-}
-
-/// Chooses the target of an automatic rollback. In order of preference: the latest healthy
-/// revision, the latest enabled revision that was not itself rolled back, or the built-in
-/// module, whose grants are `builtin`.
-///
-/// A target never restores a grant or prefix that an operator has since revoked.
-pub(crate) fn rollback_target(
-    state: &State,
-    name: &str,
-    bad: &Revision,
-    builtin: Option<&[String]>,
-) -> Option<Record> {
-    let mut rights = Rights::default();
-    rights.visit(&bad.record);
-    let mut fallback: Option<Revision> = None;
-    let mut rolled_back = false;
-    for number in (1..bad.number)
-        .rev()
-        .take(usize::try_from(DEPTH).unwrap_or(usize::MAX))
-    {
-        let Some(Ok(revision)) = control::revision(state, name, number) else {
-            continue;
-        };
-        let record = &revision.record;
-        let automatic = is_automatic_rollback(record);
-        if record.removed && automatic {
-            // An earlier rollback went to the built-in module, so the search ends there.
-            break;
-        }
-        if record.removed {
-            // Never go back past a removal.
-            return fallback.map(|revision| back_to(&revision));
-        }
-        rights.visit(record);
-        let skip = std::mem::replace(&mut rolled_back, automatic);
-        let eligible = record.enabled
-            && record.canary == 0
-            && !rights.exceeded_by(record)
-            && !record.same_setting(&without_canary(bad));
-        if !eligible || skip {
-            continue;
-        }
-        if is_healthy(state, name, number) {
-            return Some(back_to(&revision));
-        }
-        if fallback.is_none() {
-            fallback = Some(revision);
-        }
-    }
-    if let Some(fallback) = fallback {
-        return Some(back_to(&fallback));
-    }
-    builtin.filter(|wants| rights.allow(wants)).map(|_| {
-        let mut record = Record::new(Action::Rollback, ModuleRef::Embedded, String::new());
-        // A removal makes each node use its local settings again.
-        record.removed = true;
-        record
-    })
-}
-
-/// Tracks revoked grants and prefixes while walking from the latest revision to older ones.
-#[derive(Default)]
-struct Rights {
-    /// Rights that a visited revision has and that are not revoked.
-    seen: BTreeSet<Right>,
-    /// Rights that were revoked.
-    taken: BTreeSet<Right>,
-    /// Whether a visited revision is a revocation.
-    revoked: bool,
-    /// Whether a right that the last visited revision dropped counts as revoked. It does
-    /// not if that revision changed the module, which may simply need fewer rights.
-    taking: bool,
-}
-
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum Right {
-    Grant(String),
-    Prefix(String),
-}
-
-impl Rights {
-    fn of(record: &Record) -> impl Iterator<Item = Right> {
-        let grants = record.grants.iter().cloned().map(Right::Grant);
-        grants.chain(record.kv_prefixes.iter().cloned().map(Right::Prefix))
-    }
-
-    /// Visits the next older revision.
-    fn visit(&mut self, record: &Record) {
-        for right in Self::of(record) {
-            if self.taking && !self.seen.contains(&right) {
-                self.taken.insert(right);
-            } else {
-                self.seen.insert(right);
-            }
-        }
-        self.revoked |= record.action == Action::Revoke;
-        let other = matches!(
-            record.action,
-            Action::Deploy | Action::Import | Action::Reset
-        );
-        self.taking = !other && !is_automatic_rollback(record);
-    }
-
-    fn exceeded_by(&self, record: &Record) -> bool {
-        Self::of(record).any(|right| self.taken.contains(&right))
-    }
-
-    /// Whether the built-in module may run with `grants`. A newer binary may request grants
-    /// that no revision had.
-    fn allow(&self, grants: &[String]) -> bool {
-        grants.iter().cloned().map(Right::Grant).all(|grant| {
-            self.seen.contains(&grant) || !(self.revoked || self.taken.contains(&grant))
-        })
-    }
-}
-
-fn is_automatic_rollback(record: &Record) -> bool {
-    record.action == Action::Rollback && record.who.starts_with(AUTOMATIC_AUTHOR)
-}
-
-/// The revision's settings without its canary.
-fn without_canary(revision: &Revision) -> Record {
-    Record {
-        canary: 0,
-        ..revision.record.clone()
-    }
-}
-
-fn back_to(revision: &Revision) -> Record {
-    Record {
-        of: Some(revision.number),
-        ..without_canary(revision)
     }
 }
 
@@ -298,7 +154,6 @@ impl RevisionWriter<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::control::{StoredModule, revision_key};
 
     fn tick(failure: Option<Failure>, lost: bool) -> TickResult {
         TickResult::for_test("why", failure, lost)
@@ -323,152 +178,5 @@ mod tests {
         for _ in 0..10 {
             assert_eq!(never.judge(&bad, 0), Verdict::Undecided);
         }
-    }
-
-    /// The grant that the built-in module requests.
-    const DELETE: &str = "storage.delete";
-
-    /// A revision history with health markers.
-    #[derive(Default)]
-    struct History {
-        state: State,
-        newest: u64,
-    }
-
-    impl History {
-        fn add(&mut self, digest: char, good: bool, change: impl FnOnce(&mut Record)) {
-            let module = ModuleRef::Stored(StoredModule {
-                digest: digest.to_string().repeat(64),
-                size: 1,
-                signature: None,
-                source: None,
-            });
-            let mut record = Record::new(Action::Deploy, module, "1.0.0".to_owned());
-            change(&mut record);
-            self.newest += 1;
-            let mut value = serde_json::to_value(&record).expect("JSON");
-            value["v"] = 1.into();
-            self.put(revision_key("kv", self.newest), value.to_string());
-            if good {
-                self.put(healthy_key("kv", self.newest), "1".to_owned());
-            }
-        }
-
-        fn put(&mut self, key: String, value: String) {
-            let value = value.into_bytes();
-            let _ = self.state.apply(&Command::PutKv { key, value });
-        }
-
-        /// The rollback target of the latest revision.
-        fn rollback_target(&self, builtin: bool) -> Option<Record> {
-            let bad = control::latest(&self.state, "kv")?.ok()?;
-            let grants = [DELETE.to_owned()];
-            rollback_target(&self.state, "kv", &bad, builtin.then_some(&grants))
-        }
-
-        fn of(&self) -> Option<u64> {
-            self.rollback_target(false)?.of
-        }
-    }
-
-    #[test]
-    fn rollback_prefers_the_latest_healthy_revision() {
-        let mut history = History::default();
-        history.add('a', true, |_| {});
-        history.add('b', false, |_| {});
-        history.add('c', false, |_| {});
-        assert_eq!(history.of(), Some(1), "the second never ticked well");
-        history.add('d', true, |_| {});
-        history.add('e', false, |record| record.canary = 3);
-        history.add('f', false, |_| {});
-        assert_eq!(history.of(), Some(4));
-        assert_eq!(
-            history.rollback_target(false).map(|record| record.canary),
-            Some(0)
-        );
-    }
-
-    #[test]
-    fn rollback_skips_revisions_that_were_rolled_back() {
-        let mut history = History::default();
-        history.add('a', false, |_| {});
-        history.add('b', false, |_| {});
-        history.add('a', false, |record| {
-            record.action = Action::Rollback;
-            record.who = format!("{AUTOMATIC_AUTHOR}node");
-        });
-        history.add('c', false, |_| {});
-        // Skips the second, which was rolled back, and disabled revisions.
-        assert_eq!(history.of(), Some(3));
-        history.add('d', false, |record| record.enabled = false);
-        history.add('e', false, |_| {});
-        assert_eq!(history.of(), Some(4));
-    }
-
-    /// Otherwise a second bad revision would stay in place and stop all cleaning.
-    #[test]
-    fn repeated_failures_each_roll_back_to_the_builtin() {
-        let mut history = History::default();
-        for bad in ['a', 'b', 'a'] {
-            history.add(bad, false, |_| {});
-            let back = history.rollback_target(true).expect("what is built in");
-            assert!(back.removed && back.module == ModuleRef::Embedded);
-            let who = format!("{AUTOMATIC_AUTHOR}node");
-            history.add(bad, false, |record| {
-                *record = back.by(Action::Rollback, &who, "why");
-            });
-        }
-    }
-
-    #[test]
-    fn rollback_never_restores_revoked_rights() {
-        let may = |record: &mut Record| record.grants.push(DELETE.to_owned());
-        let prefix = |record: &mut Record| record.kv_prefixes.push("app/".to_owned());
-        let revoke = |record: &mut Record| record.action = Action::Revoke;
-        for more in [&may as &dyn Fn(&mut Record), &prefix] {
-            let mut history = History::default();
-            history.add('a', true, |_| {});
-            history.add('b', true, more);
-            history.add('c', false, |_| {});
-            assert_eq!(history.of(), Some(2), "another module may want less");
-            history.add('b', false, more);
-            history.add('b', false, revoke);
-            history.add('d', false, |_| {});
-            assert_eq!(history.of(), Some(1), "all others could do more");
-            history.add('e', false, more);
-            assert_eq!(history.of(), Some(2));
-        }
-        // The built-in module does not get a revoked grant back either.
-        let mut history = History::default();
-        history.add('a', false, may);
-        history.add('a', false, revoke);
-        assert_eq!(history.rollback_target(true), None);
-        let mut history = History::default();
-        history.add('a', false, |record| record.action = Action::Revoke);
-        history.add('b', false, |_| {});
-        history.add('b', false, |record| record.enabled = false);
-        history.add('c', false, |_| {});
-        assert_eq!(
-            history.rollback_target(true).and_then(|record| record.of),
-            Some(2)
-        );
-        let mut history = History::default();
-        history.add('a', false, |record| record.action = Action::Revoke);
-        assert_eq!(history.rollback_target(true), None);
-    }
-
-    #[test]
-    fn rollback_stops_at_removals_and_skips_identical_settings() {
-        let mut history = History::default();
-        history.add('a', true, |_| {});
-        history.add('a', false, |record| record.removed = true);
-        history.add('b', false, |_| {});
-        assert_eq!(history.rollback_target(true), None);
-        let mut history = History::default();
-        history.add('a', true, |_| {});
-        history.add('a', false, |record| record.who = "another".to_owned());
-        assert_eq!(history.rollback_target(false), None);
-        let back = history.rollback_target(true).expect("what is built in");
-        assert!(back.removed && back.module == ModuleRef::Embedded);
     }
 }

@@ -6,7 +6,6 @@ mod load;
 mod settings;
 mod watch;
 
-pub(crate) use deployed::AUTOMATIC_AUTHOR;
 pub(crate) use load::{Canary, GrantSource, LoadedPlugin, load};
 pub use settings::{SettingsError, parse_settings, settings_warnings};
 pub(crate) use watch::{DeploySource, LOAD_TIMEOUT, PluginSet, Sources};

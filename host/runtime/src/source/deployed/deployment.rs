@@ -9,6 +9,7 @@ use aedile_state::State;
 use super::Deployed;
 use super::fetch::Job;
 use super::select::{Base, Entry, LoadState, choose};
+use crate::control::rollback::AUTOMATIC_AUTHOR;
 use crate::control::{self, Action, ModuleRef, StoredModule, grant_command, revision_key};
 use crate::model::report::Problem;
 use crate::model::status::{RolledBack, Wanted, WantedState};
@@ -16,9 +17,6 @@ use crate::source::load::{Canary, LoadedPlugin};
 
 /// How many revisions to search for one that can run.
 const DEPTH: u64 = 64;
-
-/// Prefix of the author of automatic revisions. The node name follows.
-pub(crate) const AUTOMATIC_AUTHOR: &str = "aedile@";
 
 /// The running plugin and the inputs it was built from.
 #[derive(Clone, Debug)]
@@ -46,8 +44,8 @@ pub(super) struct Deployment {
 pub(super) fn head(state: &State, name: &str, known: Option<u64>) -> u64 {
     let mut head = known.unwrap_or(0);
     let there = |number: u64| state.kv_get(&revision_key(name, number)).is_some();
-    // On the first read, or after the log was restored, scan for the latest revision.
-    if head == 0 || !there(head) {
+    // On the first read, or after the log was restored or pruned, scan for the latest revision.
+    if head < control::first_number(state, name) || !there(head) {
         return match control::latest(state, name) {
             Some(Ok(revision)) => revision.number,
             Some(Err(damaged)) => damaged.number.unwrap_or(0),
@@ -85,6 +83,12 @@ impl Deployment {
                 })
             })
             .collect();
+    }
+
+    /// Whether revisions that are held here have been pruned.
+    pub(super) fn is_pruned(&self, state: &State, name: &str) -> bool {
+        let oldest = self.entries.last();
+        oldest.is_some_and(|entry| entry.number < control::first_number(state, name))
     }
 
     fn complete(&self) -> bool {

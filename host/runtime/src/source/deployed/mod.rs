@@ -20,7 +20,6 @@ use aedile_state::State;
 use tokio::sync::mpsc;
 use tokio::task::{Id, JoinSet};
 
-pub(crate) use deployment::AUTOMATIC_AUTHOR;
 pub(crate) use fetch::RevisionLoader;
 
 use self::deployment::Deployment;
@@ -102,7 +101,7 @@ impl Deployments {
                 self.plugins.get(&name).map(|deployment| deployment.head),
             );
             let deployment = self.plugins.entry(name.clone()).or_default();
-            if deployment.head != head {
+            if deployment.head != head || deployment.is_pruned(state, &name) {
                 deployment.read(state, &name, head);
             }
         }

@@ -1,0 +1,42 @@
+//! Prunes a plugin's revision history.
+
+use std::num::NonZeroU64;
+
+use aedile_runtime::control::Prune;
+
+use crate::{Cluster, Error, check_name, local, rollout};
+
+impl Cluster {
+    /// Deletes a plugin's oldest revisions, or with `dry_run` only reports them.
+    /// [`Prune::plan`] describes which are kept. Concurrent changes are safe.
+    ///
+    /// # Errors
+    /// The plugin has no history, or the database fails. Pruning again finishes the job.
+    pub async fn prune(
+        &self,
+        name: &str,
+        keep: Option<NonZeroU64>,
+        dry_run: bool,
+    ) -> Result<Prune, Error> {
+        check_name(name)?;
+        let log = self.open_log().await?;
+        let result = async {
+            let nodes = local::live_nodes(&log).await?;
+            let running = nodes
+                .iter()
+                .filter_map(|node| rollout::plugin(&node.status, name))
+                .filter(|plugin| plugin["state"] != "absent")
+                // Falling back to the built-in module takes a complete history.
+                .map(|plugin| plugin["revision"].as_u64().unwrap_or(1))
+                .min();
+            let prune = Prune::plan(&log.view().state, name, keep, running)?;
+            if !dry_run {
+                prune.apply(&log).await?;
+            }
+            Ok(prune)
+        }
+        .await;
+        log.close().await;
+        result
+    }
+}

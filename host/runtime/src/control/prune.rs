@@ -1,0 +1,145 @@
+//! Deletes a plugin's oldest revisions.
+//!
+//! The remaining revisions stay consecutive and include the latest one. Numbering therefore
+//! continues, and a search for a fallback cannot skip a revocation or a removal.
+//!
+//! A deleted key no longer stops a writer with a stale view from taking its number. So a
+//! marker with the first remaining number is written first: readers ignore anything below
+//! it, and [`write`](super::write()) reports such a write as a lost race.
+
+use aedile_log::{Answer, Log};
+use aedile_state::{Command, State};
+use serde::Serialize;
+
+use super::read::{PRUNED_PREFIX, first_number};
+use super::rollback::{HEALTHY_PREFIX, is_automatic_rollback, is_healthy, rollback_target};
+use super::{Action, ChangeError, ControlError, PREFIX, Revision, history, latest, unreadable};
+
+/// Revisions kept by default, unless the plugin was removed.
+const DEFAULT_KEEP: u64 = 10;
+/// Deletes per proposal. Each answer carries the deleted value.
+const BATCH: usize = 64;
+
+/// What pruning a plugin's history deletes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Prune {
+    /// The plugin's name.
+    pub plugin: String,
+    /// The number of revisions deleted.
+    pub revisions: usize,
+    /// The bytes freed in the replicated state.
+    pub bytes: u64,
+    /// The oldest revision kept.
+    pub first: u64,
+    /// The latest revision.
+    pub latest: u64,
+    /// Whether more revisions are kept than requested, because `first` is still needed.
+    pub limited: bool,
+    #[serde(skip)]
+    keys: Vec<String>,
+}
+
+impl Prune {
+    /// Plans to keep the latest `keep` revisions: by default ten, or one of a removed plugin.
+    /// Also keeps everything from the rollback target, and from `running`, the oldest
+    /// revision that a node still runs.
+    ///
+    /// # Errors
+    /// The plugin has no revisions, or its latest is unreadable.
+    pub fn plan(
+        state: &State,
+        name: &str,
+        keep: Option<std::num::NonZeroU64>,
+        running: Option<u64>,
+    ) -> Result<Self, ChangeError> {
+        let unknown = || format!("`{name}` has no history to prune; see `aedile plugin list`");
+        let newest = latest(state, name)
+            .ok_or_else(|| ChangeError::Unknown(unknown()))?
+            .map_err(|damaged| unreadable(name, &damaged))?;
+        let removed = newest.record.action == Action::Remove;
+        let keep = keep.map_or(if removed { 1 } else { DEFAULT_KEEP }, u64::from);
+        let floor = first_number(state, name).min(newest.number);
+        let requested = newest.number.saturating_sub(keep - 1).max(floor);
+        let first = oldest_needed(state, name, &newest)
+            .min(
+                running
+                    .filter(|_| !newest.record.removed)
+                    .unwrap_or(u64::MAX),
+            )
+            .clamp(floor, requested);
+        let below = |prefix: String| -> Vec<(String, usize)> {
+            let is_old = |key: &str| key[prefix.len()..].parse().is_ok_and(|n: u64| n < first);
+            let old = state.kv_scan(&prefix, None).filter(|(key, _)| is_old(key));
+            old.map(|(key, value)| (key.to_owned(), key.len() + value.len()))
+                .collect()
+        };
+        let mut entries = below(format!("{PREFIX}{name}/rev/"));
+        let revisions = entries.len();
+        entries.extend(below(format!("{HEALTHY_PREFIX}{name}/")));
+        entries.extend(below(format!("{PRUNED_PREFIX}{name}/")));
+        Ok(Self {
+            plugin: name.to_owned(),
+            revisions,
+            bytes: entries.iter().map(|(_, size)| *size as u64).sum(),
+            first,
+            latest: newest.number,
+            limited: first < requested,
+            keys: entries.into_iter().map(|(key, _)| key).collect(),
+        })
+    }
+
+    /// Deletes the revisions, oldest first.
+    ///
+    /// # Errors
+    /// A write failed. The history stays consistent, and pruning again finishes the job.
+    pub async fn apply(&self, log: &Log) -> Result<(), ControlError> {
+        if self.keys.is_empty() {
+            return Ok(());
+        }
+        // The number is in the key, so that a concurrent prune cannot lower it.
+        let marker = vec![Command::PutKv {
+            key: format!("{PRUNED_PREFIX}{}/{:010}", self.plugin, self.first),
+            value: b"1".to_vec(),
+        }];
+        confirm(log, marker).await?;
+        for keys in self.keys.chunks(BATCH) {
+            let deletes = keys.iter().cloned().map(|key| Command::DeleteKv { key });
+            confirm(log, deletes.collect()).await?;
+        }
+        Ok(())
+    }
+}
+
+async fn confirm(log: &Log, commands: Vec<Command>) -> Result<(), ControlError> {
+    let done = |answer: &Answer| matches!(answer, Answer::Applied(_) | Answer::Redundant(_));
+    let answers = log.propose(commands).await?;
+    answers
+        .iter()
+        .all(done)
+        .then_some(())
+        .ok_or(ControlError::Request)
+}
+
+/// The oldest revision that a rollback of `newest` or its successor could restore.
+fn oldest_needed(state: &State, name: &str, newest: &Revision) -> u64 {
+    let previous = newest.number - 1;
+    if newest.record.removed || is_healthy(state, name, newest.number) {
+        // The status describes the revision that was rolled back.
+        let rolled_back = is_automatic_rollback(&newest.record);
+        return if rolled_back { previous } else { newest.number };
+    }
+    let all: Vec<Revision> = history(state, name).into_iter().flatten().collect();
+    let since_removal = || all.iter().rev().take_while(|old| !old.record.removed);
+    let healthy = since_removal().find(|old| is_healthy(state, name, old.number));
+    let live = since_removal().find(|old| old.record.canary == 0);
+    [
+        healthy.map(|old| old.number),
+        // With only canaries, the built-in module is live, which takes a complete history.
+        Some(live.map_or(1, |old| old.number)),
+        rollback_target(state, name, newest, None).and_then(|target| target.of),
+    ]
+    .into_iter()
+    .flatten()
+    .fold(previous, u64::min)
+}
