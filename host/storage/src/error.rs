@@ -81,4 +81,20 @@ pub enum StorageError {
         /// A description of the failure.
         reason: String,
     },
+    /// The store does not offer the operation.
+    #[error("{place}: {reason}")]
+    Unsupported {
+        /// The store.
+        place: String,
+        /// What is missing.
+        reason: String,
+    },
+    /// The operation needs a bucket with versioning enabled.
+    #[error("{place} does not have versioning enabled: {reason}")]
+    Unversioned {
+        /// The store.
+        place: String,
+        /// The kind of store, or its versioning status.
+        reason: String,
+    },
 }

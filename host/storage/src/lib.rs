@@ -23,7 +23,8 @@
 //! # Reading order
 //! `keys` (object names), `uri` (store locations), `store` (operations), `delete` and
 //! `limiter` (batching and rate control), `file` and `s3` (backends), `composite` (objects
-//! that link to others), `contents` (the streams in an object), `modules` (plugin modules).
+//! that link to others), `contents` (the streams in an object), `modules` (plugin modules),
+//! `leftovers` (multipart uploads and object versions).
 //!
 //! ```
 //! use aedile_storage::{KeyKind, key_kind, object_key};
@@ -47,6 +48,7 @@ mod error;
 mod file;
 mod identity;
 mod keys;
+mod leftovers;
 mod limiter;
 mod modules;
 mod options;
@@ -68,6 +70,7 @@ pub use capabilities::{DeleteAccess, Found, StoreProbe, Versioning};
 pub use contents::Contents;
 pub use error::StorageError;
 pub use keys::{KeyKind, key_kind, object_key};
+pub use leftovers::{Leftover, LeftoverKind, LeftoverPage, ListMarker};
 pub use modules::{MODULE_BYTES, MODULE_PREFIX, ModuleDigest, ModuleError, PutModule};
 /// The HTTP client type of [`StoreOptions::http`].
 pub use object_store::client::HttpClient;

@@ -28,47 +28,62 @@ impl Page {
     /// Fails if the body is not a complete `ListBucketResult` document.
     pub(crate) fn read(body: &[u8]) -> Result<Self, String> {
         expect_root(body, "ListBucketResult")?;
-        let mut reader = quick_xml::Reader::from_reader(body);
-        reader.config_mut().expand_empty_elements = true;
         let mut page = Self::default();
         let (mut key, mut size, mut modified) = (None, None, None);
-        // The text of the most recently opened element.
-        let mut text = String::new();
-        loop {
-            let event = reader
-                .read_event()
-                .map_err(|error| line(&format!("cannot parse the response: {error}")))?;
-            match event {
-                Event::Start(_) => text.clear(),
-                Event::Text(part) => text.push_str(&String::from_utf8_lossy(&part)),
-                Event::CData(part) => text.push_str(&String::from_utf8_lossy(&part)),
-                Event::GeneralRef(name) => {
-                    // Data and module keys contain no entities, so an unknown one is
-                    // harmless.
-                    text.push(character(&name).unwrap_or(char::REPLACEMENT_CHARACTER));
+        elements(body, |name, text| {
+            match name {
+                b"Key" => key = Some(text.to_owned()),
+                b"Size" => size = text.parse().ok(),
+                b"LastModified" => modified = DateTime::parse_from_rfc3339(text).ok(),
+                b"Contents" => {
+                    let entry = (key.take(), size.take(), modified.take());
+                    let (Some(key), Some(size), Some(modified)) = entry else {
+                        return Err("a listing entry has no valid key, size or timestamp");
+                    };
+                    let modified = UnixMillis(modified.timestamp_millis());
+                    page.objects.push(Stored::new(key, size, modified));
                 }
-                Event::End(end) => match end.local_name().as_ref() {
-                    b"Key" => key = Some(text.clone()),
-                    b"Size" => size = text.parse().ok(),
-                    b"LastModified" => modified = DateTime::parse_from_rfc3339(&text).ok(),
-                    b"Contents" => {
-                        let entry = (key.take(), size.take(), modified.take());
-                        let (Some(key), Some(size), Some(modified)) = entry else {
-                            return Err(
-                                "a listing entry has no valid key, size or timestamp".into()
-                            );
-                        };
-                        let modified = UnixMillis(modified.timestamp_millis());
-                        page.objects.push(Stored::new(key, size, modified));
-                    }
-                    b"IsTruncated" => page.truncated = text == "true",
-                    b"NextContinuationToken" if !text.is_empty() => page.token = Some(text.clone()),
-                    b"ListBucketResult" => return Ok(page),
-                    _ => {}
-                },
-                Event::Eof => return Err("the response is truncated".into()),
+                b"IsTruncated" => page.truncated = text == "true",
+                b"NextContinuationToken" if !text.is_empty() => page.token = Some(text.to_owned()),
                 _ => {}
             }
+            Ok(())
+        })?;
+        Ok(page)
+    }
+}
+
+/// Calls `visit` at the end of each element below the root, with its name and, for a leaf,
+/// its exact text. Fails if the document is incomplete.
+pub(crate) fn elements(
+    body: &[u8],
+    mut visit: impl FnMut(&[u8], &str) -> Result<(), &'static str>,
+) -> Result<(), String> {
+    let mut reader = quick_xml::Reader::from_reader(body);
+    reader.config_mut().expand_empty_elements = true;
+    let (mut text, mut depth) = (String::new(), 0_usize);
+    loop {
+        let event = reader
+            .read_event()
+            .map_err(|error| line(&format!("cannot parse the response: {error}")))?;
+        match event {
+            Event::Start(_) => {
+                depth += 1;
+                text.clear();
+            }
+            Event::Text(part) => text.push_str(&String::from_utf8_lossy(&part)),
+            Event::CData(part) => text.push_str(&String::from_utf8_lossy(&part)),
+            Event::GeneralRef(name) => {
+                // Data and module keys contain no entities, so an unknown one is harmless.
+                text.push(character(&name).unwrap_or(char::REPLACEMENT_CHARACTER));
+            }
+            Event::End(_) if depth <= 1 => return Ok(()),
+            Event::End(end) => {
+                depth -= 1;
+                visit(end.local_name().as_ref(), &text)?;
+            }
+            Event::Eof => return Err("the response is truncated".into()),
+            _ => {}
         }
     }
 }

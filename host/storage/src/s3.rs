@@ -1,8 +1,10 @@
 //! The S3 backend.
 
 mod addressing;
+mod leftovers;
 mod list;
 mod probe;
+mod signed;
 mod unordered;
 
 use std::fmt;

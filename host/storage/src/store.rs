@@ -53,6 +53,11 @@ impl Store {
     pub(crate) fn backend(&self) -> &Backend {
         &self.inner.backend
     }
+
+    /// The rate limiter of all deletes, with the clock and options that it works from.
+    pub(crate) fn pacing(&self) -> (&AdaptiveLimiter, &SharedClock, &StoreOptions) {
+        (&self.inner.limiter, &self.inner.clock, &self.inner.options)
+    }
 }
 
 impl fmt::Debug for Store {

@@ -22,7 +22,7 @@ const ERROR_LIMIT: usize = 64 << 10;
 
 /// Maximum size of a bulk delete or listing response. It fits 1000 keys, even if each has
 /// an error or is fully escaped.
-const KEYS_LIMIT: usize = 8 << 20;
+pub(crate) const KEYS_LIMIT: usize = 8 << 20;
 
 /// The placeholder bulk delete response given to the library.
 const PLACEHOLDER_BULK: &[u8] = b"<DeleteResult><Deleted><Key>-</Key></Deleted></DeleteResult>";

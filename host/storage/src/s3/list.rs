@@ -117,7 +117,7 @@ impl S3Store {
         }
     }
 
-    fn list_error(&self, reason: &str) -> StorageError {
+    pub(crate) fn list_error(&self, reason: &str) -> StorageError {
         StorageError::Failed {
             place: self.place(),
             reason: reason.to_owned(),

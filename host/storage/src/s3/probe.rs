@@ -1,21 +1,18 @@
 //! Probes a bucket's settings and capabilities before anything is deleted.
 
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use object_store::ObjectStore as _;
-use object_store::client::{HttpRequest, HttpRequestBody};
 use object_store::path::Path;
-use object_store::signer::{SignedUrlOptions, Signer as _};
 use quick_xml::de::from_reader;
 use reqwest::Method;
 use serde::Deserialize;
 
 use super::S3Store;
 use crate::response::{ErrorResponse, KeyResult, line, root};
-use crate::wire::{Response, bounded, recorded};
-use crate::{DeleteAccess, DeleteOutcome, Found, StoreProbe, Versioning};
+use crate::wire::{Response, recorded};
+use crate::{DeleteAccess, DeleteOutcome, Found, StorageError, StoreProbe, Versioning};
 
 /// A reserved key that never exists, deleted to test for bulk delete support.
 const PROBE_KEY: &str = "aedile/probe/bulk-delete";
@@ -25,9 +22,6 @@ const UNUSED_ID: u64 = u64::MAX;
 
 /// Maximum response size, in bytes.
 const LIMIT: usize = 64 << 10;
-
-/// Lifetime of a presigned request.
-const SIGNED_FOR: Duration = Duration::from_secs(300);
 
 /// The relevant fields of the versioning and Object Lock documents.
 #[derive(Debug, Deserialize)]
@@ -142,7 +136,17 @@ impl S3Store {
 
     /// Fetches one bucket setting.
     async fn get_setting(&self, setting: &str, document: &str) -> Result<Setting, Failure> {
-        let body = self.body_of(setting).await?;
+        let response = self.signed(Method::GET, "", &[(setting, "")], LIMIT).await;
+        let (body, _) = response.map_err(|failure| match failure {
+            (_, Some(refusal)) => Failure::Refused(refusal),
+            (
+                StorageError::Unreachable { reason, .. }
+                | StorageError::Denied { reason, .. }
+                | StorageError::Failed { reason, .. },
+                None,
+            ) => Failure::Other(reason),
+            (error, None) => Failure::Other(error.to_string()),
+        })?;
         // A service that does not support the query may return a listing instead.
         match root(&body) {
             Some(root) if root == document => {}
@@ -156,42 +160,6 @@ impl S3Store {
             }
         }
         from_reader(&body[..]).map_err(|error| Failure::Other(error.to_string()))
-    }
-
-    async fn body_of(&self, setting: &str) -> Result<Vec<u8>, Failure> {
-        let clients = self
-            .clients()
-            .await
-            .map_err(|error| Failure::Other(error.to_string()))?;
-        let question = async {
-            let options = SignedUrlOptions::new().with_query([(setting, "")]);
-            let url = clients
-                .reader
-                .signed_url_opts(Method::GET, &Path::default(), SIGNED_FOR, &options)
-                .await
-                .map_err(|error| error.to_string())?;
-            let mut request = HttpRequest::new(HttpRequestBody::empty());
-            *request.uri_mut() = url
-                .as_str()
-                .parse()
-                .map_err(|_| "the presigned URL is invalid".to_owned())?;
-            let response = self
-                .routes
-                .plain
-                .execute(request)
-                .await
-                .map_err(|error| error.to_string())?;
-            bounded(response.into_body(), LIMIT)
-                .await
-                .map_err(|error| error.to_string())
-        };
-        let (result, record) = recorded(self.clock.timeout(self.request_timeout, question)).await;
-        let result = result.map_err(|elapsed| Failure::Other(elapsed.to_string()))?;
-        match record.response {
-            Some(Response::Refused(refusal)) => Err(Failure::Refused(refusal)),
-            Some(Response::Failed { text, .. }) => Err(Failure::Other(text)),
-            _ => result.map(Into::into).map_err(Failure::Other),
-        }
     }
 
     async fn probe_bulk_delete(&self) -> Found {

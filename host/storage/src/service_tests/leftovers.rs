@@ -1,0 +1,175 @@
+//! Listing and removing uploads and versions.
+
+use std::num::{NonZeroU32, NonZeroUsize};
+use std::time::Duration;
+
+use aedile_clock::UnixMillis;
+
+use super::{Fixture, Reply};
+use crate::LeftoverKind::{Upload, Version};
+use crate::{DeleteOutcome, Leftover, LeftoverKind, StorageError, StoreOptions, object_key};
+
+const MORE: &str = "<IsTruncated>true</IsTruncated><NextKeyMarker>10000000/DEFAULT/1</NextKeyMarker>\
+    <NextVersionIdMarker>new</NextVersionIdMarker>";
+
+fn version(key: &str, id: &str, current: bool) -> String {
+    format!(
+        "<Version><Key>{key}</Key><VersionId>{id}</VersionId><IsLatest>{current}</IsLatest>\
+         <LastModified>2020-01-01T00:00:00Z</LastModified><Size>7</Size></Version>"
+    )
+}
+
+fn page(content: &str) -> Option<Reply> {
+    Reply::ok(format!(
+        "<ListVersionsResult>{content}</ListVersionsResult>"
+    ))
+}
+
+fn entry(kind: LeftoverKind) -> Leftover {
+    Leftover::new(kind, object_key(1), "a+b&c".to_owned(), UnixMillis(1))
+}
+
+fn open() -> Option<Duration> {
+    Some(Duration::from_secs(1))
+}
+
+#[tokio::test]
+async fn an_objects_versions_span_pages_and_exclude_longer_keys() {
+    let fixture = Fixture::new(|request| {
+        let key = object_key(1);
+        if request.query.contains("version-id-marker=new") {
+            page(&(version(&key, "null", false) + &version(&format!("{key}.bak"), "x", true)))
+        } else {
+            page(&(version(&key, "new", true) + MORE))
+        }
+    });
+    let entries = fixture
+        .run(fixture.store.leftovers_of(Version, 1))
+        .await
+        .unwrap()
+        .entries;
+    let found: Vec<_> = entries
+        .iter()
+        .map(|entry| (&*entry.id, entry.current, entry.size))
+        .collect();
+    assert_eq!(found, [("new", true, 7), ("null", false, 7)]);
+}
+
+#[tokio::test]
+async fn an_incomplete_or_endless_listing_is_an_error() {
+    let good = version(&object_key(1), "id", false);
+    for reply in [
+        page(&good.replace("<IsLatest>false</IsLatest>", "")),
+        page(&good.replace(">id<", "><")),
+        page(&good.replace("2020", "0001")),
+        page("<IsTruncated>true</IsTruncated>"),
+        page(MORE),
+        Reply::ok(format!("<ListVersionsResult>{good}")),
+        Reply::ok("<html/>"),
+    ] {
+        let fixture = Fixture::new(move |_| reply.clone());
+        let result = fixture.run(fixture.store.leftovers_of(Version, 1)).await;
+        assert!(
+            matches!(result, Err(StorageError::Failed { .. })),
+            "{result:?}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_refused_listing_names_its_cause() {
+    for (reply, cause) in [
+        (
+            Reply::error(403, "AccessDenied"),
+            "s3:ListBucketMultipartUploads",
+        ),
+        (Reply::error(501, "NotImplemented"), "does not support"),
+        (Reply::ok("<ListBucketResult/>"), "does not support"),
+    ] {
+        let fixture = Fixture::new(move |_| reply.clone());
+        let error = fixture
+            .run(fixture.store.leftovers(Upload, None, 1))
+            .await
+            .unwrap_err();
+        assert!(error.to_string().contains(cause), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn an_uploads_size_is_summed_over_pages() {
+    let fixture = Fixture::new(|request| {
+        let first = request.query.contains("part-number-marker=0");
+        Reply::ok(format!(
+            "<ListPartsResult><IsTruncated>{first}</IsTruncated><Part><Size>5</Size></Part>\
+             <NextPartNumberMarker>1</NextPartNumberMarker></ListPartsResult>"
+        ))
+    });
+    assert_eq!(
+        fixture
+            .run(fixture.store.upload_size(&entry(Upload)))
+            .await
+            .unwrap(),
+        10
+    );
+}
+
+#[tokio::test]
+async fn no_removal_is_sent_for_current_or_foreign_data_or_through_a_closed_gate() {
+    let fixture = Fixture::new(|_| Reply::status(204, ""));
+    for entry in [
+        Leftover {
+            id: String::new(),
+            ..entry(Upload)
+        },
+        Leftover {
+            current: true,
+            ..entry(Version)
+        },
+        Leftover {
+            key: "backup".to_owned(),
+            ..entry(Version)
+        },
+    ] {
+        let outcome = fixture
+            .run(fixture.store.remove_leftover(&entry, &open))
+            .await;
+        assert!(matches!(outcome, DeleteOutcome::Denied(_)), "{entry:?}");
+    }
+    let outcome = fixture
+        .run(fixture.store.remove_leftover(&entry(Version), &|| None))
+        .await;
+    assert_eq!(
+        (outcome, fixture.asked()),
+        (DeleteOutcome::NotSent, Vec::new())
+    );
+}
+
+#[tokio::test]
+async fn removals_respect_the_delete_rate() {
+    let options = StoreOptions {
+        keys_per_second: NonZeroU32::new(10),
+        ..StoreOptions::default()
+    };
+    let fixture = Fixture::with(options, |_| Reply::error(404, "NoSuchUpload"));
+    for _ in 0..3 {
+        assert_eq!(
+            fixture
+                .run(fixture.store.admit_removals(NonZeroUsize::MAX))
+                .await,
+            1
+        );
+        let outcome = fixture
+            .run(fixture.store.remove_leftover(&entry(Upload), &open))
+            .await;
+        assert_eq!(outcome, DeleteOutcome::Absent);
+    }
+    let requests = fixture.asked();
+    assert!(requests[0].query.contains("uploadId=a%2Bb%26c"));
+    assert_eq!(
+        requests
+            .iter()
+            .map(|request| request.at)
+            .collect::<Vec<_>>(),
+        [0, 100, 200]
+    );
+}
