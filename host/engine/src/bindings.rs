@@ -9,6 +9,11 @@ pub(crate) mod generated {
         imports: {
             "aedile:maintenance/commands": async | trappable,
             "aedile:maintenance/storage": async | trappable,
+            "aedile:maintenance/streams": async | trappable,
+            "aedile:maintenance/bucket": async | trappable,
+            "aedile:maintenance/http": async | trappable,
+            "aedile:maintenance/uploads": async | trappable,
+            "aedile:maintenance/versions": async | trappable,
             default: trappable,
         },
         exports: { default: async },
@@ -18,9 +23,11 @@ pub(crate) mod generated {
 
 /// The types of the package `aedile:maintenance`, named as in `wit/`.
 pub mod wit {
+    pub use super::generated::aedile::maintenance::bucket::{BucketEntry, Copied};
     pub use super::generated::aedile::maintenance::commands::{
         Compaction, Put, StreamAt, Transfer, Trim,
     };
+    pub use super::generated::aedile::maintenance::http::{Header, Request, Response};
     pub use super::generated::aedile::maintenance::logging::Level;
     pub use super::generated::aedile::maintenance::state::{
         Counts, KvEntry, Mark, Node, Object, ObjectKind, Reservation, Stream, StreamCursor,
@@ -29,6 +36,11 @@ pub mod wit {
     pub use super::generated::aedile::maintenance::storage::{
         DeleteOutcome, Refusal, Stored, Sweep,
     };
-    pub use super::generated::aedile::maintenance::types::{Answer, HostError, Operation};
+    pub use super::generated::aedile::maintenance::streams::{Extent, StreamUsage};
+    pub use super::generated::aedile::maintenance::types::{
+        Answer, CallError, ErrorKind, HostError, Operation,
+    };
+    pub use super::generated::aedile::maintenance::uploads::{Upload, UploadPage};
+    pub use super::generated::aedile::maintenance::versions::{Version, VersionPage};
     pub use super::generated::exports::aedile::maintenance::maintenance::{Failure, Report, Retry};
 }

@@ -6,7 +6,7 @@ use std::str::FromStr;
 
 /// The interfaces of the world and their functions, as in `wit/`. A test
 /// compares them.
-pub(crate) const INTERFACES: [(&str, &[&str]); 6] = [
+pub(crate) const INTERFACES: [(&str, &[&str]); 12] = [
     (
         "job",
         &[
@@ -68,27 +68,62 @@ pub(crate) const INTERFACES: [(&str, &[&str]); 6] = [
             "delete-orphan",
         ],
     ),
+    ("labeled-metrics", &["count", "gauge"]),
+    ("streams", &["usage", "extents", "delete"]),
+    (
+        "bucket",
+        &["put", "get", "entries", "delete", "copy", "copy-object"],
+    ),
+    ("http", &["send"]),
+    ("uploads", &["scan", "abort"]),
+    ("versions", &["scan", "purge"]),
 ];
 
-const DESTRUCTIVE: [(&str, &str); 5] = [
-    ("commands", "trim-stream"),
-    ("commands", "delete-stream"),
-    ("commands", "compact-away"),
-    ("commands", "transfer-stream"),
-    ("storage", "delete-orphan"),
+/// The grants for interfaces that have no variant of their own. [`Grant`] is exhaustive, so
+/// they carry the interface in their name.
+const QUALIFIED: [Grant; 16] = [
+    Grant::Commands("labeled-metrics.count"),
+    Grant::Commands("labeled-metrics.gauge"),
+    Grant::Commands("streams.usage"),
+    Grant::Commands("streams.extents"),
+    Grant::Commands("streams.delete"),
+    Grant::Storage("bucket.put"),
+    Grant::Storage("bucket.get"),
+    Grant::Storage("bucket.entries"),
+    Grant::Storage("bucket.delete"),
+    Grant::Storage("bucket.copy"),
+    Grant::Storage("bucket.copy-object"),
+    Grant::Commands("http.send"),
+    Grant::Storage("uploads.scan"),
+    Grant::Storage("uploads.abort"),
+    Grant::Storage("versions.scan"),
+    Grant::Storage("versions.purge"),
 ];
 
-/// Permission to import all of `state` or `metrics`, or one function of `commands` or
-/// `storage`. `job` and `logging` need no grant.
+const DESTRUCTIVE: [Grant; 8] = [
+    Grant::Commands("trim-stream"),
+    Grant::Commands("delete-stream"),
+    Grant::Commands("compact-away"),
+    Grant::Commands("transfer-stream"),
+    Grant::Storage("delete-orphan"),
+    Grant::Commands("streams.delete"),
+    Grant::Storage("uploads.abort"),
+    Grant::Storage("versions.purge"),
+];
+
+/// Permission to import all of `state` or `metrics`, or one function of another interface.
+/// `job` and `logging` need no grant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Grant {
     /// Read the pinned view.
     State,
     /// Publish metrics.
     Metrics,
-    /// One function of `commands`, by its name in `wit/`.
+    /// One function of `commands`, by its name in `wit/`; or one of `streams`, `http` or
+    /// `labeled-metrics`, by its qualified name, such as `http.send`.
     Commands(&'static str),
-    /// One function of `storage`, by its name in `wit/`.
+    /// One function of `storage`, by its name in `wit/`; or one of `bucket`, `uploads` or
+    /// `versions`, by its qualified name, such as `bucket.put`.
     Storage(&'static str),
 }
 
@@ -112,16 +147,10 @@ impl Grant {
     /// Iterates over all grants.
     pub fn all() -> impl Iterator<Item = Self> {
         INTERFACES.into_iter().flat_map(|(interface, functions)| {
-            let whole = functions.first().filter(|_| {
-                // `state` and `metrics` are granted as a whole.
-                matches!(interface, "state" | "metrics")
-            });
-            let single = functions
+            let whole = matches!(interface, "state" | "metrics");
+            functions
                 .iter()
-                .filter(move |_| matches!(interface, "commands" | "storage"));
-            whole
-                .into_iter()
-                .chain(single)
+                .take(if whole { 1 } else { functions.len() })
                 .filter_map(move |function| Self::of(interface, function))
         })
     }
@@ -137,18 +166,17 @@ impl Grant {
             "metrics" => Some(Self::Metrics),
             "commands" => Some(Self::Commands(function)),
             "storage" => Some(Self::Storage(function)),
-            _ => None,
+            _ => QUALIFIED.into_iter().find(|grant| {
+                matches!(grant, Self::Commands(name) | Self::Storage(name)
+                    if name.split_once('.') == Some((interface, function)))
+            }),
         }
     }
 
     /// Whether the grant can remove live data from the catalog, move it, or delete unmarked
     /// objects. Operators should give such grants explicitly.
     pub fn destructive(&self) -> bool {
-        match self {
-            Self::State | Self::Metrics => false,
-            Self::Commands(function) => DESTRUCTIVE.contains(&("commands", function)),
-            Self::Storage(function) => DESTRUCTIVE.contains(&("storage", function)),
-        }
+        DESTRUCTIVE.contains(self)
     }
 }
 
@@ -157,6 +185,7 @@ impl fmt::Display for Grant {
         match self {
             Self::State => f.write_str("state"),
             Self::Metrics => f.write_str("metrics"),
+            Self::Commands(name) | Self::Storage(name) if name.contains('.') => f.write_str(name),
             Self::Commands(function) => write!(f, "commands.{function}"),
             Self::Storage(function) => write!(f, "storage.{function}"),
         }
@@ -170,8 +199,8 @@ impl FromStr for Grant {
         match text.split_once('.') {
             None if text == "state" => Some(Self::State),
             None if text == "metrics" => Some(Self::Metrics),
-            Some((interface @ ("commands" | "storage"), function)) => Self::of(interface, function),
-            _ => None,
+            None | Some(("state" | "metrics", _)) => None,
+            Some((interface, function)) => Self::of(interface, function),
         }
         .ok_or_else(|| UnknownGrant {
             text: text.chars().take(64).collect(),
@@ -248,7 +277,7 @@ mod tests {
     #[test]
     fn every_grant_reads_back_from_its_text() {
         let all: Vec<Grant> = Grant::all().collect();
-        assert_eq!(all.len(), 2 + 9 + 6);
+        assert_eq!(all.len(), 2 + 9 + 6 + 16);
         for grant in all {
             assert_eq!(grant.to_string().parse(), Ok(grant));
         }
@@ -266,6 +295,8 @@ mod tests {
             "commands.",
             "metrics.",
             "commands.put",
+            "bucket",
+            "storage.bucket.put",
             "storage.put-kv",
             "Commands.put-kv",
             "commands.put-kv ",
@@ -288,7 +319,10 @@ mod tests {
                 "commands.delete-stream",
                 "commands.compact-away",
                 "commands.transfer-stream",
-                "storage.delete-orphan"
+                "storage.delete-orphan",
+                "streams.delete",
+                "uploads.abort",
+                "versions.purge"
             ]
         );
     }

@@ -1,12 +1,15 @@
 //! The interface that an embedder implements to serve host calls.
 
 use std::any::Any;
+use std::time::Duration;
 
 use async_trait::async_trait;
 
 use crate::wit::{
-    Answer, Compaction, Counts, DeleteOutcome, HostError, KvEntry, Level, Mark, Node, Object, Put,
-    Reservation, Stored, Stream, StreamAt, StreamCursor, StreamObject, Sweep, Transfer, Trim,
+    Answer, BucketEntry, CallError, Compaction, Copied, Counts, DeleteOutcome, ErrorKind, Extent,
+    HostError, KvEntry, Level, Mark, Node, Object, Put, Request, Reservation, Response, Stored,
+    Stream, StreamAt, StreamCursor, StreamObject, StreamUsage, Sweep, Transfer, Trim, Upload,
+    UploadPage, Version, VersionPage,
 };
 
 /// A host call failure that ends the tick instead of being returned to the plugin.
@@ -25,6 +28,34 @@ pub enum Fatal {
 /// The result of a host call. The inner result goes to the plugin; [`Fatal`] ends the tick.
 pub type Call<T> = Result<Result<T, HostError>, Fatal>;
 
+/// Like [`Call`], for functions that fail with a [`CallError`].
+pub type Reply<T> = Result<Result<T, CallError>, Fatal>;
+
+impl CallError {
+    /// Creates an error with a message for the operator.
+    #[must_use]
+    pub fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
+        Self {
+            kind,
+            message: message.into(),
+        }
+    }
+}
+
+impl From<HostError> for CallError {
+    fn from(error: HostError) -> Self {
+        match error {
+            HostError::InvalidArgument(text) => Self::new(ErrorKind::InvalidArgument, text),
+            HostError::Unavailable(text) => Self::new(ErrorKind::Unavailable, text),
+        }
+    }
+}
+
+fn unsupported<T>(function: &str) -> Result<T, CallError> {
+    let message = format!("this host does not implement `{function}`");
+    Err(CallError::new(ErrorKind::Unsupported, message))
+}
+
 /// One tick's access to the state, the log and the store.
 ///
 /// Each method implements the function of the same name in `wit/`. The engine checks
@@ -36,6 +67,8 @@ pub type Call<T> = Result<Result<T, HostError>, Fatal>;
 /// may wait. If the term ends during such a call, the engine still awaits it for up to
 /// [`Limits::grace`](crate::Limits::grace), so a host that works in batches must check its
 /// authority before each batch.
+///
+/// The provided methods fail with [`ErrorKind::Unsupported`].
 ///
 /// The host is returned in [`Tick::host`](crate::Tick::host) and can be downcast through
 /// [`Any`].
@@ -129,4 +162,115 @@ pub trait Host: Any + Send {
     async fn find_orphans(&mut self) -> Call<Sweep>;
     /// `storage.delete-orphan`.
     async fn delete_orphan(&mut self, ids: Vec<u64>) -> Call<Vec<DeleteOutcome>>;
+
+    /// `streams.usage`.
+    fn stream_usage(
+        &mut self,
+        after: Option<u64>,
+        limit: usize,
+    ) -> Result<Vec<StreamUsage>, CallError> {
+        let _ = (after, limit);
+        unsupported("streams.usage")
+    }
+
+    /// `streams.extents`.
+    fn stream_extents(
+        &mut self,
+        id: u64,
+        after: Option<u64>,
+        limit: usize,
+    ) -> Result<Vec<Extent>, CallError> {
+        let _ = (id, after, limit);
+        unsupported("streams.extents")
+    }
+
+    /// `streams.delete`.
+    async fn delete_named_streams(&mut self, names: Vec<String>) -> Reply<Vec<Answer>> {
+        let _ = names;
+        Ok(unsupported("streams.delete"))
+    }
+
+    /// `bucket.put`.
+    async fn bucket_put(&mut self, key: String, contents: Vec<u8>) -> Reply<()> {
+        let _ = (key, contents);
+        Ok(unsupported("bucket.put"))
+    }
+
+    /// `bucket.get`.
+    async fn bucket_get(
+        &mut self,
+        key: String,
+        offset: u64,
+        length: u32,
+    ) -> Reply<Option<Vec<u8>>> {
+        let _ = (key, offset, length);
+        Ok(unsupported("bucket.get"))
+    }
+
+    /// `bucket.entries`.
+    async fn bucket_entries(
+        &mut self,
+        prefix: String,
+        after: Option<String>,
+        limit: usize,
+    ) -> Reply<Vec<BucketEntry>> {
+        let _ = (prefix, after, limit);
+        Ok(unsupported("bucket.entries"))
+    }
+
+    /// `bucket.delete`.
+    async fn bucket_delete(&mut self, key: String) -> Reply<()> {
+        let _ = key;
+        Ok(unsupported("bucket.delete"))
+    }
+
+    /// `bucket.copy`.
+    async fn bucket_copy(&mut self, source: String, target: String) -> Reply<()> {
+        let _ = (source, target);
+        Ok(unsupported("bucket.copy"))
+    }
+
+    /// `bucket.copy-object`. The host must stop after `max_objects` copies, or once
+    /// `within` has elapsed.
+    async fn bucket_copy_object(
+        &mut self,
+        id: u64,
+        folder: String,
+        max_objects: u64,
+        within: Duration,
+    ) -> Reply<Copied> {
+        let _ = (id, folder, max_objects, within);
+        Ok(unsupported("bucket.copy-object"))
+    }
+
+    /// `http.send`. The timeout is nonzero and ends before the tick does. The host must
+    /// stop reading a response at `max_bytes`.
+    async fn http_send(&mut self, request: Request, max_bytes: usize) -> Reply<Response> {
+        let _ = (request, max_bytes);
+        Ok(unsupported("http.send"))
+    }
+
+    /// `uploads.scan`. `limit` is from 1 to 1000.
+    async fn scan_uploads(&mut self, cursor: Option<String>, limit: usize) -> Reply<UploadPage> {
+        let _ = (cursor, limit);
+        Ok(unsupported("uploads.scan"))
+    }
+
+    /// `uploads.abort`.
+    async fn abort_uploads(&mut self, items: Vec<Upload>) -> Reply<Vec<Answer>> {
+        let _ = items;
+        Ok(unsupported("uploads.abort"))
+    }
+
+    /// `versions.scan`. `limit` is from 1 to 1000.
+    async fn scan_versions(&mut self, cursor: Option<String>, limit: usize) -> Reply<VersionPage> {
+        let _ = (cursor, limit);
+        Ok(unsupported("versions.scan"))
+    }
+
+    /// `versions.purge`.
+    async fn purge_versions(&mut self, items: Vec<Version>) -> Reply<Vec<Answer>> {
+        let _ = items;
+        Ok(unsupported("versions.purge"))
+    }
 }

@@ -149,7 +149,7 @@ pub struct Usage {
     pub storage_operations: u64,
 }
 
-/// The metrics recorded by a tick, by name.
+/// The metrics recorded by a tick, by [series key](crate::series).
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Metrics {
     /// Counter increments.

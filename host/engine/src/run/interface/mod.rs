@@ -1,11 +1,17 @@
 //! The interfaces of `wit/`, one file each.
 
+mod bucket;
 mod commands;
+mod http;
 mod job;
 mod logging;
 mod metrics;
+mod reply;
 mod state;
 mod storage;
+mod streams;
+mod uploads;
+mod versions;
 
 use super::context::Context;
 use crate::bindings::generated::aedile::maintenance::types;

@@ -1,0 +1,23 @@
+//! The `http` interface.
+
+use super::reply::Returned;
+use crate::bindings::generated::aedile::maintenance::http::{Host, Request, Response};
+use crate::run::context::Context;
+
+/// The time limit of a request that sets none.
+const DEFAULT_TIMEOUT_MS: u32 = 10_000;
+
+impl Host for Context {
+    async fn send(&mut self, mut request: Request) -> Returned<Response> {
+        self.count_commands(1)?;
+        let wanted = match request.timeout_ms {
+            0 => DEFAULT_TIMEOUT_MS,
+            given => given,
+        };
+        let available = u32::try_from(self.time_for_call().as_millis()).unwrap_or(u32::MAX);
+        request.timeout_ms = wanted.min(available).max(1);
+        let max_bytes = self.limits.host_call_bytes;
+        self.request("http.send", |host| host.http_send(request, max_bytes))
+            .await
+    }
+}
