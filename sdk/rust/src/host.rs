@@ -1,17 +1,19 @@
-//! The host API, with one trait per WIT interface.
+//! The host API, as traits.
 //!
 //! A plugin is written against these traits, so that the same code runs in Wasm
 //! on [`Imports`](crate::imports) and natively on
 //! [`testing::Host`](crate::testing::Host). Calls are dispatched statically:
 //! a function that a plugin never calls is not imported by its module, and the
-//! operator need not grant it.
+//! operator need not grant it. A method that names a grant needs that one instead of
+//! the grant of its trait.
 
 use std::time::Duration;
 
 use crate::{
-    Answer, Compaction, Counts, DeleteOutcome, HostError, KvEntry, Level, LogIndex, Mark, Node,
-    NodeId, Object, ObjectId, Put, Reservation, Stored, Stream, StreamAt, StreamCursor, StreamId,
-    StreamObject, Sweep, TimestampMs, Transfer, Trim,
+    Answer, BucketEntry, CallError, Compaction, Copied, Counts, DeleteOutcome, ErrorKind, Extent,
+    HostError, KvEntry, Level, LogIndex, Mark, Node, NodeId, Object, ObjectId, Put, Request,
+    Reservation, Response, Stored, Stream, StreamAt, StreamCursor, StreamId, StreamObject,
+    StreamUsage, Sweep, TimestampMs, Transfer, Trim, Upload, UploadPage, Version, VersionPage,
 };
 
 /// Information about the current tick. Needs no grant.
@@ -98,6 +100,29 @@ pub trait State {
     fn kv_scan(&self, prefix: &str, after: Option<&str>, limit: u32) -> Vec<KvEntry>;
     /// Like [`State::kv_scan`], but returns only the keys.
     fn kv_keys(&self, prefix: &str, after: Option<&str>, limit: u32) -> Vec<String>;
+
+    /// Streams by id, with their names and bytes.
+    /// Needs the grant `streams.usage`.
+    fn stream_usage(
+        &self,
+        after: Option<StreamId>,
+        limit: u32,
+    ) -> Result<Vec<StreamUsage>, CallError> {
+        let _ = (after, limit);
+        unsupported("streams.usage")
+    }
+
+    /// Every object with data of a stream, including multi-stream objects, by object id.
+    /// Needs the grant `streams.extents`.
+    fn stream_extents(
+        &self,
+        id: StreamId,
+        after: Option<ObjectId>,
+        limit: u32,
+    ) -> Result<Vec<Extent>, CallError> {
+        let _ = (id, after, limit);
+        unsupported("streams.extents")
+    }
 }
 
 /// Commands proposed to the metadata log. Each needs the grant `commands.<function>`.
@@ -124,6 +149,20 @@ pub trait Commands {
     fn compact_away(&mut self, compactions: &[Compaction]) -> Result<Vec<Answer>, HostError>;
     /// Destructive: requests the transfer of streams to other nodes.
     fn transfer_stream(&mut self, transfers: &[Transfer]) -> Result<Vec<Answer>, HostError>;
+
+    /// Destructive: deletes streams by name through PicoMQ's API.
+    /// Needs the grant `streams.delete`.
+    fn delete_named_streams(&mut self, names: &[String]) -> Result<Vec<Answer>, CallError> {
+        let _ = names;
+        unsupported("streams.delete")
+    }
+
+    /// Sends a request to an origin that the operator has listed. Delivery is at least once.
+    /// Needs the grant `http.send`.
+    fn http_send(&mut self, request: &Request) -> Result<Response, CallError> {
+        let _ = request;
+        unsupported("http.send")
+    }
 }
 
 /// Object storage. Each function needs the grant `storage.<function>`.
@@ -144,6 +183,87 @@ pub trait Storage {
     /// Destructive: deletes orphans that a complete sweep in this term found to be past the
     /// grace period. Returns one outcome per id, in input order.
     fn delete_orphan(&mut self, ids: &[ObjectId]) -> Result<Vec<DeleteOutcome>, HostError>;
+
+    /// Creates or replaces a file. Keys are relative to `aedile/data/<plugin>/`.
+    /// Needs the grant `bucket.put`.
+    fn bucket_put(&mut self, key: &str, contents: &[u8]) -> Result<(), CallError> {
+        let _ = (key, contents);
+        unsupported("bucket.put")
+    }
+
+    /// Reads up to `length` bytes starting at `offset`, or `None` if the file is missing.
+    /// Needs the grant `bucket.get`.
+    fn bucket_get(
+        &self,
+        key: &str,
+        offset: u64,
+        length: u32,
+    ) -> Result<Option<Vec<u8>>, CallError> {
+        let _ = (key, offset, length);
+        unsupported("bucket.get")
+    }
+
+    /// Lists the plugin's files under `prefix`, starting after the key `after`.
+    /// Needs the grant `bucket.entries`.
+    fn bucket_entries(
+        &self,
+        prefix: &str,
+        after: Option<&str>,
+        limit: u32,
+    ) -> Result<Vec<BucketEntry>, CallError> {
+        let _ = (prefix, after, limit);
+        unsupported("bucket.entries")
+    }
+
+    /// Deletes a file if it exists.
+    /// Needs the grant `bucket.delete`.
+    fn bucket_delete(&mut self, key: &str) -> Result<(), CallError> {
+        let _ = key;
+        unsupported("bucket.delete")
+    }
+
+    /// Copies one of the plugin's files within the store.
+    /// Needs the grant `bucket.copy`.
+    fn bucket_copy(&mut self, source: &str, target: &str) -> Result<(), CallError> {
+        let _ = (source, target);
+        unsupported("bucket.copy")
+    }
+
+    /// Copies a live object, with its parts if it is a composite, to `<folder>/<its key>`.
+    /// Existing copies are skipped.
+    /// Needs the grant `bucket.copy-object`.
+    fn bucket_copy_object(&mut self, id: ObjectId, folder: &str) -> Result<Copied, CallError> {
+        let _ = (id, folder);
+        unsupported("bucket.copy-object")
+    }
+
+    /// Lists incomplete multipart uploads of data objects.
+    /// Needs the grant `uploads.scan`.
+    fn scan_uploads(&self, cursor: Option<&str>, limit: u32) -> Result<UploadPage, CallError> {
+        let _ = (cursor, limit);
+        unsupported("uploads.scan")
+    }
+
+    /// Destructive: aborts those of the uploads that the host finds eligible.
+    /// Needs the grant `uploads.abort`.
+    fn abort_uploads(&mut self, items: &[Upload]) -> Result<Vec<Answer>, CallError> {
+        let _ = items;
+        unsupported("uploads.abort")
+    }
+
+    /// Lists noncurrent versions of data objects.
+    /// Needs the grant `versions.scan`.
+    fn scan_versions(&self, cursor: Option<&str>, limit: u32) -> Result<VersionPage, CallError> {
+        let _ = (cursor, limit);
+        unsupported("versions.scan")
+    }
+
+    /// Destructive: purges those of the versions that the host finds eligible.
+    /// Needs the grant `versions.purge`.
+    fn purge_versions(&mut self, items: &[Version]) -> Result<Vec<Answer>, CallError> {
+        let _ = items;
+        unsupported("versions.purge")
+    }
 }
 
 /// Custom metrics, exported under the plugin's name. Needs the `metrics` grant.
@@ -153,9 +273,39 @@ pub trait Metrics {
     fn count(&mut self, name: &str, by: u64);
     /// Sets a gauge.
     fn gauge(&mut self, name: &str, value: f64);
+
+    /// Adds to a counter with up to 8 labels. A tick may use 1000 series.
+    /// Needs the grant `labeled-metrics.count`.
+    fn count_labeled(&mut self, name: &str, labels: &[(&str, &str)], by: u64) {
+        self.count(&series(name, labels), by);
+    }
+
+    /// Sets a gauge with up to 8 labels. A tick may use 1000 series.
+    /// Needs the grant `labeled-metrics.gauge`.
+    fn gauge_labeled(&mut self, name: &str, labels: &[(&str, &str)], value: f64) {
+        self.gauge(&series(name, labels), value);
+    }
 }
 
 /// The complete host API, passed to [`Plugin::tick`](crate::Plugin::tick).
 pub trait Host: Job + Logging + State + Commands + Storage + Metrics {}
 
 impl<T: Job + Logging + State + Commands + Storage + Metrics> Host for T {}
+
+fn unsupported<T>(function: &str) -> Result<T, CallError> {
+    let message = format!("this host does not implement `{function}`");
+    Err(CallError::new(ErrorKind::Unsupported, message))
+}
+
+/// Spells a series as the host does: `name{label="value"}`.
+fn series(name: &str, labels: &[(&str, &str)]) -> String {
+    let mut labels = labels.to_vec();
+    labels.retain(|(_, value)| !value.is_empty());
+    labels.sort_unstable();
+    if labels.is_empty() {
+        return name.to_owned();
+    }
+    let pair = |(label, value)| format!("{label}={}", serde_json::Value::from(value));
+    let pairs: Vec<_> = labels.into_iter().map(pair).collect();
+    format!("{name}{{{}}}", pairs.join(","))
+}

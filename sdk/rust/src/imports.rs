@@ -2,12 +2,16 @@
 
 use std::time::Duration;
 
-use crate::bindings::aedile::maintenance::{commands, job, logging, metrics, state, storage};
+use crate::bindings::aedile::maintenance::{
+    bucket, commands, http, job, labeled_metrics, logging, metrics, state, storage, streams,
+    uploads, versions,
+};
 use crate::host::{Commands, Job, Logging, Metrics, State, Storage};
 use crate::{
-    Answer, Compaction, Counts, DeleteOutcome, HostError, KvEntry, Level, LogIndex, Mark, Node,
-    NodeId, Object, ObjectId, Put, Reservation, Stored, Stream, StreamAt, StreamCursor, StreamId,
-    StreamObject, Sweep, TimestampMs, Transfer, Trim,
+    Answer, BucketEntry, CallError, Compaction, Copied, Counts, DeleteOutcome, Extent, HostError,
+    KvEntry, Level, LogIndex, Mark, Node, NodeId, Object, ObjectId, Put, Request, Reservation,
+    Response, Stored, Stream, StreamAt, StreamCursor, StreamId, StreamObject, StreamUsage, Sweep,
+    TimestampMs, Transfer, Trim, Upload, UploadPage, Version, VersionPage,
 };
 
 /// Calls the real host through the component's imports. Works only in Wasm.
@@ -104,6 +108,21 @@ impl State for Imports {
     fn kv_keys(&self, prefix: &str, after: Option<&str>, limit: u32) -> Vec<String> {
         state::kv_keys(prefix, after, limit)
     }
+    fn stream_usage(
+        &self,
+        after: Option<StreamId>,
+        limit: u32,
+    ) -> Result<Vec<StreamUsage>, CallError> {
+        streams::usage(after, limit)
+    }
+    fn stream_extents(
+        &self,
+        id: StreamId,
+        after: Option<ObjectId>,
+        limit: u32,
+    ) -> Result<Vec<Extent>, CallError> {
+        streams::extents(id, after, limit)
+    }
 }
 
 impl Commands for Imports {
@@ -134,6 +153,12 @@ impl Commands for Imports {
     fn transfer_stream(&mut self, transfers: &[Transfer]) -> Result<Vec<Answer>, HostError> {
         commands::transfer_stream(transfers)
     }
+    fn delete_named_streams(&mut self, names: &[String]) -> Result<Vec<Answer>, CallError> {
+        streams::delete(names)
+    }
+    fn http_send(&mut self, request: &Request) -> Result<Response, CallError> {
+        http::send(request)
+    }
 }
 
 impl Storage for Imports {
@@ -160,6 +185,54 @@ impl Storage for Imports {
     fn delete_orphan(&mut self, ids: &[ObjectId]) -> Result<Vec<DeleteOutcome>, HostError> {
         storage::delete_orphan(ids)
     }
+    fn bucket_put(&mut self, key: &str, contents: &[u8]) -> Result<(), CallError> {
+        bucket::put(key, contents)
+    }
+    fn bucket_get(
+        &self,
+        key: &str,
+        offset: u64,
+        length: u32,
+    ) -> Result<Option<Vec<u8>>, CallError> {
+        bucket::get(key, offset, length)
+    }
+    fn bucket_entries(
+        &self,
+        prefix: &str,
+        after: Option<&str>,
+        limit: u32,
+    ) -> Result<Vec<BucketEntry>, CallError> {
+        bucket::entries(prefix, after, limit)
+    }
+    fn bucket_delete(&mut self, key: &str) -> Result<(), CallError> {
+        bucket::delete(key)
+    }
+    fn bucket_copy(&mut self, source: &str, target: &str) -> Result<(), CallError> {
+        bucket::copy(source, target)
+    }
+    fn bucket_copy_object(&mut self, id: ObjectId, folder: &str) -> Result<Copied, CallError> {
+        bucket::copy_object(id, folder)
+    }
+    fn scan_uploads(&self, cursor: Option<&str>, limit: u32) -> Result<UploadPage, CallError> {
+        uploads::scan(cursor, limit)
+    }
+    fn abort_uploads(&mut self, items: &[Upload]) -> Result<Vec<Answer>, CallError> {
+        uploads::abort(items)
+    }
+    fn scan_versions(&self, cursor: Option<&str>, limit: u32) -> Result<VersionPage, CallError> {
+        versions::scan(cursor, limit)
+    }
+    fn purge_versions(&mut self, items: &[Version]) -> Result<Vec<Answer>, CallError> {
+        versions::purge(items)
+    }
+}
+
+fn owned(labels: &[(&str, &str)]) -> Vec<labeled_metrics::Label> {
+    let label = |&(name, value): &(&str, &str)| labeled_metrics::Label {
+        name: name.to_owned(),
+        value: value.to_owned(),
+    };
+    labels.iter().map(label).collect()
 }
 
 impl Metrics for Imports {
@@ -168,5 +241,11 @@ impl Metrics for Imports {
     }
     fn gauge(&mut self, name: &str, value: f64) {
         metrics::gauge(name, value);
+    }
+    fn count_labeled(&mut self, name: &str, labels: &[(&str, &str)], by: u64) {
+        labeled_metrics::count(name, &owned(labels), by);
+    }
+    fn gauge_labeled(&mut self, name: &str, labels: &[(&str, &str)], value: f64) {
+        labeled_metrics::gauge(name, &owned(labels), value);
     }
 }

@@ -61,14 +61,20 @@ pub use crate::host::{Commands, Host, Job, Logging, Metrics, State, Storage};
 pub use crate::plugin::Plugin;
 pub use crate::streams::Streams;
 
+pub use bindings::aedile::maintenance::bucket::{BucketEntry, Copied};
 pub use bindings::aedile::maintenance::commands::{Compaction, Put, StreamAt, Transfer, Trim};
+pub use bindings::aedile::maintenance::http::{Header, Request, Response};
 pub use bindings::aedile::maintenance::logging::Level;
 pub use bindings::aedile::maintenance::state::{
     Counts, KvEntry, Mark, Node, Object, ObjectKind, Reservation, Stream, StreamCursor,
     StreamObject,
 };
 pub use bindings::aedile::maintenance::storage::{DeleteOutcome, Refusal, Stored, Sweep};
+pub use bindings::aedile::maintenance::streams::{Extent, StreamUsage};
 pub use bindings::aedile::maintenance::types::{
-    Answer, HostError, LogIndex, NodeId, ObjectId, Operation, StreamId, TimestampMs,
+    Answer, CallError, ErrorKind, HostError, LogIndex, NodeId, ObjectId, Operation, StreamId,
+    TimestampMs,
 };
+pub use bindings::aedile::maintenance::uploads::{Upload, UploadPage};
+pub use bindings::aedile::maintenance::versions::{Version, VersionPage};
 pub use bindings::exports::aedile::maintenance::maintenance::{Failure, Report, Retry};

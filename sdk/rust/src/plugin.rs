@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 
-use crate::{Failure, Host, HostError, Report, Retry};
+use crate::{CallError, ErrorKind, Failure, Host, HostError, Report, Retry};
 
 /// A maintenance job.
 pub trait Plugin {
@@ -65,6 +65,30 @@ impl From<HostError> for Failure {
         match error {
             HostError::InvalidArgument(text) => Self::Reject(format!("invalid argument: {text}")),
             HostError::Unavailable(text) => Self::retry(Duration::ZERO, text),
+        }
+    }
+}
+
+impl CallError {
+    /// Creates an error with a message for the operator.
+    #[must_use]
+    pub fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
+        Self {
+            kind,
+            message: message.into(),
+        }
+    }
+}
+
+/// Errors that can clear up without an operator are retried. That includes a missing object,
+/// which may have been compacted since the tick began. All others are rejected.
+impl From<CallError> for Failure {
+    fn from(error: CallError) -> Self {
+        match error.kind {
+            ErrorKind::Unavailable | ErrorKind::Timeout | ErrorKind::NotFound => {
+                Self::retry(Duration::ZERO, error.message)
+            }
+            _ => Self::Reject(error.message),
         }
     }
 }

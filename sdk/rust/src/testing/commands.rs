@@ -1,10 +1,11 @@
 //! The test host's `Commands` and `Storage` implementations.
 
-use super::{Call, Host};
+use super::{Call, Host, external};
 use crate::host::{Commands, Job, Storage};
 use crate::{
-    Answer, Compaction, DeleteOutcome, HostError, ObjectId, Operation, Put, Refusal, Stored,
-    StreamAt, Sweep, Transfer, Trim,
+    Answer, BucketEntry, CallError, Compaction, Copied, DeleteOutcome, HostError, ObjectId,
+    Operation, Put, Refusal, Request, Response, Stored, StreamAt, Sweep, Transfer, Trim, Upload,
+    UploadPage, Version, VersionPage,
 };
 
 impl Host {
@@ -151,14 +152,35 @@ impl Host {
         if stream.epoch != at.epoch || stream.opened {
             return Answer::Rejected(format!("stream {} is at another epoch, or open", at.id));
         }
-        self.state.streams.remove(&at.id);
+        self.remove_stream(at.id);
+        Answer::Applied
+    }
+
+    /// Deletes every stream with this name, unless one of them is held.
+    fn delete_named(&mut self, name: &str) -> Answer {
+        let named = self.external().names.iter().filter(|(_, own)| *own == name);
+        let mut ids: Vec<u64> = named.map(|(&id, _)| id).collect();
+        ids.retain(|id| self.state.streams.contains_key(id));
+        if ids.is_empty() {
+            return Answer::Redundant;
+        }
+        if let Some(refusal) = ids.iter().find_map(|&id| self.refuse_held("stream", id)) {
+            return refusal;
+        }
+        for id in ids {
+            self.remove_stream(id);
+        }
+        Answer::Applied
+    }
+
+    fn remove_stream(&mut self, id: u64) {
+        self.state.streams.remove(&id);
         let objects = self.state.stream_objects.keys();
-        let own: Vec<_> = objects.filter(|(of, ..)| *of == at.id).copied().collect();
+        let own: Vec<_> = objects.filter(|(of, ..)| *of == id).copied().collect();
         for key in own {
             self.state.stream_objects.remove(&key);
             self.state.mark(key.2, Operation::Delete);
         }
-        Answer::Applied
     }
 
     fn delete_object(&mut self, id: ObjectId) -> DeleteOutcome {
@@ -173,6 +195,12 @@ impl Host {
             Some(_) => DeleteOutcome::Absent,
         }
     }
+}
+
+fn slice(bytes: &[u8], offset: u64, length: u32) -> Vec<u8> {
+    let from = usize::try_from(offset).map_or(bytes.len(), |from| from.min(bytes.len()));
+    let to = from.saturating_add(length as usize).min(bytes.len());
+    bytes[from..to].to_vec()
 }
 
 fn keys(entries: &[Put]) -> Vec<String> {
@@ -246,6 +274,17 @@ impl Commands for Host {
     fn transfer_stream(&mut self, transfers: &[Transfer]) -> Result<Vec<Answer>, HostError> {
         self.destructive("transfer-stream", transfers)
     }
+
+    fn delete_named_streams(&mut self, names: &[String]) -> Result<Vec<Answer>, CallError> {
+        self.check()?;
+        self.calls.push(Call::Destructive("streams.delete"));
+        Ok(self.answer(names, |host, name| host.delete_named(name)))
+    }
+
+    fn http_send(&mut self, request: &Request) -> Result<Response, CallError> {
+        self.check()?;
+        Ok(self.external().respond(request))
+    }
 }
 
 impl Storage for Host {
@@ -296,9 +335,7 @@ impl Storage for Host {
         let Some(bytes) = self.stored.get(&id) else {
             return Ok(None);
         };
-        let from = usize::try_from(offset).map_or(bytes.len(), |from| from.min(bytes.len()));
-        let to = from.saturating_add(length as usize).min(bytes.len());
-        Ok(Some(bytes[from..to].to_vec()))
+        Ok(Some(slice(bytes, offset, length)))
     }
 
     fn find_orphans(&mut self) -> Result<Sweep, HostError> {
@@ -330,5 +367,80 @@ impl Storage for Host {
             }
         });
         Ok(outcomes.collect())
+    }
+
+    fn bucket_put(&mut self, key: &str, contents: &[u8]) -> Result<(), CallError> {
+        self.check_keys(&[key])?;
+        self.external()
+            .files
+            .insert(key.to_owned(), contents.to_vec());
+        Ok(())
+    }
+
+    fn bucket_get(
+        &self,
+        key: &str,
+        offset: u64,
+        length: u32,
+    ) -> Result<Option<Vec<u8>>, CallError> {
+        self.check_keys(&[key])?;
+        let external = self.external.borrow();
+        Ok(external
+            .files
+            .get(key)
+            .map(|bytes| slice(bytes, offset, length)))
+    }
+
+    fn bucket_entries(
+        &self,
+        prefix: &str,
+        after: Option<&str>,
+        limit: u32,
+    ) -> Result<Vec<BucketEntry>, CallError> {
+        self.entries(prefix, after, limit)
+    }
+
+    fn bucket_delete(&mut self, key: &str) -> Result<(), CallError> {
+        self.check_keys(&[key])?;
+        self.external().files.remove(key);
+        Ok(())
+    }
+
+    fn bucket_copy(&mut self, source: &str, target: &str) -> Result<(), CallError> {
+        self.check_keys(&[source, target])?;
+        self.external().copy(source, target)
+    }
+
+    fn bucket_copy_object(&mut self, id: ObjectId, folder: &str) -> Result<Copied, CallError> {
+        self.check_keys(&[folder])?;
+        self.copy_object(id, folder)
+    }
+
+    fn scan_uploads(&self, cursor: Option<&str>, limit: u32) -> Result<UploadPage, CallError> {
+        self.check()?;
+        let (items, next) = external::scan(&self.external.borrow().uploads, cursor, limit);
+        Ok(UploadPage { items, next })
+    }
+
+    fn abort_uploads(&mut self, items: &[Upload]) -> Result<Vec<Answer>, CallError> {
+        self.check()?;
+        self.calls.push(Call::Destructive("uploads.abort"));
+        Ok(self.answer(items, |host, item| {
+            external::remove(&mut host.external().uploads, item)
+        }))
+    }
+
+    fn scan_versions(&self, cursor: Option<&str>, limit: u32) -> Result<VersionPage, CallError> {
+        self.check()?;
+        let (items, next) = external::scan(&self.external.borrow().versions, cursor, limit);
+        Ok(VersionPage { items, next })
+    }
+
+    fn purge_versions(&mut self, items: &[Version]) -> Result<Vec<Answer>, CallError> {
+        self.check()?;
+        self.calls.push(Call::Destructive("versions.purge"));
+        Ok(self.answer(items, |host, item| {
+            external::remove(&mut host.external().versions, item)
+        }))
     }
 }

@@ -4,7 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use super::Model;
+use super::{External, Model};
 use crate::guest::parse;
 use crate::host::{Job, Logging, Metrics};
 use crate::{
@@ -81,6 +81,7 @@ pub struct Host {
     /// The counters.
     pub counters: BTreeMap<String, u64>,
     pub(super) errors: BTreeMap<usize, HostError>,
+    pub(super) external: RefCell<External>,
     pub(super) view: Model,
     pub(super) index: u64,
     pub(super) failed: BTreeSet<ObjectId>,
@@ -111,6 +112,7 @@ impl Host {
             calls: Vec::new(),
             gauges: BTreeMap::new(),
             counters: BTreeMap::new(),
+            external: RefCell::default(),
             view: Model::default(),
             index: 0,
             failed: BTreeSet::new(),

@@ -70,7 +70,7 @@ pub fn check_manifest<P: Plugin>(version: &str) -> Result<(), String> {
 }
 
 /// Functions that each need their own grant.
-pub(super) const FUNCTIONS: [&str; 15] = [
+pub(super) const FUNCTIONS: [&str; 31] = [
     "commands.expire-reservations",
     "commands.clean-destroyed",
     "commands.put-kv",
@@ -86,4 +86,20 @@ pub(super) const FUNCTIONS: [&str; 15] = [
     "storage.read",
     "storage.find-orphans",
     "storage.delete-orphan",
+    "labeled-metrics.count",
+    "labeled-metrics.gauge",
+    "streams.usage",
+    "streams.extents",
+    "streams.delete",
+    "bucket.put",
+    "bucket.get",
+    "bucket.entries",
+    "bucket.delete",
+    "bucket.copy",
+    "bucket.copy-object",
+    "http.send",
+    "uploads.scan",
+    "uploads.abort",
+    "versions.scan",
+    "versions.purge",
 ];

@@ -13,6 +13,7 @@
 //! orphan sweep. Script their results instead.
 
 mod commands;
+mod external;
 mod host;
 mod manifest;
 mod model;
@@ -20,6 +21,7 @@ mod state;
 #[cfg(test)]
 mod tests;
 
+pub use external::External;
 pub use host::{Call, Host, Line};
 pub use manifest::check_manifest;
 pub use model::Model;

@@ -6,8 +6,8 @@ use std::ops::Bound;
 use super::Host;
 use crate::host::{Job, State};
 use crate::{
-    Counts, KvEntry, LogIndex, Mark, Node, NodeId, Object, ObjectId, Reservation, Stream,
-    StreamCursor, StreamId, StreamObject,
+    CallError, Counts, Extent, KvEntry, LogIndex, Mark, Node, NodeId, Object, ObjectId,
+    Reservation, Stream, StreamCursor, StreamId, StreamObject, StreamUsage,
 };
 
 /// Maximum page size, matching the real host.
@@ -163,5 +163,27 @@ impl State for Host {
     fn kv_keys(&self, prefix: &str, cursor: Option<&str>, limit: u32) -> Vec<String> {
         let entries = self.kv_scan(prefix, cursor, limit);
         entries.into_iter().map(|entry| entry.key).collect()
+    }
+
+    fn stream_usage(
+        &self,
+        after: Option<StreamId>,
+        limit: u32,
+    ) -> Result<Vec<StreamUsage>, CallError> {
+        self.usage(after, limit)
+    }
+
+    fn stream_extents(
+        &self,
+        id: StreamId,
+        after: Option<ObjectId>,
+        limit: u32,
+    ) -> Result<Vec<Extent>, CallError> {
+        self.check()?;
+        let all = self.extents(id).into_iter();
+        Ok(all
+            .filter(|extent| Some(extent.id) > after)
+            .take(page(limit))
+            .collect())
     }
 }

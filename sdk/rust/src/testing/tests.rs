@@ -56,6 +56,15 @@ fn the_grants_are_the_functions_of_the_contract() {
     for (interface, text) in [
         ("commands", include_str!("../../wit/commands.wit")),
         ("storage", include_str!("../../wit/storage.wit")),
+        (
+            "labeled-metrics",
+            include_str!("../../wit/labeled-metrics.wit"),
+        ),
+        ("streams", include_str!("../../wit/streams.wit")),
+        ("bucket", include_str!("../../wit/bucket.wit")),
+        ("http", include_str!("../../wit/http.wit")),
+        ("uploads", include_str!("../../wit/uploads.wit")),
+        ("versions", include_str!("../../wit/versions.wit")),
     ] {
         let names = text.lines().filter_map(|line| line.split_once(": func("));
         functions.extend(names.map(|(name, _)| {

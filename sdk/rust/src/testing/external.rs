@@ -1,0 +1,235 @@
+//! The test host's stream names, files, HTTP peer, uploads and versions.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use super::Host;
+use crate::{
+    Answer, BucketEntry, CallError, Copied, ErrorKind, Extent, Job, ObjectId, Request, Response,
+    State, StreamId, StreamUsage, Upload, Version,
+};
+
+/// The data behind the functions that fail with a [`CallError`]. See [`Host::external`].
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct External {
+    /// Stream names.
+    pub names: BTreeMap<StreamId, String>,
+    /// Each stream's extents in multi-stream objects.
+    pub shares: BTreeMap<StreamId, Vec<Extent>>,
+    /// The objects that each composite links.
+    pub parts: BTreeMap<ObjectId, Vec<ObjectId>>,
+    /// The plugin's files. A copied object has the key `<folder>/<id>`.
+    pub files: BTreeMap<String, Vec<u8>>,
+    /// The HTTP requests sent so far.
+    pub requests: Vec<Request>,
+    /// Responses for the next requests. After these, each gets an empty 200 response.
+    pub responses: VecDeque<Response>,
+    /// Incomplete multipart uploads.
+    pub uploads: Vec<Upload>,
+    /// Noncurrent versions.
+    pub versions: Vec<Version>,
+    /// Errors for the next calls, which then have no effect.
+    pub errors: VecDeque<CallError>,
+}
+
+impl External {
+    pub(super) fn respond(&mut self, request: &Request) -> Response {
+        self.requests.push(request.clone());
+        self.responses.pop_front().unwrap_or(Response {
+            status: 200,
+            headers: Vec::new(),
+            body: Vec::new(),
+        })
+    }
+
+    pub(super) fn copy(&mut self, source: &str, target: &str) -> Result<(), CallError> {
+        let bytes = self.files.get(source).ok_or_else(|| not_found(source))?;
+        self.files.insert(target.to_owned(), bytes.clone());
+        Ok(())
+    }
+}
+
+fn not_found(what: &str) -> CallError {
+    CallError::new(ErrorKind::NotFound, format!("{what} does not exist"))
+}
+
+impl Host {
+    /// Stream names, files, HTTP traffic, uploads and versions, for a test to set and inspect.
+    pub fn external(&mut self) -> &mut External {
+        self.external.get_mut()
+    }
+
+    /// Returns the next scripted error, if any.
+    pub(super) fn check(&self) -> Result<(), CallError> {
+        self.external
+            .borrow_mut()
+            .errors
+            .pop_front()
+            .map_or(Ok(()), Err)
+    }
+
+    /// Like [`Host::check`], and also rejects keys that could leave the plugin's prefix.
+    pub(super) fn check_keys(&self, keys: &[&str]) -> Result<(), CallError> {
+        self.check()?;
+        let escapes = |key: &str| {
+            key.split('/')
+                .any(|segment| matches!(segment, "" | "." | ".."))
+                || key.contains(|c: char| c == '\\' || c.is_control())
+        };
+        keys.iter().find(|key| escapes(key)).map_or(Ok(()), |key| {
+            let message = format!("key {key:?} is outside the plugin's prefix");
+            Err(CallError::new(ErrorKind::KeyOutsidePrefix, message))
+        })
+    }
+
+    pub(super) fn extents(&self, id: StreamId) -> Vec<Extent> {
+        let own = self
+            .view
+            .stream_objects
+            .range((id, 0, 0)..=(id, u64::MAX, u64::MAX));
+        let mut extents = self
+            .external
+            .borrow()
+            .shares
+            .get(&id)
+            .cloned()
+            .unwrap_or_default();
+        extents.extend(own.map(|(_, object)| Extent {
+            id: object.id,
+            start_offset: object.start_offset,
+            end_offset: object.end_offset,
+            bytes: object.size,
+            shared: false,
+            estimated: false,
+        }));
+        extents.sort_by_key(|extent| extent.id);
+        extents
+    }
+
+    pub(super) fn usage(
+        &self,
+        after: Option<StreamId>,
+        limit: u32,
+    ) -> Result<Vec<StreamUsage>, CallError> {
+        self.check()?;
+        let usage = |id| {
+            let extents = self.extents(id);
+            let shared = extents.iter().filter(|extent| extent.shared);
+            let committed = |extent: &Extent| {
+                let own = self
+                    .view
+                    .stream_objects
+                    .get(&(id, extent.start_offset, extent.id));
+                own.map(|object| object.committed)
+                    .or_else(|| Some(self.object(extent.id)?.committed))
+            };
+            StreamUsage {
+                id,
+                name: self.external.borrow().names.get(&id).cloned(),
+                bytes: extents.iter().map(|extent| extent.bytes).sum(),
+                shared_bytes: shared.map(|extent| extent.bytes).sum(),
+                objects: extents.len() as u64,
+                estimated: extents.iter().any(|extent| extent.estimated),
+                last_committed: extents.iter().filter_map(committed).max(),
+            }
+        };
+        Ok(self
+            .streams(after, limit)
+            .iter()
+            .map(|stream| usage(stream.id))
+            .collect())
+    }
+
+    pub(super) fn entries(
+        &self,
+        prefix: &str,
+        after: Option<&str>,
+        limit: u32,
+    ) -> Result<Vec<BucketEntry>, CallError> {
+        self.check()?;
+        let external = self.external.borrow();
+        let entries = external
+            .files
+            .iter()
+            .filter(|(key, _)| key.starts_with(prefix) && Some(key.as_str()) > after)
+            .map(|(key, bytes)| BucketEntry {
+                key: key.clone(),
+                size: bytes.len() as u64,
+                modified: self.now(),
+            });
+        Ok(entries.take(limit as usize).collect())
+    }
+
+    pub(super) fn copy_object(&mut self, id: ObjectId, folder: &str) -> Result<Copied, CallError> {
+        let External { parts, files, .. } = self.external.get_mut();
+        let mut copied = Copied {
+            objects: 0,
+            bytes: 0,
+        };
+        for id in parts.get(&id).into_iter().flatten().chain([&id]) {
+            let bytes = self
+                .stored
+                .get(id)
+                .ok_or_else(|| not_found(&format!("object {id}")))?;
+            if files
+                .insert(format!("{folder}/{id}"), bytes.clone())
+                .is_none()
+            {
+                copied.objects += 1;
+                copied.bytes += bytes.len() as u64;
+            }
+        }
+        Ok(copied)
+    }
+}
+
+/// An upload or a version.
+pub(super) trait Leftover: Clone {
+    /// Identifies the item, and stays valid as a cursor after the item is removed.
+    fn cursor(&self) -> String;
+    fn retained(&self) -> Option<String>;
+}
+
+impl Leftover for Upload {
+    fn cursor(&self) -> String {
+        format!("{} {}", self.key, self.id)
+    }
+    fn retained(&self) -> Option<String> {
+        self.retained.clone()
+    }
+}
+
+impl Leftover for Version {
+    fn cursor(&self) -> String {
+        format!("{} {}", self.key, self.id)
+    }
+    fn retained(&self) -> Option<String> {
+        self.retained.clone()
+    }
+}
+
+/// One page, and the cursor of the next.
+pub(super) fn scan<T: Leftover>(
+    all: &[T],
+    cursor: Option<&str>,
+    limit: u32,
+) -> (Vec<T>, Option<String>) {
+    let limit = limit.clamp(1, 1000) as usize;
+    let mut items = all.to_vec();
+    items.retain(|item| Some(item.cursor().as_str()) > cursor);
+    items.sort_by_cached_key(T::cursor);
+    let next = (items.len() > limit).then(|| items[limit - 1].cursor());
+    items.truncate(limit);
+    (items, next)
+}
+
+pub(super) fn remove<T: Leftover>(all: &mut Vec<T>, item: &T) -> Answer {
+    let Some(at) = all.iter().position(|own| own.cursor() == item.cursor()) else {
+        return Answer::Redundant;
+    };
+    if let Some(reason) = all[at].retained() {
+        return Answer::Rejected(reason);
+    }
+    all.remove(at);
+    Answer::Applied
+}
