@@ -1,12 +1,15 @@
 //! Wraps the production host to record calls and inject faults.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use aedile_engine::wit::{
-    Answer, Compaction, Counts, DeleteOutcome, KvEntry, Level, Mark, Node, Object, Put,
-    Reservation, Stored, Stream, StreamAt, StreamCursor, StreamObject, Sweep, Transfer, Trim,
+    Answer, BucketEntry, CallError, Compaction, Copied, Counts, DeleteOutcome, ErrorKind, Extent,
+    KvEntry, Level, Mark, Node, Object, Put, Request, Reservation, Response, Stored, Stream,
+    StreamAt, StreamCursor, StreamObject, StreamUsage, Sweep, Transfer, Trim, Upload, UploadPage,
+    Version, VersionPage,
 };
-use aedile_engine::{Call, Fatal, Host};
+use aedile_engine::{Call, Fatal, Host, Reply};
 use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 
@@ -22,7 +25,7 @@ pub enum Stop {
     After,
     /// The first half of the call's items takes effect, then the tick ends.
     Half,
-    /// The call takes effect but returns `unknown` or a retryable delete. The tick
+    /// The call takes effect but returns `unknown` or a retryable error. The tick
     /// continues.
     AnswerLost,
 }
@@ -166,9 +169,37 @@ impl<H: Host> RecordingHost<H> {
         answer
     }
 
-    fn note<T: Wire>(&self, function: &str, to_host: usize, answer: &Call<T>) {
+    fn note<T: Wire>(
+        &self,
+        function: &str,
+        to_host: usize,
+        answer: &Result<Result<T, impl Wire>, Fatal>,
+    ) {
         lock(&self.journal).crossed(function, to_host, answered(answer));
     }
+}
+
+/// Forwards and records a call with a single effect, injecting any scheduled fault.
+async fn send_one<T: Wire>(
+    journal: &SharedJournal,
+    function: &str,
+    to_host: usize,
+    call: impl Future<Output = Reply<T>>,
+) -> Reply<T> {
+    let how = lock(journal).sends(function, 1);
+    if how == Some(Stop::Before) {
+        return Err(Fatal::LeaseLost);
+    }
+    let reply = match (how, call.await?) {
+        (Some(Stop::After | Stop::Half), _) => return Err(Fatal::LeaseLost),
+        (Some(Stop::AnswerLost), Ok(_)) => Err(CallError::new(
+            ErrorKind::Unavailable,
+            "the response was lost",
+        )),
+        (_, reply) => reply,
+    };
+    lock(journal).crossed(function, to_host, reply.wire());
+    Ok(reply)
 }
 
 /// Forwards and records a call that takes a list, injecting any scheduled fault.
@@ -378,5 +409,112 @@ impl<H: Host> Host for RecordingHost<H> {
 
     async fn delete_orphan(&mut self, ids: Vec<u64>) -> Call<Vec<DeleteOutcome>> {
         send!(self, "storage.delete-orphan", delete_orphan, ids)
+    }
+
+    fn stream_usage(
+        &mut self,
+        after: Option<u64>,
+        limit: usize,
+    ) -> Result<Vec<StreamUsage>, CallError> {
+        self.reads("streams.usage", 20, |host| host.stream_usage(after, limit))
+    }
+
+    fn stream_extents(
+        &mut self,
+        id: u64,
+        after: Option<u64>,
+        limit: usize,
+    ) -> Result<Vec<Extent>, CallError> {
+        self.reads("streams.extents", 28, |host| {
+            host.stream_extents(id, after, limit)
+        })
+    }
+
+    async fn delete_named_streams(&mut self, names: Vec<String>) -> Reply<Vec<Answer>> {
+        send!(self, "streams.delete", delete_named_streams, names)
+    }
+
+    async fn bucket_put(&mut self, key: String, contents: Vec<u8>) -> Reply<()> {
+        let to_host = key.wire() + contents.wire();
+        let call = self.host.bucket_put(key, contents);
+        send_one(&self.journal, "bucket.put", to_host, call).await
+    }
+
+    async fn bucket_get(
+        &mut self,
+        key: String,
+        offset: u64,
+        length: u32,
+    ) -> Reply<Option<Vec<u8>>> {
+        let to_host = key.wire();
+        let reply = self.host.bucket_get(key, offset, length).await;
+        self.note("bucket.get", to_host, &reply);
+        reply
+    }
+
+    async fn bucket_entries(
+        &mut self,
+        prefix: String,
+        after: Option<String>,
+        limit: usize,
+    ) -> Reply<Vec<BucketEntry>> {
+        let to_host = prefix.wire() + after.wire();
+        let reply = self.host.bucket_entries(prefix, after, limit).await;
+        self.note("bucket.entries", to_host, &reply);
+        reply
+    }
+
+    async fn bucket_delete(&mut self, key: String) -> Reply<()> {
+        let to_host = key.wire();
+        let call = self.host.bucket_delete(key);
+        send_one(&self.journal, "bucket.delete", to_host, call).await
+    }
+
+    async fn bucket_copy(&mut self, source: String, target: String) -> Reply<()> {
+        let to_host = source.wire() + target.wire();
+        let call = self.host.bucket_copy(source, target);
+        send_one(&self.journal, "bucket.copy", to_host, call).await
+    }
+
+    async fn bucket_copy_object(
+        &mut self,
+        id: u64,
+        folder: String,
+        max_objects: u64,
+        within: Duration,
+    ) -> Reply<Copied> {
+        let to_host = folder.wire();
+        let call = self
+            .host
+            .bucket_copy_object(id, folder, max_objects, within);
+        send_one(&self.journal, "bucket.copy-object", to_host, call).await
+    }
+
+    async fn http_send(&mut self, request: Request, max_bytes: usize) -> Reply<Response> {
+        let to_host = request.wire();
+        let call = self.host.http_send(request, max_bytes);
+        send_one(&self.journal, "http.send", to_host, call).await
+    }
+
+    async fn scan_uploads(&mut self, cursor: Option<String>, limit: usize) -> Reply<UploadPage> {
+        let to_host = cursor.wire();
+        let reply = self.host.scan_uploads(cursor, limit).await;
+        self.note("uploads.scan", to_host, &reply);
+        reply
+    }
+
+    async fn abort_uploads(&mut self, items: Vec<Upload>) -> Reply<Vec<Answer>> {
+        send!(self, "uploads.abort", abort_uploads, items)
+    }
+
+    async fn scan_versions(&mut self, cursor: Option<String>, limit: usize) -> Reply<VersionPage> {
+        let to_host = cursor.wire();
+        let reply = self.host.scan_versions(cursor, limit).await;
+        self.note("versions.scan", to_host, &reply);
+        reply
+    }
+
+    async fn purge_versions(&mut self, items: Vec<Version>) -> Reply<Vec<Answer>> {
+        send!(self, "versions.purge", purge_versions, items)
     }
 }

@@ -1,10 +1,12 @@
 //! Measures host call values by their size in host memory, as `limits.host-call-bytes`
 //! does.
 
-use aedile_engine::Call;
+use aedile_engine::Fatal;
 use aedile_engine::wit::{
-    Answer, Compaction, Counts, DeleteOutcome, HostError, KvEntry, Mark, Node, Object, Put,
-    Refusal, Reservation, Stored, Stream, StreamAt, StreamObject, Sweep, Transfer, Trim,
+    Answer, BucketEntry, CallError, Compaction, Copied, Counts, DeleteOutcome, Extent, Header,
+    HostError, KvEntry, Mark, Node, Object, Put, Refusal, Request, Reservation, Response, Stored,
+    Stream, StreamAt, StreamObject, StreamUsage, Sweep, Transfer, Trim, Upload, UploadPage,
+    Version, VersionPage,
 };
 
 /// A value passed between plugin and host.
@@ -26,6 +28,9 @@ macro_rules! flat {
 }
 
 flat!(
+    (),
+    Copied,
+    Extent,
     u8,
     u32,
     u64,
@@ -58,39 +63,46 @@ impl<T: Wire> Wire for Option<T> {
     }
 }
 
-impl Wire for KvEntry {
+/// Implements [`Wire`] for records, given the fields that own heap memory.
+macro_rules! records {
+    ($($type:ty: $($field:ident),+;)*) => {
+        $(impl Wire for $type {
+            fn heap(&self) -> usize {
+                [$(self.$field.heap()),+].iter().sum()
+            }
+        })*
+    };
+}
+
+records! {
+    BucketEntry: key;
+    CallError: message;
+    Compaction: objects;
+    Header: name, value;
+    KvEntry: key, value;
+    Node: http_address;
+    Put: key, value;
+    Request: method, url, headers, body;
+    Response: headers, body;
+    Stored: key;
+    StreamUsage: name;
+    Sweep: ripe, held;
+    Upload: key, id, retained;
+    UploadPage: items, next;
+    Version: key, id, retained;
+    VersionPage: items, next;
+}
+
+impl Wire for HostError {
     fn heap(&self) -> usize {
-        self.key.heap() + self.value.heap()
+        let (Self::InvalidArgument(text) | Self::Unavailable(text)) = self;
+        text.heap()
     }
 }
 
-impl Wire for Put {
+impl<T: Wire, E: Wire> Wire for Result<T, E> {
     fn heap(&self) -> usize {
-        self.key.heap() + self.value.heap()
-    }
-}
-
-impl Wire for Node {
-    fn heap(&self) -> usize {
-        self.http_address.heap()
-    }
-}
-
-impl Wire for Compaction {
-    fn heap(&self) -> usize {
-        self.objects.heap()
-    }
-}
-
-impl Wire for Stored {
-    fn heap(&self) -> usize {
-        self.key.heap()
-    }
-}
-
-impl Wire for Sweep {
-    fn heap(&self) -> usize {
-        self.ripe.heap() + self.held.heap()
+        self.as_ref().map_or_else(Wire::heap, Wire::heap)
     }
 }
 
@@ -117,10 +129,10 @@ impl Wire for DeleteOutcome {
 }
 
 /// The bytes of an answer; a call that ended the tick carries none.
-pub(super) fn answered<T: Wire>(call: &Call<T>) -> usize {
+pub(super) fn answered<T: Wire, E: Wire>(call: &Result<Result<T, E>, Fatal>) -> usize {
     match call {
         Ok(Ok(value)) => value.wire(),
-        Ok(Err(HostError::InvalidArgument(text) | HostError::Unavailable(text))) => text.wire(),
+        Ok(Err(error)) => error.wire(),
         Err(_) => 0,
     }
 }
@@ -138,12 +150,9 @@ mod tests {
             value: vec![0; 10],
         };
         assert_eq!(put.heap(), 13);
+        assert_eq!(answered::<Vec<u64>, HostError>(&Err(Fatal::LeaseLost)), 0);
         assert_eq!(
-            answered::<Vec<u64>>(&Err(aedile_engine::Fatal::LeaseLost)),
-            0
-        );
-        assert_eq!(
-            answered(&Ok(Ok(vec![Answer::Rejected("no".to_owned())]))),
+            answered::<_, HostError>(&Ok(Ok(vec![Answer::Rejected("no".to_owned())]))),
             size_of::<Vec<Answer>>() + size_of::<Answer>() + 2
         );
     }
