@@ -282,7 +282,7 @@ impl Page<'_> {
 }
 
 /// The order of the interfaces on the page.
-const ORDER: [&str; 8] = [
+const ORDER: [&str; 14] = [
     "maintenance",
     "job",
     "logging",
@@ -290,6 +290,12 @@ const ORDER: [&str; 8] = [
     "commands",
     "storage",
     "metrics",
+    "labeled-metrics",
+    "streams",
+    "bucket",
+    "http",
+    "uploads",
+    "versions",
     "types",
 ];
 
