@@ -20,7 +20,7 @@ const LOGGING: [Setting; 3] = [s::CONFIG, s::LOG_FORMAT, s::LOG_LEVEL];
 const DIALECT: [Setting; 3] = [s::DIALECT, s::TRUST_DIALECT, s::SENDER_ID];
 
 /// Node settings, shared by `run` and `check`.
-pub(crate) const OF_A_NODE: [Setting; 25] = [
+pub(crate) const NODE_SETTINGS: [Setting; 25] = [
     s::META_URL,
     s::STORAGE,
     s::NODE,
@@ -137,7 +137,7 @@ pub(crate) fn public() -> Command {
 
 /// All commands, including the hidden subprocesses.
 pub(crate) fn command() -> Command {
-    let task = named(aedile_ops::task::COMMAND, &OF_A_NODE)
+    let task = named(aedile_ops::task::COMMAND, &NODE_SETTINGS)
         .arg(s::arg(&s::CONFIRM_EMPTY_STORE))
         .about("Run one admin API task; reads it as JSON from standard input");
     public()
@@ -174,7 +174,7 @@ fn named(name: &'static str, settings: &[Setting]) -> Command {
 
 fn run() -> Command {
     let run_only = [s::CONFIRM_EMPTY_STORE, s::UNTIL_IDLE, s::WAIT, s::JSON];
-    named("run", &[&OF_A_NODE[..], &run_only].concat())
+    named("run", &[&NODE_SETTINGS[..], &run_only].concat())
         .about("Start a node that runs maintenance while it holds the lease")
         .long_about(
             "Start a node that runs maintenance while it holds the lease. Run it on two or more \
@@ -226,7 +226,7 @@ fn plan() -> Command {
 }
 
 fn check() -> Command {
-    named("check", &[&OF_A_NODE[..], &[s::JSON]].concat())
+    named("check", &[&NODE_SETTINGS[..], &[s::JSON]].concat())
         .about("Check the configuration, database, lease, store and plugins")
         .long_about(
             "Check the configuration, the database (access, permissions, tables, log format), the \

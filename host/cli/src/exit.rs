@@ -8,7 +8,7 @@ use aedile_ops::ErrorKind;
 use aedile_runtime::RuntimeError;
 
 use crate::commands::parked::Refused;
-use crate::commands::probe::Unwell;
+use crate::commands::probe::Unhealthy;
 use crate::config::ConfigError;
 
 /// How a command ended. The numbers are part of the command line's contract.
@@ -37,9 +37,9 @@ pub(crate) enum Exit {
     /// A signal interrupted the work.
     Stopped = 10,
     /// A concurrent change to the plugin won.
-    Lost = 11,
+    Conflict = 11,
     /// `probe`: the node is unreachable or unhealthy.
-    Unwell = 12,
+    Unhealthy = 12,
     /// The admin address cannot be bound. The port may become free, so this is distinct
     /// from [`Exit::Usage`], after which the service is not restarted.
     Address = 13,
@@ -59,8 +59,8 @@ impl Exit {
         Self::Verdict,
         Self::Lease,
         Self::Stopped,
-        Self::Lost,
-        Self::Unwell,
+        Self::Conflict,
+        Self::Unhealthy,
         Self::Address,
     ];
 
@@ -85,8 +85,8 @@ impl Exit {
             Self::Verdict => "a demo check failed",
             Self::Lease => "timed out waiting for the lease, or lost it during a pass",
             Self::Stopped => "interrupted by a signal",
-            Self::Lost => "the plugin was changed concurrently; nothing was written",
-            Self::Unwell => "probe: the node is unreachable or unhealthy",
+            Self::Conflict => "the plugin was changed concurrently; nothing was written",
+            Self::Unhealthy => "probe: the node is unreachable or unhealthy",
             Self::Address => "the --admin address is in use or not assigned to this machine",
         }
     }
@@ -112,8 +112,8 @@ fn class_of(error: &(dyn std::error::Error + 'static)) -> Option<Exit> {
     if error.is::<ConfigError>() || error.is::<Refused>() {
         return Some(Exit::Usage);
     }
-    if error.is::<Unwell>() {
-        return Some(Exit::Unwell);
+    if error.is::<Unhealthy>() {
+        return Some(Exit::Unhealthy);
     }
     if error.is::<crate::commands::author::Refused>() {
         return Some(Exit::Plugin);
@@ -146,7 +146,7 @@ impl From<ErrorKind> for Exit {
             ErrorKind::Content => Self::Content,
             ErrorKind::Storage => Self::Storage,
             ErrorKind::Plugin => Self::Plugin,
-            ErrorKind::Conflict => Self::Lost,
+            ErrorKind::Conflict => Self::Conflict,
             _ => Self::Internal,
         }
     }

@@ -41,7 +41,7 @@ pub(crate) fn start(
     // Trace spans go to the collector and stay out of log lines.
     let filter = format!("{directives},{TRACES}=off");
     let unknown = |word: &str| {
-        config.wrong(
+        config.invalid(
             settings::LOG_LEVEL,
             format!(
                 "`{}` is not a log level; use error, warn, info, debug, trace, or a list such \
@@ -61,7 +61,7 @@ pub(crate) fn start(
         "text" => lines.with_ansi(Style::stderr().enabled()).boxed(),
         "json" => lines.json().flatten_event(true).with_ansi(false).boxed(),
         other => {
-            return Err(config.wrong(
+            return Err(config.invalid(
                 settings::LOG_FORMAT,
                 format!("`{other}` is neither text nor json"),
             ));

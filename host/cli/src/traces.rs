@@ -96,7 +96,7 @@ impl Config {
             _ => {
                 let reason =
                     "expected an HTTP or HTTPS URL, such as http://127.0.0.1:4318".to_owned();
-                return Err(self.wrong(settings::OTLP, reason));
+                return Err(self.invalid(settings::OTLP, reason));
             }
         };
         if url.path() == "/" {

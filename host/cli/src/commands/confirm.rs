@@ -7,7 +7,7 @@ use serde_json::json;
 use crate::commands::control::{By, Session};
 use crate::config::Config;
 use crate::exit::Exit;
-use crate::output::{self, figures, progress};
+use crate::output::{self, format, progress};
 use crate::{commands, settings};
 
 /// Record that the configured store belongs to the database.
@@ -30,14 +30,14 @@ pub(crate) async fn store(config: &Config) -> anyhow::Result<Exit> {
     output::line(&format!(
         "confirmed {}: {} present, {} missing",
         confirmed.locations.join(" and "),
-        figures::count(confirmed.present, "live object"),
-        figures::grouped(confirmed.missing),
+        format::count(confirmed.present, "live object"),
+        format::grouped(confirmed.missing),
     ));
     if confirmed.unissued > 0 {
         output::line(&format!(
             "accepted {} with ids that this database has not issued; PicoMQ will overwrite them, \
              so copy any that you need first",
-            figures::count(confirmed.unissued, "object"),
+            format::count(confirmed.unissued, "object"),
         ));
     }
     Ok(Exit::Ok)
@@ -56,7 +56,7 @@ pub(crate) async fn clock(config: &Config) -> anyhow::Result<Exit> {
     } else {
         output::line(&format!(
             "accepted the database's time, {}",
-            figures::time(now)
+            format::time(now)
         ));
     }
     Ok(Exit::Ok)

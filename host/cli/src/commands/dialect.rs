@@ -7,7 +7,7 @@ use aedile_state::{Dialect, NodeId};
 use crate::commands::{self, control::refused};
 use crate::config::{Config, ConfigError};
 use crate::exit::Exit;
-use crate::output::{self, figures};
+use crate::output::{self, format};
 use crate::settings;
 
 /// The configured dialect options.
@@ -17,12 +17,12 @@ pub(crate) fn options(config: &Config) -> Result<DialectOptions, ConfigError> {
     if let Some(text) = config.text(settings::DIALECT) {
         let dialect = text.parse::<Dialect>();
         options.dialect =
-            Some(dialect.map_err(|error| config.wrong(settings::DIALECT, error.to_string()))?);
+            Some(dialect.map_err(|error| config.invalid(settings::DIALECT, error.to_string()))?);
     }
     if let Some(text) = config.text(settings::SENDER_ID) {
         let Ok(id @ 0..) = text.trim().parse::<i32>() else {
             let reason = format!("`{text}` is not a node id from 0 to {}", i32::MAX);
-            return Err(config.wrong(settings::SENDER_ID, reason));
+            return Err(config.invalid(settings::SENDER_ID, reason));
         };
         options.sender_id = Some(NodeId(id));
     }
@@ -55,7 +55,7 @@ pub(crate) async fn convert(config: &Config) -> anyhow::Result<Exit> {
     } else {
         output::line(&format!(
             "converted {} to dialect {dialect}",
-            figures::count(keys as u64, "key")
+            format::count(keys as u64, "key")
         ));
     }
     Ok(Exit::Ok)

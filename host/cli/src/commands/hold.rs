@@ -12,7 +12,7 @@ use crate::config::Config;
 use crate::exit::Exit;
 use crate::output::style::Style;
 use crate::output::table::{Align, Table};
-use crate::output::{self, figures};
+use crate::output::{self, format};
 use crate::settings;
 
 /// `aedile hold add`.
@@ -45,7 +45,7 @@ pub(crate) async fn add(config: &Config, text: &str) -> anyhow::Result<Exit> {
     let registry = Registry::of(state);
     for target in targets {
         let end = match until {
-            Some(until) => format!("until {}", figures::time(until)),
+            Some(until) => format!("until {}", format::time(until)),
             None => format!("until `aedile hold rm {}`", argument(target)),
         };
         output::line(&format!(
@@ -144,13 +144,13 @@ fn print(holds: &[Hold], state: &State, registry: &Registry, now: i64) {
     for hold in holds {
         let until = hold.until.map_or("no expiry".to_owned(), |until| {
             let over = if until <= now { " (expired)" } else { "" };
-            format!("{}{over}", figures::time(until))
+            format!("{}{over}", format::time(until))
         });
         table.row([
             hold.target.label(registry),
             state_name(state, hold.target).to_owned(),
             hold.who.clone(),
-            figures::ago(hold.since, now),
+            format::ago(hold.since, now),
             until,
             hold.why.clone(),
         ]);

@@ -5,7 +5,7 @@ use aedile_log::{DivergenceRecord, clear_divergence};
 use crate::commands;
 use crate::config::Config;
 use crate::exit::Exit;
-use crate::output::{self, figures};
+use crate::output::{self, format};
 use crate::settings;
 
 /// Clears a node's divergence record.
@@ -55,7 +55,7 @@ fn lines(
                  \"{}\", found {}",
                 record.index,
                 record.section,
-                figures::ago(record.found.0, now)
+                format::ago(record.found.0, now)
             ),
             "a running node reloads the log and rejoins the election within seconds; no \
              restart is needed"
@@ -67,7 +67,7 @@ fn lines(
         format!(
             "{} has diverged, found {}: --node {0} clears it",
             other.node,
-            figures::ago(other.found.0, now)
+            format::ago(other.found.0, now)
         )
     }));
     lines

@@ -15,7 +15,7 @@ use crate::config::Config;
 use crate::exit::Exit;
 use crate::output::style::Style;
 use crate::output::table::{Align, Table};
-use crate::output::{self, figures};
+use crate::output::{self, format};
 use crate::settings;
 
 /// A usage error whose message says what to do.
@@ -49,7 +49,7 @@ fn print(parked: &ParkedList, now: i64, limit: Option<usize>) {
     let objects = &parked.parked;
     output::line(&format!(
         "{} parked: not deleted, and not retried until `aedile parked retry`",
-        figures::count(objects.len() as u64, "object")
+        format::count(objects.len() as u64, "object")
     ));
     let mut table = Table::new(&[
         ("object", Align::Right),
@@ -64,7 +64,7 @@ fn print(parked: &ParkedList, now: i64, limit: Option<usize>) {
         table.row([
             object.id.to_string(),
             listed.operation.to_owned(),
-            figures::ago(object.since, now),
+            format::ago(object.since, now),
             object.tries.to_string(),
             object.reason.clone(),
         ]);
@@ -84,7 +84,7 @@ fn print(parked: &ParkedList, now: i64, limit: Option<usize>) {
         output::line(&format!(
             "requested by {} {}, waiting for a leader: {what}",
             request.by,
-            figures::ago(request.at, now)
+            format::ago(request.at, now)
         ));
     }
     for problem in &parked.problems {
@@ -212,7 +212,7 @@ async fn submit(config: &Config, asked: Asked, count: usize) -> anyhow::Result<E
     }
     output::line(&format!(
         "request stored for {}: the current or next leader handles it within seconds",
-        figures::count(count as u64, "object")
+        format::count(count as u64, "object")
     ));
     Ok(Exit::Ok)
 }

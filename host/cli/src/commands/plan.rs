@@ -14,7 +14,7 @@ use crate::config::Config;
 use crate::exit::Exit;
 use crate::output::style::Style;
 use crate::output::table::{Align, Table};
-use crate::output::{self, figures, progress};
+use crate::output::{self, format, progress};
 use crate::settings;
 
 /// Compute and show the plan.
@@ -89,7 +89,7 @@ fn print(plan: &Plan, limit: Option<usize>) {
     output::line(&format!(
         "log index {}, database time {}",
         plan.index,
-        figures::time(plan.now)
+        format::time(plan.now)
     ));
     if let Some(doubt) = &plan.store_suspect {
         output::line(&style.bad(&format!("\nNothing would be deleted: {doubt}")));
@@ -144,7 +144,7 @@ fn deletes(plan: &Plan, limit: Option<usize>, style: Style) {
     }
     output::heading(&style.bold(&format!(
         "would delete {}",
-        figures::count(plan.totals.deletes, "object")
+        format::count(plan.totals.deletes, "object")
     )));
     let mut table = Table::new(&[
         ("object", Align::Right),
@@ -157,7 +157,7 @@ fn deletes(plan: &Plan, limit: Option<usize>, style: Style) {
     for delete in shown {
         table.row([
             delete.id.to_string(),
-            delete.bytes.map_or("absent".to_owned(), figures::bytes),
+            delete.bytes.map_or("absent".to_owned(), format::bytes),
             delete.operation.clone(),
             delete.key.clone(),
             delete.reason.clone(),
@@ -178,7 +178,7 @@ fn cleans(plan: &Plan, limit: Option<usize>, style: Style) {
     }
     output::heading(&style.bold(&format!(
         "would remove {} from the destroyed queue: those above{}",
-        figures::count(plan.totals.cleans, "mark"),
+        format::count(plan.totals.cleans, "mark"),
         if kept.is_empty() {
             String::new()
         } else {
@@ -207,8 +207,8 @@ fn orphans(plan: &Plan, limit: Option<usize>, style: Style) {
     }
     output::heading(&style.bold(&format!(
         "would keep {} ({}) for now",
-        figures::count(found.left, "orphan"),
-        figures::bytes(found.bytes)
+        format::count(found.left, "orphan"),
+        format::bytes(found.bytes)
     )));
     let mut table = Table::new(&[
         ("object", Align::Right),
@@ -221,8 +221,8 @@ fn orphans(plan: &Plan, limit: Option<usize>, style: Style) {
     for orphan in shown {
         table.row([
             orphan.id.to_string(),
-            figures::bytes(orphan.bytes),
-            figures::time(orphan.first_seen),
+            format::bytes(orphan.bytes),
+            format::time(orphan.first_seen),
             orphan.key.clone(),
             orphan.reason.clone(),
         ]);
@@ -236,7 +236,7 @@ fn expires(plan: &Plan, limit: Option<usize>, style: Style) {
     }
     output::heading(&style.bold(&format!(
         "would expire {}",
-        figures::count(plan.totals.expires, "reservation")
+        format::count(plan.totals.expires, "reservation")
     )));
     let mut table = Table::new(&[
         ("object", Align::Right),
@@ -247,8 +247,8 @@ fn expires(plan: &Plan, limit: Option<usize>, style: Style) {
     for expiry in shown {
         table.row([
             expiry.id.to_string(),
-            figures::time(expiry.deadline),
-            figures::ago(expiry.deadline, plan.now),
+            format::time(expiry.deadline),
+            format::ago(expiry.deadline, plan.now),
         ]);
     }
     show(&table, more);
@@ -260,7 +260,7 @@ fn others(plan: &Plan, limit: Option<usize>, style: Style) {
     }
     output::heading(&style.bold(&format!(
         "would propose {}",
-        figures::count(plan.totals.commands, "other command")
+        format::count(plan.totals.commands, "other command")
     )));
     let mut table = Table::new(&[
         ("plugin", Align::Left),
@@ -303,15 +303,15 @@ fn totals(plan: &Plan, style: Style) {
     let totals = plan.totals;
     output::heading(&style.bold(&format!(
         "total: {} ({}) deleted, {} cleaned, {} expired, {}",
-        figures::count(totals.deletes, "object"),
-        figures::bytes(totals.bytes),
-        figures::count(totals.cleans, "mark"),
-        figures::count(totals.expires, "reservation"),
-        figures::count(totals.commands, "other command"),
+        format::count(totals.deletes, "object"),
+        format::bytes(totals.bytes),
+        format::count(totals.cleans, "mark"),
+        format::count(totals.expires, "reservation"),
+        format::count(totals.commands, "other command"),
     )));
     output::line(&format!(
         "remaining: {}, {} parked, {} refused, {} held",
-        figures::count(totals.conflicts, "conflict"),
+        format::count(totals.conflicts, "conflict"),
         totals.parked,
         totals.refused,
         totals.held
@@ -319,7 +319,7 @@ fn totals(plan: &Plan, style: Style) {
     if totals.waiting > 0 {
         output::line(&format!(
             "within the undelete window (--min-age): {}",
-            figures::count(totals.waiting, "mark")
+            format::count(totals.waiting, "mark")
         ));
     }
     output::line("nothing was written");

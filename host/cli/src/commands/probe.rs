@@ -22,7 +22,7 @@ const MAX_RESPONSE: u64 = 64 << 10;
 /// The node is unreachable or unhealthy.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub(crate) struct Unwell(String);
+pub(crate) struct Unhealthy(String);
 
 /// Probes the node and prints the result.
 pub(crate) async fn run(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Exit> {
@@ -31,7 +31,7 @@ pub(crate) async fn run(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Ex
         .map_or("live", String::as_str);
     let Some(listens) = config.admin_address()? else {
         let reason = "cannot probe a node whose admin listener is off".to_owned();
-        return Err(config.wrong(settings::ADMIN, reason).into());
+        return Err(config.invalid(settings::ADMIN, reason).into());
     };
     let address = reachable(listens);
     let Err(reason) = check_response(&fetch(address, what, None).await?) else {
@@ -44,7 +44,7 @@ pub(crate) async fn run(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Ex
         _ => None,
     };
     let reason = detailed_reason.unwrap_or(reason);
-    Err(Unwell(format!("not {what}: {reason}")).into())
+    Err(Unhealthy(format!("not {what}: {reason}")).into())
 }
 
 /// Fetches the detailed reason, which requires the token. `None` if the token is rejected.
@@ -66,7 +66,11 @@ fn reachable(mut listens: SocketAddr) -> SocketAddr {
 }
 
 /// Requests `/livez` or `/readyz`, with a timeout.
-async fn fetch(address: SocketAddr, what: &str, token: Option<&Token>) -> Result<String, Unwell> {
+async fn fetch(
+    address: SocketAddr,
+    what: &str,
+    token: Option<&Token>,
+) -> Result<String, Unhealthy> {
     let mut request = format!("GET /{what}z HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n");
     if let Some(token) = token {
         request += &format!("Authorization: Bearer {}\r\n", token.expose());
@@ -74,9 +78,10 @@ async fn fetch(address: SocketAddr, what: &str, token: Option<&Token>) -> Result
     request += "\r\n";
     let asked = exchange(address, &request);
     match commands::clock().timeout(TIMEOUT, asked).await {
-        Ok(response) => response
-            .map_err(|error| Unwell(format!("cannot reach a node at http://{address}: {error}"))),
-        Err(_) => Err(Unwell(format!(
+        Ok(response) => response.map_err(|error| {
+            Unhealthy(format!("cannot reach a node at http://{address}: {error}"))
+        }),
+        Err(_) => Err(Unhealthy(format!(
             "the node at http://{address} did not respond within {} s",
             TIMEOUT.as_secs()
         ))),

@@ -20,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 use crate::commands::{dialect, start};
 use crate::config::{Admin, Config, misspelt_variables};
 use crate::exit::Exit;
-use crate::output::{self, figures, progress};
+use crate::output::{self, format, progress};
 use crate::{builtins, commands, settings, signals, version};
 
 /// A node's parsed configuration. Building it first reports errors before anything is
@@ -108,7 +108,7 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
     if until_idle && !setup.runtime.contends {
         let reason =
             "cannot be combined with --until-idle, because a pass needs the lease".to_owned();
-        return Err(config.wrong(settings::NO_LEASE, reason).into());
+        return Err(config.invalid(settings::NO_LEASE, reason).into());
     }
     // A single pass is too short to need a listener.
     let listener = match config.admin()?.filter(|_| !until_idle) {
@@ -278,22 +278,22 @@ fn print(outcome: &Outcome) {
     let totals = outcome.totals();
     output::line(&format!(
         "deleted {}, cleaned {}, expired {}, {} in {}",
-        figures::count(totals.deleted, "object"),
-        figures::count(totals.cleaned, "mark"),
-        figures::count(totals.expired, "reservation"),
-        figures::count(totals.commands, "other command"),
-        figures::count(totals.ticks, "tick"),
+        format::count(totals.deleted, "object"),
+        format::count(totals.cleaned, "mark"),
+        format::count(totals.expired, "reservation"),
+        format::count(totals.commands, "other command"),
+        format::count(totals.ticks, "tick"),
     ));
     if totals.held > 0 {
         output::line(&format!(
             "kept by holds: {}; see `aedile hold list`",
-            figures::count(totals.held, "marked object")
+            format::count(totals.held, "marked object")
         ));
     }
     if totals.waiting > 0 {
         output::line(&format!(
             "kept by the undelete window (--min-age): {}",
-            figures::count(totals.waiting, "mark")
+            format::count(totals.waiting, "mark")
         ));
     }
     let Outcome::LeftOver {

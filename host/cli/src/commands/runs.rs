@@ -12,7 +12,7 @@ use crate::config::{Config, nearest};
 use crate::exit::Exit;
 use crate::output::style::Style;
 use crate::output::table::{Align, Table};
-use crate::output::{self, figures};
+use crate::output::{self, format};
 use crate::{builtins, settings};
 
 /// Number of runs per query.
@@ -122,7 +122,7 @@ fn print(runs: &[RunRecord], now: i64, more: bool) {
     for run in runs {
         table.row([
             run.id.to_string(),
-            figures::ago(run.started.0, now),
+            format::ago(run.started.0, now),
             took(run),
             format!("{} {}", run.plugin, run.version),
             run.node.clone(),
@@ -144,7 +144,7 @@ fn print(runs: &[RunRecord], now: i64, more: bool) {
 
 fn took(run: &RunRecord) -> String {
     let millis = run.ended.0.saturating_sub(run.started.0);
-    figures::span(Duration::from_millis(u64::try_from(millis).unwrap_or(0)))
+    format::span(Duration::from_millis(u64::try_from(millis).unwrap_or(0)))
 }
 
 /// Show one run.
@@ -205,11 +205,11 @@ fn print_one(run: &RunRecord, now: i64) {
     output::line(&format!("outcome   {outcome}: {}", run.summary));
     output::line(&format!(
         "time      {}, {}; took {}{}",
-        figures::time(run.started.0),
-        figures::ago(run.started.0, now),
+        format::time(run.started.0),
+        format::ago(run.started.0, now),
         took(run),
         match number("ticks") {
-            Some(ticks) => format!(" in {}", figures::count(ticks, "tick")),
+            Some(ticks) => format!(" in {}", format::count(ticks, "tick")),
             None => String::new(),
         }
     ));
@@ -217,13 +217,13 @@ fn print_one(run: &RunRecord, now: i64) {
         number("revision").map_or(String::new(), |number| format!(", revision {number}"));
     output::line(&format!(
         "module    {}{revision}",
-        figures::short(&run.digest)
+        format::short(&run.digest)
     ));
     if let (Some(cpu), Some(memory)) = (number("cpu_ms"), number("peak_memory")) {
-        let cpu = figures::span(Duration::from_millis(cpu));
+        let cpu = format::span(Duration::from_millis(cpu));
         output::line(&format!(
             "used      {cpu} of CPU, {}",
-            figures::bytes(memory)
+            format::bytes(memory)
         ));
     }
     for who in detail["asked_by"].as_array().into_iter().flatten() {
@@ -247,7 +247,7 @@ fn print_commands(detail: &Value, style: Style) {
     let mut table = Table::new(&columns);
     for (command, answers) in commands {
         let counts = ANSWERS.map(|answer| match answers[answer].as_u64() {
-            Some(count) => figures::grouped(count),
+            Some(count) => format::grouped(count),
             None => "-".to_owned(),
         });
         table.row([command.clone()].into_iter().chain(counts));
@@ -265,14 +265,14 @@ fn print_storage(detail: &Value, style: Style) {
         let rest = if more.is_some() { " …" } else { "" };
         output::line(&format!(
             "  {outcome}  {}: {}{rest}",
-            figures::count(count.as_u64().unwrap_or(0), "object"),
+            format::count(count.as_u64().unwrap_or(0), "object"),
             shown.join(" ")
         ));
     }
     let requests = detail["storage_requests"].as_u64().unwrap_or(0);
     output::line(&format!(
         "  {} in total",
-        figures::count(requests, "operation")
+        format::count(requests, "operation")
     ));
 }
 
@@ -292,7 +292,7 @@ fn print_log(detail: &Value, style: Style) {
         return;
     };
     if let Some(left_out) = detail["log_left_out"].as_u64().filter(|&count| count > 0) {
-        output::line(&format!("  … {} omitted", figures::count(left_out, "line")));
+        output::line(&format!("  … {} omitted", format::count(left_out, "line")));
     }
     for line in lines {
         let text = |name: &str| line[name].as_str().unwrap_or_default();
@@ -301,7 +301,7 @@ fn print_log(detail: &Value, style: Style) {
             "warn" => style.warn("warn "),
             level => format!("{level:<5}"),
         };
-        let time = figures::time(line["at"].as_i64().unwrap_or(0));
+        let time = format::time(line["at"].as_i64().unwrap_or(0));
         output::line(&format!("  {time} {level} {}", text("text")));
     }
 }

@@ -6,7 +6,7 @@ use crate::commands;
 use crate::config::Config;
 use crate::exit::Exit;
 use crate::output::table::{Align, Table};
-use crate::output::{self, figures};
+use crate::output::{self, format};
 use crate::settings;
 
 /// Prints the counts.
@@ -31,9 +31,9 @@ fn print(counted: &Counted) {
         ("count", Align::Right),
         ("details", Align::Left),
     ]);
-    let number = |count: usize| figures::grouped(count as u64);
+    let number = |count: usize| format::grouped(count as u64);
     let mut row = |what: &str, count: String, of: String| table.row([what.to_owned(), count, of]);
-    row("log index", figures::grouped(counted.index), String::new());
+    row("log index", format::grouped(counted.index), String::new());
     row(
         "streams",
         number(counted.streams),
@@ -51,7 +51,7 @@ fn print(counted: &Counted) {
             counted.stream_objects,
             counted.stream_set_objects,
             counted.composites,
-            figures::bytes(u64::try_from(counted.live_bytes).unwrap_or(u64::MAX))
+            format::bytes(u64::try_from(counted.live_bytes).unwrap_or(u64::MAX))
         ),
     );
     row(

@@ -15,7 +15,7 @@ use crate::exit::Exit;
 use crate::output::style::Style;
 use crate::output::table::{Align, Table};
 use crate::output::wrap::wrap;
-use crate::output::{self, figures, progress};
+use crate::output::{self, format, progress};
 use crate::settings;
 
 /// Maximum width of the report, in columns. Longer text is wrapped, never truncated.
@@ -54,8 +54,8 @@ impl Report {
         let (marks, reservations) = self.counted.waits();
         format!(
             "{}, {}",
-            figures::count(marks, "mark"),
-            figures::count(reservations, "reservation")
+            format::count(marks, "mark"),
+            format::count(reservations, "reservation")
         )
     }
 }
@@ -205,8 +205,8 @@ pub(super) fn print(found: &Report) {
         );
     }
     let counts = &found.counted;
-    field("log", &format!("index {}", figures::grouped(counts.index)));
-    field("dialect", &figures::dialect(&found.dialect, found.now));
+    field("log", &format!("index {}", format::grouped(counts.index)));
+    field("dialect", &format::dialect(&found.dialect, found.now));
     if found.dialect.restriction.is_some() {
         field(
             "",
@@ -215,14 +215,14 @@ pub(super) fn print(found: &Report) {
     }
     let backlog = format!(
         "{} in the destroyed queue, {} ({} expired)",
-        figures::count(counts.destroyed as u64, "mark"),
-        figures::count(counts.reservations as u64, "reservation"),
-        figures::grouped(counts.lapsed_reservations as u64),
+        format::count(counts.destroyed as u64, "mark"),
+        format::count(counts.reservations as u64, "reservation"),
+        format::grouped(counts.lapsed_reservations as u64),
     );
     field("backlog", &backlog);
     retained(found);
     for record in &found.divergences {
-        let ago = figures::ago(record.found.0, found.now);
+        let ago = format::ago(record.found.0, found.now);
         alert(
             "diverged",
             &format!("{}, detected {ago}: {}", record.node, record.reason),
@@ -239,13 +239,13 @@ pub(super) fn print(found: &Report) {
         output::line("");
         let totals = format!(
             "{} ({}) of {}, {} past the grace period",
-            figures::grouped(sweep.orphans),
-            figures::bytes(sweep.bytes),
-            figures::count(sweep.objects, "object"),
-            figures::grouped(sweep.ripe),
+            format::grouped(sweep.orphans),
+            format::bytes(sweep.bytes),
+            format::count(sweep.objects, "object"),
+            format::grouped(sweep.ripe),
         );
         field("orphans", &totals);
-        let ago = figures::ago(sweep.at, found.now);
+        let ago = format::ago(sweep.at, found.now);
         field("", &format!("swept {ago} by {}", status.node));
     }
     runs(found, style);
@@ -258,12 +258,12 @@ fn retained(found: &Report) {
     };
     let backlog = leader.backlog;
     if backlog.held > 0 {
-        let held = figures::count(backlog.held, "mark");
+        let held = format::count(backlog.held, "mark");
         field("held", &format!("{held}; see `aedile hold list`"));
     }
     if let Some(window) = leader.undelete_window {
         let age = std::time::Duration::from_millis(window.min_age_ms);
-        let (marks, age) = (figures::count(backlog.waiting, "mark"), figures::span(age));
+        let (marks, age) = (format::count(backlog.waiting, "mark"), format::span(age));
         field(
             "window",
             &format!("{marks} within the undelete window of {age}"),
@@ -293,7 +293,7 @@ fn nodes(found: &Report, style: Style) {
         table.row([
             record.node.clone(),
             if gone { "gone".to_owned() } else { role },
-            figures::ago(record.seen.0, found.now),
+            format::ago(record.seen.0, found.now),
             record.version.clone(),
             record.applied_index.to_string(),
             plugins.next().unwrap_or_default(),
@@ -321,7 +321,7 @@ pub(crate) fn word(value: &impl serde::Serialize) -> String {
 fn plugin(plugin: &PluginStatus) -> String {
     let mut notes = Vec::new();
     if plugin.state != PluginState::Absent {
-        notes.push(figures::short(&plugin.digest).to_owned());
+        notes.push(format::short(&plugin.digest).to_owned());
     }
     if let Some(revision) = plugin.revision {
         notes.push(format!("revision {revision}"));
@@ -492,7 +492,7 @@ fn runs(found: &Report, style: Style) {
     .max_width(WIDTH - INDENT);
     for run in &found.runs {
         table.row([
-            figures::ago(run.started.0, found.now),
+            format::ago(run.started.0, found.now),
             format!("{} {}", run.plugin, run.version),
             run.node.clone(),
             run.epoch.to_string(),

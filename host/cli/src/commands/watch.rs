@@ -16,7 +16,7 @@ use crate::config::Config;
 use crate::exit::Exit;
 use crate::output::screen::Screen;
 use crate::output::style::Style;
-use crate::output::{self, figures};
+use crate::output::{self, format};
 use crate::signals;
 
 /// Minimum interval between polls.
@@ -146,7 +146,7 @@ impl View {
         }
         self.last_summary = line;
         if !self.json {
-            return output::follow(&format!("{}  {}", figures::time(unix), self.last_summary));
+            return output::follow(&format!("{}  {}", format::time(unix), self.last_summary));
         }
         let value: Value = match (&error, &self.last) {
             (None, Some((report, _))) => as_json(report),
@@ -163,7 +163,7 @@ impl View {
             lines.push(match &self.last {
                 Some((_, at)) => style.bad(&format!(
                     "the status below is {} old and may have changed",
-                    figures::span(now.since(*at))
+                    format::span(now.since(*at))
                 )),
                 None => "no status is available yet; retrying".to_owned(),
             });

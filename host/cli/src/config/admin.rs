@@ -32,7 +32,7 @@ impl Config {
         };
         options
             .validate()
-            .map_err(|error| self.wrong(settings::ADMIN, error.to_string()))?;
+            .map_err(|error| self.invalid(settings::ADMIN, error.to_string()))?;
         Ok(Some(Admin {
             options,
             named: self.text(settings::ADMIN).is_some(),
@@ -72,7 +72,7 @@ impl Config {
             None => Ok(Some(AdminOptions::default().listen)),
             Some("off" | "false" | "no") => Ok(None),
             Some(text) => text.parse().map(Some).map_err(|_| {
-                self.wrong(
+                self.invalid(
                     settings::ADMIN,
                     format!(
                         "`{text}` is not an address: use an IP address and port, such as \
@@ -89,14 +89,14 @@ impl Config {
             let token = Token::new(text);
             return token
                 .map(Some)
-                .map_err(|error| self.wrong(settings::ADMIN_TOKEN, error.to_string()));
+                .map_err(|error| self.invalid(settings::ADMIN_TOKEN, error.to_string()));
         }
         let Some(path) = self.text(settings::ADMIN_TOKEN_FILE) else {
             return Ok(None);
         };
         let wrong = |reason: String| {
             let reason = format!("{path}: {reason}");
-            self.wrong(settings::ADMIN_TOKEN_FILE, reason)
+            self.invalid(settings::ADMIN_TOKEN_FILE, reason)
         };
         let text = std::fs::read_to_string(path).map_err(|error| {
             wrong(match error.kind() {

@@ -33,7 +33,7 @@ pub(crate) use error::ConfigError;
 pub(crate) use file::nearest;
 pub(crate) use machine::FOLDER_VARIABLE;
 pub(crate) use source::Source;
-pub(crate) use time::written;
+pub(crate) use time::parse_timestamp;
 
 use machine::{ServiceFiles, Variables};
 
@@ -167,7 +167,7 @@ impl Config {
     pub(crate) fn switch(&self, setting: Setting) -> Result<bool, ConfigError> {
         self.text(setting)
             .map_or(Ok(false), value::boolean)
-            .map_err(|reason| self.wrong(setting, reason))
+            .map_err(|reason| self.invalid(setting, reason))
     }
 
     /// A duration within bounds.
@@ -180,14 +180,14 @@ impl Config {
         let Some(text) = self.text(setting) else {
             return Ok(None);
         };
-        let value = value::duration(text).map_err(|reason| self.wrong(setting, reason))?;
+        let value = value::duration(text).map_err(|reason| self.invalid(setting, reason))?;
         if value < least || value > most {
             let reason = format!(
                 "`{text}` is outside the range {} to {}",
                 humantime::format_duration(least),
                 humantime::format_duration(most)
             );
-            return Err(self.wrong(setting, reason));
+            return Err(self.invalid(setting, reason));
         }
         Ok(Some(value))
     }
@@ -207,7 +207,7 @@ impl Config {
         };
         match text.trim().parse::<T>() {
             Ok(value) if min <= value && value <= max => Ok(Some(value)),
-            _ => Err(self.wrong(
+            _ => Err(self.invalid(
                 setting,
                 format!("`{text}` is not an integer from {min} to {max}"),
             )),
@@ -223,7 +223,7 @@ impl Config {
     pub(crate) fn meta_url(&self) -> Result<MetaUrl, ConfigError> {
         let text = self.required(settings::META_URL)?;
         text.parse().map_err(|error: aedile_log::LogError| {
-            self.wrong(settings::META_URL, error.to_string())
+            self.invalid(settings::META_URL, error.to_string())
         })
     }
 
@@ -232,7 +232,7 @@ impl Config {
         let text = self.required(settings::STORAGE)?;
         let uri = text
             .parse::<StorageUri>()
-            .map_err(|error| self.wrong(settings::STORAGE, error.to_string()))?;
+            .map_err(|error| self.invalid(settings::STORAGE, error.to_string()))?;
         Ok(uri.with_variables(self.variables.0.clone()))
     }
 
@@ -248,7 +248,7 @@ impl Config {
         if let Some(url) = self.text(settings::PICOMQ_URL) {
             let api = PicomqApi::new(url, token);
             services.picomq =
-                Some(api.map_err(|error| self.wrong(settings::PICOMQ_URL, error.to_string()))?);
+                Some(api.map_err(|error| self.invalid(settings::PICOMQ_URL, error.to_string()))?);
         } else if token.is_some() {
             return Err(self.missing(settings::PICOMQ_URL));
         }
@@ -269,7 +269,7 @@ impl Config {
         };
         let plain = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
         if name.is_empty() || name.len() > 128 || !name.chars().all(plain) {
-            return Err(self.wrong(
+            return Err(self.invalid(
                 settings::NODE,
                 format!(
                     "`{}` is not a valid name: use 1 to 128 letters, digits, `-`, `_` or `.`",
@@ -297,11 +297,11 @@ impl Config {
         };
         match std::fs::metadata(&path) {
             Ok(metadata) if metadata.is_dir() => Ok(Some(path)),
-            Ok(_) => Err(self.wrong(
+            Ok(_) => Err(self.invalid(
                 settings::PLUGIN_DIR,
                 format!("{} is not a directory", path.display()),
             )),
-            Err(error) => Err(self.wrong(
+            Err(error) => Err(self.invalid(
                 settings::PLUGIN_DIR,
                 format!(
                     "the directory {} cannot be read: {error}; create it or correct the path",
@@ -346,7 +346,7 @@ impl Config {
         };
         match text.trim().parse() {
             Ok(rows @ 16..=10_000_000) => Ok(Some(rows)),
-            _ => Err(self.wrong(
+            _ => Err(self.invalid(
                 settings::SNAPSHOT_EVERY,
                 format!(
                     "`{text}` is not a row count from 16 to 10000000; leave it unset to write \
@@ -363,7 +363,7 @@ impl Config {
         };
         match text.trim().parse() {
             Ok(keys @ 1..=1_000_000) => Ok(NonZeroU32::new(keys)),
-            _ => Err(self.wrong(
+            _ => Err(self.invalid(
                 settings::DELETE_RATE,
                 format!(
                     "`{text}` is not a rate from 1 to 1000000 objects per second; leave it \
@@ -393,7 +393,7 @@ impl Config {
             .map(|name| {
                 builtins::off().find(|known| *known == name).ok_or_else(|| {
                     let known: Vec<_> = builtins::off().collect();
-                    self.wrong(
+                    self.invalid(
                         settings::ENABLE,
                         format!(
                             "`{}` is not an optional built-in plugin; choose from {}",
@@ -413,7 +413,7 @@ impl Config {
         let age = age.unwrap_or_default();
         if !age.is_zero() && age < Duration::from_secs(1) {
             let reason = "must be 0s or at least 1s".to_owned();
-            return Err(self.wrong(settings::MIN_AGE, reason));
+            return Err(self.invalid(settings::MIN_AGE, reason));
         }
         Ok(age)
     }
@@ -429,7 +429,7 @@ impl Config {
         if let Some(grace) = grace.filter(|grace| *grace < OrphanOptions::SHORTEST_GRACE)
             && !grace.is_zero()
         {
-            return Err(self.wrong(
+            return Err(self.invalid(
                 settings::ORPHAN_GRACE,
                 format!(
                     "`{}` is too short: use 0s or at least {}",
@@ -450,7 +450,7 @@ impl Config {
     }
 
     /// The error for an invalid value, naming its source and masking secrets.
-    pub(crate) fn wrong(&self, setting: Setting, reason: String) -> ConfigError {
+    pub(crate) fn invalid(&self, setting: Setting, reason: String) -> ConfigError {
         ConfigError::Value {
             place: source::place(setting, self.source(setting)),
             reason: secrets::mask(&reason).into_owned(),
@@ -461,7 +461,7 @@ impl Config {
         let text = self.text(setting).ok_or(ConfigError::Missing { setting })?;
         if text.starts_with("--") {
             // The value was omitted, so clap consumed the next flag.
-            return Err(self.wrong(
+            return Err(self.invalid(
                 setting,
                 "the value is missing: another flag follows it".to_owned(),
             ));

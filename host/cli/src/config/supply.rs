@@ -12,10 +12,10 @@ impl Config {
     pub(crate) fn trust(&self) -> Result<Trust, ConfigError> {
         let text = self.text(settings::TRUSTED_KEYS).unwrap_or_default();
         let keys = TrustedKeys::parse(text)
-            .map_err(|error| self.wrong(settings::TRUSTED_KEYS, with_cause(&error)))?;
+            .map_err(|error| self.invalid(settings::TRUSTED_KEYS, with_cause(&error)))?;
         let required = self.switch(settings::REQUIRE_SIGNATURE)?;
         Trust::new(keys, required)
-            .map_err(|error| self.wrong(settings::REQUIRE_SIGNATURE, error.to_string()))
+            .map_err(|error| self.invalid(settings::REQUIRE_SIGNATURE, error.to_string()))
     }
 
     /// Options for connecting to an OCI registry.

@@ -4,7 +4,7 @@ use super::{Config, ConfigError};
 use crate::settings::Setting;
 
 /// Parses an RFC 3339 timestamp or Unix milliseconds.
-pub(crate) fn written(text: &str) -> Option<i64> {
+pub(crate) fn parse_timestamp(text: &str) -> Option<i64> {
     if let Ok(millis) = text.parse() {
         return Some(millis);
     }
@@ -23,7 +23,7 @@ impl Config {
     pub(crate) fn until(&self, setting: Setting, now: i64) -> Result<Option<i64>, ConfigError> {
         let time = self.time(setting, |distance| now.saturating_add(distance))?;
         if time.is_some_and(|time| time <= now) {
-            return Err(self.wrong(setting, "the time is in the past".to_owned()));
+            return Err(self.invalid(setting, "the time is in the past".to_owned()));
         }
         Ok(time)
     }
@@ -38,10 +38,10 @@ impl Config {
         };
         let distance = aedile_engine::value::duration(text).ok();
         let distance = distance.and_then(|distance| i64::try_from(distance.as_millis()).ok());
-        let time = distance.map(from_now).or_else(|| written(text));
+        let time = distance.map(from_now).or_else(|| parse_timestamp(text));
         time.map(Some).ok_or_else(|| {
             let reason = format!("`{text}` is not a time: write 2h, 90d, or 2026-12-31T23:59:59Z");
-            self.wrong(setting, reason)
+            self.invalid(setting, reason)
         })
     }
 }

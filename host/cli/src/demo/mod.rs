@@ -25,7 +25,7 @@ use anyhow::Context;
 use crate::config::{Config, ConfigError};
 use crate::exit::Exit;
 use crate::output::style::Style;
-use crate::output::{self, figures};
+use crate::output::{self, format};
 use crate::{settings, signals};
 use layout::Layout;
 use progress::Progress;
@@ -128,8 +128,8 @@ fn shown(check: &Check, value: i64) -> String {
     match (check.unit.as_str(), u64::try_from(value)) {
         (_, Err(_)) => value.to_string(),
         ("ms", Ok(_)) if value == i64::MAX => "never".to_owned(),
-        ("ms", Ok(millis)) => figures::span(Duration::from_millis(millis)),
-        (_, Ok(number)) => figures::grouped(number),
+        ("ms", Ok(millis)) => format::span(Duration::from_millis(millis)),
+        (_, Ok(number)) => format::grouped(number),
     }
 }
 

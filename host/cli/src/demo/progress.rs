@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use aedile_clock::{BootInstant, SharedClock};
 
-use crate::output::figures;
+use crate::output::format;
 use crate::output::style::{self, Style};
 
 /// Width of the lease's bar, in cells.
@@ -135,9 +135,9 @@ impl Progress {
             self.style.bold(holder),
             status.epoch,
             status.left.as_secs_f64(),
-            figures::grouped(status.marks),
-            figures::grouped(status.reservations),
-            figures::grouped(status.live),
+            format::grouped(status.marks),
+            format::grouped(status.reservations),
+            format::grouped(status.live),
         )
     }
 
@@ -176,13 +176,13 @@ fn plain(status: &StatusLine) -> String {
             "lease {} (epoch {}) for {}",
             status.holder,
             status.epoch,
-            figures::span(status.left)
+            format::span(status.left)
         )
     };
     format!(
         "{lease}; {} queued, {} reserved, {} live",
-        figures::grouped(status.marks),
-        figures::grouped(status.reservations),
-        figures::grouped(status.live)
+        format::grouped(status.marks),
+        format::grouped(status.reservations),
+        format::grouped(status.live)
     )
 }

@@ -17,7 +17,7 @@ use crate::demo::progress::Progress;
 use crate::demo::records::{Action, ActionKind, Appender};
 use crate::demo::writer::{Request, Response};
 use crate::demo::{ABANDONED_TTL, SESSIONS};
-use crate::output::figures::{grouped, short, span};
+use crate::output::format::{grouped, short, span};
 use crate::version;
 
 const NODES: [&str; 3] = ["alpha", "beta", "gamma"];

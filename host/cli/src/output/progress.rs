@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use aedile_clock::SharedClock;
 
-use super::{figures, style};
+use super::{format, style};
 
 /// Delay before the indicator appears.
 const DELAY: Duration = Duration::from_secs(1);
@@ -52,7 +52,7 @@ fn draw(text: &str) {
 }
 
 fn bar(what: &str, position: Option<(u64, u64)>, elapsed: Duration) -> String {
-    let elapsed = figures::span(Duration::from_secs(elapsed.as_secs()));
+    let elapsed = format::span(Duration::from_secs(elapsed.as_secs()));
     let Some((done, all)) = position else {
         return format!("{what}, {elapsed}");
     };
@@ -61,8 +61,8 @@ fn bar(what: &str, position: Option<(u64, u64)>, elapsed: Duration) -> String {
         "[{}{}] {} of {} {what}, {elapsed}",
         "#".repeat(full),
         "-".repeat(WIDTH as usize - full),
-        figures::grouped(done),
-        figures::grouped(all),
+        format::grouped(done),
+        format::grouped(all),
     )
 }
 

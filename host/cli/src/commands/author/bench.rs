@@ -11,7 +11,7 @@ use crate::config::Config;
 use crate::exit::Exit;
 use crate::output::style::Style;
 use crate::output::table::{Align, Table};
-use crate::output::{self, figures};
+use crate::output::{self, format};
 use crate::settings;
 
 /// Default number of timed ticks.
@@ -62,13 +62,13 @@ fn print(measured: &Measured) {
     let boundary = &measured.boundary;
     output::line(&format!(
         "{}{}",
-        figures::count(boundary.calls, "host call"),
+        format::count(boundary.calls, "host call"),
         match boundary.largest {
             0 => String::new(),
             bytes => format!(
                 ", the largest {} ({})",
                 boundary.largest_call,
-                figures::bytes(bytes)
+                format::bytes(bytes)
             ),
         }
     ));
@@ -81,9 +81,9 @@ fn print(measured: &Measured) {
     ]);
     for share in &measured.shares {
         let number = |value: f64| match share.unit.as_str() {
-            "bytes" => figures::bytes(value as u64),
+            "bytes" => format::bytes(value as u64),
             "ms" => format!("{value:.2} ms"),
-            unit => format!("{} {unit}", figures::grouped(value as u64)),
+            unit => format!("{} {unit}", format::grouped(value as u64)),
         };
         table.row([
             share.what.clone(),

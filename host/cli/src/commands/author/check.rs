@@ -14,7 +14,7 @@ use crate::commands;
 use crate::config::Config;
 use crate::exit::Exit;
 use crate::output::style::Style;
-use crate::output::{self, figures};
+use crate::output::{self, format};
 use crate::settings;
 
 /// The result of one check.
@@ -38,7 +38,7 @@ pub(crate) async fn check(config: &Config, leaf: &ArgMatches, file: &Path) -> an
         ok: true,
         text: format!(
             "{}, targets aedile:maintenance@{}",
-            figures::bytes(inspection.size as u64),
+            format::bytes(inspection.size as u64),
             inspection.world
         ),
     }];
@@ -49,8 +49,8 @@ pub(crate) async fn check(config: &Config, leaf: &ArgMatches, file: &Path) -> an
         ok: inspection.minimum_memory <= limit,
         text: format!(
             "{} at startup, limit {}",
-            figures::bytes(inspection.minimum_memory),
-            figures::bytes(limit)
+            format::bytes(inspection.minimum_memory),
+            format::bytes(limit)
         ),
     });
     if let Some(schema) = &manifest.config_schema {

@@ -8,7 +8,7 @@ use aedile_clock::{SharedClock, UnixMillis};
 use aedile_engine::{Engine, EngineOptions, Inspection};
 use aedile_log::{MetaUrl, Reader, View};
 use aedile_runtime::control::{Action, LimitChanges, ModuleRef, Record};
-use aedile_runtime::trial::{Ground, Subject};
+use aedile_runtime::trial::{Subject, TestEnvironment};
 use aedile_runtime::{OrphanOptions, PluginSettings, source};
 use aedile_storage::{Store, StoreOptions};
 use anyhow::Context as _;
@@ -18,7 +18,7 @@ use tempfile::TempDir;
 use super::capture::{self, Capture};
 use crate::commands;
 use crate::commands::control::flags;
-use crate::config::{Config, ConfigError, written};
+use crate::config::{Config, ConfigError, parse_timestamp};
 use crate::settings;
 
 /// The magic bytes of a SQLite file.
@@ -34,7 +34,7 @@ pub(super) struct Plugin {
 
 /// A test environment, which owns a temporary store if none was configured.
 pub(super) struct Prepared {
-    pub(super) environment: Ground,
+    pub(super) environment: TestEnvironment,
     _empty: Option<TempDir>,
 }
 
@@ -134,13 +134,13 @@ pub(super) async fn prepare(
     capture.view.state.set_verified();
     let now = match config.text(settings::AT) {
         Some(text) => {
-            parse_time(text, capture.now).map_err(|reason| config.wrong(settings::AT, reason))?
+            parse_time(text, capture.now).map_err(|reason| config.invalid(settings::AT, reason))?
         }
         None => capture.now,
     };
     let (store, empty) = store(config, clock, inspection)?;
     Ok(Prepared {
-        environment: Ground {
+        environment: TestEnvironment {
             clock: clock.clone(),
             engine,
             view: capture.view,
@@ -158,7 +158,7 @@ pub(super) fn empty(clock: &SharedClock, engine: Arc<Engine>) -> anyhow::Result<
     let empty = tempfile::tempdir()?;
     let uri = format!("file://{}", empty.path().display()).parse()?;
     Ok(Prepared {
-        environment: Ground {
+        environment: TestEnvironment {
             clock: clock.clone(),
             engine,
             view: View::default(),
@@ -173,7 +173,7 @@ pub(super) fn empty(clock: &SharedClock, engine: Arc<Engine>) -> anyhow::Result<
 
 /// The state of a database, or of a file that was exported.
 async fn read(config: &Config, clock: &SharedClock, text: &str) -> anyhow::Result<Capture> {
-    let wrong = |reason: String| config.wrong(settings::STATE, reason);
+    let wrong = |reason: String| config.invalid(settings::STATE, reason);
     let path = Path::new(text);
     if !path.is_file() && text.contains(':') {
         let url = MetaUrl::from_str(text).map_err(|error| wrong(error.to_string()))?;
@@ -230,7 +230,7 @@ fn parse_time(text: &str, from: i64) -> Result<i64, String> {
         let later = i64::try_from(later.as_millis()).map_err(|_| wrong())?;
         return from.checked_add(later).ok_or_else(wrong);
     }
-    written(text).ok_or_else(wrong)
+    parse_timestamp(text).ok_or_else(wrong)
 }
 
 /// Opens the store from a URI or a directory path. It is optional for a plugin without
@@ -250,7 +250,7 @@ fn store(
             let path = Path::new(text);
             if !path.is_dir() {
                 return Err(config
-                    .wrong(settings::STORAGE, format!("`{text}` is not a directory"))
+                    .invalid(settings::STORAGE, format!("`{text}` is not a directory"))
                     .into());
             }
             Ok((directory(path)?, None))

@@ -9,7 +9,7 @@ use super::capture::Capture;
 use crate::commands;
 use crate::config::{Config, ConfigError};
 use crate::exit::Exit;
-use crate::output::{self, figures};
+use crate::output::{self, format};
 use crate::settings;
 
 /// Writes the state to a new file.
@@ -50,7 +50,7 @@ pub(crate) async fn export(config: &Config, file: &Path) -> anyhow::Result<Exit>
         output::line(&format!(
             "{}: the state at log index {index}, {}",
             file.display(),
-            figures::bytes(bytes.len() as u64)
+            format::bytes(bytes.len() as u64)
         ));
     }
     Ok(Exit::Ok)

@@ -36,7 +36,7 @@ pub(crate) fn new(config: &Config, name: &str) -> anyhow::Result<Exit> {
     check(name).map_err(|reason| argument(&name, reason))?;
     let language = config.text(settings::LANG).unwrap_or("rust");
     let Some(project) = templates::project(language, name) else {
-        return Err(config.wrong(settings::LANG, unknown(language)).into());
+        return Err(config.invalid(settings::LANG, unknown(language)).into());
     };
     let folder = config
         .text(settings::DIR)

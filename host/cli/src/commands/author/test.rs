@@ -11,7 +11,7 @@ use crate::commands::{self, LISTED};
 use crate::config::Config;
 use crate::exit::Exit;
 use crate::output::style::Style;
-use crate::output::{self, figures};
+use crate::output::{self, format};
 use crate::settings;
 
 /// Default limit on the number of idempotency checks.
@@ -56,7 +56,7 @@ fn expected(config: &Config) -> anyhow::Result<Option<Value>> {
     let Some(path) = config.text(settings::EXPECT) else {
         return Ok(None);
     };
-    let wrong = |reason: String| config.wrong(settings::EXPECT, format!("`{path}`: {reason}"));
+    let wrong = |reason: String| config.invalid(settings::EXPECT, format!("`{path}`: {reason}"));
     let text = std::fs::read_to_string(path)
         .map_err(|error| wrong(format!("the file cannot be read: {error}")))?;
     let value: Value =
@@ -76,14 +76,14 @@ fn print(config: &Config, trial: &Trial, unmet: &[String]) -> anyhow::Result<()>
     output::line(&format!(
         "state at log index {}, time {}",
         trial.index,
-        figures::time(trial.now)
+        format::time(trial.now)
     ));
     if let Some(reason) = &trial.store_suspect {
         output::line(&style.bad(&format!("nothing is deleted: {reason}")));
     }
     section(
         style,
-        &figures::count(trial.ticks.len() as u64, "tick"),
+        &format::count(trial.ticks.len() as u64, "tick"),
         &trial.ticks,
         limit,
         |tick| format!("{:<6} {}", tick.outcome, tick.text),
@@ -116,7 +116,7 @@ fn print(config: &Config, trial: &Trial, unmet: &[String]) -> anyhow::Result<()>
             (Some(at), Some(call)) => format!(
                 "call {at} ({}, {}): ",
                 call.function,
-                figures::count(call.items as u64, "item")
+                format::count(call.items as u64, "item")
             ),
             _ => String::new(),
         };

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use aedile_clock::{SharedClock, watch};
 use aedile_lease::{Keeper, Leadership, LeaseName, LeaseOptions, Term};
-use aedile_log::trial::{Place, Raw};
+use aedile_log::bench::{RawConnection, ScratchDatabase};
 use anyhow::Context as _;
 
 use super::{Benchmark, Measurement, in_scratch_database, label};
@@ -24,10 +24,10 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
 
 async fn measure(
     benchmark: &Benchmark,
-    place: &Place,
+    place: &ScratchDatabase,
     clock: &SharedClock,
 ) -> anyhow::Result<Vec<Measurement>> {
-    let mut raw = Raw::connect(&place.url).await?;
+    let mut raw = RawConnection::connect(&place.url).await?;
     raw.prepare().await?;
     raw.insert(&[0; 64]).await?;
     let url = place.url.expose();

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use aedile_clock::SharedClock;
-use aedile_log::trial::{Place, Raw};
+use aedile_log::bench::{RawConnection, ScratchDatabase};
 use aedile_log::{Answer, Log, LogOptions};
 use aedile_state::Command;
 use tokio::task::JoinSet;
@@ -33,11 +33,11 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
 
 async fn measure(
     benchmark: &Benchmark,
-    place: &Place,
+    place: &ScratchDatabase,
     clock: &SharedClock,
 ) -> anyhow::Result<Vec<Measurement>> {
     let log = Log::open(&place.url, LogOptions::default(), clock.clone()).await?;
-    let mut raw = Raw::connect(&place.url).await?;
+    let mut raw = RawConnection::connect(&place.url).await?;
     raw.prepare().await?;
     // Warm up: the first call prepares the statements.
     append(&log, 1, 1).await?;

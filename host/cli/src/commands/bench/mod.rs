@@ -10,7 +10,7 @@ mod log;
 mod storage;
 
 use aedile_clock::SharedClock;
-use aedile_log::trial::Place;
+use aedile_log::bench::ScratchDatabase;
 use aedile_runtime::RuntimeError;
 use serde::Serialize;
 use tokio_util::sync::CancellationToken;
@@ -19,7 +19,7 @@ use crate::commands;
 use crate::config::Config;
 use crate::exit::Exit;
 use crate::output::table::{Align, Table};
-use crate::output::{self, figures};
+use crate::output::{self, format};
 use crate::settings;
 use crate::signals;
 
@@ -133,9 +133,13 @@ fn benchmark(config: &Config, writes: &str) -> anyhow::Result<Option<Benchmark>>
 async fn in_scratch_database(
     config: &Config,
     what: &str,
-    measure: impl AsyncFnOnce(&Benchmark, &Place, &SharedClock) -> anyhow::Result<Vec<Measurement>>,
+    measure: impl AsyncFnOnce(
+        &Benchmark,
+        &ScratchDatabase,
+        &SharedClock,
+    ) -> anyhow::Result<Vec<Measurement>>,
 ) -> anyhow::Result<Exit> {
-    let place = Place::choose(&config.meta_url()?)?;
+    let place = ScratchDatabase::choose(&config.meta_url()?)?;
     let Some(benchmark) = benchmark(config, &format!("{what} to {place}"))? else {
         return Ok(Exit::Usage);
     };
@@ -179,7 +183,7 @@ fn number(value: f64) -> String {
     if value < 100.0 {
         format!("{value:.1}")
     } else {
-        figures::grouped(value.round() as u64)
+        format::grouped(value.round() as u64)
     }
 }
 

@@ -24,7 +24,7 @@ pub(crate) fn locate(config: &Config) -> impl Fn(Error) -> anyhow::Error {
             Error::NoStorage => config.storage().err(),
             Error::Setting { name, reason } => {
                 let setting = settings::ALL.iter().find(|setting| setting.name == *name);
-                setting.map(|setting| config.wrong(*setting, reason.clone()))
+                setting.map(|setting| config.invalid(*setting, reason.clone()))
             }
             _ => None,
         };
@@ -45,7 +45,8 @@ fn values(leaf: &ArgMatches, Setting { name, .. }: Setting) -> anyhow::Result<Ve
 }
 
 pub(super) fn number<T: FromStr>(config: &Config, flag: Setting) -> Result<Option<T>, ConfigError> {
-    let invalid = |text: &str| config.wrong(flag, format!("`{text}` is not a valid whole number"));
+    let invalid =
+        |text: &str| config.invalid(flag, format!("`{text}` is not a valid whole number"));
     let parse = |text: &str| text.parse().map_err(|_| invalid(text));
     config.text(flag).map(parse).transpose()
 }
@@ -89,7 +90,7 @@ pub(crate) fn plugin_settings(config: &Config, leaf: &ArgMatches) -> anyhow::Res
         set.limits.insert(name.trim().to_owned(), value.to_owned());
     }
     if let Some(argument) = config.text(settings::PLUGIN_CONFIG) {
-        let invalid = |reason| config.wrong(settings::PLUGIN_CONFIG, reason);
+        let invalid = |reason| config.invalid(settings::PLUGIN_CONFIG, reason);
         set.config = Some(plugin_config(argument).map_err(invalid)?);
     }
     Ok(set)

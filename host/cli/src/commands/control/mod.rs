@@ -63,9 +63,9 @@ impl By {
             Some(who) => who.to_owned(),
             None => user_at_host(),
         };
-        control::check_who(&who).map_err(|reason| config.wrong(settings::WHO, reason))?;
+        control::check_who(&who).map_err(|reason| config.invalid(settings::WHO, reason))?;
         let why = config.text(reason).unwrap_or_default().to_owned();
-        control::check_why(&why).map_err(|wrong| config.wrong(reason, wrong))?;
+        control::check_why(&why).map_err(|wrong| config.invalid(reason, wrong))?;
         Ok(Self { who, why })
     }
 }

@@ -33,7 +33,7 @@ pub(crate) async fn change(
     let report = match result {
         Err(Error::Conflict(conflict)) if json => {
             output::json(&render::conflict(&conflict))?;
-            return Ok(Exit::Lost);
+            return Ok(Exit::Conflict);
         }
         result => result.map_err(locate(config))?,
     };

@@ -14,7 +14,7 @@ use crate::commands::{self, SHARED_LEASE};
 use crate::config::Config;
 use crate::exit::Exit;
 use crate::output::style::Style;
-use crate::output::{self, figures};
+use crate::output::{self, format};
 use crate::settings;
 
 /// Blocks all leases.
@@ -56,7 +56,7 @@ pub(crate) async fn freeze(config: &Config) -> anyhow::Result<Exit> {
         return Ok(Exit::Ok);
     }
     let until = match frozen.until_ms {
-        Some(until) => format!("until {}", figures::time(until)),
+        Some(until) => format!("until {}", format::time(until)),
         None => "until `aedile lease unfreeze`".to_owned(),
     };
     let style = Style::stdout();
@@ -69,7 +69,7 @@ pub(crate) async fn freeze(config: &Config) -> anyhow::Result<Exit> {
             "  {} held lease {} and stops at its next renewal, within {}",
             row.holder.as_deref().unwrap_or_default(),
             row.name,
-            figures::span(Duration::from_millis(row.left_ms))
+            format::span(Duration::from_millis(row.left_ms))
         ));
     }
     Ok(Exit::Ok)

@@ -10,7 +10,7 @@ use crate::commands::LISTED;
 use crate::config::Config;
 use crate::exit::Exit;
 use crate::output::table::{Align, Table};
-use crate::output::{self, figures};
+use crate::output::{self, format};
 use crate::settings;
 
 /// List the terms, newest first.
@@ -59,11 +59,11 @@ pub(super) fn print(terms: &[TermStatus], now: i64) {
             "silent" => "?".to_owned(),
             _ => {
                 let until = term.ended.unwrap_or(now);
-                figures::span(Duration::from_millis(until.abs_diff(term.began)))
+                format::span(Duration::from_millis(until.abs_diff(term.began)))
             }
         };
         table.row([
-            figures::time(term.began),
+            format::time(term.began),
             term.lease.clone(),
             term.epoch.to_string(),
             who,

@@ -19,7 +19,7 @@ use crate::config::{Config, nearest};
 use crate::exit::Exit;
 use crate::output::style::Style;
 use crate::output::table::{Align, Table};
-use crate::output::{self, figures};
+use crate::output::{self, format};
 use crate::settings;
 
 /// Maximum number of term records to read.
@@ -30,7 +30,7 @@ const SHOWN_TERMS: usize = 5;
 /// The database's time, and every lease row.
 async fn rows(config: &Config) -> anyhow::Result<(i64, Vec<LeaseStatus>)> {
     let reader = commands::reader(config, &commands::clock()).await?;
-    let found = look(&reader).await?;
+    let found = read_rows(&reader).await?;
     reader.close().await;
     Ok(found)
 }
@@ -38,14 +38,14 @@ async fn rows(config: &Config) -> anyhow::Result<(i64, Vec<LeaseStatus>)> {
 /// Like [`rows`], plus the recorded terms, newest first.
 async fn with_terms(config: &Config) -> anyhow::Result<(i64, Vec<LeaseStatus>, Vec<TermStatus>)> {
     let reader = commands::reader(config, &commands::clock()).await?;
-    let (now, rows) = look(&reader).await?;
+    let (now, rows) = read_rows(&reader).await?;
     let records = reader.terms(MAX_TERMS).await?;
     reader.close().await;
     let terms = aedile_runtime::terms(&records, &rows);
     Ok((now, rows, terms))
 }
 
-pub(super) async fn look(reader: &Reader) -> anyhow::Result<(i64, Vec<LeaseStatus>)> {
+async fn read_rows(reader: &Reader) -> anyhow::Result<(i64, Vec<LeaseStatus>)> {
     let now = reader.database_now().await?.0;
     let rows = reader.lease_rows().await?.into_iter();
     Ok((now, rows.map(|row| LeaseStatus::new(row, now)).collect()))
@@ -102,7 +102,7 @@ pub(crate) async fn ls(config: &Config) -> anyhow::Result<Exit> {
     ]);
     for row in &rows {
         let expires = match &row.holder {
-            Some(_) => figures::ago(row.expires, now),
+            Some(_) => format::ago(row.expires, now),
             None => "-".to_owned(),
         };
         table.row([
