@@ -57,6 +57,7 @@ plugins:
 # pages of metrics and of settings, from their tables.
 generated:
 	cargo run --quiet -p xtask --bin generate
+	cargo run --quiet -p aedile-admin --example openapi
 	sdk/generate.sh
 
 # docs/evidence.md, and the public bugs of docs/safety.md, from what tests,

@@ -129,7 +129,7 @@ fn admit(site: &Site, request: &Request) -> Result<(), Refused> {
 
 /// Whether `path` is exempt from rate and concurrency limits. A failed liveness probe
 /// restarts the node, which a request flood must not be able to cause.
-fn is_unlimited(path: &str) -> bool {
+pub(crate) fn is_unlimited(path: &str) -> bool {
     path == "/livez"
 }
 

@@ -1,30 +1,33 @@
-//! The admin listener of a node: probes, metrics, a JSON API, and the dashboard.
+//! A node's admin listener: health probes, metrics, the JSON API and the dashboard.
 //!
-//! It shows what an [`Observer`](aedile_runtime::Observer) sees and does what an
-//! operator may do through the log. It is no part of the work: a node without it
-//! does the same.
+//! It reports what an [`Observer`](aedile_runtime::Observer) sees and submits operator
+//! changes through the metadata log. It is optional: maintenance runs the same without it.
 //!
-//! What always holds, and the test that tries to break it (`tests/admin`):
+//! # Guarantees
 //!
-//! 1. **Looking costs the database nothing.** Answers come from memory; what only
-//!    the database has is asked for by one task at its own pace, whoever looks or
-//!    not, and each answer says how old that is
+//! 1. **GET requests do not query the database.** They are served from memory. One task
+//!    polls the database at a fixed interval, and responses state the age of that data
 //!    (`dashboards_cause_no_database_queries`).
-//! 2. **No token, no change**, and no address that other machines reach
+//! 2. **Changes require the token**, and so does listening on a non-loopback address
 //!    (`nothing_changes_without_the_token`).
-//! 3. **A page of somebody else's cannot ask through a browser**
+//! 3. **Third-party pages cannot use the API through a browser**
 //!    (`cross_origin_requests_are_rejected`).
-//! 4. **Everything is bounded**: bytes, time, requests at once and a second
-//!    (`oversized_and_malformed_requests_are_rejected`), and nobody can use up what others need
-//!    (`nobody_keeps_the_others_out`).
-//! 5. **The API is what its document says** (every answer in `tests/admin` is
-//!    validated against `openapi.json`).
+//! 4. **Request size, duration, concurrency and rate are limited**
+//!    (`oversized_and_malformed_requests_are_rejected`), and no peer can lock out the
+//!    others (`one_peer_cannot_use_all_connections`).
+//! 5. **Responses match [`OPENAPI`].** The client in `tests/admin` validates them.
 //!
-//! Read in this order: `server` (connections, with `places` and `write_timeout`),
-//! `gate` (who may ask what), `site` (what the answers are made of), `known` (what the
-//! database told), `past` (what is remembered over time), `program` (what is done
-//! outside of the node), `api`, [`metrics`], `live`, `assets`, and `waiting` (before the
-//! node has started).
+//! # Modules
+//!
+//! | Module | Purpose |
+//! |---|---|
+//! | `server`, `connection_limit`, `write_timeout` | Connections |
+//! | `middleware` | Authentication and request limits |
+//! | `state`, `cluster_cache`, `history` | Data behind the responses |
+//! | `api`, `openapi` | Routes, handlers and their generated description |
+//! | `program` | Child processes for expensive requests |
+//! | [`metrics`], `ready`, `events`, `assets` | Metrics, probes and the dashboard |
+//! | `waiting` | Probes before the node has started |
 
 mod api;
 mod assets;
@@ -32,6 +35,7 @@ mod gate;
 mod known;
 mod live;
 pub mod metrics;
+mod openapi;
 mod options;
 mod past;
 mod places;
@@ -42,10 +46,11 @@ mod site;
 mod waiting;
 mod write_timeout;
 
+pub use openapi::generate_openapi;
 pub use options::{AdminError, AdminOptions, Token};
 pub use program::Program;
 pub use server::{Admin, Listener};
 pub use waiting::{Part, Waiting};
 
-/// The description of the API, as the listener serves it.
-pub const OPENAPI: &str = include_str!("openapi.json");
+/// The OpenAPI document served at `/api/v1/openapi.json`; the output of [`generate_openapi`].
+pub const OPENAPI: &str = include_str!("../openapi.json");

@@ -9,6 +9,7 @@ use aedile_clock::BootInstant;
 use aedile_lease::{Leadership, Seen};
 use aedile_runtime::LeaseStatus;
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use crate::metrics;
 use crate::site::Site;
@@ -23,7 +24,7 @@ const EACH: u64 = 12;
 const PLACES: usize = 4096;
 
 /// A sample of the backlog.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, ToSchema)]
 pub(crate) struct Point {
     /// Unix milliseconds by this node's clock.
     pub(crate) at: i64,

@@ -11,7 +11,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 
 use crate::api::{Json, Problem};
-use crate::ready::{Check, Ready};
+use crate::ready::{ALIVE, Check, Ready};
 use crate::server::{Admin, Listener};
 use crate::{AdminOptions, assets, gate};
 
@@ -103,7 +103,7 @@ async fn door(State(room): State<Arc<Room>>, request: Request, next: Next) -> Re
 }
 
 async fn alive() -> Response {
-    Json(serde_json::json!({ "alive": true })).into_response()
+    Json(ALIVE).into_response()
 }
 
 async fn is_ready(State(room): State<Arc<Room>>, headers: HeaderMap) -> Response {

@@ -34,14 +34,17 @@ pub struct Report {
     pub plugin: String,
     /// The latest revision after the change, or 0 if none exists. Absent in a dry run.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     pub revision: Option<u64>,
     /// The plugin's complete settings after the change.
     pub record: Record,
     /// Deploy and import: requested grants that are missing. The module waits for them.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     pub needs_approval: Option<Vec<String>>,
     /// Dry run of a deploy: the revision that the new one would follow.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     pub follows: Option<u64>,
     /// Dry run: the settings before the change, or null for a first deploy.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -49,6 +52,7 @@ pub struct Report {
     pub previous: Option<Option<Record>>,
     /// Dry run of a deploy: what the module's first tick would do.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     pub first_tick: Option<Plan>,
     /// Deploy and import: the grants that the module's manifest requests.
     #[serde(skip)]

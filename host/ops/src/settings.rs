@@ -20,22 +20,28 @@ const YEAR_MS: u64 = 365 * 86_400_000;
 #[non_exhaustive]
 pub struct Settings {
     /// The interval between ticks, such as `5s`.
+    #[schema(nullable = false)]
     pub every: Option<String>,
     /// A five-field cron schedule, in UTC unless it starts with `CRON_TZ=ZONE`.
+    #[schema(nullable = false)]
     pub cron: Option<String>,
     /// Run only on request.
+    #[schema(nullable = false)]
     pub on_demand: Option<bool>,
     /// The maximum random delay added to each tick, such as `1s`.
+    #[schema(nullable = false)]
     pub jitter: Option<String>,
     /// Limits by name, such as `memory`: `32MiB`. The value `default` resets a limit.
     #[serde(default)]
     pub limits: BTreeMap<String, String>,
     /// Commit the plugin's commands only while its node still holds the lease.
+    #[schema(nullable = false)]
     pub fenced: Option<bool>,
     /// The lease whose holder runs the plugin; `shared` is the default lease.
+    #[schema(nullable = false)]
     pub lease: Option<String>,
     /// Replaces the plugin's whole configuration.
-    #[schema(value_type = Option<Object>)]
+    #[schema(value_type = Option<Object>, nullable = false)]
     pub config: Option<Map<String, Value>>,
 }
 

@@ -5,6 +5,7 @@
 //! `Result<(), Failure>` as JSON. The parent can thus forward a large report without parsing
 //! it, and a child that dies halfway leaves no result.
 
+use aedile_runtime::explain::Explained;
 use serde::{Deserialize, Serialize};
 
 use crate::check::Finding;
@@ -27,7 +28,7 @@ pub enum Task {
     Plan(Vec<String>),
     /// Check the configuration and the cluster; yields [`Checked`].
     Check,
-    /// Explain the object with this id or key.
+    /// Explain the object with this id or key; yields [`Explanation`].
     Explain(String),
 }
 
@@ -61,4 +62,43 @@ pub struct Exported {
     #[serde(with = "crate::request::base64_bytes")]
     #[schema(value_type = String, content_encoding = "base64")]
     pub bundle: Vec<u8>,
+}
+
+/// An object's current state and its history in the log.
+#[derive(Debug, Serialize, utoipa::ToSchema)]
+#[schema(as = Explained)]
+pub struct Explanation {
+    /// The current state.
+    #[serde(flatten)]
+    #[schema(inline)]
+    pub state: Explained,
+    /// The object's storage key.
+    pub key: String,
+    /// The log rows that changed the object.
+    #[schema(inline)]
+    pub history: Timeline,
+}
+
+/// The events in an object's history.
+#[derive(Debug, Serialize, utoipa::ToSchema)]
+pub struct Timeline {
+    /// The available log starts after this row.
+    pub since: u64,
+    /// The events, oldest first.
+    #[schema(inline)]
+    pub steps: Vec<Step>,
+}
+
+/// An event in an object's history.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, utoipa::ToSchema)]
+pub struct Step {
+    /// Index of the log row.
+    pub index: u64,
+    /// Time in Unix milliseconds, if any command up to this row has a timestamp.
+    #[schema(required)]
+    pub time: Option<i64>,
+    /// Whether `time` comes from this command. Otherwise it is a lower bound.
+    pub exact: bool,
+    /// A description of the event.
+    pub what: String,
 }

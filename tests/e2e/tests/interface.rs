@@ -9,7 +9,7 @@ use serde_json::Value;
 /// One line for each item: `KIND NAME: MEMBER MEMBER ...`.
 const RELEASED: &str = include_str!("../../compat/released/interface.txt");
 // Other tests check these two against a running node.
-const OPENAPI: &str = include_str!("../../../host/admin/src/openapi.json");
+const OPENAPI: &str = include_str!("../../../host/admin/openapi.json");
 const METRICS: &str = include_str!("../../../docs/metrics.md");
 
 /// Asserts that each released item of this kind still has all its members.

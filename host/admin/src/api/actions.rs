@@ -23,13 +23,16 @@ const DEFAULT_AUTHOR: &str = "admin API";
 #[schema(as = Rollback)]
 pub(super) struct EditRequest {
     /// The name to record in the history: 1 to 128 characters.
+    #[schema(nullable = false)]
     who: Option<String>,
     /// The reason to record in the history: up to 500 characters.
     #[serde(default)]
     why: String,
     /// The latest revision that you have seen. If another is the latest, nothing is written.
+    #[schema(nullable = false)]
     revision: Option<u64>,
     /// The revision to restore; by default the one that ran before the latest.
+    #[schema(nullable = false)]
     to: Option<u64>,
 }
 
@@ -38,21 +41,36 @@ pub(super) struct EditRequest {
 #[serde(deny_unknown_fields)]
 pub(super) struct RunNow {
     /// The name to record in the history: 1 to 128 characters.
+    #[schema(nullable = false)]
     who: Option<String>,
     /// The latest revision that you have seen. If another is the latest, nothing is written.
+    #[schema(nullable = false)]
     revision: Option<u64>,
 }
 
 /// The result of an action.
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct Done {
-    /// `written`, `unchanged`, `asked`, `held`, `released`, `frozen`, `unfrozen` or `cleared`.
+    #[schema(schema_with = outcomes)]
     pub(super) outcome: &'static str,
     /// The plugin's latest revision; null if the action does not concern one.
     #[schema(required)]
     pub(super) revision: Option<u64>,
     /// Remarks for the operator.
     pub(super) notes: Vec<String>,
+}
+
+fn outcomes() -> utoipa::openapi::ObjectBuilder {
+    crate::openapi::string_enum(&[
+        "written",
+        "unchanged",
+        "asked",
+        "held",
+        "released",
+        "frozen",
+        "unfrozen",
+        "cleared",
+    ])
 }
 
 impl Done {

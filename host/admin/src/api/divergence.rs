@@ -3,23 +3,18 @@
 use std::sync::Arc;
 
 use axum::extract::State;
-use serde::Deserialize;
 
 use super::actions::{Answer, Done};
 use super::name::Name;
+use super::tasks::Empty;
 use super::{Json, Problem};
 use crate::site::Site;
-
-/// What clearing takes: nothing.
-#[derive(Debug, Default, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct Clear {}
 
 /// `POST /api/v1/nodes/{node}/clear-divergence`.
 pub(super) async fn clear(
     State(site): State<Arc<Site>>,
     Name(node): Name,
-    Json(_): Json<Clear>,
+    Json(_): Json<Empty>,
 ) -> Answer {
     let cleared = site.observer.log().records().clear_divergence(&node).await;
     let Some(noted) = cleared? else {

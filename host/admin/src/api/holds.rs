@@ -9,15 +9,18 @@ use aedile_runtime::status::lease_statuses;
 use aedile_state::Registry;
 use axum::extract::State;
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use super::actions::{Answer, Done, who};
 use super::name::Name;
+use super::tasks::Empty;
 use super::{Json, Problem};
 use crate::site::Site;
 
 /// All holds, ordered by target.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, ToSchema)]
 pub(super) struct Holds {
+    #[schema(inline)]
     holds: Vec<Hold>,
 }
 
@@ -30,10 +33,14 @@ pub(super) async fn list(State(site): State<Arc<Site>>) -> Json<Holds> {
 }
 
 /// A request to place a hold.
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Default, Deserialize, ToSchema)]
+#[schema(as = HoldOrder)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Order {
+pub(super) struct AddHold {
+    /// The name to record in the history: 1 to 128 characters.
+    #[schema(nullable = false)]
     who: Option<String>,
+    /// The reason to record in the history: up to 500 characters.
     #[serde(default)]
     why: String,
     /// Expiry time in Unix milliseconds (database clock). Default: until released.
@@ -48,14 +55,11 @@ fn targets(site: &Site, text: &str) -> Result<Vec<Target>, Problem> {
 pub(super) async fn add(
     State(site): State<Arc<Site>>,
     Name(name): Name,
-    Json(order): Json<Order>,
+    Json(body): Json<AddHold>,
 ) -> Answer {
     let targets = targets(&site, &name)?;
-    let who = who(order.who, &order.why)?;
-    if order
-        .until
-        .is_some_and(|until| until <= site.database_now())
-    {
+    let who = who(body.who, &body.why)?;
+    if body.until.is_some_and(|until| until <= site.database_now()) {
         return Err(Problem::bad("`until` must be in the future".to_owned()));
     }
     let log = site.observer.log();
@@ -65,7 +69,7 @@ pub(super) async fn add(
     let mut notes = Vec::new();
     for target in targets {
         target.check(&state).map_err(Problem::conflict)?;
-        hold::add(log, &site.clock, target, (&who, &order.why), order.until).await?;
+        hold::add(log, &site.clock, target, (&who, &body.why), body.until).await?;
         notes.push(format!(
             "{} will not be deleted by any Aedile node",
             target.label(&registry)
@@ -79,16 +83,11 @@ pub(super) async fn add(
     }))
 }
 
-/// What releasing something takes: nothing.
-#[derive(Debug, Default, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct Release {}
-
 /// `POST /api/v1/holds/{target}/remove`.
 pub(super) async fn remove(
     State(site): State<Arc<Site>>,
     Name(name): Name,
-    Json(_): Json<Release>,
+    Json(_): Json<Empty>,
 ) -> Answer {
     let targets = targets(&site, &name)?;
     let log = site.observer.log();

@@ -9,17 +9,19 @@ use aedile_runtime::control::{self, COOL_DOWN, LONGEST_COOL_DOWN, SHARED_LEASE};
 use aedile_runtime::{LeaseStatus, TermStatus, terms};
 use axum::extract::State;
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use super::actions::{Answer, Done, who};
 use super::plugins::near;
-use super::read::{Asked, asked};
+use super::read::{Freshness, freshness};
 use super::{Json, Problem};
 use crate::site::Site;
 
 /// Lease terms, newest first.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = LeaseHistory)]
 pub(super) struct History {
-    database: Asked,
+    database: Freshness,
     now: i64,
     terms: Vec<TermStatus>,
 }
@@ -30,39 +32,42 @@ pub(super) async fn history(State(site): State<Arc<Site>>) -> Json<History> {
     Json(History {
         terms: terms(&known.terms, &known.leases),
         now: known.now,
-        database: asked(&site),
+        database: freshness(&site),
     })
 }
 
 /// A request for a lease holder to step down.
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Default, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct StepDown {
+    /// The name to record in the history: 1 to 128 characters.
+    #[schema(nullable = false)]
     who: Option<String>,
+    /// The reason to record in the history: up to 500 characters.
     #[serde(default)]
     why: String,
     /// The lease name. Default: `shared`.
+    #[schema(nullable = false)]
     lease: Option<String>,
     /// The expected epoch. The request fails with 409 if the current epoch differs.
+    #[schema(nullable = false)]
     epoch: Option<u64>,
     /// How long the node waits before competing for the lease again. Default: one minute.
+    #[schema(nullable = false, maximum = 3600000)]
     cool_down_ms: Option<u64>,
 }
 
 /// `POST /api/v1/lease/step-down`.
-pub(super) async fn step_down(
-    State(site): State<Arc<Site>>,
-    Json(order): Json<StepDown>,
-) -> Answer {
-    let who = who(order.who, &order.why)?;
-    let cool_down = order.cool_down_ms.map_or(COOL_DOWN, Duration::from_millis);
+pub(super) async fn step_down(State(site): State<Arc<Site>>, Json(body): Json<StepDown>) -> Answer {
+    let who = who(body.who, &body.why)?;
+    let cool_down = body.cool_down_ms.map_or(COOL_DOWN, Duration::from_millis);
     if cool_down > LONGEST_COOL_DOWN {
         return Err(Problem::bad(format!(
             "`cool_down_ms` must be at most {}",
             LONGEST_COOL_DOWN.as_millis()
         )));
     }
-    let name = order.lease.as_deref().filter(|name| *name != SHARED_LEASE);
+    let name = body.lease.as_deref().filter(|name| *name != SHARED_LEASE);
     let row = row(&site, name.unwrap_or(SHARED_LEASE)).await?;
     let Some(holder) = row.holder else {
         return Err(Problem::conflict(match row.frozen {
@@ -76,12 +81,12 @@ pub(super) async fn step_down(
         )));
     }
     let epoch = row.epoch;
-    if let Some(seen) = order.epoch.filter(|seen| *seen != epoch) {
+    if let Some(seen) = body.epoch.filter(|seen| *seen != epoch) {
         return Err(Problem::conflict(format!(
             "the lease is at epoch {epoch}, not {seen}; check the current holder and retry"
         )));
     }
-    let by = (who.as_str(), order.why.as_str());
+    let by = (who.as_str(), body.why.as_str());
     let log = site.observer.log();
     control::ask_to_step_down(log, &site.clock, (name, epoch), by, cool_down).await?;
     Ok(Done::so(
@@ -107,20 +112,24 @@ async fn row(site: &Site, name: &str) -> Result<LeaseStatus, Problem> {
 }
 
 /// A request to freeze all leases.
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Default, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Freeze {
+    /// The name to record in the history: 1 to 128 characters.
+    #[schema(nullable = false)]
     who: Option<String>,
+    /// The reason to record in the history: up to 500 characters.
     #[serde(default)]
     why: String,
     /// Duration of the freeze in milliseconds. Default: until unfrozen.
+    #[schema(nullable = false, minimum = 1)]
     for_ms: Option<u64>,
 }
 
 /// `POST /api/v1/lease/freeze`.
-pub(super) async fn freeze(State(site): State<Arc<Site>>, Json(order): Json<Freeze>) -> Answer {
-    let who = who(order.who, &order.why)?;
-    let length = order.for_ms.map(Duration::from_millis);
+pub(super) async fn freeze(State(site): State<Arc<Site>>, Json(body): Json<Freeze>) -> Answer {
+    let who = who(body.who, &body.why)?;
+    let length = body.for_ms.map(Duration::from_millis);
     if length.is_some_and(|length| length.is_zero()) {
         return Err(Problem::bad("`for_ms` must be at least 1".to_owned()));
     }
@@ -130,7 +139,7 @@ pub(super) async fn freeze(State(site): State<Arc<Site>>, Json(order): Json<Free
     if health.is_final() && log.view().state.counts().nodes == 0 {
         return Err(Problem::conflict(format!("nothing was frozen: {health}")));
     }
-    let (freezer, by) = (&freezer(&site), (who.as_str(), order.why.as_str()));
+    let (freezer, by) = (&freezer(&site), (who.as_str(), body.why.as_str()));
     let (frozen, record) = control::freeze(freezer, &site.clock, by, length).await?;
     keep(&site, &record).await;
     let until = match &frozen {
@@ -152,18 +161,21 @@ fn freezer(site: &Site) -> Freezer {
 }
 
 /// A request to unfreeze all leases.
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Default, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Unfreeze {
+    /// The name to record in the history: 1 to 128 characters.
+    #[schema(nullable = false)]
     who: Option<String>,
+    /// The reason to record in the history: up to 500 characters.
     #[serde(default)]
     why: String,
 }
 
 /// `POST /api/v1/lease/unfreeze`.
-pub(super) async fn unfreeze(State(site): State<Arc<Site>>, Json(order): Json<Unfreeze>) -> Answer {
-    let who = who(order.who, &order.why)?;
-    let (freezer, by) = (&freezer(&site), (who.as_str(), order.why.as_str()));
+pub(super) async fn unfreeze(State(site): State<Arc<Site>>, Json(body): Json<Unfreeze>) -> Answer {
+    let who = who(body.who, &body.why)?;
+    let (freezer, by) = (&freezer(&site), (who.as_str(), body.why.as_str()));
     let Some((frozen, record)) = control::unfreeze(freezer, &site.clock, by).await? else {
         return Ok(Done::so("unchanged", "nothing is frozen".to_owned()));
     };

@@ -1,4 +1,4 @@
-//! The JSON API: what `openapi.json` describes.
+//! The HTTP API: the router, probes and fallback handlers.
 
 mod actions;
 mod divergence;
@@ -11,6 +11,8 @@ mod parked;
 mod plugins;
 mod problem;
 mod read;
+mod routes;
+mod run_detail;
 mod runs;
 mod tasks;
 
@@ -20,65 +22,23 @@ use axum::Router;
 use axum::extract::{DefaultBodyLimit, State};
 use axum::http::{HeaderMap, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
-use axum::routing::{get, post};
+use axum::routing::get;
 
 pub(crate) use json::Json;
 pub(crate) use problem::Problem;
 pub(crate) use read::overview;
+pub(crate) use routes::routes;
 
-use crate::ready::{Check, ready};
+use crate::ready::{ALIVE, Check, ready};
 use crate::site::Site;
-use crate::{OPENAPI, assets, gate, live, metrics};
+use crate::{OPENAPI, assets, gate, metrics};
 
-/// Everything that is answered.
+/// Builds the router for the API and the dashboard.
 pub(crate) fn router(site: Arc<Site>) -> Router {
-    let modules = || DefaultBodyLimit::max(gate::MODULE);
-    let mut router = Router::new()
-        .route("/livez", get(alive))
-        .route("/readyz", get(is_ready))
-        .route("/metrics", get(figures))
-        .route("/api/v1/openapi.json", get(openapi))
-        .route("/api/v1/events", get(live::events))
-        .route("/api/v1/status", get(read::status))
-        .route("/api/v1/nodes", get(read::nodes))
-        .route(
-            "/api/v1/nodes/{node}/clear-divergence",
-            post(divergence::clear),
-        )
-        .route("/api/v1/leases", get(read::leases))
-        .route("/api/v1/backlog", get(read::backlog))
-        .route("/api/v1/runs", get(runs::list))
-        .route("/api/v1/runs/{run}", get(runs::one))
-        .route("/api/v1/objects/{object}", get(explain::object))
-        .route("/api/v1/holds", get(holds::list))
-        .route("/api/v1/holds/{target}/add", post(holds::add))
-        .route("/api/v1/holds/{target}/remove", post(holds::remove))
-        .route("/api/v1/parked", get(parked::list))
-        .route("/api/v1/parked/retry", post(parked::retry))
-        .route("/api/v1/parked/forget", post(parked::forget))
-        .route("/api/v1/plugins", get(plugins::list))
-        .route("/api/v1/plugins/{plugin}", get(plugins::one))
-        .route("/api/v1/plugins/{plugin}/history", get(plugins::history))
-        .route("/api/v1/plugins/{plugin}/enable", post(actions::enable))
-        .route("/api/v1/plugins/{plugin}/disable", post(actions::disable))
-        .route("/api/v1/plugins/{plugin}/rollback", post(actions::rollback))
-        .route("/api/v1/plugins/{plugin}/run", post(actions::run))
-        .route("/api/v1/plugins/{plugin}/set", post(tasks::set))
-        .route("/api/v1/plugins/{plugin}/grant", post(tasks::grant))
-        .route("/api/v1/plugins/{plugin}/revoke", post(tasks::revoke))
-        .route("/api/v1/plugins/{plugin}/reset", post(tasks::reset))
-        .route("/api/v1/plugins/{plugin}/remove", post(tasks::remove))
-        .route("/api/v1/plugins/{plugin}/export", post(tasks::export))
-        .route("/api/v1/deploy", post(tasks::deploy).layer(modules()))
-        .route("/api/v1/import", post(tasks::import).layer(modules()))
-        .route("/api/v1/plan", post(tasks::plan))
-        .route("/api/v1/check", post(tasks::check))
-        .route("/api/v1/objects/{object}/explain", post(tasks::explain))
-        .route("/api/v1/state", get(read::state))
-        .route("/api/v1/lease/history", get(lease::history))
-        .route("/api/v1/lease/freeze", post(lease::freeze))
-        .route("/api/v1/lease/unfreeze", post(lease::unfreeze))
-        .route("/api/v1/lease/step-down", post(lease::step_down));
+    let mut router = Router::new();
+    for route in routes() {
+        router = router.route(route.path, route.handler);
+    }
     for path in assets::paths() {
         router = router.route(path, get(asset));
     }
@@ -95,7 +55,7 @@ pub(crate) fn router(site: Arc<Site>) -> Router {
 
 async fn alive(State(site): State<Arc<Site>>) -> Response {
     if site.observer.is_running() {
-        return Json(serde_json::json!({ "alive": true })).into_response();
+        return Json(ALIVE).into_response();
     }
     Problem::new(503, "stopped", "the node has stopped".to_owned()).into_response()
 }
@@ -116,7 +76,7 @@ async fn is_ready(State(site): State<Arc<Site>>, headers: HeaderMap) -> Response
     (status, Json(found)).into_response()
 }
 
-async fn figures(State(site): State<Arc<Site>>) -> Response {
+async fn scrape(State(site): State<Arc<Site>>) -> Response {
     let kind = "text/plain; version=0.0.4; charset=utf-8";
     ([(header::CONTENT_TYPE, kind)], metrics::render(&site)).into_response()
 }
@@ -134,7 +94,7 @@ async fn asset(uri: Uri) -> Response {
 
 async fn nothing(uri: Uri) -> Response {
     let text = format!(
-        "there is nothing at {}; /api/v1/openapi.json says what there is",
+        "{} not found; see /api/v1/openapi.json for the available paths",
         uri.path()
     );
     Problem::new(404, "no-such-path", text).into_response()
@@ -142,7 +102,7 @@ async fn nothing(uri: Uri) -> Response {
 
 async fn other_method(uri: Uri) -> Response {
     let text = format!(
-        "{} takes another method; /api/v1/openapi.json says which",
+        "method not allowed for {}; see /api/v1/openapi.json for its methods",
         uri.path()
     );
     Problem::new(405, "method", text).into_response()

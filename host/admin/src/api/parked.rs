@@ -5,6 +5,7 @@ use std::sync::Arc;
 use aedile_runtime::parked::{self, Asked, ParkedList};
 use axum::extract::State;
 use serde::Deserialize;
+use utoipa::ToSchema;
 
 use super::actions::{Answer, Done, who};
 use super::{Json, Problem};
@@ -16,9 +17,12 @@ pub(super) async fn list(State(site): State<Arc<Site>>) -> Json<ParkedList> {
 }
 
 /// A request to retry deletion. Set either `objects` or `all`.
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Default, Deserialize, ToSchema)]
+#[schema(as = ParkedRetry)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Retry {
+    /// The name to record in the history: 1 to 128 characters.
+    #[schema(nullable = false)]
     who: Option<String>,
     /// IDs of the parked objects to retry.
     #[serde(default)]
@@ -29,44 +33,49 @@ pub(super) struct Retry {
 }
 
 /// `POST /api/v1/parked/retry`.
-pub(super) async fn retry(State(site): State<Arc<Site>>, Json(order): Json<Retry>) -> Answer {
-    let asked = match (order.all, order.objects.is_empty()) {
+pub(super) async fn retry(State(site): State<Arc<Site>>, Json(body): Json<Retry>) -> Answer {
+    let asked = match (body.all, body.objects.is_empty()) {
         (true, true) => Asked::RetryAll,
         (false, false) => Asked::Retry {
-            objects: order.objects,
+            objects: body.objects,
         },
         _ => {
             let text = "either list the objects to retry in `objects` or set `all` to true";
             return Err(Problem::bad(text.to_owned()));
         }
     };
-    ask(&site, asked, order.who).await
+    ask(&site, asked, body.who).await
 }
 
-/// A request to drop deletion marks without deleting data.
-#[derive(Debug, Default, Deserialize)]
+/// A request to drop deletion marks. `leave_bytes` confirms that the data stays in storage.
+#[derive(Debug, Default, Deserialize, ToSchema)]
+#[schema(as = ParkedForget)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Forget {
+    /// The name to record in the history: 1 to 128 characters.
+    #[schema(nullable = false)]
     who: Option<String>,
     /// IDs of parked objects, or of objects that are marked but still in use.
     #[serde(default)]
+    #[schema(required, min_items = 1)]
     objects: Vec<u64>,
     /// Must be true, to confirm that the data stays in storage.
     #[serde(default)]
+    #[schema(required, schema_with = crate::openapi::always_true)]
     leave_bytes: bool,
 }
 
 /// `POST /api/v1/parked/forget`.
-pub(super) async fn forget(State(site): State<Arc<Site>>, Json(order): Json<Forget>) -> Answer {
-    if order.objects.is_empty() || !order.leave_bytes {
+pub(super) async fn forget(State(site): State<Arc<Site>>, Json(body): Json<Forget>) -> Answer {
+    if body.objects.is_empty() || !body.leave_bytes {
         return Err(Problem::bad(
             "list the objects in `objects`, and set `leave_bytes` to true to confirm that their \
              data stays in storage"
                 .to_owned(),
         ));
     }
-    let objects = order.objects;
-    ask(&site, Asked::Forget { objects }, order.who).await
+    let objects = body.objects;
+    ask(&site, Asked::Forget { objects }, body.who).await
 }
 
 async fn ask(site: &Site, asked: Asked, by: Option<String>) -> Answer {

@@ -7,6 +7,7 @@ use aedile_runtime::PluginStatus;
 use aedile_runtime::control::{self, Damaged, Record};
 use axum::extract::State;
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use super::name::Name;
 use super::{Json, Problem};
@@ -16,10 +17,13 @@ use crate::site::Site;
 const NEAR: usize = 3;
 
 /// A revision. If it is unreadable, `damaged` gives the reason.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, ToSchema)]
 struct Revision {
+    #[schema(required)]
     revision: Option<u64>,
+    #[schema(required)]
     record: Option<Record>,
+    #[schema(required)]
     damaged: Option<String>,
 }
 
@@ -41,17 +45,19 @@ impl From<Result<control::Revision, Damaged>> for Revision {
 }
 
 /// A plugin's desired revision and its status on this node.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, ToSchema)]
 pub(super) struct Plugin {
     plugin: String,
     /// The newest revision; null if the plugin was never deployed or configured.
+    #[schema(required)]
     newest: Option<Revision>,
     /// The status on this node; null if the node does not have the plugin.
+    #[schema(required)]
     here: Option<PluginStatus>,
 }
 
 /// All plugins.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, ToSchema)]
 pub(super) struct Plugins {
     plugins: Vec<Plugin>,
 }
@@ -93,7 +99,7 @@ pub(super) async fn one(
 }
 
 /// The revisions of a plugin.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, ToSchema)]
 pub(super) struct History {
     plugin: String,
     /// Newest first.

@@ -6,12 +6,13 @@ use axum::extract::rejection::QueryRejection;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use super::Json;
 use crate::gate;
 
 /// An error response.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
 pub(crate) struct Problem {
     #[serde(skip)]
     status: u16,
@@ -50,7 +51,7 @@ impl Problem {
 
     pub(crate) fn too_large() -> Self {
         let text = format!(
-            "request body too large: the limit is {} bytes, or {} MiB for deploy and import",
+            "request body too large: the limit is {} bytes, or {} MiB for deploy, import and set",
             gate::BODY,
             gate::MODULE >> 20
         );

@@ -7,6 +7,7 @@ use aedile_runtime::{Counted, LeaseStatus, Role, Status, runs, status::is_gone};
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
 
 use super::{Json, Problem};
 use crate::past::Point;
@@ -14,17 +15,20 @@ use crate::ready::{Ready, ready};
 use crate::site::Site;
 
 /// Freshness of the cached database data, which is polled at a fixed interval.
-#[derive(Clone, Debug, Serialize)]
-pub(crate) struct Asked {
+#[derive(Clone, Debug, Serialize, ToSchema)]
+#[schema(as = Asked)]
+pub(crate) struct Freshness {
     /// Milliseconds since the last successful poll; null if there was none.
+    #[schema(required)]
     ago_ms: Option<u64>,
     /// The error from the last poll; null if it succeeded.
+    #[schema(required)]
     error: Option<String>,
 }
 
-pub(crate) fn asked(site: &Site) -> Asked {
+pub(crate) fn freshness(site: &Site) -> Freshness {
     let known = site.known();
-    Asked {
+    Freshness {
         ago_ms: known.at.map(|at| millis(site.clock.boot().since(at))),
         error: known.error.clone(),
     }
@@ -35,9 +39,10 @@ pub(crate) fn millis(time: std::time::Duration) -> u64 {
 }
 
 /// The holder of the shared lease.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Serialize, ToSchema)]
 pub(crate) struct Leader {
     /// The holder name in the lease row; null if there is no leader.
+    #[schema(required)]
     holder: Option<String>,
     /// The fencing token.
     epoch: u64,
@@ -47,35 +52,43 @@ pub(crate) struct Leader {
     here: bool,
     /// Milliseconds until the lease expires or, if this node leads, until its authority
     /// ends; null if this node is not tracking the lease.
+    #[schema(required)]
     left_ms: Option<u64>,
     /// Milliseconds without a leader, as observed by this node.
+    #[schema(required)]
     leaderless_ms: Option<u64>,
     /// Who froze the leases; null if they are not frozen.
+    #[schema(required)]
     frozen: Option<String>,
 }
 
 /// A summary of this node and the cluster, as shown on the dashboard.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Serialize, ToSchema)]
 pub(crate) struct Overview {
     /// Unix milliseconds by this node's clock.
     now: i64,
     node: Status,
     leader: Leader,
+    #[schema(inline)]
     dialect: DialectStatus,
     /// Held objects and streams whose data has disappeared.
     lost_holds: Vec<String>,
     ready: Ready,
-    database: Asked,
+    database: Freshness,
     /// Milliseconds by which the database clock is ahead of this node's clock.
+    #[schema(required)]
     clock_offset_ms: Option<i64>,
     /// Log rows seen by the last database poll that this node has not applied yet; null
     /// before the first poll.
+    #[schema(required)]
     log_lag: Option<u64>,
     /// A lower bound on how long the oldest deletable mark has waited, in milliseconds.
+    #[schema(required)]
     oldest_ms: Option<u64>,
     /// Whether this node has an admin token and therefore accepts changes.
     writes: bool,
     /// ID of the newest run known to this node.
+    #[schema(required)]
     last_run: Option<String>,
 }
 
@@ -97,7 +110,7 @@ pub(crate) fn overview(site: &Site) -> Overview {
             .map(ToString::to_string)
             .collect(),
         ready: ready(site, &node),
-        database: asked(site),
+        database: freshness(site),
         clock_offset_ms: known.offset_ms,
         log_lag: site.log_lag(),
         oldest_ms: oldest.map(millis),
@@ -152,7 +165,7 @@ pub(super) async fn status(State(site): State<Arc<Site>>) -> Json<Overview> {
 }
 
 /// A node's last heartbeat.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, ToSchema)]
 struct Node {
     node: String,
     version: String,
@@ -163,13 +176,14 @@ struct Node {
     gone: bool,
     applied_index: u64,
     /// The reported status; null if another version wrote it in an unknown format.
+    #[schema(required)]
     status: Option<Status>,
 }
 
 /// All nodes.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, ToSchema)]
 pub(super) struct Nodes {
-    database: Asked,
+    database: Freshness,
     /// Database time at the last poll, in Unix milliseconds.
     now: i64,
     nodes: Vec<Node>,
@@ -205,14 +219,14 @@ pub(super) async fn nodes(State(site): State<Arc<Site>>) -> Json<Nodes> {
     Json(Nodes {
         nodes,
         now: known.now,
-        database: asked(&site),
+        database: freshness(&site),
     })
 }
 
 /// All leases.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, ToSchema)]
 pub(super) struct Leases {
-    database: Asked,
+    database: Freshness,
     now: i64,
     leases: Vec<LeaseStatus>,
 }
@@ -223,7 +237,7 @@ pub(super) async fn leases(State(site): State<Arc<Site>>) -> Json<Leases> {
     Json(Leases {
         leases: known.leases.clone(),
         now: known.now,
-        database: asked(&site),
+        database: freshness(&site),
     })
 }
 
@@ -234,7 +248,7 @@ pub(super) async fn state(State(site): State<Arc<Site>>) -> Json<Counted> {
 }
 
 /// The time range of the backlog history.
-#[derive(Clone, Copy, Debug, Default, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 enum Span {
     #[default]
@@ -243,16 +257,19 @@ enum Span {
 }
 
 /// Query parameters of `GET /api/v1/backlog`.
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Default, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
-pub(super) struct OfBacklog {
+pub(super) struct BacklogQuery {
     /// `hour` (default) has a sample every 10 seconds, `day` one every 2 minutes.
     #[serde(default)]
+    #[param(inline)]
     span: Span,
 }
 
 /// Backlog samples, oldest first.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = Curve)]
 pub(super) struct Backlog {
     points: Vec<Point>,
 }
@@ -260,7 +277,7 @@ pub(super) struct Backlog {
 /// `GET /api/v1/backlog`.
 pub(super) async fn backlog(
     State(site): State<Arc<Site>>,
-    query: Result<Query<OfBacklog>, QueryRejection>,
+    query: Result<Query<BacklogQuery>, QueryRejection>,
 ) -> Result<Json<Backlog>, Problem> {
     let Query(query) = query?;
     let points = site.past().curve(matches!(query.span, Span::Day));

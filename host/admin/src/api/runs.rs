@@ -9,9 +9,11 @@ use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use utoipa::{IntoParams, ToSchema};
 
 use super::name::Name;
-use super::read::{Asked, asked};
+use super::read::{Freshness, freshness};
+use super::run_detail::Detail;
 use super::{Json, Problem};
 use crate::site::Site;
 
@@ -31,9 +33,10 @@ pub(super) fn all(site: &Site) -> Vec<Arc<RunRecord>> {
 }
 
 /// Query parameters of `GET /api/v1/runs`.
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Default, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
-pub(super) struct OfRuns {
+pub(super) struct RunsQuery {
     /// Only runs of this plugin.
     plugin: Option<String>,
     /// Only failed runs.
@@ -42,20 +45,21 @@ pub(super) struct OfRuns {
     /// Only runs that ended at or after this time, in Unix milliseconds.
     since: Option<i64>,
     /// Maximum number of runs. Default: 50.
+    #[param(minimum = 1, maximum = 1000)]
     limit: Option<usize>,
 }
 
 /// Runs, newest first.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, ToSchema)]
 pub(super) struct Runs {
-    database: Asked,
+    database: Freshness,
     runs: Vec<Run>,
 }
 
 /// `GET /api/v1/runs`.
 pub(super) async fn list(
     State(site): State<Arc<Site>>,
-    query: Result<Query<OfRuns>, QueryRejection>,
+    query: Result<Query<RunsQuery>, QueryRejection>,
 ) -> Result<Json<Runs>, Problem> {
     let Query(query) = query?;
     let limit = query.limit.unwrap_or(LISTED);
@@ -78,15 +82,17 @@ pub(super) async fn list(
         .collect();
     Ok(Json(Runs {
         runs,
-        database: asked(&site),
+        database: freshness(&site),
     }))
 }
 
 /// A run with its statistics, command results and log lines.
-#[derive(Debug, Serialize)]
-pub(super) struct Detailed {
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct DetailedRun {
     #[serde(flatten)]
+    #[schema(inline)]
     run: Run,
+    #[schema(value_type = Detail)]
     detail: Value,
 }
 
@@ -94,7 +100,7 @@ pub(super) struct Detailed {
 pub(super) async fn one(
     State(site): State<Arc<Site>>,
     Name(wanted): Name,
-) -> Result<Json<Detailed>, Problem> {
+) -> Result<Json<DetailedRun>, Problem> {
     let runs = all(&site);
     let run = runs.iter().find(|run| name(run) == wanted).ok_or_else(|| {
         Problem::new(
@@ -103,7 +109,7 @@ pub(super) async fn one(
             "run not found on this node; see /api/v1/runs for recent runs".to_owned(),
         )
     })?;
-    Ok(Json(Detailed {
+    Ok(Json(DetailedRun {
         run: Run::new(run),
         detail: run.detail.clone(),
     }))

@@ -33,11 +33,13 @@ type Answer = Result<Response, Problem>;
 #[schema(as = Order)]
 pub(super) struct ChangeRequest {
     /// The name to record in the history: 1 to 128 characters.
+    #[schema(nullable = false)]
     who: Option<String>,
     /// The reason to record in the history: up to 500 characters.
     #[serde(default)]
     why: String,
     /// The latest revision that you have seen. If another is the latest, nothing is written.
+    #[schema(nullable = false)]
     revision: Option<u64>,
 }
 
@@ -46,11 +48,13 @@ pub(super) struct ChangeRequest {
 #[serde(deny_unknown_fields)]
 pub(super) struct Set {
     /// The name to record in the history: 1 to 128 characters.
+    #[schema(nullable = false)]
     who: Option<String>,
     /// The reason to record in the history: up to 500 characters.
     #[serde(default)]
     why: String,
     /// The latest revision that you have seen. If another is the latest, nothing is written.
+    #[schema(nullable = false)]
     revision: Option<u64>,
     #[serde(default)]
     settings: Settings,
@@ -65,11 +69,13 @@ pub(super) struct Set {
 #[schema(as = GrantOrder)]
 pub(super) struct GrantRequest {
     /// The name to record in the history: 1 to 128 characters.
+    #[schema(nullable = false)]
     who: Option<String>,
     /// The reason to record in the history: up to 500 characters.
     #[serde(default)]
     why: String,
     /// The latest revision that you have seen. If another is the latest, nothing is written.
+    #[schema(nullable = false)]
     revision: Option<u64>,
     /// Grant names, such as `commands.put-kv`.
     #[serde(default)]
@@ -84,18 +90,22 @@ pub(super) struct GrantRequest {
 #[serde(deny_unknown_fields)]
 pub(super) struct Deploy {
     /// The name to record in the history: 1 to 128 characters.
+    #[schema(nullable = false)]
     who: Option<String>,
     /// The reason to record in the history: up to 500 characters.
     #[serde(default)]
     why: String,
     /// The latest revision that you have seen. If another is the latest, nothing is written.
+    #[schema(nullable = false)]
     revision: Option<u64>,
     /// The Wasm module in base64.
     #[schema(content_encoding = "base64")]
     module: String,
     /// The text of the module's minisign signature.
+    #[schema(nullable = false)]
     signature: Option<String>,
     /// Dry-run the module alongside the current version for this many ticks first.
+    #[schema(nullable = false)]
     canary: Option<u32>,
     /// Grant names, such as `commands.put-kv`.
     #[serde(default)]
@@ -115,11 +125,13 @@ pub(super) struct Deploy {
 #[serde(deny_unknown_fields)]
 pub(super) struct Import {
     /// The name to record in the history: 1 to 128 characters.
+    #[schema(nullable = false)]
     who: Option<String>,
     /// The reason to record in the history: up to 500 characters.
     #[serde(default)]
     why: String,
     /// The latest revision that you have seen. If another is the latest, nothing is written.
+    #[schema(nullable = false)]
     revision: Option<u64>,
     /// The exported bundle in base64.
     #[schema(content_encoding = "base64")]

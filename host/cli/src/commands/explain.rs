@@ -1,6 +1,7 @@
 //! `aedile explain`: an object's current state and history.
 
 use aedile_log::{Change, Reader, Trace};
+use aedile_ops::task::{Explanation, Step, Timeline};
 use aedile_runtime::explain::{Aside, Explained, Told, explain};
 use aedile_runtime::parked::Parked;
 use aedile_runtime::plan::LeftObject;
@@ -9,8 +10,6 @@ use aedile_runtime::status::is_gone;
 use aedile_runtime::{Role, Status};
 use aedile_state::{Command, NOOP, ObjectId, Operation, Registry, State, StreamId};
 use aedile_storage::{KeyKind, key_kind, object_key};
-use serde::Serialize;
-use serde_json::json;
 
 use crate::commands::{self, parked::Refused, runs, told};
 use crate::config::Config;
@@ -37,18 +36,6 @@ impl ObjectState {
     }
 }
 
-/// An event in the object's history.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-struct Step {
-    /// Index of the log row.
-    index: u64,
-    /// Time in Unix milliseconds, if any command up to this row has a timestamp.
-    time: Option<i64>,
-    /// Whether `time` comes from this command. Otherwise it is a lower bound.
-    exact: bool,
-    what: String,
-}
-
 /// Explain an object.
 pub(crate) async fn run(config: &Config, wanted: &str) -> anyhow::Result<Exit> {
     let json = config.switch(settings::JSON)?;
@@ -65,10 +52,14 @@ pub(crate) async fn run(config: &Config, wanted: &str) -> anyhow::Result<Exit> {
     let steps = steps(&trace);
     let registry = Registry::of(&trace.view.state);
     if json {
-        let mut value = json!(explained);
-        value["key"] = object_key(id.0).into();
-        value["history"] = json!({ "since": trace.since, "steps": steps });
-        output::json(&value)?;
+        output::json(&Explanation {
+            state: explained,
+            key: object_key(id.0),
+            history: Timeline {
+                since: trace.since,
+                steps,
+            },
+        })?;
     } else {
         print(&explained, &registry, &steps, trace.since, now);
     }

@@ -1,0 +1,320 @@
+//! The route table, from which both the router and the OpenAPI document are built.
+
+use std::sync::Arc;
+
+use aedile_ops::Report;
+use aedile_ops::task::{Checked, Explanation, Exported};
+use aedile_runtime::explain::Explained;
+use aedile_runtime::parked::ParkedList;
+use aedile_runtime::{Counted, Plan};
+use axum::extract::DefaultBodyLimit;
+use axum::handler::Handler;
+use axum::routing::{MethodRouter, get, post};
+
+use super::actions::Done;
+use super::tasks::{ChangeRequest, Empty};
+use super::{actions, divergence, explain, holds, lease, parked, plugins, read, runs, tasks};
+use crate::openapi::Operation as Op;
+use crate::ready::{Alive, Ready};
+use crate::site::Site;
+use crate::{gate, live};
+
+/// An endpoint with its handler and documentation.
+pub(crate) struct Route {
+    pub(crate) path: &'static str,
+    pub(crate) handler: MethodRouter<Arc<Site>>,
+    pub(crate) operation: Op,
+}
+
+fn route<T: 'static>(
+    path: &'static str,
+    handler: impl Handler<T, Arc<Site>>,
+    operation: Op,
+) -> Route {
+    let handler = match operation.is_post() {
+        true => post(handler),
+        false => get(handler),
+    };
+    Route {
+        path,
+        handler,
+        operation,
+    }
+}
+
+/// All endpoints except the dashboard's files.
+pub(crate) fn routes() -> impl Iterator<Item = Route> {
+    [cluster(), objects(), plugins(), leases()]
+        .into_iter()
+        .flatten()
+}
+
+fn cluster() -> Vec<Route> {
+    vec![
+        route(
+            "/livez",
+            super::alive,
+            Op::get::<Alive>("livez", "Liveness probe"),
+        ),
+        route(
+            "/readyz",
+            super::is_ready,
+            Op::get::<Ready>("readyz", "Readiness probe")
+                .or_status(503, "Not ready; each failed check gives its reason."),
+        ),
+        route(
+            "/metrics",
+            super::scrape,
+            Op::text("metrics", "Get Prometheus metrics", "text/plain"),
+        ),
+        route(
+            "/api/v1/openapi.json",
+            super::openapi,
+            Op::object("openapi", "Get this document"),
+        ),
+        route(
+            "/api/v1/events",
+            live::events,
+            Op::text(
+                "events",
+                "Stream `overview` events (Overview as JSON) on change and about every 2 seconds",
+                "text/event-stream",
+            ),
+        ),
+        route(
+            "/api/v1/status",
+            read::status,
+            Op::get::<read::Overview>("status", "Get the leader, backlog and plugin status"),
+        ),
+        route(
+            "/api/v1/nodes",
+            read::nodes,
+            Op::get::<read::Nodes>("nodes", "List nodes"),
+        ),
+        route(
+            "/api/v1/nodes/{node}/clear-divergence",
+            divergence::clear,
+            Op::post::<Empty, Done>("clearDivergence", "Make a diverged node replay the log")
+                .errors(&[409]),
+        ),
+        route(
+            "/api/v1/backlog",
+            read::backlog,
+            Op::get::<read::Backlog>("backlog", "Get this node's backlog history")
+                .query::<read::BacklogQuery>(),
+        ),
+        route(
+            "/api/v1/state",
+            read::state,
+            Op::get::<Counted>("state", "Count streams, objects and other metadata"),
+        ),
+        route(
+            "/api/v1/runs",
+            runs::list,
+            Op::get::<runs::Runs>("runs", "List runs on all nodes; idle ticks are omitted")
+                .query::<runs::RunsQuery>(),
+        ),
+        route(
+            "/api/v1/runs/{run}",
+            runs::one,
+            Op::get::<runs::DetailedRun>("run", "Get a run with its statistics and log")
+                .errors(&[404]),
+        ),
+        route(
+            "/api/v1/plan",
+            tasks::plan,
+            Op::post::<tasks::PlanRequest, Plan>("plan", "Dry-run a maintenance pass")
+                .errors(&[409, 422]),
+        ),
+        route(
+            "/api/v1/check",
+            tasks::check,
+            Op::post::<Empty, Checked>(
+                "check",
+                "Check configuration, database, lease, storage and plugins without writing",
+            )
+            .errors(&[409, 422]),
+        ),
+    ]
+}
+
+fn objects() -> Vec<Route> {
+    vec![
+        route(
+            "/api/v1/objects/{object}",
+            explain::object,
+            Op::get::<Explained>("object", "Get the current state of an object"),
+        ),
+        route(
+            "/api/v1/objects/{object}/explain",
+            tasks::explain,
+            Op::post::<Empty, Explanation>("explain", "Trace an object through the log")
+                .errors(&[409, 422]),
+        ),
+        route(
+            "/api/v1/holds",
+            holds::list,
+            Op::get::<holds::Holds>("holds", "List holds"),
+        ),
+        route(
+            "/api/v1/holds/{target}/add",
+            holds::add,
+            Op::post::<holds::AddHold, Done>("hold", "Protect an object or stream from deletion")
+                .errors(&[409]),
+        ),
+        route(
+            "/api/v1/holds/{target}/remove",
+            holds::remove,
+            Op::post::<Empty, Done>("release", "Release a hold").errors(&[409]),
+        ),
+        route(
+            "/api/v1/parked",
+            parked::list,
+            Op::get::<ParkedList>("parked", "List parked objects and pending requests"),
+        ),
+        route(
+            "/api/v1/parked/retry",
+            parked::retry,
+            Op::post::<parked::Retry, Done>("retryParked", "Retry deletion of parked objects")
+                .errors(&[409]),
+        ),
+        route(
+            "/api/v1/parked/forget",
+            parked::forget,
+            Op::post::<parked::Forget, Done>(
+                "forgetParked",
+                "Drop parked or conflicting marks without deleting data",
+            )
+            .errors(&[409]),
+        ),
+    ]
+}
+
+fn plugins() -> Vec<Route> {
+    let module_limit = DefaultBodyLimit::max(gate::MODULE);
+    vec![
+        route(
+            "/api/v1/plugins",
+            plugins::list,
+            Op::get::<plugins::Plugins>("plugins", "List plugins"),
+        ),
+        route(
+            "/api/v1/plugins/{plugin}",
+            plugins::one,
+            Op::get::<plugins::Plugin>("plugin", "Get a plugin's desired revision and status")
+                .errors(&[404]),
+        ),
+        route(
+            "/api/v1/plugins/{plugin}/history",
+            plugins::history,
+            Op::get::<plugins::History>("history", "List a plugin's revisions").errors(&[404]),
+        ),
+        route(
+            "/api/v1/plugins/{plugin}/enable",
+            actions::enable,
+            Op::post::<ChangeRequest, Done>("enable", "Enable a plugin on all nodes")
+                .errors(&[404, 409]),
+        ),
+        route(
+            "/api/v1/plugins/{plugin}/disable",
+            actions::disable,
+            Op::post::<ChangeRequest, Done>("disable", "Disable a plugin on all nodes")
+                .errors(&[404, 409]),
+        ),
+        route(
+            "/api/v1/plugins/{plugin}/rollback",
+            actions::rollback,
+            Op::post::<actions::EditRequest, Done>("rollback", "Restore an earlier revision")
+                .errors(&[404, 409]),
+        ),
+        route(
+            "/api/v1/plugins/{plugin}/run",
+            actions::run,
+            Op::post::<actions::RunNow, Done>("runNow", "Run a tick now on the leader")
+                .errors(&[404, 409]),
+        ),
+        route(
+            "/api/v1/plugins/{plugin}/set",
+            tasks::set.layer(module_limit),
+            Op::post::<tasks::Set, Report>("set", "Change configuration, schedule or limits")
+                .errors(&[404, 409, 422]),
+        ),
+        route(
+            "/api/v1/plugins/{plugin}/grant",
+            tasks::grant,
+            Op::post::<tasks::GrantRequest, Report>("grant", "Add grants to a plugin")
+                .errors(&[404, 409, 422]),
+        ),
+        route(
+            "/api/v1/plugins/{plugin}/revoke",
+            tasks::revoke,
+            Op::post::<tasks::GrantRequest, Report>("revoke", "Revoke grants from a plugin")
+                .errors(&[404, 409, 422]),
+        ),
+        route(
+            "/api/v1/plugins/{plugin}/reset",
+            tasks::reset,
+            Op::post::<ChangeRequest, Report>(
+                "reset",
+                "Restore a built-in plugin's embedded module",
+            )
+            .errors(&[404, 409, 422]),
+        ),
+        route(
+            "/api/v1/plugins/{plugin}/remove",
+            tasks::remove,
+            Op::post::<ChangeRequest, Report>("remove", "Remove a plugin but keep its history")
+                .errors(&[404, 409, 422]),
+        ),
+        route(
+            "/api/v1/plugins/{plugin}/export",
+            tasks::export,
+            Op::post::<Empty, Exported>("export", "Export a plugin's module and settings")
+                .errors(&[404, 409, 422]),
+        ),
+        route(
+            "/api/v1/deploy",
+            tasks::deploy.layer(module_limit),
+            Op::post::<tasks::Deploy, Report>("deploy", "Deploy or upgrade a plugin on all nodes")
+                .errors(&[409, 422]),
+        ),
+        route(
+            "/api/v1/import",
+            tasks::import.layer(module_limit),
+            Op::post::<tasks::Import, Report>("import", "Deploy an exported plugin")
+                .errors(&[409, 422]),
+        ),
+    ]
+}
+
+fn leases() -> Vec<Route> {
+    vec![
+        route(
+            "/api/v1/leases",
+            read::leases,
+            Op::get::<read::Leases>("leases", "List leases"),
+        ),
+        route(
+            "/api/v1/lease/history",
+            lease::history,
+            Op::get::<lease::History>("leaseHistory", "List lease terms and why they ended"),
+        ),
+        route(
+            "/api/v1/lease/freeze",
+            lease::freeze,
+            Op::post::<lease::Freeze, Done>("freeze", "Freeze all leases to stop maintenance")
+                .errors(&[409]),
+        ),
+        route(
+            "/api/v1/lease/unfreeze",
+            lease::unfreeze,
+            Op::post::<lease::Unfreeze, Done>("unfreeze", "Resume maintenance"),
+        ),
+        route(
+            "/api/v1/lease/step-down",
+            lease::step_down,
+            Op::post::<lease::StepDown, Done>("stepDown", "Ask a lease holder to step down")
+                .errors(&[404, 409]),
+        ),
+    ]
+}
