@@ -31,18 +31,18 @@
 
 mod api;
 mod assets;
-mod gate;
-mod known;
-mod live;
+mod cluster_cache;
+mod connection_limit;
+mod events;
+mod history;
 pub mod metrics;
+mod middleware;
 mod openapi;
 mod options;
-mod past;
-mod places;
 mod program;
 mod ready;
 mod server;
-mod site;
+mod state;
 mod waiting;
 mod write_timeout;
 

@@ -11,9 +11,9 @@ use subtle::ConstantTimeEq;
 use crate::program::Program;
 
 /// Minimum token length in characters.
-const SHORTEST: usize = 16;
+const MIN_TOKEN_LEN: usize = 16;
 /// Maximum token length in characters.
-const LONGEST: usize = 512;
+const MAX_TOKEN_LEN: usize = 512;
 
 /// An error in configuring or starting the admin listener.
 #[derive(Debug, thiserror::Error)]
@@ -21,7 +21,7 @@ const LONGEST: usize = 512;
 pub enum AdminError {
     /// The token has an invalid length or cannot be sent in an HTTP header.
     #[error(
-        "the admin token must be {SHORTEST} to {LONGEST} printable ASCII characters without \
+        "the admin token must be {MIN_TOKEN_LEN} to {MAX_TOKEN_LEN} printable ASCII characters without \
          spaces; generate one with `openssl rand -hex 16`"
     )]
     Token,
@@ -52,7 +52,7 @@ impl Token {
     /// [`AdminError::Token`] if it is invalid. The error does not include the text.
     pub fn new(text: &str) -> Result<Self, AdminError> {
         let sendable = text.bytes().all(|byte| byte.is_ascii_graphic());
-        if !(SHORTEST..=LONGEST).contains(&text.len()) || !sendable {
+        if !(MIN_TOKEN_LEN..=MAX_TOKEN_LEN).contains(&text.len()) || !sendable {
             return Err(AdminError::Token);
         }
         Ok(Self(text.into()))

@@ -8,7 +8,7 @@ use utoipa::ToSchema;
 use utoipa::openapi::ObjectBuilder;
 
 use crate::openapi::{always_true, string_enum};
-use crate::site::Site;
+use crate::state::AppState;
 
 /// The response to a successful liveness probe.
 #[derive(Debug, Serialize, ToSchema)]
@@ -42,23 +42,23 @@ pub(crate) struct Ready {
 }
 
 /// Describes the lag if the node has fallen behind the log.
-fn behind(site: &Site) -> Option<String> {
-    if !site.observer.has_caught_up() {
+fn behind(app: &AppState) -> Option<String> {
+    if !app.observer.has_caught_up() {
         return Some("not caught up with the log yet".to_owned());
     }
-    let applied = site.observer.log().view().index;
-    let due = site.known().overdue(applied)?;
+    let applied = app.observer.log().view().index;
+    let due = app.cache().overdue(applied)?;
     Some(format!(
         "this node has applied the log up to row {applied}, but row {due} was written at least \
          {} s ago",
-        site.options.ask.as_secs()
+        app.options.ask.as_secs()
     ))
 }
 
 /// Evaluates all checks from in-memory state.
-pub(crate) fn ready(site: &Site, status: &Status) -> Ready {
-    let leadership = site.observer.leadership().borrow().clone();
-    let health = site.observer.log().health().borrow().clone();
+pub(crate) fn ready(app: &AppState, status: &Status) -> Ready {
+    let leadership = app.observer.leadership().borrow().clone();
+    let health = app.observer.log().health().borrow().clone();
     let database = match (&leadership, &health) {
         (Leadership::WrongRole { detail }, _) => Some(detail.clone()),
         (Leadership::Unreachable { error, .. }, _) if leadership.is_kept() => {
@@ -68,17 +68,17 @@ pub(crate) fn ready(site: &Site, status: &Status) -> Ready {
         _ => None,
     };
     let log = match &health {
-        LogHealth::Healthy | LogHealth::Unreachable { .. } => behind(site),
+        LogHealth::Healthy | LogHealth::Unreachable { .. } => behind(app),
         stopped => Some(stopped.to_string()),
     };
-    let storage = match (site.observer.store_said(), &status.store_suspect) {
+    let storage = match (app.observer.store_said(), &status.store_suspect) {
         (Some(Err(error)), _) => Some(error),
         (None, _) => Some("not checked yet".to_owned()),
         (Some(Ok(())), doubt) => doubt.clone(),
     };
     let lease = if !leadership.is_kept() {
         Some("the lease thread has died; restart the node".to_owned())
-    } else if !site.observer.is_running() || status.role == Role::Stopped {
+    } else if !app.observer.is_running() || status.role == Role::Stopped {
         Some("the node is stopping".to_owned())
     } else {
         None

@@ -18,26 +18,26 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tower_service::Service as _;
 
-use crate::places::{Place, Places};
-use crate::site::Site;
+use crate::connection_limit::{ConnectionLimit, Permit};
+use crate::state::AppState;
 use crate::waiting::{Part, Waiting};
 use crate::write_timeout::WriteTimeout;
-use crate::{AdminError, AdminOptions, api, known, live, metrics, past};
+use crate::{AdminError, AdminOptions, api, cluster_cache, events, history, metrics};
 
 /// Maximum number of open connections. One peer can use at most half.
-const CONNECTIONS: usize = 512;
+const MAX_CONNECTIONS: usize = 512;
 /// Time limit for a client to send its request headers.
-const HEADERS: Duration = Duration::from_secs(10);
+const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a write may stall because the client is not reading.
-const UNREAD: Duration = Duration::from_secs(10);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum size of the request line and headers, in bytes.
-const HEAD: usize = 16 << 10;
+const MAX_HEAD_BYTES: usize = 16 << 10;
 /// How long connections have to finish during shutdown.
 const GRACE: Duration = Duration::from_secs(2);
 /// How long shutdown waits for the first request on a new connection.
-const UNDER_WAY: Duration = Duration::from_millis(250);
+const FIRST_REQUEST_WAIT: Duration = Duration::from_millis(250);
 /// Delay after a failed `accept`.
-const AGAIN: Duration = Duration::from_millis(100);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// A bound socket that is not serving requests yet.
 #[derive(Debug)]
@@ -80,42 +80,42 @@ impl Listener {
         let clock = observer.clock().clone();
         let stop = CancellationToken::new();
         let tasks = TaskTracker::new();
-        let site = Arc::new(Site::new(observer, self.options.clone(), stop.clone()));
+        let app = Arc::new(AppState::new(observer, self.options.clone(), stop.clone()));
         // Sample now so that the first response already has backlog data.
-        past::note(&site);
-        tasks.spawn(past::follow(site.clone()));
-        tasks.spawn(known::follow(site.clone()));
+        history::sample(&app);
+        tasks.spawn(history::follow(app.clone()));
+        tasks.spawn(cluster_cache::follow(app.clone()));
         tasks.spawn({
-            let site = site.clone();
+            let app = app.clone();
             async move {
-                let asks = site.observer.follow_store();
-                site.stop.run_until_cancelled(asks).await;
+                let probes = app.observer.follow_store();
+                app.stop.run_until_cancelled(probes).await;
             }
         });
-        tasks.spawn(live::follow(site.clone()));
-        self.take(api::router(site), clock, stop, tasks)
+        tasks.spawn(events::follow(app.clone()));
+        self.spawn(api::router(app), clock, stop, tasks)
     }
 
     /// Serves `app` without starting the background tasks.
-    pub(crate) fn answer(&self, app: Router, clock: SharedClock) -> Admin {
-        self.take(app, clock, CancellationToken::new(), TaskTracker::new())
+    pub(crate) fn serve_router(&self, router: Router, clock: SharedClock) -> Admin {
+        self.spawn(router, clock, CancellationToken::new(), TaskTracker::new())
     }
 
-    fn take(
+    fn spawn(
         &self,
-        app: Router,
+        router: Router,
         clock: SharedClock,
         stop: CancellationToken,
         tasks: TaskTracker,
     ) -> Admin {
-        let taking = Taking {
+        let acceptor = Acceptor {
             listener: self.listener.clone(),
-            app,
+            router,
             clock: clock.clone(),
             stop: stop.clone(),
             tasks: tasks.clone(),
         };
-        tasks.spawn(taking.run());
+        tasks.spawn(acceptor.run());
         tasks.close();
         Admin {
             address: self.address,
@@ -162,33 +162,34 @@ impl Drop for Admin {
 }
 
 /// The accept loop.
-struct Taking {
+struct Acceptor {
     listener: Arc<TcpListener>,
-    app: Router,
+    router: Router,
     clock: SharedClock,
     stop: CancellationToken,
     tasks: TaskTracker,
 }
 
-impl Taking {
+impl Acceptor {
     async fn run(self) {
-        let places = Places::new(CONNECTIONS);
+        let limit = ConnectionLimit::new(MAX_CONNECTIONS);
         let stop = self.stop.clone();
-        let take = async {
+        let accept = async {
             loop {
                 match self.listener.accept().await {
                     Ok((stream, peer)) => {
-                        let Some(place) = places.take(peer.ip()) else {
-                            metrics::refused("busy");
+                        let Some(permit) = limit.try_acquire(peer.ip()) else {
+                            metrics::count_rejection("busy");
                             continue;
                         };
-                        let (app, clock) = (self.app.clone(), self.clock.clone());
-                        let connection = connection(stream, app, clock, self.stop.clone(), place);
+                        let (router, clock) = (self.router.clone(), self.clock.clone());
+                        let connection =
+                            connection(stream, router, clock, self.stop.clone(), permit);
                         self.tasks.spawn(connection);
                     }
                     Err(error) => {
                         tracing::debug!(%error, "the admin listener failed to accept a connection");
-                        self.clock.sleep(AGAIN).await;
+                        self.clock.sleep(ACCEPT_BACKOFF).await;
                     }
                 }
             }
@@ -196,32 +197,32 @@ impl Taking {
         tokio::select! {
             biased;
             () = stop.cancelled() => {}
-            () = take => {}
+            () = accept => {}
         }
     }
 }
 
 async fn connection(
     stream: TcpStream,
-    app: Router,
+    router: Router,
     clock: SharedClock,
     stop: CancellationToken,
-    _place: Place,
+    _permit: Permit,
 ) {
     let _ = stream.set_nodelay(true);
-    let stream = WriteTimeout::new(stream, clock.clone(), UNREAD);
+    let stream = WriteTimeout::new(stream, clock.clone(), WRITE_TIMEOUT);
     let mut builder = http1::Builder::new();
     builder
         .timer(TokioTimer::new())
-        .header_read_timeout(HEADERS)
-        .max_buf_size(HEAD);
-    let asked = CancellationToken::new();
+        .header_read_timeout(HEADER_TIMEOUT)
+        .max_buf_size(MAX_HEAD_BYTES);
+    let requested = CancellationToken::new();
     let service = service_fn({
-        let asked = asked.clone();
+        let requested = requested.clone();
         move |request: Request<Incoming>| {
-            asked.cancel();
+            requested.cancel();
             // A router is always ready.
-            app.clone().call(request)
+            router.clone().call(request)
         }
     });
     let mut connection = pin!(builder.serve_connection(TokioIo::new(stream), service));
@@ -232,7 +233,7 @@ async fn connection(
         _ = connection.as_mut() => return,
     }
     // A connection that is shut down before its first read closes without a response.
-    let first = clock.timeout(UNDER_WAY, asked.cancelled());
+    let first = clock.timeout(FIRST_REQUEST_WAIT, requested.cancelled());
     tokio::select! {
         biased;
         _ = first => {}
@@ -254,7 +255,7 @@ mod tests {
     use super::*;
 
     /// Sends a request from the loopback address `from`.
-    async fn ask(from: &str, at: SocketAddr, path: &str) -> TcpStream {
+    async fn send(from: &str, at: SocketAddr, path: &str) -> TcpStream {
         let socket = TcpSocket::new_v4().expect("a socket");
         let from = SocketAddr::new(from.parse().expect("an address"), 0);
         socket.bind(from).expect("it is this machine's");
@@ -274,22 +275,28 @@ mod tests {
             ..AdminOptions::default()
         };
         let listener = Listener::bind(options).await.expect("a port");
-        let app = Router::new().route("/livez", get(async || "alive"));
-        let admin = listener.answer(app, clock);
+        let router = Router::new().route("/livez", get(async || "alive"));
+        let admin = listener.serve_router(router, clock);
         let mut early = TcpStream::connect(admin.address())
             .await
             .expect("connected");
         // Connections are accepted in order, so a response here means `early` was accepted.
-        let mut answer = String::new();
-        let mut other = ask("127.0.0.1", admin.address(), "/livez").await;
-        other.read_to_string(&mut answer).await.expect("an answer");
+        let mut response = String::new();
+        let mut other = send("127.0.0.1", admin.address(), "/livez").await;
+        other
+            .read_to_string(&mut response)
+            .await
+            .expect("an answer");
         let stop = tokio::spawn(admin.stop());
         tokio::task::yield_now().await;
         let request = b"GET /livez HTTP/1.1\r\nHost: a\r\n\r\n";
         early.write_all(request).await.expect("it still reads");
-        answer.clear();
-        early.read_to_string(&mut answer).await.expect("an answer");
-        assert!(answer.ends_with("alive"), "{answer}");
+        response.clear();
+        early
+            .read_to_string(&mut response)
+            .await
+            .expect("an answer");
+        assert!(response.ends_with("alive"), "{response}");
         stop.await.expect("it has ended");
     }
 
@@ -301,19 +308,19 @@ mod tests {
             ..AdminOptions::default()
         };
         let listener = Listener::bind(options).await.expect("a port");
-        let app = Router::new()
+        let router = Router::new()
             .route("/never", get(std::future::pending::<()>))
             .route("/livez", get(async || "alive"));
-        let admin = listener.answer(app, clock.clone());
+        let admin = listener.serve_router(router, clock.clone());
         let mut greedy = Vec::new();
-        for _ in 0..CONNECTIONS {
-            greedy.push(ask("127.0.0.1", admin.address(), "/never").await);
+        for _ in 0..MAX_CONNECTIONS {
+            greedy.push(send("127.0.0.1", admin.address(), "/never").await);
         }
-        let mut probe = ask("127.0.0.2", admin.address(), "/livez").await;
-        let mut answer = String::new();
-        let read = probe.read_to_string(&mut answer);
+        let mut probe = send("127.0.0.2", admin.address(), "/livez").await;
+        let mut response = String::new();
+        let read = probe.read_to_string(&mut response);
         let read = clock.timeout(Duration::from_secs(30), read).await;
         read.expect("an answer in time").expect("an answer");
-        assert!(answer.ends_with("alive"), "{answer}");
+        assert!(response.ends_with("alive"), "{response}");
     }
 }

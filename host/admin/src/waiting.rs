@@ -13,7 +13,7 @@ use axum::routing::get;
 use crate::api::{Json, Problem};
 use crate::ready::{ALIVE, Check, Ready};
 use crate::server::{Admin, Listener};
-use crate::{AdminOptions, assets, gate};
+use crate::{AdminOptions, assets, middleware};
 
 /// A dependency that a node needs in order to start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,16 +28,16 @@ pub enum Part {
 type Reason = (Part, String);
 
 #[derive(Debug)]
-struct Room {
+struct StartupState {
     options: AdminOptions,
     reason: Mutex<Reason>,
 }
 
-impl Room {
+impl StartupState {
     /// Returns the dependency, with its error if the client is authorized to see it.
     fn reason(&self, headers: &HeaderMap) -> (Part, Option<String>) {
         let reason = self.reason.lock().unwrap_or_else(PoisonError::into_inner);
-        let may = gate::may_know(&self.options, headers);
+        let may = middleware::may_see_reasons(&self.options, headers);
         (reason.0, may.then(|| reason.1.clone()))
     }
 }
@@ -45,30 +45,30 @@ impl Room {
 /// The admin server of a node that has not started yet.
 #[derive(Debug)]
 pub struct Waiting {
-    room: Arc<Room>,
+    state: Arc<StartupState>,
     admin: Admin,
     listener: Listener,
 }
 
 impl Waiting {
     pub(crate) fn new(listener: Listener, clock: SharedClock, part: Part, text: String) -> Self {
-        let room = Arc::new(Room {
+        let state = Arc::new(StartupState {
             options: listener.options.clone(),
             reason: Mutex::new((part, text)),
         });
-        let mut app = Router::new()
+        let mut router = Router::new()
             .route("/livez", get(alive))
             .route("/readyz", get(is_ready));
         for path in assets::paths() {
-            app = app.route(path, get(asset));
+            router = router.route(path, get(asset));
         }
-        let app = app
-            .fallback(nothing)
-            .layer(from_fn_with_state(room.clone(), door))
-            .with_state(room.clone());
+        let router = router
+            .fallback(not_started)
+            .layer(from_fn_with_state(state.clone(), check_access))
+            .with_state(state.clone());
         Self {
-            room,
-            admin: listener.answer(app, clock),
+            state,
+            admin: listener.serve_router(router, clock),
             listener,
         }
     }
@@ -76,7 +76,7 @@ impl Waiting {
     /// Updates the reported dependency and error.
     pub fn say(&self, part: Part, text: String) {
         let mut reason = self
-            .room
+            .state
             .reason
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
@@ -92,13 +92,18 @@ impl Waiting {
 }
 
 /// Applies the same host and origin checks as the full server.
-async fn door(State(room): State<Arc<Room>>, request: Request, next: Next) -> Response {
-    let allowed = gate::check_page(&room.options, request.headers(), request.uri());
+async fn check_access(
+    State(state): State<Arc<StartupState>>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let allowed =
+        middleware::check_host_and_origin(&state.options, request.headers(), request.uri());
     let mut response = match allowed {
         Ok(()) => next.run(request).await,
-        Err(refused) => gate::refuse(refused),
+        Err(refused) => middleware::refuse(refused),
     };
-    gate::finish(&mut response);
+    middleware::finish(&mut response);
     response
 }
 
@@ -106,8 +111,8 @@ async fn alive() -> Response {
     Json(ALIVE).into_response()
 }
 
-async fn is_ready(State(room): State<Arc<Room>>, headers: HeaderMap) -> Response {
-    let (part, reason) = room.reason(&headers);
+async fn is_ready(State(state): State<Arc<StartupState>>, headers: HeaderMap) -> Response {
+    let (part, reason) = state.reason(&headers);
     let name = match part {
         Part::Database => "database",
         Part::Storage => "storage",
@@ -128,8 +133,8 @@ async fn asset(uri: Uri) -> Response {
     assets::file(uri.path()).unwrap_or_else(gone)
 }
 
-async fn nothing(State(room): State<Arc<Room>>, headers: HeaderMap) -> Response {
-    let text = match room.reason(&headers).1 {
+async fn not_started(State(state): State<Arc<StartupState>>, headers: HeaderMap) -> Response {
+    let text = match state.reason(&headers).1 {
         Some(reason) => format!("the node has not started yet: {reason}"),
         None => "the node has not started yet; see its log for the reason".to_owned(),
     };

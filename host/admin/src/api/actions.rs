@@ -10,9 +10,9 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::name::Name;
-use super::plugins::known;
+use super::plugins::require_plugin;
 use super::{Json, Problem};
-use crate::site::Site;
+use crate::state::AppState;
 
 const DEFAULT_AUTHOR: &str = "admin API";
 
@@ -75,7 +75,7 @@ fn outcomes() -> utoipa::openapi::ObjectBuilder {
 
 impl Done {
     /// The result of an action that writes no revision.
-    pub(super) fn so(outcome: &'static str, note: String) -> Json<Self> {
+    pub(super) fn with_note(outcome: &'static str, note: String) -> Json<Self> {
         Json(Self {
             outcome,
             revision: None,
@@ -84,8 +84,8 @@ impl Done {
     }
 }
 
-type App = State<Arc<Site>>;
-pub(super) type Answer = Result<Json<Done>, Problem>;
+type App = State<Arc<AppState>>;
+pub(super) type ApiResult = Result<Json<Done>, Problem>;
 
 /// Validates a request's author and reason, and returns the author's name.
 pub(super) fn who(given: Option<String>, why: &str) -> Result<String, Problem> {
@@ -115,15 +115,15 @@ impl From<Error> for Problem {
     }
 }
 
-fn editor<'a>(site: &'a Site, name: &'a str, author: &'a Author) -> Result<Editor<'a>, Problem> {
-    known(site, name)?;
-    let defaults = site.observer.by_itself(name);
-    Ok(Editor::new(site.observer.log(), name, author, defaults)?)
+fn editor<'a>(app: &'a AppState, name: &'a str, author: &'a Author) -> Result<Editor<'a>, Problem> {
+    require_plugin(app, name)?;
+    let defaults = app.observer.by_itself(name);
+    Ok(Editor::new(app.observer.log(), name, author, defaults)?)
 }
 
-async fn apply(site: &Site, name: &str, edit: Edit, body: EditRequest) -> Answer {
+async fn apply(app: &AppState, name: &str, edit: Edit, body: EditRequest) -> ApiResult {
     let author = author(body.who, body.why, body.revision)?;
-    let report = editor(site, name, &author)?.apply(&edit).await?;
+    let report = editor(app, name, &author)?.apply(&edit).await?;
     let written = report.outcome == Outcome::Written;
     Ok(Json(Done {
         outcome: if written { "written" } else { "unchanged" },
@@ -134,36 +134,36 @@ async fn apply(site: &Site, name: &str, edit: Edit, body: EditRequest) -> Answer
 
 /// `POST /api/v1/plugins/{plugin}/enable`.
 pub(super) async fn enable(
-    State(site): App,
+    State(app): App,
     Name(name): Name,
     Json(body): Json<EditRequest>,
-) -> Answer {
-    apply(&site, &name, Edit::Enable, body).await
+) -> ApiResult {
+    apply(&app, &name, Edit::Enable, body).await
 }
 
 /// `POST /api/v1/plugins/{plugin}/disable`.
 pub(super) async fn disable(
-    State(site): App,
+    State(app): App,
     Name(name): Name,
     Json(body): Json<EditRequest>,
-) -> Answer {
-    apply(&site, &name, Edit::Disable, body).await
+) -> ApiResult {
+    apply(&app, &name, Edit::Disable, body).await
 }
 
 /// `POST /api/v1/plugins/{plugin}/rollback`.
 pub(super) async fn rollback(
-    State(site): App,
+    State(app): App,
     Name(name): Name,
     Json(body): Json<EditRequest>,
-) -> Answer {
-    apply(&site, &name, Edit::Rollback(body.to), body).await
+) -> ApiResult {
+    apply(&app, &name, Edit::Rollback(body.to), body).await
 }
 
 /// `POST /api/v1/plugins/{plugin}/run`.
-pub(super) async fn run(State(site): App, Name(name): Name, Json(body): Json<RunNow>) -> Answer {
+pub(super) async fn run(State(app): App, Name(name): Name, Json(body): Json<RunNow>) -> ApiResult {
     let author = author(body.who, String::new(), body.revision)?;
-    let editor = editor(&site, &name, &author)?;
-    editor.request_tick(&site.clock).await?;
+    let editor = editor(&app, &name, &author)?;
+    editor.request_tick(&app.clock).await?;
     let note = "the leader runs the plugin within seconds";
-    Ok(Done::so("asked", note.to_owned()))
+    Ok(Done::with_note("asked", note.to_owned()))
 }

@@ -4,25 +4,25 @@ use std::sync::Arc;
 
 use axum::extract::State;
 
-use super::actions::{Answer, Done};
+use super::actions::{ApiResult, Done};
 use super::name::Name;
 use super::tasks::Empty;
 use super::{Json, Problem};
-use crate::site::Site;
+use crate::state::AppState;
 
 /// `POST /api/v1/nodes/{node}/clear-divergence`.
 pub(super) async fn clear(
-    State(site): State<Arc<Site>>,
+    State(app): State<Arc<AppState>>,
     Name(node): Name,
     Json(_): Json<Empty>,
-) -> Answer {
-    let cleared = site.observer.log().records().clear_divergence(&node).await;
+) -> ApiResult {
+    let cleared = app.observer.log().records().clear_divergence(&node).await;
     let Some(noted) = cleared? else {
         let node: String = node.chars().take(64).collect();
         let text = format!("`{}` has not diverged", node.escape_debug());
         return Err(Problem::conflict(text));
     };
-    Ok(Done::so(
+    Ok(Done::with_note(
         "cleared",
         format!(
             "{} will replay the log within seconds; it diverged from the snapshot at index {} in \

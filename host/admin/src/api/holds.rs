@@ -11,11 +11,11 @@ use axum::extract::State;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::actions::{Answer, Done, who};
+use super::actions::{ApiResult, Done, who};
 use super::name::Name;
 use super::tasks::Empty;
 use super::{Json, Problem};
-use crate::site::Site;
+use crate::state::AppState;
 
 /// All holds, ordered by target.
 #[derive(Debug, Serialize, ToSchema)]
@@ -25,8 +25,8 @@ pub(super) struct Holds {
 }
 
 /// `GET /api/v1/holds`.
-pub(super) async fn list(State(site): State<Arc<Site>>) -> Json<Holds> {
-    let view = site.observer.log().view();
+pub(super) async fn list(State(app): State<Arc<AppState>>) -> Json<Holds> {
+    let view = app.observer.log().view();
     Json(Holds {
         holds: hold::holds(&view.state),
     })
@@ -47,29 +47,29 @@ pub(super) struct AddHold {
     until: Option<i64>,
 }
 
-fn targets(site: &Site, text: &str) -> Result<Vec<Target>, Problem> {
-    Target::resolve(text, &site.observer.log().view().state).map_err(Problem::bad)
+fn targets(app: &AppState, text: &str) -> Result<Vec<Target>, Problem> {
+    Target::resolve(text, &app.observer.log().view().state).map_err(Problem::bad)
 }
 
 /// `POST /api/v1/holds/{target}/add`.
 pub(super) async fn add(
-    State(site): State<Arc<Site>>,
+    State(app): State<Arc<AppState>>,
     Name(name): Name,
     Json(body): Json<AddHold>,
-) -> Answer {
-    let targets = targets(&site, &name)?;
+) -> ApiResult {
+    let targets = targets(&app, &name)?;
     let who = who(body.who, &body.why)?;
-    if body.until.is_some_and(|until| until <= site.database_now()) {
+    if body.until.is_some_and(|until| until <= app.database_now()) {
         return Err(Problem::bad("`until` must be in the future".to_owned()));
     }
-    let log = site.observer.log();
+    let log = app.observer.log();
     let state = log.view().state.clone();
     let leases = lease_statuses(log).await.map_err(ControlError::Log)?;
     let registry = Registry::of(&state);
     let mut notes = Vec::new();
     for target in targets {
         target.check(&state).map_err(Problem::conflict)?;
-        hold::add(log, &site.clock, target, (&who, &body.why), body.until).await?;
+        hold::add(log, &app.clock, target, (&who, &body.why), body.until).await?;
         notes.push(format!(
             "{} will not be deleted by any Aedile node",
             target.label(&registry)
@@ -85,12 +85,12 @@ pub(super) async fn add(
 
 /// `POST /api/v1/holds/{target}/remove`.
 pub(super) async fn remove(
-    State(site): State<Arc<Site>>,
+    State(app): State<Arc<AppState>>,
     Name(name): Name,
     Json(_): Json<Empty>,
-) -> Answer {
-    let targets = targets(&site, &name)?;
-    let log = site.observer.log();
+) -> ApiResult {
+    let targets = targets(&app, &name)?;
+    let log = app.observer.log();
     let held = hold::of_all(&log.view().state, &targets).map_err(Problem::conflict)?;
     hold::remove(log, &held).await?;
     Ok(Json(Done {

@@ -28,7 +28,7 @@ impl<T: Serialize> IntoResponse for Json<T> {
 impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for Json<T> {
     type Rejection = Problem;
 
-    async fn from_request(request: Request, site: &S) -> Result<Self, Problem> {
+    async fn from_request(request: Request, app: &S) -> Result<Self, Problem> {
         let kind = request.headers().get(header::CONTENT_TYPE);
         let kind = kind.and_then(|kind| kind.to_str().ok()).unwrap_or_default();
         // CSRF protection: an HTML form cannot send this content type.
@@ -36,7 +36,7 @@ impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for Json<T> {
             let text = "unsupported content type; send `Content-Type: application/json`";
             return Err(Problem::new(415, "content-type", text.to_owned()));
         }
-        let body = Bytes::from_request(request, site).await;
+        let body = Bytes::from_request(request, app).await;
         let body = body.map_err(|rejection| match rejection.status().as_u16() {
             413 => Problem::too_large(),
             _ => Problem::bad(rejection.body_text()),

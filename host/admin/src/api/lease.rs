@@ -11,11 +11,11 @@ use axum::extract::State;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::actions::{Answer, Done, who};
+use super::actions::{ApiResult, Done, who};
 use super::plugins::near;
 use super::read::{Freshness, freshness};
 use super::{Json, Problem};
-use crate::site::Site;
+use crate::state::AppState;
 
 /// Lease terms, newest first.
 #[derive(Debug, Serialize, ToSchema)]
@@ -27,12 +27,12 @@ pub(super) struct History {
 }
 
 /// `GET /api/v1/lease/history`.
-pub(super) async fn history(State(site): State<Arc<Site>>) -> Json<History> {
-    let known = site.known();
+pub(super) async fn history(State(app): State<Arc<AppState>>) -> Json<History> {
+    let cache = app.cache();
     Json(History {
-        terms: terms(&known.terms, &known.leases),
-        now: known.now,
-        database: freshness(&site),
+        terms: terms(&cache.terms, &cache.leases),
+        now: cache.now,
+        database: freshness(&app),
     })
 }
 
@@ -58,7 +58,10 @@ pub(super) struct StepDown {
 }
 
 /// `POST /api/v1/lease/step-down`.
-pub(super) async fn step_down(State(site): State<Arc<Site>>, Json(body): Json<StepDown>) -> Answer {
+pub(super) async fn step_down(
+    State(app): State<Arc<AppState>>,
+    Json(body): Json<StepDown>,
+) -> ApiResult {
     let who = who(body.who, &body.why)?;
     let cool_down = body.cool_down_ms.map_or(COOL_DOWN, Duration::from_millis);
     if cool_down > LONGEST_COOL_DOWN {
@@ -68,7 +71,7 @@ pub(super) async fn step_down(State(site): State<Arc<Site>>, Json(body): Json<St
         )));
     }
     let name = body.lease.as_deref().filter(|name| *name != SHARED_LEASE);
-    let row = row(&site, name.unwrap_or(SHARED_LEASE)).await?;
+    let row = row(&app, name.unwrap_or(SHARED_LEASE)).await?;
     let Some(holder) = row.holder else {
         return Err(Problem::conflict(match row.frozen {
             Some(by) => format!("cannot step down: the lease is frozen by {by}"),
@@ -87,9 +90,9 @@ pub(super) async fn step_down(State(site): State<Arc<Site>>, Json(body): Json<St
         )));
     }
     let by = (who.as_str(), body.why.as_str());
-    let log = site.observer.log();
-    control::ask_to_step_down(log, &site.clock, (name, epoch), by, cool_down).await?;
-    Ok(Done::so(
+    let log = app.observer.log();
+    control::ask_to_step_down(log, &app.clock, (name, epoch), by, cool_down).await?;
+    Ok(Done::with_note(
         "asked",
         format!(
             "{holder} will finish its ticks, release the lease and not compete for it for {} s",
@@ -99,8 +102,8 @@ pub(super) async fn step_down(State(site): State<Arc<Site>>, Json(body): Json<St
 }
 
 /// Reads a lease row from the database, bypassing the cache.
-async fn row(site: &Site, name: &str) -> Result<LeaseStatus, Problem> {
-    let log = site.observer.log();
+async fn row(app: &AppState, name: &str) -> Result<LeaseStatus, Problem> {
+    let log = app.observer.log();
     let now = log.database_now().await?.0;
     let rows = log.records().leases().await?;
     let names: Vec<String> = rows.iter().map(|row| row.name.clone()).collect();
@@ -127,21 +130,24 @@ pub(super) struct Freeze {
 }
 
 /// `POST /api/v1/lease/freeze`.
-pub(super) async fn freeze(State(site): State<Arc<Site>>, Json(body): Json<Freeze>) -> Answer {
+pub(super) async fn freeze(
+    State(app): State<Arc<AppState>>,
+    Json(body): Json<Freeze>,
+) -> ApiResult {
     let who = who(body.who, &body.why)?;
     let length = body.for_ms.map(Duration::from_millis);
     if length.is_some_and(|length| length.is_zero()) {
         return Err(Problem::bad("`for_ms` must be at least 1".to_owned()));
     }
     // A log that stopped before any node registered is in an unknown format.
-    let log = site.observer.log();
+    let log = app.observer.log();
     let health = log.health().borrow().clone();
     if health.is_final() && log.view().state.counts().nodes == 0 {
         return Err(Problem::conflict(format!("nothing was frozen: {health}")));
     }
-    let (freezer, by) = (&freezer(&site), (who.as_str(), body.why.as_str()));
-    let (frozen, record) = control::freeze(freezer, &site.clock, by, length).await?;
-    keep(&site, &record).await;
+    let (freezer, by) = (&freezer(&app), (who.as_str(), body.why.as_str()));
+    let (frozen, record) = control::freeze(freezer, &app.clock, by, length).await?;
+    record_action(&app, &record).await;
     let until = match &frozen {
         Frozen { until_ms: None, .. } => "until the leases are unfrozen",
         _ => "until the freeze expires",
@@ -150,14 +156,14 @@ pub(super) async fn freeze(State(site): State<Arc<Site>>, Json(body): Json<Freez
         Ok(leases) => control::freeze_scope(&leases),
         Err(_) => "`aedile lease ls` shows whether PicoMQ is stopped too",
     };
-    Ok(Done::so(
+    Ok(Done::with_note(
         "frozen",
         format!("maintenance is stopped on all Aedile nodes {until}; {scope}"),
     ))
 }
 
-fn freezer(site: &Site) -> Freezer {
-    control::freezer_for(site.observer.freezer(), &site.observer.log().view().state)
+fn freezer(app: &AppState) -> Freezer {
+    control::freezer_for(app.observer.freezer(), &app.observer.log().view().state)
 }
 
 /// A request to unfreeze all leases.
@@ -173,24 +179,27 @@ pub(super) struct Unfreeze {
 }
 
 /// `POST /api/v1/lease/unfreeze`.
-pub(super) async fn unfreeze(State(site): State<Arc<Site>>, Json(body): Json<Unfreeze>) -> Answer {
+pub(super) async fn unfreeze(
+    State(app): State<Arc<AppState>>,
+    Json(body): Json<Unfreeze>,
+) -> ApiResult {
     let who = who(body.who, &body.why)?;
-    let (freezer, by) = (&freezer(&site), (who.as_str(), body.why.as_str()));
-    let Some((frozen, record)) = control::unfreeze(freezer, &site.clock, by).await? else {
-        return Ok(Done::so("unchanged", "nothing is frozen".to_owned()));
+    let (freezer, by) = (&freezer(&app), (who.as_str(), body.why.as_str()));
+    let Some((frozen, record)) = control::unfreeze(freezer, &app.clock, by).await? else {
+        return Ok(Done::with_note("unchanged", "nothing is frozen".to_owned()));
     };
-    keep(&site, &record).await;
+    record_action(&app, &record).await;
     let text = format!(
         "lifted the freeze by {}; maintenance will resume",
         frozen.by
     );
-    Ok(Done::so("unfrozen", text))
+    Ok(Done::with_note("unfrozen", text))
 }
 
 /// Adds an action to the lease history. A failure is only logged, because the action has
 /// already taken effect.
-async fn keep(site: &Site, record: &RunRecord) {
-    if let Err(error) = site.observer.log().records().run(record).await {
+async fn record_action(app: &AppState, record: &RunRecord) {
+    if let Err(error) = app.observer.log().records().run(record).await {
         tracing::warn!(%error, "action succeeded but could not be recorded in the lease history");
     }
 }

@@ -30,11 +30,11 @@ pub(crate) use read::overview;
 pub(crate) use routes::routes;
 
 use crate::ready::{ALIVE, Check, ready};
-use crate::site::Site;
-use crate::{OPENAPI, assets, gate, metrics};
+use crate::state::AppState;
+use crate::{OPENAPI, assets, metrics, middleware};
 
 /// Builds the router for the API and the dashboard.
-pub(crate) fn router(site: Arc<Site>) -> Router {
+pub(crate) fn router(app: Arc<AppState>) -> Router {
     let mut router = Router::new();
     for route in routes() {
         router = router.route(route.path, route.handler);
@@ -43,26 +43,26 @@ pub(crate) fn router(site: Arc<Site>) -> Router {
         router = router.route(path, get(asset));
     }
     router
-        .fallback(nothing)
-        .method_not_allowed_fallback(other_method)
-        .layer(DefaultBodyLimit::max(gate::BODY))
+        .fallback(not_found)
+        .method_not_allowed_fallback(method_not_allowed)
+        .layer(DefaultBodyLimit::max(middleware::MAX_BODY))
         .layer(axum::middleware::from_fn_with_state(
-            site.clone(),
-            gate::gate,
+            app.clone(),
+            middleware::handle,
         ))
-        .with_state(site)
+        .with_state(app)
 }
 
-async fn alive(State(site): State<Arc<Site>>) -> Response {
-    if site.observer.is_running() {
+async fn alive(State(app): State<Arc<AppState>>) -> Response {
+    if app.observer.is_running() {
         return Json(ALIVE).into_response();
     }
     Problem::new(503, "stopped", "the node has stopped".to_owned()).into_response()
 }
 
-async fn is_ready(State(site): State<Arc<Site>>, headers: HeaderMap) -> Response {
-    let mut found = ready(&site, &site.observer.status());
-    if !gate::may_know(&site.options, &headers) {
+async fn is_ready(State(app): State<Arc<AppState>>, headers: HeaderMap) -> Response {
+    let mut found = ready(&app, &app.observer.status());
+    if !middleware::may_see_reasons(&app.options, &headers) {
         let silent = |check: Check| Check {
             reason: None,
             ..check
@@ -76,9 +76,9 @@ async fn is_ready(State(site): State<Arc<Site>>, headers: HeaderMap) -> Response
     (status, Json(found)).into_response()
 }
 
-async fn scrape(State(site): State<Arc<Site>>) -> Response {
+async fn scrape(State(app): State<Arc<AppState>>) -> Response {
     let kind = "text/plain; version=0.0.4; charset=utf-8";
-    ([(header::CONTENT_TYPE, kind)], metrics::render(&site)).into_response()
+    ([(header::CONTENT_TYPE, kind)], metrics::render(&app)).into_response()
 }
 
 async fn openapi() -> Response {
@@ -88,11 +88,11 @@ async fn openapi() -> Response {
 async fn asset(uri: Uri) -> Response {
     match assets::file(uri.path()) {
         Some(response) => response,
-        None => nothing(uri).await,
+        None => not_found(uri).await,
     }
 }
 
-async fn nothing(uri: Uri) -> Response {
+async fn not_found(uri: Uri) -> Response {
     let text = format!(
         "{} not found; see /api/v1/openapi.json for the available paths",
         uri.path()
@@ -100,7 +100,7 @@ async fn nothing(uri: Uri) -> Response {
     Problem::new(404, "no-such-path", text).into_response()
 }
 
-async fn other_method(uri: Uri) -> Response {
+async fn method_not_allowed(uri: Uri) -> Response {
     let text = format!(
         "method not allowed for {}; see /api/v1/openapi.json for its methods",
         uri.path()

@@ -12,8 +12,8 @@ pub(super) struct Name(pub(super) String);
 impl<S: Send + Sync> FromRequestParts<S> for Name {
     type Rejection = Problem;
 
-    async fn from_request_parts(parts: &mut Parts, site: &S) -> Result<Self, Problem> {
-        let name = Path::<String>::from_request_parts(parts, site).await;
+    async fn from_request_parts(parts: &mut Parts, app: &S) -> Result<Self, Problem> {
+        let name = Path::<String>::from_request_parts(parts, app).await;
         let name = name.map_err(|rejection| Problem::bad(rejection.body_text()))?;
         Ok(Self(name.0))
     }

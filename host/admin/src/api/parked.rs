@@ -7,13 +7,13 @@ use axum::extract::State;
 use serde::Deserialize;
 use utoipa::ToSchema;
 
-use super::actions::{Answer, Done, who};
+use super::actions::{ApiResult, Done, who};
 use super::{Json, Problem};
-use crate::site::Site;
+use crate::state::AppState;
 
 /// `GET /api/v1/parked`.
-pub(super) async fn list(State(site): State<Arc<Site>>) -> Json<ParkedList> {
-    Json(ParkedList::of(&site.observer.log().view().state))
+pub(super) async fn list(State(app): State<Arc<AppState>>) -> Json<ParkedList> {
+    Json(ParkedList::of(&app.observer.log().view().state))
 }
 
 /// A request to retry deletion. Set either `objects` or `all`.
@@ -33,7 +33,7 @@ pub(super) struct Retry {
 }
 
 /// `POST /api/v1/parked/retry`.
-pub(super) async fn retry(State(site): State<Arc<Site>>, Json(body): Json<Retry>) -> Answer {
+pub(super) async fn retry(State(app): State<Arc<AppState>>, Json(body): Json<Retry>) -> ApiResult {
     let asked = match (body.all, body.objects.is_empty()) {
         (true, true) => Asked::RetryAll,
         (false, false) => Asked::Retry {
@@ -44,7 +44,7 @@ pub(super) async fn retry(State(site): State<Arc<Site>>, Json(body): Json<Retry>
             return Err(Problem::bad(text.to_owned()));
         }
     };
-    ask(&site, asked, body.who).await
+    ask(&app, asked, body.who).await
 }
 
 /// A request to drop deletion marks. `leave_bytes` confirms that the data stays in storage.
@@ -66,7 +66,10 @@ pub(super) struct Forget {
 }
 
 /// `POST /api/v1/parked/forget`.
-pub(super) async fn forget(State(site): State<Arc<Site>>, Json(body): Json<Forget>) -> Answer {
+pub(super) async fn forget(
+    State(app): State<Arc<AppState>>,
+    Json(body): Json<Forget>,
+) -> ApiResult {
     if body.objects.is_empty() || !body.leave_bytes {
         return Err(Problem::bad(
             "list the objects in `objects`, and set `leave_bytes` to true to confirm that their \
@@ -75,14 +78,14 @@ pub(super) async fn forget(State(site): State<Arc<Site>>, Json(body): Json<Forge
         ));
     }
     let objects = body.objects;
-    ask(&site, Asked::Forget { objects }, body.who).await
+    ask(&app, Asked::Forget { objects }, body.who).await
 }
 
-async fn ask(site: &Site, asked: Asked, by: Option<String>) -> Answer {
+async fn ask(app: &AppState, asked: Asked, by: Option<String>) -> ApiResult {
     let who = who(by, "")?;
-    let log = site.observer.log();
+    let log = app.observer.log();
     asked.check(&log.view().state).map_err(Problem::conflict)?;
-    parked::ask(log, &site.clock, asked, &who).await?;
+    parked::ask(log, &app.clock, asked, &who).await?;
     let note = "the request is queued; the current or next leader will process it within seconds";
-    Ok(Done::so("asked", note.to_owned()))
+    Ok(Done::with_note("asked", note.to_owned()))
 }

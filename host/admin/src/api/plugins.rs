@@ -11,10 +11,10 @@ use utoipa::ToSchema;
 
 use super::name::Name;
 use super::{Json, Problem};
-use crate::site::Site;
+use crate::state::AppState;
 
 /// Maximum number of suggestions for an unknown name.
-const NEAR: usize = 3;
+const MAX_SUGGESTIONS: usize = 3;
 
 /// A revision. If it is unreadable, `damaged` gives the reason.
 #[derive(Debug, Serialize, ToSchema)]
@@ -63,9 +63,9 @@ pub(super) struct Plugins {
 }
 
 /// `GET /api/v1/plugins`.
-pub(super) async fn list(State(site): State<Arc<Site>>) -> Json<Plugins> {
-    let state = site.observer.log().view().state.clone();
-    let mut here = site.observer.status().plugins;
+pub(super) async fn list(State(app): State<Arc<AppState>>) -> Json<Plugins> {
+    let state = app.observer.log().view().state.clone();
+    let mut here = app.observer.status().plugins;
     let names: BTreeSet<String> = control::names(&state)
         .into_iter()
         .chain(here.iter().map(|plugin| plugin.name.clone()))
@@ -85,12 +85,12 @@ pub(super) async fn list(State(site): State<Arc<Site>>) -> Json<Plugins> {
 
 /// `GET /api/v1/plugins/{plugin}`.
 pub(super) async fn one(
-    State(site): State<Arc<Site>>,
+    State(app): State<Arc<AppState>>,
     Name(name): Name,
 ) -> Result<Json<Plugin>, Problem> {
-    let state = site.observer.log().view().state.clone();
-    known(&site, &name)?;
-    let status = site.observer.status();
+    let state = app.observer.log().view().state.clone();
+    require_plugin(&app, &name)?;
+    let status = app.observer.status();
     Ok(Json(Plugin {
         newest: control::latest(&state, &name).map(Revision::from),
         here: status.plugins.into_iter().find(|here| here.name == name),
@@ -108,11 +108,11 @@ pub(super) struct History {
 
 /// `GET /api/v1/plugins/{plugin}/history`.
 pub(super) async fn history(
-    State(site): State<Arc<Site>>,
+    State(app): State<Arc<AppState>>,
     Name(name): Name,
 ) -> Result<Json<History>, Problem> {
-    known(&site, &name)?;
-    let state = site.observer.log().view().state.clone();
+    require_plugin(&app, &name)?;
+    let state = app.observer.log().view().state.clone();
     let mut revisions = control::history(&state, &name);
     revisions.reverse();
     Ok(Json(History {
@@ -122,9 +122,9 @@ pub(super) async fn history(
 }
 
 /// Fails with 404 and spelling suggestions if the plugin does not exist.
-pub(super) fn known(site: &Site, name: &str) -> Result<(), Problem> {
-    let mut names = control::names(&site.observer.log().view().state);
-    let here = site.observer.status().plugins;
+pub(super) fn require_plugin(app: &AppState, name: &str) -> Result<(), Problem> {
+    let mut names = control::names(&app.observer.log().view().state);
+    let here = app.observer.status().plugins;
     names.extend(here.into_iter().map(|plugin| plugin.name));
     if names.iter().any(|known| known == name) {
         return Ok(());
@@ -151,7 +151,7 @@ pub(super) fn near(name: &str, names: &[String]) -> Vec<String> {
         .collect();
     near.sort();
     near.into_iter()
-        .take(NEAR)
+        .take(MAX_SUGGESTIONS)
         .map(|(_, known)| known.clone())
         .collect()
 }

@@ -9,7 +9,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::Json;
-use crate::gate;
+use crate::middleware;
 
 /// An error response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
@@ -44,7 +44,7 @@ impl Problem {
         Self::new(503, "busy", text.to_owned())
     }
 
-    pub(crate) fn too_often() -> Self {
+    pub(crate) fn rate_limited() -> Self {
         let text = "rate limit exceeded; try again in a second";
         Self::new(429, "rate", text.to_owned())
     }
@@ -52,8 +52,8 @@ impl Problem {
     pub(crate) fn too_large() -> Self {
         let text = format!(
             "request body too large: the limit is {} bytes, or {} MiB for deploy, import and set",
-            gate::BODY,
-            gate::MODULE >> 20
+            middleware::MAX_BODY,
+            middleware::MAX_MODULE_BODY >> 20
         );
         Self::new(413, "size", text)
     }

@@ -10,9 +10,9 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use super::{Json, Problem};
-use crate::past::Point;
+use crate::history::Point;
 use crate::ready::{Ready, ready};
-use crate::site::Site;
+use crate::state::AppState;
 
 /// Freshness of the cached database data, which is polled at a fixed interval.
 #[derive(Clone, Debug, Serialize, ToSchema)]
@@ -26,11 +26,11 @@ pub(crate) struct Freshness {
     error: Option<String>,
 }
 
-pub(crate) fn freshness(site: &Site) -> Freshness {
-    let known = site.known();
+pub(crate) fn freshness(app: &AppState) -> Freshness {
+    let cache = app.cache();
     Freshness {
-        ago_ms: known.at.map(|at| millis(site.clock.boot().since(at))),
-        error: known.error.clone(),
+        ago_ms: cache.at.map(|at| millis(app.clock.boot().since(at))),
+        error: cache.error.clone(),
     }
 }
 
@@ -92,40 +92,44 @@ pub(crate) struct Overview {
     last_run: Option<String>,
 }
 
-pub(crate) fn overview(site: &Site) -> Overview {
-    let node = site.observer.status();
-    let now = site.clock.boot();
-    let known = site.known();
-    let own = site.observer.runs();
-    let oldest = site.oldest();
-    let leader = leader(&node, &site.past(), now);
+pub(crate) fn overview(app: &AppState) -> Overview {
+    let node = app.observer.status();
+    let now = app.clock.boot();
+    let cache = app.cache();
+    let own = app.observer.runs();
+    let oldest = app.oldest();
+    let leader = leader(&node, &app.history(), now);
     Overview {
-        now: site.clock.unix().0,
+        now: app.clock.unix().0,
         leader,
-        dialect: site.observer.dialect(),
-        lost_holds: site
+        dialect: app.observer.dialect(),
+        lost_holds: app
             .observer
             .lost_holds()
             .iter()
             .map(ToString::to_string)
             .collect(),
-        ready: ready(site, &node),
-        database: freshness(site),
-        clock_offset_ms: known.offset_ms,
-        log_lag: site.log_lag(),
+        ready: ready(app, &node),
+        database: freshness(app),
+        clock_offset_ms: cache.offset_ms,
+        log_lag: app.log_lag(),
         oldest_ms: oldest.map(millis),
-        writes: site.options.token.is_some(),
+        writes: app.options.token.is_some(),
         last_run: own
             .iter()
-            .chain(&known.runs)
+            .chain(&cache.runs)
             .max_by_key(|run| run.ended)
             .map(|run| runs::name(run)),
         node,
     }
 }
 
-fn leader(node: &Status, past: &crate::past::Past, now: aedile_clock::BootInstant) -> Leader {
-    let leaderless_ms = past.leaderless(now).map(millis);
+fn leader(
+    node: &Status,
+    history: &crate::history::History,
+    now: aedile_clock::BootInstant,
+) -> Leader {
+    let leaderless_ms = history.leaderless(now).map(millis);
     if node.role == Role::Holder {
         return Leader {
             holder: Some(node.holder.clone()),
@@ -137,7 +141,7 @@ fn leader(node: &Status, past: &crate::past::Past, now: aedile_clock::BootInstan
             frozen: None,
         };
     }
-    match past.holder(now) {
+    match history.holder(now) {
         Some((seen, left)) => Leader {
             holder: Some(seen.holder.clone()),
             epoch: seen.epoch,
@@ -154,14 +158,14 @@ fn leader(node: &Status, past: &crate::past::Past, now: aedile_clock::BootInstan
             here: false,
             left_ms: None,
             leaderless_ms,
-            frozen: past.frozen(now).map(str::to_owned),
+            frozen: history.frozen(now).map(str::to_owned),
         },
     }
 }
 
 /// `GET /api/v1/status`.
-pub(super) async fn status(State(site): State<Arc<Site>>) -> Json<Overview> {
-    Json(overview(&site))
+pub(super) async fn status(State(app): State<Arc<AppState>>) -> Json<Overview> {
+    Json(overview(&app))
 }
 
 /// A node's last heartbeat.
@@ -190,26 +194,26 @@ pub(super) struct Nodes {
 }
 
 /// `GET /api/v1/nodes`.
-pub(super) async fn nodes(State(site): State<Arc<Site>>) -> Json<Nodes> {
-    let known = site.known();
-    let nodes = known.nodes.iter().map(|record| Node {
+pub(super) async fn nodes(State(app): State<Arc<AppState>>) -> Json<Nodes> {
+    let cache = app.cache();
+    let nodes = cache.nodes.iter().map(|record| Node {
         node: record.node.clone(),
         version: record.version.clone(),
         started: record.started.0,
         seen: record.seen.0,
-        gone: is_gone(record, known.now),
+        gone: is_gone(record, cache.now),
         applied_index: record.applied_index,
         status: serde_json::from_value(record.status.clone()).ok(),
     });
     let mut nodes: Vec<_> = nodes.collect();
-    let own = site.observer.status();
+    let own = app.observer.status();
     // A node that has just started may have had no row at the last poll.
     if nodes.iter().all(|row| row.node != own.node) {
         nodes.push(Node {
             node: own.node.clone(),
             version: own.version.clone(),
             started: own.started,
-            seen: site.database_now(),
+            seen: app.database_now(),
             gone: false,
             applied_index: own.applied_index,
             status: Some(own),
@@ -218,8 +222,8 @@ pub(super) async fn nodes(State(site): State<Arc<Site>>) -> Json<Nodes> {
     }
     Json(Nodes {
         nodes,
-        now: known.now,
-        database: freshness(&site),
+        now: cache.now,
+        database: freshness(&app),
     })
 }
 
@@ -232,19 +236,19 @@ pub(super) struct Leases {
 }
 
 /// `GET /api/v1/leases`.
-pub(super) async fn leases(State(site): State<Arc<Site>>) -> Json<Leases> {
-    let known = site.known();
+pub(super) async fn leases(State(app): State<Arc<AppState>>) -> Json<Leases> {
+    let cache = app.cache();
     Json(Leases {
-        leases: known.leases.clone(),
-        now: known.now,
-        database: freshness(&site),
+        leases: cache.leases.clone(),
+        now: cache.now,
+        database: freshness(&app),
     })
 }
 
 /// `GET /api/v1/state`.
-pub(super) async fn state(State(site): State<Arc<Site>>) -> Json<Counted> {
-    let view = site.observer.log().view();
-    Json(Counted::new(&view, site.database_now()))
+pub(super) async fn state(State(app): State<Arc<AppState>>) -> Json<Counted> {
+    let view = app.observer.log().view();
+    Json(Counted::new(&view, app.database_now()))
 }
 
 /// The time range of the backlog history.
@@ -276,10 +280,10 @@ pub(super) struct Backlog {
 
 /// `GET /api/v1/backlog`.
 pub(super) async fn backlog(
-    State(site): State<Arc<Site>>,
+    State(app): State<Arc<AppState>>,
     query: Result<Query<BacklogQuery>, QueryRejection>,
 ) -> Result<Json<Backlog>, Problem> {
     let Query(query) = query?;
-    let points = site.past().curve(matches!(query.span, Span::Day));
+    let points = app.history().samples(matches!(query.span, Span::Day));
     Ok(Json(Backlog { points }))
 }

@@ -16,19 +16,19 @@ use super::tasks::{ChangeRequest, Empty};
 use super::{actions, divergence, explain, holds, lease, parked, plugins, read, runs, tasks};
 use crate::openapi::Operation as Op;
 use crate::ready::{Alive, Ready};
-use crate::site::Site;
-use crate::{gate, live};
+use crate::state::AppState;
+use crate::{events, middleware};
 
 /// An endpoint with its handler and documentation.
 pub(crate) struct Route {
     pub(crate) path: &'static str,
-    pub(crate) handler: MethodRouter<Arc<Site>>,
+    pub(crate) handler: MethodRouter<Arc<AppState>>,
     pub(crate) operation: Op,
 }
 
 fn route<T: 'static>(
     path: &'static str,
-    handler: impl Handler<T, Arc<Site>>,
+    handler: impl Handler<T, Arc<AppState>>,
     operation: Op,
 ) -> Route {
     let handler = match operation.is_post() {
@@ -74,7 +74,7 @@ fn cluster() -> Vec<Route> {
         ),
         route(
             "/api/v1/events",
-            live::events,
+            events::events,
             Op::text(
                 "events",
                 "Stream `overview` events (Overview as JSON) on change and about every 2 seconds",
@@ -191,7 +191,7 @@ fn objects() -> Vec<Route> {
 }
 
 fn plugins() -> Vec<Route> {
-    let module_limit = DefaultBodyLimit::max(gate::MODULE);
+    let module_limit = DefaultBodyLimit::max(middleware::MAX_MODULE_BODY);
     vec![
         route(
             "/api/v1/plugins",

@@ -15,18 +15,18 @@ use super::name::Name;
 use super::read::{Freshness, freshness};
 use super::run_detail::Detail;
 use super::{Json, Problem};
-use crate::site::Site;
+use crate::state::AppState;
 
 /// Default number of runs in a response.
-const LISTED: usize = 50;
+const DEFAULT_LIMIT: usize = 50;
 /// Maximum number of runs in a response.
-const MOST: usize = 1000;
+const MAX_LIMIT: usize = 1000;
 
 /// Every run that this node knows of, newest first.
-pub(super) fn all(site: &Site) -> Vec<Arc<RunRecord>> {
+pub(super) fn all(app: &AppState) -> Vec<Arc<RunRecord>> {
     let mut seen = HashSet::new();
-    let mut runs = site.observer.runs();
-    runs.extend(site.known().runs.iter().cloned());
+    let mut runs = app.observer.runs();
+    runs.extend(app.cache().runs.iter().cloned());
     runs.retain(|run| seen.insert(name(run)));
     runs.sort_by_key(|run| std::cmp::Reverse((run.started, run.ended)));
     runs
@@ -58,17 +58,17 @@ pub(super) struct Runs {
 
 /// `GET /api/v1/runs`.
 pub(super) async fn list(
-    State(site): State<Arc<Site>>,
+    State(app): State<Arc<AppState>>,
     query: Result<Query<RunsQuery>, QueryRejection>,
 ) -> Result<Json<Runs>, Problem> {
     let Query(query) = query?;
-    let limit = query.limit.unwrap_or(LISTED);
-    if !(1..=MOST).contains(&limit) {
+    let limit = query.limit.unwrap_or(DEFAULT_LIMIT);
+    if !(1..=MAX_LIMIT).contains(&limit) {
         return Err(Problem::bad(format!(
-            "`limit` must be between 1 and {MOST}"
+            "`limit` must be between 1 and {MAX_LIMIT}"
         )));
     }
-    let runs = all(&site);
+    let runs = all(&app);
     let choice = Choice {
         plugin: query.plugin,
         failed: query.failed,
@@ -82,7 +82,7 @@ pub(super) async fn list(
         .collect();
     Ok(Json(Runs {
         runs,
-        database: freshness(&site),
+        database: freshness(&app),
     }))
 }
 
@@ -98,10 +98,10 @@ pub(super) struct DetailedRun {
 
 /// `GET /api/v1/runs/{run}`.
 pub(super) async fn one(
-    State(site): State<Arc<Site>>,
+    State(app): State<Arc<AppState>>,
     Name(wanted): Name,
 ) -> Result<Json<DetailedRun>, Problem> {
-    let runs = all(&site);
+    let runs = all(&app);
     let run = runs.iter().find(|run| name(run) == wanted).ok_or_else(|| {
         Problem::new(
             404,

@@ -15,17 +15,17 @@ use utoipa::ToSchema;
 
 use super::actions::author;
 use super::name::Name;
-use super::plugins::known;
+use super::plugins::require_plugin;
 use super::{Json, Problem};
-use crate::site::Site;
+use crate::state::AppState;
 
 const SIGNATURE_START: &str = "untrusted comment:";
 /// The origin that the history records for an upload.
 const SOURCE: &str = "stdin";
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 
-type App = State<Arc<Site>>;
-type Answer = Result<Response, Problem>;
+type App = State<Arc<AppState>>;
+type ApiResult = Result<Response, Problem>;
 
 /// A change without parameters.
 #[derive(Debug, Deserialize, ToSchema)]
@@ -161,14 +161,14 @@ pub(super) struct PlanRequest {
 pub(super) struct Empty {}
 
 /// Runs a task and forwards its JSON report.
-async fn run(site: &Site, task: Task) -> Answer {
-    let Some(program) = &site.options.program else {
+async fn run(app: &AppState, task: Task) -> ApiResult {
+    let Some(program) = &app.options.program else {
         let text = "this node has no `aedile` executable configured to run the request";
         return Err(Problem::new(501, "no-program", text.to_owned()));
     };
     let result = program.run(task).await;
     // The next request must see what the child wrote.
-    let _ = site.observer.log().catch_up(CATCH_UP_TIMEOUT).await;
+    let _ = app.observer.log().catch_up(CATCH_UP_TIMEOUT).await;
     let report = result.map_err(|error| match error.kind() {
         io::ErrorKind::FileTooLarge => {
             let text = "the response is too large for the API; use the command line";
@@ -192,9 +192,9 @@ impl From<Failure> for Problem {
     }
 }
 
-async fn apply(site: &Site, change: Change, author: Author, dry_run: bool) -> Answer {
+async fn apply(app: &AppState, change: Change, author: Author, dry_run: bool) -> ApiResult {
     let task = if dry_run { Task::DryRun } else { Task::Apply };
-    run(site, task(change, author)).await
+    run(app, task(change, author)).await
 }
 
 fn decode(text: String, field: &str) -> Result<Vec<u8>, Problem> {
@@ -209,7 +209,7 @@ fn trimmed(values: &[String]) -> Vec<String> {
 }
 
 /// `POST /api/v1/deploy`.
-pub(super) async fn deploy(State(site): App, Json(body): Json<Deploy>) -> Answer {
+pub(super) async fn deploy(State(app): App, Json(body): Json<Deploy>) -> ApiResult {
     if body.module.is_empty() {
         let text = "`module` is required: pass the Wasm module as base64";
         return Err(Problem::bad(text.to_owned()));
@@ -224,97 +224,97 @@ pub(super) async fn deploy(State(site): App, Json(body): Json<Deploy>) -> Answer
     deploy.grants = Grants::new(trimmed(&body.grants), trimmed(&body.kv_prefixes));
     deploy.settings = body.settings;
     deploy.canary = body.canary;
-    apply(&site, Change::Deploy(deploy), author, body.dry_run).await
+    apply(&app, Change::Deploy(deploy), author, body.dry_run).await
 }
 
 /// `POST /api/v1/import`.
-pub(super) async fn import(State(site): App, Json(body): Json<Import>) -> Answer {
+pub(super) async fn import(State(app): App, Json(body): Json<Import>) -> ApiResult {
     let author = author(body.who, body.why, body.revision)?;
     let grants = Grants::new(trimmed(&body.grants), trimmed(&body.kv_prefixes));
     let import = aedile_ops::Import::new(decode(body.bundle, "bundle")?, SOURCE, grants);
-    run(&site, Task::Apply(Change::Import(import), author)).await
+    run(&app, Task::Apply(Change::Import(import), author)).await
 }
 
 /// `POST /api/v1/plugins/{plugin}/export`.
-pub(super) async fn export(State(site): App, Name(name): Name, _: Json<Empty>) -> Answer {
-    known(&site, &name)?;
-    run(&site, Task::Export(name)).await
+pub(super) async fn export(State(app): App, Name(name): Name, _: Json<Empty>) -> ApiResult {
+    require_plugin(&app, &name)?;
+    run(&app, Task::Export(name)).await
 }
 
 /// `POST /api/v1/plugins/{plugin}/set`.
-pub(super) async fn set(State(site): App, Name(name): Name, Json(body): Json<Set>) -> Answer {
-    known(&site, &name)?;
+pub(super) async fn set(State(app): App, Name(name): Name, Json(body): Json<Set>) -> ApiResult {
+    require_plugin(&app, &name)?;
     let author = author(body.who, body.why, body.revision)?;
     let change = Change::Set(name, body.settings);
-    apply(&site, change, author, body.dry_run).await
+    apply(&app, change, author, body.dry_run).await
 }
 
 async fn edit_grants(
-    site: &Site,
+    app: &AppState,
     name: String,
     edit: fn(Grants) -> Edit,
     body: GrantRequest,
-) -> Answer {
-    known(site, &name)?;
+) -> ApiResult {
+    require_plugin(app, &name)?;
     if body.grants.is_empty() && body.kv_prefixes.is_empty() {
         return Err(Problem::bad("`grants` or `kv_prefixes` is required".into()));
     }
     let author = author(body.who, body.why, body.revision)?;
     let edit = edit(Grants::new(body.grants, body.kv_prefixes));
-    run(site, Task::Apply(Change::Edit(name, edit), author)).await
+    run(app, Task::Apply(Change::Edit(name, edit), author)).await
 }
 
 /// `POST /api/v1/plugins/{plugin}/grant`.
 pub(super) async fn grant(
-    State(site): App,
+    State(app): App,
     Name(name): Name,
     Json(body): Json<GrantRequest>,
-) -> Answer {
-    edit_grants(&site, name, Edit::Grant, body).await
+) -> ApiResult {
+    edit_grants(&app, name, Edit::Grant, body).await
 }
 
 /// `POST /api/v1/plugins/{plugin}/revoke`.
 pub(super) async fn revoke(
-    State(site): App,
+    State(app): App,
     Name(name): Name,
     Json(body): Json<GrantRequest>,
-) -> Answer {
-    edit_grants(&site, name, Edit::Revoke, body).await
+) -> ApiResult {
+    edit_grants(&app, name, Edit::Revoke, body).await
 }
 
 /// `POST /api/v1/plugins/{plugin}/reset`.
 pub(super) async fn reset(
-    State(site): App,
+    State(app): App,
     Name(name): Name,
     Json(body): Json<ChangeRequest>,
-) -> Answer {
-    known(&site, &name)?;
+) -> ApiResult {
+    require_plugin(&app, &name)?;
     let author = author(body.who, body.why, body.revision)?;
-    run(&site, Task::Apply(Change::Reset(name), author)).await
+    run(&app, Task::Apply(Change::Reset(name), author)).await
 }
 
 /// `POST /api/v1/plugins/{plugin}/remove`.
 pub(super) async fn remove(
-    State(site): App,
+    State(app): App,
     Name(name): Name,
     Json(body): Json<ChangeRequest>,
-) -> Answer {
-    known(&site, &name)?;
+) -> ApiResult {
+    require_plugin(&app, &name)?;
     let author = author(body.who, body.why, body.revision)?;
-    run(&site, Task::Apply(Change::Edit(name, Edit::Remove), author)).await
+    run(&app, Task::Apply(Change::Edit(name, Edit::Remove), author)).await
 }
 
 /// `POST /api/v1/plan`.
-pub(super) async fn plan(State(site): App, Json(body): Json<PlanRequest>) -> Answer {
-    run(&site, Task::Plan(body.enable)).await
+pub(super) async fn plan(State(app): App, Json(body): Json<PlanRequest>) -> ApiResult {
+    run(&app, Task::Plan(body.enable)).await
 }
 
 /// `POST /api/v1/check`.
-pub(super) async fn check(State(site): App, _: Json<Empty>) -> Answer {
-    run(&site, Task::Check).await
+pub(super) async fn check(State(app): App, _: Json<Empty>) -> ApiResult {
+    run(&app, Task::Check).await
 }
 
 /// `POST /api/v1/objects/{object}/explain`.
-pub(super) async fn explain(State(site): App, Name(name): Name, _: Json<Empty>) -> Answer {
-    run(&site, Task::Explain(name)).await
+pub(super) async fn explain(State(app): App, Name(name): Name, _: Json<Empty>) -> ApiResult {
+    run(&app, Task::Explain(name)).await
 }

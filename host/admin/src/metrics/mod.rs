@@ -15,7 +15,7 @@ use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 
 pub use table::{Kind, Metric, TABLE};
 
-use crate::site::Site;
+use crate::state::AppState;
 
 static RECORDER: OnceLock<Option<PrometheusHandle>> = OnceLock::new();
 
@@ -40,7 +40,7 @@ pub fn record() {
         match builder.install_recorder() {
             Ok(handle) => {
                 describe();
-                begin();
+                init_alert_counters();
                 Some(handle)
             }
             Err(error) => {
@@ -64,7 +64,7 @@ fn describe() {
 
 /// Exports the counters that alerts depend on as zero. `increase()` would miss the first
 /// events of a series that did not exist before them.
-fn begin() {
+fn init_alert_counters() {
     metrics::counter!("aedile_admin_refused_total", "reason" => "token").increment(0);
     metrics::counter!("aedile_lease_missed_renewals_total").increment(0);
 }
@@ -74,25 +74,25 @@ fn recorder() -> Option<&'static PrometheusHandle> {
 }
 
 /// Drains buffered samples, which would otherwise accumulate between scrapes.
-pub(crate) fn keep() {
+pub(crate) fn upkeep() {
     if let Some(recorder) = recorder() {
         recorder.run_upkeep();
     }
 }
 
 /// Counts a response.
-pub(crate) fn answered(status: u16) {
+pub(crate) fn count_response(status: u16) {
     let labels = [("status", status.to_string())];
     metrics::counter!("aedile_admin_requests_total", &labels).increment(1);
 }
 
 /// Counts a rejected request.
-pub(crate) fn refused(reason: &'static str) {
+pub(crate) fn count_rejection(reason: &'static str) {
     metrics::counter!("aedile_admin_refused_total", "reason" => reason).increment(1);
 }
 
 /// Renders all metrics in the Prometheus text format.
-pub(crate) fn render(site: &Site) -> String {
+pub(crate) fn render(app: &AppState) -> String {
     let counted = recorder().map(PrometheusHandle::render);
-    state::render(site, counted.unwrap_or_default())
+    state::render(app, counted.unwrap_or_default())
 }

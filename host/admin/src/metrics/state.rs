@@ -8,7 +8,7 @@ use aedile_runtime::{PluginState, PluginStatus, Role};
 use super::page::Page;
 use super::process;
 use crate::ready::ready;
-use crate::site::Site;
+use crate::state::AppState;
 
 /// Values of the `state` label of `aedile_log_state`.
 const HEALTH: [&str; 5] = [
@@ -20,66 +20,63 @@ const HEALTH: [&str; 5] = [
 ];
 
 /// Appends the scrape-time metrics to the recorder's output.
-pub(super) fn render(site: &Site, counted: String) -> String {
+pub(super) fn render(app: &AppState, counted: String) -> String {
     let mut page = Page::after(counted);
-    let status = site.observer.status();
+    let status = app.observer.status();
     let version = [("version", status.version.as_str())];
     page.metric("aedile_build_info").value(&version, 1.0);
-    lease(site, &status, &mut page);
-    log(site, status.applied_index, &mut page);
+    lease(app, &status, &mut page);
+    log(app, status.applied_index, &mut page);
     plugins(&status.plugins, &mut page);
     page.one("aedile_plugins_refused", status.problems.len() as f64);
-    backlog(site, &status, &mut page);
+    backlog(app, &status, &mut page);
     process::write(&mut page, status.started);
     page.text()
 }
 
-fn truth(holds: bool) -> f64 {
+fn flag(holds: bool) -> f64 {
     f64::from(u8::from(holds))
 }
 
-fn lease(site: &Site, status: &aedile_runtime::Status, page: &mut Page) {
+fn lease(app: &AppState, status: &aedile_runtime::Status, page: &mut Page) {
     let held = status.role == Role::Holder;
-    page.one("aedile_lease_held", truth(held));
+    page.one("aedile_lease_held", flag(held));
     page.one("aedile_lease_epoch", status.epoch as f64);
     let left = status.authority_ms.unwrap_or(0);
     page.one("aedile_lease_authority_seconds", left as f64 / 1000.0);
     // Read under one lock so that the three values are consistent.
     let (leaderless, frozen, native) = {
-        let (past, now) = (site.past(), site.clock.boot());
-        let native = past.holder(now).is_some_and(|(seen, _)| seen.native);
-        let leaderless = past.leaderless(now).filter(|_| !held);
-        (leaderless, past.frozen(now).is_some(), native && !held)
+        let (history, now) = (app.history(), app.clock.boot());
+        let native = history.holder(now).is_some_and(|(seen, _)| seen.native);
+        let leaderless = history.leaderless(now).filter(|_| !held);
+        (leaderless, history.frozen(now).is_some(), native && !held)
     };
     let leaderless = leaderless.unwrap_or(Duration::ZERO);
     page.one("aedile_lease_leaderless_seconds", leaderless.as_secs_f64());
-    page.one("aedile_lease_frozen", truth(frozen));
-    page.one("aedile_lease_native_holder", truth(native));
+    page.one("aedile_lease_frozen", flag(frozen));
+    page.one("aedile_lease_native_holder", flag(native));
     let mut named = page.metric("aedile_named_lease_held");
     for lease in &status.named_leases {
-        named.value(
-            &[("lease", &*lease.name)],
-            truth(lease.role == Role::Holder),
-        );
+        named.value(&[("lease", &*lease.name)], flag(lease.role == Role::Holder));
     }
-    let known = site.known();
-    if let Some(offset) = known.offset_ms {
+    let cache = app.cache();
+    if let Some(offset) = cache.offset_ms {
         page.one(
             "aedile_database_clock_offset_seconds",
             offset as f64 / 1000.0,
         );
     }
-    let jumped = site.observer.clock_jump().is_some();
-    page.one("aedile_database_clock_jumped", truth(jumped));
+    let jumped = app.observer.clock_jump().is_some();
+    page.one("aedile_database_clock_jumped", flag(jumped));
     let mut checks = page.metric("aedile_ready");
-    for check in ready(site, status).checks {
-        checks.value(&[("check", check.name)], truth(check.ok));
+    for check in ready(app, status).checks {
+        checks.value(&[("check", check.name)], flag(check.ok));
     }
 }
 
-fn log(site: &Site, applied: u64, page: &mut Page) {
+fn log(app: &AppState, applied: u64, page: &mut Page) {
     page.one("aedile_log_applied_index", applied as f64);
-    let dialect = site.observer.dialect();
+    let dialect = app.observer.dialect();
     page.metric("aedile_dialect_info")
         .value(&[("dialect", dialect.name.unwrap_or("none"))], 1.0);
     page.one(
@@ -88,12 +85,12 @@ fn log(site: &Site, applied: u64, page: &mut Page) {
     );
     page.one(
         "aedile_dialect_restricted",
-        truth(dialect.restriction.is_some()),
+        flag(dialect.restriction.is_some()),
     );
-    if let Some(lag) = site.log_lag() {
+    if let Some(lag) = app.log_lag() {
         page.one("aedile_log_lag_rows", lag as f64);
     }
-    let now = match &*site.observer.log().health().borrow() {
+    let now = match &*app.observer.log().health().borrow() {
         LogHealth::Healthy => HEALTH[0],
         LogHealth::Unreachable { .. } => HEALTH[1],
         LogHealth::Poisoned { .. } => HEALTH[2],
@@ -102,19 +99,19 @@ fn log(site: &Site, applied: u64, page: &mut Page) {
     };
     let mut states = page.metric("aedile_log_state");
     for state in HEALTH {
-        states.value(&[("state", state)], truth(state == now));
+        states.value(&[("state", state)], flag(state == now));
     }
 }
 
-type Figure = (&'static str, fn(&PluginStatus) -> Option<f64>);
+type PluginMetric = (&'static str, fn(&PluginStatus) -> Option<f64>);
 
 fn plugins(plugins: &[PluginStatus], page: &mut Page) {
-    const FIGURES: [Figure; 7] = [
+    const METRICS: [PluginMetric; 7] = [
         ("aedile_plugin_enabled", |plugin| {
-            Some(truth(plugin.state != PluginState::Disabled))
+            Some(flag(plugin.state != PluginState::Disabled))
         }),
         ("aedile_plugin_quarantined", |plugin| {
-            Some(truth(plugin.state == PluginState::Quarantined))
+            Some(flag(plugin.state == PluginState::Quarantined))
         }),
         ("aedile_plugin_failures_in_a_row", |plugin| {
             Some(f64::from(plugin.failures))
@@ -140,10 +137,10 @@ fn plugins(plugins: &[PluginStatus], page: &mut Page) {
             .iter()
             .filter(|plugin| plugin.state != PluginState::Absent)
     };
-    for (name, figure) in FIGURES {
+    for (name, read) in METRICS {
         let mut values = page.metric(name);
         for plugin in running() {
-            if let Some(value) = figure(plugin) {
+            if let Some(value) = read(plugin) {
                 let labels = [("plugin", &*plugin.name), ("version", &*plugin.version)];
                 values.value(&labels, value);
             }
@@ -157,10 +154,10 @@ fn plugins(plugins: &[PluginStatus], page: &mut Page) {
     }
 }
 
-fn backlog(site: &Site, status: &aedile_runtime::Status, page: &mut Page) {
-    let view = site.observer.log().view();
-    let oldest = site.oldest();
-    let now = site.database_now();
+fn backlog(app: &AppState, status: &aedile_runtime::Status, page: &mut Page) {
+    let view = app.observer.log().view();
+    let oldest = app.oldest();
+    let now = app.database_now();
     let overdue = view.state.lapsed(now).next();
     let overdue = overdue.map_or(0, |(until, _)| now.saturating_sub(until));
     let backlog = status.backlog;
@@ -179,7 +176,7 @@ fn backlog(site: &Site, status: &aedile_runtime::Status, page: &mut Page) {
         ("aedile_conflict_objects", backlog.conflicts as f64),
         ("aedile_backed_off_objects", backlog.backed_off as f64),
         ("aedile_held_objects", backlog.held as f64),
-        ("aedile_holds_lost", site.observer.lost_holds().len() as f64),
+        ("aedile_holds_lost", app.observer.lost_holds().len() as f64),
         ("aedile_young_objects", backlog.waiting as f64),
         ("aedile_live_objects", backlog.objects as f64),
         ("aedile_live_bytes", view.state.counts().live_bytes as f64),
@@ -191,7 +188,7 @@ fn backlog(site: &Site, status: &aedile_runtime::Status, page: &mut Page) {
         page.one("aedile_orphan_bytes", orphans.bytes as f64);
         page.one(
             "aedile_orphan_breaker_tripped",
-            truth(orphans.held.is_some()),
+            flag(orphans.held.is_some()),
         );
     }
 }

@@ -43,7 +43,7 @@ pub struct Metric {
 }
 
 /// Buckets for database request latency, in seconds.
-const ANSWER: &[f64] = &[0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1.0, 5.0];
+const LATENCY: &[f64] = &[0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1.0, 5.0];
 /// Buckets for tick duration, in seconds.
 const TICK: &[f64] = &[0.001, 0.01, 0.1, 1.0, 10.0, 60.0];
 /// Buckets for commands per log row.
@@ -151,7 +151,7 @@ pub const TABLE: &[Metric] = &[
     histogram(
         "aedile_lease_attempt_duration_seconds",
         &["request", "outcome"],
-        ANSWER,
+        LATENCY,
         "Latency of lease requests to the database.",
     ),
     counter(
@@ -212,7 +212,7 @@ pub const TABLE: &[Metric] = &[
     histogram(
         "aedile_log_append_duration_seconds",
         &["outcome"],
-        ANSWER,
+        LATENCY,
         "Latency of metadata log appends; appends with outcome `conflict` are retried.",
     ),
     histogram(

@@ -127,7 +127,7 @@ impl Operation {
             let applies = match name {
                 "BadBody" | "NotJson" => self.is_post(),
                 "BadParameter" => !self.is_post() && !parameters.is_empty(),
-                "TooOften" => !crate::gate::is_unlimited(path),
+                "TooOften" => !crate::middleware::is_unlimited(path),
                 "Unknown" | "Conflict" | "Unfit" => self.errors.contains(&status),
                 _ => true,
             };

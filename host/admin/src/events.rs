@@ -12,16 +12,16 @@ use bytes::Bytes;
 use futures_util::stream;
 
 use crate::api::{Problem, overview};
-use crate::site::Site;
+use crate::state::AppState;
 
 /// Minimum interval between events.
-const LEAST: Duration = Duration::from_millis(500);
+const MIN_INTERVAL: Duration = Duration::from_millis(500);
 /// Interval between events when nothing changes, so clients can detect a dead node.
-const MOST: Duration = Duration::from_secs(2);
+const IDLE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Publishes events until shutdown.
-pub(crate) async fn follow(site: Arc<Site>) {
-    let mut changes = site.observer.changes();
+pub(crate) async fn follow(app: Arc<AppState>) {
+    let mut changes = app.observer.changes();
     loop {
         let changed = async {
             // A stopped node reports no more changes; keep sending periodic events.
@@ -31,38 +31,38 @@ pub(crate) async fn follow(site: Arc<Site>) {
         };
         tokio::select! {
             biased;
-            () = site.stop.cancelled() => return,
+            () = app.stop.cancelled() => return,
             () = changed => {}
-            () = site.clock.sleep(MOST) => {}
+            () = app.clock.sleep(IDLE_INTERVAL) => {}
         }
-        if site.live.receiver_count() > 0 {
-            site.live.send_replace(event(&site));
+        if app.events.receiver_count() > 0 {
+            app.events.send_replace(event(&app));
         }
         tokio::select! {
             biased;
-            () = site.stop.cancelled() => return,
-            () = site.clock.sleep(LEAST) => {}
+            () = app.stop.cancelled() => return,
+            () = app.clock.sleep(MIN_INTERVAL) => {}
         }
     }
 }
 
-fn event(site: &Site) -> Bytes {
-    let text = serde_json::to_string(&overview(site)).unwrap_or_default();
+fn event(app: &AppState) -> Bytes {
+    let text = serde_json::to_string(&overview(app)).unwrap_or_default();
     Bytes::from(format!("event: overview\ndata: {text}\n\n"))
 }
 
 /// `GET /api/v1/events`.
-pub(crate) async fn events(State(site): State<Arc<Site>>) -> Response {
-    let Ok(place) = site.streams.clone().try_acquire_owned() else {
+pub(crate) async fn events(State(app): State<Arc<AppState>>) -> Response {
+    let Ok(permit) = app.streams.clone().try_acquire_owned() else {
         return Problem::busy().into_response();
     };
-    let mut receiver = site.live.subscribe();
+    let mut receiver = app.events.subscribe();
     receiver.mark_unchanged();
-    let first = Some(event(&site));
-    let stop = site.stop.clone();
+    let first = Some(event(&app));
+    let stop = app.stop.clone();
     let events = stream::unfold(
-        (first, receiver, stop, place),
-        |(first, mut receiver, stop, place)| async move {
+        (first, receiver, stop, permit),
+        |(first, mut receiver, stop, permit)| async move {
             let event = match first {
                 Some(event) => event,
                 None => tokio::select! {
@@ -74,7 +74,7 @@ pub(crate) async fn events(State(site): State<Arc<Site>>) -> Response {
                     }
                 },
             };
-            Some((Ok::<_, Infallible>(event), (None, receiver, stop, place)))
+            Some((Ok::<_, Infallible>(event), (None, receiver, stop, permit)))
         },
     );
     let mut response = Body::from_stream(events).into_response();

@@ -6,52 +6,52 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// Counts open connections per peer against a shared capacity.
 #[derive(Debug)]
-pub(crate) struct Places {
-    all: usize,
-    taken: Mutex<HashMap<IpAddr, usize>>,
+pub(crate) struct ConnectionLimit {
+    capacity: usize,
+    open: Mutex<HashMap<IpAddr, usize>>,
 }
 
-impl Places {
-    pub(crate) fn new(all: usize) -> Arc<Self> {
-        let taken = Mutex::default();
-        Arc::new(Self { all, taken })
+impl ConnectionLimit {
+    pub(crate) fn new(capacity: usize) -> Arc<Self> {
+        let open = Mutex::default();
+        Arc::new(Self { capacity, open })
     }
 
     /// Grants a permit unless the peer already holds as many as remain free. A few flooding
     /// peers therefore cannot lock out a health probe.
-    pub(crate) fn take(self: &Arc<Self>, peer: IpAddr) -> Option<Place> {
+    pub(crate) fn try_acquire(self: &Arc<Self>, peer: IpAddr) -> Option<Permit> {
         let peer = network(peer);
-        let mut taken = self.taken();
-        let free = self.all.saturating_sub(taken.values().sum());
-        let own = taken.get(&peer).copied().unwrap_or(0);
+        let mut open = self.open();
+        let free = self.capacity.saturating_sub(open.values().sum());
+        let own = open.get(&peer).copied().unwrap_or(0);
         if own >= free {
             return None;
         }
-        taken.insert(peer, own + 1);
-        drop(taken);
-        let places = self.clone();
-        Some(Place { places, peer })
+        open.insert(peer, own + 1);
+        drop(open);
+        let limit = self.clone();
+        Some(Permit { limit, peer })
     }
 
-    fn taken(&self) -> MutexGuard<'_, HashMap<IpAddr, usize>> {
-        self.taken.lock().unwrap_or_else(PoisonError::into_inner)
+    fn open(&self) -> MutexGuard<'_, HashMap<IpAddr, usize>> {
+        self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// A permit for one connection, released on drop.
 #[derive(Debug)]
-pub(crate) struct Place {
-    places: Arc<Places>,
+pub(crate) struct Permit {
+    limit: Arc<ConnectionLimit>,
     peer: IpAddr,
 }
 
-impl Drop for Place {
+impl Drop for Permit {
     fn drop(&mut self) {
-        let mut taken = self.places.taken();
-        if let Some(own) = taken.get_mut(&self.peer) {
+        let mut open = self.limit.open();
+        if let Some(own) = open.get_mut(&self.peer) {
             *own -= 1;
             if *own == 0 {
-                taken.remove(&self.peer);
+                open.remove(&self.peer);
             }
         }
     }
@@ -69,24 +69,24 @@ fn network(peer: IpAddr) -> IpAddr {
 mod tests {
     use super::*;
 
-    fn all_for(places: &Arc<Places>, peer: &str) -> Vec<Place> {
+    fn all_for(limit: &Arc<ConnectionLimit>, peer: &str) -> Vec<Permit> {
         let peer = peer.parse().expect("an address");
-        std::iter::from_fn(|| places.take(peer)).collect()
+        std::iter::from_fn(|| limit.try_acquire(peer)).collect()
     }
 
     #[test]
     fn greedy_peers_leave_permits_for_others() {
-        let places = Places::new(512);
+        let limit = ConnectionLimit::new(512);
         // Each takes half of what is left.
         let greedy: Vec<_> = (1..=9)
-            .map(|host| all_for(&places, &format!("10.0.0.{host}")))
+            .map(|host| all_for(&limit, &format!("10.0.0.{host}")))
             .collect();
         assert_eq!(greedy[0].len(), 256);
-        assert_eq!(all_for(&places, "127.0.0.1").len(), 1);
+        assert_eq!(all_for(&limit, "127.0.0.1").len(), 1);
         // Released permits become available to other peers.
         drop(greedy);
-        assert!(places.taken().is_empty());
-        assert_eq!(all_for(&places, "127.0.0.1").len(), 256);
+        assert!(limit.open().is_empty());
+        assert_eq!(all_for(&limit, "127.0.0.1").len(), 256);
     }
 
     #[test]

@@ -13,14 +13,14 @@ use crate::AdminOptions;
 use crate::api::Problem;
 use crate::metrics;
 use crate::program;
-use crate::site::Site;
+use crate::state::AppState;
 
 /// Maximum request body size in bytes.
-pub(crate) const BODY: usize = 16 << 10;
+pub(crate) const MAX_BODY: usize = 16 << 10;
 /// Maximum size in bytes of a body that contains a module. Base64 adds a third.
-pub(crate) const MODULE: usize = 48 << 20;
+pub(crate) const MAX_MODULE_BODY: usize = 48 << 20;
 /// Time limit for requests that are handled in this process.
-const ANSWER: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Content security policy: pages may load from and connect to this origin only.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
@@ -28,9 +28,13 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; i
                       form-action 'none'; frame-ancestors 'none'";
 
 /// Admits or rejects a request, limits its duration and adds security headers.
-pub(crate) async fn gate(State(site): State<Arc<Site>>, request: Request, next: Next) -> Response {
-    let mut response = match admit(&site, &request) {
-        Ok(()) => answer(&site, request, next).await,
+pub(crate) async fn handle(
+    State(app): State<Arc<AppState>>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let mut response = match admit(&app, &request) {
+        Ok(()) => run_limited(&app, request, next).await,
         Err(refused) => refuse(refused),
     };
     finish(&mut response);
@@ -39,7 +43,7 @@ pub(crate) async fn gate(State(site): State<Arc<Site>>, request: Request, next: 
 
 /// Counts a response and adds security headers.
 pub(crate) fn finish(response: &mut Response) {
-    metrics::answered(response.status().as_u16());
+    metrics::count_response(response.status().as_u16());
     let headers = response.headers_mut();
     for (name, value) in [
         (header::CONTENT_SECURITY_POLICY, POLICY),
@@ -52,29 +56,33 @@ pub(crate) fn finish(response: &mut Response) {
     }
 }
 
-async fn answer(site: &Arc<Site>, request: Request, next: Next) -> Response {
-    let place = site.requests.try_acquire();
-    if place.is_err() && !is_unlimited(request.uri().path()) {
-        metrics::refused("busy");
+async fn run_limited(app: &Arc<AppState>, request: Request, next: Next) -> Response {
+    let permit = app.requests.try_acquire();
+    if permit.is_err() && !is_unlimited(request.uri().path()) {
+        metrics::count_rejection("busy");
         return Problem::busy().into_response();
     }
     let task = is_task(&request);
-    let waits = task.then(|| site.tasks.try_acquire()).transpose();
-    if waits.is_err() {
-        metrics::refused("busy");
+    let queued = task.then(|| app.tasks.try_acquire()).transpose();
+    if queued.is_err() {
+        metrics::count_rejection("busy");
         return Problem::busy().into_response();
     }
-    let limit = if task { program::LIMIT } else { ANSWER };
-    let answer = async {
+    let limit = if task {
+        program::LIMIT
+    } else {
+        REQUEST_TIMEOUT
+    };
+    let response = async {
         // Acquired before the body is read, so queued requests do not buffer their modules.
-        let _place = match task {
-            true => site.program.acquire().await.ok(),
+        let _permit = match task {
+            true => app.program.acquire().await.ok(),
             false => None,
         };
         next.run(request).await
     };
     // Event streams return their headers immediately and are limited separately.
-    match site.clock.timeout(limit, answer).await {
+    match app.clock.timeout(limit, response).await {
         Ok(response) => response,
         Err(_) => Problem::new(
             504,
@@ -94,35 +102,39 @@ type Refused = (&'static str, Problem);
 
 /// Counts a rejection and returns its error response.
 pub(crate) fn refuse((reason, problem): Refused) -> Response {
-    metrics::refused(reason);
+    metrics::count_rejection(reason);
     problem.into_response()
 }
 
-fn admit(site: &Site, request: &Request) -> Result<(), Refused> {
+fn admit(app: &AppState, request: &Request) -> Result<(), Refused> {
     let headers = request.headers();
     // Separate limiters keep unauthenticated traffic from starving authenticated clients.
-    let rate = match given(&site.options, headers) {
-        Some(true) => &site.trusted,
-        _ => &site.others,
+    let rate = match token_is_valid(&app.options, headers) {
+        Some(true) => &app.trusted,
+        _ => &app.others,
     };
     if !is_unlimited(request.uri().path()) && rate.check().is_err() {
-        return Err(("rate", Problem::too_often()));
+        return Err(("rate", Problem::rate_limited()));
     }
-    check_page(&site.options, headers, request.uri())?;
+    check_host_and_origin(&app.options, headers, request.uri())?;
     let length = headers
         .get(header::CONTENT_LENGTH)
         .and_then(|length| length.to_str().ok()?.parse::<u64>().ok());
-    let most = if is_task(request) { MODULE } else { BODY };
-    if length.is_some_and(|length| length > most as u64) {
+    let max_bytes = if is_task(request) {
+        MAX_MODULE_BODY
+    } else {
+        MAX_BODY
+    };
+    if length.is_some_and(|length| length > max_bytes as u64) {
         return Err(("size", Problem::too_large()));
     }
     let changes = !matches!(*request.method(), Method::GET | Method::HEAD);
     let open = is_open(request.uri().path());
     if changes || headers.contains_key(header::AUTHORIZATION) {
-        return check_token(site, headers, changes);
+        return check_token(app, headers, changes);
     }
-    if site.options.is_public() && !open {
-        return check_token(site, headers, changes);
+    if app.options.is_public() && !open {
+        return check_token(app, headers, changes);
     }
     Ok(())
 }
@@ -155,12 +167,12 @@ fn is_open(path: &str) -> bool {
 
 /// Whether the client may see readiness failure reasons. They reveal deployment details, so
 /// a non-loopback listener requires the token.
-pub(crate) fn may_know(options: &AdminOptions, headers: &HeaderMap) -> bool {
-    !options.is_public() || given(options, headers) == Some(true)
+pub(crate) fn may_see_reasons(options: &AdminOptions, headers: &HeaderMap) -> bool {
+    !options.is_public() || token_is_valid(options, headers) == Some(true)
 }
 
 /// Rejects requests that a third-party page makes through a browser.
-pub(crate) fn check_page(
+pub(crate) fn check_host_and_origin(
     options: &AdminOptions,
     headers: &HeaderMap,
     uri: &Uri,
@@ -226,7 +238,7 @@ fn check_origin(headers: &HeaderMap) -> Result<(), Refused> {
 }
 
 /// Whether the request's token is valid; `None` if none was sent or configured.
-fn given(options: &AdminOptions, headers: &HeaderMap) -> Option<bool> {
+fn token_is_valid(options: &AdminOptions, headers: &HeaderMap) -> Option<bool> {
     let given = headers.get(header::AUTHORIZATION)?;
     let token = options.token.as_ref()?;
     let right = given.to_str().ok().and_then(|given| {
@@ -236,8 +248,8 @@ fn given(options: &AdminOptions, headers: &HeaderMap) -> Option<bool> {
     Some(right.unwrap_or(false))
 }
 
-fn check_token(site: &Site, headers: &HeaderMap, changes: bool) -> Result<(), Refused> {
-    if site.options.token.is_none() {
+fn check_token(app: &AppState, headers: &HeaderMap, changes: bool) -> Result<(), Refused> {
+    if app.options.token.is_none() {
         if !changes {
             return Ok(());
         }
@@ -246,7 +258,7 @@ fn check_token(site: &Site, headers: &HeaderMap, changes: bool) -> Result<(), Re
             .to_owned();
         return Err(("no-token", Problem::new(403, "no-token", text)));
     }
-    match given(&site.options, headers) {
+    match token_is_valid(&app.options, headers) {
         Some(true) => Ok(()),
         Some(false) => Err(("token", Problem::unauthorised("invalid token"))),
         None => Err((

@@ -8,18 +8,18 @@ use aedile_clock::BootInstant;
 use aedile_log::{Log, LogError, NodeRecord, RunRecord};
 use aedile_runtime::LeaseStatus;
 
-use crate::site::Site;
+use crate::state::AppState;
 
 /// Maximum number of runs, and of terms, read per poll.
-const RUNS: u32 = 200;
+const MAX_RUNS: u32 = 200;
 /// The lease that PicoMQ nodes contend for too.
 const SHARED: &str = "shared";
 /// Time limit for one poll.
-const LIMIT: Duration = Duration::from_secs(5);
+const POLL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The result of the last successful poll.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Known {
+pub(crate) struct ClusterCache {
     /// When the poll finished; `None` before the first success.
     pub(crate) at: Option<BootInstant>,
     /// The error, if the most recent poll failed.
@@ -39,7 +39,7 @@ pub(crate) struct Known {
     due: u64,
 }
 
-impl Known {
+impl ClusterCache {
     /// Sets `due` from the previous poll.
     fn after(self, before: &Self) -> Self {
         // The log can shrink when a backup is restored; do not wait for removed rows.
@@ -65,51 +65,51 @@ impl Known {
 }
 
 /// Polls the database until shutdown.
-pub(crate) async fn follow(site: Arc<Site>) {
-    let log = site.observer.log().clone();
+pub(crate) async fn follow(app: Arc<AppState>) {
+    let log = app.observer.log().clone();
     let work = async {
         loop {
-            let asked = site.clock.timeout(LIMIT, ask(&site, &log)).await;
-            let error = match asked {
-                Ok(Ok(known)) => {
-                    if let Some(row) = known.leases.iter().find(|row| row.name == SHARED) {
-                        let next = site.options.ask * 2 + LIMIT;
-                        let own = site.observer.status().holder;
-                        site.past().told(row, &own, site.clock.boot(), next);
+            let result = app.clock.timeout(POLL_TIMEOUT, poll(&app, &log)).await;
+            let error = match result {
+                Ok(Ok(cache)) => {
+                    if let Some(row) = cache.leases.iter().find(|row| row.name == SHARED) {
+                        let next = app.options.ask * 2 + POLL_TIMEOUT;
+                        let own = app.observer.status().holder;
+                        app.history().record_poll(row, &own, app.clock.boot(), next);
                     }
-                    let known = known.after(&site.known());
-                    site.known.send_replace(Arc::new(known));
+                    let cache = cache.after(&app.cache());
+                    app.cache.send_replace(Arc::new(cache));
                     None
                 }
                 Ok(Err(error)) => Some(error.to_string()),
                 Err(elapsed) => Some(elapsed.to_string()),
             };
             if let Some(error) = error {
-                site.known
-                    .send_modify(|known| Arc::make_mut(known).failed(error));
+                app.cache
+                    .send_modify(|cache| Arc::make_mut(cache).failed(error));
             }
-            site.clock.sleep(site.options.ask).await;
+            app.clock.sleep(app.options.ask).await;
         }
     };
     tokio::select! {
         biased;
-        () = site.stop.cancelled() => {}
+        () = app.stop.cancelled() => {}
         () = work => {}
     }
 }
 
-async fn ask(site: &Site, log: &Log) -> Result<Known, LogError> {
-    let before = site.clock.unix().0;
+async fn poll(app: &AppState, log: &Log) -> Result<ClusterCache, LogError> {
+    let before = app.clock.unix().0;
     let now = log.database_now().await?.0;
-    let after = site.clock.unix().0;
+    let after = app.clock.unix().0;
     let records = log.records();
     let leases = records.leases().await?;
     let nodes = records.nodes().await?;
-    let runs = records.runs(RUNS).await?;
-    let terms = records.terms(RUNS).await?;
+    let runs = records.runs(MAX_RUNS).await?;
+    let terms = records.terms(MAX_RUNS).await?;
     let tip = log.tip().await?;
-    Ok(Known {
-        at: Some(site.clock.boot()),
+    Ok(ClusterCache {
+        at: Some(app.clock.boot()),
         error: None,
         now,
         offset_ms: Some(now - (before + (after - before) / 2)),
@@ -129,20 +129,20 @@ async fn ask(site: &Site, log: &Log) -> Result<Known, LogError> {
 mod tests {
     use super::*;
 
-    fn look(tip: u64) -> Known {
-        Known {
+    fn polled(tip: u64) -> ClusterCache {
+        ClusterCache {
             at: Some(BootInstant::from_boot(Duration::from_secs(1))),
             tip,
-            ..Known::default()
+            ..ClusterCache::default()
         }
     }
 
     #[test]
     fn a_row_is_overdue_after_two_polls() {
-        assert_eq!(Known::default().lag(7), None);
-        let first = look(100).after(&Known::default());
+        assert_eq!(ClusterCache::default().lag(7), None);
+        let first = polled(100).after(&ClusterCache::default());
         assert_eq!((first.lag(40), first.overdue(40)), (Some(60), None));
-        let second = look(150).after(&first);
+        let second = polled(150).after(&first);
         assert_eq!((second.lag(40), second.overdue(40)), (Some(110), Some(100)));
         // Rows first seen by the latest poll are not overdue yet.
         assert_eq!((second.lag(100), second.overdue(100)), (Some(50), None));
@@ -151,9 +151,9 @@ mod tests {
 
     #[test]
     fn failed_polls_count_and_removed_rows_are_not_overdue() {
-        let mut known = look(100).after(&Known::default());
-        known.failed("no route".to_owned());
-        assert_eq!(known.overdue(99), Some(100));
-        assert_eq!(look(50).after(&known).overdue(50), None);
+        let mut cache = polled(100).after(&ClusterCache::default());
+        cache.failed("no route".to_owned());
+        assert_eq!(cache.overdue(99), Some(100));
+        assert_eq!(polled(50).after(&cache).overdue(50), None);
     }
 }

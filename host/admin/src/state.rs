@@ -12,8 +12,8 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use crate::AdminOptions;
-use crate::known::Known;
-use crate::past::Past;
+use crate::cluster_cache::ClusterCache;
+use crate::history::History;
 
 /// Maximum number of concurrent requests.
 const REQUESTS: usize = 64;
@@ -28,15 +28,15 @@ const RATE: u32 = 1000;
 
 /// The node's observer, cached data and request limits.
 #[derive(Debug)]
-pub(crate) struct Site {
+pub(crate) struct AppState {
     pub(crate) observer: Observer,
     pub(crate) clock: SharedClock,
     pub(crate) options: AdminOptions,
     /// The result of the latest database poll.
-    pub(crate) known: watch::Sender<Arc<Known>>,
+    pub(crate) cache: watch::Sender<Arc<ClusterCache>>,
     /// The latest server-sent event.
-    pub(crate) live: watch::Sender<Bytes>,
-    past: Mutex<Past>,
+    pub(crate) events: watch::Sender<Bytes>,
+    history: Mutex<History>,
     pub(crate) requests: Semaphore,
     pub(crate) streams: Arc<Semaphore>,
     /// Permits for running and queued child-process requests.
@@ -51,16 +51,16 @@ pub(crate) struct Site {
     pub(crate) stop: CancellationToken,
 }
 
-impl Site {
+impl AppState {
     pub(crate) fn new(observer: Observer, options: AdminOptions, stop: CancellationToken) -> Self {
         let rate = Quota::per_second(NonZeroU32::new(RATE).unwrap_or(NonZeroU32::MIN));
         Self {
             clock: observer.clock().clone(),
             observer,
             options,
-            known: watch::Sender::default(),
-            live: watch::Sender::default(),
-            past: Mutex::default(),
+            cache: watch::Sender::default(),
+            events: watch::Sender::default(),
+            history: Mutex::default(),
             requests: Semaphore::new(REQUESTS),
             streams: Arc::new(Semaphore::new(STREAMS)),
             tasks: Semaphore::new(TASKS),
@@ -71,17 +71,17 @@ impl Site {
         }
     }
 
-    pub(crate) fn past(&self) -> MutexGuard<'_, Past> {
-        self.past.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(crate) fn history(&self) -> MutexGuard<'_, History> {
+        self.history.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn known(&self) -> Arc<Known> {
-        self.known.borrow().clone()
+    pub(crate) fn cache(&self) -> Arc<ClusterCache> {
+        self.cache.borrow().clone()
     }
 
     /// Log rows seen by the last poll but not yet applied; `None` before the first poll.
     pub(crate) fn log_lag(&self) -> Option<u64> {
-        self.known().lag(self.observer.log().view().index)
+        self.cache().lag(self.observer.log().view().index)
     }
 
     /// A lower bound on how long the oldest mark has been deletable; `None` if none is.
@@ -89,13 +89,13 @@ impl Site {
         let window = self.observer.undelete_window();
         let window = window.map_or(0, |window| window.min_age_ms);
         let due = self.observer.oldest_due();
-        let age = self.past().oldest(self.clock.boot(), due)?;
+        let age = self.history().oldest(self.clock.boot(), due)?;
         Some(age.saturating_sub(Duration::from_millis(window)))
     }
 
     /// The estimated database time, in Unix milliseconds.
     pub(crate) fn database_now(&self) -> i64 {
-        let offset = self.known.borrow().offset_ms.unwrap_or(0);
+        let offset = self.cache.borrow().offset_ms.unwrap_or(0);
         self.clock.unix().0.saturating_add(offset)
     }
 }

@@ -12,16 +12,16 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::metrics;
-use crate::site::Site;
+use crate::state::AppState;
 
 /// Number of samples in the one-hour series.
-const FINE: usize = 360;
+const HOUR_SAMPLES: usize = 360;
 /// Number of samples in the one-day series.
-const COARSE: usize = 720;
+const DAY_SAMPLES: usize = 720;
 /// The one-day series keeps one in this many samples.
-const EACH: u64 = 12;
+const DAY_STRIDE: u64 = 12;
 /// Maximum number of queue positions that are kept.
-const PLACES: usize = 4096;
+const MAX_POSITIONS: usize = 4096;
 
 /// A sample of the backlog.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, ToSchema)]
@@ -38,74 +38,80 @@ pub(crate) struct Point {
 
 /// Observations collected since the listener started.
 #[derive(Debug, Default)]
-pub(crate) struct Past {
+pub(crate) struct History {
     fine: VecDeque<Point>,
     coarse: VecDeque<Point>,
     count: u64,
-    places: Places,
-    holder: Option<Sighting>,
+    positions: QueuePositions,
+    holder: Option<ObservedLease>,
     /// When this node first observed that there is no leader.
     leaderless: Option<BootInstant>,
 }
 
 /// The most recently observed lease row.
 #[derive(Clone, Debug)]
-struct Sighting {
+struct ObservedLease {
     seen: Seen,
     at: BootInstant,
     /// Whether the lease keeper is polling the row, which makes the remaining lease time
     /// accurate. It stops polling after stepping down.
-    close: bool,
+    tracked: bool,
 }
 
-impl Past {
+impl History {
     fn add(&mut self, point: Point) {
-        push(&mut self.fine, point, FINE);
-        if self.count.is_multiple_of(EACH) {
-            push(&mut self.coarse, point, COARSE);
+        push(&mut self.fine, point, HOUR_SAMPLES);
+        if self.count.is_multiple_of(DAY_STRIDE) {
+            push(&mut self.coarse, point, DAY_SAMPLES);
         }
         self.count += 1;
     }
 
     /// Backlog samples for the last hour or the last day.
-    pub(crate) fn curve(&self, day: bool) -> Vec<Point> {
-        let curve = if day { &self.coarse } else { &self.fine };
-        curve.iter().copied().collect()
+    pub(crate) fn samples(&self, day: bool) -> Vec<Point> {
+        let samples = if day { &self.coarse } else { &self.fine };
+        samples.iter().copied().collect()
     }
 
     /// A lower bound on the age of the mark at queue position `oldest`.
     pub(crate) fn oldest(&self, now: BootInstant, oldest: Option<u64>) -> Option<Duration> {
-        self.places.age(now, oldest?)
+        self.positions.age(now, oldest?)
     }
 
     /// The lease row if another node holds it, with the remaining lease time if known.
     pub(crate) fn holder(&self, now: BootInstant) -> Option<(&Seen, Option<Duration>)> {
-        let Sighting { seen, at, close } = self.holder.as_ref()?;
+        let ObservedLease { seen, at, tracked } = self.holder.as_ref()?;
         let left = seen.expires_in.saturating_sub(now.since(*at));
         let held = !left.is_zero() && !seen.holder.is_empty() && seen.frozen().is_none();
-        held.then_some((seen, close.then_some(left)))
+        held.then_some((seen, tracked.then_some(left)))
     }
 
     /// Who froze the leases; `None` if they are not frozen.
     pub(crate) fn frozen(&self, now: BootInstant) -> Option<&str> {
-        let Sighting { seen, at, .. } = self.holder.as_ref()?;
+        let ObservedLease { seen, at, .. } = self.holder.as_ref()?;
         seen.frozen().filter(|_| seen.expires_in > now.since(*at))
     }
 
     /// Records a lease row from the database poll. `own` is this node's holder name, and
     /// the next poll is expected within `next`.
-    pub(crate) fn told(&mut self, row: &LeaseStatus, own: &str, now: BootInstant, next: Duration) {
+    pub(crate) fn record_poll(
+        &mut self,
+        row: &LeaseStatus,
+        own: &str,
+        now: BootInstant,
+        next: Duration,
+    ) {
         if row.last_holder == own {
             // For this node, the lease keeper is more current than the polled row.
             self.holder = None;
             return;
         }
-        let followed = |last: &Sighting| last.close && now.since(last.at) < next;
+        let followed = |last: &ObservedLease| last.tracked && now.since(last.at) < next;
         if self.holder.as_ref().is_some_and(followed) {
             return;
         }
         let held = row.holder.is_some() || row.frozen.is_some();
-        self.holder = Some(Sighting {
+        self.holder = Some(ObservedLease {
             seen: Seen {
                 holder: row.last_holder.clone(),
                 epoch: row.epoch,
@@ -113,7 +119,7 @@ impl Past {
                 native: row.native,
             },
             at: now,
-            close: false,
+            tracked: false,
         });
         if self.holder(now).is_some() {
             self.leaderless = None;
@@ -125,18 +131,18 @@ impl Past {
         self.leaderless.map(|since| now.since(since))
     }
 
-    fn see(&mut self, leadership: &Leadership, now: BootInstant) {
+    fn observe(&mut self, leadership: &Leadership, now: BootInstant) {
         if let Leadership::Follower { seen: Some(seen) } = leadership {
-            self.holder = Some(Sighting {
+            self.holder = Some(ObservedLease {
                 seen: seen.clone(),
                 at: now,
-                close: true,
+                tracked: true,
             });
         } else if matches!(leadership, Leadership::Ineligible { .. })
             && let Some(last) = &mut self.holder
         {
             // The keeper has stopped reading the row, so the next poll takes precedence.
-            last.close = false;
+            last.tracked = false;
         }
         let led = leadership.holding().is_some() || self.holder(now).is_some();
         self.leaderless = if led {
@@ -147,22 +153,22 @@ impl Past {
     }
 }
 
-fn push(curve: &mut VecDeque<Point>, point: Point, most: usize) {
-    if curve.len() >= most {
-        curve.pop_front();
+fn push(samples: &mut VecDeque<Point>, point: Point, capacity: usize) {
+    if samples.len() >= capacity {
+        samples.pop_front();
     }
-    curve.push_back(point);
+    samples.push_back(point);
 }
 
 /// The tail position of the destroyed queue over time. A mark is at least as old as the
 /// first sample whose tail is past it.
 #[derive(Debug, Default)]
-struct Places(VecDeque<(BootInstant, u64)>);
+struct QueuePositions(VecDeque<(BootInstant, u64)>);
 
-impl Places {
+impl QueuePositions {
     /// Records a sample: `next` is the position of the next mark to be added, and `oldest`
     /// that of the first pending mark.
-    fn note(&mut self, now: BootInstant, next: u64, oldest: Option<u64>) {
+    fn sample(&mut self, now: BootInstant, next: u64, oldest: Option<u64>) {
         let Some(oldest) = oldest else {
             self.0.clear();
             return;
@@ -173,7 +179,7 @@ impl Places {
         while self.0.front().is_some_and(|(_, next)| *next <= oldest) {
             self.0.pop_front();
         }
-        if self.0.len() > PLACES {
+        if self.0.len() > MAX_POSITIONS {
             // Dropping every other sample can underestimate an age but never overestimates
             // it.
             let mut keep = false;
@@ -191,18 +197,20 @@ impl Places {
 }
 
 /// Samples the backlog and the leadership state.
-pub(crate) fn note(site: &Site) {
-    let status = site.observer.status();
-    let view = site.observer.log().view();
+pub(crate) fn sample(app: &AppState) {
+    let status = app.observer.status();
+    let view = app.observer.log().view();
     let oldest = view.state.marks_after(None).next().map(|(place, ..)| place);
     let backlog = status.backlog;
-    let leadership = site.observer.leadership().borrow().clone();
-    let now = site.clock.boot();
-    let mut past = site.past();
-    past.see(&leadership, now);
-    past.places.note(now, view.state.next_mark_seq(), oldest);
-    past.add(Point {
-        at: site.clock.unix().0,
+    let leadership = app.observer.leadership().borrow().clone();
+    let now = app.clock.boot();
+    let mut history = app.history();
+    history.observe(&leadership, now);
+    history
+        .positions
+        .sample(now, view.state.next_mark_seq(), oldest);
+    history.add(Point {
+        at: app.clock.unix().0,
         destroyed: backlog.destroyed,
         reservations: backlog.reservations,
         parked: backlog.parked,
@@ -213,25 +221,25 @@ pub(crate) fn note(site: &Site) {
 }
 
 /// Samples the backlog periodically and tracks leadership changes until shutdown.
-pub(crate) async fn follow(site: Arc<Site>) {
-    let mut leadership = site.observer.leadership();
-    let mut next = site.clock.boot() + site.options.note;
+pub(crate) async fn follow(app: Arc<AppState>) {
+    let mut leadership = app.observer.leadership();
+    let mut next = app.clock.boot() + app.options.note;
     loop {
         tokio::select! {
             biased;
-            () = site.stop.cancelled() => return,
+            () = app.stop.cancelled() => return,
             changed = leadership.changed() => {
                 let now = leadership.borrow_and_update().clone();
-                site.past().see(&now, site.clock.boot());
+                app.history().observe(&now, app.clock.boot());
                 if changed.is_err() {
                     // The node has stopped.
                     return;
                 }
             }
-            () = site.clock.sleep_until(next) => {
-                next = site.clock.boot() + site.options.note;
-                note(&site);
-                metrics::keep();
+            () = app.clock.sleep_until(next) => {
+                next = app.clock.boot() + app.options.note;
+                sample(&app);
+                metrics::upkeep();
             }
         }
     }
@@ -247,35 +255,38 @@ mod tests {
 
     #[test]
     fn mark_age_starts_at_its_first_sample() {
-        let mut places = Places::default();
-        places.note(at(10), 100, Some(0));
-        assert_eq!(places.age(at(15), 0), Some(Duration::from_secs(5)));
-        places.note(at(20), 150, Some(0));
-        places.note(at(30), 150, Some(100));
+        let mut positions = QueuePositions::default();
+        positions.sample(at(10), 100, Some(0));
+        assert_eq!(positions.age(at(15), 0), Some(Duration::from_secs(5)));
+        positions.sample(at(20), 150, Some(0));
+        positions.sample(at(30), 150, Some(100));
         // The first hundred marks are gone; mark 100 was added between 10 s and 20 s.
-        assert_eq!(places.age(at(30), 100), Some(Duration::from_secs(10)));
+        assert_eq!(positions.age(at(30), 100), Some(Duration::from_secs(10)));
         // A mark that was added after the last sample.
-        assert_eq!(places.age(at(30), 150), Some(Duration::ZERO));
-        places.note(at(40), 150, None);
-        assert!(places.0.is_empty());
+        assert_eq!(positions.age(at(30), 150), Some(Duration::ZERO));
+        positions.sample(at(40), 150, None);
+        assert!(positions.0.is_empty());
     }
 
     #[test]
     fn samples_are_bounded_and_never_overestimate_age() {
-        let mut places = Places::default();
+        let mut positions = QueuePositions::default();
         for second in 0..20_000 {
-            places.note(at(second), second + 1, Some(0));
-            assert!(places.0.len() <= PLACES + 1);
+            positions.sample(at(second), second + 1, Some(0));
+            assert!(positions.0.len() <= MAX_POSITIONS + 1);
         }
-        assert_eq!(places.age(at(20_000), 0), Some(Duration::from_secs(20_000)));
-        let age = places.age(at(20_000), 10_000).expect("an age");
+        assert_eq!(
+            positions.age(at(20_000), 0),
+            Some(Duration::from_secs(20_000))
+        );
+        let age = positions.age(at(20_000), 10_000).expect("an age");
         assert!(age <= Duration::from_secs(10_000), "{age:?}");
         assert!(age > Duration::from_secs(9_000), "{age:?}");
     }
 
     #[test]
     fn leaderless_time_starts_when_the_lease_expires() {
-        let mut past = Past::default();
+        let mut history = History::default();
         let follower = |holder: &str, left: u64| Leadership::Follower {
             seen: Some(Seen {
                 holder: holder.to_owned(),
@@ -284,13 +295,13 @@ mod tests {
                 native: false,
             }),
         };
-        past.see(&follower("a-1", 10), at(0));
-        assert_eq!(past.leaderless(at(5)), None);
-        past.see(&follower("a-1", 0), at(11));
-        past.see(&follower("a-1", 0), at(13));
-        assert_eq!(past.leaderless(at(15)), Some(Duration::from_secs(4)));
-        past.see(&follower("b-1", 10), at(16));
-        assert_eq!(past.leaderless(at(17)), None);
+        history.observe(&follower("a-1", 10), at(0));
+        assert_eq!(history.leaderless(at(5)), None);
+        history.observe(&follower("a-1", 0), at(11));
+        history.observe(&follower("a-1", 0), at(13));
+        assert_eq!(history.leaderless(at(15)), Some(Duration::from_secs(4)));
+        history.observe(&follower("b-1", 10), at(16));
+        assert_eq!(history.leaderless(at(17)), None);
     }
 
     #[test]
@@ -301,12 +312,12 @@ mod tests {
             left_ms: 10_000,
             ..LeaseStatus::default()
         };
-        let (mut past, next) = (Past::default(), Duration::from_secs(30));
-        past.told(&row, "a-1", at(1), next);
-        assert_eq!(past.frozen(at(2)), Some("ann"));
-        assert!(past.holder(at(2)).is_none());
-        past.told(&LeaseStatus::default(), "a-1", at(3), next);
-        assert_eq!(past.frozen(at(4)), None);
+        let (mut history, next) = (History::default(), Duration::from_secs(30));
+        history.record_poll(&row, "a-1", at(1), next);
+        assert_eq!(history.frozen(at(2)), Some("ann"));
+        assert!(history.holder(at(2)).is_none());
+        history.record_poll(&LeaseStatus::default(), "a-1", at(3), next);
+        assert_eq!(history.frozen(at(4)), None);
     }
 
     #[test]
@@ -321,21 +332,21 @@ mod tests {
             expires: 1,
             left_ms,
         };
-        let away = Leadership::Ineligible {
+        let ineligible = Leadership::Ineligible {
             reason: "it has stepped down".to_owned(),
         };
-        let (mut past, next) = (Past::default(), Duration::from_secs(30));
-        past.see(&away, at(0));
-        past.told(&row(10_000), "a-1", at(1), next);
+        let (mut history, next) = (History::default(), Duration::from_secs(30));
+        history.observe(&ineligible, at(0));
+        history.record_poll(&row(10_000), "a-1", at(1), next);
         // The poll takes effect immediately, without waiting for the next sample.
-        assert_eq!(past.leaderless(at(1)), None);
-        past.see(&away, at(25));
-        let (seen, left) = past.holder(at(25)).expect("a holder");
+        assert_eq!(history.leaderless(at(1)), None);
+        history.observe(&ineligible, at(25));
+        let (seen, left) = history.holder(at(25)).expect("a holder");
         assert_eq!((seen.holder.as_str(), left), ("b-1", None));
-        assert_eq!(past.leaderless(at(25)), None);
-        past.told(&row(0), "a-1", at(31), next);
-        past.see(&away, at(31));
-        assert!(past.holder(at(31)).is_none() && past.leaderless(at(31)).is_some());
+        assert_eq!(history.leaderless(at(25)), None);
+        history.record_poll(&row(0), "a-1", at(31), next);
+        history.observe(&ineligible, at(31));
+        assert!(history.holder(at(31)).is_none() && history.leaderless(at(31)).is_some());
     }
 
     #[test]
@@ -354,27 +365,27 @@ mod tests {
                 native: false,
             }),
         };
-        let away = Leadership::Ineligible {
+        let ineligible = Leadership::Ineligible {
             reason: "a stop file names all plugins".to_owned(),
         };
-        let (mut past, next) = (Past::default(), Duration::from_secs(35));
-        past.see(&follower, at(0));
-        past.told(&row(9_000), "a-1", at(1), next);
+        let (mut history, next) = (History::default(), Duration::from_secs(35));
+        history.observe(&follower, at(0));
+        history.record_poll(&row(9_000), "a-1", at(1), next);
         // Without the database, the node still knows when the observed lease expires.
         let cut_off = Leadership::Unreachable {
             since: at(1),
             error: "refused".to_owned(),
         };
-        past.see(&cut_off, at(2));
+        history.observe(&cut_off, at(2));
         assert_eq!(
-            past.holder(at(2)).and_then(|(_, left)| left),
+            history.holder(at(2)).and_then(|(_, left)| left),
             Some(Duration::from_secs(8))
         );
-        past.see(&away, at(2));
-        past.told(&row(8_000), "a-1", at(9), next);
-        past.see(&away, at(30));
-        assert_eq!(past.leaderless(at(30)), None);
-        assert!(past.holder(at(30)).is_some());
+        history.observe(&ineligible, at(2));
+        history.record_poll(&row(8_000), "a-1", at(9), next);
+        history.observe(&ineligible, at(30));
+        assert_eq!(history.leaderless(at(30)), None);
+        assert!(history.holder(at(30)).is_some());
     }
 
     #[test]
@@ -390,10 +401,10 @@ mod tests {
             since: at(12),
             error: "refused".to_owned(),
         };
-        let mut past = Past::default();
-        past.told(&row, "a-1", at(1), Duration::from_secs(30));
-        past.see(&cut_off, at(12));
-        assert!(past.holder(at(13)).is_none());
-        assert_eq!(past.leaderless(at(13)), Some(Duration::from_secs(1)));
+        let mut history = History::default();
+        history.record_poll(&row, "a-1", at(1), Duration::from_secs(30));
+        history.observe(&cut_off, at(12));
+        assert!(history.holder(at(13)).is_none());
+        assert_eq!(history.leaderless(at(13)), Some(Duration::from_secs(1)));
     }
 }
