@@ -60,7 +60,14 @@ pub(super) fn normalize(schema: &mut Value) {
             (_, child) => normalize(child),
         }
     }
+    if let Some(Value::Array(tuple)) = object.get("prefixItems") {
+        object.insert("minItems".to_owned(), tuple.len().into());
+    }
     if let Some(Value::Array(parts)) = object.remove("allOf") {
+        // A field's description comes last and takes precedence over that of its type.
+        if let Some(text) = parts.last().and_then(|part| part.get("description")) {
+            object.entry("description").or_insert_with(|| text.clone());
+        }
         for part in parts {
             assert!(
                 part["$ref"].is_null(),
@@ -132,6 +139,17 @@ fn merge(into: &mut Value, from: &Value) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn inlined_enums_options_and_tuples_keep_their_constraints() {
+        let mut schemas = Schemas::default();
+        schemas.add::<aedile_runtime::Status>();
+        let fields = &schemas.into_json()["Status"]["properties"];
+        assert_eq!(fields["role"]["type"], "string");
+        assert_eq!(fields["undelete_window"]["type"], json!(["object", "null"]));
+        assert_eq!(fields["undelete_window"]["additionalProperties"], false);
+        assert_eq!(fields["parked_reasons"]["items"]["minItems"], 2);
+    }
 
     #[test]
     fn a_struct_with_a_flattened_enum_becomes_one_closed_object() {
