@@ -11,7 +11,8 @@ use aedile_state::{Changes, Command, ObjectId, Rejection, State, Value};
 use aedile_storage::{DeleteOutcome, Store, Stored, object_key};
 use async_trait::async_trait;
 
-use super::{Backend, BackendError, Catalog, DeleteCandidate};
+use super::effect::Overlay;
+use super::{Backend, BackendError, Catalog, DeleteCandidate, Effect, Mode, Simulated};
 use crate::backend::{ClockJump, DatabaseTime};
 use crate::model::error::chain;
 use crate::model::orphan::{Orphan, is_note};
@@ -30,6 +31,8 @@ pub(crate) struct Effects {
     pub(crate) commands: Vec<PlannedCommand>,
     /// The raw commands, excluding orphan age records.
     pub(crate) proposed: Vec<Command>,
+    /// The identity of each [`Effect`]. They are also listed in `commands`.
+    pub(crate) external: Vec<String>,
 }
 
 /// The simulated state of a dry run.
@@ -38,6 +41,7 @@ pub(crate) struct World {
     pub(crate) view: Arc<View>,
     /// Objects whose deletion was simulated. They read as absent.
     pub(crate) gone: HashSet<ObjectId>,
+    pub(crate) overlay: Overlay,
 }
 
 #[derive(Debug)]
@@ -67,7 +71,7 @@ impl Dry {
     pub(crate) fn new(view: View, now: UnixMillis, store: Store, clock: SharedClock) -> Self {
         let world = World {
             view: Arc::new(view),
-            gone: HashSet::new(),
+            ..World::default()
         };
         Self::of(world, now, store, clock)
     }
@@ -274,6 +278,35 @@ impl Backend for Dry {
             outcomes.push((orphan.id, DeleteOutcome::Deleted));
         }
         outcomes
+    }
+
+    fn begin(&self, plugin: &str, effect: Effect) -> Result<Mode, BackendError> {
+        let mut scratch = self.scratch();
+        scratch.world.overlay.apply(&effect)?;
+        scratch.effects.external.push(effect.identity());
+        scratch.effects.commands.push(PlannedCommand {
+            plugin: plugin.to_owned(),
+            command: effect.command.to_owned(),
+            detail: effect.detail,
+        });
+        Ok(Mode::Simulated)
+    }
+
+    fn simulated(&self, resource: &str) -> Option<Simulated> {
+        self.scratch()
+            .world
+            .overlay
+            .resources
+            .get(resource)
+            .cloned()
+    }
+
+    fn simulated_under(&self, prefix: &str) -> Vec<(String, Simulated)> {
+        let scratch = self.scratch();
+        let from = scratch.world.overlay.resources.range(prefix.to_owned()..);
+        from.take_while(|(resource, _)| resource.starts_with(prefix))
+            .map(|(resource, state)| (resource.clone(), state.clone()))
+            .collect()
     }
 
     fn gone(&self, id: ObjectId) -> bool {

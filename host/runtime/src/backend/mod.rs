@@ -6,6 +6,7 @@
 mod catalog;
 mod clock;
 mod dry;
+mod effect;
 mod live;
 pub(crate) mod metrics;
 pub(crate) mod picomq;
@@ -26,6 +27,7 @@ pub(crate) use catalog::{Catalog, Tailed, stored_size};
 pub use clock::ClockJump;
 pub(crate) use clock::{ClockGuard, DatabaseTime, clock_acceptance};
 pub(crate) use dry::{Dry, Effects, World};
+pub(crate) use effect::{Effect, Mode, Simulated, fingerprint};
 pub(crate) use live::{Live, PluginLookup, fence};
 
 /// Why a backend could not serve a call.
@@ -111,6 +113,29 @@ pub(crate) trait Backend: Send + Sync + 'static {
         orphans: &[Orphan],
     ) -> Vec<(ObjectId, DeleteOutcome)>;
 
+    /// Checks the lease for an effect, or records the effect in a dry run. Call this after
+    /// all other checks, immediately before the request.
+    fn begin(&self, _plugin: &str, _effect: Effect) -> Result<Mode, BackendError> {
+        self.authority()
+            .map(|_| Mode::Live)
+            .ok_or(BackendError::LeaseLost)
+    }
+
+    /// What a dry run has done to a resource, if anything.
+    fn simulated(&self, _resource: &str) -> Option<Simulated> {
+        None
+    }
+
+    /// The resources that a dry run has changed and whose name starts with `prefix`.
+    fn simulated_under(&self, _prefix: &str) -> Vec<(String, Simulated)> {
+        Vec::new()
+    }
+
+    /// Whether a dry run has removed a resource that really still exists.
+    fn is_removed(&self, resource: &str) -> bool {
+        self.simulated(resource) == Some(Simulated::Removed)
+    }
+
     /// Whether a dry run has deleted the object, which the store still lists.
     fn gone(&self, _: ObjectId) -> bool {
         false
@@ -127,7 +152,7 @@ pub(crate) trait Backend: Send + Sync + 'static {
         None
     }
 
-    /// The store. Callers must only read from it.
+    /// The store. Callers may write to it only after [`Backend::begin`] returns [`Mode::Live`].
     fn store(&self) -> &Store;
 
     /// The clock.

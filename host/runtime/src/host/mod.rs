@@ -6,6 +6,7 @@
 
 mod commands;
 mod destructive;
+mod effects;
 mod names;
 pub(crate) mod notes;
 mod orphans;

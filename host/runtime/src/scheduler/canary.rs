@@ -15,7 +15,7 @@ use aedile_state::Command;
 
 use super::tick::tick_seeded;
 use super::{LeaderIdentity, PluginHealthRegistry};
-use crate::backend::{Backend as _, BackendError, Dry, Effects, Live};
+use crate::backend::{Backend as _, BackendError, Dry, Effects, Live, fingerprint};
 use crate::guard::{DeferredDeletes, Guards, RetryPolicy, StoreTrust};
 use crate::model::schedule::Failure;
 use crate::source::{Canary, LoadedPlugin};
@@ -157,6 +157,9 @@ impl Actions {
         for delete in noted.deletes {
             actions.add(format!("delete {}", delete.key));
         }
+        for effect in noted.external {
+            actions.add(effect);
+        }
         for expiry in noted.expires {
             actions.add(format!("expire reservation {}", expiry.id));
         }
@@ -217,12 +220,7 @@ impl Actions {
 fn text(value: &[u8]) -> String {
     match std::str::from_utf8(value) {
         Ok(text) if text.len() <= 64 => text.escape_debug().to_string(),
-        _ => {
-            use std::hash::{DefaultHasher, Hash as _, Hasher as _};
-            let mut hasher = DefaultHasher::new();
-            value.hash(&mut hasher);
-            format!("{} bytes ({:08x})", value.len(), hasher.finish() as u32)
-        }
+        _ => format!("{} bytes ({:08x})", value.len(), fingerprint(value) as u32),
     }
 }
 

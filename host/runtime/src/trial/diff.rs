@@ -5,7 +5,7 @@ use std::fmt::Debug;
 
 use aedile_state::State;
 
-use crate::backend::World;
+use crate::backend::{Simulated, World, fingerprint};
 use crate::model::report::operation_name;
 
 /// Longest value that is shown, in bytes.
@@ -54,6 +54,7 @@ pub(super) fn difference(one: &World, other: &World) -> Option<String> {
             first("the transfer of stream", moves(a), moves(b))
         })
         .or_else(|| first("the bytes of object", gone(one), gone(other)))
+        .or_else(|| first("resource", resources(one), resources(other)))
 }
 
 /// Sorted keys with their display values.
@@ -91,9 +92,25 @@ fn gone(world: &World) -> Listed<u64> {
     gone
 }
 
+fn resources(world: &World) -> Listed<String> {
+    let describe = |state: &Simulated| match state {
+        Simulated::Removed => "deleted".to_owned(),
+        Simulated::Written(bytes) => shown(bytes),
+        Simulated::Copied { source, .. } => format!("a copy of {source}"),
+    };
+    let all = world.overlay.resources.iter();
+    all.map(|(name, state)| (name.clone(), describe(state)))
+        .collect()
+}
+
+/// States are compared by this text, so a truncated value includes a hash of the whole.
 fn shown(value: &[u8]) -> String {
     let cut = &value[..value.len().min(SHOWN)];
-    let more = if cut.len() < value.len() { "…" } else { "" };
+    let more = if cut.len() < value.len() {
+        format!("… ({:016x})", fingerprint(value))
+    } else {
+        String::new()
+    };
     match std::str::from_utf8(cut) {
         Ok(text) => format!("\"{}{more}\"", text.escape_debug()),
         Err(_) => format!("{cut:02x?}{more}"),

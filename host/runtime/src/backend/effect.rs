@@ -1,0 +1,117 @@
+//! Effects outside the metadata log, which a dry run reports instead of performing.
+
+use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::sync::Arc;
+
+use super::BackendError;
+
+/// The memory that a dry run may use for simulated resources, in bytes.
+const OVERLAY_BYTES: usize = 256 << 20;
+
+/// Whether the caller of [`Backend::begin`](super::Backend::begin) performs the effect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[must_use]
+pub(crate) enum Mode {
+    /// Send the request.
+    Live,
+    /// The effect has been recorded. Send nothing.
+    Simulated,
+}
+
+/// What a dry run has done to a resource.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Simulated {
+    Removed,
+    Written(Arc<[u8]>),
+    /// A copy of the object that the real store has at the key `source`.
+    Copied {
+        source: String,
+        size: u64,
+    },
+}
+
+/// A description of one request that changes something outside the log.
+#[derive(Clone, Debug)]
+pub(crate) struct Effect {
+    pub(super) command: &'static str,
+    pub(super) detail: String,
+    content: Option<u64>,
+    changes: Vec<(String, Simulated)>,
+}
+
+impl Effect {
+    /// `detail` is shown to operators and must not contain secrets.
+    pub(crate) fn new(command: &'static str, detail: impl Into<String>) -> Self {
+        Self {
+            command,
+            detail: detail.into(),
+            content: None,
+            changes: Vec::new(),
+        }
+    }
+
+    /// Sets the payload, which a canary compares but nothing displays.
+    pub(crate) fn content(mut self, bytes: &[u8]) -> Self {
+        self.content = Some(fingerprint(bytes));
+        self
+    }
+
+    /// Declares the state in which the effect leaves a resource. Later calls of a dry run
+    /// observe it, and a plugin test compares it between runs.
+    pub(crate) fn sets(mut self, resource: impl Into<String>, state: Simulated) -> Self {
+        self.changes.push((resource.into(), state));
+        self
+    }
+
+    /// Declares that the effect removes a resource.
+    pub(crate) fn removes(self, resource: impl Into<String>) -> Self {
+        self.sets(resource, Simulated::Removed)
+    }
+
+    /// A line that is equal for equal effects.
+    pub(super) fn identity(&self) -> String {
+        let content = self.content.map(|hash| format!(" [{hash:016x}]"));
+        format!(
+            "{} {}{}",
+            self.command,
+            self.detail,
+            content.unwrap_or_default()
+        )
+    }
+}
+
+/// A hash for comparing payloads within one process.
+pub(crate) fn fingerprint(bytes: &[u8]) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    bytes.hash(&mut hasher);
+    hasher.finish()
+}
+
+/// The resources that a dry run has changed, by name.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Overlay {
+    pub(crate) resources: BTreeMap<String, Simulated>,
+    /// The size of all effects so far. Overwritten files count too, because a plugin test
+    /// keeps earlier states.
+    bytes: usize,
+}
+
+impl Overlay {
+    pub(super) fn apply(&mut self, effect: &Effect) -> Result<(), BackendError> {
+        let sizes = effect.changes.iter().map(|(resource, state)| match state {
+            Simulated::Written(bytes) => resource.len() + bytes.len(),
+            Simulated::Removed | Simulated::Copied { .. } => resource.len(),
+        });
+        let bytes = self.bytes + effect.detail.len() + sizes.sum::<usize>();
+        if bytes > OVERLAY_BYTES {
+            return Err(BackendError::Unavailable(format!(
+                "a dry run can simulate at most {} MiB of writes",
+                OVERLAY_BYTES >> 20
+            )));
+        }
+        self.bytes = bytes;
+        self.resources.extend(effect.changes.iter().cloned());
+        Ok(())
+    }
+}
