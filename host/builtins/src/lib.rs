@@ -15,7 +15,7 @@
 mod runtime;
 
 #[cfg(feature = "runtime")]
-pub use runtime::{configured, defaults};
+pub use runtime::{configured, defaults, standby};
 
 /// `cleaner`: deletes destroyed objects from storage and removes their marks.
 pub const CLEANER: &[u8] = include_bytes!("../modules/cleaner.wasm");

@@ -35,6 +35,14 @@ pub fn configured(mut configure: impl FnMut(&str, &mut PluginSettings)) -> Vec<B
         .collect()
 }
 
+/// Returns the plugins that [need configuration](crate::Plugin::needs_config). Pass them as
+/// `Services::standby` to let operators configure and enable them by command.
+pub fn standby() -> Vec<Builtin> {
+    let mut all = configured(|_, settings| settings.enabled = true);
+    all.retain(|builtin| crate::find(&builtin.name).is_some_and(crate::Plugin::needs_config));
+    all
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,6 +1,7 @@
 //! Optional outside services that the runtime uses.
 
 use crate::backend::picomq::PicomqApi;
+use crate::model::options::Builtin;
 
 /// Optional outside services. The default has none.
 #[derive(Clone, Debug, Default)]
@@ -8,6 +9,10 @@ use crate::backend::picomq::PicomqApi;
 pub struct Services {
     /// Where to send trims. Without it they are appended to the log: see [`LOG_TRIM_WARNING`].
     pub picomq: Option<PicomqApi>,
+    /// Built-in modules that are loaded only for a revision that configures them; their own
+    /// settings are ignored. Such a revision has a `version`. One without it depends on the
+    /// node's configuration, so that a plugin disabled there stays stopped.
+    pub standby: Vec<Builtin>,
 }
 
 /// The consequence of trimming without [`Services::picomq`].

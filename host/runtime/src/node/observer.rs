@@ -108,6 +108,7 @@ impl Observer {
         let loaded = set
             .plugins
             .get(name)
+            .filter(|loaded| !loaded.origin.ends_with(".wasm"))
             .filter(|loaded| ours && loaded.revision.is_none() && !loaded.canary_only)?;
         let grants = &loaded.manifest().grants;
         let grants = grants.iter().map(ToString::to_string).collect();

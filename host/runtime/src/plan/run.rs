@@ -111,6 +111,7 @@ async fn dry_run(
     let origin = DeploySource {
         state: &run.guards.backend.latest().state,
         store,
+        standby: &services.standby,
         bound: LOAD_TIMEOUT,
     };
     let (_, mut set) = Sources::open(options, engine, clock, origin).await?;

@@ -30,6 +30,8 @@ struct Streak {
     cpu_ms: u64,
     requests: u64,
     noted: TickRecord,
+    /// Who requested any of the ticks.
+    asked: Vec<String>,
 }
 
 impl Streak {
@@ -47,6 +49,7 @@ impl Streak {
             *sum = sum.saturating_add(more);
         }
         self.noted.add(&ticked.noted);
+        self.asked.extend_from_slice(&ticked.asked);
     }
 }
 
@@ -105,8 +108,8 @@ impl RunRecorder {
         "log_dropped": ticked.usage.log_dropped,
         });
         streak.noted.write_detail(&mut detail);
-        if !ticked.asked.is_empty() {
-            detail["asked_by"] = ticked.asked.clone().into();
+        if !streak.asked.is_empty() {
+            detail["asked_by"] = streak.asked.into();
         }
         if let Some(revision) = loaded.revision {
             detail["revision"] = revision.into();
@@ -169,6 +172,16 @@ impl RunRecorder {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_streak_remembers_who_requested_its_first_tick() {
+        let mut streak = Streak::default();
+        let mut requested = TickResult::for_test("", None, false);
+        requested.asked.push("ci".to_owned());
+        streak.add(&requested);
+        streak.add(&TickResult::for_test("", None, false));
+        assert_eq!(streak.asked, ["ci"]);
+    }
 
     #[test]
     fn streak_totals_saturate() {

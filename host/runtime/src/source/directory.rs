@@ -17,11 +17,10 @@ use aedile_engine::Engine;
 use aedile_supply::Trust;
 
 use super::load::{GrantSource, LoadedPlugin, load};
-use super::{PluginSettings, Problem, parse_settings};
+use super::{PluginSettings, Problem, SettingsFile};
 use crate::model::error::chain;
 
 const MAX_MODULE_BYTES: u64 = 32 << 20;
-const MAX_SETTINGS_BYTES: u64 = 1 << 20;
 
 /// File metadata used to detect changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,7 +43,8 @@ struct PluginFingerprint {
 /// The contents of a plugin's files.
 struct Content {
     bytes: Vec<u8>,
-    settings: Option<String>,
+    settings: PluginSettings,
+    settings_file: Option<PathBuf>,
     signature: Option<String>,
 }
 
@@ -69,11 +69,13 @@ pub(crate) struct Directory {
     settle: Duration,
     trust: Trust,
     files: BTreeMap<PathBuf, File>,
-    /// Names of the built-in plugins.
+    /// Names of the enabled built-in plugins.
     reserved: BTreeSet<String>,
     /// The file that runs under each name.
     owners: BTreeMap<String, PathBuf>,
     unreadable: Option<Problem>,
+    /// Settings files without a module, which have been reported.
+    unused: Vec<PathBuf>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -99,6 +101,7 @@ impl Directory {
             reserved,
             owners: BTreeMap::new(),
             unreadable: None,
+            unused: Vec::new(),
         }
     }
 
@@ -117,7 +120,8 @@ impl Directory {
         let mut result = ScanResult::default();
         let now = clock.boot();
         let path = self.path.clone();
-        let found = match blocking(move || fingerprint_all(&path)).await {
+        let list = move || Ok((fingerprint_all(&path)?, SettingsFile::unused(&path)));
+        let (found, unused) = match blocking(list).await {
             Ok(found) => found,
             Err(error) => {
                 let problem = Problem {
@@ -132,6 +136,10 @@ impl Directory {
             }
         };
         result.changed |= self.unreadable.take().is_some();
+        for file in unused.iter().filter(|file| !self.unused.contains(file)) {
+            tracing::warn!(file = %file.display(), "no module uses this settings file");
+        }
+        self.unused = unused;
 
         let settle = self.settle;
         self.files.retain(|path, file| {
@@ -245,9 +253,13 @@ impl File {
         let module = path.to_owned();
         let signed = !trust.keys().is_empty();
         let read = blocking(move || read(&module, signed)).await;
+        let mut settings_file = None;
         let outcome = match read {
             Ok((_, again)) if again != stamp => return false,
-            Ok((content, _)) => ready(path, content, engine, trust).await,
+            Ok((content, _)) => {
+                settings_file.clone_from(&content.settings_file);
+                ready(path, content, engine, trust).await
+            }
             Err(error) if error.kind() == io::ErrorKind::NotFound => return false,
             Err(error) => Err(Refused::unnamed(error.to_string())),
         };
@@ -260,6 +272,7 @@ impl File {
                     version = loaded.manifest().version,
                     digest = loaded.plugin.digest(),
                     file = %path.display(),
+                    settings = %settings_file.as_deref().unwrap_or(Path::new("none")).display(),
                     "plugin loaded"
                 );
                 self.loaded = Some(loaded);
@@ -318,14 +331,8 @@ async fn ready(
         bytes,
         settings,
         signature,
+        ..
     } = content;
-    let settings = match settings {
-        Some(text) => parse_settings(&text).map_err(|error| {
-            let file = path.with_extension("toml");
-            Refused::unnamed(format!("{}: {error}", file.display()))
-        })?,
-        None => PluginSettings::default(),
-    };
     let refused = |plugin, text| Refused {
         plugin,
         text,
@@ -368,7 +375,7 @@ fn stamp(module: &Path) -> io::Result<PluginFingerprint> {
     };
     Ok(PluginFingerprint {
         module: fingerprint(module)?,
-        settings: optional(&module.with_extension("toml"))?,
+        settings: SettingsFile::find(module).and_then(|file| fingerprint(&file.path).ok()),
         signature: optional(&signature_of(module))?,
     })
 }
@@ -408,15 +415,12 @@ fn read(module: &Path, signed: bool) -> io::Result<(Content, PluginFingerprint)>
         )));
     }
     let bytes = std::fs::read(module)?;
-    let settings = match before.settings {
-        Some(fingerprint) if fingerprint.length > MAX_SETTINGS_BYTES => {
-            return Err(io::Error::other(format!(
-                "the settings file has {} bytes; the limit is {MAX_SETTINGS_BYTES}",
-                fingerprint.length
-            )));
-        }
-        Some(_) => Some(std::fs::read_to_string(module.with_extension("toml"))?),
-        None => None,
+    let file = SettingsFile::find(module);
+    let settings = match &file {
+        Some(file) => file
+            .read()
+            .map_err(|error| io::Error::other(format!("{}: {error}", file.path.display())))?,
+        None => PluginSettings::default(),
     };
     let signature = match before.signature.filter(|_| signed) {
         Some(_) => {
@@ -428,6 +432,7 @@ fn read(module: &Path, signed: bool) -> io::Result<(Content, PluginFingerprint)>
     let content = Content {
         bytes,
         settings,
+        settings_file: file.map(|file| file.path),
         signature,
     };
     Ok((content, stamp(module)?))

@@ -4,10 +4,12 @@ mod deployed;
 mod directory;
 mod load;
 mod settings;
+mod settings_file;
 mod watch;
 
 pub(crate) use load::{Canary, GrantSource, LoadedPlugin, load};
 pub use settings::{SettingsError, parse_settings, settings_warnings};
+pub use settings_file::SettingsFile;
 pub(crate) use watch::{DeploySource, LOAD_TIMEOUT, PluginSet, Sources};
 
 pub use crate::model::report::Problem;

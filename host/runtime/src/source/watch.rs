@@ -20,7 +20,7 @@ use super::directory::Directory;
 use super::load::{GrantSource, LoadedPlugin, load};
 use crate::backend::PluginLookup;
 use crate::model::error::RuntimeError;
-use crate::model::options::RuntimeOptions;
+use crate::model::options::{Builtin, RuntimeOptions};
 
 /// Minimum time between checks for new revisions. A busy log publishes views much faster.
 const REVISION_POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -35,6 +35,8 @@ pub(crate) struct DeploySource<'a> {
     pub(crate) state: &'a State,
     /// Contains the modules.
     pub(crate) store: Store,
+    /// Built-in modules that only a revision can start.
+    pub(crate) standby: &'a [Builtin],
     /// How long to wait for them at startup.
     pub(crate) bound: Duration,
 }
@@ -122,9 +124,16 @@ impl Sources {
         let DeploySource {
             state,
             store,
+            standby,
             bound,
         } = origin;
-        let loader = RevisionLoader::new(engine.clone(), store, options.trust.clone(), &builtins);
+        let loader = RevisionLoader::new(
+            engine.clone(),
+            store,
+            options.trust.clone(),
+            &builtins,
+            standby,
+        );
         let mut deployed = Deployments::new(loader, clock.clone(), options.seed);
         deployed.refresh(state);
         let directory = match &options.plugin_dir {
@@ -135,7 +144,10 @@ impl Sources {
                     path: path.clone(),
                     reason: error.to_string(),
                 })?;
-                let reserved = options.builtin_names();
+                // A file may use the name of a disabled built-in plugin, so that adding an optional
+                // one does not displace anybody's plugin.
+                let enabled = builtins.iter().filter(|loaded| loaded.settings.enabled);
+                let reserved = enabled.map(|loaded| loaded.name().to_owned()).collect();
                 let trust = options.trust.clone();
                 let mut directory = Directory::new(path.clone(), options.settle, reserved, trust);
                 directory.scan_until_settled(&engine, &clock).await;

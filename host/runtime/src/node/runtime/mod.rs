@@ -77,7 +77,7 @@ impl Runtime {
         services: Services,
     ) -> Result<RuntimeHandle, RuntimeError> {
         // Plugins that take longer continue loading in the background.
-        let opened = open(&options, &parts, options.catch_up).await;
+        let opened = open(&options, &parts, &services, options.catch_up).await;
         let (sources, set) = match opened {
             Ok(opened) => opened,
             Err(error) => {
@@ -159,7 +159,7 @@ impl Runtime {
         wait: Option<Duration>,
         stop: CancellationToken,
     ) -> Result<Outcome, RuntimeError> {
-        let set = match open(&options, &parts, LOAD_TIMEOUT).await {
+        let set = match open(&options, &parts, &services, LOAD_TIMEOUT).await {
             Ok((_, set)) => set,
             Err(error) => {
                 close(parts.keeper, parts.log).await;
@@ -183,6 +183,7 @@ impl Runtime {
 async fn open(
     options: &RuntimeOptions,
     parts: &Parts,
+    services: &Services,
     bound: Duration,
 ) -> Result<(Sources, PluginSet), RuntimeError> {
     options.validate()?;
@@ -194,6 +195,7 @@ async fn open(
     let origin = DeploySource {
         state: &state,
         store: parts.store.clone(),
+        standby: &services.standby,
         bound,
     };
     Sources::open(options, engine, clock, origin).await

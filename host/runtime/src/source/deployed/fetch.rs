@@ -12,6 +12,7 @@ use tokio::sync::mpsc;
 use super::select::LoadState;
 use crate::control::{ModuleRef, Record, StoredModule, missing_grants};
 use crate::model::error::chain;
+use crate::model::options::Builtin;
 use crate::source::load::{LoadedPlugin, ready};
 
 /// Loads revisions.
@@ -23,6 +24,8 @@ pub(crate) struct RevisionLoader {
     pub(crate) trust: Trust,
     /// The built-in plugins with this node's local settings.
     pub(crate) builtins: BTreeMap<String, Arc<LoadedPlugin>>,
+    /// Built-in modules that only a revision can start.
+    standby: Vec<Builtin>,
 }
 
 /// A revision to load.
@@ -69,15 +72,8 @@ impl RevisionLoader {
         let settings = record.settings().map_err(refused)?;
         let (plugin, origin) = match (&record.module, &job.compiled) {
             (ModuleRef::Embedded, _) => {
-                let Some(builtin) = self.builtins.get(name) else {
-                    return Err(refused(
-                        "the revision uses a built-in module that this node's binary does not \
-                         include; upgrade this node, or deploy a file",
-                    ));
-                };
-                approve(&builtin.manifest().grants, record)?;
-                let origin = format!("built-in, revision {number}");
-                (builtin.plugin.clone(), origin)
+                let plugin = self.embedded(job, compiling).await?;
+                (plugin, format!("built-in, revision {number}"))
             }
             (ModuleRef::Stored(_), Some(plugin)) => {
                 approve(&plugin.manifest().grants, record)?;
@@ -105,6 +101,32 @@ impl RevisionLoader {
             "revision ready"
         );
         Ok(Arc::new(loaded))
+    }
+
+    async fn embedded(
+        &self,
+        job: &Job,
+        compiling: &mpsc::UnboundedSender<(String, u64)>,
+    ) -> Result<Plugin, FetchError> {
+        let Job { name, record, .. } = job;
+        if let Some(builtin) = self.builtins.get(name) {
+            approve(&builtin.manifest().grants, record)?;
+            return Ok(builtin.plugin.clone());
+        }
+        match self.standby.iter().find(|builtin| builtin.name == *name) {
+            None => Err(refused(
+                "the revision uses a built-in module that this node's binary does not include; \
+                 upgrade this node, or deploy a file",
+            )),
+            Some(_) if record.version.is_empty() => Err(refused(format!(
+                "the built-in module is not enabled in this node's configuration; enable it \
+                 there, or run `aedile plugin set {name} --plugin-config FILE`"
+            ))),
+            Some(builtin) => {
+                self.compile(job, Bytes::copy_from_slice(&builtin.bytes), compiling)
+                    .await
+            }
+        }
     }
 
     async fn fetch(&self, stored: &StoredModule) -> Result<Bytes, FetchError> {
@@ -171,11 +193,13 @@ impl RevisionLoader {
         store: Store,
         trust: Trust,
         builtins: &[Arc<LoadedPlugin>],
+        standby: &[Builtin],
     ) -> Self {
         Self {
             engine,
             store,
             trust,
+            standby: standby.to_vec(),
             builtins: builtins
                 .iter()
                 .map(|loaded| (loaded.name().to_owned(), loaded.clone()))
