@@ -12,7 +12,7 @@ use aedile_supply::{Bundle, Trust};
 
 use crate::edit::existing;
 use crate::settings::add_missing;
-use crate::{Author, Change, Editor, Error, Report, Settings, check_name, deploy, review};
+use crate::{Author, Change, Editor, Error, Report, Settings, check_name, deploy, review, standby};
 
 /// A cluster to operate on. Each operation opens and closes its own connections.
 #[derive(Clone, Debug)]
@@ -81,7 +81,12 @@ impl Cluster {
             Change::Reset(name) => (name, Step::Reset),
             Change::Edit(name, edit) => (name, Step::Edit(edit)),
         };
-        let defaults = self.builtin_defaults(check_name(&name)?)?;
+        let defaults = match (self.builtin_defaults(check_name(&name)?)?, &step) {
+            (None, Step::Set(settings)) if settings.config.is_some() => {
+                standby::defaults(self, &name)?
+            }
+            (defaults, _) => defaults,
+        };
         let log = self.open_log().await?;
         let result = async {
             let editor = Editor::new(&log, &name, author, defaults)?;
@@ -91,6 +96,14 @@ impl Cluster {
                 Step::Reset => self.draft_reset(&editor)?,
                 Step::Edit(edit) => editor.draft_edit(edit)?,
             };
+            // A built-in plugin's first revision would displace a file that uses its name.
+            let disabled = self
+                .builtins
+                .iter()
+                .any(|builtin| builtin.name == name && !builtin.settings.enabled);
+            if disabled && report.follows == Some(0) {
+                crate::rollout::check_name_is_free(self, &name).await?;
+            }
             if dry_run {
                 report.follows = report.follows.filter(|_| matches!(step, Step::Install(_)));
                 return Ok(report);
@@ -112,7 +125,7 @@ impl Cluster {
         settings: &Settings,
     ) -> Result<Report, Error> {
         let mut revalidate = settings.config.is_some();
-        let report = editor.draft(Action::Set, |record| {
+        let mut report = editor.draft(Action::Set, |record| {
             let limits = record.limits.clone();
             settings.apply(editor.name, record)?;
             revalidate |= limits != record.limits;
@@ -130,6 +143,9 @@ impl Cluster {
         if let Some(module) = module {
             deploy::revalidate(&self.engine()?, module, &report.record).await?;
         }
+        if settings.config.is_some() {
+            standby::configure(self, editor, &mut report).await?;
+        }
         Ok(report)
     }
 
@@ -144,8 +160,10 @@ impl Cluster {
                     names.join(", ")
                 )));
             };
+            if record.module != ModuleRef::Embedded {
+                record.version.clear();
+            }
             (record.module, record.canary) = (ModuleRef::Embedded, 0);
-            record.version.clear();
             // A built-in module needs no approval.
             let manifest = self.engine()?.inspect(module)?.manifest;
             add_missing(&mut record.grants, &manifest.grants);

@@ -9,6 +9,7 @@ use aedile_runtime::{Candidate, Plan, PlanParts, PluginSettings, PreflightError,
 use aedile_storage::Store;
 use aedile_supply::{Bundle, SupplyError, Verdict, check_signature_text, sha256_hex};
 
+use crate::file_settings::{self, FileSettings};
 use crate::report::added_destructive;
 use crate::{Cluster, Deploy, Editor, Error, Import, Report, format, rollout, schema};
 
@@ -79,12 +80,15 @@ impl Upload {
         rollout::check_name_is_free(cluster, name).await?;
         let current = editor.current()?;
         let before = current.record.as_ref();
-        let record = self.record(editor, before)?;
+        let file = self.request.settings_file.as_ref();
+        let file = file.filter(|file| file.applies(editor, before));
+        let record = self.record(editor, before, file)?;
         let plan = self.first_tick(cluster, &record).await?;
         let previous = before.filter(|_| current.previous > 0).cloned();
         let mut report = Report::draft(name, current.previous, previous, record);
         let missing = control::missing_grants(requested, &report.record);
         report.needs_approval = Some(missing.iter().map(ToString::to_string).collect());
+        report.settings_file = file.map(|file| file.path.display().to_string());
         report.first_tick = Some(plan);
         report.requested.clone_from(requested);
         report.destructive = added_destructive(before, &report.record);
@@ -101,7 +105,12 @@ impl Upload {
         Ok(report)
     }
 
-    fn record(&self, editor: &Editor<'_>, before: Option<&Record>) -> Result<Record, Error> {
+    fn record(
+        &self,
+        editor: &Editor<'_>,
+        before: Option<&Record>,
+        file: Option<&FileSettings>,
+    ) -> Result<Record, Error> {
         let (request, digest) = (&self.request, &self.inspection.digest);
         let fresh = || Record::new(Action::Deploy, ModuleRef::Embedded, String::new());
         let mut record = match self.imported.clone() {
@@ -121,11 +130,16 @@ impl Upload {
             record.version.clone_from(&self.inspection.manifest.version);
         }
         request.grants.add_to(&mut record)?;
+        if let Some(file) = file {
+            file.apply(self.name(), &mut record)?;
+        }
         request.settings.apply(self.name(), &mut record)?;
         if self.imported.is_none() {
             record.canary =
                 canary(request.canary, before, &record).map_err(Error::setting("canary"))?;
         }
+        let overridden = request.settings != crate::Settings::default();
+        file_settings::mark(&mut record, file.is_some() && !overridden);
         Ok(record)
     }
 

@@ -147,8 +147,24 @@ impl<'a> Editor<'a> {
                     ..Report::draft(self.name, back.previous, previous, record)
                 })
             }
+            Edit::Promote => self.draft_promotion(),
             Edit::Remove => self.draft_removal(),
         }
+    }
+
+    fn draft_promotion(&self) -> Result<Report, Error> {
+        let (name, current) = (self.name, self.current()?);
+        let canary = existing(&current, name)?;
+        // If the leader has just promoted it, there is nothing to change and no error.
+        if canary.canary == 0 && canary.action != Action::Promote {
+            return Err(Error::Invalid(format!(
+                "cannot promote `{name}`: it has no canary (see `aedile plugin history {name}`). \
+                 Start one with `aedile plugin deploy FILE --canary TICKS`"
+            )));
+        }
+        let mut record = self.attribute(canary.promoted(), Action::Promote);
+        record.of = Some(current.previous);
+        Ok(Report::draft(name, current.previous, Some(canary), record))
     }
 
     fn draft_removal(&self) -> Result<Report, Error> {
@@ -207,9 +223,9 @@ pub(crate) fn existing(current: &Current, name: &str) -> Result<Record, ChangeEr
     let needs_config = aedile_builtins::find(name).is_some_and(|plugin| plugin.needs_config());
     if needs_config && current.record.is_none() && current.removed.is_none() {
         return Err(ChangeError::Unknown(format!(
-            "`{name}` is built in, but needs configuration: add [plugins.{name}] with `enabled = \
-             true` and its settings to the configuration file of each node, and to the one that \
-             this command reads"
+            "`{name}` is built in, but needs configuration: first run `aedile plugin set {name} \
+             --plugin-config FILE`. If the nodes enable it under [plugins.{name}], pass their \
+             configuration file with --config instead"
         )));
     }
     current.wanted(name)

@@ -60,6 +60,9 @@ pub struct Report {
     /// Destructive grants that this change adds.
     #[serde(skip)]
     pub destructive: Vec<Grant>,
+    /// Deploy: the settings file that was applied.
+    #[serde(skip)]
+    pub settings_file: Option<String>,
     /// Further remarks for the operator.
     #[serde(skip)]
     pub notes: Vec<String>,
@@ -91,6 +94,7 @@ impl Report {
             first_tick: None,
             requested: Vec::new(),
             destructive: Vec::new(),
+            settings_file: None,
             notes: Vec::new(),
         }
     }

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Grants, Settings};
+use crate::{FileSettings, Grants, Settings};
 
 /// Who makes a change, why, and which revision they based it on.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -57,6 +57,8 @@ pub enum Edit {
     Revoke(Grants),
     /// Restore this revision, or by default the previous one. Revoked grants stay revoked.
     Rollback(Option<u64>),
+    /// Make the canary the live version without waiting for its remaining ticks.
+    Promote,
     /// Remove the plugin, keeping its history and keys.
     Remove,
 }
@@ -76,6 +78,8 @@ pub struct Deploy {
     pub grants: Grants,
     /// Settings to change.
     pub settings: Settings,
+    /// A settings file to apply before `settings`.
+    pub settings_file: Option<FileSettings>,
     /// Dry-run the module alongside the current version for 1 to 10,000 ticks first.
     pub canary: Option<u32>,
 }

@@ -69,6 +69,15 @@ pub fn builtins(
     services: &Services,
     state: &State,
 ) -> Result<Vec<String>, Error> {
+    rules(builtins, services.picomq.is_none(), state)
+}
+
+/// [`builtins`] for nodes that do or do not trim through the log.
+pub(crate) fn rules(
+    builtins: &[Builtin],
+    through_log: bool,
+    state: &State,
+) -> Result<Vec<String>, Error> {
     let dialect = state.dialect();
     let rules = |plugin: &'static str, key: &'static str| {
         let enabled = builtins
@@ -98,7 +107,6 @@ pub fn builtins(
         }
     }
     let registry = std::cell::LazyCell::new(|| Registry::of(state));
-    let through_log = services.picomq.is_none();
     if through_log && !dialect.has_senders() && rules("retention", "streams").next().is_some() {
         warnings.push(LOG_TRIM_WARNING.to_owned());
     }

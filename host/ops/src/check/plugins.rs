@@ -5,7 +5,7 @@ use std::path::Path;
 use aedile_clock::SharedClock;
 use aedile_engine::{Engine, EngineOptions, Grants, Plugin};
 use aedile_runtime::control::check_named_lease_allowed;
-use aedile_runtime::source::parse_settings;
+use aedile_runtime::source::SettingsFile;
 use aedile_runtime::{Builtin, PluginSettings, RuntimeOptions};
 
 use super::Findings;
@@ -54,6 +54,10 @@ pub(super) async fn check(options: &RuntimeOptions, clock: &SharedClock, finding
     if files.is_empty() {
         findings.ok(TOPIC, format!("no *.wasm in {}", directory.display()));
     }
+    for file in SettingsFile::unused(directory) {
+        let text = with_path(&file, "no module uses this settings file");
+        findings.warn(TOPIC, &text, "name it after its module, or remove it");
+    }
     for file in files {
         match check_file(&engine, &file).await {
             Ok(text) => findings.ok(TOPIC, with_path(&file, text)),
@@ -88,12 +92,11 @@ async fn check_settings(plugin: &Plugin, settings: &PluginSettings) -> Result<()
 /// Loads a module with the grants in its settings file, and describes it.
 async fn check_file(engine: &Engine, file: &Path) -> Result<String, Cause> {
     let bytes = std::fs::read(file)?;
-    let toml = file.with_extension("toml");
-    let text = match std::fs::read_to_string(&toml) {
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => String::new(),
-        read => read.map_err(|error| with_path(&toml, error))?,
+    let (toml, settings) = match SettingsFile::find(file) {
+        Some(file) => (file.path.clone(), file.read()),
+        None => ("default settings".into(), Ok(PluginSettings::default())),
     };
-    let settings = parse_settings(&text).map_err(|error| with_path(&toml, error))?;
+    let settings = settings.map_err(|error| with_path(&toml, error))?;
     let grants: Result<Grants, _> = settings.grants.iter().map(|name| name.parse()).collect();
     let grants = grants.map_err(|error| with_path(&toml, error))?;
     let plugin = engine.load(bytes, &grants).await?;
@@ -101,5 +104,8 @@ async fn check_file(engine: &Engine, file: &Path) -> Result<String, Cause> {
     let (name, version) = (&plugin.manifest().name, &plugin.manifest().version);
     let digest = format::short(plugin.digest());
     let state = if settings.enabled { "" } else { ", disabled" };
-    Ok(format!("{name} {version} ({digest}){state}"))
+    Ok(format!(
+        "{name} {version} ({digest}){state}, with {}",
+        toml.display()
+    ))
 }

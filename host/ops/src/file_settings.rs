@@ -1,0 +1,136 @@
+//! Applies a module's settings file during a deploy.
+
+use std::path::{Path, PathBuf};
+
+use aedile_engine::Grant;
+use aedile_runtime::PluginSettings;
+use aedile_runtime::control::{self, Action, ModuleRef, Record};
+use aedile_state::PICOMQ_PREFIXES;
+use serde::{Deserialize, Serialize};
+
+use crate::{Editor, Error, Grants};
+
+/// Ends the module source of a revision whose settings came from a file. It is stored and
+/// compared, so it must not be reworded.
+const SOURCE_SUFFIX: &str = " (with settings file)";
+
+/// The contents of a settings file, to deploy with a module.
+///
+/// The file replaces the configuration, schedule, limits, lease and fencing, and adds
+/// permissions that cannot destroy data. It can disable the plugin, but never enables it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct FileSettings {
+    pub(crate) path: PathBuf,
+    record: Record,
+    explicit: bool,
+}
+
+impl FileSettings {
+    /// `explicit` means that the operator named the file. A file that was merely found next
+    /// to the module does not replace settings that were made by command.
+    pub fn new(path: &Path, settings: PluginSettings, explicit: bool) -> Self {
+        let grants = settings.grants.clone();
+        Self {
+            path: path.to_owned(),
+            record: control::builtin_record(settings, grants),
+            explicit,
+        }
+    }
+
+    /// Whether the file may replace the settings in `before`. Logs a warning if not.
+    pub(crate) fn applies(&self, editor: &Editor<'_>, before: Option<&Record>) -> bool {
+        let applies = self.explicit || before.is_none_or(|before| from_file(editor, before));
+        if !applies {
+            let (path, name) = (self.path.display(), editor.name);
+            tracing::warn!(
+                "{path} is not used, because the current settings of `{name}` did not come from \
+                 a settings file; to replace them, pass --settings {path}"
+            );
+        }
+        applies
+    }
+
+    /// Applies the file to a record that already has the explicitly granted permissions.
+    pub(crate) fn apply(&self, plugin: &str, record: &mut Record) -> Result<(), Error> {
+        let (file, path) = (self.record.clone(), self.path.display());
+        let invalid = |reason: String| Error::Invalid(format!("{path}: {reason}"));
+        if file.lease.is_some() {
+            control::check_named_lease_allowed(plugin).map_err(invalid)?;
+        }
+        let mut safe = Grants {
+            names: file.grants.clone(),
+            kv_prefixes: file.kv_prefixes.clone(),
+        };
+        let destructive = |name: &str| name.parse().is_ok_and(|grant: Grant| grant.destructive());
+        safe.names.retain(|name| !destructive(name));
+        safe.kv_prefixes.retain(|prefix| {
+            let overlaps = |own: &&str| own.starts_with(prefix) || prefix.starts_with(own);
+            !PICOMQ_PREFIXES.iter().any(overlaps)
+        });
+        let added = safe.add_to(record);
+        added.map_err(|error| invalid(error.to_string()))?;
+        if let Some(withheld) = permissions_beyond(&file, record) {
+            tracing::warn!(
+                "{path} cannot grant destructive permissions in a deploy; to grant them, run \
+                 `aedile plugin grant {plugin} {withheld}`"
+            );
+        }
+        if let Some(kept) = permissions_beyond(record, &file) {
+            tracing::warn!(
+                "`{plugin}` has permissions that {path} does not list; to remove them, run \
+                 `aedile plugin revoke {plugin} {kept}`"
+            );
+        }
+        record.enabled &= file.enabled;
+        record.fenced = file.fenced;
+        record.lease = file.lease;
+        record.schedule = file.schedule;
+        record.config = file.config;
+        record.limits = file.limits;
+        Ok(())
+    }
+}
+
+/// The non-default permissions that `record` has and `other` lacks, as command arguments.
+fn permissions_beyond(record: &Record, other: &Record) -> Option<String> {
+    let mut extra = record.grants.clone();
+    extra.retain(|name| !other.grants.contains(name));
+    extra.retain(|name| !control::DEFAULT_GRANTS.contains(&name.as_str()));
+    for prefix in &record.kv_prefixes {
+        if !other.kv_prefixes.contains(prefix) {
+            extra.push(format!("kv-prefix={prefix}"));
+        }
+    }
+    (!extra.is_empty()).then(|| extra.join(" "))
+}
+
+/// Whether `current` was deployed with a settings file, and not overridden since.
+fn from_file(editor: &Editor<'_>, current: &Record) -> bool {
+    let ModuleRef::Stored(stored) = &current.module else {
+        return false;
+    };
+    let source = stored.source.as_deref().unwrap_or_default();
+    let state = &editor.log.view().state;
+    let mut revision = control::latest(state, editor.name);
+    while let Some(Ok(found)) = revision {
+        let earlier = match found.record.action {
+            Action::Deploy => return source.ends_with(SOURCE_SUFFIX),
+            Action::Set | Action::Revoke => break,
+            _ => found.number.saturating_sub(1),
+        };
+        revision = control::revision(state, editor.name, earlier);
+    }
+    false
+}
+
+/// Records whether a settings file alone determined the record's settings.
+pub(crate) fn mark(record: &mut Record, from_file: bool) {
+    if let ModuleRef::Stored(stored) = &mut record.module
+        && let Some(source) = &mut stored.source
+    {
+        source.truncate(source.trim_end_matches(SOURCE_SUFFIX).len());
+        if from_file {
+            source.push_str(SOURCE_SUFFIX);
+        }
+    }
+}

@@ -1,0 +1,71 @@
+//! Configures the built-in plugins that nodes do not load until they have rules.
+
+use aedile_runtime::control::{self, ModuleRef, Record};
+use aedile_runtime::{Builtin, PluginSettings};
+
+use crate::report::added_destructive;
+use crate::{Cluster, Editor, Error, Outcome, Report, review, rollout};
+
+fn module(name: &str) -> Option<&'static [u8]> {
+    let plugin = aedile_builtins::find(name)?;
+    plugin.needs_config().then_some(plugin.bytes)
+}
+
+/// The settings that such a plugin's first configuration starts from. It stays disabled.
+pub(crate) fn defaults(cluster: &Cluster, name: &str) -> Result<Option<Record>, Error> {
+    let Some(module) = module(name) else {
+        return Ok(None);
+    };
+    let grants = cluster.engine()?.inspect(module)?.manifest.grants;
+    let grants = grants.iter().map(ToString::to_string).collect();
+    let mut record = control::builtin_record(PluginSettings::default(), grants);
+    record.enabled = false;
+    Ok(Some(record))
+}
+
+/// Completes a draft that sets such a plugin's configuration, and reviews its rules as a
+/// starting node would. Other drafts are left unchanged.
+pub(crate) async fn configure(
+    cluster: &Cluster,
+    editor: &Editor<'_>,
+    report: &mut Report,
+) -> Result<(), Error> {
+    let (name, record) = (editor.name, &mut report.record);
+    let (Some(module), ModuleRef::Embedded) = (module(name), &record.module) else {
+        return Ok(());
+    };
+    if record.version.is_empty() {
+        rollout::check_name_is_free(cluster, name).await?;
+        // See `Services::standby`.
+        record.version = cluster.engine()?.inspect(module)?.manifest.version;
+        report.outcome = Outcome::Valid;
+    }
+    let mut builtin = Builtin {
+        name: name.to_owned(),
+        bytes: module.into(),
+        settings: record.settings().map_err(Error::refused(name))?,
+    };
+    builtin.settings.enabled = true;
+    // Only the nodes know whether they trim through the log.
+    report.notes = review::rules(&[builtin], false, &editor.log.view().state)?;
+    let rules = record.config.get("rules").and_then(|list| list.as_array());
+    let rules = rules.map_or(&[][..], Vec::as_slice);
+    for prefix in rules.iter().filter_map(|rule| rule["prefix"].as_str()) {
+        if !record.kv_prefixes.iter().any(|own| prefix.starts_with(own)) {
+            report.notes.push(format!(
+                "the rule for {prefix:?} needs write access: aedile plugin grant {name} \
+                 kv-prefix={prefix}"
+            ));
+        }
+    }
+    if rules.iter().any(|rule| rule["streams"].is_string()) {
+        let note = "each node needs --picomq-url to trim through PicoMQ";
+        report.notes.push(note.to_owned());
+    }
+    if !record.enabled {
+        report.destructive = added_destructive(None, record);
+        let note = format!("disabled; to enable it: aedile plugin enable {name}");
+        report.notes.push(note);
+    }
+    Ok(())
+}
