@@ -28,9 +28,17 @@ pub(crate) fn modules() -> impl Iterator<Item = (&'static str, &'static [u8])> {
 
 /// The built-in plugins with their configured settings.
 pub(crate) fn configured(config: &Config) -> Result<Vec<Builtin>, ConfigError> {
-    let enabled = config.enabled()?;
-    Ok(aedile_builtins::configured(|name, settings| {
+    config.enabled()?;
+    Ok(configured_leniently(config))
+}
+
+/// Like [`configured`], but skips unknown names in `--enable`. Only a starting node must
+/// refuse those; they must not block a rollback.
+pub(crate) fn configured_leniently(config: &Config) -> Vec<Builtin> {
+    let enable = config.text(crate::settings::ENABLE).unwrap_or_default();
+    aedile_builtins::configured(|name, settings| {
         *settings = config.plugin(name);
-        settings.enabled |= enabled.contains(&name);
-    }))
+        settings.enabled |=
+            !on_by_default(name) && enable.split(',').any(|listed| listed.trim() == name);
+    })
 }

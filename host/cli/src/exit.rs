@@ -10,6 +10,7 @@ use aedile_runtime::RuntimeError;
 use crate::commands::parked::Refused;
 use crate::commands::probe::Unhealthy;
 use crate::config::ConfigError;
+use crate::project::BuildError;
 
 /// How a command ended. The numbers are part of the command line's contract.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -117,6 +118,12 @@ fn class_of(error: &(dyn std::error::Error + 'static)) -> Option<Exit> {
     }
     if error.is::<crate::commands::author::Refused>() {
         return Some(Exit::Plugin);
+    }
+    if let Some(error) = error.downcast_ref() {
+        return Some(match error {
+            BuildError::Failed { .. } => Exit::Plugin,
+            _ => Exit::Usage,
+        });
     }
     if let Some(error) = error.downcast_ref::<AdminError>() {
         return Some(match error {

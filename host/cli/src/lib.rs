@@ -15,6 +15,7 @@ mod demo;
 mod exit;
 mod logging;
 mod output;
+mod project;
 mod secrets;
 pub mod settings;
 mod signals;
@@ -151,6 +152,8 @@ async fn run(path: &[&str], leaf: &ArgMatches, config: &Config) -> anyhow::Resul
             commands::plugin::inspect(config, &file).await
         }
         ["plugin", "new"] => commands::author::new(config, text(leaf, "name")),
+        ["plugin", "build"] => commands::author::build(config, path_of(leaf)).await,
+        ["plugin", "dev"] => commands::author::dev(config, leaf, path_of(leaf)).await,
         ["plugin", "check"] => commands::author::check(config, leaf, path_of(leaf)).await,
         ["plugin", "test"] => commands::author::test(config, leaf, path_of(leaf)).await,
         ["plugin", "bench"] => commands::author::bench(config, leaf, path_of(leaf)).await,
@@ -162,6 +165,7 @@ async fn run(path: &[&str], leaf: &ArgMatches, config: &Config) -> anyhow::Resul
         ["plugin", "show"] => commands::control::show(config, leaf).await,
         ["plugin", "history"] => commands::control::history(config, leaf).await,
         ["plugin", "diff"] => commands::control::diff(config, leaf).await,
+        ["plugin", "logs"] => commands::control::logs(config, leaf).await,
         ["plugin", "run"] => commands::control::run(config, leaf).await,
         ["plugin", action] => commands::control::change(config, leaf, action).await,
         ["state"] => commands::state::run(config).await,

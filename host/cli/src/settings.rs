@@ -209,11 +209,14 @@ settings! {
         "List everything instead of the first 20 of each kind",
         "";
     LANG = "lang", "AEDILE_LANG", Some("LANGUAGE"), file: false, secret: false,
-        "Language of the new plugin: rust, c, js or python [default: rust]",
+        "Language of the new plugin: rust, c, js, ts or python [default: rust]",
         "Go is not supported yet.";
     WATCH = "watch", "AEDILE_WATCH", None, file: false, secret: false,
         "Keep updating: redraw on a terminal, otherwise print a line per change",
         "Press Ctrl-C to stop. While the database is unreachable, the age of the data is shown.";
+    FOLLOW = "follow", "AEDILE_FOLLOW", None, file: false, secret: false,
+        "Keep printing new runs until interrupted",
+        "With --json, prints one object per line.";
     OF_PLUGIN = "plugin", "AEDILE_PLUGIN", Some("NAME"), file: false, secret: false,
         "Show only this plugin's runs",
         "";
@@ -233,8 +236,9 @@ settings! {
          time (+90m).";
     SETTINGS = "settings", "AEDILE_SETTINGS", Some("FILE"), file: false, secret: false,
         "The plugin's grants, configuration and limits [default: NAME.toml beside NAME.wasm]",
-        "The same format as in --plugin-dir. Without a file, the plugin gets the grants that \
-         its manifest requests, an empty configuration and the default limits.";
+        "The same format as in --plugin-dir. For a_b.wasm, a-b.toml is found too, also in the \
+         module's Cargo project. A test without a file uses the grants that the manifest \
+         requests, an empty configuration and the default limits.";
     EXPECT = "expect", "AEDILE_EXPECT", Some("FILE"), file: false, secret: false,
         "JSON file with the expected result, a subset of the --json output",
         "Objects may omit keys. Arrays must be complete and in order.";

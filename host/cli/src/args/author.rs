@@ -7,8 +7,8 @@ use super::named;
 use crate::settings as s;
 
 /// Subcommands of `aedile plugin`.
-pub(super) fn commands() -> [Command; 4] {
-    [new(), check(), test(), bench()]
+pub(super) fn commands() -> [Command; 6] {
+    [new(), build(), dev(), check(), test(), bench()]
 }
 
 fn module() -> Arg {
@@ -39,9 +39,10 @@ fn check() -> Command {
         .after_long_help("Example:\n  aedile plugin check ./kv_ttl.wasm --settings kv_ttl.toml")
 }
 
-fn test() -> Command {
+/// A command with the flags of `plugin test`.
+fn testing(name: &'static str) -> Command {
     set_up(named(
-        "test",
+        name,
         &[
             s::STATE,
             s::STORAGE,
@@ -58,9 +59,47 @@ fn test() -> Command {
             s::JSON,
         ],
     ))
-    .about("Test a plugin and its idempotency on a captured state")
-    .long_about(
-        "Test a plugin on a captured state with the production host, limits and guards. The \
+}
+
+fn project() -> Arg {
+    file("Project directory")
+        .value_name("DIR")
+        .required(false)
+        .default_value(".")
+}
+
+fn build() -> Command {
+    named("build", &[s::JSON])
+        .about("Build a plugin project into a module")
+        .long_about(
+            "Build a Rust, C, JavaScript, TypeScript or Python project, and write its module to \
+             the project directory. This runs the project's build scripts, and installs its \
+             packages if they are missing. Compiler output goes to standard error.\n\n\
+             Exits 2 if there is no project or its toolchain is missing, and 6 if the build \
+             fails or the module is invalid.",
+        )
+        .arg(project())
+        .after_long_help("Example:\n  aedile plugin build ./night-watch")
+}
+
+fn dev() -> Command {
+    testing("dev")
+        .about("Rebuild and test a plugin project on every save")
+        .long_about(
+            "Run `plugin build` and `plugin test` whenever a source or settings file changes. \
+             Nothing is deployed. With --json, prints one line per test.\n\n\
+             A failed build or test does not end the command. Exits 0 on Ctrl-C, and 2 if there \
+             is no project, its toolchain is missing or a flag is invalid.",
+        )
+        .arg(project())
+        .after_long_help("Example:\n  aedile plugin dev --state cluster.state")
+}
+
+fn test() -> Command {
+    testing("test")
+        .about("Test a plugin and its idempotency on a captured state")
+        .long_about(
+            "Test a plugin on a captured state with the production host, limits and guards. The \
          plugin runs until a tick changes nothing. Its effects are printed and compared with \
          --expect.\n\n\
          A tick can be interrupted and repeated on another node. Each tick is therefore run \
@@ -69,14 +108,14 @@ fn test() -> Command {
          final state; otherwise the call and the difference are reported. Exits 6 in that case, \
          or if an expectation is not met.\n\n\
          The database and the store are not modified.",
-    )
-    .arg(module())
-    .after_long_help(
-        "Examples:\n  \
+        )
+        .arg(module())
+        .after_long_help(
+            "Examples:\n  \
          aedile plugin test ./kv_ttl.wasm --state cluster.state --at +2h\n  \
          aedile plugin test cleaner --state sqlite:./pico.db --storage ./objects --all\n  \
          aedile plugin test ./kv_ttl.wasm --state cluster.state --expect expect.json",
-    )
+        )
 }
 
 fn bench() -> Command {

@@ -3,10 +3,11 @@
 use clap::{Arg, ArgAction, Command, builder::ValueParser};
 
 use super::named;
+use crate::commands::control::DEFAULT_RUN_WAIT;
 use crate::settings::{self as s, Setting};
 
 /// The subcommands of `aedile plugin`.
-pub(super) fn commands() -> [Command; 13] {
+pub(super) fn commands() -> [Command; 15] {
     [
         deploy(),
         show(),
@@ -18,7 +19,9 @@ pub(super) fn commands() -> [Command; 13] {
         grant(),
         revoke(),
         rollback(),
+        promote(),
         run(),
+        logs(),
         reset(),
         remove(),
     ]
@@ -70,6 +73,7 @@ fn deploy() -> Command {
         "deploy",
         &[
             s::STORAGE,
+            s::SETTINGS,
             s::PLUGIN_CONFIG,
             s::FENCED,
             s::LEASE,
@@ -106,7 +110,10 @@ fn deploy() -> Command {
          ticks.\n\n\
          Grants, configuration, schedule and limits carry over from the previous revision. A \
          module that lacks a grant waits in the needs-approval state while any previous version \
-         keeps running. Deploying the same module with the same settings has no effect.",
+         keeps running. Deploying the same module with the same settings has no effect.\n\n\
+         The module's settings file is applied unless the command has its own grants or \
+         settings, or the plugin was configured by command. --settings applies it in any case, \
+         and flags override it. Destructive grants always need --grant.",
     )
     .after_long_help(
         "Examples:\n  \
@@ -246,15 +253,52 @@ fn rollback() -> Command {
         )
 }
 
-fn run() -> Command {
-    named("run", &[s::META_URL, s::WHO, s::JSON])
+fn promote() -> Command {
+    change("promote", &[])
         .arg(plugin())
+        .arg(wait())
+        .about("Make a plugin's canary the live version now")
+        .long_about(
+            "Make a plugin's canary the live version without waiting for its remaining ticks. \
+             Review it first with `aedile plugin show`. Exits 2 if there is no canary, and 11 if \
+             the plugin was changed concurrently.",
+        )
+        .after_long_help("Example:\n  aedile plugin promote kv-ttl --if-revision 4")
+}
+
+fn run() -> Command {
+    let wait = s::arg(&s::WAIT)
+        .num_args(0..=1)
+        .allow_hyphen_values(false)
+        .default_missing_value(DEFAULT_RUN_WAIT)
+        .hide_env(true)
+        .help("Wait for the tick, by default for up to 2m, and print its log and result")
+        .long_help(None::<&str>);
+    named("run", &[s::META_URL, s::WHO, s::JSON])
+        .arg(plugin().required(false).required_unless_present("wait"))
+        .arg(wait)
         .about("Run a plugin now on the leader")
         .long_about(
             "Run a plugin now. The request is stored in the metadata, and the current or next \
-             leader handles it within seconds. Pending requests are combined into one tick.",
+             leader handles it within seconds. Pending requests are combined into one tick.\n\n\
+             With --wait, exits 6 if the tick fails or does not finish in time. A timeout does \
+             not withdraw the request.",
         )
-        .after_long_help("Example:\n  aedile plugin run kv-ttl")
+        .after_long_help("Example:\n  aedile plugin run kv-ttl --wait")
+}
+
+fn logs() -> Command {
+    named("logs", &[s::META_URL, s::SINCE, s::EVERY, s::JSON])
+        .arg(plugin())
+        .arg(s::arg(&s::FOLLOW).short('f'))
+        .about("Print a plugin's log lines and results from all nodes")
+        .long_about(
+            "Print the log lines and results of a plugin's last 20 runs, oldest first. The run \
+             history keeps the last 20 lines of each tick that did work, failed or was \
+             requested. The complete output is in the node's own log.\n\n\
+             Exits 2 if there is no such plugin. With --follow, exits 0 on Ctrl-C.",
+        )
+        .after_long_help("Example:\n  aedile plugin logs kv-ttl --follow")
 }
 
 fn reset() -> Command {

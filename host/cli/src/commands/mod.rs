@@ -17,6 +17,7 @@ pub(crate) mod plugin;
 pub(crate) mod probe;
 pub(crate) mod run;
 pub(crate) mod runs;
+mod settings_file;
 mod start;
 pub(crate) mod state;
 pub(crate) mod status;

@@ -40,7 +40,7 @@ pub(super) async fn each(
 }
 
 /// A run as JSON, including its record id.
-fn as_json(run: &RunRecord) -> Value {
+pub(super) fn as_json(run: &RunRecord) -> Value {
     let mut value = json!(Run::new(run));
     value["id"] = run.id.into();
     value
@@ -286,15 +286,22 @@ fn range(range: &Value) -> String {
 
 fn print_log(detail: &Value, style: Style) {
     output::heading(&style.bold("last log lines"));
-    let lines = detail["log"].as_array();
-    let Some(lines) = lines.filter(|lines| !lines.is_empty()) else {
+    let lines = log_lines(detail, style);
+    if lines.is_empty() {
         output::line("  none");
-        return;
-    };
-    if let Some(left_out) = detail["log_left_out"].as_u64().filter(|&count| count > 0) {
-        output::line(&format!("  … {} omitted", format::count(left_out, "line")));
     }
     for line in lines {
+        output::line(&format!("  {line}"));
+    }
+}
+
+/// The log lines in a run's details, with their times and levels.
+pub(super) fn log_lines(detail: &Value, style: Style) -> Vec<String> {
+    let mut lines = Vec::new();
+    if let Some(left_out) = detail["log_left_out"].as_u64().filter(|&count| count > 0) {
+        lines.push(format!("… {} omitted", format::count(left_out, "line")));
+    }
+    for line in detail["log"].as_array().into_iter().flatten() {
         let text = |name: &str| line[name].as_str().unwrap_or_default();
         let level = match text("level") {
             "error" => style.bad("error"),
@@ -302,8 +309,9 @@ fn print_log(detail: &Value, style: Style) {
             level => format!("{level:<5}"),
         };
         let time = format::time(line["at"].as_i64().unwrap_or(0));
-        output::line(&format!("  {time} {level} {}", text("text")));
+        lines.push(format!("{time} {level} {}", text("text")));
     }
+    lines
 }
 
 #[cfg(test)]

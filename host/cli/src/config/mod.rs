@@ -244,6 +244,7 @@ impl Config {
     /// The outside services that the runtime uses.
     pub(crate) fn services(&self) -> Result<Services, ConfigError> {
         let mut services = Services::default();
+        services.standby = aedile_builtins::standby();
         let token = self.text(settings::PICOMQ_TOKEN);
         if let Some(url) = self.text(settings::PICOMQ_URL) {
             let api = PicomqApi::new(url, token);

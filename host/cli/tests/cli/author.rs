@@ -22,9 +22,9 @@ fn plugin_new_creates_a_project_and_prints_next_steps() {
         .says(&[
             "cd night-watch",
             "cargo test",
-            "cargo build --release --target wasm32-unknown-unknown",
-            "aedile plugin test target/wasm32-unknown-unknown/release/night_watch.wasm",
-            "aedile plugin deploy target/wasm32-unknown-unknown/release/night_watch.wasm",
+            "aedile plugin build",
+            "aedile plugin test night_watch.wasm",
+            "aedile plugin deploy night_watch.wasm",
         ]);
     let project = root.join("night-watch");
     assert_eq!(

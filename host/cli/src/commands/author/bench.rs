@@ -5,7 +5,7 @@ use std::path::Path;
 use aedile_runtime::trial::{self, MeasureError, Measured};
 use clap::ArgMatches;
 
-use super::{Refused, environment};
+use super::environment;
 use crate::commands;
 use crate::config::Config;
 use crate::exit::Exit;
@@ -30,16 +30,15 @@ pub(crate) async fn bench(config: &Config, leaf: &ArgMatches, file: &Path) -> an
     let measured = trial::measure(&prepared.environment, &plugin.subject, runs)
         .await
         .map_err(|error| match error {
-            MeasureError::Trial(error) => anyhow::Error::from(Refused {
-                what: file.display().to_string(),
-                reason: error.to_string(),
-            }),
+            MeasureError::Trial(error) => anyhow::Error::from(plugin.refused(file, error)),
             other => other.into(),
         })?;
     if json {
-        output::json(&measured)?;
+        let mut report = serde_json::to_value(&measured)?;
+        report["settings_file"] = plugin.settings_file.into();
+        output::json(&report)?;
     } else {
-        print(&measured);
+        print(&measured, plugin.settings_file.as_deref());
     }
     Ok(match measured.failed() {
         true => Exit::Plugin,
@@ -47,9 +46,10 @@ pub(crate) async fn bench(config: &Config, leaf: &ArgMatches, file: &Path) -> an
     })
 }
 
-fn print(measured: &Measured) {
+fn print(measured: &Measured, settings_file: Option<&str>) {
     let style = Style::stdout();
     output::line(&style.bold(&format!("{} {}", measured.plugin, measured.version)));
+    output::line(&environment::describe_settings(settings_file));
     let ended = format!("{}: {}", measured.outcome, measured.text);
     output::line(&match measured.failed() {
         true => style.bad(&format!("tick result: {ended}")),

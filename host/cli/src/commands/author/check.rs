@@ -69,7 +69,7 @@ pub(crate) async fn check(config: &Config, leaf: &ArgMatches, file: &Path) -> an
     let prepared = environment::empty(&clock, engine)?;
     let tried = trial::trial(&prepared.environment, subject, 0).await;
     let place = match &plugin.settings_file {
-        Some(path) => format!("the configuration in {}", path.display()),
+        Some(path) => format!("the configuration in {path}"),
         None => "an empty configuration".to_owned(),
     };
     match tried {
@@ -102,12 +102,16 @@ pub(crate) async fn check(config: &Config, leaf: &ArgMatches, file: &Path) -> an
             "name": manifest.name,
             "version": manifest.version,
             "digest": inspection.digest,
+            "settings_file": plugin.settings_file,
             "ok": ok,
             "checks": all,
         }))?;
     } else {
         let style = Style::stdout();
         output::line(&style.bold(&format!("{} {}", manifest.name, manifest.version)));
+        output::line(&environment::describe_settings(
+            plugin.settings_file.as_deref(),
+        ));
         for checked in &all {
             let mark = match checked.ok {
                 true => style.good("ok  "),

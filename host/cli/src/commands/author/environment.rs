@@ -1,6 +1,6 @@
 //! Builds the environment for plugin tests and benchmarks from the command line.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::str::FromStr as _;
 use std::sync::Arc;
 
@@ -9,16 +9,16 @@ use aedile_engine::{Engine, EngineOptions, Inspection};
 use aedile_log::{MetaUrl, Reader, View};
 use aedile_runtime::control::{Action, LimitChanges, ModuleRef, Record};
 use aedile_runtime::trial::{Subject, TestEnvironment};
-use aedile_runtime::{OrphanOptions, PluginSettings, source};
+use aedile_runtime::{OrphanOptions, PluginSettings};
 use aedile_storage::{Store, StoreOptions};
 use anyhow::Context as _;
 use clap::ArgMatches;
 use tempfile::TempDir;
 
 use super::capture::{self, Capture};
-use crate::commands;
 use crate::commands::control::flags;
-use crate::config::{Config, ConfigError, parse_timestamp};
+use crate::commands::{self, settings_file};
+use crate::config::{Config, parse_timestamp};
 use crate::settings;
 
 /// The magic bytes of a SQLite file.
@@ -29,7 +29,18 @@ pub(super) struct Plugin {
     pub(super) subject: Subject,
     pub(super) inspection: Inspection,
     /// The file with its settings, if there is one.
-    pub(super) settings_file: Option<PathBuf>,
+    pub(super) settings_file: Option<String>,
+}
+
+impl Plugin {
+    /// The error for a module that cannot run with these settings.
+    pub(super) fn refused(&self, file: &Path, reason: impl std::fmt::Display) -> super::Refused {
+        let settings = describe_settings(self.settings_file.as_deref());
+        super::Refused {
+            what: file.display().to_string(),
+            reason: format!("{reason} ({settings})"),
+        }
+    }
 }
 
 /// A test environment, which owns a temporary store if none was configured.
@@ -49,15 +60,11 @@ pub(super) fn plugin(
     let inspection = engine
         .inspect(&bytes)
         .with_context(|| format!("{} is refused", file.display()))?;
-    let adjacent = file.with_extension("toml");
-    let settings_file = match config.text(settings::SETTINGS) {
-        Some(named) => Some(PathBuf::from(named)),
-        None => adjacent.is_file().then_some(adjacent),
-    };
-    let mut settings = match &settings_file {
-        None => PluginSettings::default(),
-        Some(path) => read_settings(path)?,
-    };
+    settings_file::warn_if_overlooked(config, file, &inspection.manifest.name);
+    let found = settings_file::find(config, file);
+    let read = found.as_ref().map(settings_file::read).transpose()?;
+    let mut settings = read.unwrap_or_default();
+    let settings_file = found.map(|file| file.path.display().to_string());
     let granted = flags(config, leaf, &mut settings)?;
     Ok(Plugin {
         subject: Subject {
@@ -98,14 +105,11 @@ fn flags(
     Ok(granted)
 }
 
-fn read_settings(path: &Path) -> anyhow::Result<PluginSettings> {
-    let problem = |reason: String| ConfigError::Argument {
-        what: path.display().to_string(),
-        reason,
-    };
-    let text = std::fs::read_to_string(path)
-        .map_err(|error| problem(format!("the settings cannot be read: {error}")))?;
-    Ok(source::parse_settings(&text).map_err(|error| problem(error.to_string()))?)
+/// The line that says where a plugin's settings came from.
+pub(super) fn describe_settings(file: Option<&str>) -> String {
+    file.map_or("no settings file".to_owned(), |file| {
+        format!("settings from {file}")
+    })
 }
 
 /// Creates an engine with production options.

@@ -1,6 +1,7 @@
 //! Commands for plugin authors.
 
 mod bench;
+mod build;
 mod capture;
 mod check;
 mod environment;
@@ -10,6 +11,7 @@ mod new;
 mod test;
 
 pub(crate) use bench::bench;
+pub(crate) use build::{build, dev};
 pub(crate) use check::check;
 pub(crate) use export::export;
 pub(crate) use new::new;

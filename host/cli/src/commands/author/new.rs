@@ -9,6 +9,7 @@ use serde_json::json;
 use crate::config::{Config, ConfigError};
 use crate::exit::Exit;
 use crate::output::{self, style::Style};
+use crate::project::workspace;
 use crate::templates::{self, Project};
 use crate::{builtins, settings};
 
@@ -34,13 +35,21 @@ const RESERVED_NAMES: [&str; 14] = [
 pub(crate) fn new(config: &Config, name: &str) -> anyhow::Result<Exit> {
     let json = config.switch(settings::JSON)?;
     check(name).map_err(|reason| argument(&name, reason))?;
-    let language = config.text(settings::LANG).unwrap_or("rust");
-    let Some(project) = templates::project(language, name) else {
+    let language = match config.text(settings::LANG).unwrap_or("rust") {
+        "javascript" => "js",
+        "typescript" => "ts",
+        other => other,
+    };
+    let Some(mut project) = templates::project(language, name) else {
         return Err(config.invalid(settings::LANG, unknown(language)).into());
     };
     let folder = config
         .text(settings::DIR)
         .map_or_else(|| PathBuf::from(name), PathBuf::from);
+    let workspace = workspace::containing(&folder).filter(|_| language == "rust");
+    if workspace.is_some() {
+        workspace::make_member(&mut project, name);
+    }
     write(&folder, &project)?;
     if json {
         let files: Vec<_> = project.files.iter().map(|(path, _)| path).collect();
@@ -59,6 +68,10 @@ pub(crate) fn new(config: &Config, name: &str) -> anyhow::Result<Exit> {
         folder.display(),
         project.files.len()
     )));
+    if let Some(root) = workspace {
+        let root = root.display();
+        output::line(&format!("it is a member of the Cargo workspace in {root}"));
+    }
     output::line("");
     output::line("next:");
     output::line(&format!("  cd {}", folder.display()));

@@ -1,12 +1,14 @@
 //! `aedile plugin test`: runs a plugin against a captured state and injects faults.
 
 use std::path::Path;
+use std::sync::Arc;
 
+use aedile_engine::Engine;
 use aedile_runtime::trial::{self, Trial};
 use clap::ArgMatches;
 use serde_json::Value;
 
-use super::{Refused, environment, expect};
+use super::{environment, expect};
 use crate::commands::{self, LISTED};
 use crate::config::Config;
 use crate::exit::Exit;
@@ -22,33 +24,63 @@ const MAX_COUNT: usize = 1_000_000;
 /// Tests a plugin and prints the report.
 pub(crate) async fn test(config: &Config, leaf: &ArgMatches, file: &Path) -> anyhow::Result<Exit> {
     let json = config.switch(settings::JSON)?;
+    let engine = environment::engine(&commands::clock())?;
+    let tested = run(config, leaf, engine, file).await?;
+    if json {
+        output::json(&tested.json())?;
+    } else {
+        print(config, &tested)?;
+    }
+    Ok(match tested.passed() {
+        true => Exit::Ok,
+        false => Exit::Plugin,
+    })
+}
+
+/// The result of a test.
+pub(super) struct Tested {
+    trial: Trial,
+    unmet: Vec<String>,
+    settings_file: Option<String>,
+}
+
+impl Tested {
+    pub(super) fn passed(&self) -> bool {
+        self.trial.passed() && self.unmet.is_empty()
+    }
+
+    pub(super) fn json(&self) -> Value {
+        let mut report = serde_json::json!(self.trial);
+        report["passed"] = self.passed().into();
+        report["unmet"] = self.unmet.clone().into();
+        report["settings_file"] = self.settings_file.clone().into();
+        report
+    }
+}
+
+/// Tests a module with the flags of `plugin test`.
+pub(super) async fn run(
+    config: &Config,
+    leaf: &ArgMatches,
+    engine: Arc<Engine>,
+    file: &Path,
+) -> anyhow::Result<Tested> {
     let expected = expected(config)?;
     let attacks = config
         .count(settings::ATTACKS, 0, MAX_COUNT)?
         .unwrap_or(ATTACKS);
     let clock = commands::clock();
-    let engine = environment::engine(&clock)?;
     let plugin = environment::plugin(config, leaf, &engine, file)?;
     let prepared = environment::prepare(config, &clock, engine, &plugin.inspection).await?;
     let trial = trial::trial(&prepared.environment, &plugin.subject, attacks)
         .await
-        .map_err(|error| Refused {
-            what: file.display().to_string(),
-            reason: error.to_string(),
-        })?;
+        .map_err(|error| plugin.refused(file, error))?;
     let report = serde_json::to_value(&trial)?;
     let unmet = expected.map_or_else(Vec::new, |expected| expect::unmet(&expected, &report));
-    if json {
-        let mut report = report;
-        report["passed"] = (trial.passed() && unmet.is_empty()).into();
-        report["unmet"] = unmet.clone().into();
-        output::json(&report)?;
-    } else {
-        print(config, &trial, &unmet)?;
-    }
-    Ok(match trial.passed() && unmet.is_empty() {
-        true => Exit::Ok,
-        false => Exit::Plugin,
+    Ok(Tested {
+        trial,
+        unmet,
+        settings_file: plugin.settings_file,
     })
 }
 
@@ -69,7 +101,12 @@ fn expected(config: &Config) -> anyhow::Result<Option<Value>> {
     Ok(Some(value))
 }
 
-fn print(config: &Config, trial: &Trial, unmet: &[String]) -> anyhow::Result<()> {
+pub(super) fn print(config: &Config, tested: &Tested) -> anyhow::Result<()> {
+    let Tested {
+        trial,
+        unmet,
+        settings_file,
+    } = tested;
     let limit = (!config.switch(settings::EVERY)?).then_some(LISTED);
     let style = Style::stdout();
     output::line(&style.bold(&format!("{} {}", trial.plugin, trial.version)));
@@ -78,6 +115,7 @@ fn print(config: &Config, trial: &Trial, unmet: &[String]) -> anyhow::Result<()>
         trial.index,
         format::time(trial.now)
     ));
+    output::line(&environment::describe_settings(settings_file.as_deref()));
     if let Some(reason) = &trial.store_suspect {
         output::line(&style.bad(&format!("nothing is deleted: {reason}")));
     }

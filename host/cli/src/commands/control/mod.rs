@@ -1,5 +1,6 @@
 //! `aedile plugin deploy` and the other commands that read or write revisions.
 
+mod activity;
 mod diff;
 pub(crate) mod flags;
 mod input;
@@ -7,9 +8,10 @@ mod render;
 mod show;
 mod write;
 
+pub(crate) use activity::{DEFAULT_RUN_WAIT, logs, run};
 pub(crate) use diff::diff;
 pub(crate) use show::{deployed, history, show};
-pub(crate) use write::{change, export, run};
+pub(crate) use write::{change, export};
 
 use aedile_clock::SharedClock;
 use aedile_log::Log;
@@ -36,7 +38,7 @@ fn name(leaf: &ArgMatches) -> Result<&str, aedile_ops::Error> {
 pub(crate) fn cluster(config: &Config, change: Option<&Change>) -> anyhow::Result<Cluster> {
     let mut cluster = Cluster::new(config.meta_url()?);
     cluster.dialect = commands::dialect::options(config)?;
-    cluster.builtins = builtins::configured(config)?;
+    cluster.builtins = builtins::configured_leniently(config);
     cluster.storage = config.storage().ok();
     if let Some(Change::Deploy(_) | Change::Import(_)) = change {
         cluster.storage = Some(config.storage()?);

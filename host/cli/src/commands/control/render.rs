@@ -37,6 +37,12 @@ pub(super) fn report(report: &Report, cron: Option<&str>, now: UnixMillis) {
     if let Some(previous) = &report.previous {
         diff::print(previous.as_ref(), record);
     }
+    if let Some(file) = &report.settings_file {
+        line(&format!("  settings  {file}"));
+        if !record.kv_prefixes.is_empty() {
+            line(&format!("  prefixes  {}", list(&record.kv_prefixes)));
+        }
+    }
     if report.needs_approval.is_some() {
         deployment(report);
     }
@@ -120,6 +126,7 @@ fn past_tense(action: Action) -> &'static str {
         Action::Import => "imported",
         Action::Enable => "enabled",
         Action::Disable => "disabled",
+        Action::Promote => "promoted",
         Action::Remove => "removed",
         other => other.as_str(),
     }

@@ -1,15 +1,16 @@
-//! The commands that change, export or trigger a plugin.
+//! The commands that change or export a plugin.
 
 use std::path::Path;
 
 use aedile_ops::rollout::{self, Progress};
-use aedile_ops::{Change, Edit, Editor, Error, Grants};
+use aedile_ops::{Change, Edit, Error, Grants};
 use anyhow::Context as _;
 use clap::ArgMatches;
 use serde_json::json;
 
 use super::flags::{self, locate};
 use super::{cluster, input, name, refused, render};
+use crate::commands::settings_file;
 use crate::config::Config;
 use crate::exit::Exit;
 use crate::output::{self, progress};
@@ -38,6 +39,12 @@ pub(crate) async fn change(
         result => result.map_err(locate(config))?,
     };
     let (clock, mut document, mut exit) = (&cluster.clock, json!(report), Exit::Ok);
+    if action == "deploy" {
+        settings_file::warn_if_overlooked(config, path(leaf, "file"), &report.plugin);
+    }
+    if let Some(file) = &report.settings_file {
+        document["settings_file"] = json!(file);
+    }
     if !json {
         render::report(&report, config.text(settings::CRON), clock.unix());
     }
@@ -73,6 +80,7 @@ async fn parse(config: &Config, leaf: &ArgMatches, action: &str) -> anyhow::Resu
             let mut deploy = input::module(config, path(leaf, "file")).await?;
             (deploy.settings, deploy.grants) = (plugin_settings, flags::grants(leaf)?);
             deploy.canary = flags::number(config, settings::CANARY)?;
+            deploy.settings_file = settings_file::for_deploy(config, path(leaf, "file"), &deploy)?;
             Change::Deploy(deploy)
         }
         "import" => Change::Import(input::bundle(path(leaf, "bundle"), flags::grants(leaf)?)?),
@@ -82,6 +90,7 @@ async fn parse(config: &Config, leaf: &ArgMatches, action: &str) -> anyhow::Resu
         "disable" => Change::Edit(name()?, Edit::Disable),
         "grant" => Change::Edit(name()?, Edit::Grant(grants())),
         "revoke" => Change::Edit(name()?, Edit::Revoke(grants())),
+        "promote" => Change::Edit(name()?, Edit::Promote),
         "remove" => Change::Edit(name()?, Edit::Remove),
         "rollback" => {
             let to = flags::number(config, settings::REVISION)?;
@@ -125,25 +134,6 @@ pub(crate) async fn export(config: &Config, leaf: &ArgMatches) -> anyhow::Result
         output::line(&format!("exported {name} {}", record.version));
         output::line(&format!("  digest  {digest}\n  file    {file}"));
         output::line(&format!("  to deploy it: aedile plugin import {file}"));
-    }
-    Ok(Exit::Ok)
-}
-
-/// `aedile plugin run`.
-pub(crate) async fn run(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Exit> {
-    let (name, author, cluster) = (name(leaf)?, flags::author(config)?, cluster(config, None)?);
-    let json = config.switch(settings::JSON)?;
-    let (defaults, log) = (cluster.builtin_defaults(name)?, cluster.open_log().await?);
-    let editor = Editor::new(&log, name, &author, defaults);
-    let requested = async { editor?.request_tick(&cluster.clock).await }.await;
-    log.close().await;
-    let at = requested?;
-    if json {
-        output::json(&json!({"outcome": "asked", "plugin": name, "who": author.who, "at": at}))?;
-    } else {
-        output::line(&format!(
-            "requested a tick of {name}: the current or next leader runs it within seconds"
-        ));
     }
     Ok(Exit::Ok)
 }

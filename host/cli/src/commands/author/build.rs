@@ -1,0 +1,156 @@
+//! `aedile plugin build` and `aedile plugin dev`.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use aedile_engine::Engine;
+use aedile_ops::format;
+use aedile_runtime::source::SettingsFile;
+use anyhow::Context as _;
+use clap::ArgMatches;
+use serde_json::json;
+
+use super::{environment, test};
+use crate::commands::{self, settings_file, supply};
+use crate::config::{Config, ConfigError};
+use crate::exit::Exit;
+use crate::output;
+use crate::output::style::Style;
+use crate::project::files::Snapshot;
+use crate::project::{BuildError, Project};
+use crate::{secrets, settings, signals};
+
+/// How often `dev` looks for changes, and how long they must have stopped before it builds.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Builds a project and validates its module's interface and manifest.
+pub(crate) async fn build(config: &Config, directory: &Path) -> anyhow::Result<Exit> {
+    let json = config.switch(settings::JSON)?;
+    let project = Project::open(directory)?;
+    let module = project.build().await?;
+    let inspection = supply::inspect(&supply::read(&module)?)
+        .with_context(|| format!("{} is refused", module.display()))?;
+    let (name, version) = (&inspection.manifest.name, &inspection.manifest.version);
+    if json {
+        output::json(&json!({
+            "name": name,
+            "version": version,
+            "language": project.language,
+            "module": module.to_string_lossy(),
+            "digest": inspection.digest,
+            "bytes": inspection.size,
+        }))?;
+    } else {
+        let (path, size) = (module.display(), format::bytes(inspection.size as u64));
+        let built = Style::stdout().good("built");
+        output::line(&format!("{built} {name} {version}: {path} ({size})"));
+    }
+    Ok(Exit::Ok)
+}
+
+/// Builds and tests a project after every change, until a signal arrives.
+pub(crate) async fn dev(config: &Config, leaf: &ArgMatches, path: &Path) -> anyhow::Result<Exit> {
+    let mut session = Session {
+        config,
+        leaf,
+        project: Project::open(path)?,
+        engine: environment::engine(&commands::clock())?,
+        module: None,
+    };
+    let stop = signals::stop_token()?;
+    let ended = stop.run_until_cancelled(session.watch()).await;
+    ended.transpose().map(|_| Exit::Ok)
+}
+
+struct Session<'a> {
+    config: &'a Config,
+    leaf: &'a ArgMatches,
+    project: Project,
+    engine: Arc<Engine>,
+    /// The module, while it is up to date.
+    module: Option<PathBuf>,
+}
+
+impl Session<'_> {
+    async fn watch(&mut self) -> anyhow::Result<()> {
+        let (root, clock) = (self.project.root.clone(), commands::clock());
+        let flags = [
+            settings::SETTINGS,
+            settings::EXPECT,
+            settings::PLUGIN_CONFIG,
+        ];
+        let paths = flags.iter().filter_map(|flag| self.config.text(*flag));
+        let inputs = Vec::from_iter(paths.filter_map(|path| std::path::absolute(path).ok()));
+        // Each snapshot precedes its build, so that a save during the build is not missed.
+        let mut tested = Snapshot::sources(&root, &inputs);
+        let mut result = self.build_and_test().await;
+        if result.as_ref().is_err_and(is_setup_error) {
+            return result.map(drop);
+        }
+        while self.report(result)? {
+            let mut latest = Snapshot::sources(&root, &inputs);
+            loop {
+                clock.sleep(POLL_INTERVAL).await;
+                let previous = std::mem::replace(&mut latest, Snapshot::sources(&root, &inputs));
+                if latest == previous && latest != tested {
+                    break;
+                }
+            }
+            let file = self.settings_file().map(|file| file.path);
+            let test_input = |path: &PathBuf| inputs.contains(path) || file.as_ref() == Some(path);
+            if !latest.changed_since(&tested).iter().all(test_input) {
+                self.module = None;
+            }
+            tested = latest;
+            result = self.build_and_test().await;
+        }
+        Ok(())
+    }
+
+    fn settings_file(&self) -> Option<SettingsFile> {
+        settings_file::find(self.config, self.module.as_ref()?)
+    }
+
+    async fn build_and_test(&mut self) -> anyhow::Result<test::Tested> {
+        let module = match self.module.take().filter(|module| module.is_file()) {
+            Some(module) => module,
+            None => self.project.build().await?,
+        };
+        let module = self.module.insert(module);
+        test::run(self.config, self.leaf, self.engine.clone(), module).await
+    }
+
+    /// Prints one result. Returns `false` once the output is closed.
+    fn report(&self, result: anyhow::Result<test::Tested>) -> anyhow::Result<bool> {
+        if self.config.switch(settings::JSON)? {
+            let document = match result {
+                Ok(tested) => tested.json(),
+                Err(error) => {
+                    let error = aedile_ops::describe(&*error);
+                    json!({"passed": false, "error": secrets::mask(&error)})
+                }
+            };
+            return Ok(output::follow(&document.to_string()));
+        }
+        match &result {
+            Ok(tested) => test::print(self.config, tested)?,
+            Err(error) => crate::report(error),
+        }
+        let verdict = match result.is_ok_and(|tested| tested.passed()) {
+            true => Style::stdout().good("passed"),
+            false => Style::stdout().bad("failed"),
+        };
+        let line = format!("{verdict}; waiting for changes (Ctrl-C to stop)\n");
+        Ok(output::follow(&line))
+    }
+}
+
+/// Whether the fix is another command line or toolchain, rather than an edit to the project.
+fn is_setup_error(error: &anyhow::Error) -> bool {
+    matches!(error.downcast_ref(), Some(BuildError::Toolchain { .. }))
+        || matches!(
+            error.downcast_ref(),
+            Some(ConfigError::Missing { .. } | ConfigError::Value { .. })
+        )
+}

@@ -1,0 +1,151 @@
+//! `aedile plugin run` and `aedile plugin logs`.
+
+use std::time::Duration;
+
+use aedile_log::RunRecord;
+use aedile_ops::runs::{self, POLL_INTERVAL, Requested, RunFeed};
+use aedile_ops::{check_name, format};
+use aedile_runtime::runs::failed;
+use clap::ArgMatches;
+use serde_json::{Value, json};
+
+use super::{cluster, flags, name, refused};
+use crate::commands::{self, LISTED};
+use crate::config::{Config, Source};
+use crate::exit::Exit;
+use crate::output::style::Style;
+use crate::output::{self, progress};
+use crate::{settings, signals};
+
+/// The timeout of `plugin run --wait` without a value.
+pub(crate) const DEFAULT_RUN_WAIT: &str = "2m";
+
+/// `aedile plugin run`.
+pub(crate) async fn run(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Exit> {
+    // Scripts set AEDILE_WAIT for rollouts, so only the flag makes this command wait.
+    let waits = matches!(config.source(settings::WAIT), Some(Source::Flag));
+    let (name, timeout) = match config.text(settings::WAIT).filter(|_| waits) {
+        None => (name(leaf)?, Duration::ZERO),
+        Some(_) if leaf.contains_id("name") => (name(leaf)?, flags::wait(config)?),
+        // In `run --wait NAME`, the parser takes the name for the flag's value.
+        Some(text) => (
+            check_name(text)
+                .map_err(|_| refused("name a plugin: aedile plugin run NAME --wait"))?,
+            humantime::parse_duration(DEFAULT_RUN_WAIT)?,
+        ),
+    };
+    let (author, cluster) = (flags::author(config)?, cluster(config, None)?);
+    let json = config.switch(settings::JSON)?;
+    let request = runs::request(&cluster, name, &author, timeout);
+    let Requested { at, run, .. } =
+        progress::during(&cluster.clock, "waiting for the tick", request, || None).await?;
+    let (outcome, exit) = match &run {
+        None if timeout.is_zero() => ("asked", Exit::Ok),
+        None => ("timed-out", Exit::Plugin),
+        Some(run) if failed(run) || run.outcome == "lease-lost" => ("failed", Exit::Plugin),
+        Some(_) => ("succeeded", Exit::Ok),
+    };
+    if json {
+        let mut document = json!({"outcome": outcome, "plugin": name, "who": author.who, "at": at});
+        if let Some(run) = &run {
+            document["run"] = as_json(run);
+        }
+        output::json(&document)?;
+        return Ok(exit);
+    }
+    output::line(&match &run {
+        Some(run) => as_text(run),
+        None if timeout.is_zero() => {
+            format!("requested a tick of {name}: the current or next leader runs it within seconds")
+        }
+        None => format!(
+            "timed out after {} waiting for a tick of {name}; the request is not withdrawn. Check \
+             the leader with `aedile status` and the plugin with `aedile plugin show {name}`",
+            format::span(timeout)
+        ),
+    });
+    Ok(exit)
+}
+
+/// `aedile plugin logs`.
+pub(crate) async fn logs(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Exit> {
+    let name = name(leaf)?;
+    let mut feed = RunFeed::open(&cluster(config, None)?, name).await?;
+    let result = print_logs(config, name, &mut feed).await;
+    feed.close().await;
+    result.map(|()| Exit::Ok)
+}
+
+async fn print_logs(config: &Config, name: &str, feed: &mut RunFeed) -> anyhow::Result<()> {
+    let (json, clock) = (config.switch(settings::JSON)?, commands::clock());
+    let since = config.since(settings::SINCE, clock.unix().0)?;
+    let all = config.switch(settings::EVERY)? || since.is_some();
+    let mut runs = feed.poll(if all { usize::MAX } else { LISTED }).await?;
+    if runs.is_empty() && !feed.plugin_exists().await? {
+        return Err(refused(format!(
+            "there is no plugin `{name}`; `aedile plugin list` shows the available plugins"
+        )));
+    }
+    runs.retain(|run| since.is_none_or(|since| run.ended.0 >= since));
+    if runs.is_empty() && !json {
+        output::line(&format!(
+            "no runs of {name}. Idle ticks log only on their node; to see the output of one, use \
+             `aedile plugin run {name} --wait`"
+        ));
+    }
+    if !config.switch(settings::FOLLOW)? {
+        if json {
+            let runs = Vec::from_iter(runs.iter().map(as_json));
+            return output::json(&json!({"plugin": name, "runs": runs}));
+        }
+        runs.iter().for_each(|run| output::line(&as_text(run)));
+        return Ok(());
+    }
+    let print = |run: RunRecord| match json {
+        true => output::follow(&as_json(&run).to_string()),
+        false => output::follow(&as_text(&run)),
+    };
+    let follow = async {
+        let mut reachable = true;
+        while runs.drain(..).all(print) {
+            clock.sleep(POLL_INTERVAL).await;
+            match feed.poll(usize::MAX).await {
+                Ok(new) => (runs, reachable) = (new, true),
+                Err(error) if std::mem::take(&mut reachable) => {
+                    tracing::warn!(%error, "cannot read the run history; retrying");
+                }
+                Err(_) => {}
+            }
+        }
+    };
+    signals::stop_token()?.run_until_cancelled(follow).await;
+    Ok(())
+}
+
+fn as_json(run: &RunRecord) -> Value {
+    let mut value = commands::runs::as_json(run);
+    value["log"] = json!(run.detail["log"].as_array().unwrap_or(&Vec::new()));
+    value["log_left_out"] = run.detail["log_left_out"].as_u64().unwrap_or(0).into();
+    value
+}
+
+/// A run's log lines, followed by its result.
+fn as_text(run: &RunRecord) -> String {
+    let style = Style::stdout();
+    let mut lines = commands::runs::log_lines(&run.detail, style);
+    let outcome = match failed(run) {
+        true => style.bad(&run.outcome),
+        false => style.good(&run.outcome),
+    };
+    let separator = if run.summary.is_empty() { "" } else { ": " };
+    lines.push(format!(
+        "{} run {} of {} {} on {}: {outcome}{separator}{}",
+        format::time(run.ended.0),
+        run.id,
+        run.plugin,
+        run.version,
+        run.node,
+        run.summary
+    ));
+    lines.join("\n")
+}
