@@ -141,6 +141,66 @@ extern void __wasm_import_aedile_maintenance_metrics_count(uint8_t *, size_t, in
 __attribute__((__import_module__("aedile:maintenance/metrics@0.1.0"), __import_name__("gauge")))
 extern void __wasm_import_aedile_maintenance_metrics_gauge(uint8_t *, size_t, double);
 
+// Imported Functions from `aedile:maintenance/labeled-metrics@0.1.0`
+
+__attribute__((__import_module__("aedile:maintenance/labeled-metrics@0.1.0"), __import_name__("count")))
+extern void __wasm_import_aedile_maintenance_labeled_metrics_count(uint8_t *, size_t, uint8_t *, size_t, int64_t);
+
+__attribute__((__import_module__("aedile:maintenance/labeled-metrics@0.1.0"), __import_name__("gauge")))
+extern void __wasm_import_aedile_maintenance_labeled_metrics_gauge(uint8_t *, size_t, uint8_t *, size_t, double);
+
+// Imported Functions from `aedile:maintenance/streams@0.1.0`
+
+__attribute__((__import_module__("aedile:maintenance/streams@0.1.0"), __import_name__("usage")))
+extern void __wasm_import_aedile_maintenance_streams_usage(int32_t, int64_t, int32_t, uint8_t *);
+
+__attribute__((__import_module__("aedile:maintenance/streams@0.1.0"), __import_name__("extents")))
+extern void __wasm_import_aedile_maintenance_streams_extents(int64_t, int32_t, int64_t, int32_t, uint8_t *);
+
+__attribute__((__import_module__("aedile:maintenance/streams@0.1.0"), __import_name__("delete")))
+extern void __wasm_import_aedile_maintenance_streams_delete(uint8_t *, size_t, uint8_t *);
+
+// Imported Functions from `aedile:maintenance/bucket@0.1.0`
+
+__attribute__((__import_module__("aedile:maintenance/bucket@0.1.0"), __import_name__("put")))
+extern void __wasm_import_aedile_maintenance_bucket_put(uint8_t *, size_t, uint8_t *, size_t, uint8_t *);
+
+__attribute__((__import_module__("aedile:maintenance/bucket@0.1.0"), __import_name__("get")))
+extern void __wasm_import_aedile_maintenance_bucket_get(uint8_t *, size_t, int64_t, int32_t, uint8_t *);
+
+__attribute__((__import_module__("aedile:maintenance/bucket@0.1.0"), __import_name__("entries")))
+extern void __wasm_import_aedile_maintenance_bucket_entries(uint8_t *, size_t, int32_t, uint8_t *, size_t, int32_t, uint8_t *);
+
+__attribute__((__import_module__("aedile:maintenance/bucket@0.1.0"), __import_name__("delete")))
+extern void __wasm_import_aedile_maintenance_bucket_delete(uint8_t *, size_t, uint8_t *);
+
+__attribute__((__import_module__("aedile:maintenance/bucket@0.1.0"), __import_name__("copy")))
+extern void __wasm_import_aedile_maintenance_bucket_copy(uint8_t *, size_t, uint8_t *, size_t, uint8_t *);
+
+__attribute__((__import_module__("aedile:maintenance/bucket@0.1.0"), __import_name__("copy-object")))
+extern void __wasm_import_aedile_maintenance_bucket_copy_object(int64_t, uint8_t *, size_t, uint8_t *);
+
+// Imported Functions from `aedile:maintenance/http@0.1.0`
+
+__attribute__((__import_module__("aedile:maintenance/http@0.1.0"), __import_name__("send")))
+extern void __wasm_import_aedile_maintenance_http_send(uint8_t *, size_t, uint8_t *, size_t, uint8_t *, size_t, uint8_t *, size_t, int32_t, uint8_t *);
+
+// Imported Functions from `aedile:maintenance/uploads@0.1.0`
+
+__attribute__((__import_module__("aedile:maintenance/uploads@0.1.0"), __import_name__("scan")))
+extern void __wasm_import_aedile_maintenance_uploads_scan(int32_t, uint8_t *, size_t, int32_t, uint8_t *);
+
+__attribute__((__import_module__("aedile:maintenance/uploads@0.1.0"), __import_name__("abort")))
+extern void __wasm_import_aedile_maintenance_uploads_abort(uint8_t *, size_t, uint8_t *);
+
+// Imported Functions from `aedile:maintenance/versions@0.1.0`
+
+__attribute__((__import_module__("aedile:maintenance/versions@0.1.0"), __import_name__("scan")))
+extern void __wasm_import_aedile_maintenance_versions_scan(int32_t, uint8_t *, size_t, int32_t, uint8_t *);
+
+__attribute__((__import_module__("aedile:maintenance/versions@0.1.0"), __import_name__("purge")))
+extern void __wasm_import_aedile_maintenance_versions_purge(uint8_t *, size_t, uint8_t *);
+
 // Exported Functions from `aedile:maintenance/maintenance@0.1.0`
 
 __attribute__((__weak__, __export_name__("cabi_post_aedile:maintenance/maintenance@0.1.0#validate-config")))
@@ -223,6 +283,10 @@ void aedile_maintenance_types_host_error_free(aedile_maintenance_types_host_erro
       break;
     }
   }
+}
+
+void aedile_maintenance_types_call_error_free(aedile_maintenance_types_call_error_t *ptr) {
+  plugin_string_free(&ptr->message);
 }
 
 void aedile_maintenance_state_node_free(aedile_maintenance_state_node_t *ptr) {
@@ -618,6 +682,309 @@ void aedile_maintenance_storage_result_sweep_host_error_free(aedile_maintenance_
     aedile_maintenance_storage_sweep_free(&ptr->val.ok);
   } else {
     aedile_maintenance_storage_host_error_free(&ptr->val.err);
+  }
+}
+
+void aedile_maintenance_labeled_metrics_label_free(aedile_maintenance_labeled_metrics_label_t *ptr) {
+  plugin_string_free(&ptr->name);
+  plugin_string_free(&ptr->value);
+}
+
+void aedile_maintenance_labeled_metrics_list_label_free(aedile_maintenance_labeled_metrics_list_label_t *ptr) {
+  size_t list_len = ptr->len;
+  if (list_len > 0) {
+    aedile_maintenance_labeled_metrics_label_t *list_ptr = ptr->ptr;
+    for (size_t i = 0; i < list_len; i++) {
+      aedile_maintenance_labeled_metrics_label_free(&list_ptr[i]);
+    }
+    free(list_ptr);
+  }
+}
+
+void aedile_maintenance_streams_answer_free(aedile_maintenance_streams_answer_t *ptr) {
+  aedile_maintenance_types_answer_free(ptr);
+}
+
+void aedile_maintenance_streams_call_error_free(aedile_maintenance_streams_call_error_t *ptr) {
+  aedile_maintenance_types_call_error_free(ptr);
+}
+
+void aedile_maintenance_streams_option_timestamp_ms_free(aedile_maintenance_streams_option_timestamp_ms_t *ptr) {
+  if (ptr->is_some) {
+  }
+}
+
+void aedile_maintenance_streams_stream_usage_free(aedile_maintenance_streams_stream_usage_t *ptr) {
+  plugin_option_string_free(&ptr->name);
+  aedile_maintenance_streams_option_timestamp_ms_free(&ptr->last_committed);
+}
+
+void aedile_maintenance_streams_option_stream_id_free(aedile_maintenance_streams_option_stream_id_t *ptr) {
+  if (ptr->is_some) {
+  }
+}
+
+void aedile_maintenance_streams_list_stream_usage_free(aedile_maintenance_streams_list_stream_usage_t *ptr) {
+  size_t list_len = ptr->len;
+  if (list_len > 0) {
+    aedile_maintenance_streams_stream_usage_t *list_ptr = ptr->ptr;
+    for (size_t i = 0; i < list_len; i++) {
+      aedile_maintenance_streams_stream_usage_free(&list_ptr[i]);
+    }
+    free(list_ptr);
+  }
+}
+
+void aedile_maintenance_streams_result_list_stream_usage_call_error_free(aedile_maintenance_streams_result_list_stream_usage_call_error_t *ptr) {
+  if (!ptr->is_err) {
+    aedile_maintenance_streams_list_stream_usage_free(&ptr->val.ok);
+  } else {
+    aedile_maintenance_streams_call_error_free(&ptr->val.err);
+  }
+}
+
+void aedile_maintenance_streams_option_object_id_free(aedile_maintenance_streams_option_object_id_t *ptr) {
+  if (ptr->is_some) {
+  }
+}
+
+void aedile_maintenance_streams_list_extent_free(aedile_maintenance_streams_list_extent_t *ptr) {
+  size_t list_len = ptr->len;
+  if (list_len > 0) {
+    aedile_maintenance_streams_extent_t *list_ptr = ptr->ptr;
+    for (size_t i = 0; i < list_len; i++) {
+    }
+    free(list_ptr);
+  }
+}
+
+void aedile_maintenance_streams_result_list_extent_call_error_free(aedile_maintenance_streams_result_list_extent_call_error_t *ptr) {
+  if (!ptr->is_err) {
+    aedile_maintenance_streams_list_extent_free(&ptr->val.ok);
+  } else {
+    aedile_maintenance_streams_call_error_free(&ptr->val.err);
+  }
+}
+
+void aedile_maintenance_streams_list_answer_free(aedile_maintenance_streams_list_answer_t *ptr) {
+  size_t list_len = ptr->len;
+  if (list_len > 0) {
+    aedile_maintenance_streams_answer_t *list_ptr = ptr->ptr;
+    for (size_t i = 0; i < list_len; i++) {
+      aedile_maintenance_streams_answer_free(&list_ptr[i]);
+    }
+    free(list_ptr);
+  }
+}
+
+void aedile_maintenance_streams_result_list_answer_call_error_free(aedile_maintenance_streams_result_list_answer_call_error_t *ptr) {
+  if (!ptr->is_err) {
+    aedile_maintenance_streams_list_answer_free(&ptr->val.ok);
+  } else {
+    aedile_maintenance_streams_call_error_free(&ptr->val.err);
+  }
+}
+
+void aedile_maintenance_bucket_call_error_free(aedile_maintenance_bucket_call_error_t *ptr) {
+  aedile_maintenance_types_call_error_free(ptr);
+}
+
+void aedile_maintenance_bucket_bucket_entry_free(aedile_maintenance_bucket_bucket_entry_t *ptr) {
+  plugin_string_free(&ptr->key);
+}
+
+void aedile_maintenance_bucket_result_void_call_error_free(aedile_maintenance_bucket_result_void_call_error_t *ptr) {
+  if (!ptr->is_err) {
+  } else {
+    aedile_maintenance_bucket_call_error_free(&ptr->val.err);
+  }
+}
+
+void aedile_maintenance_bucket_result_option_list_u8_call_error_free(aedile_maintenance_bucket_result_option_list_u8_call_error_t *ptr) {
+  if (!ptr->is_err) {
+    plugin_option_list_u8_free(&ptr->val.ok);
+  } else {
+    aedile_maintenance_bucket_call_error_free(&ptr->val.err);
+  }
+}
+
+void aedile_maintenance_bucket_list_bucket_entry_free(aedile_maintenance_bucket_list_bucket_entry_t *ptr) {
+  size_t list_len = ptr->len;
+  if (list_len > 0) {
+    aedile_maintenance_bucket_bucket_entry_t *list_ptr = ptr->ptr;
+    for (size_t i = 0; i < list_len; i++) {
+      aedile_maintenance_bucket_bucket_entry_free(&list_ptr[i]);
+    }
+    free(list_ptr);
+  }
+}
+
+void aedile_maintenance_bucket_result_list_bucket_entry_call_error_free(aedile_maintenance_bucket_result_list_bucket_entry_call_error_t *ptr) {
+  if (!ptr->is_err) {
+    aedile_maintenance_bucket_list_bucket_entry_free(&ptr->val.ok);
+  } else {
+    aedile_maintenance_bucket_call_error_free(&ptr->val.err);
+  }
+}
+
+void aedile_maintenance_bucket_result_copied_call_error_free(aedile_maintenance_bucket_result_copied_call_error_t *ptr) {
+  if (!ptr->is_err) {
+  } else {
+    aedile_maintenance_bucket_call_error_free(&ptr->val.err);
+  }
+}
+
+void aedile_maintenance_http_call_error_free(aedile_maintenance_http_call_error_t *ptr) {
+  aedile_maintenance_types_call_error_free(ptr);
+}
+
+void aedile_maintenance_http_header_free(aedile_maintenance_http_header_t *ptr) {
+  plugin_string_free(&ptr->name);
+  plugin_string_free(&ptr->value);
+}
+
+void aedile_maintenance_http_list_header_free(aedile_maintenance_http_list_header_t *ptr) {
+  size_t list_len = ptr->len;
+  if (list_len > 0) {
+    aedile_maintenance_http_header_t *list_ptr = ptr->ptr;
+    for (size_t i = 0; i < list_len; i++) {
+      aedile_maintenance_http_header_free(&list_ptr[i]);
+    }
+    free(list_ptr);
+  }
+}
+
+void aedile_maintenance_http_request_free(aedile_maintenance_http_request_t *ptr) {
+  plugin_string_free(&ptr->method);
+  plugin_string_free(&ptr->url);
+  aedile_maintenance_http_list_header_free(&ptr->headers);
+  plugin_list_u8_free(&ptr->body);
+}
+
+void aedile_maintenance_http_response_free(aedile_maintenance_http_response_t *ptr) {
+  aedile_maintenance_http_list_header_free(&ptr->headers);
+  plugin_list_u8_free(&ptr->body);
+}
+
+void aedile_maintenance_http_result_response_call_error_free(aedile_maintenance_http_result_response_call_error_t *ptr) {
+  if (!ptr->is_err) {
+    aedile_maintenance_http_response_free(&ptr->val.ok);
+  } else {
+    aedile_maintenance_http_call_error_free(&ptr->val.err);
+  }
+}
+
+void aedile_maintenance_uploads_answer_free(aedile_maintenance_uploads_answer_t *ptr) {
+  aedile_maintenance_types_answer_free(ptr);
+}
+
+void aedile_maintenance_uploads_call_error_free(aedile_maintenance_uploads_call_error_t *ptr) {
+  aedile_maintenance_types_call_error_free(ptr);
+}
+
+void aedile_maintenance_uploads_upload_free(aedile_maintenance_uploads_upload_t *ptr) {
+  plugin_string_free(&ptr->key);
+  plugin_string_free(&ptr->id);
+  plugin_option_string_free(&ptr->retained);
+}
+
+void aedile_maintenance_uploads_list_upload_free(aedile_maintenance_uploads_list_upload_t *ptr) {
+  size_t list_len = ptr->len;
+  if (list_len > 0) {
+    aedile_maintenance_uploads_upload_t *list_ptr = ptr->ptr;
+    for (size_t i = 0; i < list_len; i++) {
+      aedile_maintenance_uploads_upload_free(&list_ptr[i]);
+    }
+    free(list_ptr);
+  }
+}
+
+void aedile_maintenance_uploads_upload_page_free(aedile_maintenance_uploads_upload_page_t *ptr) {
+  aedile_maintenance_uploads_list_upload_free(&ptr->items);
+  plugin_option_string_free(&ptr->next);
+}
+
+void aedile_maintenance_uploads_result_upload_page_call_error_free(aedile_maintenance_uploads_result_upload_page_call_error_t *ptr) {
+  if (!ptr->is_err) {
+    aedile_maintenance_uploads_upload_page_free(&ptr->val.ok);
+  } else {
+    aedile_maintenance_uploads_call_error_free(&ptr->val.err);
+  }
+}
+
+void aedile_maintenance_uploads_list_answer_free(aedile_maintenance_uploads_list_answer_t *ptr) {
+  size_t list_len = ptr->len;
+  if (list_len > 0) {
+    aedile_maintenance_uploads_answer_t *list_ptr = ptr->ptr;
+    for (size_t i = 0; i < list_len; i++) {
+      aedile_maintenance_uploads_answer_free(&list_ptr[i]);
+    }
+    free(list_ptr);
+  }
+}
+
+void aedile_maintenance_uploads_result_list_answer_call_error_free(aedile_maintenance_uploads_result_list_answer_call_error_t *ptr) {
+  if (!ptr->is_err) {
+    aedile_maintenance_uploads_list_answer_free(&ptr->val.ok);
+  } else {
+    aedile_maintenance_uploads_call_error_free(&ptr->val.err);
+  }
+}
+
+void aedile_maintenance_versions_answer_free(aedile_maintenance_versions_answer_t *ptr) {
+  aedile_maintenance_types_answer_free(ptr);
+}
+
+void aedile_maintenance_versions_call_error_free(aedile_maintenance_versions_call_error_t *ptr) {
+  aedile_maintenance_types_call_error_free(ptr);
+}
+
+void aedile_maintenance_versions_version_free(aedile_maintenance_versions_version_t *ptr) {
+  plugin_string_free(&ptr->key);
+  plugin_string_free(&ptr->id);
+  plugin_option_string_free(&ptr->retained);
+}
+
+void aedile_maintenance_versions_list_version_free(aedile_maintenance_versions_list_version_t *ptr) {
+  size_t list_len = ptr->len;
+  if (list_len > 0) {
+    aedile_maintenance_versions_version_t *list_ptr = ptr->ptr;
+    for (size_t i = 0; i < list_len; i++) {
+      aedile_maintenance_versions_version_free(&list_ptr[i]);
+    }
+    free(list_ptr);
+  }
+}
+
+void aedile_maintenance_versions_version_page_free(aedile_maintenance_versions_version_page_t *ptr) {
+  aedile_maintenance_versions_list_version_free(&ptr->items);
+  plugin_option_string_free(&ptr->next);
+}
+
+void aedile_maintenance_versions_result_version_page_call_error_free(aedile_maintenance_versions_result_version_page_call_error_t *ptr) {
+  if (!ptr->is_err) {
+    aedile_maintenance_versions_version_page_free(&ptr->val.ok);
+  } else {
+    aedile_maintenance_versions_call_error_free(&ptr->val.err);
+  }
+}
+
+void aedile_maintenance_versions_list_answer_free(aedile_maintenance_versions_list_answer_t *ptr) {
+  size_t list_len = ptr->len;
+  if (list_len > 0) {
+    aedile_maintenance_versions_answer_t *list_ptr = ptr->ptr;
+    for (size_t i = 0; i < list_len; i++) {
+      aedile_maintenance_versions_answer_free(&list_ptr[i]);
+    }
+    free(list_ptr);
+  }
+}
+
+void aedile_maintenance_versions_result_list_answer_call_error_free(aedile_maintenance_versions_result_list_answer_call_error_t *ptr) {
+  if (!ptr->is_err) {
+    aedile_maintenance_versions_list_answer_free(&ptr->val.ok);
+  } else {
+    aedile_maintenance_versions_call_error_free(&ptr->val.err);
   }
 }
 
@@ -1742,6 +2109,559 @@ void aedile_maintenance_metrics_count(plugin_string_t *name, uint64_t by) {
 
 void aedile_maintenance_metrics_gauge(plugin_string_t *name, double value) {
   __wasm_import_aedile_maintenance_metrics_gauge((uint8_t *) (*name).ptr, (*name).len, value);
+}
+
+void aedile_maintenance_labeled_metrics_count(plugin_string_t *name, aedile_maintenance_labeled_metrics_list_label_t *labels, uint64_t by) {
+  __wasm_import_aedile_maintenance_labeled_metrics_count((uint8_t *) (*name).ptr, (*name).len, (uint8_t *) (*labels).ptr, (*labels).len, (int64_t) (by));
+}
+
+void aedile_maintenance_labeled_metrics_gauge(plugin_string_t *name, aedile_maintenance_labeled_metrics_list_label_t *labels, double value) {
+  __wasm_import_aedile_maintenance_labeled_metrics_gauge((uint8_t *) (*name).ptr, (*name).len, (uint8_t *) (*labels).ptr, (*labels).len, value);
+}
+
+bool aedile_maintenance_streams_usage(aedile_maintenance_streams_stream_id_t *maybe_after, uint32_t limit, aedile_maintenance_streams_list_stream_usage_t *ret, aedile_maintenance_streams_call_error_t *err) {
+  __attribute__((__aligned__(sizeof(void*))))
+  uint8_t ret_area[(4*sizeof(void*))];
+  aedile_maintenance_streams_option_stream_id_t after;
+  after.is_some = maybe_after != NULL;if (maybe_after) {
+    after.val = *maybe_after;
+  }
+  int32_t option;
+  int64_t option1;
+  if ((after).is_some) {
+    const aedile_maintenance_streams_stream_id_t *payload0 = &(after).val;
+    option = 1;
+    option1 = (int64_t) (*payload0);
+  } else {
+    option = 0;
+    option1 = 0;
+  }
+  uint8_t *ptr = (uint8_t *) &ret_area;
+  __wasm_import_aedile_maintenance_streams_usage(option, option1, (int32_t) (limit), ptr);
+  aedile_maintenance_streams_result_list_stream_usage_call_error_t result;
+  switch ((int32_t) *((uint8_t*) (ptr + 0))) {
+    case 0: {
+      result.is_err = false;
+      result.val.ok = (aedile_maintenance_streams_list_stream_usage_t) { (aedile_maintenance_streams_stream_usage_t*)(*((uint8_t **) (ptr + sizeof(void*)))), (*((size_t*) (ptr + (2*sizeof(void*))))) };
+      break;
+    }
+    case 1: {
+      result.is_err = true;
+      result.val.err = (aedile_maintenance_types_call_error_t) {
+        (aedile_maintenance_types_error_kind_t) (int32_t) *((uint8_t*) (ptr + sizeof(void*))),
+        (plugin_string_t) (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (2*sizeof(void*))))), (*((size_t*) (ptr + (3*sizeof(void*))))) },
+      };
+      break;
+    }
+  }
+  if (!result.is_err) {
+    *ret = result.val.ok;
+    return 1;
+  } else {
+    *err = result.val.err;
+    return 0;
+  }
+}
+
+bool aedile_maintenance_streams_extents(aedile_maintenance_streams_stream_id_t id, aedile_maintenance_streams_object_id_t *maybe_after, uint32_t limit, aedile_maintenance_streams_list_extent_t *ret, aedile_maintenance_streams_call_error_t *err) {
+  __attribute__((__aligned__(sizeof(void*))))
+  uint8_t ret_area[(4*sizeof(void*))];
+  aedile_maintenance_streams_option_object_id_t after;
+  after.is_some = maybe_after != NULL;if (maybe_after) {
+    after.val = *maybe_after;
+  }
+  int32_t option;
+  int64_t option1;
+  if ((after).is_some) {
+    const aedile_maintenance_streams_object_id_t *payload0 = &(after).val;
+    option = 1;
+    option1 = (int64_t) (*payload0);
+  } else {
+    option = 0;
+    option1 = 0;
+  }
+  uint8_t *ptr = (uint8_t *) &ret_area;
+  __wasm_import_aedile_maintenance_streams_extents((int64_t) (id), option, option1, (int32_t) (limit), ptr);
+  aedile_maintenance_streams_result_list_extent_call_error_t result;
+  switch ((int32_t) *((uint8_t*) (ptr + 0))) {
+    case 0: {
+      result.is_err = false;
+      result.val.ok = (aedile_maintenance_streams_list_extent_t) { (aedile_maintenance_streams_extent_t*)(*((uint8_t **) (ptr + sizeof(void*)))), (*((size_t*) (ptr + (2*sizeof(void*))))) };
+      break;
+    }
+    case 1: {
+      result.is_err = true;
+      result.val.err = (aedile_maintenance_types_call_error_t) {
+        (aedile_maintenance_types_error_kind_t) (int32_t) *((uint8_t*) (ptr + sizeof(void*))),
+        (plugin_string_t) (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (2*sizeof(void*))))), (*((size_t*) (ptr + (3*sizeof(void*))))) },
+      };
+      break;
+    }
+  }
+  if (!result.is_err) {
+    *ret = result.val.ok;
+    return 1;
+  } else {
+    *err = result.val.err;
+    return 0;
+  }
+}
+
+bool aedile_maintenance_streams_delete(plugin_list_string_t *names, aedile_maintenance_streams_list_answer_t *ret, aedile_maintenance_streams_call_error_t *err) {
+  __attribute__((__aligned__(sizeof(void*))))
+  uint8_t ret_area[(4*sizeof(void*))];
+  uint8_t *ptr = (uint8_t *) &ret_area;
+  __wasm_import_aedile_maintenance_streams_delete((uint8_t *) (*names).ptr, (*names).len, ptr);
+  aedile_maintenance_streams_result_list_answer_call_error_t result;
+  switch ((int32_t) *((uint8_t*) (ptr + 0))) {
+    case 0: {
+      result.is_err = false;
+      result.val.ok = (aedile_maintenance_streams_list_answer_t) { (aedile_maintenance_streams_answer_t*)(*((uint8_t **) (ptr + sizeof(void*)))), (*((size_t*) (ptr + (2*sizeof(void*))))) };
+      break;
+    }
+    case 1: {
+      result.is_err = true;
+      result.val.err = (aedile_maintenance_types_call_error_t) {
+        (aedile_maintenance_types_error_kind_t) (int32_t) *((uint8_t*) (ptr + sizeof(void*))),
+        (plugin_string_t) (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (2*sizeof(void*))))), (*((size_t*) (ptr + (3*sizeof(void*))))) },
+      };
+      break;
+    }
+  }
+  if (!result.is_err) {
+    *ret = result.val.ok;
+    return 1;
+  } else {
+    *err = result.val.err;
+    return 0;
+  }
+}
+
+bool aedile_maintenance_bucket_put(plugin_string_t *key, plugin_list_u8_t *contents, aedile_maintenance_bucket_call_error_t *err) {
+  __attribute__((__aligned__(sizeof(void*))))
+  uint8_t ret_area[(4*sizeof(void*))];
+  uint8_t *ptr = (uint8_t *) &ret_area;
+  __wasm_import_aedile_maintenance_bucket_put((uint8_t *) (*key).ptr, (*key).len, (uint8_t *) (*contents).ptr, (*contents).len, ptr);
+  aedile_maintenance_bucket_result_void_call_error_t result;
+  switch ((int32_t) *((uint8_t*) (ptr + 0))) {
+    case 0: {
+      result.is_err = false;
+      break;
+    }
+    case 1: {
+      result.is_err = true;
+      result.val.err = (aedile_maintenance_types_call_error_t) {
+        (aedile_maintenance_types_error_kind_t) (int32_t) *((uint8_t*) (ptr + sizeof(void*))),
+        (plugin_string_t) (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (2*sizeof(void*))))), (*((size_t*) (ptr + (3*sizeof(void*))))) },
+      };
+      break;
+    }
+  }
+  if (!result.is_err) {
+    return 1;
+  } else {
+    *err = result.val.err;
+    return 0;
+  }
+}
+
+bool aedile_maintenance_bucket_get(plugin_string_t *key, uint64_t offset, uint32_t length, plugin_option_list_u8_t *ret, aedile_maintenance_bucket_call_error_t *err) {
+  __attribute__((__aligned__(sizeof(void*))))
+  uint8_t ret_area[(4*sizeof(void*))];
+  uint8_t *ptr = (uint8_t *) &ret_area;
+  __wasm_import_aedile_maintenance_bucket_get((uint8_t *) (*key).ptr, (*key).len, (int64_t) (offset), (int32_t) (length), ptr);
+  aedile_maintenance_bucket_result_option_list_u8_call_error_t result;
+  switch ((int32_t) *((uint8_t*) (ptr + 0))) {
+    case 0: {
+      result.is_err = false;
+      plugin_option_list_u8_t option;
+      switch ((int32_t) *((uint8_t*) (ptr + sizeof(void*)))) {
+        case 0: {
+          option.is_some = false;
+          break;
+        }
+        case 1: {
+          option.is_some = true;
+          option.val = (plugin_list_u8_t) { (uint8_t*)(*((uint8_t **) (ptr + (2*sizeof(void*))))), (*((size_t*) (ptr + (3*sizeof(void*))))) };
+          break;
+        }
+      }
+
+      result.val.ok = option;
+      break;
+    }
+    case 1: {
+      result.is_err = true;
+      result.val.err = (aedile_maintenance_types_call_error_t) {
+        (aedile_maintenance_types_error_kind_t) (int32_t) *((uint8_t*) (ptr + sizeof(void*))),
+        (plugin_string_t) (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (2*sizeof(void*))))), (*((size_t*) (ptr + (3*sizeof(void*))))) },
+      };
+      break;
+    }
+  }
+  if (!result.is_err) {
+    *ret = result.val.ok;
+    return 1;
+  } else {
+    *err = result.val.err;
+    return 0;
+  }
+}
+
+bool aedile_maintenance_bucket_entries(plugin_string_t *prefix, plugin_string_t *maybe_after, uint32_t limit, aedile_maintenance_bucket_list_bucket_entry_t *ret, aedile_maintenance_bucket_call_error_t *err) {
+  __attribute__((__aligned__(sizeof(void*))))
+  uint8_t ret_area[(4*sizeof(void*))];
+  plugin_option_string_t after;
+  after.is_some = maybe_after != NULL;if (maybe_after) {
+    after.val = *maybe_after;
+  }
+  int32_t option;
+  uint8_t * option1;
+  size_t option2;
+  if ((after).is_some) {
+    const plugin_string_t *payload0 = &(after).val;
+    option = 1;
+    option1 = (uint8_t *) (*payload0).ptr;
+    option2 = (*payload0).len;
+  } else {
+    option = 0;
+    option1 = 0;
+    option2 = 0;
+  }
+  uint8_t *ptr = (uint8_t *) &ret_area;
+  __wasm_import_aedile_maintenance_bucket_entries((uint8_t *) (*prefix).ptr, (*prefix).len, option, option1, option2, (int32_t) (limit), ptr);
+  aedile_maintenance_bucket_result_list_bucket_entry_call_error_t result;
+  switch ((int32_t) *((uint8_t*) (ptr + 0))) {
+    case 0: {
+      result.is_err = false;
+      result.val.ok = (aedile_maintenance_bucket_list_bucket_entry_t) { (aedile_maintenance_bucket_bucket_entry_t*)(*((uint8_t **) (ptr + sizeof(void*)))), (*((size_t*) (ptr + (2*sizeof(void*))))) };
+      break;
+    }
+    case 1: {
+      result.is_err = true;
+      result.val.err = (aedile_maintenance_types_call_error_t) {
+        (aedile_maintenance_types_error_kind_t) (int32_t) *((uint8_t*) (ptr + sizeof(void*))),
+        (plugin_string_t) (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (2*sizeof(void*))))), (*((size_t*) (ptr + (3*sizeof(void*))))) },
+      };
+      break;
+    }
+  }
+  if (!result.is_err) {
+    *ret = result.val.ok;
+    return 1;
+  } else {
+    *err = result.val.err;
+    return 0;
+  }
+}
+
+bool aedile_maintenance_bucket_delete(plugin_string_t *key, aedile_maintenance_bucket_call_error_t *err) {
+  __attribute__((__aligned__(sizeof(void*))))
+  uint8_t ret_area[(4*sizeof(void*))];
+  uint8_t *ptr = (uint8_t *) &ret_area;
+  __wasm_import_aedile_maintenance_bucket_delete((uint8_t *) (*key).ptr, (*key).len, ptr);
+  aedile_maintenance_bucket_result_void_call_error_t result;
+  switch ((int32_t) *((uint8_t*) (ptr + 0))) {
+    case 0: {
+      result.is_err = false;
+      break;
+    }
+    case 1: {
+      result.is_err = true;
+      result.val.err = (aedile_maintenance_types_call_error_t) {
+        (aedile_maintenance_types_error_kind_t) (int32_t) *((uint8_t*) (ptr + sizeof(void*))),
+        (plugin_string_t) (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (2*sizeof(void*))))), (*((size_t*) (ptr + (3*sizeof(void*))))) },
+      };
+      break;
+    }
+  }
+  if (!result.is_err) {
+    return 1;
+  } else {
+    *err = result.val.err;
+    return 0;
+  }
+}
+
+bool aedile_maintenance_bucket_copy(plugin_string_t *source, plugin_string_t *target, aedile_maintenance_bucket_call_error_t *err) {
+  __attribute__((__aligned__(sizeof(void*))))
+  uint8_t ret_area[(4*sizeof(void*))];
+  uint8_t *ptr = (uint8_t *) &ret_area;
+  __wasm_import_aedile_maintenance_bucket_copy((uint8_t *) (*source).ptr, (*source).len, (uint8_t *) (*target).ptr, (*target).len, ptr);
+  aedile_maintenance_bucket_result_void_call_error_t result;
+  switch ((int32_t) *((uint8_t*) (ptr + 0))) {
+    case 0: {
+      result.is_err = false;
+      break;
+    }
+    case 1: {
+      result.is_err = true;
+      result.val.err = (aedile_maintenance_types_call_error_t) {
+        (aedile_maintenance_types_error_kind_t) (int32_t) *((uint8_t*) (ptr + sizeof(void*))),
+        (plugin_string_t) (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (2*sizeof(void*))))), (*((size_t*) (ptr + (3*sizeof(void*))))) },
+      };
+      break;
+    }
+  }
+  if (!result.is_err) {
+    return 1;
+  } else {
+    *err = result.val.err;
+    return 0;
+  }
+}
+
+bool aedile_maintenance_bucket_copy_object(aedile_maintenance_bucket_object_id_t id, plugin_string_t *folder, aedile_maintenance_bucket_copied_t *ret, aedile_maintenance_bucket_call_error_t *err) {
+  __attribute__((__aligned__(8)))
+  uint8_t ret_area[(16+2*sizeof(void*))];
+  uint8_t *ptr = (uint8_t *) &ret_area;
+  __wasm_import_aedile_maintenance_bucket_copy_object((int64_t) (id), (uint8_t *) (*folder).ptr, (*folder).len, ptr);
+  aedile_maintenance_bucket_result_copied_call_error_t result;
+  switch ((int32_t) *((uint8_t*) (ptr + 0))) {
+    case 0: {
+      result.is_err = false;
+      result.val.ok = (aedile_maintenance_bucket_copied_t) {
+        (uint64_t) (uint64_t) (*((int64_t*) (ptr + 8))),
+        (uint64_t) (uint64_t) (*((int64_t*) (ptr + 16))),
+      };
+      break;
+    }
+    case 1: {
+      result.is_err = true;
+      result.val.err = (aedile_maintenance_types_call_error_t) {
+        (aedile_maintenance_types_error_kind_t) (int32_t) *((uint8_t*) (ptr + 8)),
+        (plugin_string_t) (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (8+1*sizeof(void*))))), (*((size_t*) (ptr + (8+2*sizeof(void*))))) },
+      };
+      break;
+    }
+  }
+  if (!result.is_err) {
+    *ret = result.val.ok;
+    return 1;
+  } else {
+    *err = result.val.err;
+    return 0;
+  }
+}
+
+bool aedile_maintenance_http_send(aedile_maintenance_http_request_t *request, aedile_maintenance_http_response_t *ret, aedile_maintenance_http_call_error_t *err) {
+  __attribute__((__aligned__(sizeof(void*))))
+  uint8_t ret_area[(6*sizeof(void*))];
+  uint8_t *ptr = (uint8_t *) &ret_area;
+  __wasm_import_aedile_maintenance_http_send((uint8_t *) ((*request).method).ptr, ((*request).method).len, (uint8_t *) ((*request).url).ptr, ((*request).url).len, (uint8_t *) ((*request).headers).ptr, ((*request).headers).len, (uint8_t *) ((*request).body).ptr, ((*request).body).len, (int32_t) ((*request).timeout_ms), ptr);
+  aedile_maintenance_http_result_response_call_error_t result;
+  switch ((int32_t) *((uint8_t*) (ptr + 0))) {
+    case 0: {
+      result.is_err = false;
+      result.val.ok = (aedile_maintenance_http_response_t) {
+        (uint16_t) (uint16_t) ((int32_t) *((uint16_t*) (ptr + sizeof(void*)))),
+        (aedile_maintenance_http_list_header_t) (aedile_maintenance_http_list_header_t) { (aedile_maintenance_http_header_t*)(*((uint8_t **) (ptr + (2*sizeof(void*))))), (*((size_t*) (ptr + (3*sizeof(void*))))) },
+        (plugin_list_u8_t) (plugin_list_u8_t) { (uint8_t*)(*((uint8_t **) (ptr + (4*sizeof(void*))))), (*((size_t*) (ptr + (5*sizeof(void*))))) },
+      };
+      break;
+    }
+    case 1: {
+      result.is_err = true;
+      result.val.err = (aedile_maintenance_types_call_error_t) {
+        (aedile_maintenance_types_error_kind_t) (int32_t) *((uint8_t*) (ptr + sizeof(void*))),
+        (plugin_string_t) (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (2*sizeof(void*))))), (*((size_t*) (ptr + (3*sizeof(void*))))) },
+      };
+      break;
+    }
+  }
+  if (!result.is_err) {
+    *ret = result.val.ok;
+    return 1;
+  } else {
+    *err = result.val.err;
+    return 0;
+  }
+}
+
+bool aedile_maintenance_uploads_scan(plugin_string_t *maybe_cursor, uint32_t limit, aedile_maintenance_uploads_upload_page_t *ret, aedile_maintenance_uploads_call_error_t *err) {
+  __attribute__((__aligned__(sizeof(void*))))
+  uint8_t ret_area[(6*sizeof(void*))];
+  plugin_option_string_t cursor;
+  cursor.is_some = maybe_cursor != NULL;if (maybe_cursor) {
+    cursor.val = *maybe_cursor;
+  }
+  int32_t option;
+  uint8_t * option1;
+  size_t option2;
+  if ((cursor).is_some) {
+    const plugin_string_t *payload0 = &(cursor).val;
+    option = 1;
+    option1 = (uint8_t *) (*payload0).ptr;
+    option2 = (*payload0).len;
+  } else {
+    option = 0;
+    option1 = 0;
+    option2 = 0;
+  }
+  uint8_t *ptr = (uint8_t *) &ret_area;
+  __wasm_import_aedile_maintenance_uploads_scan(option, option1, option2, (int32_t) (limit), ptr);
+  aedile_maintenance_uploads_result_upload_page_call_error_t result;
+  switch ((int32_t) *((uint8_t*) (ptr + 0))) {
+    case 0: {
+      result.is_err = false;
+      plugin_option_string_t option4;
+      switch ((int32_t) *((uint8_t*) (ptr + (3*sizeof(void*))))) {
+        case 0: {
+          option4.is_some = false;
+          break;
+        }
+        case 1: {
+          option4.is_some = true;
+          option4.val = (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (4*sizeof(void*))))), (*((size_t*) (ptr + (5*sizeof(void*))))) };
+          break;
+        }
+      }
+
+      result.val.ok = (aedile_maintenance_uploads_upload_page_t) {
+        (aedile_maintenance_uploads_list_upload_t) (aedile_maintenance_uploads_list_upload_t) { (aedile_maintenance_uploads_upload_t*)(*((uint8_t **) (ptr + sizeof(void*)))), (*((size_t*) (ptr + (2*sizeof(void*))))) },
+        (plugin_option_string_t) option4,
+      };
+      break;
+    }
+    case 1: {
+      result.is_err = true;
+      result.val.err = (aedile_maintenance_types_call_error_t) {
+        (aedile_maintenance_types_error_kind_t) (int32_t) *((uint8_t*) (ptr + sizeof(void*))),
+        (plugin_string_t) (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (2*sizeof(void*))))), (*((size_t*) (ptr + (3*sizeof(void*))))) },
+      };
+      break;
+    }
+  }
+  if (!result.is_err) {
+    *ret = result.val.ok;
+    return 1;
+  } else {
+    *err = result.val.err;
+    return 0;
+  }
+}
+
+bool aedile_maintenance_uploads_abort(aedile_maintenance_uploads_list_upload_t *items, aedile_maintenance_uploads_list_answer_t *ret, aedile_maintenance_uploads_call_error_t *err) {
+  __attribute__((__aligned__(sizeof(void*))))
+  uint8_t ret_area[(4*sizeof(void*))];
+  uint8_t *ptr = (uint8_t *) &ret_area;
+  __wasm_import_aedile_maintenance_uploads_abort((uint8_t *) (*items).ptr, (*items).len, ptr);
+  aedile_maintenance_uploads_result_list_answer_call_error_t result;
+  switch ((int32_t) *((uint8_t*) (ptr + 0))) {
+    case 0: {
+      result.is_err = false;
+      result.val.ok = (aedile_maintenance_uploads_list_answer_t) { (aedile_maintenance_uploads_answer_t*)(*((uint8_t **) (ptr + sizeof(void*)))), (*((size_t*) (ptr + (2*sizeof(void*))))) };
+      break;
+    }
+    case 1: {
+      result.is_err = true;
+      result.val.err = (aedile_maintenance_types_call_error_t) {
+        (aedile_maintenance_types_error_kind_t) (int32_t) *((uint8_t*) (ptr + sizeof(void*))),
+        (plugin_string_t) (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (2*sizeof(void*))))), (*((size_t*) (ptr + (3*sizeof(void*))))) },
+      };
+      break;
+    }
+  }
+  if (!result.is_err) {
+    *ret = result.val.ok;
+    return 1;
+  } else {
+    *err = result.val.err;
+    return 0;
+  }
+}
+
+bool aedile_maintenance_versions_scan(plugin_string_t *maybe_cursor, uint32_t limit, aedile_maintenance_versions_version_page_t *ret, aedile_maintenance_versions_call_error_t *err) {
+  __attribute__((__aligned__(sizeof(void*))))
+  uint8_t ret_area[(6*sizeof(void*))];
+  plugin_option_string_t cursor;
+  cursor.is_some = maybe_cursor != NULL;if (maybe_cursor) {
+    cursor.val = *maybe_cursor;
+  }
+  int32_t option;
+  uint8_t * option1;
+  size_t option2;
+  if ((cursor).is_some) {
+    const plugin_string_t *payload0 = &(cursor).val;
+    option = 1;
+    option1 = (uint8_t *) (*payload0).ptr;
+    option2 = (*payload0).len;
+  } else {
+    option = 0;
+    option1 = 0;
+    option2 = 0;
+  }
+  uint8_t *ptr = (uint8_t *) &ret_area;
+  __wasm_import_aedile_maintenance_versions_scan(option, option1, option2, (int32_t) (limit), ptr);
+  aedile_maintenance_versions_result_version_page_call_error_t result;
+  switch ((int32_t) *((uint8_t*) (ptr + 0))) {
+    case 0: {
+      result.is_err = false;
+      plugin_option_string_t option4;
+      switch ((int32_t) *((uint8_t*) (ptr + (3*sizeof(void*))))) {
+        case 0: {
+          option4.is_some = false;
+          break;
+        }
+        case 1: {
+          option4.is_some = true;
+          option4.val = (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (4*sizeof(void*))))), (*((size_t*) (ptr + (5*sizeof(void*))))) };
+          break;
+        }
+      }
+
+      result.val.ok = (aedile_maintenance_versions_version_page_t) {
+        (aedile_maintenance_versions_list_version_t) (aedile_maintenance_versions_list_version_t) { (aedile_maintenance_versions_version_t*)(*((uint8_t **) (ptr + sizeof(void*)))), (*((size_t*) (ptr + (2*sizeof(void*))))) },
+        (plugin_option_string_t) option4,
+      };
+      break;
+    }
+    case 1: {
+      result.is_err = true;
+      result.val.err = (aedile_maintenance_types_call_error_t) {
+        (aedile_maintenance_types_error_kind_t) (int32_t) *((uint8_t*) (ptr + sizeof(void*))),
+        (plugin_string_t) (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (2*sizeof(void*))))), (*((size_t*) (ptr + (3*sizeof(void*))))) },
+      };
+      break;
+    }
+  }
+  if (!result.is_err) {
+    *ret = result.val.ok;
+    return 1;
+  } else {
+    *err = result.val.err;
+    return 0;
+  }
+}
+
+bool aedile_maintenance_versions_purge(aedile_maintenance_versions_list_version_t *items, aedile_maintenance_versions_list_answer_t *ret, aedile_maintenance_versions_call_error_t *err) {
+  __attribute__((__aligned__(sizeof(void*))))
+  uint8_t ret_area[(4*sizeof(void*))];
+  uint8_t *ptr = (uint8_t *) &ret_area;
+  __wasm_import_aedile_maintenance_versions_purge((uint8_t *) (*items).ptr, (*items).len, ptr);
+  aedile_maintenance_versions_result_list_answer_call_error_t result;
+  switch ((int32_t) *((uint8_t*) (ptr + 0))) {
+    case 0: {
+      result.is_err = false;
+      result.val.ok = (aedile_maintenance_versions_list_answer_t) { (aedile_maintenance_versions_answer_t*)(*((uint8_t **) (ptr + sizeof(void*)))), (*((size_t*) (ptr + (2*sizeof(void*))))) };
+      break;
+    }
+    case 1: {
+      result.is_err = true;
+      result.val.err = (aedile_maintenance_types_call_error_t) {
+        (aedile_maintenance_types_error_kind_t) (int32_t) *((uint8_t*) (ptr + sizeof(void*))),
+        (plugin_string_t) (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (2*sizeof(void*))))), (*((size_t*) (ptr + (3*sizeof(void*))))) },
+      };
+      break;
+    }
+  }
+  if (!result.is_err) {
+    *ret = result.val.ok;
+    return 1;
+  } else {
+    *err = result.val.err;
+    return 0;
+  }
 }
 
 __attribute__((__export_name__("aedile:maintenance/maintenance@0.1.0#validate-config")))

@@ -14,13 +14,13 @@ typedef struct plugin_string_t {
   size_t len;
 } plugin_string_t;
 
-// Number of an object in the catalog. Never reused by a correct node.
+// Identifies an object in the catalog. A correct node never reuses an id.
 typedef uint64_t aedile_maintenance_types_object_id_t;
 
-// Number of a stream.
+// Identifies a stream.
 typedef uint64_t aedile_maintenance_types_stream_id_t;
 
-// Number of a node. Negative numbers are valid.
+// Identifies a node. Negative ids are valid.
 typedef int32_t aedile_maintenance_types_node_id_t;
 
 // Index of a row of the metadata log. The first row has index 1.
@@ -29,17 +29,17 @@ typedef uint64_t aedile_maintenance_types_log_index_t;
 // Milliseconds since the Unix epoch.
 typedef int64_t aedile_maintenance_types_timestamp_ms_t;
 
-// What is to happen to the bytes of a destroyed object.
+// How to handle the data of a destroyed object.
 typedef uint8_t aedile_maintenance_types_operation_t;
 
-// The object's bytes go.
+// Delete the object from storage.
 #define AEDILE_MAINTENANCE_TYPES_OPERATION_DELETE 0
-// The catalog forgets the object, its bytes stay: a composite reads them.
+// Keep the object in storage, because a composite links it.
 #define AEDILE_MAINTENANCE_TYPES_OPERATION_KEEP_DATA 1
-// The object is a composite: the objects it links go, then its own bytes.
+// The object is a composite: delete the objects it links, then the composite.
 #define AEDILE_MAINTENANCE_TYPES_OPERATION_DEEP_DELETE 2
 
-// What became of one proposed command, or of one item of it.
+// The result of a proposed command, or of one item in it.
 typedef struct aedile_maintenance_types_answer_t {
   uint8_t tag;
   union {
@@ -47,18 +47,19 @@ typedef struct aedile_maintenance_types_answer_t {
   } val;
 } aedile_maintenance_types_answer_t;
 
-// It changed the state.
+// The command changed the state.
 #define AEDILE_MAINTENANCE_TYPES_ANSWER_APPLIED 0
-// It was applied and changed nothing: somebody else did it before.
+// The command had no effect, because the change had already been made.
 #define AEDILE_MAINTENANCE_TYPES_ANSWER_REDUNDANT 1
-// The host or the log refused it; the text says which rule.
+// The host or the log rejected the command, for the given reason.
 #define AEDILE_MAINTENANCE_TYPES_ANSWER_REJECTED 2
-// The reply was lost and a snapshot covers the place where it would
-// stand. An author does nothing: the next tick sees the state.
+// The result is unknown: the reply was lost, and a snapshot has replaced that part
+// of the log. No action is needed, because the next tick reads the resulting
+// state.
 #define AEDILE_MAINTENANCE_TYPES_ANSWER_UNKNOWN 3
 
-// A failure of a host function that the plugin may handle. A lost lease
-// or an exceeded limit is not one of these: it ends the tick.
+// A host function error that the plugin may handle. Losing the lease or exceeding a
+// limit aborts the tick instead.
 typedef struct aedile_maintenance_types_host_error_t {
   uint8_t tag;
   union {
@@ -67,25 +68,61 @@ typedef struct aedile_maintenance_types_host_error_t {
   } val;
 } aedile_maintenance_types_host_error_t;
 
-// An argument is out of its range; the text says which and the range.
+// An argument is out of range. The message names it and the valid range.
 #define AEDILE_MAINTENANCE_TYPES_HOST_ERROR_INVALID_ARGUMENT 0
-// The host cannot serve the call now; the next tick may succeed.
+// The host is temporarily unable to serve the call; the next tick may succeed.
 #define AEDILE_MAINTENANCE_TYPES_HOST_ERROR_UNAVAILABLE 1
+
+// The cause of a `call-error`.
+typedef uint8_t aedile_maintenance_types_error_kind_t;
+
+// An argument is malformed or out of range.
+#define AEDILE_MAINTENANCE_TYPES_ERROR_KIND_INVALID_ARGUMENT 0
+// A dependency failed; a later tick may succeed. The call may have taken effect.
+#define AEDILE_MAINTENANCE_TYPES_ERROR_KIND_UNAVAILABLE 1
+// No complete response arrived in time. The call may have taken effect.
+#define AEDILE_MAINTENANCE_TYPES_ERROR_KIND_TIMEOUT 2
+// The store, PicoMQ or a safety check refused the request.
+#define AEDILE_MAINTENANCE_TYPES_ERROR_KIND_DENIED 3
+// The request exceeds a limit of the host.
+#define AEDILE_MAINTENANCE_TYPES_ERROR_KIND_LIMIT_EXCEEDED 4
+// The source of a copy does not exist.
+#define AEDILE_MAINTENANCE_TYPES_ERROR_KIND_NOT_FOUND 5
+// The node lacks a setting that the function needs.
+#define AEDILE_MAINTENANCE_TYPES_ERROR_KIND_NOT_CONFIGURED 6
+// The host or the store does not support the function.
+#define AEDILE_MAINTENANCE_TYPES_ERROR_KIND_UNSUPPORTED 7
+// The URL, or the target of a redirect, has an origin that the operator has not listed.
+#define AEDILE_MAINTENANCE_TYPES_ERROR_KIND_UNLISTED_ORIGIN 8
+// The response is larger than a host call may carry.
+#define AEDILE_MAINTENANCE_TYPES_ERROR_KIND_RESPONSE_TOO_LARGE 9
+// The key does not name a location below the plugin's prefix.
+#define AEDILE_MAINTENANCE_TYPES_ERROR_KIND_KEY_OUTSIDE_PREFIX 10
+// The bucket does not have versioning enabled.
+#define AEDILE_MAINTENANCE_TYPES_ERROR_KIND_VERSIONING_OFF 11
+
+// An error of the `streams`, `bucket`, `http`, `uploads` and `versions` interfaces.
+typedef struct aedile_maintenance_types_call_error_t {
+  // The cause.
+  aedile_maintenance_types_error_kind_t   kind;
+  // A description for the operator.
+  plugin_string_t   message;
+} aedile_maintenance_types_call_error_t;
 
 typedef aedile_maintenance_types_timestamp_ms_t aedile_maintenance_job_timestamp_ms_t;
 
 typedef aedile_maintenance_types_node_id_t aedile_maintenance_job_node_id_t;
 
-// How much a line matters.
+// The severity of a log line.
 typedef uint8_t aedile_maintenance_logging_level_t;
 
-// Of use to the plugin's author.
+// Diagnostic detail for the plugin's author.
 #define AEDILE_MAINTENANCE_LOGGING_LEVEL_DEBUG 0
-// Of use to an operator who is looking.
+// Normal activity.
 #define AEDILE_MAINTENANCE_LOGGING_LEVEL_INFO 1
-// An operator should look at it in time.
+// A problem that an operator should investigate.
 #define AEDILE_MAINTENANCE_LOGGING_LEVEL_WARN 2
-// An operator should look at it now.
+// A problem that needs immediate attention.
 #define AEDILE_MAINTENANCE_LOGGING_LEVEL_ERROR 3
 
 typedef aedile_maintenance_types_object_id_t aedile_maintenance_state_object_id_t;
@@ -100,21 +137,21 @@ typedef aedile_maintenance_types_timestamp_ms_t aedile_maintenance_state_timesta
 
 typedef aedile_maintenance_types_operation_t aedile_maintenance_state_operation_t;
 
-// A reservation: an object id given out for an upload.
+// An object id reserved for an upload.
 typedef struct aedile_maintenance_state_reservation_t {
   // The reserved id.
   aedile_maintenance_state_object_id_t   id;
-  // When it lapses.
+  // When the reservation expires.
   aedile_maintenance_state_timestamp_ms_t   deadline;
 } aedile_maintenance_state_reservation_t;
 
 // An entry of the destroyed queue.
 typedef struct aedile_maintenance_state_mark_t {
-  // Place in the queue; the key of its pages.
+  // Position in the queue, used as the pagination cursor.
   uint64_t   seq;
   // The destroyed object.
   aedile_maintenance_state_object_id_t   id;
-  // What is to happen to its bytes.
+  // How to handle the object's data.
   aedile_maintenance_state_operation_t   operation;
 } aedile_maintenance_state_mark_t;
 
@@ -132,7 +169,7 @@ typedef struct aedile_maintenance_state_object_t {
   aedile_maintenance_state_object_id_t   id;
   // Whether it belongs to one stream or to several.
   aedile_maintenance_state_object_kind_t   kind;
-  // Size in bytes as committed; for a composite, of what it links.
+  // Committed size in bytes. For a composite, the size of the linked data.
   uint64_t   size;
   // Whether it holds no data of its own but links other objects.
   bool   composite;
@@ -148,7 +185,7 @@ typedef struct aedile_maintenance_state_stream_object_t {
   aedile_maintenance_state_object_id_t   id;
   // First offset.
   uint64_t   start_offset;
-  // Offset after the last.
+  // End offset, exclusive.
   uint64_t   end_offset;
   // Size in bytes as committed.
   uint64_t   size;
@@ -156,7 +193,7 @@ typedef struct aedile_maintenance_state_stream_object_t {
   aedile_maintenance_state_timestamp_ms_t   committed;
 } aedile_maintenance_state_stream_object_t;
 
-// Where a page of stream objects goes on.
+// A pagination cursor for `stream-objects`.
 typedef struct aedile_maintenance_state_stream_cursor_t {
   // First offset of the last object seen.
   uint64_t   start_offset;
@@ -170,9 +207,9 @@ typedef struct aedile_maintenance_state_stream_t {
   aedile_maintenance_state_stream_id_t   id;
   // Its epoch; -1 if it was never opened.
   int64_t   epoch;
-  // First offset that is still there.
+  // First readable offset.
   uint64_t   start_offset;
-  // Offset after the last.
+  // End offset, exclusive.
   uint64_t   end_offset;
   // Whether a node has it open.
   bool   opened;
@@ -184,11 +221,11 @@ typedef struct aedile_maintenance_state_stream_t {
 typedef struct aedile_maintenance_state_node_t {
   // Its id.
   aedile_maintenance_state_node_id_t   id;
-  // Its epoch: when it started, in milliseconds, unless it was set.
+  // Its epoch. Defaults to the node's start time in milliseconds.
   int64_t   epoch;
-  // Its address for clients; empty if it gave none.
+  // Its address for clients; empty if none was registered.
   plugin_string_t   http_address;
-  // How many streams it wants, relative to other nodes.
+  // Its weight in stream placement, relative to other nodes.
   uint32_t   slots;
 } aedile_maintenance_state_node_t;
 
@@ -205,7 +242,7 @@ typedef struct aedile_maintenance_state_kv_entry_t {
   plugin_list_u8_t   value;
 } aedile_maintenance_state_kv_entry_t;
 
-// Sizes of the state.
+// Entry counts of the state.
 typedef struct aedile_maintenance_state_counts_t {
   // Streams.
   uint64_t   streams;
@@ -213,7 +250,7 @@ typedef struct aedile_maintenance_state_counts_t {
   uint64_t   nodes;
   // Objects of both kinds.
   uint64_t   objects;
-  // Reservations, lapsed or not.
+  // Reservations, including those past their deadline.
   uint64_t   reservations;
   // Entries of the destroyed queue, parked or not.
   uint64_t   destroyed;
@@ -323,17 +360,17 @@ typedef aedile_maintenance_types_host_error_t aedile_maintenance_commands_host_e
 
 // A key and its value.
 typedef struct aedile_maintenance_commands_put_t {
-  // The key, below the plugin's own prefix or a granted one.
+  // The key, under the plugin's own prefix or a granted prefix.
   plugin_string_t   key;
   // The value.
   plugin_list_u8_t   value;
 } aedile_maintenance_commands_put_t;
 
-// Where a stream is to begin.
+// A request to advance a stream's start offset.
 typedef struct aedile_maintenance_commands_trim_t {
   // The stream; it must be open.
   aedile_maintenance_commands_stream_id_t   id;
-  // Its epoch as the plugin saw it.
+  // The stream epoch that the plugin read.
   int64_t   epoch;
   // The new first offset.
   uint64_t   start_offset;
@@ -343,7 +380,7 @@ typedef struct aedile_maintenance_commands_trim_t {
 typedef struct aedile_maintenance_commands_stream_at_t {
   // The stream.
   aedile_maintenance_commands_stream_id_t   id;
-  // Its epoch as the plugin saw it.
+  // The stream epoch that the plugin read.
   int64_t   epoch;
 } aedile_maintenance_commands_stream_at_t;
 
@@ -352,23 +389,23 @@ typedef struct {
   size_t len;
 } aedile_maintenance_commands_list_object_id_t;
 
-// Objects that are to leave the catalog of one stream.
+// A request to remove objects of one stream from the catalog.
 typedef struct aedile_maintenance_commands_compaction_t {
   // The stream.
   aedile_maintenance_commands_stream_id_t   id;
-  // Its epoch as the plugin saw it.
+  // The stream epoch that the plugin read.
   int64_t   epoch;
   // Objects of that stream which end at or below its first offset.
   aedile_maintenance_commands_list_object_id_t   objects;
 } aedile_maintenance_commands_compaction_t;
 
-// A stream and where it is to go.
+// A request to move a stream to another node.
 typedef struct aedile_maintenance_commands_transfer_t {
   // The stream; it must be open on `source`.
   aedile_maintenance_commands_stream_id_t   id;
-  // The node that has it.
+  // The current owner.
   aedile_maintenance_commands_node_id_t   source;
-  // The node that is to have it.
+  // The new owner.
   aedile_maintenance_commands_node_id_t   target;
 } aedile_maintenance_commands_transfer_t;
 
@@ -424,7 +461,7 @@ typedef aedile_maintenance_types_timestamp_ms_t aedile_maintenance_storage_times
 
 typedef aedile_maintenance_types_host_error_t aedile_maintenance_storage_host_error_t;
 
-// Why the host did not pass a delete on to the store.
+// The reason why the host refused a delete.
 typedef struct aedile_maintenance_storage_refusal_t {
   uint8_t tag;
   union {
@@ -434,20 +471,19 @@ typedef struct aedile_maintenance_storage_refusal_t {
   } val;
 } aedile_maintenance_storage_refusal_t;
 
-// The destroyed queue does not name the object.
+// The object is not in the destroyed queue.
 #define AEDILE_MAINTENANCE_STORAGE_REFUSAL_NOT_MARKED 0
-// The mark keeps the data.
+// The object's mark is `keep-data`.
 #define AEDILE_MAINTENANCE_STORAGE_REFUSAL_KEEP_DATA 1
-// A conflict: the object is live, reserved, or linked by a composite.
-// The text says which.
+// The object is live, reserved or linked by a composite. The message says which.
 #define AEDILE_MAINTENANCE_STORAGE_REFUSAL_CONFLICT 2
-// The object is parked; the text says why.
+// The object is parked, for the given reason.
 #define AEDILE_MAINTENANCE_STORAGE_REFUSAL_PARKED 3
-// A check on the store as a whole failed, as for the wrong bucket.
-// Nothing is deleted until an operator acts.
+// A store-wide safety check failed, for example because the bucket is wrong.
+// Nothing is deleted until an operator fixes the cause.
 #define AEDILE_MAINTENANCE_STORAGE_REFUSAL_STORE_SUSPECT 4
 
-// What became of one object's bytes.
+// The result of deleting one object from storage.
 typedef struct aedile_maintenance_storage_delete_outcome_t {
   uint8_t tag;
   union {
@@ -457,17 +493,17 @@ typedef struct aedile_maintenance_storage_delete_outcome_t {
   } val;
 } aedile_maintenance_storage_delete_outcome_t;
 
-// The store confirmed that they are gone.
+// The store confirmed the delete.
 #define AEDILE_MAINTENANCE_STORAGE_DELETE_OUTCOME_DELETED 0
-// They were not there.
+// The object did not exist.
 #define AEDILE_MAINTENANCE_STORAGE_DELETE_OUTCOME_ABSENT 1
-// The store asks for less; try in a later tick.
+// The store is throttling requests; retry in a later tick.
 #define AEDILE_MAINTENANCE_STORAGE_DELETE_OUTCOME_THROTTLED 2
-// It failed and may succeed later; the text says how.
+// The delete failed with the given error and may succeed later.
 #define AEDILE_MAINTENANCE_STORAGE_DELETE_OUTCOME_RETRY 3
-// The store refuses; the text says how.
+// The store denied the request with the given error.
 #define AEDILE_MAINTENANCE_STORAGE_DELETE_OUTCOME_DENIED 4
-// The host refused; the store was not asked.
+// The host refused the delete and did not send it to the store.
 #define AEDILE_MAINTENANCE_STORAGE_DELETE_OUTCOME_REFUSED 5
 
 typedef struct {
@@ -475,15 +511,15 @@ typedef struct {
   aedile_maintenance_storage_object_id_t val;
 } aedile_maintenance_storage_option_object_id_t;
 
-// Bytes in the store.
+// Metadata of a stored object.
 typedef struct aedile_maintenance_storage_stored_t {
   // The key.
   plugin_string_t   key;
-  // The object whose key this is; none for anything else.
+  // The object id, or none if this is not the key of a data object.
   aedile_maintenance_storage_option_object_id_t   id;
   // Size in bytes.
   uint64_t   size;
-  // When they were written, by the store's clock.
+  // Last modification time, from the store's clock.
   aedile_maintenance_storage_timestamp_ms_t   modified;
 } aedile_maintenance_storage_stored_t;
 
@@ -492,23 +528,22 @@ typedef struct {
   size_t len;
 } aedile_maintenance_storage_list_object_id_t;
 
-// How far the host's sweep for orphans has come. An orphan is a data object
-// in the store that the catalog does not know and no composite links.
+// Progress of the host's orphan sweep. An orphan is a stored data object that is
+// neither in the catalog nor linked by a composite.
 typedef struct aedile_maintenance_storage_sweep_t {
-  // Keys of any kind that were looked at.
+  // Number of keys listed, of any kind.
   uint64_t   listed;
-  // Orphans among them, of whatever age.
+  // Number of orphans found, of any age.
   uint64_t   candidates;
-  // Their bytes.
+  // Total size of those orphans in bytes.
   uint64_t   bytes;
-  // Whether every key was looked at. Until then nothing can be deleted.
+  // Whether every key has been listed. Nothing can be deleted until then.
   bool   complete;
-  // Orphans that are old enough and were not given before in this sweep,
-  // at most 1000. Empty: there are no more, and the next call begins a
-  // new sweep if this one is complete.
+  // Up to 1000 orphans that are past the grace period and have not yet been returned
+  // in this sweep. If this is empty and the sweep is complete, the next call starts
+  // a new sweep.
   aedile_maintenance_storage_list_object_id_t   ripe;
-  // Why none is given although the sweep is complete; none if nothing
-  // stands against it.
+  // The reason why deletion is blocked although the sweep is complete, if any.
   plugin_option_string_t   held;
 } aedile_maintenance_storage_sweep_t;
 
@@ -567,27 +602,356 @@ typedef struct {
   } val;
 } aedile_maintenance_storage_result_sweep_host_error_t;
 
-// What a tick did.
+// One dimension of a series.
+typedef struct aedile_maintenance_labeled_metrics_label_t {
+  // Spelled like a metric name. `plugin`, `version`, `name`, `job` and `instance` are
+  // reserved.
+  plugin_string_t   name;
+  // Any text of up to 256 bytes. An empty value is the same as omitting the label.
+  plugin_string_t   value;
+} aedile_maintenance_labeled_metrics_label_t;
+
+typedef struct {
+  aedile_maintenance_labeled_metrics_label_t *ptr;
+  size_t len;
+} aedile_maintenance_labeled_metrics_list_label_t;
+
+typedef aedile_maintenance_types_object_id_t aedile_maintenance_streams_object_id_t;
+
+typedef aedile_maintenance_types_stream_id_t aedile_maintenance_streams_stream_id_t;
+
+typedef aedile_maintenance_types_timestamp_ms_t aedile_maintenance_streams_timestamp_ms_t;
+
+typedef aedile_maintenance_types_answer_t aedile_maintenance_streams_answer_t;
+
+typedef aedile_maintenance_types_call_error_t aedile_maintenance_streams_call_error_t;
+
+typedef struct {
+  bool is_some;
+  aedile_maintenance_streams_timestamp_ms_t val;
+} aedile_maintenance_streams_option_timestamp_ms_t;
+
+// A stream's name and the storage that it occupies.
+typedef struct aedile_maintenance_streams_stream_usage_t {
+  // The stream.
+  aedile_maintenance_streams_stream_id_t   id;
+  // Its name, such as `/logs/app`, if it has one. The partitions of a topic share a
+  // name. Names of PicoMQ's internal streams do not start with a slash.
+  plugin_option_string_t   name;
+  // Bytes of its own objects plus its shares of multi-stream objects.
+  uint64_t   bytes;
+  // The part of `bytes` that is in multi-stream objects.
+  uint64_t   shared_bytes;
+  // Number of objects that hold its data.
+  uint64_t   objects;
+  // Whether a share was estimated from offsets, because the log records no sizes.
+  bool   estimated;
+  // The latest commit time of its objects, if it has any.
+  aedile_maintenance_streams_option_timestamp_ms_t   last_committed;
+} aedile_maintenance_streams_stream_usage_t;
+
+// A stream's data in one object.
+typedef struct aedile_maintenance_streams_extent_t {
+  // The object.
+  aedile_maintenance_streams_object_id_t   id;
+  // First offset.
+  uint64_t   start_offset;
+  // End offset, exclusive.
+  uint64_t   end_offset;
+  // The stream's share of the object in bytes.
+  uint64_t   bytes;
+  // Whether the object is a multi-stream object.
+  bool   shared;
+  // Whether `bytes` is an estimate.
+  bool   estimated;
+} aedile_maintenance_streams_extent_t;
+
+typedef struct {
+  bool is_some;
+  aedile_maintenance_streams_stream_id_t val;
+} aedile_maintenance_streams_option_stream_id_t;
+
+typedef struct {
+  aedile_maintenance_streams_stream_usage_t *ptr;
+  size_t len;
+} aedile_maintenance_streams_list_stream_usage_t;
+
+typedef struct {
+  bool is_err;
+  union {
+    aedile_maintenance_streams_list_stream_usage_t ok;
+    aedile_maintenance_streams_call_error_t err;
+  } val;
+} aedile_maintenance_streams_result_list_stream_usage_call_error_t;
+
+typedef struct {
+  bool is_some;
+  aedile_maintenance_streams_object_id_t val;
+} aedile_maintenance_streams_option_object_id_t;
+
+typedef struct {
+  aedile_maintenance_streams_extent_t *ptr;
+  size_t len;
+} aedile_maintenance_streams_list_extent_t;
+
+typedef struct {
+  bool is_err;
+  union {
+    aedile_maintenance_streams_list_extent_t ok;
+    aedile_maintenance_streams_call_error_t err;
+  } val;
+} aedile_maintenance_streams_result_list_extent_call_error_t;
+
+typedef struct {
+  aedile_maintenance_streams_answer_t *ptr;
+  size_t len;
+} aedile_maintenance_streams_list_answer_t;
+
+typedef struct {
+  bool is_err;
+  union {
+    aedile_maintenance_streams_list_answer_t ok;
+    aedile_maintenance_streams_call_error_t err;
+  } val;
+} aedile_maintenance_streams_result_list_answer_call_error_t;
+
+typedef aedile_maintenance_types_object_id_t aedile_maintenance_bucket_object_id_t;
+
+typedef aedile_maintenance_types_timestamp_ms_t aedile_maintenance_bucket_timestamp_ms_t;
+
+typedef aedile_maintenance_types_call_error_t aedile_maintenance_bucket_call_error_t;
+
+// Metadata of a file.
+typedef struct aedile_maintenance_bucket_bucket_entry_t {
+  // The key, relative to the plugin's prefix.
+  plugin_string_t   key;
+  // Size in bytes.
+  uint64_t   size;
+  // Last modification time, from the store's clock.
+  aedile_maintenance_bucket_timestamp_ms_t   modified;
+} aedile_maintenance_bucket_bucket_entry_t;
+
+// The work that `copy-object` did. Both counts are 0 if every copy already existed.
+typedef struct aedile_maintenance_bucket_copied_t {
+  // Number of objects copied.
+  uint64_t   objects;
+  // Their total size in bytes.
+  uint64_t   bytes;
+} aedile_maintenance_bucket_copied_t;
+
+typedef struct {
+  bool is_err;
+  union {
+    aedile_maintenance_bucket_call_error_t err;
+  } val;
+} aedile_maintenance_bucket_result_void_call_error_t;
+
+typedef struct {
+  bool is_err;
+  union {
+    plugin_option_list_u8_t ok;
+    aedile_maintenance_bucket_call_error_t err;
+  } val;
+} aedile_maintenance_bucket_result_option_list_u8_call_error_t;
+
+typedef struct {
+  aedile_maintenance_bucket_bucket_entry_t *ptr;
+  size_t len;
+} aedile_maintenance_bucket_list_bucket_entry_t;
+
+typedef struct {
+  bool is_err;
+  union {
+    aedile_maintenance_bucket_list_bucket_entry_t ok;
+    aedile_maintenance_bucket_call_error_t err;
+  } val;
+} aedile_maintenance_bucket_result_list_bucket_entry_call_error_t;
+
+typedef struct {
+  bool is_err;
+  union {
+    aedile_maintenance_bucket_copied_t ok;
+    aedile_maintenance_bucket_call_error_t err;
+  } val;
+} aedile_maintenance_bucket_result_copied_call_error_t;
+
+typedef aedile_maintenance_types_call_error_t aedile_maintenance_http_call_error_t;
+
+// An HTTP header.
+typedef struct aedile_maintenance_http_header_t {
+  // The name.
+  plugin_string_t   name;
+  // The value.
+  plugin_string_t   value;
+} aedile_maintenance_http_header_t;
+
+typedef struct {
+  aedile_maintenance_http_header_t *ptr;
+  size_t len;
+} aedile_maintenance_http_list_header_t;
+
+// An HTTP request.
+typedef struct aedile_maintenance_http_request_t {
+  // The method, such as `POST`.
+  plugin_string_t   method;
+  // An absolute `http` or `https` URL.
+  plugin_string_t   url;
+  // The headers. The host adds the secret headers that the operator configured.
+  aedile_maintenance_http_list_header_t   headers;
+  // The body.
+  plugin_list_u8_t   body;
+  // Time limit for the whole exchange in milliseconds; 0 selects 10 seconds. The
+  // tick's remaining wall-clock time caps it.
+  uint32_t   timeout_ms;
+} aedile_maintenance_http_request_t;
+
+// A complete HTTP response.
+typedef struct aedile_maintenance_http_response_t {
+  // The status code. An error status is a response, not a `call-error`.
+  uint16_t   status;
+  // The headers, with lower-case names.
+  aedile_maintenance_http_list_header_t   headers;
+  // The body.
+  plugin_list_u8_t   body;
+} aedile_maintenance_http_response_t;
+
+typedef struct {
+  bool is_err;
+  union {
+    aedile_maintenance_http_response_t ok;
+    aedile_maintenance_http_call_error_t err;
+  } val;
+} aedile_maintenance_http_result_response_call_error_t;
+
+typedef aedile_maintenance_types_timestamp_ms_t aedile_maintenance_uploads_timestamp_ms_t;
+
+typedef aedile_maintenance_types_answer_t aedile_maintenance_uploads_answer_t;
+
+typedef aedile_maintenance_types_call_error_t aedile_maintenance_uploads_call_error_t;
+
+// An incomplete multipart upload.
+typedef struct aedile_maintenance_uploads_upload_t {
+  // The key that is being uploaded.
+  plugin_string_t   key;
+  // The store's upload id.
+  plugin_string_t   id;
+  // When the upload began, from the store's clock.
+  aedile_maintenance_uploads_timestamp_ms_t   started;
+  // Why the host would refuse to abort it; none if it is eligible.
+  plugin_option_string_t   retained;
+} aedile_maintenance_uploads_upload_t;
+
+typedef struct {
+  aedile_maintenance_uploads_upload_t *ptr;
+  size_t len;
+} aedile_maintenance_uploads_list_upload_t;
+
+// One page of uploads. It may be empty although more pages follow.
+typedef struct aedile_maintenance_uploads_upload_page_t {
+  // The uploads.
+  aedile_maintenance_uploads_list_upload_t   items;
+  // The cursor of the next page; none on the last page.
+  plugin_option_string_t   next;
+} aedile_maintenance_uploads_upload_page_t;
+
+typedef struct {
+  bool is_err;
+  union {
+    aedile_maintenance_uploads_upload_page_t ok;
+    aedile_maintenance_uploads_call_error_t err;
+  } val;
+} aedile_maintenance_uploads_result_upload_page_call_error_t;
+
+typedef struct {
+  aedile_maintenance_uploads_answer_t *ptr;
+  size_t len;
+} aedile_maintenance_uploads_list_answer_t;
+
+typedef struct {
+  bool is_err;
+  union {
+    aedile_maintenance_uploads_list_answer_t ok;
+    aedile_maintenance_uploads_call_error_t err;
+  } val;
+} aedile_maintenance_uploads_result_list_answer_call_error_t;
+
+typedef aedile_maintenance_types_timestamp_ms_t aedile_maintenance_versions_timestamp_ms_t;
+
+typedef aedile_maintenance_types_answer_t aedile_maintenance_versions_answer_t;
+
+typedef aedile_maintenance_types_call_error_t aedile_maintenance_versions_call_error_t;
+
+// A noncurrent version or a delete marker.
+typedef struct aedile_maintenance_versions_version_t {
+  // The key.
+  plugin_string_t   key;
+  // The store's version id.
+  plugin_string_t   id;
+  // Size in bytes; 0 for a delete marker.
+  uint64_t   size;
+  // When the version became noncurrent, from the store's clock.
+  aedile_maintenance_versions_timestamp_ms_t   noncurrent_since;
+  // Whether this is a delete marker.
+  bool   delete_marker;
+  // Why the host would refuse to purge it; none if it is eligible.
+  plugin_option_string_t   retained;
+} aedile_maintenance_versions_version_t;
+
+typedef struct {
+  aedile_maintenance_versions_version_t *ptr;
+  size_t len;
+} aedile_maintenance_versions_list_version_t;
+
+// One page of versions. It may be empty although more pages follow.
+typedef struct aedile_maintenance_versions_version_page_t {
+  // The versions.
+  aedile_maintenance_versions_list_version_t   items;
+  // The cursor of the next page; none on the last page.
+  plugin_option_string_t   next;
+} aedile_maintenance_versions_version_page_t;
+
+typedef struct {
+  bool is_err;
+  union {
+    aedile_maintenance_versions_version_page_t ok;
+    aedile_maintenance_versions_call_error_t err;
+  } val;
+} aedile_maintenance_versions_result_version_page_call_error_t;
+
+typedef struct {
+  aedile_maintenance_versions_answer_t *ptr;
+  size_t len;
+} aedile_maintenance_versions_list_answer_t;
+
+typedef struct {
+  bool is_err;
+  union {
+    aedile_maintenance_versions_list_answer_t ok;
+    aedile_maintenance_versions_call_error_t err;
+  } val;
+} aedile_maintenance_versions_result_list_answer_call_error_t;
+
+// The result of a successful tick.
 typedef struct exports_aedile_maintenance_maintenance_report_t {
   // One line for the run history; empty for a tick that did nothing.
   plugin_string_t   summary;
-  // How many things it did, in the plugin's own unit.
+  // Number of items completed, in a unit that the plugin chooses.
   uint64_t   done;
-  // How many things it left because they failed.
+  // Number of items that failed.
   uint64_t   failed;
-  // Whether more is waiting: the host then ticks again at once.
+  // Whether work remains. If so, the host starts another tick immediately.
   bool   more;
 } exports_aedile_maintenance_maintenance_report_t;
 
-// Ask to be called again later.
+// A request to retry the tick later.
 typedef struct exports_aedile_maintenance_maintenance_retry_t {
-  // How long to wait at least, in milliseconds; 0 leaves it to the host.
+  // Minimum delay in milliseconds; 0 lets the host choose.
   uint64_t   after_ms;
-  // Why, for the operator.
+  // The reason, shown to the operator.
   plugin_string_t   reason;
 } exports_aedile_maintenance_maintenance_retry_t;
 
-// Why a tick failed, and what the host is to do.
+// The result of a failed tick.
 typedef struct exports_aedile_maintenance_maintenance_failure_t {
   uint8_t tag;
   union {
@@ -596,9 +960,9 @@ typedef struct exports_aedile_maintenance_maintenance_failure_t {
   } val;
 } exports_aedile_maintenance_maintenance_failure_t;
 
-// Try again after a while.
+// A transient failure: retry after a delay.
 #define EXPORTS_AEDILE_MAINTENANCE_MAINTENANCE_FAILURE_RETRY 0
-// Trying again is of no use until an operator acts; the text says how.
+// A failure that an operator must fix. The message should say how.
 #define EXPORTS_AEDILE_MAINTENANCE_MAINTENANCE_FAILURE_REJECT 1
 
 typedef struct {
@@ -617,8 +981,8 @@ typedef struct {
 } exports_aedile_maintenance_maintenance_result_report_failure_t;
 
 // Imported Functions from `aedile:maintenance/job@0.1.0`
-// Time of this tick by the database's clock. It does not move during the
-// tick, so that a tick is a function of its inputs.
+// The tick's time, from the database clock. It is constant during the tick, which
+// keeps ticks deterministic.
 extern aedile_maintenance_job_timestamp_ms_t aedile_maintenance_job_now(void);
 // Name of the plugin as it was deployed.
 extern void aedile_maintenance_job_plugin(plugin_string_t *ret);
@@ -628,38 +992,37 @@ extern void aedile_maintenance_job_node(plugin_string_t *ret);
 extern uint64_t aedile_maintenance_job_epoch(void);
 // The plugin's configuration as JSON text: an object, `{}` if none was given.
 extern void aedile_maintenance_job_config(plugin_string_t *ret);
-// CPU time that this tick may still use, in milliseconds.
+// Remaining CPU time for this tick, in milliseconds.
 extern uint64_t aedile_maintenance_job_cpu_left_ms(void);
-// Wall time that this tick may still use, in milliseconds.
+// Remaining wall-clock time for this tick, in milliseconds.
 extern uint64_t aedile_maintenance_job_wall_left_ms(void);
-// True once the tick should return soon: the node stops, the lease ends
-// or the budget is nearly used up. A tick that goes on is interrupted.
+// True once the tick should return: the node is stopping, the lease is ending or the
+// budget is nearly exhausted. A tick that keeps running is interrupted.
 extern bool aedile_maintenance_job_should_stop(void);
-// A seed for choices that should differ from tick to tick. The same tick
-// run again (a plan) gets the same seed.
+// A seed for pseudo-random choices. Rerunning the same tick, as a plan does, gives the
+// same seed.
 extern uint64_t aedile_maintenance_job_seed(void);
 
 // Imported Functions from `aedile:maintenance/logging@0.1.0`
-// Write one line to the host's log under the plugin's name. Control
-// characters are escaped. Past the tick's log budget lines are dropped
-// and counted.
+// Write one line to the host's log under the plugin's name. Control characters are
+// escaped. Lines that exceed the tick's log budget are dropped and counted.
 extern void aedile_maintenance_logging_log(aedile_maintenance_logging_level_t level, plugin_string_t *message);
 
 // Imported Functions from `aedile:maintenance/state@0.1.0`
 // Index of the last log row that the view contains.
 extern aedile_maintenance_state_log_index_t aedile_maintenance_state_applied_index(void);
-// Sizes of the state. Costs nothing.
+// Entry counts of the state. Takes constant time.
 extern void aedile_maintenance_state_sizes(aedile_maintenance_state_counts_t *ret);
-// Reservations that have lapsed at the tick's time, by deadline and id.
-// Not paged by a cursor: an expiry removes them all.
+// Reservations past their deadline at the tick's time, ordered by deadline and id.
+// There is no cursor, because one `expire-reservations` removes them all.
 extern void aedile_maintenance_state_lapsed_reservations(uint32_t limit, aedile_maintenance_state_list_reservation_t *ret);
-// How many reservations have lapsed at the tick's time, counted up to `limit`.
+// Number of reservations past their deadline at the tick's time, up to `limit`.
 extern uint32_t aedile_maintenance_state_lapsed_count(uint32_t limit);
-// The destroyed queue in order, without what is parked or backed off.
+// The destroyed queue in order, excluding objects that are parked or in backoff.
 extern void aedile_maintenance_state_destroyed(uint64_t *maybe_after, uint32_t limit, aedile_maintenance_state_list_mark_t *ret);
 // Objects by id.
 extern void aedile_maintenance_state_objects(aedile_maintenance_state_object_id_t *maybe_after, uint32_t limit, aedile_maintenance_state_list_object_t *ret);
-// Ids of objects in order: thirty times cheaper than the records.
+// Object ids in order. Much cheaper than fetching the full records.
 extern void aedile_maintenance_state_object_ids(aedile_maintenance_state_object_id_t *maybe_after, uint32_t limit, aedile_maintenance_state_list_object_id_t *ret);
 // One object.
 extern bool aedile_maintenance_state_get_object(aedile_maintenance_state_object_id_t id, aedile_maintenance_state_object_t *ret);
@@ -673,63 +1036,115 @@ extern bool aedile_maintenance_state_get_stream(aedile_maintenance_state_stream_
 extern void aedile_maintenance_state_nodes(aedile_maintenance_state_node_id_t *maybe_after, uint32_t limit, aedile_maintenance_state_list_node_t *ret);
 // The value of a key. Any key may be read.
 extern bool aedile_maintenance_state_kv_get(plugin_string_t *key, plugin_list_u8_t *ret);
-// Entries whose key begins with `prefix`, by key bytes. A page ends early
-// when its bytes reach the limit of a host call.
+// Entries whose key starts with `prefix`, in byte order. A page ends early when it
+// reaches the size limit of a host call.
 extern void aedile_maintenance_state_kv_scan(plugin_string_t *prefix, plugin_string_t *maybe_after, uint32_t limit, aedile_maintenance_state_list_kv_entry_t *ret);
-// Keys alone, as `kv-scan`.
+// Like `kv-scan`, but returns only the keys.
 extern void aedile_maintenance_state_kv_keys(plugin_string_t *prefix, plugin_string_t *maybe_after, uint32_t limit, plugin_list_string_t *ret);
 
 // Imported Functions from `aedile:maintenance/commands@0.1.0`
-// Expire every reservation that has lapsed. The host fills in the time, by
-// the database's clock: no plugin and no node clock decides what has lapsed.
+// Expire every reservation that is past its deadline. The host supplies the time from
+// the database clock, so plugins and node clocks cannot affect what expires.
 extern bool aedile_maintenance_commands_expire_reservations(aedile_maintenance_commands_answer_t *ret, aedile_maintenance_commands_host_error_t *err);
-// Remove marks from the destroyed queue. The host rejects an id whose bytes
-// must go and were not deleted in this term.
+// Remove marks from the destroyed queue. The host rejects an id if its mark requires a
+// storage delete and that delete has not succeeded in this term.
 extern bool aedile_maintenance_commands_clean_destroyed(aedile_maintenance_commands_list_object_id_t *ids, aedile_maintenance_commands_list_answer_t *ret, aedile_maintenance_commands_host_error_t *err);
-// Store values. Keys must lie below `aedile/kv/<plugin>/`, or below a
-// prefix that the operator granted.
+// Store values. Keys must start with `aedile/kv/<plugin>/` or a prefix that the
+// operator granted.
 extern bool aedile_maintenance_commands_put_kv(aedile_maintenance_commands_list_put_t *entries, aedile_maintenance_commands_list_answer_t *ret, aedile_maintenance_commands_host_error_t *err);
-// Store values whose key is absent: `redundant` if it is not.
+// Store values for keys that do not exist. An existing key returns `redundant`.
 extern bool aedile_maintenance_commands_put_kv_if_absent(aedile_maintenance_commands_list_put_t *entries, aedile_maintenance_commands_list_answer_t *ret, aedile_maintenance_commands_host_error_t *err);
-// Remove keys. `redundant` if a key was absent. Prefixes as for `put-kv`.
+// Remove keys. A missing key returns `redundant`. The prefix rules of `put-kv` apply.
 extern bool aedile_maintenance_commands_delete_kv(plugin_list_string_t *keys, aedile_maintenance_commands_list_answer_t *ret, aedile_maintenance_commands_host_error_t *err);
-// Destructive: move the start of streams forward. What lies below can no
-// longer be read.
+// Destructive: advance the start offsets of streams. Earlier data can no longer be
+// read.
 extern bool aedile_maintenance_commands_trim_stream(aedile_maintenance_commands_list_trim_t *trims, aedile_maintenance_commands_list_answer_t *ret, aedile_maintenance_commands_host_error_t *err);
 // Destructive: delete closed streams with all of their stream objects.
 extern bool aedile_maintenance_commands_delete_stream(aedile_maintenance_commands_list_stream_at_t *streams, aedile_maintenance_commands_list_answer_t *ret, aedile_maintenance_commands_host_error_t *err);
-// Destructive: unindex objects that lie wholly below the start of their
-// stream, and mark them destroyed. The host rejects any other object.
+// Destructive: remove objects that end at or below their stream's start offset from
+// the catalog, and mark them destroyed. The host rejects any other object.
 extern bool aedile_maintenance_commands_compact_away(aedile_maintenance_commands_list_compaction_t *compactions, aedile_maintenance_commands_list_answer_t *ret, aedile_maintenance_commands_host_error_t *err);
-// Destructive: ask nodes to hand streams over.
+// Destructive: request the transfer of streams to other nodes.
 extern bool aedile_maintenance_commands_transfer_stream(aedile_maintenance_commands_list_transfer_t *transfers, aedile_maintenance_commands_list_answer_t *ret, aedile_maintenance_commands_host_error_t *err);
 
 // Imported Functions from `aedile:maintenance/storage@0.1.0`
-// Delete the bytes of destroyed objects. The host, not the plugin, decides
-// whether an object may go. One outcome an id, in the order given.
+// Delete destroyed objects from storage. The host decides whether each object is safe
+// to delete. Returns one outcome per id, in input order.
 extern bool aedile_maintenance_storage_delete(aedile_maintenance_storage_list_object_id_t *ids, aedile_maintenance_storage_list_delete_outcome_t *ret, aedile_maintenance_storage_host_error_t *err);
-// Keys below `prefix` in the store's order, after the key `after`.
+// List keys under `prefix` in the store's order, starting after the key `after`.
 extern bool aedile_maintenance_storage_list(plugin_string_t *prefix, plugin_string_t *maybe_after, uint32_t limit, aedile_maintenance_storage_list_stored_t *ret, aedile_maintenance_storage_host_error_t *err);
-// What the store has of an object; none if nothing.
+// Get an object's metadata, or none if it is not in the store.
 extern bool aedile_maintenance_storage_head(aedile_maintenance_storage_object_id_t id, aedile_maintenance_storage_option_stored_t *ret, aedile_maintenance_storage_host_error_t *err);
-// `length` bytes of an object from `offset` on; fewer where it ends.
-// None if there is no such object.
+// Read up to `length` bytes of an object, starting at `offset`. Returns fewer bytes at
+// the end of the object, and none if the object does not exist.
 extern bool aedile_maintenance_storage_read(aedile_maintenance_storage_object_id_t id, uint64_t offset, uint32_t length, plugin_option_list_u8_t *ret, aedile_maintenance_storage_host_error_t *err);
-// Do the next portion of the host's sweep for orphans. The sweep is the
-// host's own: a plugin only drives it. It notes in the key-value map when
-// an orphan was first seen; nothing is deleted.
+// Advance the host's orphan sweep by one step. The host owns the sweep and records in
+// the key-value map when each orphan was first seen. Deletes nothing.
 extern bool aedile_maintenance_storage_find_orphans(aedile_maintenance_storage_sweep_t *ret, aedile_maintenance_storage_host_error_t *err);
-// Destructive: delete the bytes of orphans that a complete sweep of this
-// term found old enough. The host judges each again right before it goes.
-// One outcome an id, in the order given.
+// Destructive: delete orphans that a complete sweep in this term found to be past the
+// grace period. The host rechecks each one just before deleting it. Returns one
+// outcome per id, in input order.
 extern bool aedile_maintenance_storage_delete_orphan(aedile_maintenance_storage_list_object_id_t *ids, aedile_maintenance_storage_list_delete_outcome_t *ret, aedile_maintenance_storage_host_error_t *err);
 
 // Imported Functions from `aedile:maintenance/metrics@0.1.0`
-// Add to a counter. Names are lower-case words joined by underscores, at
-// most 64 bytes; a tick may use 64 of them, more are dropped and counted.
+// Add to a counter. Names are lower-case words joined by underscores, at most 64 bytes
+// long. A tick may use 64 names; further names are dropped and counted.
 extern void aedile_maintenance_metrics_count(plugin_string_t *name, uint64_t by);
 // Set a gauge.
 extern void aedile_maintenance_metrics_gauge(plugin_string_t *name, double value);
+
+// Imported Functions from `aedile:maintenance/labeled-metrics@0.1.0`
+// Add to a counter.
+extern void aedile_maintenance_labeled_metrics_count(plugin_string_t *name, aedile_maintenance_labeled_metrics_list_label_t *labels, uint64_t by);
+// Set a gauge.
+extern void aedile_maintenance_labeled_metrics_gauge(plugin_string_t *name, aedile_maintenance_labeled_metrics_list_label_t *labels, double value);
+
+// Imported Functions from `aedile:maintenance/streams@0.1.0`
+// Streams by id. Fails with `unsupported` if the host cannot read PicoMQ's names.
+extern bool aedile_maintenance_streams_usage(aedile_maintenance_streams_stream_id_t *maybe_after, uint32_t limit, aedile_maintenance_streams_list_stream_usage_t *ret, aedile_maintenance_streams_call_error_t *err);
+// Every object that holds data of a stream, including multi-stream objects, by object id.
+extern bool aedile_maintenance_streams_extents(aedile_maintenance_streams_stream_id_t id, aedile_maintenance_streams_object_id_t *maybe_after, uint32_t limit, aedile_maintenance_streams_list_extent_t *ret, aedile_maintenance_streams_call_error_t *err);
+// Destructive: delete streams by name through PicoMQ's API. Deleting a topic deletes all
+// of its partitions. The host rejects a name that is held, or whose streams are not
+// those in the tick's view. Returns one answer per name, in input order.
+extern bool aedile_maintenance_streams_delete(plugin_list_string_t *names, aedile_maintenance_streams_list_answer_t *ret, aedile_maintenance_streams_call_error_t *err);
+
+// Imported Functions from `aedile:maintenance/bucket@0.1.0`
+// Create or replace a file atomically.
+extern bool aedile_maintenance_bucket_put(plugin_string_t *key, plugin_list_u8_t *contents, aedile_maintenance_bucket_call_error_t *err);
+// Read up to `length` bytes starting at `offset`. Returns fewer bytes at the end of the
+// file, and none if the file does not exist.
+extern bool aedile_maintenance_bucket_get(plugin_string_t *key, uint64_t offset, uint32_t length, plugin_option_list_u8_t *ret, aedile_maintenance_bucket_call_error_t *err);
+// List the files whose key starts with `prefix`, starting after the key `after`. Only an
+// empty page ends the list.
+extern bool aedile_maintenance_bucket_entries(plugin_string_t *prefix, plugin_string_t *maybe_after, uint32_t limit, aedile_maintenance_bucket_list_bucket_entry_t *ret, aedile_maintenance_bucket_call_error_t *err);
+// Delete a file. Deleting a missing file succeeds.
+extern bool aedile_maintenance_bucket_delete(plugin_string_t *key, aedile_maintenance_bucket_call_error_t *err);
+// Copy one of the plugin's files within the store, replacing `target`.
+extern bool aedile_maintenance_bucket_copy(plugin_string_t *source, plugin_string_t *target, aedile_maintenance_bucket_call_error_t *err);
+// Copy a live data object within the store to `<folder>/<its key>`. For a composite, the
+// objects that it links are copied first. Existing copies are skipped, so repeating an
+// interrupted call resumes it.
+extern bool aedile_maintenance_bucket_copy_object(aedile_maintenance_bucket_object_id_t id, plugin_string_t *folder, aedile_maintenance_bucket_copied_t *ret, aedile_maintenance_bucket_call_error_t *err);
+
+// Imported Functions from `aedile:maintenance/http@0.1.0`
+// Send a request and wait for the whole response. Delivery is at least once: a tick can
+// run again after a failover. A dry run sends nothing and returns an empty 200 response.
+extern bool aedile_maintenance_http_send(aedile_maintenance_http_request_t *request, aedile_maintenance_http_response_t *ret, aedile_maintenance_http_call_error_t *err);
+
+// Imported Functions from `aedile:maintenance/uploads@0.1.0`
+// List uploads, starting at a cursor from an earlier page.
+extern bool aedile_maintenance_uploads_scan(plugin_string_t *maybe_cursor, uint32_t limit, aedile_maintenance_uploads_upload_page_t *ret, aedile_maintenance_uploads_call_error_t *err);
+// Destructive: abort uploads. The host uses only `key` and `id`, and rechecks that each
+// upload is eligible. Returns one answer per upload, in input order.
+extern bool aedile_maintenance_uploads_abort(aedile_maintenance_uploads_list_upload_t *items, aedile_maintenance_uploads_list_answer_t *ret, aedile_maintenance_uploads_call_error_t *err);
+
+// Imported Functions from `aedile:maintenance/versions@0.1.0`
+// List versions, starting at a cursor from an earlier page.
+extern bool aedile_maintenance_versions_scan(plugin_string_t *maybe_cursor, uint32_t limit, aedile_maintenance_versions_version_page_t *ret, aedile_maintenance_versions_call_error_t *err);
+// Destructive: delete versions permanently. The host uses only `key` and `id`, and
+// rechecks that each version is eligible. Returns one answer per version, in input order.
+extern bool aedile_maintenance_versions_purge(aedile_maintenance_versions_list_version_t *items, aedile_maintenance_versions_list_answer_t *ret, aedile_maintenance_versions_call_error_t *err);
 
 // Exported Functions from `aedile:maintenance/maintenance@0.1.0`
 bool exports_aedile_maintenance_maintenance_validate_config(plugin_string_t *config, plugin_string_t *err);
@@ -740,6 +1155,8 @@ bool exports_aedile_maintenance_maintenance_tick(exports_aedile_maintenance_main
 void aedile_maintenance_types_answer_free(aedile_maintenance_types_answer_t *ptr);
 
 void aedile_maintenance_types_host_error_free(aedile_maintenance_types_host_error_t *ptr);
+
+void aedile_maintenance_types_call_error_free(aedile_maintenance_types_call_error_t *ptr);
 
 void aedile_maintenance_state_node_free(aedile_maintenance_state_node_t *ptr);
 
@@ -838,6 +1255,92 @@ void aedile_maintenance_storage_result_option_stored_host_error_free(aedile_main
 void aedile_maintenance_storage_result_option_list_u8_host_error_free(aedile_maintenance_storage_result_option_list_u8_host_error_t *ptr);
 
 void aedile_maintenance_storage_result_sweep_host_error_free(aedile_maintenance_storage_result_sweep_host_error_t *ptr);
+
+void aedile_maintenance_labeled_metrics_label_free(aedile_maintenance_labeled_metrics_label_t *ptr);
+
+void aedile_maintenance_labeled_metrics_list_label_free(aedile_maintenance_labeled_metrics_list_label_t *ptr);
+
+void aedile_maintenance_streams_answer_free(aedile_maintenance_streams_answer_t *ptr);
+
+void aedile_maintenance_streams_call_error_free(aedile_maintenance_streams_call_error_t *ptr);
+
+void aedile_maintenance_streams_option_timestamp_ms_free(aedile_maintenance_streams_option_timestamp_ms_t *ptr);
+
+void aedile_maintenance_streams_stream_usage_free(aedile_maintenance_streams_stream_usage_t *ptr);
+
+void aedile_maintenance_streams_option_stream_id_free(aedile_maintenance_streams_option_stream_id_t *ptr);
+
+void aedile_maintenance_streams_list_stream_usage_free(aedile_maintenance_streams_list_stream_usage_t *ptr);
+
+void aedile_maintenance_streams_result_list_stream_usage_call_error_free(aedile_maintenance_streams_result_list_stream_usage_call_error_t *ptr);
+
+void aedile_maintenance_streams_option_object_id_free(aedile_maintenance_streams_option_object_id_t *ptr);
+
+void aedile_maintenance_streams_list_extent_free(aedile_maintenance_streams_list_extent_t *ptr);
+
+void aedile_maintenance_streams_result_list_extent_call_error_free(aedile_maintenance_streams_result_list_extent_call_error_t *ptr);
+
+void aedile_maintenance_streams_list_answer_free(aedile_maintenance_streams_list_answer_t *ptr);
+
+void aedile_maintenance_streams_result_list_answer_call_error_free(aedile_maintenance_streams_result_list_answer_call_error_t *ptr);
+
+void aedile_maintenance_bucket_call_error_free(aedile_maintenance_bucket_call_error_t *ptr);
+
+void aedile_maintenance_bucket_bucket_entry_free(aedile_maintenance_bucket_bucket_entry_t *ptr);
+
+void aedile_maintenance_bucket_result_void_call_error_free(aedile_maintenance_bucket_result_void_call_error_t *ptr);
+
+void aedile_maintenance_bucket_result_option_list_u8_call_error_free(aedile_maintenance_bucket_result_option_list_u8_call_error_t *ptr);
+
+void aedile_maintenance_bucket_list_bucket_entry_free(aedile_maintenance_bucket_list_bucket_entry_t *ptr);
+
+void aedile_maintenance_bucket_result_list_bucket_entry_call_error_free(aedile_maintenance_bucket_result_list_bucket_entry_call_error_t *ptr);
+
+void aedile_maintenance_bucket_result_copied_call_error_free(aedile_maintenance_bucket_result_copied_call_error_t *ptr);
+
+void aedile_maintenance_http_call_error_free(aedile_maintenance_http_call_error_t *ptr);
+
+void aedile_maintenance_http_header_free(aedile_maintenance_http_header_t *ptr);
+
+void aedile_maintenance_http_list_header_free(aedile_maintenance_http_list_header_t *ptr);
+
+void aedile_maintenance_http_request_free(aedile_maintenance_http_request_t *ptr);
+
+void aedile_maintenance_http_response_free(aedile_maintenance_http_response_t *ptr);
+
+void aedile_maintenance_http_result_response_call_error_free(aedile_maintenance_http_result_response_call_error_t *ptr);
+
+void aedile_maintenance_uploads_answer_free(aedile_maintenance_uploads_answer_t *ptr);
+
+void aedile_maintenance_uploads_call_error_free(aedile_maintenance_uploads_call_error_t *ptr);
+
+void aedile_maintenance_uploads_upload_free(aedile_maintenance_uploads_upload_t *ptr);
+
+void aedile_maintenance_uploads_list_upload_free(aedile_maintenance_uploads_list_upload_t *ptr);
+
+void aedile_maintenance_uploads_upload_page_free(aedile_maintenance_uploads_upload_page_t *ptr);
+
+void aedile_maintenance_uploads_result_upload_page_call_error_free(aedile_maintenance_uploads_result_upload_page_call_error_t *ptr);
+
+void aedile_maintenance_uploads_list_answer_free(aedile_maintenance_uploads_list_answer_t *ptr);
+
+void aedile_maintenance_uploads_result_list_answer_call_error_free(aedile_maintenance_uploads_result_list_answer_call_error_t *ptr);
+
+void aedile_maintenance_versions_answer_free(aedile_maintenance_versions_answer_t *ptr);
+
+void aedile_maintenance_versions_call_error_free(aedile_maintenance_versions_call_error_t *ptr);
+
+void aedile_maintenance_versions_version_free(aedile_maintenance_versions_version_t *ptr);
+
+void aedile_maintenance_versions_list_version_free(aedile_maintenance_versions_list_version_t *ptr);
+
+void aedile_maintenance_versions_version_page_free(aedile_maintenance_versions_version_page_t *ptr);
+
+void aedile_maintenance_versions_result_version_page_call_error_free(aedile_maintenance_versions_result_version_page_call_error_t *ptr);
+
+void aedile_maintenance_versions_list_answer_free(aedile_maintenance_versions_list_answer_t *ptr);
+
+void aedile_maintenance_versions_result_list_answer_call_error_free(aedile_maintenance_versions_result_list_answer_call_error_t *ptr);
 
 void exports_aedile_maintenance_maintenance_report_free(exports_aedile_maintenance_maintenance_report_t *ptr);
 

@@ -84,4 +84,59 @@ declare module 'aedile:maintenance/types@0.1.0' {
     tag: 'unavailable',
     val: string,
   }
+  /**
+   * The cause of a `call-error`.
+   * # Variants
+   * 
+   * ## `"invalid-argument"`
+   * 
+   * An argument is malformed or out of range.
+   * ## `"unavailable"`
+   * 
+   * A dependency failed; a later tick may succeed. The call may have taken effect.
+   * ## `"timeout"`
+   * 
+   * No complete response arrived in time. The call may have taken effect.
+   * ## `"denied"`
+   * 
+   * The store, PicoMQ or a safety check refused the request.
+   * ## `"limit-exceeded"`
+   * 
+   * The request exceeds a limit of the host.
+   * ## `"not-found"`
+   * 
+   * The source of a copy does not exist.
+   * ## `"not-configured"`
+   * 
+   * The node lacks a setting that the function needs.
+   * ## `"unsupported"`
+   * 
+   * The host or the store does not support the function.
+   * ## `"unlisted-origin"`
+   * 
+   * The URL, or the target of a redirect, has an origin that the operator has not listed.
+   * ## `"response-too-large"`
+   * 
+   * The response is larger than a host call may carry.
+   * ## `"key-outside-prefix"`
+   * 
+   * The key does not name a location below the plugin's prefix.
+   * ## `"versioning-off"`
+   * 
+   * The bucket does not have versioning enabled.
+   */
+  export type ErrorKind = 'invalid-argument' | 'unavailable' | 'timeout' | 'denied' | 'limit-exceeded' | 'not-found' | 'not-configured' | 'unsupported' | 'unlisted-origin' | 'response-too-large' | 'key-outside-prefix' | 'versioning-off';
+  /**
+   * An error of the `streams`, `bucket`, `http`, `uploads` and `versions` interfaces.
+   */
+  export interface CallError {
+    /**
+     * The cause.
+     */
+    kind: ErrorKind,
+    /**
+     * A description for the operator.
+     */
+    message: string,
+  }
 }

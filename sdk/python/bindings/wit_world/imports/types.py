@@ -67,4 +67,29 @@ limit aborts the tick instead.
 """
 
 
+class ErrorKind(Enum):
+    """
+    The cause of a `call-error`.
+    """
+    INVALID_ARGUMENT = 0
+    UNAVAILABLE = 1
+    TIMEOUT = 2
+    DENIED = 3
+    LIMIT_EXCEEDED = 4
+    NOT_FOUND = 5
+    NOT_CONFIGURED = 6
+    UNSUPPORTED = 7
+    UNLISTED_ORIGIN = 8
+    RESPONSE_TOO_LARGE = 9
+    KEY_OUTSIDE_PREFIX = 10
+    VERSIONING_OFF = 11
+
+@dataclass
+class CallError:
+    """
+    An error of the `streams`, `bucket`, `http`, `uploads` and `versions` interfaces.
+    """
+    kind: ErrorKind
+    message: str
+
 

@@ -1,0 +1,86 @@
+/// <reference path="./aedile-maintenance-types.d.ts" />
+declare module 'aedile:maintenance/streams@0.1.0' {
+  /**
+   * Streams by id. Fails with `unsupported` if the host cannot read PicoMQ's names.
+   */
+  export function usage(after: StreamId | undefined, limit: number): Array<StreamUsage>;
+  /**
+   * Every object that holds data of a stream, including multi-stream objects, by object id.
+   */
+  export function extents(id: StreamId, after: ObjectId | undefined, limit: number): Array<Extent>;
+  /**
+   * Destructive: delete streams by name through PicoMQ's API. Deleting a topic deletes all
+   * of its partitions. The host rejects a name that is held, or whose streams are not
+   * those in the tick's view. Returns one answer per name, in input order.
+   */
+  export { _delete as delete };
+  function _delete(names: Array<string>): Array<Answer>;
+  export type ObjectId = import('aedile:maintenance/types@0.1.0').ObjectId;
+  export type StreamId = import('aedile:maintenance/types@0.1.0').StreamId;
+  export type TimestampMs = import('aedile:maintenance/types@0.1.0').TimestampMs;
+  export type Answer = import('aedile:maintenance/types@0.1.0').Answer;
+  export type CallError = import('aedile:maintenance/types@0.1.0').CallError;
+  /**
+   * A stream's name and the storage that it occupies.
+   */
+  export interface StreamUsage {
+    /**
+     * The stream.
+     */
+    id: StreamId,
+    /**
+     * Its name, such as `/logs/app`, if it has one. The partitions of a topic share a
+     * name. Names of PicoMQ's internal streams do not start with a slash.
+     */
+    name?: string,
+    /**
+     * Bytes of its own objects plus its shares of multi-stream objects.
+     */
+    bytes: bigint,
+    /**
+     * The part of `bytes` that is in multi-stream objects.
+     */
+    sharedBytes: bigint,
+    /**
+     * Number of objects that hold its data.
+     */
+    objects: bigint,
+    /**
+     * Whether a share was estimated from offsets, because the log records no sizes.
+     */
+    estimated: boolean,
+    /**
+     * The latest commit time of its objects, if it has any.
+     */
+    lastCommitted?: TimestampMs,
+  }
+  /**
+   * A stream's data in one object.
+   */
+  export interface Extent {
+    /**
+     * The object.
+     */
+    id: ObjectId,
+    /**
+     * First offset.
+     */
+    startOffset: bigint,
+    /**
+     * End offset, exclusive.
+     */
+    endOffset: bigint,
+    /**
+     * The stream's share of the object in bytes.
+     */
+    bytes: bigint,
+    /**
+     * Whether the object is a multi-stream object.
+     */
+    shared: boolean,
+    /**
+     * Whether `bytes` is an estimate.
+     */
+    estimated: boolean,
+  }
+}
