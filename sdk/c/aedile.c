@@ -1,10 +1,45 @@
 /* The layer of aedile.h over the generated bindings. */
 #include "aedile.h"
 
+#include <stdarg.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-/* ---- texts ---- */
+#if defined(__wasi__) && !defined(__wasip2__)
+#include "libc.inc"
+#else
+static void flush_output(void) { fflush(NULL); }
+#endif
+
+/* ---- exports ---- */
+
+/* Weak, because a plugin that does not include aedile.h defines this symbol itself. */
+#undef exports_aedile_maintenance_maintenance_tick
+__attribute__((weak)) bool exports_aedile_maintenance_maintenance_tick(aedile_report_t *report,
+                                                                       aedile_failure_t *failure) {
+    bool succeeded = aedile_tick(report, failure);
+    flush_output();
+    return succeeded;
+}
+
+/* The generated post-return functions free the returned strings, which may be literals.
+ * These replacements free nothing: the instance is discarded after the call. */
+#define POST_RETURN(name) \
+    __attribute__((export_name("cabi_post_aedile:maintenance/maintenance@0.1.0#" name)))
+
+POST_RETURN("tick")
+void __wasm_export_exports_aedile_maintenance_maintenance_tick_post_return(uint8_t *result) {
+    (void)result;
+}
+
+POST_RETURN("validate-config")
+void __wasm_export_exports_aedile_maintenance_maintenance_validate_config_post_return(
+    uint8_t *result) {
+    (void)result;
+}
+
+/* ---- strings ---- */
 
 void aedile_add_bytes(aedile_buffer_t *buffer, const uint8_t *bytes, size_t len) {
     if (len > buffer->capacity - buffer->len) {
@@ -40,7 +75,20 @@ plugin_string_t aedile_static(const char *text) {
     return (plugin_string_t){(uint8_t *)text, strlen(text)};
 }
 
-/* ---- log and figures ---- */
+plugin_string_t aedile_format(const char *format, ...) {
+    va_list arguments;
+    va_start(arguments, format);
+    int len = vsnprintf(NULL, 0, format, arguments);
+    va_end(arguments);
+    char *text = len < 0 ? NULL : malloc((size_t)len + 1);
+    if (!text) abort();
+    va_start(arguments, format);
+    vsnprintf(text, (size_t)len + 1, format, arguments);
+    va_end(arguments);
+    return (plugin_string_t){(uint8_t *)text, (size_t)len};
+}
+
+/* ---- logging and metrics ---- */
 
 void aedile_log(aedile_maintenance_logging_level_t level, const aedile_buffer_t *line) {
     plugin_string_t text = aedile_text(line);
@@ -54,8 +102,7 @@ void aedile_gauge(const char *name, double value) {
 
 /* ---- failures ---- */
 
-/* What is returned to the host is freed by it through the bindings, so it has
- * to lie on the heap. */
+/* Copies a reason, which may be on the caller's stack. */
 static plugin_string_t owned(plugin_string_t text) {
     plugin_string_t copy;
     plugin_string_dup_n(&copy, (const char *)text.ptr, text.len);
@@ -82,6 +129,17 @@ bool aedile_fail(aedile_failure_t *failure, const aedile_maintenance_types_host_
     aedile_add(&text, "invalid argument: ");
     aedile_add_bytes(&text, error->val.invalid_argument.ptr, error->val.invalid_argument.len);
     return aedile_reject(failure, aedile_text(&text));
+}
+
+bool aedile_fail_call(aedile_failure_t *failure, const aedile_call_error_t *error) {
+    switch (error->kind) {
+    case AEDILE_MAINTENANCE_TYPES_ERROR_KIND_UNAVAILABLE:
+    case AEDILE_MAINTENANCE_TYPES_ERROR_KIND_TIMEOUT:
+    case AEDILE_MAINTENANCE_TYPES_ERROR_KIND_NOT_FOUND:
+        return aedile_retry(failure, 0, error->message);
+    default:
+        return aedile_reject(failure, error->message);
+    }
 }
 
 bool aedile_answers(const aedile_maintenance_commands_list_answer_t *answers,

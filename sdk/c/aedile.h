@@ -8,12 +8,17 @@
  * `…_tick`, and embeds its manifest with AEDILE_MANIFEST. Each tick runs in a fresh
  * instance, so only memory allocated in a loop, such as list pages, needs freeing.
  *
- * Standard I/O, clocks and random numbers are unavailable: `printf` and `time` need
- * WASI imports, which the host rejects. `snprintf` works. */
+ * Standard output and standard error go to the plugin's log, `time` is the tick's time,
+ * and a failed `assert` fails the tick with its location. There are no files. */
 #ifndef AEDILE_H
 #define AEDILE_H
 
 #include "bindings/plugin.h"
+
+/* aedile.c wraps the plugin's tick to flush standard output afterwards. */
+#define exports_aedile_maintenance_maintenance_tick aedile_tick
+bool aedile_tick(exports_aedile_maintenance_maintenance_report_t *report,
+                 exports_aedile_maintenance_maintenance_failure_t *failure);
 
 /* Embed a file in the `aedile:manifest` section. The path is relative to an -I
  * directory or the compiler's working directory. Use once, at file scope. */
@@ -43,8 +48,11 @@ void aedile_add_u64(aedile_buffer_t *buffer, uint64_t value);
 
 /* Borrow a buffer as a plugin_string_t, without copying. */
 plugin_string_t aedile_text(const aedile_buffer_t *buffer);
-/* Borrow a NUL-terminated string as a plugin_string_t, without copying. */
+/* Borrow a NUL-terminated string as a plugin_string_t, without copying. A string that is
+ * returned to the host must outlive the function, so it must not be a local array. */
 plugin_string_t aedile_static(const char *text);
+/* Format like `printf` into a new, NUL-terminated string on the heap. */
+__attribute__((format(printf, 1, 2))) plugin_string_t aedile_format(const char *format, ...);
 
 /* ---- logging and metrics ---- */
 
@@ -67,6 +75,12 @@ bool aedile_retry(aedile_failure_t *failure, uint64_t after_ms, plugin_string_t 
 /* Convert a host error to a failure: `invalid-argument` is rejected and
  * `unavailable` is retried. Returns false. */
 bool aedile_fail(aedile_failure_t *failure, const aedile_maintenance_types_host_error_t *error);
+
+/* An error of the `streams`, `bucket`, `http`, `uploads` and `versions` interfaces. */
+typedef aedile_maintenance_types_call_error_t aedile_call_error_t;
+/* Convert a call error to a failure: `unavailable`, `timeout` and `not-found` are
+ * retried, and the other kinds are rejected. Returns false. */
+bool aedile_fail_call(aedile_failure_t *failure, const aedile_call_error_t *error);
 
 /* Check command answers. If one was rejected, sets `failure` and returns false.
  * Redundant and unknown answers need no action and count as success. */

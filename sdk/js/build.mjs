@@ -16,9 +16,8 @@ import { cut } from './wit.mjs';
 const HERE = dirname(fileURLToPath(import.meta.url));
 const COMPILER = '@bytecodealliance/componentize-js';
 
-// What a runtime would take from WASI. A host gives nothing of it, so nothing
-// of it is imported.
-const WITHOUT = ['random', 'stdio', 'clocks', 'http', 'fetch-event'];
+// These features import `wasi:http`, which the host does not provide.
+const WITHOUT = ['http', 'fetch-event'];
 
 async function build(source, module) {
   const text = await readFile('manifest.json', 'utf8');

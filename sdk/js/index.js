@@ -15,7 +15,7 @@
 //       tick: (config) => idle(),
 //     });
 //
-// There is no network, no file and no timer, and nothing outlives a tick.
+// There are no files, sockets or environment variables, and nothing outlives a tick.
 
 import { config, plugin as pluginName } from 'aedile:maintenance/job@0.1.0';
 import { log } from 'aedile:maintenance/logging@0.1.0';
@@ -65,38 +65,63 @@ export function plugin({ configure, tick }) {
       try {
         configure(json);
       } catch (error) {
-        throw error.message;
+        throw configurationError(error);
       }
     },
     tick() {
-      try {
-        return tick(configured(configure, config()));
-      } catch (error) {
+      const fail = (error) => {
         throw failure(error);
+      };
+      try {
+        const result = tick(configured(configure, config()));
+        return result instanceof Promise ? result.then(reported).catch(fail) : reported(result);
+      } catch (error) {
+        return fail(error);
       }
     },
   };
+}
+
+function reported(result) {
+  if (typeof result?.summary === 'string') return result;
+  throw new TypeError('tick() must return report(...) or idle()');
 }
 
 function configured(configure, json) {
   try {
     return configure(json);
   } catch (error) {
-    throw new Reject(error.message);
+    throw new Reject(configurationError(error));
   }
 }
 
-// What the host is told. A host function throws its error as `payload`; what
-// nobody expected goes to the log with the place where it happened.
+// `configure` throws to reject a configuration. These two types usually mean a bug
+// instead, so they get a location.
+function configurationError(error) {
+  if (error instanceof TypeError || error instanceof ReferenceError) return located(error);
+  return String(error?.message ?? error);
+}
+
+function located(error) {
+  const frames = String(error?.stack ?? '').split('\n').filter(Boolean).slice(0, 12);
+  const message = String(error).slice(0, 1024);
+  return frames.length > 0 ? `${message} at ${frames.join(' < ')}` : message;
+}
+
+// Converts an exception to the value that `tick` throws. A host function's error is
+// in `payload`.
 function failure(error) {
   const retry = (reason, afterMs = 0) => ({ tag: 'retry', val: { afterMs: BigInt(afterMs), reason } });
   if (error instanceof Reject) return { tag: 'reject', val: error.message };
   if (error instanceof Retry) return retry(error.message, error.afterMs);
-  const { tag, val } = error?.payload ?? {};
+  const { tag, val, kind, message } = error?.payload ?? {};
   if (tag === 'invalid-argument') return { tag: 'reject', val: `invalid argument: ${val}` };
   if (tag === 'unavailable') return retry(val);
-  log('error', `${error}: ${error?.stack ?? 'no stack'}`);
-  return retry(`${error}`);
+  if (['unavailable', 'timeout', 'not-found'].includes(kind)) return retry(message);
+  if (kind && message) return { tag: 'reject', val: message };
+  // Throwing an Error traps, and the host adds the last error line to the tick's failure.
+  log('error', located(error));
+  return new Error('uncaught exception');
 }
 
 /**

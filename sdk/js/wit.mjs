@@ -8,7 +8,16 @@ import { mkdir, readFile, readdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 
 /** Interfaces in which each function is a grant of its own. */
-const BY_FUNCTION = ['commands', 'storage'];
+const BY_FUNCTION = [
+  'commands',
+  'storage',
+  'labeled-metrics',
+  'streams',
+  'bucket',
+  'http',
+  'uploads',
+  'versions',
+];
 /** Interfaces that are one grant. */
 const WHOLE = ['state', 'metrics'];
 

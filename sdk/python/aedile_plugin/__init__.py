@@ -15,12 +15,11 @@ nearly every plugin needs: a configuration that is checked, failures, pages.
 
 The class is called ``Maintenance`` because the contract's export is.
 
-There is no network, no file, no clock and no random number, and nothing
+There are no files, sockets or environment variables, and nothing
 outlives a tick. What a plugin imports has to be there when it is built.
 """
 
 import json as _json
-import traceback
 from dataclasses import dataclass
 from typing import Any, Callable, Dict, Iterator, List, Optional, TypeVar
 
@@ -29,6 +28,8 @@ from wit_world import exports
 from wit_world.exports.maintenance import Failure_Reject, Failure_Retry, Report
 from wit_world.exports.maintenance import Retry as _Retry
 from wit_world.imports import job, logging, types
+
+from . import _runtime
 
 __all__ = [
     "IDLE",
@@ -80,16 +81,27 @@ class Plugin(exports.Maintenance):
         raise NotImplementedError("the plugin must implement run()")
 
     def validate_config(self, config: str) -> None:
+        _runtime.connect_output()
         try:
             self.configure(config)
-        except ValueError as error:
+        except (ValueError, Reject) as error:
             raise Err(str(error)) from error
+        except BaseException as error:
+            _runtime.crash(error)
+        finally:
+            _runtime.flush()
 
     def tick(self) -> Report:
+        _runtime.connect_output()
         try:
-            return self.run(self._configured())
-        except Exception as error:
+            report = self.run(self._configured())
+            if not hasattr(report, "summary"):
+                raise TypeError(f"run() must return a Report or IDLE, not {report!r}")
+            return report
+        except BaseException as error:
             raise Err(_failure(error)) from error
+        finally:
+            _runtime.flush()
 
     def _configured(self) -> Any:
         try:
@@ -98,20 +110,23 @@ class Plugin(exports.Maintenance):
             raise Reject(str(error)) from error
 
 
-def _failure(error: Exception):
-    """What the host is told. What nobody expected goes to the log with the place
-    where it happened."""
+def _failure(error: BaseException):
+    """Convert an exception to the tick's failure. An unexpected one traps."""
     if isinstance(error, Reject):
         return Failure_Reject(str(error))
     if isinstance(error, Retry):
         return Failure_Retry(_Retry(error.after_ms, str(error)))
     if isinstance(error, Err):
-        if isinstance(error.value, types.HostError_InvalidArgument):
+        # The bindings may omit error types that no granted function returns.
+        if isinstance(error.value, getattr(types, "HostError_InvalidArgument", ())):
             return Failure_Reject(f"invalid argument: {error.value.value}")
-        if isinstance(error.value, types.HostError_Unavailable):
+        if isinstance(error.value, getattr(types, "HostError_Unavailable", ())):
             return Failure_Retry(_Retry(0, error.value.value))
-    logging.log(logging.Level.ERROR, "".join(traceback.format_exception(error)))
-    return Failure_Retry(_Retry(0, f"{type(error).__name__}: {error}"))
+        if isinstance(error.value, getattr(types, "CallError", ())):
+            if error.value.kind.name in ("UNAVAILABLE", "TIMEOUT", "NOT_FOUND"):
+                return Failure_Retry(_Retry(0, error.value.message))
+            return Failure_Reject(error.value.message)
+    _runtime.crash(error)
 
 
 @dataclass

@@ -35,8 +35,7 @@ def build(source: Path, module: Path) -> None:
         command = [
             _compiler(),
             *("--quiet", "--wit-path", str(wit), "--world", "plugin"),
-            # Without WASI: a host gives nothing of it.
-            *("componentize", "--stub-wasi"),
+            "componentize",
             *("--python-path", str(source.resolve().parent)),
             *("--python-path", str(layer)),
             *(source.stem, "--output", str(module)),

@@ -10,7 +10,16 @@ from pathlib import Path
 from typing import Callable, List
 
 # Interfaces in which each function is a grant of its own.
-BY_FUNCTION = ("commands", "storage")
+BY_FUNCTION = (
+    "commands",
+    "storage",
+    "labeled-metrics",
+    "streams",
+    "bucket",
+    "http",
+    "uploads",
+    "versions",
+)
 # Interfaces that are one grant.
 WHOLE = ("state", "metrics")
 

@@ -23,7 +23,11 @@ pub fn tick<P: Plugin>() -> Result<Report, Failure> {
     report_panics();
     let text = crate::bindings::aedile::maintenance::job::config();
     let config = parse::<P>(&text).map_err(Failure::Reject)?;
-    P::tick(&mut Imports::new(), &config)
+    let result = P::tick(&mut Imports::new(), &config);
+    // The instance never exits, so nothing else would flush an unfinished line.
+    #[cfg(target_os = "wasi")]
+    let _ = std::io::Write::flush(&mut std::io::stdout());
+    result
 }
 
 /// Decodes a JSON configuration.
