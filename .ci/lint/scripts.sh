@@ -21,6 +21,12 @@ files '*.py' ':!tests/examples' | MYPYPATH=sdk/python:sdk/python/bindings \
 # The configuration must be next to the packages that it imports.
 cp .ci/lint/eslint.config.js "$tools/lint-js/"
 files '*.js' '*.mjs' | xargs -r eslint --config "$tools/lint-js/eslint.config.js"
-files '*.js' '*.mjs' '*.ts' ':!tests' ':!.ci' |
+
+# tsc also reports errors in the exempt files that a checked file imports. Drop only those.
+errors=$(files '*.js' '*.mjs' '*.ts' ':!tests' ':!.ci' |
     xargs -r tsc --noEmit --strict --allowJs --checkJs --skipLibCheck --target es2022 \
-        --module preserve --types node --typeRoots "$tools/lint-js/node_modules/@types"
+        --module preserve --types node --typeRoots "$tools/lint-js/node_modules/@types" 2>&1) ||
+    awk -F'(' 'NR == FNR { exempt[$0]; next }
+        !/^ / { skip = $1 in exempt }
+        !skip { print; failed = 1 }
+        END { exit failed }' .ci/lint/exempt.txt - <<<"$errors"

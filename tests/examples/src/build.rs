@@ -1,83 +1,73 @@
-//! From an example's folder to its module.
+//! Builds the plugins in this repository from source.
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::Command;
-use std::sync::{Arc, LazyLock, Mutex};
+use std::sync::Arc;
 
 use crate::toolchain::{Toolchain, guests, root, run};
 
-/// A language that plugins are written in.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+/// A language and its toolchain.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Language {
-    /// `examples/c-census`.
+    /// clang.
     C,
-    /// `examples/js-census`.
+    /// componentize-js.
     JavaScript,
-    /// `examples/python-census`.
+    /// componentize-py.
     Python,
-    /// `examples/rust-census`.
+    /// Rust for `wasm32-unknown-unknown`.
     Rust,
 }
 
-/// The module of a language's example. It is built once in a process.
+/// Builds the plugin `name`, whose sources are in `project`, relative to the repository.
 ///
 /// # Panics
-/// If the toolchain is not there or the build fails.
-pub fn module(language: Language) -> Arc<[u8]> {
-    type Built = BTreeMap<Language, Arc<[u8]>>;
-    static BUILT: LazyLock<Mutex<Built>> = LazyLock::new(Mutex::default);
-    let mut built = BUILT.lock().unwrap_or_else(|broken| broken.into_inner());
-    built
-        .entry(language)
-        .or_insert_with(|| build(language).into())
-        .clone()
-}
-
-fn build(language: Language) -> Vec<u8> {
+/// If the toolchain is missing or the build fails.
+pub fn build(language: Language, project: &str, name: &str) -> Arc<[u8]> {
     let folder = tempfile::tempdir().expect("a folder can be made");
-    let out = folder.path().join("stream_census.wasm");
+    let sources = root().join(project);
+    let file = format!("{}.wasm", name.replace('-', "_"));
+    let mut out = folder.path().join(&file);
     match language {
         Language::C => {
             let define = |name: &str, value: &Path| format!("{name}={}", value.display());
             run(Command::new("make")
-                .args(["--silent", "--always-make", "--directory"])
-                .arg(root().join("examples/c-census"))
+                .current_dir(sources)
+                .args(["--silent", "EXTRA=-Werror", "--file"])
+                .arg(root().join("examples/c-archive/Makefile"))
                 .arg(define("CLANG", &Toolchain::clang()))
-                .arg(define("OUT", &out))
-                .arg("EXTRA=-Werror"));
+                .arg(define("SDK", &root().join("sdk/c")))
+                .arg(define("OUT", &out)));
         }
         Language::JavaScript => {
-            // In a copy, so that the packages need not lie among the sources.
-            for part in ["sdk/js", "examples/js-census"] {
+            // Build in a copy, to keep `node_modules` out of the source tree.
+            for part in ["sdk/js", project] {
                 copy(&root().join(part), &folder.path().join(part));
             }
-            symlink(
-                Toolchain::node_modules(),
-                folder.path().join("node_modules"),
-            )
-            .expect("a link can be made");
+            let packages = folder.path().join("node_modules");
+            symlink(Toolchain::node_modules(), packages).expect("a link can be made");
             run(Command::new("node")
-                .current_dir(folder.path().join("examples/js-census"))
-                .args(["../../sdk/js/build.mjs", "src/plugin.js"])
+                .current_dir(folder.path().join(project))
+                .arg(folder.path().join("sdk/js/build.mjs"))
+                .arg("plugin.js")
                 .arg(&out));
         }
         Language::Python => {
             run(Command::new(Toolchain::python())
-                .current_dir(root().join("examples/python-census"))
+                .current_dir(sources)
                 .env("PYTHONDONTWRITEBYTECODE", "1")
-                .args(["../../sdk/python/aedile_plugin/build.py", "plugin.py"])
+                .arg(root().join("sdk/python/aedile_plugin/build.py"))
+                .arg("plugin.py")
                 .arg(&out));
         }
         Language::Rust => {
-            run(Toolchain::cargo().current_dir(root().join("examples/rust-census")));
-            let made = "wasm32-unknown-unknown/release/stream_census.wasm";
-            fs::copy(guests().join(made), &out).expect("cargo made a module");
+            run(Toolchain::cargo().current_dir(sources));
+            out = guests().join("wasm32-unknown-unknown/release").join(file);
         }
     }
-    fs::read(&out).unwrap_or_else(|error| panic!("{}: {error}", out.display()))
+    fs::read(&out).expect("the build wrote a module").into()
 }
 
 /// Copy a folder; links are followed.

@@ -4,11 +4,11 @@
 //! A missing toolchain fails the test with installation instructions.
 
 mod build;
-mod census;
+mod pair;
 mod stage;
 mod toolchain;
 
-pub use build::{Language, module};
-pub use census::{Census, expected};
+pub use build::{Language, build};
+pub use pair::Pair;
 pub use stage::{Stage, engine};
 pub use toolchain::{Toolchain, guests, installed, root, run};

@@ -1,6 +1,6 @@
 //! Every example, built and run, as one binary: their waits overlap.
 
 mod author;
+mod contract;
 mod generated;
-mod languages;
 mod templates;

@@ -63,7 +63,7 @@ async fn projects_in_c_javascript_and_python_build_and_run() {
     })
     .await;
     build_and_run("js", |project| {
-        // What `npm ci` makes: the lock file is that of examples/js-census.
+        // What `npm ci` makes: the lock file is that of examples/js-backlog-webhook.
         symlink(Toolchain::node_modules(), project.join("node_modules")).expect("a link");
         run(Command::new("npm")
             .current_dir(project)
@@ -90,8 +90,11 @@ fn projects_install_what_the_examples_do() {
     ] {
         let (language, name) = file.split_once('/').expect("a folder");
         let template =
-            read(&format!("host/cli/templates/{file}")).replace("{{name}}", "stream-census");
-        let example = read(&format!("examples/{language}-census/{name}"));
+            read(&format!("host/cli/templates/{file}")).replace("{{name}}", "backlog-webhook");
+        let example = match language {
+            "python" => read(&format!("examples/python-usage-report/{name}")),
+            _ => read(&format!("examples/js-backlog-webhook/{name}")),
+        };
         let lines = |text: &str| -> Vec<String> {
             let lines = text.lines().filter(|line| !line.contains("\"build\""));
             lines.map(str::to_owned).collect()

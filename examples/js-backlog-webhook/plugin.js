@@ -1,0 +1,47 @@
+// Calls a webhook when the deletion backlog crosses a threshold.
+
+import { send } from 'aedile:maintenance/http@0.1.0';
+import { sizes } from 'aedile:maintenance/state@0.1.0';
+
+import { Reject, Retry, fields, idle, ownKey, plugin, report } from '../../sdk/js/index.js';
+import * as kv from '../../sdk/js/kv.js';
+
+/** @typedef {{ url: string, threshold: number }} Config */
+
+/** @type {(json: string) => Config} */
+function configure(json) {
+  const { url, threshold } = fields(json, {
+    url: { text: true, or: '' },
+    threshold: { number: [0, 1e9], or: 10000 },
+  });
+  if (!/^https?:\/\/./.test(url)) throw new Error('configuration: url must be an HTTP or HTTPS URL');
+  return { url, threshold };
+}
+
+/** @param {Config} config */
+function tick({ url, threshold }) {
+  const backlog = Number(sizes().destroyed);
+  const status = backlog > threshold ? 'firing' : 'resolved';
+  const key = ownKey('delivered');
+  const last = JSON.parse(kv.get(key) ?? '{"sequence":0,"status":"resolved"}');
+  if (status === last.status) return idle();
+
+  const event = { sequence: last.sequence + 1, status };
+  const text = `${status}: ${backlog} objects await deletion (threshold ${threshold})`;
+  const response = send({
+    method: 'POST',
+    url,
+    headers: [{ name: 'content-type', value: 'application/json' }],
+    body: new TextEncoder().encode(JSON.stringify({ ...event, backlog, text })),
+    timeoutMs: 0,
+  });
+  const failure = `the webhook returned HTTP ${response.status}`;
+  if (response.status >= 500 || [408, 429].includes(response.status)) throw new Retry(failure);
+  if (response.status >= 300) throw new Reject(`${failure}; check its URL and credentials`);
+
+  // Recorded after sending: a crash in between repeats the event instead of losing it.
+  kv.put(key, JSON.stringify(event));
+  return report(text, 1n);
+}
+
+export const maintenance = plugin({ configure, tick });
