@@ -6,7 +6,7 @@ use std::path::Path;
 
 use aedile_tests_e2e::binary;
 use aedile_tests_e2e::three::{NAMES, Three, key};
-use aedile_tests_examples::{Toolchain, guests, installed, run};
+use aedile_tests_examples::{guests, run};
 use aedile_tests_support::databases::Kind;
 
 const NAME: &str = "night-count";
@@ -41,6 +41,8 @@ fn shell(line: &str, project: &Path, three: &Three) {
 async fn a_rust_plugin_runs_on_three_nodes_after_five_commands() {
     let three = Three::start(Kind::Postgres).await;
     let folder = tempfile::tempdir().expect("a folder can be made");
+    let workspace = "[workspace]\nresolver = '3'\n";
+    std::fs::write(folder.path().join("Cargo.toml"), workspace).expect("an enclosing workspace");
     let project = folder.path().join(NAME);
     let path = project.to_str().expect("a path in UTF-8");
     let new = ["plugin", "new", NAME, "--dir", path, "--json"];
@@ -50,22 +52,13 @@ async fn a_rust_plugin_runs_on_three_nodes_after_five_commands() {
         .expect("a list")
         .iter()
         .map(|line| line.as_str().expect("a line"))
-        // Toolchain installation does not count.
-        .filter(|line| !line.starts_with("rustup target add "))
         .collect();
     assert!(next.len() < COMMANDS, "{next:?}");
-    if !installed() {
-        // Cargo does not build through a link to a folder that is not there yet.
-        create_dir_all(guests()).expect("a folder can be made");
-        symlink(guests(), project.join("target")).expect("a link");
-    }
+    // Cargo does not build through a link to a folder that is not there yet.
+    create_dir_all(guests()).expect("a folder can be made");
+    symlink(guests(), project.join("target")).expect("a link");
     let mut state_tests = 0;
     for line in &next {
-        if line.starts_with("cargo build ") && !installed() {
-            // Debian's compiler builds the target's library, where rustup has none.
-            run(Toolchain::cargo().current_dir(&project));
-            continue;
-        }
         state_tests += usize::from(line.contains("DATABASE-URL"));
         shell(
             &line.replace("DATABASE-URL", three.site.url()),

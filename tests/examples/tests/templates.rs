@@ -3,25 +3,58 @@
 
 use std::fs;
 use std::os::unix::fs::symlink;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use aedile_runtime::Outcome;
-use aedile_tests_e2e::binary;
-use aedile_tests_examples::{Stage, Toolchain, engine, run};
-use serde_json::json;
+use aedile_tests_e2e::binary::{self, Node};
+use aedile_tests_e2e::{site::BOUND, wait::until};
+use aedile_tests_examples::{Stage, Toolchain, engine, root, run};
+use serde_json::{Value, json};
 
 const NAME: &str = "night-count";
 const MODULE: &str = "night_count.wasm";
 
-/// Write a project, build it as given, run it on a cluster.
-async fn build_and_run(language: &str, build: impl FnOnce(&Path)) {
-    let folder = tempfile::tempdir().expect("a folder can be made");
-    let project = folder.path().join("project");
+fn create(parent: &Path, name: &str, language: &str) -> PathBuf {
+    let project = parent.join(name);
     let path = project.to_str().expect("a path in UTF-8");
-    let output = binary::run(&["plugin", "new", NAME, "--lang", language, "--dir", path]);
-    assert!(output.status.success(), "{output:?}");
-    build(&project);
+    binary::run_for(
+        0,
+        &["plugin", "new", name, "--lang", language, "--dir", path],
+    );
+    project
+}
+
+fn build_command(project: &Path) -> Command {
+    let mut command = binary::unconfigured(binary::path());
+    command
+        .args(["plugin", "build"])
+        .arg(project)
+        .env("CLANG", Toolchain::clang());
+    command
+}
+
+fn assert_fails(command: &mut Command, code: i32, expected: &str) {
+    let output = command.output().expect("the binary starts");
+    assert_eq!(output.status.code(), Some(code), "{output:?}");
+    assert!(
+        String::from_utf8_lossy(&output.stderr).contains(expected),
+        "{output:?}"
+    );
+}
+
+fn replace(file: &Path, old: &str, new: &str) {
+    let text = fs::read_to_string(file).expect("a file");
+    assert!(text.contains(old), "{old}");
+    fs::write(file, text.replace(old, new)).expect("a writable file");
+}
+
+/// Creates a project, prepares and builds it, and runs it on a cluster.
+async fn build_and_run(language: &str, prepare: impl FnOnce(&Path)) {
+    let folder = tempfile::tempdir().expect("a folder can be made");
+    let project = create(folder.path(), NAME, language);
+    prepare(&project);
+    run(&mut build_command(&project));
     let bytes = fs::read(project.join(MODULE)).expect("a module");
 
     let inspection = engine().inspect(&bytes).expect("a module that loads");
@@ -55,33 +88,144 @@ async fn build_and_run(language: &str, build: impl FnOnce(&Path)) {
 /// One test, one after the other: compiling a runtime takes all cores.
 #[tokio::test(flavor = "multi_thread")]
 async fn projects_in_c_javascript_and_python_build_and_run() {
-    build_and_run("c", |project| {
-        let clang = format!("CLANG={}", Toolchain::clang().display());
-        run(Command::new("make")
-            .current_dir(project)
-            .args(["--silent", &clang]));
-    })
-    .await;
+    build_and_run("c", |_| {}).await;
     build_and_run("js", |project| {
-        // What `npm ci` makes: the lock file is that of examples/js-backlog-webhook.
         symlink(Toolchain::node_modules(), project.join("node_modules")).expect("a link");
-        run(Command::new("npm")
-            .current_dir(project)
-            .args(["run", "--silent", "build"]));
     })
     .await;
     build_and_run("python", |project| {
-        run(Command::new(Toolchain::python())
-            .current_dir(project)
-            .args(["vendor/aedile_plugin/build.py", "plugin.py", MODULE]));
+        let python = Toolchain::python();
+        let venv = python.ancestors().nth(2).expect("a virtual environment");
+        symlink(venv, project.join(".venv")).expect("a link");
     })
     .await;
 }
 
-/// The test above reuses the examples' toolchains, so the templates must pin the same ones.
+/// The module is validated but not run, because the JavaScript project has the same runtime.
+#[test]
+fn a_typescript_project_is_checked_against_the_sdk_and_builds() {
+    let folder = tempfile::tempdir().expect("a folder can be made");
+    let project = create(folder.path(), NAME, "ts");
+    let typescript = root().join("target/toolchains/lint-js/node_modules");
+    symlink(typescript, folder.path().join("node_modules")).expect("a link");
+    symlink(Toolchain::node_modules(), project.join("node_modules")).expect("a link");
+    run(&mut build_command(&project));
+    assert!(project.join(MODULE).is_file());
+    replace(&project.join("plugin.ts"), "Number(keys)", "keys");
+    assert_fails(
+        &mut build_command(&project),
+        6,
+        "'bigint' is not assignable",
+    );
+}
+
+#[test]
+fn build_names_the_missing_toolchain() {
+    let folder = tempfile::tempdir().expect("a folder can be made");
+    let empty = folder.path();
+    assert_fails(&mut build_command(empty), 2, "not a plugin project");
+    for (language, tool) in [
+        ("rust", "rustc"),
+        ("c", "make"),
+        ("js", "npm"),
+        ("ts", "npm"),
+        ("python", "python3 with venv"),
+    ] {
+        let mut build = build_command(&create(empty, language, language));
+        assert_fails(
+            build.env("PATH", empty),
+            2,
+            &format!("{tool} is not installed"),
+        );
+    }
+    let mut build = build_command(&empty.join("c"));
+    assert_fails(build.env("CLANG", "no-such-clang"), 2, "wasi-libc");
+}
+
+#[test]
+fn rust_projects_keep_an_enclosing_workspace_valid() {
+    let folder = tempfile::tempdir().expect("a folder can be made");
+    let top = folder.path().canonicalize().expect("a folder");
+    let manifest = "[workspace]\nresolver = '3'\nmembers = ['jobs/*']\nexclude = ['jobs/apart']";
+    fs::write(top.join("Cargo.toml"), manifest).expect("a file");
+    for (parent, name, member) in [
+        ("jobs", "first", true),
+        ("jobs", "second", true),
+        ("jobs", "apart", false),
+        ("tools", "unlisted", false),
+    ] {
+        let project = create(&top.join(parent), name, "rust");
+        let output = Command::new("cargo")
+            .args(["metadata", "--no-deps", "--format-version=1"])
+            .current_dir(&project)
+            .output()
+            .expect("cargo starts");
+        assert!(output.status.success(), "{output:?}");
+        let metadata: Value = serde_json::from_slice(&output.stdout).expect("JSON");
+        assert_eq!(
+            metadata["workspace_root"],
+            json!(if member { &top } else { &project })
+        );
+    }
+}
+
+#[tokio::test]
+async fn dev_retests_after_each_save_and_survives_errors() {
+    let folder = tempfile::tempdir().expect("a folder can be made");
+    let project = create(folder.path(), NAME, "c");
+    let mut command = binary::unconfigured("sh");
+    command
+        .args(["-c", "exec \"$0\" plugin dev --json > reports.json"])
+        .arg(binary::path());
+    command
+        .current_dir(&project)
+        .env("CLANG", Toolchain::clang());
+    let mut dev = Node::of(command, "dev", folder.path());
+    let report = async |index: usize| {
+        let read = async || {
+            let text = fs::read_to_string(project.join("reports.json")).ok()?;
+            serde_json::from_str::<Value>(text.lines().nth(index)?).ok()
+        };
+        until("a test report", BOUND, read).await.0
+    };
+    let built_at = || {
+        project
+            .join(MODULE)
+            .metadata()
+            .and_then(|file| file.modified())
+            .ok()
+    };
+    assert_eq!(report(0).await["ticks"][0]["text"], "0 keys begin with /");
+    let first_build = built_at();
+    replace(&project.join("night-count.toml"), "\"/\"", "\"zzz\"");
+    assert_eq!(report(1).await["ticks"][0]["text"], "0 keys begin with zzz");
+    assert_eq!(built_at(), first_build, "settings need no rebuild");
+    replace(&project.join("plugin.c"), "\" keys begin with \"", "oops");
+    assert_eq!(report(2).await["passed"], false);
+    assert!(dev.log().contains("oops"), "{}", dev.log());
+    replace(&project.join("plugin.c"), "oops", "\" under \"");
+    assert_eq!(report(3).await["ticks"][0]["text"], "0 under zzz");
+    assert_eq!(dev.stop(), Some(0));
+}
+
+#[test]
+fn the_typescript_project_locks_the_packages_that_are_tested() {
+    let packages = |directory: &str| {
+        let lock = fs::read(root().join(directory).join("package-lock.json")).expect("a file");
+        serde_json::from_slice::<Value>(&lock).expect("JSON")["packages"].take()
+    };
+    let mut expected = packages("host/cli/templates/js");
+    let mut typescript = packages(".ci/lint")["node_modules/typescript"].take();
+    typescript["dev"] = true.into();
+    expected[""]["devDependencies"]["typescript"] = typescript["version"].clone();
+    expected["node_modules/typescript"] = typescript;
+    assert_eq!(packages("host/cli/templates/ts"), expected);
+}
+
+/// These tests reuse the examples' toolchains, so the templates must pin the same ones.
 #[test]
 fn projects_install_what_the_examples_do() {
-    let root = aedile_tests_examples::root();
+    let root = root();
     let read = |path: &str| fs::read_to_string(root.join(path)).expect("a file");
     for file in [
         "js/package.json",
