@@ -63,6 +63,7 @@ pub mod source;
 mod tests;
 pub mod trial;
 
+pub use backend::http::HttpAccess;
 pub use backend::picomq::PicomqApi;
 pub use backend::services::{LOG_TRIM_WARNING, Services};
 pub use control::lease_history::{TermStatus, terms};

@@ -153,6 +153,10 @@ impl Backend for Live {
         self.unlink(plugin, &ids).await
     }
 
+    fn count(&self, plugin: &str, command: &'static str, answer: &'static str) {
+        metrics::commands(plugin, &self.plugins.version(plugin), (command, answer), 1);
+    }
+
     fn store(&self) -> &Store {
         &self.store
     }

@@ -39,10 +39,20 @@ pub(crate) fn answers(plugin: &str, version: &str, names: &[&'static str], answe
         };
         *counts.entry((name, answer)).or_default() += 1;
     }
-    for ((name, answer), count) in counts {
-        let labels = labels(plugin, version, &[("command", name), ("answer", answer)]);
-        metrics::counter!("aedile_plugin_commands_total", labels).increment(count);
+    for (result, count) in counts {
+        commands(plugin, version, result, count);
     }
+}
+
+/// Counts commands that have the same name and result.
+pub(crate) fn commands(
+    plugin: &str,
+    version: &str,
+    (name, answer): (&'static str, &'static str),
+    count: u64,
+) {
+    let labels = labels(plugin, version, &[("command", name), ("answer", answer)]);
+    metrics::counter!("aedile_plugin_commands_total", labels).increment(count);
 }
 
 /// Counts deletes by outcome.

@@ -7,6 +7,7 @@ mod catalog;
 mod clock;
 mod dry;
 mod effect;
+pub(crate) mod http;
 mod live;
 pub(crate) mod metrics;
 pub(crate) mod picomq;
@@ -140,6 +141,9 @@ pub(crate) trait Backend: Send + Sync + 'static {
     fn gone(&self, _: ObjectId) -> bool {
         false
     }
+
+    /// Counts a command that bypasses the log in the plugin's metrics. A dry run has none.
+    fn count(&self, _plugin: &str, _command: &'static str, _answer: &'static str) {}
 
     /// Whether commands and deletes are only simulated.
     fn is_dry_run(&self) -> bool {

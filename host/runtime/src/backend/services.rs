@@ -1,5 +1,8 @@
 //! Optional outside services that the runtime uses.
 
+use aedile_state::State;
+
+use crate::backend::http::{HttpAccess, Outbound};
 use crate::backend::picomq::PicomqApi;
 use crate::model::options::Builtin;
 
@@ -7,8 +10,13 @@ use crate::model::options::Builtin;
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Services {
-    /// Where to send trims. Without it they are appended to the log: see [`LOG_TRIM_WARNING`].
+    /// Where to send trims and deletes by name. Without it, trims are appended to the log: see
+    /// [`LOG_TRIM_WARNING`].
     pub picomq: Option<PicomqApi>,
+    /// The origins that plugins may call.
+    pub http: HttpAccess,
+    /// Set in dry runs that may lack the nodes' settings, where an absent one is no error.
+    pub(crate) assume_configured: bool,
     /// Built-in modules that are loaded only for a revision that configures them; their own
     /// settings are ignored. Such a revision has a `version`. One without it depends on the
     /// node's configuration, so that a plugin disabled there stays stopped.
@@ -20,27 +28,20 @@ pub const LOG_TRIM_WARNING: &str = "trims go to the log, which a stream's PicoMQ
     notice: until it restarts, reads below the new start can fail with HTTP 400 and an internal \
     error; set --picomq-url to trim through PicoMQ";
 
-/// How trims are carried out.
-#[derive(Clone, Debug)]
-pub(crate) enum TrimRoute {
-    Log,
-    Api(PicomqApi),
-    /// A dry run of `Api`: the same checks of the catalog, and no requests.
-    SimulatedApi,
-}
-
 impl Services {
-    pub(crate) fn trim_route(&self) -> TrimRoute {
-        self.picomq.clone().map_or(TrimRoute::Log, TrimRoute::Api)
+    /// Describes each entry of [`Services::http`] that names a protected address or an
+    /// unreadable secret. Reads files, but sends nothing.
+    pub fn http_warnings(&self, state: &State) -> Vec<String> {
+        self.outbound(state).warnings()
     }
-}
 
-impl TrimRoute {
-    /// The equivalent for a dry run.
-    pub(crate) fn simulated(&self) -> Self {
-        match self {
-            Self::Log => Self::Log,
-            Self::Api(_) | Self::SimulatedApi => Self::SimulatedApi,
-        }
+    pub(crate) fn outbound(&self, state: &State) -> Outbound<'_> {
+        Outbound::new(&self.http, self.picomq.as_ref().map(PicomqApi::url), state)
+    }
+
+    /// These services for a preflight check or a plugin test, which need not run on a node.
+    pub(crate) fn assuming_configured(mut self) -> Self {
+        self.assume_configured = true;
+        self
     }
 }

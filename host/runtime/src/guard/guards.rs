@@ -15,7 +15,7 @@ use super::{
     DeferredDeletes, Deletion, OrphanOptions, OrphanSweeper, StoreTrust, SweepStep, WITHOUT_GUARD,
     Window, term,
 };
-use crate::backend::services::TrimRoute;
+use crate::backend::services::Services;
 use crate::backend::{Backend, BackendError};
 use crate::control::parked::ParkedIndex;
 use crate::model::entropy::Entropy;
@@ -30,6 +30,18 @@ pub(crate) enum Item {
     Redundant,
     Rejected(String),
     Unknown,
+}
+
+impl Item {
+    /// The result's name in metrics and the run history.
+    pub(crate) fn label(&self) -> &'static str {
+        match self {
+            Self::Applied => "applied",
+            Self::Redundant => "redundant",
+            Self::Rejected(_) => "rejected",
+            Self::Unknown => "unknown",
+        }
+    }
 }
 
 /// Counts of the operations completed in a term.
@@ -57,7 +69,7 @@ pub(crate) struct Guards<B> {
     pub(crate) in_flight: TaskTracker,
     pub(crate) orphans: OrphanSweeper,
     pub(crate) window: Window,
-    pub(crate) trims: TrimRoute,
+    pub(crate) services: Services,
     pub(super) holds: HoldFilter,
     pub(super) links: LinkCache,
     pub(super) deletes: DeleteState,
@@ -85,7 +97,7 @@ impl<B: Backend> Guards<B> {
             in_flight: TaskTracker::new(),
             orphans: OrphanSweeper::default(),
             window: Window::default(),
-            trims: TrimRoute::Log,
+            services: Services::default(),
             holds: HoldFilter::default(),
             links: LinkCache::default(),
             deletes: DeleteState::default(),
@@ -98,9 +110,9 @@ impl<B: Backend> Guards<B> {
         self
     }
 
-    /// Sets how trims are sent. The default is the log.
-    pub(crate) fn with_trims(mut self, trims: TrimRoute) -> Self {
-        self.trims = trims;
+    /// Sets the outside services. The default has none.
+    pub(crate) fn with_services(mut self, services: Services) -> Self {
+        self.services = services;
         self
     }
 

@@ -148,6 +148,16 @@ pub(super) fn delete(view: &View, at: StreamAt, shared: &BTreeMap<StreamId, Obje
     })
 }
 
+/// Checks a deletion that the stream's owner is asked to make. The owner closes the stream
+/// itself, and drops its part of multi-stream objects when it next compacts them.
+pub(super) fn delete_by_owner(state: &State, id: StreamId) -> Result<Stream, String> {
+    unheld(state, Target::Stream(id))?;
+    objects_unheld(state, id, u64::MAX)?;
+    state
+        .stream(id)
+        .ok_or_else(|| format!("stream {id} does not exist"))
+}
+
 pub(super) fn compact(view: &View, compaction: Compaction) -> Checked {
     let stream = at_epoch(&view.state, compaction.id, compaction.epoch)?;
     unheld(&view.state, Target::Stream(stream.id))?;

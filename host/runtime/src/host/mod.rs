@@ -5,11 +5,14 @@
 //! even if the tick is cancelled.
 
 mod commands;
+mod delete_named;
 mod destructive;
 mod effects;
+mod http;
 mod names;
 pub(crate) mod notes;
 mod orphans;
+mod picomq;
 mod quota;
 mod storage;
 mod trim;
@@ -22,9 +25,10 @@ use std::sync::{Arc, OnceLock};
 use aedile_clock::BootInstant;
 use aedile_engine::wit::{
     Answer, Compaction, Counts, DeleteOutcome, HostError, KvEntry, Level, Mark, Node, Object, Put,
-    Reservation, Stored, Stream, StreamAt, StreamCursor, StreamObject, Sweep, Transfer, Trim,
+    Request, Reservation, Response, Stored, Stream, StreamAt, StreamCursor, StreamObject, Sweep,
+    Transfer, Trim,
 };
-use aedile_engine::{Call, Fatal, Host};
+use aedile_engine::{Call, Fatal, Host, Reply};
 use aedile_log::View;
 use aedile_state::{Registry, State, StreamId};
 use async_trait::async_trait;
@@ -50,8 +54,8 @@ pub(crate) struct PluginHost<B> {
     pub(crate) quota: KvQuota,
     /// The stream names in `view`, built on first use.
     pub(crate) names: OnceLock<StreamNames>,
-    /// When this tick stops sending trims to PicoMQ. Set by the first one.
-    pub(crate) trim_deadline: OnceLock<BootInstant>,
+    /// When this tick stops sending trims and deletes to PicoMQ. Set by the first one.
+    pub(crate) api_deadline: OnceLock<BootInstant>,
     /// The number of completed deletes and applied commands.
     pub(crate) effects: Arc<AtomicU64>,
     /// Whether the tick advanced a multi-tick operation.
@@ -93,13 +97,7 @@ impl<B: Backend> PluginHost<B> {
     }
 
     fn answer(&self, command: &'static str, item: Item) -> Answer {
-        let answer = match &item {
-            Item::Applied => "applied",
-            Item::Redundant => "redundant",
-            Item::Rejected(_) => "rejected",
-            Item::Unknown => "unknown",
-        };
-        self.notes.answer(command, answer);
+        self.notes.answer(command, item.label());
         match item {
             Item::Applied => {
                 self.effects.fetch_add(1, Ordering::Relaxed);
@@ -254,6 +252,14 @@ impl<B: Backend + std::fmt::Debug> Host for PluginHost<B> {
             destructive::delete(view, at, shared)
         })
         .await
+    }
+
+    async fn delete_named_streams(&mut self, names: Vec<String>) -> Reply<Vec<Answer>> {
+        self.delete_named(names).await
+    }
+
+    async fn http_send(&mut self, request: Request, max_bytes: usize) -> Reply<Response> {
+        self.send_http(request, max_bytes).await
     }
 
     async fn compact_away(&mut self, compactions: Vec<Compaction>) -> Call<Vec<Answer>> {

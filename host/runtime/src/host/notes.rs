@@ -92,6 +92,11 @@ impl TickRecord {
         }
     }
 
+    /// Whether the plugin issued this command, whatever the result.
+    pub(crate) fn has_command(&self, name: &str) -> bool {
+        self.commands.contains_key(name)
+    }
+
     /// Store reads as call, outcome and count.
     pub(crate) fn reads(&self) -> impl Iterator<Item = (&'static str, &'static str, u64)> {
         let reads = self.reads.iter();

@@ -147,7 +147,7 @@ impl NodeContext {
         );
         let guards = guards
             .with_orphans(self.deps.options.orphans)
-            .with_trims(self.deps.services.trim_route())
+            .with_services(self.deps.services.clone())
             .with_window(Window::new(self.deps.options.min_age));
         Arc::new(guards)
     }

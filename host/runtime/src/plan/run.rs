@@ -172,7 +172,7 @@ impl DryRun {
                 Arc::new(Entropy::new(options.seed)),
             )
             .with_orphans(options.orphans)
-            .with_trims(services.trim_route().simulated())
+            .with_services(services.clone())
             .with_window(window),
         );
         let identity = LeaderIdentity {

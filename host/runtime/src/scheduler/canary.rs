@@ -299,7 +299,7 @@ fn scratch(guards: &Guards<Live>, view: &Arc<View>, now: UnixMillis) -> Arc<Guar
             guards.entropy.clone(),
         )
         .with_orphans(guards.orphans.options())
-        .with_trims(guards.trims.simulated())
+        .with_services(guards.services.clone())
         .with_window(guards.window.snapshot()),
     )
 }

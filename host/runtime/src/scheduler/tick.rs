@@ -11,6 +11,7 @@ use aedile_log::View;
 use tracing::field::Empty;
 use tracing::{Instrument as _, Span};
 
+use crate::backend::http::HTTP_REQUEST;
 use crate::backend::{Backend, BackendError};
 use crate::guard::{Guards, KeyRule};
 use crate::host::notes::{TickRecord, TickRecorder};
@@ -130,6 +131,7 @@ impl TickResult {
     /// Whether the tick belongs in the run history.
     pub(crate) fn should_record(&self) -> bool {
         self.effects > 0
+            || self.noted.has_command(HTTP_REQUEST)
             || self.done > 0
             || self.failed > 0
             || self.end.failure.is_some()
@@ -251,7 +253,7 @@ pub(crate) async fn tick_seeded<B: Backend + std::fmt::Debug>(
         keys: KeyRule::new(name, loaded.settings.kv_prefixes.clone()),
         quota: KvQuota::new(loaded.settings.limits.kv_bytes),
         names: std::sync::OnceLock::new(),
-        trim_deadline: std::sync::OnceLock::new(),
+        api_deadline: std::sync::OnceLock::new(),
         effects: effects.clone(),
         advanced: advanced.clone(),
         notes: notes.clone(),

@@ -27,6 +27,7 @@ use aedile_log::View;
 use aedile_storage::Store;
 use serde::{Deserialize, Serialize};
 
+use crate::backend::services::Services;
 use crate::model::orphan::OrphanOptions;
 use crate::model::plan::{PlannedClean, PlannedCommand, PlannedDelete, PlannedExpiry};
 use crate::model::report::LeftObject;
@@ -171,8 +172,22 @@ pub async fn trial(
     subject: &Subject,
     attacks: usize,
 ) -> Result<Trial, TrialError> {
-    let attack = runner::Runner::prepare(environment, subject).await?;
-    Ok(attack.run(attacks).await)
+    trial_with(environment, subject, attacks, &Services::default()).await
+}
+
+/// [`trial`] with a node's services. Nothing is sent to them, and calls that need an absent
+/// one are simulated as if it were configured.
+///
+/// # Errors
+/// Fails if the plugin cannot be loaded.
+pub async fn trial_with(
+    environment: &TestEnvironment,
+    subject: &Subject,
+    attacks: usize,
+    services: &Services,
+) -> Result<Trial, TrialError> {
+    let runner = runner::Runner::prepare(environment, subject).await?;
+    Ok(runner.with_services(services.clone()).run(attacks).await)
 }
 
 // Released names.

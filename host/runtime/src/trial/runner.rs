@@ -11,6 +11,7 @@ use super::recording::{Journal, RecordingHost, SharedJournal, Stop, lock};
 use super::{
     CONVERGENCE_TICKS, Divergence, Subject, TestEnvironment, Trial, TrialError, TrialTick,
 };
+use crate::backend::services::Services;
 use crate::backend::{Backend as _, Dry, World};
 use crate::guard::{DeferredDeletes, Guards, RetryPolicy, StoreTrust};
 use crate::model::entropy::Entropy;
@@ -55,6 +56,7 @@ pub(super) struct Runner<'a> {
     pub(super) loaded: Arc<LoadedPlugin>,
     identity: LeaderIdentity,
     start: World,
+    services: Services,
 }
 
 impl<'a> Runner<'a> {
@@ -78,6 +80,7 @@ impl<'a> Runner<'a> {
         Ok(Self {
             environment,
             loaded,
+            services: Services::default(),
             identity: LeaderIdentity {
                 node: "trial".to_owned(),
                 epoch: 1,
@@ -87,6 +90,11 @@ impl<'a> Runner<'a> {
                 ..World::default()
             },
         })
+    }
+
+    pub(super) fn with_services(mut self, services: Services) -> Self {
+        self.services = services;
+        self
     }
 
     /// Creates the guards of a new leader, with empty caches.
@@ -104,7 +112,12 @@ impl<'a> Runner<'a> {
             StoreTrust::new(environment.confirm_empty_store),
             Arc::new(Entropy::new(Some(1))),
         );
-        Arc::new(guards.with_orphans(environment.orphans))
+        let services = self.services.clone().assuming_configured();
+        Arc::new(
+            guards
+                .with_orphans(environment.orphans)
+                .with_services(services),
+        )
     }
 
     pub(super) fn start(&self) -> World {

@@ -1,4 +1,4 @@
-//! A client for the requests of PicoMQ's HTTP API that trimming needs.
+//! A client for the requests of PicoMQ's HTTP API that trim and delete streams.
 //!
 //! It never retries and never follows a redirect by itself. The caller limits its time.
 
@@ -68,13 +68,8 @@ impl PicomqApi {
             value.set_sensitive(true);
             headers.insert(AUTHORIZATION, value);
         }
-        // This fails only if the process has a provider already.
-        let _ = rustls::crypto::ring::default_provider().install_default();
-        let client = Client::builder()
+        let client = super::http::direct_client()
             .default_headers(headers)
-            .redirect(reqwest::redirect::Policy::none())
-            .retry(reqwest::retry::never())
-            .no_proxy()
             .build()
             .map_err(|error| invalid("picomq-url", &chain(&error)))?;
         Ok(Self(Arc::new(Inner {
@@ -83,6 +78,11 @@ impl PicomqApi {
             verified: AtomicBool::new(false),
             foreign: AtomicBool::new(false),
         })))
+    }
+
+    /// The configured listener.
+    pub(super) fn url(&self) -> &Url {
+        &self.0.base
     }
 
     /// The stream's URL at its owner, and its offsets as the owner sees them.
@@ -187,6 +187,19 @@ impl PicomqApi {
         }
     }
 
+    /// Deletes the name in `url`, with all partitions if it is a topic's. Returns whether
+    /// PicoMQ confirmed it; otherwise the outcome is unknown.
+    pub(crate) async fn delete(&self, mut url: Url) -> Result<bool, Refusal> {
+        url.set_query(None);
+        match self.0.client.delete(url).send().await {
+            Ok(response) if (300..500).contains(&response.status().as_u16()) => {
+                Err(refusal(&response))
+            }
+            Ok(response) => Ok(response.status() == StatusCode::NO_CONTENT),
+            Err(_) => Ok(false),
+        }
+    }
+
     /// Whether the URL is known to lead to this database's cluster.
     ///
     /// # Errors
@@ -207,7 +220,7 @@ impl PicomqApi {
         self.0.foreign.store(true, Ordering::Relaxed);
         Refusal::Cluster(format!(
             "{} confirmed a change that is not in this database's log, so it is another \
-             cluster, or the token adds a prefix to names; no trims are sent until you check \
+             cluster, or the token adds a prefix to names; nothing is sent until you check \
              --picomq-url and --picomq-token and restart",
             self.0.base
         ))

@@ -40,6 +40,11 @@ impl Route {
         &self.path
     }
 
+    /// The partition, if the name is a topic's.
+    pub(crate) fn partition(&self) -> Option<u32> {
+        self.partition
+    }
+
     pub(super) fn url(&self, node: &Url) -> Url {
         let mut url = node.clone();
         url.set_path(&self.path);

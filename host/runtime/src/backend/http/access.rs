@@ -1,0 +1,162 @@
+//! The origins that each plugin may call.
+
+use std::fmt;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use reqwest::{Client, Url};
+
+use super::secret::SecretHeader;
+use crate::control::is_name;
+use crate::model::error::{RuntimeError, chain};
+
+/// The origins that each plugin may call, with their secret headers. The default lists none.
+#[derive(Clone, Debug, Default)]
+pub struct HttpAccess {
+    pub(super) rules: Vec<Arc<Rule>>,
+    pub(super) admin: Option<SocketAddr>,
+}
+
+impl HttpAccess {
+    /// Adds an entry of the form `PLUGIN=ORIGIN [HEADER=file:PATH | HEADER=env:VARIABLE]...`.
+    /// The secrets are read for each request, not here.
+    ///
+    /// # Errors
+    /// The entry is malformed or repeats an earlier one. The error does not quote the entry,
+    /// which may contain a secret by mistake.
+    pub fn allow(&mut self, entry: &str) -> Result<(), RuntimeError> {
+        let invalid = |reason: &str| RuntimeError::Option {
+            option: "http-allow",
+            reason: format!("entry {}: {reason}", self.rules.len() + 1),
+        };
+        let rule = Rule::parse(entry).map_err(invalid)?;
+        if self.rule(&rule.plugin, &rule.origin).is_some() {
+            return Err(invalid(
+                "the origin is already listed for this plugin; put all its headers in one entry",
+            ));
+        }
+        self.rules.push(Arc::new(rule));
+        Ok(())
+    }
+
+    /// Sets the address of this node's admin listener, which no plugin may call.
+    pub fn protect_admin(&mut self, address: SocketAddr) {
+        self.admin = Some(address);
+    }
+
+    pub(super) fn rule(&self, plugin: &str, origin: &Origin) -> Option<&Arc<Rule>> {
+        self.rules
+            .iter()
+            .find(|rule| rule.plugin == plugin && rule.origin == *origin)
+    }
+}
+
+/// One plugin's access to one origin.
+#[derive(Debug)]
+pub(super) struct Rule {
+    pub(super) plugin: String,
+    pub(super) origin: Origin,
+    /// The origin as listed. Its trailing dot, if any, turns off DNS search domains.
+    pub(super) listed: Url,
+    pub(super) secrets: Vec<SecretHeader>,
+    /// The latest client and its addresses. Building one reads the system's certificates.
+    client: Mutex<Option<(Vec<SocketAddr>, Client)>>,
+}
+
+impl Rule {
+    fn parse(entry: &str) -> Result<Self, &'static str> {
+        let mut words = entry.split_whitespace();
+        let (plugin, origin) = words
+            .next()
+            .and_then(|word| word.split_once('='))
+            .filter(|(plugin, _)| is_name(plugin))
+            .ok_or("expected PLUGIN=ORIGIN, such as backlog-webhook=https://hooks.example.com")?;
+        let (origin, listed) = Url::parse(origin)
+            .ok()
+            .filter(|url| url.as_str() == format!("{}/", url.origin().ascii_serialization()))
+            .and_then(|url| Some((Origin::of(&url)?, url)))
+            .filter(|(origin, _)| !origin.host.contains('*'))
+            .ok_or(
+                "expected http://HOST[:PORT] or https://HOST[:PORT] as the origin, with no path, \
+                 query, login or wildcard",
+            )?;
+        let mut secrets: Vec<SecretHeader> = Vec::new();
+        for word in words {
+            let secret = SecretHeader::parse(word)?;
+            if secrets.iter().any(|other| other.name == secret.name) {
+                return Err("a header is given twice");
+            }
+            secrets.push(secret);
+        }
+        Ok(Self {
+            plugin: plugin.to_owned(),
+            origin,
+            listed,
+            secrets,
+            client: Mutex::default(),
+        })
+    }
+
+    /// A client that connects only to `addresses`, so that DNS cannot change the destination
+    /// after it was checked. Blocks.
+    pub(super) fn client(&self, addresses: Vec<SocketAddr>) -> Result<Client, String> {
+        let mut cached = self.client.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((_, client)) = cached.as_ref().filter(|(known, _)| *known == addresses) {
+            return Ok(client.clone());
+        }
+        let mut builder = super::direct_client()
+            .resolve_to_addrs(&self.origin.host, &addresses)
+            .user_agent(concat!("aedile/", env!("CARGO_PKG_VERSION")))
+            // Without retries, a connection that the server has closed would fail a request.
+            .pool_max_idle_per_host(0);
+        if !self.origin.tls {
+            // Plain HTTP must work on a machine without root certificates.
+            builder = builder.tls_certs_only([]);
+        }
+        let client = builder.build().map_err(|error| chain(&error))?;
+        *cached = Some((addresses, client.clone()));
+        Ok(client)
+    }
+}
+
+/// A normalised scheme, host and port. Messages show no other part of a URL, because the
+/// path or query of a webhook is often its credential.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Origin {
+    pub(super) tls: bool,
+    pub(super) host: String,
+    pub(super) port: u16,
+}
+
+impl Origin {
+    /// Returns `None` unless the URL is `http` or `https`.
+    pub(super) fn of(url: &Url) -> Option<Self> {
+        let tls = match url.scheme() {
+            "http" => false,
+            "https" => true,
+            _ => return None,
+        };
+        // The parser has normalised case, international names and the notations of addresses.
+        let host = url.host_str()?;
+        Some(Self {
+            tls,
+            host: host.strip_suffix('.').unwrap_or(host).to_owned(),
+            port: url.port_or_known_default()?,
+        })
+    }
+}
+
+impl fmt::Display for Origin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (scheme, default_port) = if self.tls {
+            ("https", 443)
+        } else {
+            ("http", 80)
+        };
+        write!(f, "{scheme}://{}", self.host)?;
+        if self.port != default_port {
+            write!(f, ":{}", self.port)?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,29 @@
+//! Outbound HTTP for plugins.
+//!
+//! The list of origins is a node setting and is never stored in the metadata. Deploying a
+//! plugin therefore cannot open a destination, or name a file to read as a secret.
+
+mod access;
+mod exchange;
+mod protected;
+mod request;
+mod secret;
+#[cfg(test)]
+mod tests;
+
+pub use self::access::HttpAccess;
+pub(crate) use self::exchange::Outbound;
+pub(crate) use self::request::CheckedRequest;
+
+/// The name of a request in plans, metrics and the run history.
+pub(crate) const HTTP_REQUEST: &str = "HttpRequest";
+
+/// A client that sends each request once, and only to the host in its URL.
+pub(super) fn direct_client() -> reqwest::ClientBuilder {
+    // This fails only if the process has a provider already.
+    let _ = rustls::crypto::ring::default_provider().install_default();
+    reqwest::Client::builder()
+        .redirect(reqwest::redirect::Policy::none())
+        .retry(reqwest::retry::never())
+        .no_proxy()
+}

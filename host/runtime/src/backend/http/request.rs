@@ -1,0 +1,153 @@
+//! Validates a plugin's request and rewrites it for redirects.
+
+use aedile_engine::wit::{CallError, ErrorKind, Header, Request};
+use bytes::Bytes;
+use reqwest::header::{self, HeaderMap, HeaderName, HeaderValue};
+use reqwest::{Method, StatusCode, Url};
+
+use super::HTTP_REQUEST;
+use super::access::Origin;
+use crate::backend::Effect;
+
+const MAX_HEADERS: usize = 64;
+const MAX_URL_BYTES: usize = 8192;
+
+/// `TRACE` would echo the secret headers, and `CONNECT` would open a tunnel.
+const METHODS: [&str; 7] = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"];
+
+/// Whether a header controls routing, framing or the connection.
+pub(super) fn is_reserved(name: &HeaderName) -> bool {
+    const RESERVED: [&str; 10] = [
+        "connection",
+        "content-length",
+        "expect",
+        "forwarded",
+        "host",
+        "keep-alive",
+        "te",
+        "trailer",
+        "transfer-encoding",
+        "upgrade",
+    ];
+    // Some gateways treat underscores as hyphens.
+    let name = name.as_str().replace('_', "-");
+    RESERVED.contains(&&*name) || name.starts_with("proxy-") || name.starts_with("x-forwarded-")
+}
+
+/// A well-formed request. It does not implement `Debug`, because any part can be a secret.
+pub(crate) struct CheckedRequest {
+    pub(super) method: Method,
+    /// Its host is spelled as in `origin`.
+    pub(super) url: Url,
+    pub(super) origin: Origin,
+    pub(super) headers: HeaderMap,
+    pub(super) body: Bytes,
+}
+
+impl CheckedRequest {
+    pub(crate) fn new(request: Request) -> Result<Self, CallError> {
+        let method = METHODS
+            .iter()
+            .find(|known| known.eq_ignore_ascii_case(&request.method))
+            .and_then(|known| known.parse().ok())
+            .ok_or_else(|| invalid(format!("the method must be one of {}", METHODS.join(", "))))?;
+        // The URL parser would silently drop line breaks.
+        let (url, origin) = Some(&request.url)
+            .filter(|url| !url.contains(char::is_control))
+            .and_then(|url| normalize(Url::parse(url).ok()?))
+            .ok_or_else(|| {
+                invalid(format!(
+                    "the URL must be an absolute http or https URL of at most {MAX_URL_BYTES} \
+                     bytes, without control characters"
+                ))
+            })?;
+        Ok(Self {
+            method,
+            url,
+            origin,
+            headers: parse_headers(&request.headers)?,
+            body: request.body.into(),
+        })
+    }
+
+    /// Describes the request for a dry run.
+    pub(crate) fn effect(&self) -> Effect {
+        let detail = format!(
+            "{} {} ({} bytes)",
+            self.method,
+            self.origin,
+            self.body.len()
+        );
+        let head = format!("{} {:?}", self.url, self.headers);
+        Effect::new(HTTP_REQUEST, detail).content(&[head.as_bytes(), &self.body].concat())
+    }
+
+    /// Points the request at a redirect's target. The caller checks the new origin.
+    pub(super) fn redirect(&mut self, status: StatusCode, location: &str) -> Result<(), CallError> {
+        let refused = |reason: &str| {
+            CallError::new(
+                ErrorKind::Denied,
+                format!("{} redirects {reason}", self.origin),
+            )
+        };
+        let (url, origin) = self
+            .url
+            .join(location)
+            .ok()
+            .and_then(normalize)
+            .ok_or_else(|| refused("to an invalid URL"))?;
+        if self.origin.tls && !origin.tls {
+            return Err(refused("from HTTPS to HTTP"));
+        }
+        if origin != self.origin {
+            self.headers.remove(header::AUTHORIZATION);
+            self.headers.remove(header::COOKIE);
+        }
+        let becomes_get = match status {
+            StatusCode::MOVED_PERMANENTLY | StatusCode::FOUND => self.method == Method::POST,
+            StatusCode::SEE_OTHER => self.method != Method::HEAD,
+            _ => false,
+        };
+        if becomes_get {
+            (self.method, self.body) = (Method::GET, Bytes::new());
+            self.headers.remove(header::CONTENT_TYPE);
+            self.headers.remove(header::CONTENT_ENCODING);
+        }
+        (self.url, self.origin) = (url, origin);
+        Ok(())
+    }
+}
+
+fn normalize(mut url: Url) -> Option<(Url, Origin)> {
+    let origin = Origin::of(&url)?;
+    url.set_host(Some(&origin.host)).ok()?;
+    (url.as_str().len() <= MAX_URL_BYTES).then_some((url, origin))
+}
+
+fn parse_headers(given: &[Header]) -> Result<HeaderMap, CallError> {
+    if given.len() > MAX_HEADERS {
+        return Err(CallError::new(
+            ErrorKind::LimitExceeded,
+            format!(
+                "the request has {} headers; the limit is {MAX_HEADERS}",
+                given.len()
+            ),
+        ));
+    }
+    let mut headers = HeaderMap::new();
+    for (position, header) in (1..).zip(given) {
+        let name = HeaderName::try_from(&header.name)
+            .map_err(|_| invalid(format!("header {position} has an invalid name")))?;
+        if is_reserved(&name) {
+            return Err(invalid(format!("plugins may not set the header `{name}`")));
+        }
+        let value = HeaderValue::try_from(&header.value)
+            .map_err(|_| invalid(format!("the header `{name}` contains control characters")))?;
+        headers.append(name, value);
+    }
+    Ok(headers)
+}
+
+pub(super) fn invalid(message: String) -> CallError {
+    CallError::new(ErrorKind::InvalidArgument, message)
+}

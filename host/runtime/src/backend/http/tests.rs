@@ -1,0 +1,132 @@
+//! Tests of the checks that need no network.
+
+use aedile_engine::wit::{ErrorKind, Request};
+use aedile_state::{Command, NodeId, State};
+use reqwest::StatusCode;
+use reqwest::header::AUTHORIZATION;
+
+use super::protected::Protected;
+use super::secret::Secrets;
+use super::{CheckedRequest, HttpAccess, Outbound};
+
+fn post(url: &str) -> CheckedRequest {
+    let request = Request {
+        method: "POST".to_owned(),
+        url: url.to_owned(),
+        headers: Vec::new(),
+        body: b"{}".to_vec(),
+        timeout_ms: 1,
+    };
+    CheckedRequest::new(request).unwrap()
+}
+
+#[test]
+fn origins_are_compared_after_normalisation() {
+    let mut access = HttpAccess::default();
+    access.allow("a=HTTPS://Hooks.Example.:443/").unwrap();
+    let outbound = Outbound::new(&access, None, &State::new());
+    let unlisted = Some(ErrorKind::UnlistedOrigin);
+    for (plugin, url, expected) in [
+        ("a", "https://hooks.example", None),
+        ("a", "https://HOOKS.example.:443/x?y#z", None),
+        ("b", "https://hooks.example", unlisted),
+        ("a", "http://hooks.example:443", unlisted),
+        ("a", "https://hooks.example:444", unlisted),
+        ("a", "https://sub.hooks.example", unlisted),
+        ("a", "https://hooks.example.other.example", unlisted),
+        ("a", "https://hooks.example@other.example", unlisted),
+        ("a", "https://other.example\\@hooks.example", unlisted),
+        (
+            "a",
+            "https://u:p@hooks.example",
+            Some(ErrorKind::InvalidArgument),
+        ),
+    ] {
+        let error = outbound.check(plugin, &post(url), true).err();
+        assert_eq!(error.map(|error| error.kind), expected, "{url}");
+    }
+}
+
+#[test]
+fn invalid_entries_are_refused_without_being_quoted() {
+    let mut access = HttpAccess::default();
+    access.allow("a=https://listed.example").unwrap();
+    for entry in [
+        "https://h.example/?token=hunter2",
+        "a=h.example",
+        "a=ftp://h.example",
+        "a=https://*.example",
+        "a=https://h.example/hunter2",
+        "a=https://u:hunter2@h.example",
+        "a=https://h.example Authorization=hunter2",
+        "a=https://h.example Host=env:A",
+        "a=https://h.example Key=env:A key=env:B",
+        "a=https://LISTED.example:443",
+    ] {
+        let error = access.allow(entry).expect_err(entry).to_string();
+        assert!(
+            error.contains("entry 2") && !error.contains("hunter2"),
+            "{error}"
+        );
+    }
+}
+
+#[test]
+fn protected_listeners_are_recognised_under_other_spellings() {
+    let mut state = State::new();
+    let register = Command::RegisterNode {
+        node: NodeId(1),
+        node_epoch: 1,
+        http_address: "Node.example:4437".to_owned(),
+        slots: 1,
+    };
+    state.apply(&register).unwrap();
+    let api = "https://pico.example".parse().ok();
+    let protected = Protected::new(api.as_ref(), "0.0.0.0:7460".parse().ok(), &state);
+    for (url, refused) in [
+        ("http://PICO.example.:443", true),
+        ("https://node.example:4437", true),
+        ("http://localhost:7460", true),
+        ("http://a.localhost.:7460", true),
+        ("http://2130706433:7460", true),
+        ("http://0x7f.2:7460", true),
+        ("http://[::1]:7460", true),
+        ("http://[::ffff:127.0.0.1]:7460", true),
+        ("http://localhost:7461", false),
+        ("https://hooks.example", false),
+    ] {
+        assert_eq!(
+            protected.check_name(&post(url).origin).is_err(),
+            refused,
+            "{url}"
+        );
+    }
+    let alias = post("http://alias.example:7460").origin;
+    protected.check_name(&alias).unwrap();
+    let resolved = ["127.0.0.1:7460".parse().unwrap()];
+    protected.check_addresses(&alias, &resolved).unwrap_err();
+}
+
+#[test]
+fn a_redirect_cannot_drop_tls_or_leave_http() {
+    for location in ["http://h.example/", "ftp://h.example/", "https://"] {
+        let error = post("https://h.example").redirect(StatusCode::FOUND, location);
+        assert_eq!(error.unwrap_err().kind, ErrorKind::Denied, "{location}");
+    }
+}
+
+#[test]
+fn escaped_secrets_are_masked() {
+    let header = (AUTHORIZATION, "Bearer a/B+c=".parse().unwrap());
+    let secrets = Secrets([header].into_iter().collect());
+    for echo in [
+        "Bearer a/B+c=",
+        "a/b+c=",
+        "Bearer+a%2FB%2bc%3D",
+        r"a\/B\u002Bc\u003d",
+        "a&#x2F;B&#43;c=",
+    ] {
+        let masked = format!("Bearer: <{}>", "*".repeat(echo.len()));
+        assert_eq!(secrets.mask_text(format!("Bearer: <{echo}>")), masked);
+    }
+}

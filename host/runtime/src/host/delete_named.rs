@@ -1,0 +1,163 @@
+//! Deletes streams by name through PicoMQ's API.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use aedile_engine::Reply;
+use aedile_engine::wit::{Answer, CallError, ErrorKind};
+use aedile_log::View;
+use aedile_state::{Registry, State, Stream, StreamId};
+
+use super::picomq::{ApiSession, Stop};
+use super::{PluginHost, destructive};
+use crate::backend::picomq::{Refusal, Route};
+use crate::backend::{Backend, Effect};
+use crate::control::compat::require_confirmed;
+use crate::guard::{Guards, Item};
+
+const COMMAND: &str = "DeleteNamedStream";
+
+impl<B: Backend> PluginHost<B> {
+    pub(super) async fn delete_named(&self, names: Vec<String>) -> Reply<Vec<Answer>> {
+        let services = &self.guards.services;
+        if services.picomq.is_none() && !services.assume_configured {
+            return Ok(Err(CallError::new(
+                ErrorKind::NotConfigured,
+                "deleting a stream by name needs PicoMQ's API; set --picomq-url on every node",
+            )));
+        }
+        let registry = &self.stream_names().registry;
+        if let Some(problem) = registry.problem().filter(|_| registry.has_topics()) {
+            return Ok(Err(CallError::new(
+                ErrorKind::Unsupported,
+                format!("cannot list a topic's partitions to check their holds: {problem}"),
+            )));
+        }
+        let mut streams: BTreeMap<String, Vec<StreamId>> = names
+            .iter()
+            .map(|name| (name.clone(), Vec::new()))
+            .collect();
+        for (id, name) in registry.iter() {
+            if let Some(ids) = streams.get_mut(name) {
+                ids.push(id);
+            }
+        }
+        let attempt = |name: String| {
+            let attempt = Attempt {
+                guards: self.guards.clone(),
+                seen: self.view.clone(),
+                streams: streams[&name].clone(),
+                name,
+            };
+            let (session, plugin) = (self.api_session(), self.plugin.clone());
+            async move {
+                match session {
+                    Some(session) => attempt.send(&session).await,
+                    None => attempt.simulate(&plugin).await,
+                }
+            }
+        };
+        let answers = self.attempt_each(COMMAND, names, attempt).await?;
+        Ok(answers.map_err(CallError::from))
+    }
+}
+
+/// The deletion of one name.
+struct Attempt<B> {
+    guards: Arc<Guards<B>>,
+    /// The view on which the plugin made its decision.
+    seen: Arc<View>,
+    name: String,
+    /// The streams that have the name in `seen`.
+    streams: Vec<StreamId>,
+}
+
+impl<B: Backend> Attempt<B> {
+    async fn send(&self, session: &ApiSession<B>) -> Result<(), Stop> {
+        let (view, route, stream) = self.recheck().await?;
+        let url = session.locate(&route, &stream, &view.state).await?;
+        self.recheck().await?;
+        let confirmed = session
+            .limited(session.api.delete(url))
+            .await?
+            .transpose()?;
+        // PicoMQ removes the name before it answers, but may destroy the streams later.
+        let view = self.guards.backend.fresh().await?;
+        if !self.leads_to(&view.state, stream.id) {
+            return Ok(());
+        }
+        Err(match confirmed {
+            Some(true) => session.api.mark_foreign().into(),
+            Some(false) | None => Stop::Item(Item::Unknown),
+        })
+    }
+
+    async fn simulate(&self, plugin: &str) -> Result<(), Stop> {
+        self.recheck().await?;
+        let backend = &self.guards.backend;
+        let streams: Vec<_> = self
+            .streams
+            .iter()
+            .map(|id| format!("stream {id}"))
+            .collect();
+        if streams.iter().all(|stream| backend.is_removed(stream)) {
+            return Err(Stop::Item(Item::Redundant));
+        }
+        let effect = Effect::new(COMMAND, format!("{} ({})", self.name, streams.join(", ")));
+        let _simulated =
+            backend.begin(plugin, streams.into_iter().fold(effect, Effect::removes))?;
+        Ok(())
+    }
+
+    /// Checks the deletion against a view that has caught up.
+    async fn recheck(&self) -> Result<(Arc<View>, Route, Stream), Stop> {
+        let view = self.guards.backend.fresh().await?;
+        if self
+            .streams
+            .iter()
+            .any(|&id| !self.leads_to(&self.seen.state, id))
+        {
+            let reason = format!("{:?} is one of PicoMQ's internal streams", self.name);
+            return Err(Refusal::Stream(reason).into());
+        }
+        if !Registry::contains(&view.state, &self.name) {
+            return Err(Stop::Item(Item::Redundant));
+        }
+        let (route, stream) = self.check(&view.state).map_err(Refusal::Stream)?;
+        Ok((view, route, stream))
+    }
+
+    /// Returns the first partition, to whose owner PicoMQ routes requests for a whole topic.
+    fn check(&self, state: &State) -> Result<(Route, Stream), String> {
+        require_confirmed(state)?;
+        let name = &self.name;
+        let mut partitions = Vec::new();
+        for &id in &self.streams {
+            let route = Route::of(state, name, id)?;
+            let stream = destructive::delete_by_owner(state, id)?;
+            // Epochs cannot be compared: asking for a closed stream's offsets reopens it.
+            if self.seen.state.stream(id).map(|seen| seen.end_offset) != Some(stream.end_offset) {
+                return Err(format!("{name:?} has received data since this tick began"));
+            }
+            partitions.push((route, stream));
+        }
+        let mut created = self.seen.state.next_stream_id().0..state.next_stream_id().0;
+        if let Some(id) = created.find(|&id| self.leads_to(state, StreamId(id))) {
+            return Err(format!(
+                "{name:?} has gained stream {id} since this tick began"
+            ));
+        }
+        let first = partitions
+            .into_iter()
+            .min_by_key(|(route, _)| route.partition());
+        first.ok_or_else(|| {
+            format!(
+                "no stream is named {name:?} in this tick's view; use a name from streams.usage"
+            )
+        })
+    }
+
+    fn leads_to(&self, state: &State, stream: StreamId) -> bool {
+        Registry::partition(state, &self.name, stream).is_some()
+    }
+}
