@@ -20,12 +20,13 @@ const LOGGING: [Setting; 3] = [s::CONFIG, s::LOG_FORMAT, s::LOG_LEVEL];
 const DIALECT: [Setting; 3] = [s::DIALECT, s::TRUST_DIALECT, s::SENDER_ID];
 
 /// Node settings, shared by `run` and `check`.
-pub(crate) const NODE_SETTINGS: [Setting; 25] = [
+pub(crate) const NODE_SETTINGS: [Setting; 26] = [
     s::META_URL,
     s::STORAGE,
     s::NODE,
     s::PLUGIN_DIR,
     s::STOP_FILE,
+    s::COMPILE_TIMEOUT,
     s::ROLL_BACK_AFTER,
     s::TAKE_OVER,
     s::NO_LEASE,
@@ -56,6 +57,7 @@ const HEADINGS: [(&str, &[Setting]); 6] = [
         &[
             s::PLUGIN_DIR,
             s::STOP_FILE,
+            s::COMPILE_TIMEOUT,
             s::ROLL_BACK_AFTER,
             s::ENABLE,
             s::TRUSTED_KEYS,
@@ -199,6 +201,7 @@ fn plan() -> Command {
             s::STORAGE,
             s::PLUGIN_DIR,
             s::STOP_FILE,
+            s::COMPILE_TIMEOUT,
             s::ENABLE,
             s::MIN_AGE,
             s::PICOMQ_URL,

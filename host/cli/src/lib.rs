@@ -164,6 +164,7 @@ async fn run(path: &[&str], leaf: &ArgMatches, config: &Config) -> anyhow::Resul
         ["plugin", "pull"] => commands::supply::pull(config, leaf).await,
         ["plugin", "show"] => commands::control::show(config, leaf).await,
         ["plugin", "history"] => commands::control::history(config, leaf).await,
+        ["plugin", "prune"] => commands::control::prune(config, leaf).await,
         ["plugin", "diff"] => commands::control::diff(config, leaf).await,
         ["plugin", "logs"] => commands::control::logs(config, leaf).await,
         ["plugin", "run"] => commands::control::run(config, leaf).await,

@@ -72,6 +72,9 @@ settings! {
         "Roll back a new revision after this many failed ticks [default: 3]",
         "0 to 1000; 0 disables automatic rollback. A revision that has had a successful tick is \
          never rolled back automatically.";
+    COMPILE_TIMEOUT = "compile-timeout", "AEDILE_COMPILE_TIMEOUT", Some("DURATION"), file: true, secret: false,
+        "How long to wait for a module to compile [default: 1m]",
+        "1s to 10m. JavaScript and Python modules can need more on a slow machine.";
     TAKE_OVER = "take-over", "AEDILE_TAKE_OVER", None, file: true, secret: false,
         "Take the lease from a PicoMQ node that holds it",
         "A PicoMQ leader renews its lease indefinitely. With this flag, a healthy Aedile node \
@@ -311,6 +314,9 @@ settings! {
     REVISION = "to", "AEDILE_TO", Some("REVISION"), file: false, secret: false,
         "Revision to restore [default: the latest one that differs from the current one]",
         "A revision number from `aedile plugin history`.";
+    KEEP_LAST = "keep-last", "AEDILE_KEEP_LAST", Some("COUNT"), file: false, secret: false,
+        "Number of revisions to keep [default: 10, or 1 of a removed plugin]",
+        "At least 1. Older revisions are also kept while a node or a rollback needs them.";
     IF_REVISION = "if-revision", "AEDILE_IF_REVISION", Some("REVISION"), file: false, secret: false,
         "Apply the change only if this is still the latest revision",
         "A revision number from `aedile plugin history`, or 0 if there is none yet. Exits 11 if \

@@ -30,6 +30,8 @@ pub struct Cluster {
     pub trust: Trust,
     /// The orphan sweep's rules, used when a new module's first tick is dry-run.
     pub orphans: OrphanOptions,
+    /// The limits on validating and compiling a module.
+    pub engine: EngineOptions,
     /// The source of time.
     pub clock: SharedClock,
 }
@@ -44,6 +46,7 @@ impl Cluster {
             builtins: aedile_builtins::defaults(),
             trust: Trust::default(),
             orphans: OrphanOptions::default(),
+            engine: EngineOptions::default(),
             clock: Arc::new(SystemClock),
         }
     }
@@ -238,7 +241,7 @@ impl Cluster {
     }
 
     pub(crate) fn engine(&self) -> Result<Engine, Error> {
-        Ok(Engine::new(EngineOptions::default(), self.clock.clone())?)
+        Ok(Engine::new(self.engine.clone(), self.clock.clone())?)
     }
 
     pub(crate) fn store(&self) -> Result<Store, Error> {

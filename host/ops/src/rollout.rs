@@ -6,13 +6,16 @@
 use std::time::Duration;
 
 use aedile_log::NodeRecord;
+use aedile_runtime::control::{self, Action, Revision};
 use aedile_runtime::status::is_gone;
+use aedile_state::State;
 use serde::Serialize;
 use serde_json::Value;
 
 use crate::{Cluster, Error, Report};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A revision's state on a node, with an explanation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -34,6 +37,43 @@ pub struct NodeProgress {
     /// The revision's state on that node.
     #[serde(flatten)]
     pub progress: Progress,
+}
+
+/// What a revision's first ticks have shown.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(tag = "state", content = "detail", rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Verdict {
+    /// The revision has had a successful tick, or it disables or removes the plugin.
+    Accepted,
+    /// It has neither succeeded nor failed yet, and can still be rolled back.
+    Undecided,
+    /// Its ticks fail with this error, but it has not been rolled back.
+    Failing(String),
+    /// It was rolled back for this reason.
+    RolledBack(String),
+    /// Another change replaced it before it was decided.
+    Superseded,
+}
+
+/// The result of waiting for a change.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[must_use = "the change may have been refused or rolled back"]
+#[non_exhaustive]
+pub struct Rollout {
+    /// The last state of each live node. After a rollback, each is [`Progress::Refused`].
+    pub nodes: Vec<NodeProgress>,
+    /// What the revision's first ticks have shown.
+    pub verdict: Verdict,
+}
+
+impl Rollout {
+    /// Whether all live nodes applied the change, and it is neither failing nor rolled back.
+    pub fn succeeded(&self) -> bool {
+        let done = |node: &NodeProgress| matches!(node.progress, Progress::Done(_));
+        self.nodes.iter().all(done)
+            && !matches!(self.verdict, Verdict::Failing(_) | Verdict::RolledBack(_))
+    }
 }
 
 /// Finds a plugin in a node's status.
@@ -92,41 +132,121 @@ fn progress(status: &Value, name: &str, number: u64, removed: bool) -> Progress 
     }
 }
 
-/// Waits up to `timeout` for every live node to apply or refuse a change, and returns their
-/// last states. The list is empty if no node is running or the report has no revision.
+/// Follows a change through the later revisions. Returns its verdict, and the revision that
+/// carries it: its own, or its promotion.
+fn follow(state: &State, report: &Report, written: u64) -> (Verdict, u64) {
+    let (name, mut current, mut superseded) = (&report.plugin, written, false);
+    let start = control::first_number(state, name).max(written + 1);
+    let later = (start..).map_while(|number| control::revision(state, name, number));
+    for Revision { number, record } in later.flatten() {
+        match record.action {
+            Action::Promote if number == current + 1 => current = number,
+            Action::Rollback if record.of < Some(written) => {
+                let separator = if record.why.is_empty() { "" } else { ": " };
+                let (who, why) = (record.who, record.why);
+                let reason = format!("revision {written} was rolled back by {who}{separator}{why}");
+                return (Verdict::RolledBack(reason), current);
+            }
+            _ => superseded = true,
+        }
+    }
+    let ticks = report.record.enabled && !report.record.removed;
+    let verdict = if !ticks || control::is_healthy(state, name, current) {
+        Verdict::Accepted
+    } else if superseded {
+        Verdict::Superseded
+    } else {
+        Verdict::Undecided
+    };
+    (verdict, current)
+}
+
+/// The error of the desired revision in a node's plugin status.
+fn failure(plugin: &Value) -> Option<&str> {
+    let error = plugin["error"].as_str()?;
+    match plugin["wanted"]["state"].as_str()? {
+        "running" => Some(error),
+        // Any other error is the live version's.
+        "canary" => error.starts_with("canary ").then_some(error),
+        _ => None,
+    }
+}
+
+/// Whether a node will tick the desired revision before `deadline`, in Unix milliseconds.
+fn ticks_before(plugin: &Value, deadline: i64) -> bool {
+    let starts_at_once = match plugin["wanted"]["done"].as_u64() {
+        Some(canary_ticks) => canary_ticks == 0,
+        None => (plugin["schedule"].as_str()).is_some_and(|text| text.starts_with("every")),
+    };
+    match plugin["state"].as_str() {
+        Some("running" | "backoff" | "quarantined" | "absent") => true,
+        Some("waiting") => {
+            starts_at_once || plugin["next"].as_i64().is_some_and(|next| next <= deadline)
+        }
+        _ => false,
+    }
+}
+
+/// The state of a rollout, and whether waiting until `deadline` could change it.
+fn assess(
+    (mut verdict, number): (Verdict, u64),
+    report: &Report,
+    records: &[NodeRecord],
+    deadline: i64,
+) -> (Rollout, bool) {
+    let (mut nodes, mut pending) = (Vec::new(), false);
+    for NodeRecord { node, status, .. } in records {
+        let progress = match &verdict {
+            Verdict::RolledBack(reason) => Progress::Refused(reason.clone()),
+            _ => progress(status, &report.plugin, number, report.record.removed),
+        };
+        match (&progress, &verdict, plugin(status, &report.plugin)) {
+            (Progress::Waiting(_), ..) => pending = true,
+            (Progress::Done(_), Verdict::Undecided, Some(plugin)) => {
+                if let Some(error) = failure(plugin) {
+                    verdict =
+                        Verdict::Failing(format!("revision {number} fails on {node}: {error}"));
+                    pending = true;
+                }
+                pending |= ticks_before(plugin, deadline);
+            }
+            _ => {}
+        }
+        let node = node.clone();
+        nodes.push(NodeProgress { node, progress });
+    }
+    (Rollout { nodes, verdict }, pending)
+}
+
+/// Waits up to `timeout` for every live node to apply or refuse a change, and for its first
+/// successful tick or its rollback. Does not wait for a tick that is not due in that time.
 ///
 /// # Errors
 /// The database cannot be read. The change stays in effect.
-pub async fn wait(
-    cluster: &Cluster,
-    report: &Report,
-    timeout: Duration,
-) -> Result<Vec<NodeProgress>, Error> {
+pub async fn wait(cluster: &Cluster, report: &Report, timeout: Duration) -> Result<Rollout, Error> {
     let Some(number @ 1..) = report.revision else {
-        return Ok(Vec::new());
+        let (nodes, verdict) = (Vec::new(), Verdict::Undecided);
+        return Ok(Rollout { nodes, verdict });
     };
-    let (name, removed) = (&report.plugin, report.record.removed);
     let started = cluster.clock.boot();
-    let reader = cluster.reader().await?;
-    let nodes = async {
+    let log = cluster.open_log().await?;
+    let rollout = async {
+        let millis = i64::try_from(timeout.as_millis()).unwrap_or(i64::MAX);
+        let deadline = log.database_now().await?.0.saturating_add(millis);
         loop {
-            let now = reader.database_now().await?.0;
-            let nodes: Vec<_> = live(&reader.nodes().await?, now)
-                .map(|record| NodeProgress {
-                    node: record.node.clone(),
-                    progress: progress(&record.status, name, number, removed),
-                })
-                .collect();
-            let waiting = |node: &NodeProgress| matches!(node.progress, Progress::Waiting(_));
-            if !nodes.iter().any(waiting) || cluster.clock.boot().since(started) >= timeout {
-                return Ok(nodes);
+            // Heartbeats are read first, so the view has every revision that they mention.
+            let nodes = crate::local::live_nodes(&log).await?;
+            let fate = follow(&log.catch_up(CATCH_UP_TIMEOUT).await?.state, report, number);
+            let (rollout, pending) = assess(fate, report, &nodes, deadline);
+            if !pending || cluster.clock.boot().since(started) >= timeout {
+                return Ok(rollout);
             }
             cluster.clock.sleep(POLL_INTERVAL).await;
         }
     }
     .await;
-    reader.close().await;
-    nodes
+    log.close().await;
+    rollout
 }
 
 #[cfg(test)]

@@ -21,6 +21,7 @@ mod hold;
 mod install;
 mod interface;
 mod lease;
+mod lifecycle;
 mod look;
 mod overlap;
 mod parked;

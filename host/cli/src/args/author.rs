@@ -23,9 +23,11 @@ fn file(help: &'static str) -> Arg {
         .help(help)
 }
 
-/// The flags of a deploy that change what a plugin may do.
+/// The flags of a deploy that change how a plugin is loaded and what it may do.
 fn set_up(command: Command) -> Command {
-    command.args([&s::GRANT, &s::KV_PREFIX, &s::LIMIT].map(several))
+    command
+        .args([&s::GRANT, &s::KV_PREFIX, &s::LIMIT].map(several))
+        .arg(s::arg(&s::COMPILE_TIMEOUT))
 }
 
 fn check() -> Command {

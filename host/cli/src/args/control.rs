@@ -7,7 +7,7 @@ use crate::commands::control::DEFAULT_RUN_WAIT;
 use crate::settings::{self as s, Setting};
 
 /// The subcommands of `aedile plugin`.
-pub(super) fn commands() -> [Command; 15] {
+pub(super) fn commands() -> [Command; 16] {
     [
         deploy(),
         show(),
@@ -24,6 +24,7 @@ pub(super) fn commands() -> [Command; 15] {
         logs(),
         reset(),
         remove(),
+        prune(),
     ]
 }
 
@@ -56,8 +57,9 @@ pub(super) fn wait() -> Arg {
         .long_help(
             "How long to wait for all live nodes [default: 30s on a terminal, otherwise no \
              wait]\n\n\
-             If a node has not applied the change in time, exits 6 and reports the node and the \
-             reason. The change is not undone.",
+             Also waits for the first tick, or the canary, if it is due in that time. Exits 6 with \
+             the reason if the change is rolled back, is failing, or has not reached every node. \
+             A timeout does not undo the change.",
         )
 }
 
@@ -77,6 +79,7 @@ fn deploy() -> Command {
             s::PLUGIN_CONFIG,
             s::FENCED,
             s::LEASE,
+            s::COMPILE_TIMEOUT,
             s::CANARY,
             s::TRUSTED_KEYS,
             s::REQUIRE_SIGNATURE,
@@ -141,7 +144,7 @@ fn history() -> Command {
         .arg(plugin())
         .about("List a plugin's revisions with their authors and reasons")
         .long_about(
-            "List a plugin's revisions, newest first. Revisions are never changed or removed. \
+            "List a plugin's revisions, newest first. Only `aedile plugin prune` deletes them. \
              Exits 4 if one is unreadable.",
         )
         .after_long_help("Example:\n  aedile plugin history kv-ttl")
@@ -173,6 +176,7 @@ fn set() -> Command {
             s::PLUGIN_CONFIG,
             s::FENCED,
             s::LEASE,
+            s::COMPILE_TIMEOUT,
             s::DRY_RUN,
         ],
     )
@@ -324,4 +328,15 @@ fn remove() -> Command {
              use `disable`.",
         )
         .after_long_help("Example:\n  aedile plugin remove kv-ttl --why \"replaced by retention\"")
+}
+
+fn prune() -> Command {
+    named("prune", &[s::META_URL, s::KEEP_LAST, s::DRY_RUN, s::JSON])
+        .arg(plugin())
+        .about("Delete a plugin's oldest revisions")
+        .long_about(
+            "Permanently delete a plugin's oldest revisions from the replicated state. Revision \
+             numbers are never reused. The plugin's own keys and its modules in the store are kept.",
+        )
+        .after_long_help("Example:\n  aedile plugin prune kv-ttl --keep-last 5")
 }

@@ -51,6 +51,7 @@ pub(super) fn commands() -> [Command; 5] {
             "import",
             &[
                 s::META_URL,
+                s::COMPILE_TIMEOUT,
                 s::STORAGE,
                 s::WHO,
                 s::WHY,

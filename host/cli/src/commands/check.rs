@@ -40,6 +40,7 @@ fn node_settings(config: &Config) -> NodeSettings {
     node.storage = config.storage().ok();
     node.dialect = commands::dialect::options(config).unwrap_or_default();
     node.services = config.services().unwrap_or_default();
+    node.engine = config.engine().unwrap_or_default();
     node.take_over = config.switch(settings::TAKE_OVER).unwrap_or(false);
     node.writes_snapshots = config.text(settings::SNAPSHOT_EVERY).is_some();
     node.limits_deletes = config.text(settings::DELETE_RATE).is_some();
@@ -101,6 +102,7 @@ fn configuration(config: &Config, findings: &mut Findings) {
         config.storage().map(drop),
         config.trust().map(drop),
         config.roll_back_after().map(drop),
+        config.engine().map(drop),
         config.enabled().map(drop),
         config.min_age().map(drop),
         config.services().map(drop),

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use aedile_engine::{Engine, EngineOptions};
+use aedile_engine::Engine;
 use aedile_log::{Reader, View};
 use aedile_runtime::compat::DialectStatus;
 use aedile_runtime::plan::{LeftObject, plan_from};
@@ -26,7 +26,7 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
     let options = runtime_options(config)?;
     let services = config.services()?;
     let clock = commands::clock();
-    let engine = Arc::new(Engine::new(EngineOptions::default(), clock.clone())?);
+    let engine = Arc::new(Engine::new(config.engine()?, clock.clone())?);
     let store = Store::open(&storage, config.store(), clock.clone())?;
     store.check().await?;
     let reader = commands::reader(config, &clock).await?;

@@ -31,6 +31,7 @@ pub(crate) struct Setup {
     pub(crate) storage: StorageUri,
     pub(crate) store: StoreOptions,
     pub(crate) runtime: RuntimeOptions,
+    pub(crate) engine: EngineOptions,
     pub(crate) services: Services,
     pub(crate) log: LogOptions,
     pub(crate) dialect: DialectOptions,
@@ -62,6 +63,7 @@ impl Setup {
             storage,
             store,
             runtime,
+            engine: config.engine()?,
             services: config.services()?,
             log,
             dialect: dialect::options(config)?,
@@ -187,7 +189,7 @@ async fn listen(admin: Admin) -> anyhow::Result<Option<Listener>> {
 /// Opens the adapters. The store comes first because checking it changes nothing, whereas
 /// opening the log may create tables.
 pub(super) async fn open(setup: &Setup, clock: SharedClock) -> anyhow::Result<Parts> {
-    let engine = Arc::new(Engine::new(EngineOptions::default(), clock.clone())?);
+    let engine = Arc::new(Engine::new(setup.engine.clone(), clock.clone())?);
     let store = Store::open(&setup.storage, setup.store.clone(), clock.clone())?;
     log_store_properties(&store).await?;
     check_tables(&setup.url, &clock).await?;

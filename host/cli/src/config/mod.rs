@@ -291,6 +291,16 @@ impl Config {
         self.count(settings::ROLL_BACK_AFTER, 0, 1000)
     }
 
+    /// The options of the Wasm engine.
+    pub(crate) fn engine(&self) -> Result<aedile_engine::EngineOptions, ConfigError> {
+        let (least, most) = (Duration::from_secs(1), Duration::from_secs(600));
+        let mut options = aedile_engine::EngineOptions::default();
+        if let Some(timeout) = self.duration(settings::COMPILE_TIMEOUT, least, most)? {
+            options.compile_timeout = timeout;
+        }
+        Ok(options)
+    }
+
     /// The plugin directory, which must exist.
     pub(crate) fn plugin_dir(&self) -> Result<Option<PathBuf>, ConfigError> {
         let Some(path) = self.text(settings::PLUGIN_DIR).map(PathBuf::from) else {

@@ -30,6 +30,8 @@ pub struct NodeSettings {
     pub dialect: DialectOptions,
     /// The runtime's options, including its plugins.
     pub runtime: RuntimeOptions,
+    /// The limits on validating and compiling a module.
+    pub engine: aedile_engine::EngineOptions,
     /// The external services that the runtime uses.
     pub services: Services,
     /// Whether the node takes the lease from PicoMQ.
@@ -50,7 +52,7 @@ pub async fn run(node: &NodeSettings, clock: &SharedClock) -> Findings {
     if let Some((reader, _)) = log {
         reader.close().await;
     }
-    plugins::check(&node.runtime, clock, &mut findings).await;
+    plugins::check(&node.runtime, &node.engine, clock, &mut findings).await;
     findings
 }
 

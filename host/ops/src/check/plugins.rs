@@ -15,8 +15,13 @@ use crate::{ErrorKind, format};
 
 const TOPIC: &str = "plugins";
 
-pub(super) async fn check(options: &RuntimeOptions, clock: &SharedClock, findings: &mut Findings) {
-    let engine = match Engine::new(EngineOptions::default(), clock.clone()) {
+pub(super) async fn check(
+    options: &RuntimeOptions,
+    engine: &EngineOptions,
+    clock: &SharedClock,
+    findings: &mut Findings,
+) {
+    let engine = match Engine::new(engine.clone(), clock.clone()) {
         Ok(engine) => engine,
         Err(error) => return findings.error(TOPIC, &error),
     };

@@ -17,7 +17,7 @@ use crate::model::entropy::Entropy;
 use crate::model::error::RuntimeError;
 use crate::model::options::RuntimeOptions;
 use crate::scheduler::{LeaderIdentity, PluginPass, drain, left_over};
-use crate::source::{DeploySource, LOAD_TIMEOUT, Sources};
+use crate::source::{DeploySource, Sources, load_timeout};
 
 /// The adapters of a dry run, which only reads from them.
 #[derive(Debug)]
@@ -112,7 +112,7 @@ async fn dry_run(
         state: &run.guards.backend.latest().state,
         store,
         standby: &services.standby,
-        bound: LOAD_TIMEOUT,
+        bound: load_timeout(&engine),
     };
     let (_, mut set) = Sources::open(options, engine, clock, origin).await?;
     // A live pass on this node would skip these too.

@@ -10,7 +10,7 @@ mod watch;
 pub(crate) use load::{Canary, GrantSource, LoadedPlugin, load};
 pub use settings::{SettingsError, parse_settings, settings_warnings};
 pub use settings_file::SettingsFile;
-pub(crate) use watch::{DeploySource, LOAD_TIMEOUT, PluginSet, Sources};
+pub(crate) use watch::{DeploySource, PluginSet, Sources, load_timeout};
 
 pub use crate::model::report::Problem;
 pub use crate::model::settings::{PluginSettings, ScheduleSettings};

@@ -26,7 +26,10 @@ use crate::model::options::{Builtin, RuntimeOptions};
 const REVISION_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// How long a single pass waits for deployed plugins to load.
-pub(crate) const LOAD_TIMEOUT: Duration = Duration::from_secs(120);
+pub(crate) fn load_timeout(engine: &Engine) -> Duration {
+    const MIN: Duration = Duration::from_secs(120);
+    (engine.options().compile_timeout * 2).max(MIN)
+}
 
 /// Where deployed plugins come from.
 #[derive(Debug)]

@@ -123,7 +123,7 @@ pub async fn measure(
     measured.wall_us = micros(quantile(&wall, 50));
     let counting = EngineOptions {
         count_fuel: true,
-        ..EngineOptions::default()
+        ..environment.engine.options().clone()
     };
     let counted = TestEnvironment {
         engine: Arc::new(Engine::new(counting, environment.clock.clone())?),

@@ -24,7 +24,7 @@ pub(crate) async fn bench(config: &Config, leaf: &ArgMatches, file: &Path) -> an
     let json = config.switch(settings::JSON)?;
     let runs = config.count(settings::RUNS, 1, MAX_COUNT)?.unwrap_or(RUNS);
     let clock = commands::clock();
-    let engine = environment::engine(&clock)?;
+    let engine = environment::engine(config, &clock)?;
     let plugin = environment::plugin(config, leaf, &engine, file)?;
     let prepared = environment::prepare(config, &clock, engine, &plugin.inspection).await?;
     let measured = trial::measure(&prepared.environment, &plugin.subject, runs)

@@ -55,7 +55,7 @@ pub(crate) async fn dev(config: &Config, leaf: &ArgMatches, path: &Path) -> anyh
         config,
         leaf,
         project: Project::open(path)?,
-        engine: environment::engine(&commands::clock())?,
+        engine: environment::engine(config, &commands::clock())?,
         module: None,
     };
     let stop = signals::stop_token()?;

@@ -29,7 +29,7 @@ struct CheckResult {
 pub(crate) async fn check(config: &Config, leaf: &ArgMatches, file: &Path) -> anyhow::Result<Exit> {
     let json = config.switch(settings::JSON)?;
     let clock = commands::clock();
-    let engine = environment::engine(&clock)?;
+    let engine = environment::engine(config, &clock)?;
     let plugin = environment::plugin(config, leaf, &engine, file)?;
     let (inspection, subject) = (&plugin.inspection, &plugin.subject);
     let manifest = &inspection.manifest;

@@ -5,7 +5,7 @@ use std::str::FromStr as _;
 use std::sync::Arc;
 
 use aedile_clock::{SharedClock, UnixMillis};
-use aedile_engine::{Engine, EngineOptions, Inspection};
+use aedile_engine::{Engine, Inspection};
 use aedile_log::{MetaUrl, Reader, View};
 use aedile_runtime::control::{Action, LimitChanges, ModuleRef, Record};
 use aedile_runtime::trial::{Subject, TestEnvironment};
@@ -113,11 +113,8 @@ pub(super) fn describe_settings(file: Option<&str>) -> String {
 }
 
 /// Creates an engine with production options.
-pub(super) fn engine(clock: &SharedClock) -> anyhow::Result<Arc<Engine>> {
-    Ok(Arc::new(Engine::new(
-        EngineOptions::default(),
-        clock.clone(),
-    )?))
+pub(super) fn engine(config: &Config, clock: &SharedClock) -> anyhow::Result<Arc<Engine>> {
+    Ok(Arc::new(Engine::new(config.engine()?, clock.clone())?))
 }
 
 /// Loads the state, time and store to test against.

@@ -24,7 +24,7 @@ const MAX_COUNT: usize = 1_000_000;
 /// Tests a plugin and prints the report.
 pub(crate) async fn test(config: &Config, leaf: &ArgMatches, file: &Path) -> anyhow::Result<Exit> {
     let json = config.switch(settings::JSON)?;
-    let engine = environment::engine(&commands::clock())?;
+    let engine = environment::engine(config, &commands::clock())?;
     let tested = run(config, leaf, engine, file).await?;
     if json {
         output::json(&tested.json())?;

@@ -34,8 +34,9 @@ pub(crate) async fn diff(config: &Config, leaf: &ArgMatches) -> anyhow::Result<E
     };
     let other = leaf.get_one("other").copied().unwrap_or(newest);
     let one = leaf.get_one("one").copied();
-    let one = one.unwrap_or_else(|| other.saturating_sub(1));
-    // The first revision has no predecessor.
+    let is_first = other <= control::first_number(state, name);
+    let one = one.unwrap_or_else(|| if is_first { 0 } else { other - 1 });
+    // The oldest revision has no predecessor.
     let one = match one {
         0 => None,
         number => Some(find(state, name, number, newest)?),
@@ -77,7 +78,8 @@ fn find(state: &State, name: &str, number: u64, newest: u64) -> anyhow::Result<R
     match control::revision(state, name, number) {
         Some(found) => found.map_err(|damaged| unreadable(name, &damaged).into()),
         None => Err(refused(format!(
-            "`{name}` has no revision {number}; its revisions are 1 to {newest}"
+            "`{name}` has no revision {number}; its revisions are {} to {newest}",
+            control::first_number(state, name)
         ))),
     }
 }

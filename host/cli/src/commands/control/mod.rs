@@ -4,12 +4,14 @@ mod activity;
 mod diff;
 pub(crate) mod flags;
 mod input;
+mod prune;
 mod render;
 mod show;
 mod write;
 
 pub(crate) use activity::{DEFAULT_RUN_WAIT, logs, run};
 pub(crate) use diff::diff;
+pub(crate) use prune::prune;
 pub(crate) use show::{deployed, history, show};
 pub(crate) use write::{change, export};
 
@@ -39,6 +41,9 @@ pub(crate) fn cluster(config: &Config, change: Option<&Change>) -> anyhow::Resul
     let mut cluster = Cluster::new(config.meta_url()?);
     cluster.dialect = commands::dialect::options(config)?;
     cluster.builtins = builtins::configured_leniently(config);
+    if let Some(Change::Deploy(_) | Change::Import(_) | Change::Set(..)) = change {
+        cluster.engine = config.engine()?;
+    }
     cluster.storage = config.storage().ok();
     if let Some(Change::Deploy(_) | Change::Import(_)) = change {
         cluster.storage = Some(config.storage()?);

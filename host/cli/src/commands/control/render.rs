@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use aedile_clock::UnixMillis;
 use aedile_engine::Grant;
-use aedile_ops::rollout::{NodeProgress, Progress};
+use aedile_ops::rollout::{NodeProgress, Progress, Rollout, Verdict};
 use aedile_ops::{Conflict, Outcome, Report, format};
 use aedile_runtime::control::{Action, HARMLESS, Record, grant_command, missing_grants};
 use serde_json::{Value, json};
@@ -132,8 +132,25 @@ fn past_tense(action: Action) -> &'static str {
     }
 }
 
+/// Prints the result of `--wait`.
+pub(super) fn waited(result: &Rollout, elapsed: Duration) {
+    if !matches!(result.verdict, Verdict::RolledBack(_)) {
+        rollout(&result.nodes, elapsed);
+    }
+    match &result.verdict {
+        Verdict::RolledBack(reason) | Verdict::Failing(reason) => {
+            line(&Style::stdout().bad(&format!("  {reason}")));
+        }
+        Verdict::Undecided if result.succeeded() && !result.nodes.is_empty() => {
+            line("  it has not completed a live tick yet, so it can still be rolled back");
+        }
+        Verdict::Superseded => line("  a later change has replaced it"),
+        _ => {}
+    }
+}
+
 /// Prints which nodes applied the change, and why the others did not.
-pub(super) fn rollout(nodes: &[NodeProgress], elapsed: Duration) {
+fn rollout(nodes: &[NodeProgress], elapsed: Duration) {
     let (style, elapsed, mut done) = (Style::stdout(), format::span(elapsed), Vec::new());
     for NodeProgress { node, progress } in nodes {
         match progress {

@@ -156,6 +156,9 @@ fn print_settings(record: &Record, style: Style) {
     if record.canary > 0 {
         let ticks = format::count(u64::from(record.canary), "tick");
         output::line(&format!("canary    for {ticks}"));
+        output::line(
+            "          the leader runs one at once, then one per scheduled or requested tick",
+        );
     }
     if let Ok(Value::Object(limits)) = serde_json::to_value(&record.limits) {
         for (limit, value) in limits {

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use aedile_ops::rollout::{self, Progress};
+use aedile_ops::rollout;
 use aedile_ops::{Change, Edit, Error, Grants};
 use anyhow::Context as _;
 use clap::ArgMatches;
@@ -50,16 +50,14 @@ pub(crate) async fn change(
     }
     if report.revision > Some(0) && !timeout.is_zero() {
         let (started, wait) = (clock.boot(), rollout::wait(&cluster, &report, timeout));
-        let nodes = progress::during(clock, "waiting for the nodes", wait, || None).await?;
-        if !nodes
-            .iter()
-            .all(|node| matches!(node.progress, Progress::Done(_)))
-        {
+        let rollout = progress::during(clock, "waiting for the nodes", wait, || None).await?;
+        if !rollout.succeeded() {
             exit = Exit::Plugin;
         }
-        document["nodes"] = json!(nodes);
+        document["nodes"] = json!(rollout.nodes);
+        document["verdict"] = json!(rollout.verdict);
         if !json {
-            render::rollout(&nodes, clock.boot().since(started));
+            render::waited(&rollout, clock.boot().since(started));
         }
     }
     if json {

@@ -29,7 +29,7 @@ use crate::node::lease_state::LeaseState;
 use crate::node::observer::Observer;
 use crate::node::status::StatusBuilder;
 use crate::node::supervisor::Supervisor;
-use crate::source::{DeploySource, LOAD_TIMEOUT, PluginSet, Sources};
+use crate::source::{DeploySource, PluginSet, Sources, load_timeout};
 
 /// The adapters that the runtime uses. It takes ownership and closes them when it stops.
 #[derive(Debug)]
@@ -159,7 +159,7 @@ impl Runtime {
         wait: Option<Duration>,
         stop: CancellationToken,
     ) -> Result<Outcome, RuntimeError> {
-        let set = match open(&options, &parts, &services, LOAD_TIMEOUT).await {
+        let set = match open(&options, &parts, &services, load_timeout(&parts.engine)).await {
             Ok((_, set)) => set,
             Err(error) => {
                 close(parts.keeper, parts.log).await;
