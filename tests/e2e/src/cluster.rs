@@ -106,7 +106,7 @@ fn commit(ids: &[u64]) -> Command {
 }
 
 /// A commit of these objects, each one offset long, the first at this one.
-pub(crate) fn commit_at(ids: &[u64], offset: u64) -> Command {
+pub fn commit_at(ids: &[u64], offset: u64) -> Command {
     Command::CommitStreamSetObject {
         node: NODE,
         node_epoch: NODE_EPOCH,

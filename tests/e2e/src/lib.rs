@@ -8,6 +8,7 @@ pub mod captured;
 pub mod chaos;
 pub mod cluster;
 pub mod ledger;
+pub mod mock_api;
 pub mod operator;
 pub mod outside;
 pub mod picomq;

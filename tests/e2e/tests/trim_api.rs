@@ -4,83 +4,12 @@
 
 use aedile_state::{Command, Dialect, NodeId, StreamId};
 use aedile_tests_e2e::binary::Node;
+use aedile_tests_e2e::mock_api::{Api, assert_counted, name};
 use aedile_tests_e2e::picomq::{NODE, Picomq, assert_says};
-use aedile_tests_e2e::site::BOUND;
-use aedile_tests_e2e::wait::{clock, until};
 use aedile_tests_support::databases::Kind;
-use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
-use tokio::net::{TcpListener, TcpStream};
 
 /// The response to `HEAD` for the test's stream.
 const OFFSETS: &str = "200 OK\r\nPico-Start-Seq: 0\r\nPico-Next-Seq: 5";
-
-struct Api(TcpListener);
-
-struct Request {
-    stream: BufReader<TcpStream>,
-    path: String,
-}
-
-impl Api {
-    async fn start() -> Self {
-        Self(TcpListener::bind("127.0.0.1:0").await.unwrap())
-    }
-
-    fn url(&self) -> String {
-        format!("http://{}", self.0.local_addr().unwrap())
-    }
-
-    /// The next request, which must contain these texts and the token.
-    async fn expect(&self, texts: &[&str]) -> Request {
-        let receive = async {
-            let mut stream = BufReader::new(self.0.accept().await.unwrap().0);
-            let mut head = String::new();
-            while stream.read_line(&mut head).await.unwrap() > 2 {}
-            for text in texts.iter().chain(&["Bearer dummy-token"]) {
-                assert_says(&head, text);
-            }
-            let path = head.split(' ').nth(1).unwrap().to_owned();
-            Request { stream, path }
-        };
-        clock().timeout(BOUND, receive).await.unwrap()
-    }
-
-    /// Answers the probe. Its name is stored in `pico` after this key prefix.
-    async fn identify(&self, pico: &mut Picomq, prefix: &str) {
-        let create = self.expect(&["PUT /aedile-probe-"]).await;
-        let path = create.path.clone();
-        let key = format!("{prefix}{}", &path[1..]);
-        pico.send(vec![name(&key, 99)]).await;
-        create.reply("201 Created").await;
-        let delete = self.expect(&["DELETE", &path]).await;
-        pico.send(vec![Command::DeleteKv { key }]).await;
-        delete.reply("204 No Content").await;
-    }
-
-    /// Waits for the pass to end and asserts that it sent nothing more.
-    async fn finish(self, mut pass: Node) -> Option<i32> {
-        let (code, _) = until("the end of the pass", BOUND, async || pass.ended()).await;
-        assert!(
-            self.0.into_std().unwrap().accept().is_err(),
-            "an unexpected request"
-        );
-        code
-    }
-}
-
-impl Request {
-    async fn reply(mut self, head: &str) {
-        let response = format!("HTTP/1.1 {head}\r\nContent-Length: 0\r\nConnection: close\r\n\r\n");
-        self.stream.write_all(response.as_bytes()).await.unwrap();
-    }
-}
-
-fn name(key: &str, stream: u64) -> Command {
-    Command::PutKv {
-        key: key.to_owned(),
-        value: [&[1][..], &stream.to_be_bytes()].concat(),
-    }
-}
 
 fn trim(new_start_offset: u64) -> Vec<Command> {
     vec![Command::TrimStream {
@@ -116,12 +45,16 @@ async fn cluster(dialect: Dialect) -> Picomq {
 }
 
 fn pass(pico: &Picomq, api: &Api) -> Node {
+    node(pico, api, "--until-idle")
+}
+
+fn node(pico: &Picomq, api: &Api, flag: &str) -> Node {
     let config = format!("--config={}/aedile.toml", pico.dir().display());
     pico.node(
         "a",
         &[
             &config,
-            "--until-idle",
+            flag,
             "--trust-dialect",
             "--picomq-url",
             &api.url(),
@@ -226,8 +159,20 @@ async fn contradictory_offsets_or_a_redirect_elsewhere_stop_the_trim() {
         api.expect(&["HEAD"]).await.reply(&response).await;
         api.finish(again).await;
     }
-    assert!(unregistered.0.into_std().unwrap().accept().is_err());
+    unregistered.assert_idle();
     assert_eq!(start_offset(&mut pico).await, 0);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_trim_through_the_api_is_counted() {
+    let (mut pico, api) = (cluster(Dialect::Base).await, Api::start().await);
+    let node = node(&pico, &api, "--admin=127.0.0.1:0");
+    api.identify(&mut pico, "/").await;
+    api.expect(&["HEAD"]).await.reply(OFFSETS).await;
+    let request = api.expect(&["POST"]).await;
+    pico.send(trim(5)).await;
+    request.reply("200 OK\r\nPico-Start-Seq: 5").await;
+    assert_counted(&node, "TrimStream").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
