@@ -103,7 +103,10 @@ function configurationError(error) {
 }
 
 function located(error) {
-  const frames = String(error?.stack ?? '').split('\n').filter(Boolean).slice(0, 12);
+  const frames = String(error?.stack ?? '')
+    .split('\n')
+    .filter((frame) => frame && !frame.includes('/sources/initializer.js:'))
+    .slice(0, 12);
   const message = String(error).slice(0, 1024);
   return frames.length > 0 ? `${message} at ${frames.join(' < ')}` : message;
 }
@@ -119,9 +122,14 @@ function failure(error) {
   if (tag === 'unavailable') return retry(val);
   if (['unavailable', 'timeout', 'not-found'].includes(kind)) return retry(message);
   if (kind && message) return { tag: 'reject', val: message };
-  // Throwing an Error traps, and the host adds the last error line to the tick's failure.
+  // The host adds the last error line to a trap's message. JavaScript cannot trap directly,
+  // but the engine does if converting the failure throws.
   log('error', located(error));
-  return new Error('uncaught exception');
+  return {
+    get tag() {
+      throw 'uncaught exception';
+    },
+  };
 }
 
 /**
