@@ -1,5 +1,6 @@
 //! End-to-end tests, as one binary: their waits overlap.
 
+mod author_loop;
 mod bad_input;
 mod bench;
 mod captured;
