@@ -140,7 +140,8 @@ impl Guest {
             bytes: self.bytes.clone(),
             grants: self
                 .plugin
-                .imports()
+                .manifest()
+                .grants
                 .iter()
                 .map(ToString::to_string)
                 .collect(),

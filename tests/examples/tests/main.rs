@@ -3,4 +3,5 @@
 mod author;
 mod contract;
 mod generated;
+mod jobs;
 mod templates;

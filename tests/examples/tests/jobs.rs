@@ -1,0 +1,264 @@
+//! Each example runs with its own settings file on two nodes, and loses its leader.
+
+#![allow(clippy::unwrap_used, reason = "test helpers")]
+
+use std::fs;
+use std::path::Path;
+
+use aedile_engine::{Grants, Limits};
+use aedile_runtime::{PicomqApi, Services};
+use aedile_state::{Command, Dialect, ObjectId};
+use aedile_storage::object_key;
+use aedile_tests_e2e::captured::Captured;
+use aedile_tests_e2e::cluster::commit_at;
+use aedile_tests_e2e::mock_api::{Api, name};
+use aedile_tests_e2e::outside;
+use aedile_tests_e2e::picomq::{NODE, Picomq};
+use aedile_tests_e2e::site::BOUND;
+use aedile_tests_e2e::wait::{clock, until};
+use aedile_tests_examples::{Language, Pair, build, engine, root};
+use aedile_tests_support::databases::Kind;
+
+/// Builds an example into `dir`, with a short interval and `edits` applied to its settings.
+/// Also checks that it rejects the configuration `invalid`.
+async fn install(
+    dir: &Path,
+    language: Language,
+    example: &str,
+    edits: &[(&str, &str)],
+    invalid: &str,
+) {
+    let (_, name) = example.split_once('-').unwrap();
+    let project = format!("examples/{example}");
+    let bytes = build(language, &project, name);
+    let plugin = engine().load(bytes.clone(), &Grants::all()).await.unwrap();
+    let mut requested = plugin.manifest().grants.clone();
+    requested.sort_unstable();
+    assert_eq!(plugin.imports(), requested);
+    let verdict = plugin.validate_config(invalid, &Limits::default()).await;
+    assert!(matches!(verdict, Ok(Err(_))), "{verdict:?}");
+
+    let file = format!("{name}.toml");
+    let mut settings = fs::read_to_string(root().join(project).join(&file)).unwrap();
+    for (from, to) in edits {
+        settings = settings.replace(from, to);
+    }
+    fs::write(dir.join(file), settings + "[schedule]\ninterval = '500ms'").unwrap();
+    fs::write(dir.join(format!("{name}.wasm")), bytes).unwrap();
+}
+
+/// A cluster in which stream `n` has the `n`th name and object `n`, committed in 1970.
+async fn cluster(names: &[&str]) -> Picomq {
+    let mut pico = Picomq::empty(Kind::Sqlite, Dialect::Base).await;
+    pico.start().await;
+    for text in names {
+        let stream = pico.stream(1).await;
+        pico.send(vec![name(text, stream.0)]).await;
+    }
+    pico
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn usage_report() {
+    let mut pico = cluster(&["/logs/a", "/logs/b", "/a,\"ß\"\n=1/x"]).await;
+    let (partition, _unnamed) = (pico.stream(1).await, pico.stream(1).await);
+    let topic = Command::PutKv {
+        key: "topic/=1+1".to_owned(),
+        value: [&[2][..], &[0; 16], b"\0\0\0\x04=1+1"].concat(),
+    };
+    pico.send(vec![
+        topic,
+        name(&format!("log/partition/{:032}/0", 0), partition.0),
+    ])
+    .await;
+    install(
+        pico.dir(),
+        Language::Python,
+        "python-usage-report",
+        &[],
+        r#"{"depth":0}"#,
+    )
+    .await;
+    let sizes: Vec<_> = (0..5)
+        .map(|id| fs::metadata(pico.path(id)).unwrap().len())
+        .collect();
+    let folder = pico.dir().join("objects/aedile/data/usage-report");
+    let report = || {
+        let (newest, _) = outside::files(&folder).pop_last().unwrap();
+        fs::read_to_string(folder.join(newest)).unwrap()
+    };
+    let header = "\"prefix\",\"streams\",\"bytes\",\"estimated\"\r\n";
+    let row = |cell: &str, streams, bytes| format!("\"{cell}\",{streams},{bytes},False\r\n");
+    let quoted = row("/a,\"\"ß\"\"\n=1", 1, sizes[2]);
+    let formula = row("'=1+1", 1, sizes[3]);
+
+    let mut pair = Pair::start(&pico.url(), pico.dir(), Services::default).await;
+    pair.wait_for_run("wrote 4 prefixes").await;
+    let unnamed = row("(unnamed)", 1, sizes[4]);
+    let logs = row("/logs", 2, sizes[0] + sizes[1]);
+    assert_eq!(
+        report(),
+        format!("{header}{unnamed}{quoted}{logs}{formula}")
+    );
+
+    pair.kill_leader().await;
+    pico.send(vec![name("/logs/c", 4)]).await;
+    pair.wait_for_run("wrote 3 prefixes").await;
+    let logs = row("/logs", 3, sizes[0] + sizes[1] + sizes[4]);
+    assert_eq!(report(), format!("{header}{quoted}{logs}{formula}"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn backlog_webhook() {
+    let mut pico = Picomq::new(Kind::Sqlite, Dialect::Base, 4).await;
+    pico.destroy(&[0, 1, 2]).await;
+    let hook = Api::start().await;
+    let origin = hook.url();
+    let edits = [
+        ("https://hooks.example.com", origin.as_str()),
+        ("10000", "2"),
+    ];
+    install(
+        pico.dir(),
+        Language::JavaScript,
+        "js-backlog-webhook",
+        &edits,
+        "{}",
+    )
+    .await;
+    let services = || {
+        let mut services = Services::default();
+        services
+            .http
+            .allow(&format!("backlog-webhook={origin}"))
+            .unwrap();
+        services
+    };
+    let mut pair = Pair::start(&pico.url(), pico.dir(), services).await;
+
+    // The event survives a server error, and the death of the node that is sending it.
+    let firing = [
+        "POST /aedile ",
+        r#"{"sequence":1,"status":"firing","backlog":3,"#,
+    ];
+    hook.receive(&firing).await.reply("503 Unavailable").await;
+    let unanswered = hook.receive(&firing).await;
+    pair.kill_leader().await;
+    unanswered.closed().await;
+    hook.receive(&firing).await.reply("200 OK").await;
+    pair.wait_for_run("firing: 3 objects").await;
+
+    let objects = vec![ObjectId(0)];
+    pico.send(vec![Command::CleanDestroyedObjects { objects }])
+        .await;
+    let resolved = [r#"{"sequence":2,"status":"resolved","backlog":2,"#];
+    hook.receive(&resolved).await.reply("200 OK").await;
+    pair.wait_for_run("resolved: 2 objects").await;
+    hook.assert_idle();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stream_reaper() {
+    let names = [
+        "/tmp/active",
+        "/tmp/a",
+        "/tmp/b/c",
+        "/tmp/held",
+        "/tmpfs",
+        "/x/tmp/a",
+    ];
+    let mut pico = cluster(&names).await;
+    let (node, node_epoch) = (NODE.node, NODE.epoch);
+    let mut recent = commit_at(&[6], 1);
+    if let Command::CommitStreamSetObject { now_ms, .. } = &mut recent {
+        *now_ms = clock().unix().0;
+    }
+    pico.send(vec![
+        Command::PrepareObject {
+            node,
+            node_epoch,
+            count: 1,
+            ttl_ms: i64::MAX,
+            now_ms: 0,
+        },
+        recent,
+        Command::CreateStream { node, node_epoch },
+        name("/tmp/empty", 6),
+        Command::PutKv {
+            key: format!("{}stream/3/a", aedile_runtime::hold::PREFIX),
+            value: Vec::new(),
+        },
+    ])
+    .await;
+    let everything = r#"{"pattern":"/*","idle":"1d"}"#;
+    install(
+        pico.dir(),
+        Language::Rust,
+        "rust-stream-reaper",
+        &[],
+        everything,
+    )
+    .await;
+    let api = Api::start().await;
+    let services = || {
+        let mut services = Services::default();
+        services.picomq = Some(PicomqApi::new(&api.url(), Some("dummy-token")).unwrap());
+        services
+    };
+    let mut pair = Pair::start(&pico.url(), pico.dir(), services).await;
+    let mut delete = async |name: &str| {
+        api.identify(&mut pico, "/").await;
+        let head = api.expect(&[&format!("HEAD {name} ")]).await;
+        head.reply("200 OK\r\nPico-Start-Seq: 0\r\nPico-Next-Seq: 1")
+            .await;
+        let request = api.expect(&[&format!("DELETE {name} ")]).await;
+        pico.send(vec![Command::DeleteKv { key: name.into() }])
+            .await;
+        request
+    };
+
+    // The leader dies before it learns that its first delete succeeded.
+    let unanswered = delete("/tmp/a").await;
+    pair.kill_leader().await;
+    unanswered.closed().await;
+    delete("/tmp/b/c").await.reply("204 No Content").await;
+    pair.wait_for_run("streams deleted: 1, refused: 1").await;
+    api.assert_idle();
+}
+
+/// In the capture, streams 0, 3 and 4 each have one composite of three parts.
+#[tokio::test(flavor = "multi_thread")]
+async fn archive() {
+    let captured = Captured::unpack("store-c");
+    let edits = [("[config]", "[config]\nobjects-per-tick = 1")];
+    install(captured.dir(), Language::C, "c-archive", &edits, "{}").await;
+    let folder = captured.objects().join("aedile/data/archive");
+    let assert_archived = async |stream: u64, composite: u64, name: &str, objects: &[u64]| {
+        let index = folder.join(format!("index/{stream:020}/{composite:020}.txt"));
+        let (line, _) = until(name, BOUND, async || fs::read_to_string(&index).ok()).await;
+        assert!(
+            line.starts_with("0 ") && line.ends_with(&format!(" {name}\n")),
+            "{line}"
+        );
+        let originals = objects.iter().map(|&id| {
+            (
+                object_key(id),
+                outside::hash(&captured.objects().join(object_key(id))),
+            )
+        });
+        assert_eq!(outside::files(&folder.join("objects")), originals.collect());
+    };
+
+    let mut pair = Pair::start(&captured.meta_url(), captured.dir(), Services::default).await;
+    let log = pair.operator.log().clone();
+    log.propose(vec![name("/audit/a", 0), name("/auditor", 3)])
+        .await
+        .unwrap();
+    assert_archived(0, 3, "/audit/a", &[0, 1, 2, 3]).await;
+
+    // With one object per tick, stream 4 is reached only if stream 0 is skipped.
+    pair.kill_leader().await;
+    log.propose(vec![name("/audit/b", 4)]).await.unwrap();
+    assert_archived(4, 20, "/audit/b", &[0, 1, 2, 3, 17, 18, 19, 20]).await;
+    pair.wait_for_run("objects archived: 1").await;
+}
