@@ -4,6 +4,8 @@
 //! one component at a time, so neither `..` nor a symlink can escape. All operations block
 //! and must run on blocking workers.
 
+mod plugin_files;
+
 use std::io::{self, ErrorKind, Read as _, Seek as _, SeekFrom, Write as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};

@@ -17,7 +17,7 @@ pub enum KeyKind {
     Wal,
     /// A node's readiness probe.
     Probe,
-    /// An Aedile plugin module, under `aedile/`.
+    /// A plugin's module or file, under `aedile/`.
     Module,
     /// Anything else.
     Foreign,

@@ -54,6 +54,7 @@ mod modules;
 mod options;
 mod outcome;
 mod page;
+mod plugin_files;
 mod profile;
 mod response;
 mod s3;
@@ -76,5 +77,6 @@ pub use modules::{MODULE_BYTES, MODULE_PREFIX, ModuleDigest, ModuleError, PutMod
 pub use object_store::client::HttpClient;
 pub use options::{Credentials, StoreOptions};
 pub use outcome::{Composite, DeleteOutcome, Location, StoreReport, StoreTraits, Stored};
+pub use plugin_files::{CopySource, FileError, FileKey};
 pub use store::{Gate, Store};
 pub use uri::{DEFAULT_BUCKET, S3Location, StorageUri};

@@ -3,6 +3,7 @@
 mod addressing;
 mod leftovers;
 mod list;
+mod plugin_files;
 mod probe;
 mod signed;
 mod unordered;
@@ -18,6 +19,7 @@ use futures_util::StreamExt as _;
 use object_store::path::Path;
 use object_store::{GetOptions, GetRange, ObjectMeta, ObjectStore as _, ObjectStoreExt as _};
 
+pub(crate) use self::plugin_files::FileWrite;
 use crate::clients::Routes;
 use crate::delete::Verdict;
 use crate::response::{ErrorResponse, KeyResult, line};
@@ -94,6 +96,11 @@ impl S3Store {
 
     pub(crate) fn bucket(&self) -> &str {
         &self.location.bucket
+    }
+
+    /// Whether the bucket lists its keys in no particular order.
+    pub(crate) fn is_unordered(&self) -> bool {
+        self.routes.express
     }
 
     pub(crate) fn bulk_unsupported(&self) -> bool {
@@ -286,7 +293,7 @@ impl S3Store {
     /// Returns the metadata of the object at `key`.
     pub(crate) async fn head_key(&self, key: &str) -> Result<Option<Stored>, StorageError> {
         let clients = self.clients().await?;
-        let path = Path::from(key);
+        let path = exact_path(key);
         match self.request(clients.reader.head(&path)).await {
             Ok((meta, _)) => Ok(Some(stored(meta))),
             // A HEAD response has no body, and so no error code to check.
@@ -313,7 +320,7 @@ impl S3Store {
         length: u64,
     ) -> Result<Option<(Bytes, u64)>, StorageError> {
         let clients = self.clients().await?;
-        let path = Path::from(key);
+        let path = exact_path(key);
         let request = async {
             let options = GetOptions::new().with_range(Some(range));
             let found = clients.reader.get_opts(&path, options).await?;
@@ -427,6 +434,11 @@ impl S3Store {
             self.location.bucket, self.routes.endpoint
         )
     }
+}
+
+/// `Path::from` alone would percent-encode characters such as `%` and `#` in the stored key.
+fn exact_path(key: &str) -> Path {
+    Path::parse(key).unwrap_or_else(|_| Path::from(key))
 }
 
 fn retry(text: String) -> Verdict {

@@ -14,6 +14,7 @@ use crate::delete::DeleteContext;
 use crate::dir_cleanup::{self, Pause};
 use crate::file::FileStore;
 use crate::limiter::AdaptiveLimiter;
+use crate::plugin_files::FILES_PREFIX;
 use crate::s3::S3Store;
 use crate::uri::Target;
 use crate::{
@@ -373,18 +374,33 @@ impl Store {
     }
 
     /// Up to `limit` keys in the store's own order. Unlike [`Store::list`], this never scans
-    /// a whole S3 Express bucket.
+    /// a whole S3 Express bucket. Plugins' files are omitted: a plugin can write them to the
+    /// wrong store too, so they say nothing about its identity.
     ///
     /// # Errors
     /// Fails if a storage request fails.
     pub async fn sample(&self, limit: usize) -> Result<Vec<Stored>, StorageError> {
-        let Backend::S3(store) = &self.inner.backend else {
-            return self.list("", None, limit).await;
-        };
+        let is_file = |stored: &Stored| stored.key.starts_with(FILES_PREFIX);
         let mut found = Vec::new();
-        store
-            .scan("", None, limit, |page| found.extend(page))
-            .await?;
+        let ordered = match self.backend() {
+            Backend::File(_) => {
+                found = self.list("", None, limit).await?;
+                true
+            }
+            Backend::S3(store) => {
+                store
+                    .scan("", None, limit, |page| found.extend(page))
+                    .await?;
+                !store.is_unordered()
+            }
+        };
+        let cut_short = ordered && found.last().is_some_and(is_file);
+        found.retain(|stored| !is_file(stored));
+        if cut_short {
+            // `~` sorts after every plugin name.
+            let after = format!("{FILES_PREFIX}~");
+            found.extend(self.list("", Some(&after), limit - found.len()).await?);
+        }
         Ok(found)
     }
 
