@@ -26,7 +26,7 @@ fn a_wrong_url() {
 fn a_wrong_storage() {
     for (uri, expect) in [
         ("-2@gs://bucket", "unknown scheme `gs`"),
-        ("x@file:///o", "no whole number"),
+        ("x@file:///o", "must be an integer"),
         ("-2@s3://b?regoin=x", "did you mean `region`?"),
     ] {
         bare(&["plan", "--meta-url=sqlite:x.db", "--storage", uri])
