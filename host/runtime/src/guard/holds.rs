@@ -70,13 +70,20 @@ pub(super) struct RetentionRules {
     ripe: u64,
 }
 
-/// The reason for a hold on the object or on a composite that links it.
-fn object_hold<'a>(holds: &'a Holds, links: &LinkIndex, id: ObjectId) -> Option<&'a str> {
+/// The reason for a hold on the object, on a composite that links it, or on an unreadable
+/// object that may link it.
+fn object_hold(holds: &Holds, state: &State, links: &LinkIndex, id: ObjectId) -> Option<String> {
     if holds.objects.is_empty() {
         return None;
     }
-    let mut of = std::iter::once(id).chain(links.linking(id));
-    of.find_map(|id| holds.objects.get(&id)).map(String::as_str)
+    let reason = |id| holds.objects.get(&id);
+    let mut known = std::iter::once(id).chain(links.linking(id));
+    known.find_map(reason).cloned().or_else(|| {
+        let reason = links.may_link(state, id).find_map(reason)?;
+        Some(format!(
+            "a held object that cannot be read may link it: {reason}"
+        ))
+    })
 }
 
 impl RetentionRules {
@@ -95,19 +102,8 @@ impl RetentionRules {
         links: &LinkIndex,
         part: ObjectId,
     ) -> Option<String> {
-        if let Some(reason) = object_hold(&self.holds, links, part) {
-            return Some(reason.to_owned());
-        }
-        // A failed request must not lift a hold. `judge_part` covers live composites.
-        if !self.holds.objects.is_empty()
-            && let Some(reason) = links
-                .failed_after(part)
-                .filter(|&id| !state.is_live(id))
-                .find_map(|id| self.holds.objects.get(&id))
-        {
-            return Some(format!(
-                "a held object that could not be read may link it: {reason}"
-            ));
+        if let Some(reason) = object_hold(&self.holds, state, links, part) {
+            return Some(reason);
         }
         let (place, operation) = state.mark(part)?;
         let young = place >= self.ripe && operation != Operation::KeepData;
@@ -147,15 +143,15 @@ impl HoldFilter {
             return None;
         }
         let holds = &retention.holds;
-        if let Some(reason) = object_hold(holds, links, id) {
-            return Some(RetainReason::Held(reason.to_owned()));
+        if let Some(reason) = object_hold(holds, state, links, id) {
+            return Some(RetainReason::Held(reason));
         }
         if operation == Operation::DeepDelete
             && !holds.objects.is_empty()
             && let Some(LinkState::Links(parts)) = links.known(id)
             && let Some((part, reason)) = parts
                 .iter()
-                .find_map(|&part| Some((part, object_hold(holds, links, part)?)))
+                .find_map(|&part| Some((part, object_hold(holds, state, links, part)?)))
         {
             return Some(RetainReason::Held(format!("its part {part}: {reason}")));
         }
@@ -293,6 +289,11 @@ impl HoldFilter {
         for part in marked.clone() {
             marked.extend(links.linking(part));
         }
+        // An unreadable held object blocks every older mark.
+        let mut unreadable = links.may_link(state, ObjectId(0));
+        if unreadable.any(|id| retention.holds.objects.contains_key(&id)) {
+            marked.extend(state.marks_after(None).map(|(_, id, _)| id));
+        }
         marked.extend(lock(&self.stream_cache).held.keys());
         let held = |id| match self.retain_reason(retention, state, links, id) {
             Some(RetainReason::Held(reason)) => Some((id, state.mark(id)?.1, reason)),
@@ -341,4 +342,16 @@ pub(super) async fn held_orphans(
     Ok(held
         .filter_map(|(id, found)| Some((ObjectId(id), why(found)?)))
         .collect())
+}
+
+/// Fails if `now` has a stream hold that a check against `checked` did not cover.
+pub(super) fn check_no_new_stream_hold(checked: &State, now: &State) -> Result<(), BackendError> {
+    let checked = Holds::of(checked).streams;
+    let mut held = Holds::of(now).streams.into_keys();
+    match held.find(|stream| !checked.contains_key(stream)) {
+        Some(stream) => Err(BackendError::Unavailable(format!(
+            "a hold on stream {stream} was added during the check; the next attempt covers it"
+        ))),
+        None => Ok(()),
+    }
 }

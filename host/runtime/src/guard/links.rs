@@ -24,6 +24,8 @@ use aedile_clock::BootInstant;
 use aedile_state::{ObjectId, Operation, State};
 use aedile_storage::Composite;
 
+use crate::control::hold::{self, Target};
+
 /// Delay before rereading an unreadable composite, which the operator may have restored.
 const REREAD_DELAY: Duration = Duration::from_secs(30);
 /// The index is pruned when it reaches twice its last pruned size plus this many entries.
@@ -158,27 +160,35 @@ impl LinkIndex {
         }
     }
 
-    /// The objects newer than `part` whose read request failed. Any of them may link it.
-    pub(super) fn failed_after(&self, part: ObjectId) -> impl Iterator<Item = ObjectId> + '_ {
+    /// The objects outside the catalog that cannot be read and may link `part`.
+    /// [`Self::holds_back`] covers live composites.
+    pub(super) fn may_link<'a>(
+        &'a self,
+        state: &'a State,
+        part: ObjectId,
+    ) -> impl Iterator<Item = ObjectId> + 'a {
         self.unread
             .range(ObjectId(part.0.saturating_add(1))..)
-            .filter(|(_, unread)| matches!(unread.known, LinkState::Failed(_)))
+            .filter(|(id, unread)| unread.known != LinkState::Absent && !state.is_live(**id))
             .map(|(&id, _)| id)
     }
 
-    /// The unreadable live composites that are due for a retry.
+    /// The unreadable live or held objects that are due for a retry.
     pub(super) fn due(&self, state: &State, now: BootInstant) -> Vec<ObjectId> {
         self.unread
             .iter()
-            .filter(|(id, unread)| unread.retry_at <= now && state.is_live(**id))
+            .filter(|(_, unread)| unread.retry_at <= now)
+            .filter(|&(&id, unread)| {
+                state.is_live(id) || (unread.known != LinkState::Absent && is_held(state, id))
+            })
             .map(|(&id, _)| id)
             .collect()
     }
 
-    /// Drops objects that are neither live nor marked, if the index has grown enough. Must
+    /// Drops objects that are not live, marked or held, if the index has grown enough. Must
     /// not be called while an older view is still used for decisions.
     pub(super) fn prune(&mut self, state: &State) {
-        let referenced = |id: &ObjectId| state.is_live(*id) || state.mark(*id).is_some();
+        let referenced = |id: &ObjectId| protects_parts(state, *id);
         if self.read.len() < self.prune_at {
             return;
         }
@@ -217,11 +227,12 @@ impl LinkIndex {
         })
     }
 
-    /// A composite that links the object and is live or marked in this view, with
-    /// whatever operation.
+    /// A live, marked or held composite that links the object, or an unreadable held object
+    /// that may.
     pub(super) fn held_by(&self, state: &State, id: ObjectId) -> Option<ObjectId> {
         self.linking(id)
-            .find(|&composite| state.is_live(composite) || state.mark(composite).is_some())
+            .find(|&composite| protects_parts(state, composite))
+            .or_else(|| self.may_link(state, id).find(|&id| is_held(state, id)))
     }
 
     /// Whether the object is known to link others.
@@ -279,6 +290,14 @@ impl LinkIndex {
             aedile_storage::object_key(id.0)
         ))
     }
+}
+
+fn is_held(state: &State, id: ObjectId) -> bool {
+    hold::held(state, Target::Object(id)).is_some()
+}
+
+fn protects_parts(state: &State, composite: ObjectId) -> bool {
+    state.is_live(composite) || state.mark(composite).is_some() || is_held(state, composite)
 }
 
 fn reason(known: &LinkState) -> String {

@@ -639,6 +639,8 @@ async fn a_composite_that_cannot_be_read_stays_alone() {
 async fn a_failed_read_of_a_held_composite_does_not_expose_its_parts() {
     let mut run = Run::new();
     let (composite, parts) = deep(&mut run);
+    // A part with its own mark is protected too.
+    run.write(|world| world.compact(&parts[..1], &[Operation::Delete]));
     let mut held = ObjectId(0);
     run.write(|world| held = world.marked(1, Operation::Delete)[0]);
     run.bench.put(held, &composite_bytes(&parts));
@@ -661,13 +663,16 @@ async fn a_failed_read_of_a_held_composite_does_not_expose_its_parts() {
     );
 
     let results = guards
-        .delete("cleaner", &[composite])
+        .delete("cleaner", &[composite, parts[0]])
         .await
         .expect("results");
     assert!(
         matches!(
             results[..],
-            [Deletion::Refused(super::Refusal::Retained(_))]
+            [
+                Deletion::Refused(super::Refusal::Retained(_)),
+                Deletion::Refused(super::Refusal::Retained(_))
+            ]
         ),
         "{results:?}"
     );

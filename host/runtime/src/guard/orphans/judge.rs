@@ -43,7 +43,7 @@ impl fmt::Display for NotOrphan {
 /// Returns why a stored object is not an orphan, or `None` if nothing in `state` refers to
 /// it.
 ///
-/// `links` must cover every live or marked composite in `state`.
+/// `links` must cover every live, marked or held composite in `state`.
 pub fn known(state: &State, links: &LinkIndex, id: ObjectId) -> Option<NotOrphan> {
     if id >= state.next_object_id() {
         Some(NotOrphan::Unissued)

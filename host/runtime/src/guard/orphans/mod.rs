@@ -19,7 +19,7 @@ use aedile_log::View;
 use aedile_state::{Command, ObjectId};
 use aedile_storage::{Composite, DeleteOutcome, Stored};
 
-use super::holds::held_orphans;
+use super::holds::{check_no_new_stream_hold, held_orphans};
 use super::{CHUNK, Deletion, Guards, OrphanOptions, READ_CONCURRENCY, Refusal, known};
 use crate::backend::{Backend, BackendError};
 use crate::model::lock;
@@ -34,6 +34,8 @@ pub(super) struct Bounds {
     pub(super) pages: usize,
     /// Maximum orphans kept. Others are counted and left for the next sweep.
     pub(super) kept: usize,
+    /// Maximum marked objects read per call.
+    pub(super) marks: usize,
 }
 
 impl Default for Bounds {
@@ -42,12 +44,11 @@ impl Default for Bounds {
             page: 1000,
             pages: 16,
             kept: 100_000,
+            marks: 20_000,
         }
     }
 }
 
-/// Maximum marked objects read per call.
-const MAX_MARKS: usize = 20_000;
 /// Idle time after which a sweep is abandoned, as when its plugin is disabled or failing.
 /// An open sweep pins a view and prevents pruning of the link index.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(6 * 3600);
@@ -500,6 +501,7 @@ impl OrphanSweeper {
             .await?;
         // Check against a fresh view, so that a late commit protects its object.
         let view = self.known_composites(guards).await?;
+        check_no_new_stream_hold(&holds.state, &view.state)?;
         let mut send = Vec::with_capacity(chunk.len());
         {
             let links = guards.links.lock();
@@ -560,8 +562,8 @@ impl OrphanSweeper {
                 .map(|id| id.0)
                 .collect()
         };
-        let later = ids.len().saturating_sub(MAX_MARKS);
-        ids.truncate(MAX_MARKS);
+        let later = ids.len().saturating_sub(self.bounds.marks);
+        ids.truncate(self.bounds.marks);
         let read = guards.backend.store().links_many(&ids, READ_CONCURRENCY);
         for (id, found) in guards.read_store(read).await? {
             let id = ObjectId(id);

@@ -504,14 +504,13 @@ async fn iceberg_3703_a_sweep_keeps_a_bounded_number_and_the_next_takes_the_rest
 async fn a_long_destroyed_queue_is_looked_at_in_parts_and_then_a_sweep_begins() {
     let mut site = Site::new();
     let ids = site.abandoned(1);
-    for _ in 0..21 {
-        let marked = site.world.marked(1000, Operation::Delete);
-        site.put_all(&marked);
-    }
-    let guards = site.guards(at_once());
+    let marked = site.world.marked(217, Operation::Delete);
+    site.put_all(&marked);
+    let mut guards = site.guards(at_once());
+    guards.orphans.bounds.marks = 200;
     let text = refused(&guards).await;
     assert!(
-        text.contains("1000 objects of the destroyed queue"),
+        text.contains("17 objects of the destroyed queue"),
         "{text}"
     );
     // With holds or a long undelete window, the queue may never be short.
@@ -529,4 +528,45 @@ async fn an_idle_sweep_is_abandoned() {
     assert!(guards.orphans.sweeping(now));
     assert!(guards.orphans.sweeping(now + Duration::from_secs(5 * 3600)));
     assert!(!guards.orphans.sweeping(now + Duration::from_secs(7 * 3600)));
+}
+
+fn hold(world: &mut World, target: &str) {
+    world.apply(Command::PutKv {
+        key: format!("{}{target}/1", crate::control::hold::PREFIX),
+        value: Vec::new(),
+    });
+}
+
+#[tokio::test]
+async fn a_held_composite_without_a_mark_protects_its_parts() {
+    let mut site = Site::new();
+    let [unlinked, part, held, newer] = site.abandoned(4)[..] else {
+        panic!("four ids");
+    };
+    let bytes = crate::guard::testing::composite_bytes(&[part]);
+    site.put(&object_key(held.0), &bytes);
+    hold(&mut site.world, &format!("object/{held}"));
+    let eligible = sweep(&site.guards(at_once())).await.eligible;
+    assert_eq!(eligible, [unlinked, newer]);
+
+    // If it cannot be read, any older object may be a part.
+    let guards = site.guards(at_once());
+    let damaged = aedile_storage::Composite::Unreadable("damaged".to_owned());
+    let now = guards.boot();
+    guards
+        .links
+        .lock()
+        .record(&site.world.state, held, damaged, now);
+    assert_eq!(sweep(&guards).await.eligible, [newer]);
+}
+
+#[test]
+fn a_stream_hold_added_during_the_check_invalidates_it() {
+    let check = super::check_no_new_stream_hold;
+    let mut world = World::new();
+    let before = world.state.clone();
+    hold(&mut world, "stream/0");
+    assert!(check(&before, &world.state).is_err());
+    assert!(check(&world.state, &world.state).is_ok());
+    assert!(check(&world.state, &before).is_ok());
 }
