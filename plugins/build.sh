@@ -103,6 +103,8 @@ build aedile-orphans orphans.wasm
 build aedile-trimmed trimmed.wasm
 build aedile-scrub scrub.wasm
 build aedile-retention retention.wasm
+build aedile-multipart multipart.wasm
+build aedile-versions versions.wasm
 build kv-ttl kv_ttl_next.wasm next
 build kv-ttl kv_ttl.wasm
 

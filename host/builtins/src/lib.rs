@@ -29,6 +29,9 @@ pub const KV_TTL: &[u8] = include_bytes!("../modules/kv_ttl.wasm");
 /// A later version of [`KV_TTL`], used to demonstrate and test upgrades. Not in [`PLUGINS`].
 pub const KV_TTL_NEXT: &[u8] = include_bytes!("../modules/kv_ttl_next.wasm");
 
+/// `multipart`: aborts incomplete multipart uploads of data objects.
+pub const MULTIPART: &[u8] = include_bytes!("../modules/multipart.wasm");
+
 /// `orphans`: deletes stored objects that neither the catalog nor a composite references.
 pub const ORPHANS: &[u8] = include_bytes!("../modules/orphans.wasm");
 
@@ -41,15 +44,20 @@ pub const SCRUB: &[u8] = include_bytes!("../modules/scrub.wasm");
 /// `trimmed`: removes objects that end before their stream's start offset from the catalog.
 pub const TRIMMED: &[u8] = include_bytes!("../modules/trimmed.wasm");
 
+/// `versions`: purges noncurrent versions of data objects that nothing refers to.
+pub const VERSIONS: &[u8] = include_bytes!("../modules/versions.wasm");
+
 /// All built-in plugins, sorted by name.
 pub static PLUGINS: &[Plugin] = &[
     Plugin::new("cleaner", CLEANER, Activation::Default),
     Plugin::new("expiry", EXPIRY, Activation::Default),
     Plugin::new("kv-ttl", KV_TTL, Activation::NeedsConfig),
+    Plugin::new("multipart", MULTIPART, Activation::OptIn),
     Plugin::new("orphans", ORPHANS, Activation::OptIn),
     Plugin::new("retention", RETENTION, Activation::NeedsConfig),
     Plugin::new("scrub", SCRUB, Activation::OptIn),
     Plugin::new("trimmed", TRIMMED, Activation::OptIn),
+    Plugin::new("versions", VERSIONS, Activation::OptIn),
 ];
 
 /// Looks up a built-in plugin by name.

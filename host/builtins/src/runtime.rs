@@ -58,7 +58,10 @@ mod tests {
     #[test]
     fn only_cleaner_and_expiry_are_enabled_by_default() {
         assert_eq!(names(&defaults(), true), ["cleaner", "expiry"]);
-        assert_eq!(names(&defaults(), false), ["orphans", "scrub", "trimmed"]);
+        assert_eq!(
+            names(&defaults(), false),
+            ["multipart", "orphans", "scrub", "trimmed", "versions"]
+        );
     }
 
     #[test]

@@ -20,7 +20,7 @@ const LOGGING: [Setting; 3] = [s::CONFIG, s::LOG_FORMAT, s::LOG_LEVEL];
 const DIALECT: [Setting; 3] = [s::DIALECT, s::TRUST_DIALECT, s::SENDER_ID];
 
 /// Node settings, shared by `run` and `check`.
-pub(crate) const NODE_SETTINGS: [Setting; 26] = [
+pub(crate) const NODE_SETTINGS: [Setting; 28] = [
     s::META_URL,
     s::STORAGE,
     s::NODE,
@@ -41,6 +41,8 @@ pub(crate) const NODE_SETTINGS: [Setting; 26] = [
     s::ORPHAN_GRACE,
     s::ORPHAN_BREAKER_COUNT,
     s::ORPHAN_BREAKER_PERCENT,
+    s::UPLOAD_GRACE,
+    s::VERSION_GRACE,
     s::TRUSTED_KEYS,
     s::REQUIRE_SIGNATURE,
     s::ADMIN,
@@ -72,6 +74,8 @@ const HEADINGS: [(&str, &[Setting]); 6] = [
             s::ORPHAN_GRACE,
             s::ORPHAN_BREAKER_COUNT,
             s::ORPHAN_BREAKER_PERCENT,
+            s::UPLOAD_GRACE,
+            s::VERSION_GRACE,
             s::CONFIRM_EMPTY_STORE,
         ],
     ),
@@ -107,7 +111,7 @@ pub(crate) fn public() -> Command {
         .long_about(
             "Aedile runs the maintenance of a PicoMQ cluster: it expires abandoned reservations \
              and deletes destroyed objects. A lease in the metadata database elects the node that \
-             does the work. The jobs are WebAssembly plugins: two are enabled by default, and five \
+             does the work. The jobs are WebAssembly plugins: two are enabled by default, and seven \
              more are built in.\n\n\
              New here:              aedile demo\n\
              Before production:     aedile check, then aedile plan (neither writes anything)\n\
@@ -208,6 +212,8 @@ fn plan() -> Command {
             s::ORPHAN_GRACE,
             s::ORPHAN_BREAKER_COUNT,
             s::ORPHAN_BREAKER_PERCENT,
+            s::UPLOAD_GRACE,
+            s::VERSION_GRACE,
             s::CONFIRM_EMPTY_STORE,
             s::TRUSTED_KEYS,
             s::REQUIRE_SIGNATURE,

@@ -104,7 +104,7 @@ settings! {
         "Applies only when no live object identifies the store, and never overrides contrary \
          evidence. Valid for one start, so it cannot be set in the configuration file.";
     ENABLE = "enable", "AEDILE_ENABLE", Some("NAMES"), file: false, secret: false,
-        "Enable optional built-in plugins: orphans, scrub, trimmed",
+        "Enable optional built-in plugins: multipart, orphans, scrub, trimmed, versions",
         "A comma-separated list. In the configuration file, set `enabled = true` under \
          [plugins.NAME]; kv-ttl and retention also need rules there. Read docs/builtin-plugins.md first, \
          and preview the effect with `aedile plan --enable orphans,trimmed`.";
@@ -138,6 +138,13 @@ settings! {
     ORPHAN_BREAKER_PERCENT = "orphan-breaker-percent", "AEDILE_ORPHAN_BREAKER_PERCENT", Some("PERCENT"), file: true, secret: false,
         "Percentage of orphans above which the circuit breaker can trip [default: 10]",
         "0 to 100. See --orphan-breaker-count.";
+    UPLOAD_GRACE = "upload-grace", "AEDILE_UPLOAD_GRACE", Some("DURATION"), file: true, secret: false,
+        "How old an incomplete multipart upload must be before it is aborted [default: 24h]",
+        "1s to 10y. Must exceed the longest upload. Uploads of reserved objects are never aborted.";
+    VERSION_GRACE = "version-grace", "AEDILE_VERSION_GRACE", Some("DURATION"), file: true, secret: false,
+        "How long a version must be noncurrent before it is purged [default: none is purged]",
+        "1s to 10y. Required by the versions plugin. A purge cannot be undone, so this must exceed \
+         the age of the oldest database backup that you may restore. Set the same value on all nodes.";
     HEARTBEAT = "heartbeat", "AEDILE_HEARTBEAT", Some("DURATION"), file: true, secret: false,
         "How often this node reports to `aedile status` [default: 30s]",
         "1s to 1h. Updates one row in aedile_node. After three missed heartbeats the node is \

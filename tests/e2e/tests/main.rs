@@ -23,6 +23,7 @@ mod hold;
 mod install;
 mod interface;
 mod lease;
+mod leftovers;
 mod lifecycle;
 mod look;
 mod outbound_http;

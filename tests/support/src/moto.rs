@@ -82,7 +82,20 @@ impl Moto {
     /// # Panics
     /// The request fails.
     pub async fn put(&self, key: &str, body: &[u8]) {
-        let request = self.client.put(format!("{}/objects/{key}", self.endpoint));
+        self.send("PUT", key, body).await;
+    }
+
+    /// Like [`Moto::put`], with any method.
+    ///
+    /// # Panics
+    /// The request fails.
+    pub async fn send(&self, method: &str, key: &str, body: &[u8]) {
+        let url = format!("{}/objects/{key}", self.endpoint);
+        let request = self
+            .client
+            .request(method.parse().expect("an HTTP method"), url);
+        // Moto refuses anonymous access to existing objects, but does not verify signatures.
+        let request = request.header("authorization", "AWS test:test");
         let response = request.body(body.to_vec()).send().await;
         response
             .and_then(reqwest::Response::error_for_status)

@@ -7,15 +7,17 @@ use xtask::{files, read, sha256, text};
 const FOLDER: &str = "host/builtins/modules";
 
 /// Each module and the manifest that it was built with.
-const MODULES: [(&str, &str); 8] = [
+const MODULES: [(&str, &str); 10] = [
     ("cleaner.wasm", "plugins/cleaner/manifest.json"),
     ("expiry.wasm", "plugins/expiry/manifest.json"),
     ("kv_ttl.wasm", "plugins/kv-ttl/manifest.json"),
     ("kv_ttl_next.wasm", "plugins/kv-ttl/manifest-next.json"),
+    ("multipart.wasm", "plugins/multipart/manifest.json"),
     ("orphans.wasm", "plugins/orphans/manifest.json"),
     ("retention.wasm", "plugins/retention/manifest.json"),
     ("scrub.wasm", "plugins/scrub/manifest.json"),
     ("trimmed.wasm", "plugins/trimmed/manifest.json"),
+    ("versions.wasm", "plugins/versions/manifest.json"),
 ];
 
 fn lock() -> Table {

@@ -245,6 +245,11 @@ impl Config {
     pub(crate) fn services(&self) -> Result<Services, ConfigError> {
         let mut services = Services::default();
         services.standby = aedile_builtins::standby();
+        // Zero is refused because it could be meant as "off".
+        let ten_years = Duration::from_hours(87_660);
+        let grace = |setting| self.duration(setting, Duration::from_secs(1), ten_years);
+        services.upload_grace = grace(settings::UPLOAD_GRACE)?;
+        services.version_grace = grace(settings::VERSION_GRACE)?;
         let token = self.text(settings::PICOMQ_TOKEN);
         if let Some(url) = self.text(settings::PICOMQ_URL) {
             let api = PicomqApi::new(url, token);

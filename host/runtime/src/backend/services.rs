@@ -1,5 +1,7 @@
 //! Optional outside services that the runtime uses.
 
+use std::time::Duration;
+
 use aedile_state::State;
 
 use crate::backend::http::{HttpAccess, Outbound};
@@ -15,6 +17,12 @@ pub struct Services {
     pub picomq: Option<PicomqApi>,
     /// The origins that plugins may call.
     pub http: HttpAccess,
+    /// How old an incomplete multipart upload must be before it can be aborted. `None` means
+    /// 24 hours.
+    pub upload_grace: Option<Duration>,
+    /// How long a version must have been noncurrent before it can be purged. There is no
+    /// default: with `None`, nothing is purged.
+    pub version_grace: Option<Duration>,
     /// Set in dry runs that may lack the nodes' settings, where an absent one is no error.
     pub(crate) assume_configured: bool,
     /// Built-in modules that are loaded only for a revision that configures them; their own

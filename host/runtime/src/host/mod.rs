@@ -9,6 +9,7 @@ mod delete_named;
 mod destructive;
 mod effects;
 mod http;
+mod leftovers;
 mod names;
 pub(crate) mod notes;
 mod orphans;
@@ -26,7 +27,7 @@ use aedile_clock::BootInstant;
 use aedile_engine::wit::{
     Answer, Compaction, Counts, DeleteOutcome, HostError, KvEntry, Level, Mark, Node, Object, Put,
     Request, Reservation, Response, Stored, Stream, StreamAt, StreamCursor, StreamObject, Sweep,
-    Transfer, Trim,
+    Transfer, Trim, Upload, UploadPage, Version, VersionPage,
 };
 use aedile_engine::{Call, Fatal, Host, Reply};
 use aedile_log::View;
@@ -299,5 +300,21 @@ impl<B: Backend + std::fmt::Debug> Host for PluginHost<B> {
 
     async fn delete_orphan(&mut self, ids: Vec<u64>) -> Call<Vec<DeleteOutcome>> {
         self.delete_orphans(ids).await
+    }
+
+    async fn scan_uploads(&mut self, cursor: Option<String>, limit: usize) -> Reply<UploadPage> {
+        self.upload_page(cursor, limit).await
+    }
+
+    async fn abort_uploads(&mut self, items: Vec<Upload>) -> Reply<Vec<Answer>> {
+        self.remove_uploads(items).await
+    }
+
+    async fn scan_versions(&mut self, cursor: Option<String>, limit: usize) -> Reply<VersionPage> {
+        self.version_page(cursor, limit).await
+    }
+
+    async fn purge_versions(&mut self, items: Vec<Version>) -> Reply<Vec<Answer>> {
+        self.remove_versions(items).await
     }
 }

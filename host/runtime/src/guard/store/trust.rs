@@ -170,8 +170,9 @@ impl StoreTrust {
         verdict.map_err(BackendError::Unavailable)?;
         if let Some(id) = evidence.missing.first().or(evidence.unreadable.first()) {
             return Err(BackendError::Unavailable(format!(
-                "the live object {id} ({}) is missing or unreadable; no orphan is deleted until \
-                 it is restored, or its loss is accepted with `aedile store confirm`",
+                "the live object {id} ({}) is missing or unreadable; no orphan is deleted, and \
+                 no upload or version removed, until it is restored, or its loss is accepted with \
+                 `aedile store confirm`",
                 aedile_storage::object_key(id.0)
             )));
         }

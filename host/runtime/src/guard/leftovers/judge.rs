@@ -1,0 +1,160 @@
+//! Decides whether an upload or a version may be removed, as a pure function.
+
+use std::fmt;
+use std::time::Duration;
+
+use aedile_clock::UnixMillis;
+use aedile_state::{ObjectId, State};
+use aedile_storage::{KeyKind, Leftover, LeftoverKind, key_kind};
+
+use crate::control::compat::require_confirmed;
+use crate::control::hold::Holds;
+use crate::guard::{LinkIndex, LinkState, NotOrphan, known};
+
+/// Why an upload or a version is kept.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Retained {
+    NotData,
+    Current,
+    /// The listing does not show exactly one current version, so the age is unknown.
+    NoSuccessor,
+    UnverifiedDialect(String),
+    Referenced(NotOrphan),
+    /// A live composite that cannot be read may link the object.
+    MaybeLinked(ObjectId),
+    /// This held object is missing or unreadable, and may link the object.
+    HeldComposite(ObjectId),
+    StreamHold(String),
+    WithinGrace,
+}
+
+impl fmt::Display for Retained {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NotData => f.write_str("the key does not name a PicoMQ data object"),
+            Self::Current => f.write_str("it is the current version"),
+            Self::NoSuccessor => f.write_str("the store does not show when it became noncurrent"),
+            Self::UnverifiedDialect(reason) => f.write_str(reason),
+            Self::Referenced(reason) => reason.fmt(f),
+            Self::MaybeLinked(by) => write!(f, "the unreadable live composite {by} may link it"),
+            Self::HeldComposite(by) => write!(f, "it may be a part of the held object {by}"),
+            Self::StreamHold(reason) => write!(f, "its streams are unknown, and {reason}"),
+            Self::WithinGrace => f.write_str("its grace period has not ended"),
+        }
+    }
+}
+
+/// The data object that a key names.
+pub(super) fn data_object(key: &str) -> Option<ObjectId> {
+    match key_kind(key) {
+        KeyKind::Data(id) => Some(ObjectId(id)),
+        _ => None,
+    }
+}
+
+/// An entry, with the times that determine its age.
+#[derive(Clone, Debug)]
+pub(super) struct Observed {
+    pub(super) entry: Leftover,
+    /// When the upload began or the version became noncurrent, if that is known.
+    pub(super) since: Option<UnixMillis>,
+    /// The store's clock when it listed the entry.
+    pub(super) store_time: UnixMillis,
+}
+
+/// Dates all the entries of one key.
+///
+/// A version became noncurrent when its successor was written. Services do not all list
+/// versions and delete markers in one order, so the successor is found by time. Among equal
+/// timestamps the order is unknown, and the next later one is used.
+pub(super) fn observe(history: &[Leftover], store_time: UnixMillis) -> Vec<Observed> {
+    let mut times: Vec<UnixMillis> = history.iter().map(|entry| entry.created).collect();
+    times.sort_unstable();
+    let complete = history.iter().filter(|entry| entry.current).count() == 1;
+    let since = |entry: &Leftover| match entry.kind {
+        LeftoverKind::Upload => Some(entry.created),
+        LeftoverKind::Version => complete.then(|| {
+            let later = times.partition_point(|time| *time <= entry.created);
+            times.get(later).copied().unwrap_or(entry.created)
+        }),
+    };
+    history
+        .iter()
+        .map(|entry| Observed {
+            entry: entry.clone(),
+            since: since(entry),
+            store_time,
+        })
+        .collect()
+}
+
+/// The inputs that all decisions on one view share.
+pub(super) struct Rules<'a> {
+    pub(super) state: &'a State,
+    /// Must cover the live composites of `state`.
+    pub(super) links: &'a LinkIndex,
+    pub(super) holds: Holds,
+    pub(super) database_time: UnixMillis,
+    pub(super) grace: Duration,
+}
+
+impl Rules<'_> {
+    /// Succeeds if the entry may be removed.
+    pub(super) fn judge(&self, observed: &Observed) -> Result<(), Retained> {
+        let entry = &observed.entry;
+        let id = data_object(&entry.key).ok_or(Retained::NotData)?;
+        if entry.current {
+            return Err(Retained::Current);
+        }
+        require_confirmed(self.state).map_err(Retained::UnverifiedDialect)?;
+        match entry.kind {
+            LeftoverKind::Upload => self.judge_upload(id).map_err(Retained::Referenced)?,
+            LeftoverKind::Version => self.judge_version(id)?,
+        }
+        let since = observed.since.ok_or(Retained::NoSuccessor)?;
+        // With the earlier of the two clocks, one that runs ahead cannot shorten the grace.
+        let now = observed.store_time.min(self.database_time);
+        let age = u64::try_from(now.0.saturating_sub(since.0)).unwrap_or(0);
+        if Duration::from_millis(age) < self.grace {
+            return Err(Retained::WithinGrace);
+        }
+        Ok(())
+    }
+
+    /// An upload for a live object is an abandoned attempt. Aborting it leaves the object.
+    fn judge_upload(&self, id: ObjectId) -> Result<(), NotOrphan> {
+        if id >= self.state.next_object_id() {
+            Err(NotOrphan::Unissued)
+        } else if self.state.is_reserved(id) {
+            Err(NotOrphan::Reserved)
+        } else if self.holds.objects.contains_key(&id) {
+            Err(NotOrphan::Held)
+        } else {
+            Ok(())
+        }
+    }
+
+    fn judge_version(&self, id: ObjectId) -> Result<(), Retained> {
+        if let Some(reason) = known(self.state, self.links, id) {
+            return Err(Retained::Referenced(reason));
+        }
+        if let Some(unreadable) = self.links.holds_back(self.state, id) {
+            return Err(Retained::MaybeLinked(unreadable.composite));
+        }
+        // PicoMQ's cleaner ignores holds. Once it has deleted a held composite, versions are
+        // the only copy of the parts, and any older object could be one of them.
+        let unreadable = |held: &ObjectId| {
+            !self.state.is_live(*held)
+                && !self.state.is_reserved(*held)
+                && !matches!(self.links.known(*held), Some(LinkState::Links(parts)) if !parts.contains(&id))
+        };
+        let mut newer = self.holds.objects.range(id..).map(|(held, _)| *held);
+        if let Some(by) = newer.find(unreadable) {
+            return Err(Retained::HeldComposite(by));
+        }
+        match self.holds.streams.values().next() {
+            Some(reason) => Err(Retained::StreamHold(reason.clone())),
+            None => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,125 @@
+//! Pages through a listing so that each key is dated from its whole history, and so that a
+//! cursor stays valid after the entries before it are removed.
+
+use std::collections::BTreeMap;
+
+use aedile_clock::UnixMillis;
+use aedile_state::ObjectId;
+use aedile_storage::{Leftover, LeftoverKind, LeftoverPage, ListMarker, Store};
+use serde::{Deserialize, Serialize};
+
+use super::LeftoverError;
+use super::judge::{Observed, data_object, observe};
+use crate::backend::BackendError;
+
+/// Maximum length of a cursor, in bytes. A key has at most 1024 before escaping.
+const CURSOR_BYTES: usize = 8 << 10;
+
+/// A position in a scan. Plugins keep it as opaque text; it has no effect on eligibility.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Cursor {
+    /// After all entries of `key`. `marker` is the store's own position within that key.
+    After { key: String, marker: Option<String> },
+    /// At the entries of `key` whose ids sort after `id`.
+    Within { key: String, id: String },
+}
+
+impl Cursor {
+    pub(super) fn parse(text: &str) -> Result<Self, LeftoverError> {
+        if text.len() > CURSOR_BYTES {
+            return Err(LeftoverError::BadCursor);
+        }
+        serde_json::from_str(text).map_err(|_| LeftoverError::BadCursor)
+    }
+
+    pub(super) fn encode(&self) -> String {
+        // Strings always serialize.
+        serde_json::to_string(self).unwrap_or_default()
+    }
+}
+
+/// Reads and dates all entries of one object.
+pub(super) async fn history(
+    store: &Store,
+    kind: LeftoverKind,
+    id: ObjectId,
+) -> Result<Vec<Observed>, LeftoverError> {
+    let page = store.leftovers_of(kind, id.0).await?;
+    Ok(observe(&page.entries, store_time(&page)?))
+}
+
+fn store_time(page: &LeftoverPage) -> Result<UnixMillis, BackendError> {
+    page.store_time.ok_or_else(|| {
+        BackendError::Unavailable(
+            "the store's response has no Date header, so ages cannot be measured".to_owned(),
+        )
+    })
+}
+
+/// Returns up to `limit` uploads or noncurrent versions of data objects, and the next cursor.
+pub(super) async fn page(
+    store: &Store,
+    kind: LeftoverKind,
+    cursor: Option<Cursor>,
+    limit: usize,
+) -> Result<(Vec<Observed>, Option<Cursor>), LeftoverError> {
+    let (mut found, mut next) = match cursor {
+        None => whole_keys(store, kind, None, limit).await?,
+        Some(Cursor::After { key, marker }) => {
+            whole_keys(store, kind, Some(ListMarker { key, id: marker }), limit).await?
+        }
+        Some(Cursor::Within { key, id }) => {
+            let object = data_object(&key).ok_or(LeftoverError::BadCursor)?;
+            let mut rest = history(store, kind, object).await?;
+            rest.retain(|observed| observed.entry.id > id);
+            (rest, Some(Cursor::After { key, marker: None }))
+        }
+    };
+    found.retain(|observed| !observed.entry.current);
+    found.sort_by(|a, b| (&a.entry.key, &a.entry.id).cmp(&(&b.entry.key, &b.entry.id)));
+    if found.len() > limit {
+        found.truncate(limit);
+        next = found.last().map(|last| Cursor::Within {
+            key: last.entry.key.clone(),
+            id: last.entry.id.clone(),
+        });
+    }
+    Ok((found, next))
+}
+
+/// Lists one page of the store, and completes the keys that its boundaries cut.
+async fn whole_keys(
+    store: &Store,
+    kind: LeftoverKind,
+    after: Option<ListMarker>,
+    limit: usize,
+) -> Result<(Vec<Observed>, Option<Cursor>), LeftoverError> {
+    let page = store.leftovers(kind, after.as_ref(), limit).await?;
+    let time = store_time(&page)?;
+    let after = after.map(|marker| marker.key).unwrap_or_default();
+    let mut keys: BTreeMap<String, Vec<Leftover>> = BTreeMap::new();
+    for entry in page.entries.into_iter().filter(|entry| entry.key > after) {
+        keys.entry(entry.key.clone()).or_default().push(entry);
+    }
+    let last = keys.keys().next_back().cloned();
+    let mut found = Vec::new();
+    for (key, entries) in &keys {
+        let Some(id) = data_object(key) else { continue };
+        let cut = page.next.is_some() && last.as_ref() == Some(key);
+        found.extend(if cut {
+            history(store, kind, id).await?
+        } else {
+            observe(entries, time)
+        });
+    }
+    let next = page.next.map(|next| match last {
+        // The store's marker may name an entry that is about to be removed.
+        Some(key) => Cursor::After { key, marker: None },
+        None => Cursor::After {
+            key: next.key,
+            marker: next.id,
+        },
+    });
+    Ok((found, next))
+}
