@@ -26,6 +26,10 @@ pub enum Backend {
 #[derive(Clone)]
 pub struct MetaUrl(DatabaseUrl);
 
+// Part of the released API. The TLS configuration inside hides these, but it is immutable.
+impl std::panic::UnwindSafe for MetaUrl {}
+impl std::panic::RefUnwindSafe for MetaUrl {}
+
 impl MetaUrl {
     /// A SQLite file.
     pub fn sqlite(path: impl Into<PathBuf>) -> Self {
