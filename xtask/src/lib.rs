@@ -19,6 +19,7 @@ pub fn generated() -> Vec<(String, Vec<u8>)> {
         (configuration::PAGE, configuration::page()),
         (evidence::PAGE, evidence::page()),
         (metrics::PAGE, metrics::page()),
+        ("host/admin/openapi.json", aedile_admin::generate_openapi()),
     ];
     let mut all = contract::generated();
     all.extend(pages.map(|(path, page)| (path.to_owned(), page.into_bytes())));

@@ -9,7 +9,7 @@ const USAGE: &str = "\
 Usage: xtask COMMAND
 
 Commands:
-  generate  Write the reference pages, long-run results and C bindings
+  generate  Write the reference pages, OpenAPI document, long-run results and C bindings
   mutants   Record the results of `make mutants`, then generate";
 
 fn generate() -> io::Result<()> {
