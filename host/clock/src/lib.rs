@@ -15,6 +15,7 @@
 
 mod manual;
 mod mutant;
+mod stoppable;
 mod system;
 pub mod watch;
 mod workers;
@@ -30,6 +31,7 @@ pub use manual::ManualClock;
 #[cfg(feature = "mutants")]
 pub use mutant::choose;
 pub use mutant::{FAULT_INJECTION, Mutant, mutant};
+pub use stoppable::StoppableClock;
 pub use system::SystemClock;
 pub use workers::Workers;
 

@@ -67,15 +67,10 @@ async fn what_was_throttled_is_not_sent_again_past_the_gate() {
 async fn slatedb_1894_latency_is_paid_for_a_chunk_not_for_an_object() {
     let (server, store) = with(0..100).await;
     server.faults().set_latency(Duration::from_millis(20));
-    let clock = system();
-    let begun = clock.boot();
     let outcomes = store.delete(&ids(0..5_000), &OPEN).await;
-    let took = clock.boot().since(begun);
     assert_eq!(deleted(&outcomes), 5_000);
-    assert_eq!(server.faults().requests().bulk, 5);
-    // One after another it is 100 s of latency alone.
-    assert!(took < Duration::from_secs(20), "{took:?}");
-    println!("5000 objects at 20 ms: {took:?}");
+    let requests = server.faults().requests();
+    assert_eq!((requests.bulk, requests.single), (5, 0));
     server.stop().await;
 }
 

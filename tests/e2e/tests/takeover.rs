@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use aedile_tests_e2e::binary::{Node, times, when};
-use aedile_tests_e2e::site::{BOUND, INTERVAL, Site, TTL, drained, leader, said};
+use aedile_tests_e2e::site::{BOUND, Site, drained, leader, said};
 use aedile_tests_e2e::wait::{clock, until};
 use aedile_tests_e2e::{cluster, outside};
 use aedile_tests_support::databases::{Kind, Raw};
@@ -37,7 +37,7 @@ async fn seen(raw: &mut Raw, node: &Node) {
     .await;
 }
 
-async fn killed(kind: Kind, ttl: &str, bound: Duration) {
+async fn killed(kind: Kind, ttl: &str) {
     let site = Site::new(kind, 20, 20).await;
     let mut raw = site.raw().await;
     let mut a = site.node("a", ttl, &[]);
@@ -46,13 +46,9 @@ async fn killed(kind: Kind, ttl: &str, bound: Duration) {
     let (_, before, _) = leader(&mut raw, &[&a], BOUND).await;
     let b = site.node("b", ttl, &[]);
     seen(&mut raw, &b).await;
-    let clock = clock();
-    let start = clock.boot();
     a.crash();
-    let (_, after, _) = leader(&mut raw, &[&b], bound).await;
-    let took = clock.boot().since(start);
-    println!("crash takeover on {kind:?} with a TTL of {ttl}: {took:?}");
-    assert!(took <= bound, "{took:?} is more than {bound:?}");
+    // The lease's unit tests bound the delay on a controlled clock; `takeover` measures it.
+    let (_, after, _) = leader(&mut raw, &[&b], BOUND).await;
     assert!(
         after.epoch > before.epoch,
         "{} follows {}",
@@ -68,17 +64,12 @@ async fn killed(kind: Kind, ttl: &str, bound: Duration) {
 }
 
 async fn a_killed_leader_is_succeeded(kind: Kind) {
-    killed(kind, TWO_SECONDS, TTL + INTERVAL).await;
+    killed(kind, TWO_SECONDS).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_killed_leader_is_succeeded_with_the_defaults() {
-    killed(
-        Kind::Sqlite,
-        "10s",
-        Duration::from_secs(10) + Duration::from_millis(2500),
-    )
-    .await;
+    killed(Kind::Sqlite, "10s").await;
 }
 
 /// Destroy some of the live objects; their keys.

@@ -3,16 +3,14 @@
 mod held;
 mod proxy;
 mod skewed;
-mod stoppable;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use aedile_clock::{BootInstant, SharedClock, SystemClock, watch};
+use aedile_clock::{BootInstant, SharedClock, StoppableClock, SystemClock, watch};
 use aedile_lease::{Authority, Keeper, Leadership, LeaseName, LeaseOptions, Term};
 
 use crate::databases::Raw;
-use stoppable::Stoppable;
 
 pub use held::Held;
 pub use proxy::Proxy;
@@ -63,7 +61,7 @@ pub struct Node {
     leadership: watch::Receiver<Leadership>,
     clock: SharedClock,
     /// The keeper's clock, unless the test supplied one.
-    stoppable: Option<Arc<Stoppable>>,
+    stoppable: Option<Arc<StoppableClock>>,
 }
 
 impl Node {
@@ -72,7 +70,7 @@ impl Node {
     /// # Panics
     /// It cannot be started.
     pub fn idle(options: LeaseOptions) -> Self {
-        let stoppable = Arc::new(Stoppable::default());
+        let stoppable = Arc::new(StoppableClock::default());
         let keeper = Keeper::start(options, stoppable.clone()).expect("a keeper");
         Self {
             stoppable: Some(stoppable),

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
-use aedile_clock::{BootInstant, SharedClock, SystemClock, watch};
+use aedile_clock::{SharedClock, StoppableClock, SystemClock, watch};
 use async_trait::async_trait;
 use tempfile::TempDir;
 
@@ -104,6 +104,7 @@ impl Session for FaultySession {
 struct Fixture {
     _directory: TempDir,
     clock: SharedClock,
+    keeper_clock: Arc<StoppableClock>,
     switch: Arc<Switch>,
     keeper: Keeper,
     leadership: watch::Receiver<Leadership>,
@@ -123,11 +124,14 @@ impl Fixture {
             inner,
             switch: switch.clone(),
         });
-        let keeper = Keeper::start_on(options, clock.clone(), holder, faulty).expect("a keeper");
+        let keeper_clock = Arc::<StoppableClock>::default();
+        let keeper =
+            Keeper::start_on(options, keeper_clock.clone(), holder, faulty).expect("a keeper");
         let leadership = keeper.leadership();
         Self {
             _directory: directory,
             clock,
+            keeper_clock,
             switch,
             keeper,
             leadership,
@@ -152,49 +156,35 @@ impl Fixture {
         (term.clone(), authority.clone())
     }
 
-    /// Injects a fault. Returns how long after the authority's deadline a waiter woke, and
-    /// how long after it the loss of leadership was published.
-    async fn overrun(&mut self, fault: Fault) -> (Duration, Duration) {
+    /// Injects a fault, and checks that waiters wake and the loss of leadership is published
+    /// while the keeper's clock is stopped at the authority's deadline.
+    async fn ends_on_time(&mut self, fault: Fault) {
         let (_, authority) = self.lead().await;
         self.switch.set(fault);
-        let mut promised = BootInstant::default();
-        // Subtract the machine's own timer latency.
-        let mut late = Duration::ZERO;
-        let ended = authority.ended();
-        tokio::pin!(ended);
-        let mut due = self.clock.boot() + TICK;
-        loop {
-            tokio::select! {
-                biased;
-                () = &mut ended => break,
-                () = self.clock.sleep_until(due) => {
-                    let now = self.clock.boot();
-                    late = late.max(now.since(due));
-                    promised = promised.max(authority.until());
-                    due = now + TICK;
+        let ended = async {
+            let mut ended = std::pin::pin!(authority.ended());
+            loop {
+                // A renewal that was already in flight can still move the deadline.
+                self.keeper_clock.stop_at(authority.until());
+                if self.clock.timeout(TICK, &mut ended).await.is_ok() {
+                    break;
                 }
             }
-        }
-        let now = self.clock.boot();
-        late = late.max(now.since(due));
-        let by_waiting = now.since(promised).saturating_sub(late);
+        };
+        let ended = self.clock.timeout(LIMIT, ended).await;
+        ended.expect("the term ends at its deadline");
         self.until("loss", |leadership| leadership.holding().is_none())
             .await;
-        let shown = self.clock.boot().since(promised);
-        let shown = shown.saturating_sub(2 * late);
         assert!(self.switch.fired.load(Ordering::Relaxed) > 0, "it fired");
         assert!(!authority.holds());
-        (by_waiting, shown)
+        self.keeper_clock.resume();
     }
 }
-
-const TARGET: Duration = Duration::from_millis(50);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn kubernetes_65090_a_renewal_that_hangs_ends_the_term_in_time() {
     let mut fixture = Fixture::start();
-    let (waited, shown) = fixture.overrun(Fault::Hang).await;
-    assert!(waited <= TARGET && shown <= TARGET, "{waited:?} {shown:?}");
+    fixture.ends_on_time(Fault::Hang).await;
     assert!(fixture.switch.fired.load(Ordering::Relaxed) >= 2);
     let now = fixture.leadership.borrow().clone();
     assert!(matches!(now, Leadership::Unreachable { .. }), "{now:?}");
@@ -206,8 +196,7 @@ async fn kubernetes_65090_a_renewal_that_hangs_ends_the_term_in_time() {
 #[tokio::test(flavor = "multi_thread")]
 async fn river_695_a_keeper_whose_thread_is_blocked_ends_the_term_in_time() {
     let mut fixture = Fixture::start();
-    let (waited, shown) = fixture.overrun(Fault::Block).await;
-    assert!(waited <= TARGET && shown <= TARGET, "{waited:?} {shown:?}");
+    fixture.ends_on_time(Fault::Block).await;
     let now = fixture.leadership.borrow().clone();
     assert!(matches!(now, Leadership::Unreachable { .. }), "{now:?}");
     fixture.switch.set(Fault::None);
@@ -262,8 +251,9 @@ async fn stop_is_answered_while_a_request_hangs() {
     while fixture.switch.fired.load(Ordering::Relaxed) == 0 {
         fixture.clock.sleep(Duration::from_millis(1)).await;
     }
-    let before = fixture.clock.boot();
-    fixture.keeper.stop().await;
+    let deadline = fixture.clock.boot() + Duration::from_secs(2);
+    fixture.keeper_clock.stop_at(deadline);
+    let stopped = fixture.clock.timeout(LIMIT, fixture.keeper.stop()).await;
+    stopped.expect("it stops by the deadline");
     assert!(!authority.holds());
-    assert!(fixture.clock.boot().since(before) < Duration::from_secs(2));
 }

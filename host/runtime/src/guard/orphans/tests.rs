@@ -509,10 +509,7 @@ async fn a_long_destroyed_queue_is_looked_at_in_parts_and_then_a_sweep_begins() 
     let mut guards = site.guards(at_once());
     guards.orphans.bounds.marks = 200;
     let text = refused(&guards).await;
-    assert!(
-        text.contains("17 objects of the destroyed queue"),
-        "{text}"
-    );
+    assert!(text.contains("17 objects of the destroyed queue"), "{text}");
     // With holds or a long undelete window, the queue may never be short.
     assert_eq!(sweep(&guards).await.eligible, ids);
 }

@@ -1,24 +1,25 @@
 //! A real-time clock that can be stopped at a chosen instant.
 
-use aedile_clock::{BootInstant, Clock, Sleep, SystemClock, UnixMillis};
-use tokio::sync::watch;
+use crate::{BootInstant, Clock, Sleep, SystemClock, UnixMillis, watch};
 
-/// Follows the system clock up to a limit. No later timer fires, so whatever happens while
-/// the limit is set has met that deadline, however slow the machine is.
+/// A test clock that follows the system clock up to a limit.
+///
+/// No later timer fires, so whatever happens while the limit is set has met that deadline,
+/// however slow the machine is.
 #[derive(Debug, Default)]
-pub(super) struct Stoppable {
+pub struct StoppableClock {
     limit: watch::Sender<Option<BootInstant>>,
 }
 
-impl Stoppable {
+impl StoppableClock {
     /// Stops the clock at this instant, or immediately if it has passed.
-    pub(super) fn stop_at(&self, at: BootInstant) {
+    pub fn stop_at(&self, at: BootInstant) {
         self.limit
             .send_modify(|limit| *limit = Some(at.max(now(*limit))));
     }
 
     /// Jumps forward to the system time.
-    pub(super) fn resume(&self) {
+    pub fn resume(&self) {
         self.limit.send_replace(None);
     }
 }
@@ -28,7 +29,7 @@ fn now(limit: Option<BootInstant>) -> BootInstant {
     limit.map_or(now, |limit| limit.min(now))
 }
 
-impl Clock for Stoppable {
+impl Clock for StoppableClock {
     fn boot(&self) -> BootInstant {
         // Reading the time under the lock keeps it monotonic across `stop_at`.
         let limit = self.limit.borrow();
