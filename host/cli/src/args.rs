@@ -20,7 +20,7 @@ const LOGGING: [Setting; 3] = [s::CONFIG, s::LOG_FORMAT, s::LOG_LEVEL];
 const DIALECT: [Setting; 3] = [s::DIALECT, s::TRUST_DIALECT, s::SENDER_ID];
 
 /// Node settings, shared by `run` and `check`.
-pub(crate) const NODE_SETTINGS: [Setting; 28] = [
+pub(crate) const NODE_SETTINGS: [Setting; 29] = [
     s::META_URL,
     s::STORAGE,
     s::NODE,
@@ -36,6 +36,7 @@ pub(crate) const NODE_SETTINGS: [Setting; 28] = [
     s::HEARTBEAT,
     s::ENABLE,
     s::MIN_AGE,
+    s::HTTP_ALLOW,
     s::PICOMQ_URL,
     s::PICOMQ_TOKEN,
     s::ORPHAN_GRACE,
@@ -86,6 +87,7 @@ const HEADINGS: [(&str, &[Setting]); 6] = [
             s::TRUST_DIALECT,
             s::SENDER_ID,
             s::SNAPSHOT_EVERY,
+            s::HTTP_ALLOW,
             s::PICOMQ_URL,
             s::PICOMQ_TOKEN,
         ],
@@ -208,7 +210,8 @@ fn plan() -> Command {
             s::COMPILE_TIMEOUT,
             s::ENABLE,
             s::MIN_AGE,
-            s::PICOMQ_URL,
+            s::HTTP_ALLOW,
+s::PICOMQ_URL,
             s::ORPHAN_GRACE,
             s::ORPHAN_BREAKER_COUNT,
             s::ORPHAN_BREAKER_PERCENT,

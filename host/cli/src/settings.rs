@@ -22,6 +22,13 @@ pub struct Setting {
     pub more: &'static str,
 }
 
+impl Setting {
+    /// Whether repeated flags, or an array in the file, are joined with commas.
+    pub(crate) fn is_list(&self) -> bool {
+        *self == HTTP_ALLOW
+    }
+}
+
 macro_rules! settings {
     ($($id:ident = $name:literal, $env:literal, $value:expr, file: $file:literal, secret: $secret:literal, $help:literal, $more:literal;)*) => {
         $(pub(crate) const $id: Setting = Setting {
@@ -116,10 +123,16 @@ settings! {
     PICOMQ_URL = "picomq-url", "AEDILE_PICOMQ_URL", Some("URL"), file: true, secret: true,
         "Send trims to this PicoMQ stream listener [default: append them to the log]",
         "Any node of this database's cluster, as in http://pico:4437. A node does not notice a \
-         trim that reaches only the log. See docs/connections.md.";
+         trim that reaches only the log. Plugins also need it to delete streams by name. See \
+         docs/connections.md.";
     PICOMQ_TOKEN = "picomq-token", "AEDILE_PICOMQ_TOKEN", Some("TOKEN"), file: false, secret: true,
         "Bearer token for --picomq-url; docs/connections.md lists its permissions",
         "Pass it in the environment, not on the command line. It is never printed.";
+    HTTP_ALLOW = "http-allow", "AEDILE_HTTP_ALLOW", Some("PLUGIN=ORIGIN"), file: true, secret: true,
+        "Let a plugin send HTTP requests to this origin; repeatable [default: none]",
+        "A comma-separated list, such as alerts=https://hooks.example.com. To add a secret \
+         header, follow the origin with a space and HEADER=file:PATH or HEADER=env:VARIABLE. The \
+         plugin also needs the grant http.send. See docs/outbound-http.md.";
     REASON = "reason", "AEDILE_REASON", Some("TEXT"), file: false, secret: false,
         "Reason for the hold",
         "Up to 500 characters, such as a ticket number.";
@@ -350,7 +363,11 @@ pub(crate) fn arg(setting: &Setting) -> Arg {
         .env(setting.env)
         .hide_env_values(true)
         .value_parser(clap::builder::ValueParser::os_string())
-        .action(ArgAction::Set)
+        .action(if setting.is_list() {
+            ArgAction::Append
+        } else {
+            ArgAction::Set
+        })
         .help(setting.help);
     let arg = match setting.value {
         Some(value) => arg.value_name(value).allow_hyphen_values(true),

@@ -39,6 +39,9 @@ pub(crate) fn node(node: &NodeSettings, view: &View, leases: Option<&[LeaseStatu
     if let Some(warning) = unenforced.filter(|_| delays_deletes && !will_take_over) {
         findings.warn("holds", warning, "");
     }
+    for warning in node.services.http_warnings(state) {
+        findings.warn("plugins", warning, "");
+    }
     match builtins(&node.runtime.builtins, &node.services, state) {
         Ok(warnings) => warnings
             .iter()

@@ -53,6 +53,7 @@ fn testing(name: &'static str) -> Command {
             s::PLUGIN_CONFIG,
             s::EXPECT,
             s::ATTACKS,
+            s::HTTP_ALLOW,
             s::CONFIRM_EMPTY_STORE,
             s::ORPHAN_GRACE,
             s::ORPHAN_BREAKER_COUNT,

@@ -106,7 +106,7 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
     let until_idle = config.switch(settings::UNTIL_IDLE)?;
     let wait = config.wait()?;
     let json = config.switch(settings::JSON)?;
-    let setup = Setup::new(config)?;
+    let mut setup = Setup::new(config)?;
     if until_idle && !setup.runtime.contends {
         let reason =
             "cannot be combined with --until-idle, because a pass needs the lease".to_owned();
@@ -117,6 +117,10 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
         Some(admin) => listen(admin).await?,
         None => None,
     };
+    if let Some(listener) = &listener {
+        // With port 0, the address is known only after binding.
+        setup.services.http.protect_admin(listener.address());
+    }
     let clock = commands::clock();
     tracing::info!(
         version = version::TEXT,

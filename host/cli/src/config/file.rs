@@ -95,6 +95,10 @@ fn scalar(
         DeValue::String(text) => text.to_string(),
         DeValue::Integer(number) => number.to_string(),
         DeValue::Boolean(truth) => truth.to_string(),
+        DeValue::Array(items) if setting.is_list() => {
+            let items = items.iter().map(|item| scalar(at, setting, item));
+            items.collect::<Result<Vec<_>, _>>()?.join(",")
+        }
         _ => {
             let what = if setting.value.is_some() {
                 "a string"

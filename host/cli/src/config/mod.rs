@@ -258,6 +258,15 @@ impl Config {
         } else if token.is_some() {
             return Err(self.missing(settings::PICOMQ_URL));
         }
+        let entries = self.text(settings::HTTP_ALLOW).unwrap_or_default();
+        for entry in entries.split(',').filter(|entry| !entry.trim().is_empty()) {
+            let allowed = services.http.allow(entry);
+            allowed.map_err(|error| self.invalid(settings::HTTP_ALLOW, error.to_string()))?;
+        }
+        // The commands that use the listener report an invalid address.
+        if let Ok(Some(address)) = self.admin_address() {
+            services.http.protect_admin(address);
+        }
         Ok(services)
     }
 
@@ -497,15 +506,13 @@ fn given(matches: &ArgMatches, setting: &Setting) -> Result<Option<(String, Sour
         Some(ValueSource::EnvVariable) => Source::Env,
         _ => return Ok(None),
     };
-    let Some(value) = matches
-        .try_get_raw(setting.name)
-        .ok()
-        .flatten()
-        .and_then(Iterator::last)
-    else {
-        return Ok(None);
-    };
-    text(value, setting, source)
+    let raw = matches.try_get_raw(setting.name).ok().flatten();
+    let values: Vec<&OsStr> = raw.into_iter().flatten().collect();
+    match values.last() {
+        None => Ok(None),
+        Some(_) if setting.is_list() => text(&values.join(OsStr::new(",")), setting, source),
+        Some(value) => text(value, setting, source),
+    }
 }
 
 fn text(

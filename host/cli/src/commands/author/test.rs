@@ -72,7 +72,8 @@ pub(super) async fn run(
     let clock = commands::clock();
     let plugin = environment::plugin(config, leaf, &engine, file)?;
     let prepared = environment::prepare(config, &clock, engine, &plugin.inspection).await?;
-    let trial = trial::trial(&prepared.environment, &plugin.subject, attacks)
+    let services = config.services()?;
+    let trial = trial::trial_with(&prepared.environment, &plugin.subject, attacks, &services)
         .await
         .map_err(|error| plugin.refused(file, error))?;
     let report = serde_json::to_value(&trial)?;
