@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use aedile_engine::series;
 use aedile_log::LogHealth;
 use aedile_runtime::{PluginState, PluginStatus, Role};
 
@@ -148,8 +149,11 @@ fn plugins(plugins: &[PluginStatus], page: &mut Page) {
     }
     let mut values = page.metric("aedile_plugin_figure");
     for plugin in running() {
-        for (name, value) in &plugin.metrics {
-            values.value(&[("plugin", &*plugin.name), ("name", name)], *value);
+        for (key, value) in &plugin.metrics {
+            let custom: Vec<_> = series::labels(key).collect();
+            let mut labels = vec![("plugin", &*plugin.name), ("name", series::name(key))];
+            labels.extend(custom.iter().map(|(label, text)| (*label, text.as_str())));
+            values.value(&labels, *value);
         }
     }
 }

@@ -300,7 +300,7 @@ pub const TABLE: &[Metric] = &[
     gauge(
         "aedile_plugin_figure",
         &["plugin", "name"],
-        "Custom counters and gauges set by the plugin.",
+        "Custom counters and gauges set by the plugin, with any labels that it adds.",
     ),
     gauge(
         "aedile_destroyed_objects",

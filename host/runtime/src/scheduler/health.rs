@@ -9,6 +9,7 @@ use aedile_log::RunRecord;
 
 use super::TickResult;
 use super::canary::Progress;
+use super::custom_metrics::CustomMetrics;
 use super::metrics;
 use super::probation::{Probation, Verdict};
 use crate::control::stop_file::StopList;
@@ -18,8 +19,6 @@ use crate::model::schedule::{CircuitBreaker, FailurePolicy};
 use crate::model::status::{LastTick, PluginState, PluginStatus, WantedState};
 use crate::source::{LoadedPlugin, PluginSet};
 
-/// Metrics kept per plugin. A plugin could report new names in every tick.
-const MAX_METRICS: usize = 256;
 /// Runs kept in memory.
 const MAX_RUNS: usize = 200;
 
@@ -39,7 +38,7 @@ struct Entry {
     failed: u64,
     cpu: Duration,
     loads: u64,
-    metrics: BTreeMap<String, f64>,
+    metrics: CustomMetrics,
     /// The revision that `probation` applies to.
     revision: Option<u64>,
     probation: Probation,
@@ -105,6 +104,7 @@ impl PluginHealthRegistry {
             if entry.digest != digest || entry.config != loaded.config {
                 if entry.digest != digest {
                     entry.loads += 1;
+                    entry.metrics = CustomMetrics::default();
                 }
                 digest.clone_into(&mut entry.digest);
                 entry.config.clone_from(&loaded.config);
@@ -158,15 +158,9 @@ impl PluginHealthRegistry {
             cpu_ms: u64::try_from(ticked.usage.cpu.as_millis()).unwrap_or(u64::MAX),
             peak_memory: ticked.peak_memory as u64,
         });
-        for (name, by) in &ticked.counters {
-            if entry.metrics.len() < MAX_METRICS || entry.metrics.contains_key(name) {
-                *entry.metrics.entry(name.clone()).or_insert(0.0) += *by as f64;
-            }
-        }
-        for (name, value) in &ticked.gauges {
-            if entry.metrics.len() < MAX_METRICS || entry.metrics.contains_key(name) {
-                entry.metrics.insert(name.clone(), *value);
-            }
+        // The last tick of a replaced version must not bring its series back.
+        if entry.digest == loaded.plugin.digest() {
+            entry.metrics.record(ticked);
         }
         entry.failed += u64::from(ticked.end.failure.is_some());
         let before = entry.breaker.clone();
@@ -336,7 +330,7 @@ impl PluginHealthRegistry {
                     failures: entry.breaker.failures,
                     loads: entry.loads,
                     error: entry.breaker.error.clone(),
-                    metrics: entry.metrics.clone(),
+                    metrics: entry.metrics.values(),
                 }
             })
             .chain(absent)

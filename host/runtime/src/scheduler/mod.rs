@@ -3,6 +3,7 @@
 pub(crate) mod audit;
 mod canary;
 mod cron;
+mod custom_metrics;
 mod drain;
 mod health;
 #[cfg(test)]
