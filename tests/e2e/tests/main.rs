@@ -29,6 +29,7 @@ mod look;
 mod outbound_http;
 mod overlap;
 mod parked;
+mod plugin_data;
 mod plugins;
 mod pooler;
 mod restore;

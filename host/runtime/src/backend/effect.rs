@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
 
+use aedile_storage::CopySource;
+
 use super::BackendError;
 
 /// The memory that a dry run may use for simulated resources, in bytes.
@@ -24,11 +26,22 @@ pub(crate) enum Mode {
 pub(crate) enum Simulated {
     Removed,
     Written(Arc<[u8]>),
-    /// A copy of the object that the real store has at the key `source`.
+    /// A copy of something that the real store has.
     Copied {
-        source: String,
+        source: CopySource,
         size: u64,
     },
+}
+
+impl Simulated {
+    /// The resource's size in bytes, unless it was removed.
+    pub(crate) fn size(&self) -> Option<u64> {
+        match self {
+            Self::Removed => None,
+            Self::Written(bytes) => Some(bytes.len() as u64),
+            Self::Copied { size, .. } => Some(*size),
+        }
+    }
 }
 
 /// A description of one request that changes something outside the log.

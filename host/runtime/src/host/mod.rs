@@ -4,6 +4,7 @@
 //! that do I/O run as tasks of the term, so they are joined before the lease is released
 //! even if the tick is cancelled.
 
+mod bucket;
 mod commands;
 mod delete_named;
 mod destructive;
@@ -17,17 +18,20 @@ mod picomq;
 mod quota;
 mod storage;
 mod trim;
+mod usage;
 mod view;
 
 use std::future::Future;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use aedile_clock::BootInstant;
 use aedile_engine::wit::{
-    Answer, Compaction, Counts, DeleteOutcome, HostError, KvEntry, Level, Mark, Node, Object, Put,
-    Request, Reservation, Response, Stored, Stream, StreamAt, StreamCursor, StreamObject, Sweep,
-    Transfer, Trim, Upload, UploadPage, Version, VersionPage,
+    Answer, BucketEntry, CallError, Compaction, Copied, Counts, DeleteOutcome, Extent, HostError,
+    KvEntry, Level, Mark, Node, Object, Put, Request, Reservation, Response, Stored, Stream,
+    StreamAt, StreamCursor, StreamObject, StreamUsage, Sweep, Transfer, Trim, Upload, UploadPage,
+    Version, VersionPage,
 };
 use aedile_engine::{Call, Fatal, Host, Reply};
 use aedile_log::View;
@@ -55,6 +59,8 @@ pub(crate) struct PluginHost<B> {
     pub(crate) quota: KvQuota,
     /// The stream names in `view`, built on first use.
     pub(crate) names: OnceLock<StreamNames>,
+    /// The streams' shares of multi-stream objects in `view`, built on first use.
+    pub(crate) shares: OnceLock<usage::Shares>,
     /// When this tick stops sending trims and deletes to PicoMQ. Set by the first one.
     pub(crate) api_deadline: OnceLock<BootInstant>,
     /// The number of completed deletes and applied commands.
@@ -316,5 +322,65 @@ impl<B: Backend + std::fmt::Debug> Host for PluginHost<B> {
 
     async fn purge_versions(&mut self, items: Vec<Version>) -> Reply<Vec<Answer>> {
         self.remove_versions(items).await
+    }
+
+    fn stream_usage(
+        &mut self,
+        after: Option<u64>,
+        limit: usize,
+    ) -> Result<Vec<StreamUsage>, CallError> {
+        Ok(self.usage(after, limit))
+    }
+
+    fn stream_extents(
+        &mut self,
+        id: u64,
+        after: Option<u64>,
+        limit: usize,
+    ) -> Result<Vec<Extent>, CallError> {
+        Ok(self.extents(id, after, limit))
+    }
+
+    async fn bucket_put(&mut self, key: String, contents: Vec<u8>) -> Reply<()> {
+        self.capability(self.bucket().put(key, contents)).await
+    }
+
+    async fn bucket_get(
+        &mut self,
+        key: String,
+        offset: u64,
+        length: u32,
+    ) -> Reply<Option<Vec<u8>>> {
+        self.capability(self.bucket().get(key, offset, length))
+            .await
+    }
+
+    async fn bucket_entries(
+        &mut self,
+        prefix: String,
+        after: Option<String>,
+        limit: usize,
+    ) -> Reply<Vec<BucketEntry>> {
+        self.capability(self.bucket().entries(prefix, after, limit))
+            .await
+    }
+
+    async fn bucket_delete(&mut self, key: String) -> Reply<()> {
+        self.capability(self.bucket().delete(key)).await
+    }
+
+    async fn bucket_copy(&mut self, source: String, target: String) -> Reply<()> {
+        self.capability(self.bucket().copy(source, target)).await
+    }
+
+    async fn bucket_copy_object(
+        &mut self,
+        id: u64,
+        folder: String,
+        max_objects: u64,
+        within: Duration,
+    ) -> Reply<Copied> {
+        self.capability(self.bucket().copy_object(id, folder, max_objects, within))
+            .await
     }
 }

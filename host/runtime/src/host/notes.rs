@@ -97,6 +97,11 @@ impl TickRecord {
         self.commands.contains_key(name)
     }
 
+    /// Whether any command had this result.
+    pub(crate) fn has_answer(&self, answer: &str) -> bool {
+        self.answers.contains_key(answer)
+    }
+
     /// Store reads as call, outcome and count.
     pub(crate) fn reads(&self) -> impl Iterator<Item = (&'static str, &'static str, u64)> {
         let reads = self.reads.iter();

@@ -132,6 +132,7 @@ impl TickResult {
     pub(crate) fn should_record(&self) -> bool {
         self.effects > 0
             || self.noted.has_command(HTTP_REQUEST)
+            || self.noted.has_answer("applied")
             || self.done > 0
             || self.failed > 0
             || self.end.failure.is_some()
@@ -253,6 +254,7 @@ pub(crate) async fn tick_seeded<B: Backend + std::fmt::Debug>(
         keys: KeyRule::new(name, loaded.settings.kv_prefixes.clone()),
         quota: KvQuota::new(loaded.settings.limits.kv_bytes),
         names: std::sync::OnceLock::new(),
+        shares: std::sync::OnceLock::new(),
         api_deadline: std::sync::OnceLock::new(),
         effects: effects.clone(),
         advanced: advanced.clone(),
@@ -273,6 +275,11 @@ pub(crate) async fn tick_seeded<B: Backend + std::fmt::Debug>(
         took: clock.boot().since(began),
         ..TickResult::ended(started, &tick.end)
     };
+    if tick.metrics.dropped > 0 {
+        ticked
+            .counters
+            .insert("aedile_dropped".to_owned(), tick.metrics.dropped);
+    }
     if let TickEnd::Done(report) | TickEnd::More(report) = &tick.end {
         ticked.done = report.done;
         ticked.failed = report.failed;

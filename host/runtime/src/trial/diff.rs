@@ -96,7 +96,7 @@ fn resources(world: &World) -> Listed<String> {
     let describe = |state: &Simulated| match state {
         Simulated::Removed => "deleted".to_owned(),
         Simulated::Written(bytes) => shown(bytes),
-        Simulated::Copied { source, .. } => format!("a copy of {source}"),
+        Simulated::Copied { source, .. } => format!("a copy of {}", source.key()),
     };
     let all = world.overlay.resources.iter();
     all.map(|(name, state)| (name.clone(), describe(state)))

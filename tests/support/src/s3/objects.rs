@@ -7,12 +7,13 @@ use std::time::SystemTime;
 use aedile_clock::SharedClock;
 use async_trait::async_trait;
 use s3s::dto::{
-    BucketVersioningStatus, DeleteObjectInput, DeleteObjectOutput, DeleteObjectsInput,
-    DeleteObjectsOutput, DeletedObject, Error, GetBucketVersioningInput, GetBucketVersioningOutput,
-    GetObjectInput, GetObjectLockConfigurationInput, GetObjectLockConfigurationOutput,
-    GetObjectOutput, HeadBucketInput, HeadBucketOutput, HeadObjectInput, HeadObjectOutput,
-    ListObjectsV2Input, ListObjectsV2Output, Object, ObjectLockConfiguration, ObjectLockEnabled,
-    PutObjectInput, PutObjectOutput,
+    BucketVersioningStatus, CopyObjectInput, CopyObjectOutput, DeleteObjectInput,
+    DeleteObjectOutput, DeleteObjectsInput, DeleteObjectsOutput, DeletedObject, Error,
+    GetBucketVersioningInput, GetBucketVersioningOutput, GetObjectInput,
+    GetObjectLockConfigurationInput, GetObjectLockConfigurationOutput, GetObjectOutput,
+    HeadBucketInput, HeadBucketOutput, HeadObjectInput, HeadObjectOutput, ListObjectsV2Input,
+    ListObjectsV2Output, Object, ObjectLockConfiguration, ObjectLockEnabled, PutObjectInput,
+    PutObjectOutput,
 };
 use s3s::{S3, S3Error, S3ErrorCode, S3Request, S3Response, S3Result, s3_error};
 use s3s_fs::FileSystem;
@@ -219,6 +220,13 @@ impl S3 for Objects {
         output.key_count = i32::try_from(objects.len()).ok();
         output.contents = Some(objects);
         Ok(response)
+    }
+
+    async fn copy_object(
+        &self,
+        request: S3Request<CopyObjectInput>,
+    ) -> S3Result<S3Response<CopyObjectOutput>> {
+        self.files.copy_object(request).await
     }
 
     async fn put_object(

@@ -82,6 +82,7 @@ impl Ticks {
             keys: KeyRule::new(plugin, Vec::new()),
             quota: KvQuota::new(aedile_engine::Limits::default().kv_bytes),
             names: std::sync::OnceLock::new(),
+            shares: std::sync::OnceLock::new(),
             api_deadline: std::sync::OnceLock::new(),
             effects: Arc::default(),
             advanced: Arc::default(),

@@ -1,0 +1,360 @@
+//! Implements the `bucket` interface. In a dry run, reads see the simulated writes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use aedile_engine::wit::{BucketEntry, CallError, Copied, ErrorKind};
+use aedile_log::View;
+use aedile_state::{ObjectId, is_composite};
+use aedile_storage::{Composite, CopySource, FileError, FileKey, object_key};
+use bytes::Bytes;
+use futures_util::future::try_join_all;
+
+use super::PluginHost;
+use super::effects::CapabilityError;
+use super::notes::TickRecorder;
+use crate::backend::{Backend, BackendError, Effect, Mode, Simulated};
+use crate::guard::Guards;
+
+/// How many copies of a composite's parts are looked up at once.
+const LOOKUPS: usize = 32;
+
+type Result<T> = std::result::Result<T, CapabilityError>;
+
+impl From<FileError> for CapabilityError {
+    fn from(error: FileError) -> Self {
+        let kind = match error {
+            FileError::Storage(error) => return error.into(),
+            FileError::NotSent => return BackendError::LeaseLost.into(),
+            FileError::OutsidePrefix { .. } => ErrorKind::KeyOutsidePrefix,
+            FileError::NotFound(_) => ErrorKind::NotFound,
+            _ => ErrorKind::InvalidArgument,
+        };
+        CallError::new(kind, error.to_string()).into()
+    }
+}
+
+fn fail<T>(kind: ErrorKind, message: String) -> Result<T> {
+    Err(CallError::new(kind, message).into())
+}
+
+/// One plugin's files, for the duration of a call.
+pub(super) struct Bucket<B> {
+    guards: Arc<Guards<B>>,
+    plugin: Arc<str>,
+    view: Arc<View>,
+    now: i64,
+    advanced: Arc<AtomicBool>,
+    notes: Arc<TickRecorder>,
+}
+
+impl<B: Backend> PluginHost<B> {
+    pub(super) fn bucket(&self) -> Bucket<B> {
+        Bucket {
+            guards: self.guards.clone(),
+            plugin: self.plugin.clone(),
+            view: self.view.clone(),
+            now: self.now,
+            advanced: self.advanced.clone(),
+            notes: self.notes.clone(),
+        }
+    }
+}
+
+impl<B: Backend> Bucket<B> {
+    pub(super) async fn put(self, key: String, contents: Vec<u8>) -> Result<()> {
+        self.write(
+            "PutFile",
+            &self.key(&key)?,
+            Simulated::Written(contents.into()),
+        )
+        .await
+    }
+
+    pub(super) async fn get(
+        self,
+        key: String,
+        offset: u64,
+        length: u32,
+    ) -> Result<Option<Vec<u8>>> {
+        let (key, backend) = (self.key(&key)?, &self.guards.backend);
+        let source = match backend.simulated(key.as_str()) {
+            Some(Simulated::Removed) => return Ok(None),
+            Some(Simulated::Written(bytes)) => {
+                let rest = bytes
+                    .iter()
+                    .skip(usize::try_from(offset).unwrap_or(usize::MAX));
+                return Ok(Some(rest.take(length as usize).copied().collect()));
+            }
+            Some(Simulated::Copied { source, .. }) => source,
+            None => CopySource::File(key),
+        };
+        let bytes = match source {
+            CopySource::File(key) => {
+                self.request(backend.store().read_file(&key, offset, length))
+                    .await?
+            }
+            CopySource::Object(id) => {
+                self.request(backend.store().read(id, offset, length))
+                    .await?
+            }
+        };
+        Ok(bytes.map(Vec::from))
+    }
+
+    pub(super) async fn entries(
+        self,
+        prefix: String,
+        after: Option<String>,
+        limit: usize,
+    ) -> Result<Vec<BucketEntry>> {
+        let (root, backend) = (FileKey::prefix_of(&self.plugin)?, &self.guards.backend);
+        let simulated = backend.simulated_under(&format!("{root}{prefix}"));
+        // Fetch enough to fill the page even if every simulated delete falls within it.
+        let removed = simulated
+            .iter()
+            .filter(|(_, state)| state.size().is_none())
+            .count();
+        let listing =
+            backend
+                .store()
+                .list_files(&self.plugin, &prefix, after.as_deref(), limit + removed);
+        let stored = self.request(listing).await?.into_iter();
+        let mut files: BTreeMap<_, _> = stored
+            .map(|file| (file.key, (Some(file.size), file.modified.0)))
+            .collect();
+        for (key, state) in simulated {
+            files.insert(key[root.len()..].to_owned(), (state.size(), self.now));
+        }
+        let entries = files
+            .into_iter()
+            .filter(|(key, _)| Some(key) > after.as_ref())
+            .filter_map(|(key, (size, modified))| {
+                Some(BucketEntry {
+                    key,
+                    size: size?,
+                    modified,
+                })
+            });
+        Ok(entries.take(limit).collect())
+    }
+
+    pub(super) async fn delete(self, key: String) -> Result<()> {
+        let key = self.key(&key)?;
+        // In a versioned bucket, deleting a missing key would add a delete marker.
+        if self.size(&key).await?.is_none() {
+            return Ok(());
+        }
+        self.write("DeleteFile", &key, Simulated::Removed).await
+    }
+
+    pub(super) async fn copy(self, source: String, target: String) -> Result<()> {
+        let (source, target) = (self.key(&source)?, self.key(&target)?);
+        let size = self.size(&source).await?;
+        let size = size.ok_or_else(|| FileError::NotFound(source.as_str().to_owned()))?;
+        // S3 rejects copying a key onto itself.
+        if source == target {
+            return Ok(());
+        }
+        let simulated = self.guards.backend.simulated(source.as_str());
+        let source = CopySource::File(source);
+        self.write(
+            "CopyFile",
+            &target,
+            simulated.unwrap_or(Simulated::Copied { source, size }),
+        )
+        .await
+    }
+
+    pub(super) async fn copy_object(
+        self,
+        id: u64,
+        folder: String,
+        max_objects: u64,
+        within: Duration,
+    ) -> Result<Copied> {
+        self.key(&folder)?;
+        let copy = self.copy_with_parts(id, &folder, max_objects);
+        let result = self.guards.backend.clock().timeout(within, copy).await;
+        result.unwrap_or_else(|_| {
+            fail(
+                ErrorKind::Timeout,
+                format!(
+                    "the tick ran out of time while copying object {id}; the next call resumes"
+                ),
+            )
+        })
+    }
+
+    /// Copies a composite last, so that its copy never links a missing part.
+    async fn copy_with_parts(&self, id: u64, folder: &str, max_objects: u64) -> Result<Copied> {
+        let ids: Vec<u64> = self.parts(id).await?.into_iter().chain([id]).collect();
+        let mut copied = Copied {
+            objects: 0,
+            bytes: 0,
+        };
+        for chunk in ids.chunks(LOOKUPS) {
+            let lookups: Vec<_> = chunk
+                .iter()
+                .map(|&id| self.missing_copy(id, folder))
+                .collect();
+            for (next, target) in try_join_all(lookups).await?.into_iter().flatten() {
+                if copied.objects >= max_objects {
+                    return fail(
+                        ErrorKind::LimitExceeded,
+                        format!(
+                            "copying object {id} exceeds the tick's storage operations; the next tick can resume"
+                        ),
+                    );
+                }
+                let source = CopySource::Object(next);
+                let stored = self.request(self.guards.backend.store().head(next)).await?;
+                let size = stored
+                    .ok_or_else(|| FileError::NotFound(source.key()))?
+                    .size;
+                self.check_size(next, &source.key(), size)?;
+                self.write("CopyFile", &target, Simulated::Copied { source, size })
+                    .await?;
+                copied.objects += 1;
+                copied.bytes += size;
+            }
+        }
+        Ok(copied)
+    }
+
+    /// The object and the key for its copy, unless that exists. A copy is never replaced: after
+    /// a restore has reused the id, it may be the only one of the earlier object.
+    async fn missing_copy(&self, id: u64, folder: &str) -> Result<Option<(u64, FileKey)>> {
+        let target = self.key(&format!("{folder}/{}", object_key(id)))?;
+        match self.size(&target).await? {
+            Some(size) => self.check_size(id, target.as_str(), size).map(|()| None),
+            None => Ok(Some((id, target))),
+        }
+    }
+
+    fn check_size(&self, id: u64, key: &str, size: u64) -> Result<()> {
+        if self.view.state.has_other_size(ObjectId(id), size) {
+            return fail(
+                ErrorKind::Denied,
+                format!(
+                    "cannot copy object {id}: `{key}` has {size} bytes, which contradicts the catalog"
+                ),
+            );
+        }
+        Ok(())
+    }
+
+    /// The objects that a live object links. PicoMQ never links one composite from another.
+    async fn parts(&self, id: u64) -> Result<BTreeSet<u64>> {
+        let Some(object) = self.view.state.object(ObjectId(id)) else {
+            return fail(
+                ErrorKind::NotFound,
+                format!("cannot copy object {id}: it is not live"),
+            );
+        };
+        if !is_composite(object.attributes) {
+            return Ok(BTreeSet::new());
+        }
+        let reason = match self.request(self.guards.backend.store().links(id)).await? {
+            Composite::Links(parts) => return Ok(parts.into_iter().collect()),
+            Composite::Absent => return Err(FileError::NotFound(object_key(id)).into()),
+            Composite::Unreadable(reason) => reason,
+            Composite::Plain => "the stored object has no list of parts".to_owned(),
+        };
+        fail(
+            ErrorKind::Denied,
+            format!("cannot copy the composite {id}: {reason}"),
+        )
+    }
+
+    /// Brings a file into `state`, or reports that in a dry run.
+    async fn write(&self, command: &'static str, key: &FileKey, state: Simulated) -> Result<()> {
+        let (backend, name) = (&self.guards.backend, key.as_str());
+        if let Some(reason) = self.guards.trust.refusal() {
+            return fail(
+                ErrorKind::Unavailable,
+                format!("`{name}` is not changed while the store fails verification: {reason}"),
+            );
+        }
+        // A dry run ticks repeatedly, but should list each change once.
+        if backend.simulated(name).as_ref() == Some(&state) {
+            return Ok(());
+        }
+        let effect = match &state {
+            Simulated::Removed => Effect::new(command, name),
+            Simulated::Written(bytes) => {
+                Effect::new(command, format!("{name} ({} bytes)", bytes.len())).content(bytes)
+            }
+            Simulated::Copied { source, size } => Effect::new(
+                command,
+                format!("{name} ({size} bytes) from {}", source.key()),
+            ),
+        };
+        if backend.begin(&self.plugin, effect.sets(name, state.clone()))? == Mode::Live {
+            self.perform(key, state)
+                .await
+                .inspect_err(|_| self.record(command, "unknown"))?;
+        }
+        self.record(command, "applied");
+        // This is progress, but gives other plugins no work, so it must not extend a pass.
+        self.advanced.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+
+    async fn perform(&self, key: &FileKey, state: Simulated) -> Result<()> {
+        let (store, gate) = (self.guards.backend.store(), || {
+            self.guards.backend.authority()
+        });
+        match state {
+            Simulated::Removed => self.request(store.delete_file(key, &gate)).await,
+            Simulated::Written(bytes) => {
+                self.request(store.put_file(key, Bytes::from_owner(bytes), &gate))
+                    .await
+            }
+            Simulated::Copied { source, size } => {
+                self.request(store.copy_file(source, key, &gate)).await?;
+                // S3 can report a failed copy in the body of a 200 response.
+                if self.size(key).await? != Some(size) {
+                    return fail(
+                        ErrorKind::Unavailable,
+                        format!("the store did not complete the copy to `{}`", key.as_str()),
+                    );
+                }
+                Ok(())
+            }
+        }
+    }
+
+    fn record(&self, command: &'static str, answer: &'static str) {
+        self.notes.answer(command, answer);
+        self.guards.backend.count(&self.plugin, command, answer);
+    }
+
+    fn key(&self, key: &str) -> Result<FileKey> {
+        Ok(FileKey::new(&self.plugin, key)?)
+    }
+
+    async fn size(&self, key: &FileKey) -> Result<Option<u64>> {
+        match self.guards.backend.simulated(key.as_str()) {
+            Some(state) => Ok(state.size()),
+            None => {
+                self.request(self.guards.backend.store().file_size(key))
+                    .await
+            }
+        }
+    }
+
+    /// Sends a request if the lease is held, and cancels it when the term ends.
+    async fn request<T, E: Into<CapabilityError>>(
+        &self,
+        request: impl Future<Output = std::result::Result<T, E>>,
+    ) -> Result<T> {
+        self.guards.authority()?;
+        self.guards
+            .read_store(Box::pin(request))
+            .await?
+            .map_err(Into::into)
+    }
+}
