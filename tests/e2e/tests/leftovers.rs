@@ -189,7 +189,7 @@ async fn a_pass_removes_exactly_what_the_plan_shows() {
     assert_eq!(bucket.plan("--enable versions --version-grace 1h"), [0, 0]);
     bucket.aedile(0, "hold add stream:0");
     assert_eq!(bucket.plan(BOTH), [3, 0]);
-    bucket.aedile(0, "hold remove stream:0");
+    bucket.aedile(0, "hold rm stream:0");
     // Three versions of each deleted object, and the first delete marker of object 3.
     assert_eq!(bucket.plan(BOTH), [3, 7]);
     assert_eq!(bucket.list(Version).await.entries, before);
