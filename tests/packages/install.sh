@@ -1,0 +1,40 @@
+#!/usr/bin/env bash
+# Packages with verification, then installs as a user would, outside the checkout: from the
+# packages and from a git URL (the committed HEAD). Each installation must run the demo and create
+# a plugin project. The embedding example must work with nothing but the packages.
+set -euo pipefail
+# shellcheck source=tests/packages/common.sh
+. "$(dirname "$0")/common.sh"
+
+package --quiet
+cd "$scratch"
+
+try() { # try NAME CARGO-INSTALL-ARGUMENT...
+    local prefix=$scratch/$1 language
+    shift
+    cargo install --debug --root "$prefix" "$@"
+    (
+        cd "$prefix"
+        bin/aedile demo
+        for language in rust c js python; do
+            bin/aedile plugin new "my-$language" --lang "$language"
+        done
+        cd my-rust
+        cargo test --quiet
+    )
+}
+
+try from-packages --path packages/cli
+
+# The example inherits its dependency versions. Give it a workspace that has them without paths.
+mkdir service
+cp -R "$root/examples/embedding" "$root/Cargo.lock" service/
+{
+    printf '[workspace]\nresolver = "3"\nmembers = ["embedding"]\n'
+    sed -n '/^\[workspace.dependencies/,/^\[profile/{/^\[profile/d;s/path = "[^"]*", //;p;}' "$root/Cargo.toml"
+} >service/Cargo.toml
+(cd service && cargo test)
+
+rm -r .cargo packages
+try from-git --locked --git "file://$root" aedile
+diff -r --exclude bin --exclude '.crates*' --exclude Cargo.lock from-packages from-git
