@@ -36,6 +36,8 @@ pub fn record() -> io::Result<()> {
         ("state", "aedile-state"),
         ("lease", "the protocol of aedile-lease"),
         ("storage", "aedile-storage"),
+        ("log", "aedile-log"),
+        ("runtime", "the delete guard of aedile-runtime"),
     ] {
         let folder = format!("target/mutants/{part}");
         // Written once the first run has tried every mutant.
