@@ -19,7 +19,7 @@
 //!
 //! # Layers
 //!
-//! Each layer imports only those listed before it. `src/tests/layers.rs` enforces this.
+//! Each layer imports only those listed before it. A lint in `xtask` enforces this.
 //!
 //! | Modules | Responsibility |
 //! |---|---|

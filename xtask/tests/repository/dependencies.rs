@@ -231,3 +231,28 @@ fn plugins_do_not_depend_on_host_crates() {
         assert!(!names.contains(&host), "a guest reaches {host}");
     }
 }
+
+/// The Makefile selects test binaries by name, so an unlisted one would never run.
+#[test]
+fn every_test_binary_belongs_to_a_tier() {
+    let makefile = text("Makefile");
+    let words: Vec<_> = makefile.split_whitespace().collect();
+    let metadata = metadata();
+    for target in metadata
+        .workspace_packages()
+        .iter()
+        .flat_map(|package| &package.targets)
+    {
+        let name = target.name.as_str();
+        if target.is_test() {
+            let listed = words.windows(2).any(|pair| pair == ["--test", name]);
+            assert!(listed, "add `--test {name}` to a list in the Makefile");
+        } else if target.is_bin() {
+            let source = text(target.src_path.as_str());
+            assert!(
+                !source.contains("#[cfg(test)]"),
+                "{name}: move the tests to a library"
+            );
+        }
+    }
+}

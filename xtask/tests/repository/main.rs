@@ -4,6 +4,7 @@ mod dependencies;
 mod evidence;
 mod generated;
 mod issues;
+mod layers;
 mod links;
 mod modules;
 mod sources;

@@ -6,7 +6,6 @@ mod divergence;
 mod expiry;
 mod fence;
 mod keys;
-mod layers;
 mod named;
 mod ownership;
 mod parking;

@@ -148,7 +148,7 @@ fn files(path: &Path) -> Vec<PathBuf> {
 
 #[test]
 fn modules_import_only_lower_layers() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+    let root = xtask::root().join("host/runtime/src");
     let mut unvisited = LAYERS.concat();
     let mut found = Vec::new();
     for file in files(&root) {
