@@ -58,6 +58,8 @@ fn testing(name: &'static str) -> Command {
             s::ORPHAN_GRACE,
             s::ORPHAN_BREAKER_COUNT,
             s::ORPHAN_BREAKER_PERCENT,
+            s::UPLOAD_GRACE,
+            s::VERSION_GRACE,
             s::EVERY,
             s::JSON,
         ],

@@ -146,7 +146,7 @@ impl Rules<'_> {
         let unreadable = |held: &ObjectId| {
             !self.state.is_live(*held)
                 && !self.state.is_reserved(*held)
-                && !matches!(self.links.known(*held), Some(LinkState::Links(parts)) if !parts.contains(&id))
+                && !matches!(self.links.known(*held), Some(LinkState::Links(_)))
         };
         let mut newer = self.holds.objects.range(id..).map(|(held, _)| *held);
         if let Some(by) = newer.find(unreadable) {

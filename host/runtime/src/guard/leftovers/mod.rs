@@ -297,11 +297,7 @@ impl<'a, B: Backend> Leftovers<'a, B> {
     /// Loads the links of marked composites, which keep their parts' versions.
     async fn read_marked_composites(&self) -> Result<(), BackendError> {
         if self.kind == LeftoverKind::Version {
-            let view = self.guards.synced_view().await?;
-            self.guards
-                .links
-                .load_marked(&self.guards.backend, &view.state, &[])
-                .await?;
+            self.guards.orphans.known_composites(self.guards).await?;
         }
         Ok(())
     }

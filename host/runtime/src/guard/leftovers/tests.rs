@@ -146,7 +146,10 @@ fn unreadable_and_held_composites_protect_their_possible_parts() {
     assert_eq!(verdicts(&catalog), [reason.clone(), reason, None]);
 
     catalog.read(composite, Composite::Links(ids(&parts)));
-    assert!(matches!(verdicts(&catalog), [None, Some(_), None]));
+    assert!(matches!(
+        verdicts(&catalog),
+        [None, Some(Referenced(_)), None]
+    ));
 }
 
 #[test]

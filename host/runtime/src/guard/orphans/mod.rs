@@ -541,7 +541,7 @@ impl OrphanSweeper {
     }
 
     /// Returns a fresh view after reading the links of all its live and marked composites.
-    async fn known_composites(
+    pub(super) async fn known_composites(
         &self,
         guards: &Guards<impl Backend>,
     ) -> Result<Arc<View>, BackendError> {
