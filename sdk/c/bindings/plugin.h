@@ -1096,11 +1096,12 @@ extern void aedile_maintenance_metrics_gauge(plugin_string_t *name, double value
 // Imported Functions from `aedile:maintenance/labeled-metrics@0.1.0`
 // Add to a counter.
 extern void aedile_maintenance_labeled_metrics_count(plugin_string_t *name, aedile_maintenance_labeled_metrics_list_label_t *labels, uint64_t by);
-// Set a gauge.
+// Set a gauge. It is removed when a later tick succeeds without setting it. Ticks that
+// continue one another through `more` count as one.
 extern void aedile_maintenance_labeled_metrics_gauge(plugin_string_t *name, aedile_maintenance_labeled_metrics_list_label_t *labels, double value);
 
 // Imported Functions from `aedile:maintenance/streams@0.1.0`
-// Streams by id. Fails with `unsupported` if the host cannot read PicoMQ's names.
+// Streams by id. Names may be missing unless the key `aedile/names/status` is `complete`.
 extern bool aedile_maintenance_streams_usage(aedile_maintenance_streams_stream_id_t *maybe_after, uint32_t limit, aedile_maintenance_streams_list_stream_usage_t *ret, aedile_maintenance_streams_call_error_t *err);
 // Every object that holds data of a stream, including multi-stream objects, by object id.
 extern bool aedile_maintenance_streams_extents(aedile_maintenance_streams_stream_id_t id, aedile_maintenance_streams_object_id_t *maybe_after, uint32_t limit, aedile_maintenance_streams_list_extent_t *ret, aedile_maintenance_streams_call_error_t *err);
