@@ -64,7 +64,7 @@ enum Progress {
 /// Runs one tick of the scan, removing the entries that the host finds eligible.
 ///
 /// # Errors
-/// Fails if a host call fails. The progress made until then is saved and counted.
+/// Fails if a host call fails. The removals made until then are still counted.
 pub fn sweep<T: Leftover>(host: &mut impl Host, config: &Config) -> Result<Report, Failure> {
     let key = format!("aedile/kv/{}/progress", host.plugin());
     let (now, epoch) = (host.now(), host.epoch());
@@ -91,7 +91,9 @@ pub fn sweep<T: Leftover>(host: &mut impl Host, config: &Config) -> Result<Repor
     if scan.bytes > 0 {
         host.count(&format!("{}_bytes", T::REMOVED), scan.bytes);
     }
-    if scan.cursor != saved {
+    // A first tick that fails is simply repeated, so that its retry leaves the same state.
+    let repeat = saved.is_none() && matches!(&more, Err(error) if error.kind != ErrorKind::Denied);
+    if scan.cursor != saved && !repeat {
         let progress = scan
             .cursor
             .take()

@@ -10,6 +10,7 @@ mod tests;
 
 use std::collections::HashSet;
 use std::num::NonZeroUsize;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use aedile_clock::UnixMillis;
@@ -269,6 +270,12 @@ impl<'a, B: Backend> Leftovers<'a, B> {
         for (index, outcome) in join_all(requests).await {
             answers[index] = removal.answer(outcome);
             backend.count(plugin, command_name(self.kind), answers[index].label());
+            if answers[index] == Item::Applied {
+                self.guards
+                    .counters
+                    .commands
+                    .fetch_add(1, Ordering::Relaxed);
+            }
         }
         removal.answers.append(&mut answers);
         Ok(())
