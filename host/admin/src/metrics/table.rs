@@ -245,7 +245,7 @@ pub const TABLE: &[Metric] = &[
     counter(
         "aedile_plugin_commands_total",
         &["plugin", "version", "command", "answer"],
-        "Commands written to the log for the plugin, by result; plugin `aedile` is the runtime itself.",
+        "Commands written to the log or requested over HTTP for the plugin, by result; plugin `aedile` is the runtime itself.",
     ),
     counter(
         "aedile_plugin_deletions_total",
