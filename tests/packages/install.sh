@@ -6,7 +6,8 @@ set -euo pipefail
 # shellcheck source=tests/packages/common.sh
 . "$(dirname "$0")/common.sh"
 
-package --quiet
+export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false
+package --registry crates-io
 cd "$scratch"
 
 try() { # try NAME CARGO-INSTALL-ARGUMENT...
@@ -36,5 +37,7 @@ cp -R "$root/examples/embedding" "$root/Cargo.lock" service/
 (cd service && cargo test)
 
 rm -r .cargo packages
-try from-git --locked --git "file://$root" aedile
+# Without the checkout's optimisation overrides, this reuses the dependencies built above.
+sed -n 's/^\(.*\) = { opt-level.*/profile.dev.package.\1.opt-level = 0/p' "$root/Cargo.toml" >profile.toml
+try from-git --config profile.toml --locked --git "file://$root" aedile
 diff -r --exclude bin --exclude '.crates*' --exclude Cargo.lock from-packages from-git
