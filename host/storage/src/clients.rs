@@ -5,13 +5,16 @@ use std::time::Duration;
 
 use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::client::{HttpClient, HttpConnector as _};
-use object_store::{BackoffConfig, ClientOptions, RetryConfig};
+use object_store::{BackoffConfig, ClientConfigKey, ClientOptions, RetryConfig};
 use url::{Host, Url};
 
 use crate::environment::Variables;
 use crate::response::line;
 use crate::transport::Connector;
 use crate::{S3Location, StorageError, StorageUri, StoreOptions};
+
+/// The time limit of a server-side copy, which takes longer the larger the object is.
+pub(crate) const COPY_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// The ways to reach a bucket.
 pub(crate) struct Routes {
@@ -31,7 +34,8 @@ pub(crate) struct Routes {
 pub(crate) struct Clients {
     /// For bulk deletes. Never retries, because the caller decides that.
     pub(crate) bulk: AmazonS3,
-    /// For single-object deletes. Never retries.
+    /// For single-object deletes and plugin files. Never retries. Its own timeout is
+    /// [`COPY_TIMEOUT`], so callers must set theirs.
     pub(crate) single: AmazonS3,
     /// For reads. Retries within the request timeout.
     pub(crate) reader: AmazonS3,
@@ -108,7 +112,14 @@ impl Clients {
         let builder = builder.with_retry(retries(0, options.request_timeout));
         let bulk = builder.clone().build()?;
         let builder = builder.with_credentials(bulk.credentials().clone());
-        let single = builder.clone().with_disable_bulk_delete(true).build()?;
+        let single = builder
+            .clone()
+            .with_disable_bulk_delete(true)
+            .with_config(
+                AmazonS3ConfigKey::Client(ClientConfigKey::Timeout),
+                format!("{}s", COPY_TIMEOUT.as_secs()),
+            )
+            .build()?;
         let reader = builder
             .with_retry(retries(options.read_retries, options.request_timeout))
             .build()?;

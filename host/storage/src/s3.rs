@@ -367,7 +367,15 @@ impl S3Store {
         &self,
         request: impl Future<Output = object_store::Result<T>>,
     ) -> Result<(T, Record), (StorageError, Option<ErrorResponse>)> {
-        let (result, record) = recorded(self.clock.timeout(self.request_timeout, request)).await;
+        self.request_within(self.request_timeout, request).await
+    }
+
+    async fn request_within<T>(
+        &self,
+        limit: Duration,
+        request: impl Future<Output = object_store::Result<T>>,
+    ) -> Result<(T, Record), (StorageError, Option<ErrorResponse>)> {
+        let (result, record) = recorded(self.clock.timeout(limit, request)).await;
         match result {
             Ok(Ok(value)) => Ok((value, record)),
             Ok(Err(error)) => Err(self.failed(&error, record)),

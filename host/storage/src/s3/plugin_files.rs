@@ -5,6 +5,7 @@ use futures_util::TryFutureExt as _;
 use object_store::ObjectStoreExt as _;
 
 use super::{S3Store, exact_path};
+use crate::clients::COPY_TIMEOUT;
 use crate::{FileError, FileKey, Gate};
 
 /// A change to one file.
@@ -31,7 +32,10 @@ impl S3Store {
                 self.request(client.put(&path, bytes.clone().into()).map_ok(drop))
                     .await
             }
-            FileWrite::Copy(source) => self.request(client.copy(&exact_path(source), &path)).await,
+            FileWrite::Copy(source) => {
+                self.request_within(COPY_TIMEOUT, client.copy(&exact_path(source), &path))
+                    .await
+            }
             FileWrite::Delete => self.request(client.delete(&path)).await,
         };
         let Err((error, response)) = sent else {
