@@ -16,6 +16,7 @@ use aedile_tests_e2e::picomq::{NODE, Picomq, assert_says};
 use aedile_tests_e2e::site::{BOUND, said};
 use aedile_tests_e2e::wait::until;
 use aedile_tests_support::databases::Kind;
+use aedile_tests_support::moto::Moto;
 use aedile_tests_support::s3::S3Server;
 use aedile_tests_support::stores::{open, options};
 use serde_json::{Value, json};
@@ -195,10 +196,16 @@ async fn a_canary_compares_file_contents_without_writing_them() {
     };
     let report = pico.dir().join("objects/aedile/data/job/report");
     deploy("one", "");
-    let node = pico.node("a", &[]);
+    let _node = pico.node("a", &["--admin=127.0.0.1:0", "--heartbeat=1s"]);
     until("the report", BOUND, async || fs::read(&report).ok()).await;
     deploy("two", "--canary 1000");
-    said(&node, "1 more (PutFile aedile/data/job/report (3 bytes)").await;
+    until("a difference", BOUND, async || {
+        let shown = pico.json("plugin show job").to_string();
+        shown
+            .contains("1 more (PutFile aedile/data/job/report (3 bytes)")
+            .then_some(())
+    })
+    .await;
     assert_eq!(fs::read(&report).unwrap(), b"one");
 }
 
@@ -257,11 +264,13 @@ async fn a_composite_is_copied_after_its_parts_and_only_once() {
         (cluster.storage(), cluster.objects()),
         (server.uri(), server.folder()),
     ] {
+        // A database is bound to the first store that it is used with.
+        let database = Captured::unpack("store-c");
         let run = |command: &[&str]| {
             let place = [
                 "--json",
                 "--meta-url",
-                &cluster.meta_url(),
+                &database.meta_url(),
                 "--storage",
                 &storage,
                 "--plugin-dir",
@@ -336,6 +345,37 @@ async fn both_stores_keep_keys_exact_obey_the_gate_and_omit_files_from_samples()
         store.delete_file(&first, &gate).await.unwrap();
         assert_eq!(list("job", None).await, names[1..]);
     }
+}
+
+#[tokio::test]
+async fn an_independent_s3_server_copies_and_lists_unusual_keys() {
+    let server = Moto::start(None).await;
+    server.put(&object_key(1), b"records").await;
+    let (store, gate) = (open(&server.uri(), options()), || Some(BOUND));
+    let names = ["a b#%41+&ü", "b <c>+%2F"];
+    let [first, second] = names.map(|name| FileKey::new("job", name).unwrap());
+    let missing = store.copy_file(CopySource::Object(2), &first, &gate).await;
+    assert!(
+        matches!(missing, Err(FileError::NotFound(_))),
+        "{missing:?}"
+    );
+    store
+        .copy_file(CopySource::Object(1), &first, &gate)
+        .await
+        .unwrap();
+    store
+        .copy_file(CopySource::File(first), &second, &gate)
+        .await
+        .unwrap();
+    assert_eq!(
+        store.read_file(&second, 0, 99).await.unwrap().unwrap(),
+        "records"
+    );
+    let listed = store.list_files("job", "", None, 9).await.unwrap();
+    assert_eq!(
+        Vec::from_iter(listed.into_iter().map(|file| file.key)),
+        names
+    );
 }
 
 /// Publishes `metric{stream=<name>}` with the bytes of the first two streams.
