@@ -201,7 +201,7 @@ fn import_hint(import: &str) -> &'static str {
 
 fn destructive_hint(grant: &Grant) -> &'static str {
     if grant.destructive() {
-        " only if you trust the plugin: the grant is destructive and can remove live data from the catalog"
+        " only if you trust the plugin: the grant is destructive and can remove live data or the means to restore it"
     } else {
         ""
     }

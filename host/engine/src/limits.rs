@@ -24,9 +24,10 @@ pub struct Limits {
     /// counted. Up to 16 MiB.
     pub log_bytes: usize,
     /// Commands proposed. Each list item counts as one, except that `clean-destroyed`
-    /// counts one per thousand ids.
+    /// counts one per thousand ids. An HTTP request also counts as one.
     pub commands: u64,
-    /// Storage requests. Each deleted id, listed page, head and read counts as one.
+    /// Storage requests. Each deleted item, listed page, head, read, write and copy counts as
+    /// one.
     pub storage_operations: u64,
     /// Total bytes of the keys and values that the plugin may write in the replicated
     /// state. The [`Host`](crate::Host) enforces this by rejecting the put; the tick

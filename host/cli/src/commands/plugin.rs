@@ -231,7 +231,7 @@ fn print(found: &Inspection) {
     output::line(&format!("  grants = [{}]", grants.join(", ")));
     for grant in destructive(found) {
         output::line(&style.warn(&format!(
-            "  {grant} is destructive: it can remove live data from the catalog"
+            "  {grant} is destructive: it can remove live data or the means to restore it"
         )));
     }
 }

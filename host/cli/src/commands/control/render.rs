@@ -47,7 +47,8 @@ pub(super) fn report(report: &Report, cron: Option<&str>, now: UnixMillis) {
         deployment(report);
     }
     for grant in &report.destructive {
-        let text = format!("  {grant} is destructive: it can remove live data from the catalog");
+        let text =
+            format!("  {grant} is destructive: it can remove live data or the means to restore it");
         line(&style.warn(&text));
     }
     for note in &report.notes {
