@@ -11,9 +11,10 @@ pub use crate::host::{Commands, Host, Job, Logging, Metrics, State, Storage};
 pub use crate::plugin::Plugin;
 
 pub use aedile_engine::wit::{
-    Answer, Compaction, Counts, DeleteOutcome, HostError, KvEntry, Level, Mark, Node, Object,
-    ObjectKind, Operation, Put, Refusal, Reservation, Stored, Stream, StreamAt, StreamCursor,
-    StreamObject, Sweep, Transfer, Trim,
+    Answer, BucketEntry, Compaction, Copied, Counts, DeleteOutcome, ErrorKind, Extent, HostError,
+    KvEntry, Level, Mark, Node, Object, ObjectKind, Operation, Put, Refusal, Request, Reservation,
+    Response, Stored, Stream, StreamAt, StreamCursor, StreamObject, StreamUsage, Sweep, Transfer,
+    Trim, Upload, UploadPage, Version, VersionPage,
 };
 
 /// An index of the log.
@@ -56,4 +57,13 @@ pub enum Failure {
     Retry(Retry),
     /// A failure that an operator must fix.
     Reject(String),
+}
+
+/// A failed host call.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CallError {
+    /// The cause.
+    pub kind: ErrorKind,
+    /// The message for the operator.
+    pub message: String,
 }
