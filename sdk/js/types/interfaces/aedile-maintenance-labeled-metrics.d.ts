@@ -4,7 +4,8 @@ declare module 'aedile:maintenance/labeled-metrics@0.1.0' {
    */
   export function count(name: string, labels: Array<Label>, by: bigint): void;
   /**
-   * Set a gauge.
+   * Set a gauge. It is removed when a later tick succeeds without setting it. Ticks that
+   * continue one another through `more` count as one.
    */
   export function gauge(name: string, labels: Array<Label>, value: number): void;
   /**

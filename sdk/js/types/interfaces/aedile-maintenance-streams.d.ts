@@ -1,7 +1,7 @@
 /// <reference path="./aedile-maintenance-types.d.ts" />
 declare module 'aedile:maintenance/streams@0.1.0' {
   /**
-   * Streams by id. Fails with `unsupported` if the host cannot read PicoMQ's names.
+   * Streams by id. Names may be missing unless the key `aedile/names/status` is `complete`.
    */
   export function usage(after: StreamId | undefined, limit: number): Array<StreamUsage>;
   /**

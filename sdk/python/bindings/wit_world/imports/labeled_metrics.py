@@ -32,6 +32,7 @@ def count(name: str, labels: List[Label], by: int) -> None:
     raise NotImplementedError
 def gauge(name: str, labels: List[Label], value: float) -> None:
     """
-    Set a gauge.
+    Set a gauge. It is removed when a later tick succeeds without setting it. Ticks that
+    continue one another through `more` count as one.
     """
     raise NotImplementedError

@@ -42,7 +42,7 @@ class Extent:
 
 def usage(after: Optional[int], limit: int) -> List[StreamUsage]:
     """
-    Streams by id. Fails with `unsupported` if the host cannot read PicoMQ's names.
+    Streams by id. Names may be missing unless the key `aedile/names/status` is `complete`.
     
     Raises: `componentize_py_types.Err(wit_world.imports.types.CallError)`
     """
