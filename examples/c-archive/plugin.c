@@ -52,6 +52,8 @@ static bool archive_object(const aedile_maintenance_streams_stream_usage_t *stre
     bool archived;
     if (!find(path, &archived)) return false;
     if (archived) return true;
+    report->more = report->done == objects_per_tick || aedile_maintenance_job_should_stop();
+    if (report->more) return true;
 
     plugin_string_t folder = aedile_static("objects"), key = aedile_static(path);
     aedile_maintenance_bucket_copied_t copied;
@@ -61,7 +63,7 @@ static bool archive_object(const aedile_maintenance_streams_stream_usage_t *stre
     plugin_list_u8_t contents = {line.ptr, line.len};
     if (!aedile_maintenance_bucket_put(&key, &contents, &error)) return false;
     plugin_string_free(&line);
-    report->more = ++report->done == objects_per_tick || aedile_maintenance_job_should_stop();
+    report->done++;
     return true;
 }
 
