@@ -51,6 +51,7 @@ fn testing(name: &'static str) -> Command {
             s::AT,
             s::SETTINGS,
             s::PLUGIN_CONFIG,
+            s::PICOMQ_URL,
             s::EXPECT,
             s::ATTACKS,
             s::HTTP_ALLOW,
