@@ -39,6 +39,7 @@ pub(super) fn report(report: &Report, cron: Option<&str>, now: UnixMillis) {
     }
     if let Some(file) = &report.settings_file {
         line(&format!("  settings  {file}"));
+        line(&format!("  config    {}", json!(record.config)));
         if !record.kv_prefixes.is_empty() {
             line(&format!("  prefixes  {}", list(&record.kv_prefixes)));
         }
