@@ -195,7 +195,7 @@ impl Scan {
         if items.is_empty() {
             return Ok(true);
         }
-        let mut settled = true;
+        let (mut settled, before) = (true, self.removed);
         for (item, answer) in items.iter().zip(T::remove(host, items)?) {
             match answer {
                 Answer::Applied => {
@@ -207,9 +207,9 @@ impl Scan {
                 Answer::Unknown => settled = false,
             }
         }
-        if !settled && self.removed == 0 {
+        if !settled && self.removed == before {
             let reason =
-                "nothing was removed in time; other deletes may be using all of --delete-rate";
+                "no removal was confirmed; other deletes may be using all of --delete-rate";
             return Err(CallError::new(ErrorKind::Timeout, reason));
         }
         Ok(settled)
