@@ -5,7 +5,7 @@
 use aedile_state::{Command, Dialect, NodeId, StreamId};
 use aedile_tests_e2e::binary::Node;
 use aedile_tests_e2e::cluster::commit_at;
-use aedile_tests_e2e::mock_api::{Api, NO_BUILTINS, assert_counted, name};
+use aedile_tests_e2e::mock_api::{Api, assert_counted, name};
 use aedile_tests_e2e::picomq::{NODE, Picomq, assert_says};
 use aedile_tests_support::databases::Kind;
 
@@ -54,13 +54,11 @@ async fn cluster(dialect: Dialect) -> Picomq {
     })
     .await;
     install(&pico, "/tmp/a");
-    std::fs::write(pico.dir().join("config"), NO_BUILTINS).unwrap();
     pico
 }
 
 fn node(pico: &Picomq, dialect: Dialect, api: &Api, flag: &str) -> Node {
     let flags = [
-        &format!("--config={}/config", pico.dir().display()),
         &format!("--plugin-dir={}", pico.dir().display()),
         &format!("--dialect={dialect}"),
         &format!("--picomq-url={}", api.url()),
@@ -185,7 +183,7 @@ async fn another_cluster_is_detected_by_the_probe_or_by_a_delete_missing_from_th
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_plan_makes_the_catalog_checks_and_sends_nothing() {
     let (mut pico, api) = (cluster(Dialect::Retention).await, Api::start().await);
-    let plan = "plan --config DIR/config --plugin-dir DIR --dialect retention";
+    let plan = "plan --plugin-dir DIR --dialect retention";
     assert_says(&pico.aedile(0, plan), "set --picomq-url");
     let plan = format!("{plan} --picomq-url {}", api.url());
     assert!(

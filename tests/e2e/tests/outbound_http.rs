@@ -4,7 +4,7 @@
 
 use aedile_state::{Command, Dialect, NodeId};
 use aedile_tests_e2e::binary::Node;
-use aedile_tests_e2e::mock_api::{Api, NO_BUILTINS, admin_url, assert_counted};
+use aedile_tests_e2e::mock_api::{Api, admin_url, assert_counted};
 use aedile_tests_e2e::picomq::{Picomq, assert_says};
 use aedile_tests_support::databases::Kind;
 
@@ -95,7 +95,6 @@ async fn cluster(calls: &[Call]) -> Picomq {
             {code} (i32.const 1024))"#
     );
     let pico = Picomq::new(Kind::Sqlite, Dialect::Base, 1).await;
-    write(&pico, "config", NO_BUILTINS);
     write(
         &pico,
         "hook.wasm",
@@ -128,13 +127,7 @@ fn pass(pico: &Picomq, flags: &[&str]) -> Node {
         "--plugin-dir",
         dir,
     ];
-    let config = format!("--config={dir}/config");
-    let flags = [
-        &place[..],
-        &[&config, "--until-idle", "--log-level=trace"],
-        flags,
-    ]
-    .concat();
+    let flags = [&place[..], &["--until-idle", "--log-level=trace"], flags].concat();
     Node::start_with("a", pico.dir(), &flags, &[("HOOK_KEY", "s3cret-env")])
 }
 
@@ -167,15 +160,14 @@ async fn secret_headers_are_added_reread_and_hidden_from_the_plugin() {
     write(
         &pico,
         "config",
-        format!("http-allow = ['other={url}', '{entry}']\n{NO_BUILTINS}"),
+        format!("http-allow = ['other={url}', '{entry}']"),
     );
-    assert_says(
-        &pico.aedile(0, "check --config DIR/config"),
-        "secret header `authorization`",
-    );
+    let check = pico.aedile(0, "check --config DIR/config");
+    assert_says(&check, "secret header `authorization`");
+    assert!(!check.contains("HOOK_KEY"), "{check}");
 
     write(&pico, "token", "Bearer s3cret-one\n");
-    let pass = pass(&pico, &[]);
+    let pass = pass(&pico, &[&format!("--config={dir}/config")]);
     let request = server
         .receive(&[
             "POST /s3cret?key=s3cret ",
@@ -309,10 +301,7 @@ async fn invalid_unlisted_and_picomq_requests_are_not_sent() {
 async fn dry_runs_report_the_request_and_send_nothing() {
     let (server, other) = (Api::start().await, Api::start().await);
     let pico = cluster(&[post(&server, 200)]).await;
-    let (plan, test) = (
-        "plan --config DIR/config --plugin-dir DIR",
-        "plugin test DIR/hook.wasm",
-    );
+    let (plan, test) = ("plan --plugin-dir DIR", "plugin test DIR/hook.wasm");
     for command in [&format!("{plan} {}", allow(&server)), test] {
         let output = pico.aedile(0, command);
         assert_says(&output, &format!("POST {} (4 bytes)", server.url()));
@@ -337,14 +326,7 @@ async fn the_admin_listener_is_refused_and_a_request_ends_with_the_lease() {
         "grants = ['http.send']\nlimits.wall = '10m'",
     );
     let dir = pico.dir().to_str().unwrap();
-    let config = format!("--config={dir}/config");
-    let flags = [
-        "--plugin-dir",
-        dir,
-        &config,
-        "--admin=127.0.0.1:0",
-        &allow(&server),
-    ];
+    let flags = ["--plugin-dir", dir, "--admin=127.0.0.1:0", &allow(&server)];
     let leader = pico.node("a", &flags);
     let request = server.receive(&[]).await;
     let _standby = pico.node("b", &flags);

@@ -81,7 +81,8 @@ fn configuration(config: &Config, findings: &mut Findings) {
         let value = match setting.name {
             "meta-url" => config.meta_url().map(|url| url.to_string()),
             "storage" => config.storage().map(|storage| storage.to_string()),
-            "admin-token" | "picomq-token" => Ok("***".to_owned()),
+            // An entry of `http-allow` can contain a secret by mistake.
+            "admin-token" | "picomq-token" | "http-allow" => Ok("***".to_owned()),
             _ => Ok(config.text(*setting).unwrap_or_default().to_owned()),
         };
         if let Ok(value) = value {
