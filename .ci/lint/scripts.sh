@@ -23,10 +23,11 @@ cp .ci/lint/eslint.config.js "$tools/lint-js/"
 files '*.js' '*.mjs' | xargs -r eslint --config "$tools/lint-js/eslint.config.js"
 
 # tsc also reports errors in the exempt files that a checked file imports. Drop only those.
+# The templates reach them through a symlink.
 errors=$(files '*.js' '*.mjs' '*.ts' ':!tests' ':!.ci' |
     xargs -r tsc --noEmit --strict --allowJs --checkJs --skipLibCheck --target es2022 \
         --module preserve --types node --typeRoots "$tools/lint-js/node_modules/@types" 2>&1) ||
     awk -F'(' 'NR == FNR { exempt[$0]; next }
-        !/^ / { skip = $1 in exempt }
+        !/^ / { file = $1; sub(".*/vendor/aedile-plugin", "sdk/js", file); skip = file in exempt }
         !skip { print; failed = 1 }
         END { exit failed }' .ci/lint/exempt.txt - <<<"$errors"
