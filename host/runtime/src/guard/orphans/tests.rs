@@ -543,7 +543,8 @@ async fn a_held_composite_without_a_mark_protects_its_parts() {
     let bytes = crate::guard::testing::composite_bytes(&[part]);
     site.put(&object_key(held.0), &bytes);
     hold(&mut site.world, &format!("object/{held}"));
-    let eligible = sweep(&site.guards(at_once())).await.eligible;
+    let mut eligible = sweep(&site.guards(at_once())).await.eligible;
+    eligible.sort_unstable();
     assert_eq!(eligible, [unlinked, newer]);
 
     // If it cannot be read, any older object may be a part.
