@@ -1,5 +1,5 @@
-//! Object archives: what the rebuilt catalog calls live is what the captured
-//! cluster kept. Sizes are not compared: a generated store states others.
+//! Checks that the live objects in a rebuilt catalog are in the captured cluster's object
+//! archive. Sizes are not compared, because they differ in a generated store.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -9,7 +9,7 @@ use crate::database;
 use crate::report::Report;
 use crate::sql::Copy;
 
-/// Checks the archive of the object directory beside a database.
+/// Checks an object archive against the database captured with it.
 pub fn check(capture: &Capture, database: &Path, report: &mut Report) {
     let state = match Copy::of(&captures::read(database))
         .tables()

@@ -1,25 +1,25 @@
-//! The directory of captures, and of which form each file is.
+//! Finds the capture files and detects the format of each.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 
-/// Overrides the directory.
+/// The environment variable that overrides the capture directory.
 pub const DIRECTORY_VARIABLE: &str = "AEDILE_FIXTURES";
 
-/// One capture: a file, with what states its outcome where that is another.
+/// A capture file, with its expected outcome if that is stored in a separate file.
 #[derive(Debug)]
 pub struct Capture {
     /// The file's name without `.zst`.
     pub name: String,
-    /// Where it is.
+    /// The file's path.
     pub path: PathBuf,
-    /// What it is.
+    /// The detected format.
     pub form: Form,
 }
 
-/// What a capture is.
+/// The format of a capture.
 #[derive(Debug)]
 pub enum Form {
     /// Lines with `batch_hex` and `results`, several sequences in one file.
@@ -28,24 +28,24 @@ pub enum Form {
     FuzzSequence,
     /// Lines with commands and their encodings, or payloads that are corrupt.
     Codec,
-    /// A SQLite database, and the state that it gives.
+    /// A SQLite database.
     Sqlite {
-        /// The stated state.
+        /// The expected state.
         stated: Value,
     },
-    /// A PostgreSQL dump, and the state that it gives.
+    /// A PostgreSQL dump.
     Postgres {
-        /// The stated state.
+        /// The expected state.
         stated: Value,
     },
-    /// A tar archive of the object directory beside a database.
+    /// A tar archive of the object directory that belongs to a captured database.
     Objects {
-        /// The database.
+        /// The path of that database.
         database: PathBuf,
     },
-    /// None of these.
+    /// An unrecognised or incomplete capture.
     Unknown {
-        /// What is missing.
+        /// A description of what is missing.
         why: String,
     },
 }
@@ -62,7 +62,7 @@ impl Capture {
     }
 }
 
-/// The directory that is to be checked, and whether it is the tree's own.
+/// Returns the directory to check, and whether it is the repository's `tests/fixtures`.
 pub fn directory() -> (PathBuf, bool) {
     let package = Path::new(env!("CARGO_MANIFEST_DIR"));
     let root = package
@@ -70,7 +70,7 @@ pub fn directory() -> (PathBuf, bool) {
         .nth(2)
         .expect("the package is two folders deep");
     match std::env::var_os(DIRECTORY_VARIABLE) {
-        // Tests run in their package's directory, make in the tree's root.
+        // Tests run in their package's directory, but `make` runs in the repository root.
         Some(named) => {
             let from_root = root.join(&named);
             (
@@ -101,8 +101,8 @@ fn text(path: &Path) -> String {
     String::from_utf8(read(path)).unwrap_or_else(|_| panic!("{} is not UTF-8", path.display()))
 }
 
-/// Every capture in a directory. Notes (`.md`) are none; a `.json` file
-/// belongs to the database or dump of the same name.
+/// Lists the captures in a directory. Ignores `.md` files, and pairs each `.json` file with
+/// the database or dump of the same name.
 pub fn captures(directory: &Path) -> Vec<Capture> {
     let files = files(directory);
     let mut captures = Vec::new();
@@ -185,7 +185,7 @@ fn objects(files: &BTreeMap<String, PathBuf>, stem: &str) -> Form {
     }
 }
 
-/// The form of a file of JSON lines, from its first line.
+/// Detects the format of a JSON Lines file from its first line.
 fn lines(text: &str) -> Form {
     let first = text
         .lines()

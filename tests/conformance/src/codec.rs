@@ -1,4 +1,4 @@
-//! Commands with their encodings, and payloads that are corrupt.
+//! Checks the codec against captured command encodings and corrupt payloads.
 
 use aedile_state::codec::{decode_row, encode_row};
 use aedile_state::{DecodeError, Entry};
@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 use crate::report::Report;
 use crate::words;
 
-/// Checks a file of the codec form.
+/// Checks a capture in the codec format.
 pub fn check(text: &str, report: &mut Report) {
     for (at, line) in text
         .lines()
@@ -46,7 +46,7 @@ fn payload(
     if payload.is_none() {
         report.fail(format!("{what}: {key} is no hex text"));
     }
-    // The single form is a row of one command without the count.
+    // The single-command encoding is a one-command row without the count.
     match payload?.as_slice() {
         [version, body @ ..] if key == "single_hex" => {
             Some([&[*version, 1, 0, 0, 0], body].concat())
@@ -55,7 +55,7 @@ fn payload(
     }
 }
 
-/// Each encoding decodes to the stated commands and is what they encode to.
+/// Checks that each encoding decodes to the expected commands and encodes back unchanged.
 fn encodings(what: &str, line: &Map<String, Value>, stated: &[Value], report: &mut Report) {
     let batch = payload(what, line, "batch_hex", report);
     let single = payload(what, line, "single_hex", report);
@@ -108,8 +108,8 @@ fn corrupt(what: &str, line: &Map<String, Value>, report: &mut Report) {
     }
 }
 
-/// A damaged payload that is a valid one still: stated are the commands, or
-/// how many there are.
+/// Checks a damaged payload that is still valid. The capture gives either the expected
+/// commands or their count.
 fn still_decodes(what: &str, commands: &[Entry], stated: &Value, report: &mut Report) {
     if let Some(canonical) = stated.get("reencodes_to") {
         let ours = encode_row(report.dialect, commands).ok().map(hex::encode);

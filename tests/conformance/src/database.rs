@@ -1,5 +1,5 @@
-//! Captured databases: the state that snapshot and rows give, the answers on
-//! the way, and all that the file beside the database states of them.
+//! Rebuilds the state of a captured database from its snapshot and rows, then compares the
+//! state and command results with everything in the accompanying JSON file.
 
 use std::collections::BTreeMap;
 
@@ -12,12 +12,12 @@ use crate::report::Report;
 use crate::sql::{self, Copy, Tables};
 use crate::words;
 
-/// What a database gives.
+/// The result of replaying a database.
 #[derive(Debug)]
 pub struct Rebuilt {
     /// The index of the last row applied, or of the snapshot.
     pub index: u64,
-    /// The state by then.
+    /// The state at `index`.
     pub state: State,
     /// The state of the snapshot, and its index.
     snapshot: Option<(u64, State)>,
@@ -68,8 +68,8 @@ pub fn rebuild(dialect: Dialect, tables: &Tables) -> Result<Rebuilt, String> {
     })
 }
 
-/// Checks a captured SQLite database: by plain queries, and as the log's own
-/// reader sees it.
+/// Checks a captured SQLite database through both plain queries and the production log
+/// reader.
 pub fn check_sqlite(capture: &Capture, stated: &Value, report: &mut Report) {
     let copy = Copy::of(&capture.bytes());
     let tables = copy.tables();
@@ -123,7 +123,8 @@ fn check(tables: Result<Tables, String>, stated: &Value, report: &mut Report) {
     }
 }
 
-/// Form `{snapshot, log, final_state}`: every row with commands and answers.
+/// Checks the `{snapshot, log, final_state}` format, which lists every row's commands and
+/// results.
 fn log_form(tables: &Tables, rebuilt: &Rebuilt, stated: &Map<String, Value>, report: &mut Report) {
     snapshot_row(
         tables,
@@ -198,7 +199,7 @@ fn stated_row(
     }
 }
 
-/// Form with the state's fields at the top, and some rows decoded.
+/// Checks the format that has the state's fields at the top level and some decoded rows.
 fn state_form(
     tables: &Tables,
     rebuilt: &Rebuilt,
@@ -220,8 +221,8 @@ fn state_form(
     words::same_fields("state", &ours, &stated, report);
 }
 
-/// Form with composites in cases. What a pass over its objects must leave is
-/// stated for the tests of the cleaner.
+/// Checks the format that lists composite test cases. It also specifies the objects that
+/// must remain after a pass, for use by the cleaner's tests.
 fn composite_form(
     tables: &Tables,
     rebuilt: &Rebuilt,

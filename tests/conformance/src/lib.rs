@@ -1,13 +1,12 @@
-//! Conformance with what real PicoMQ code wrote: every capture in a directory
-//! is put through our codec, `apply` and snapshot, and all that the capture
-//! states is compared.
+//! Conformance tests against captures, which are data written by real PicoMQ code. Each
+//! capture goes through Aedile's codec, `apply` and snapshot code, and every expected value
+//! that it records is compared.
 //!
-//! The directory is `tests/fixtures`, or the one that `AEDILE_FIXTURES` names, in the
-//! dialect that `AEDILE_DIALECT` names (default `base`).
-//! Files are told apart by their form, not by their name, so that further
-//! captures can be added: see the table in `tests/fixtures/README.md`. A file
-//! of no known form is a failure that names it, and so is a database without
-//! the state that it should give.
+//! `AEDILE_FIXTURES` selects the directory (default `tests/fixtures`) and `AEDILE_DIALECT`
+//! the dialect (default `base`). Files are recognised by format rather than by name, so
+//! more captures can be added: see the table in `tests/fixtures/README.md`. A file in an
+//! unknown format, or a database without an expected state, causes a failure that names the
+//! file.
 
 pub mod archive;
 pub mod captures;

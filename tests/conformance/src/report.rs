@@ -1,8 +1,8 @@
-//! What was checked, and what did not hold.
+//! Collects the check counts and failures of a conformance run.
 
 use std::fmt;
 
-/// Failures that are told in full for one file.
+/// The maximum number of failures reported in full for one file.
 const TOLD: usize = 20;
 
 /// Counts of what was compared, and the failures.
@@ -10,44 +10,44 @@ const TOLD: usize = 20;
 pub struct Report {
     /// The dialect that the captures are in.
     pub dialect: aedile_state::Dialect,
-    /// Sequences, each from the empty state.
+    /// Sequences replayed, each from the empty state.
     pub sequences: usize,
     /// Commands applied in sequences.
     pub commands: usize,
-    /// Answers compared, in sequences and rows.
+    /// Command results compared, in sequences and rows.
     pub answers: usize,
     /// Snapshot encodings compared.
     pub snapshots: usize,
-    /// Commands compared field by field with their stated form.
+    /// Decoded commands compared field by field with their expected values.
     pub decoded: usize,
     /// Payloads that must not decode.
     pub corrupt: usize,
-    /// Databases rebuilt, of either kind.
+    /// SQLite and PostgreSQL databases rebuilt.
     pub databases: usize,
-    /// SQLite databases that the log's own reader read to the same state.
+    /// SQLite databases from which the production log reader rebuilt the same state.
     pub read: usize,
     /// Log rows applied from databases.
     pub rows: usize,
-    /// Fields of stated states compared.
+    /// State fields compared.
     pub fields: usize,
-    /// Object archives looked through.
+    /// Object archives checked.
     pub archives: usize,
     /// Live objects found in archives.
     pub objects: usize,
-    /// What did not hold.
+    /// The failure messages.
     pub failures: Vec<String>,
     file: String,
     in_file: usize,
 }
 
 impl Report {
-    /// From here on, failures are those of this file.
+    /// Attributes subsequent failures to `file`.
     pub fn begin(&mut self, file: &str) {
         self.file = file.to_owned();
         self.in_file = 0;
     }
 
-    /// Something did not hold.
+    /// Records a failure in the current file.
     pub fn fail(&mut self, what: impl fmt::Display) {
         self.in_file += 1;
         if self.in_file <= TOLD {
@@ -55,7 +55,7 @@ impl Report {
         }
     }
 
-    /// Compares two things that the capture and we must agree on.
+    /// Records a failure if Aedile's value differs from the capture's.
     pub fn same<T: PartialEq + fmt::Debug>(
         &mut self,
         what: impl fmt::Display,
@@ -71,12 +71,13 @@ impl Report {
         }
     }
 
-    /// All that was compared.
+    /// Returns the total number of comparisons.
     pub fn checked(&self) -> usize {
         self.answers + self.snapshots + self.decoded + self.corrupt + self.fields + self.objects
     }
 
-    /// The counts that are zero, by name: what the directory holds none of.
+    /// Returns the names of the counts that are zero, meaning that no capture exercised
+    /// them.
     pub fn absent(&self) -> Vec<&'static str> {
         self.counts()
             .into_iter()

@@ -1,4 +1,4 @@
-//! Sequences of log rows with the answer to each command.
+//! Replays captured sequences of log rows and checks each command's result.
 
 use aedile_state::codec::{decode_row, encode_row};
 use aedile_state::{Outcome, State};
@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 use crate::report::Report;
 use crate::words;
 
-/// The state of one sequence, and what is checked at every row of it.
+/// The state of a sequence being replayed and checked row by row.
 #[derive(Debug)]
 struct Sequence {
     state: State,
@@ -20,7 +20,7 @@ impl Sequence {
         }
     }
 
-    /// Applies a row and compares its answers.
+    /// Applies a row and compares its results with the expected ones.
     fn row(&mut self, what: &str, payload: &Value, answers: &Value, report: &mut Report) {
         let Some(outcomes) = apply_row(what, &mut self.state, payload, report) else {
             return;
@@ -29,8 +29,8 @@ impl Sequence {
         words::same_answers(what, &outcomes, answers, report);
     }
 
-    /// Compares the snapshot with what a line states of it: any of length,
-    /// digest and bytes.
+    /// Compares the snapshot's length, digest and bytes with whichever of them `line`
+    /// gives.
     fn snapshot(
         &mut self,
         what: &str,

@@ -1,5 +1,4 @@
-//! The three tables of a database: from a SQLite file, or from the text of a
-//! PostgreSQL dump.
+//! Reads PicoMQ's metadata tables from a SQLite file or the text of a PostgreSQL dump.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -8,7 +7,7 @@ use aedile_clock::{SharedClock, SystemClock};
 use aedile_log::{DialectOptions, LogError, Reader, View};
 use sqlx::{Connection, Row};
 
-/// What the log and snapshot tables hold.
+/// The contents of the log and snapshot tables.
 #[derive(Debug, Default)]
 pub struct Tables {
     /// The snapshot's applied index and payload.
@@ -17,8 +16,8 @@ pub struct Tables {
     pub rows: Vec<(u64, Vec<u8>)>,
 }
 
-/// A copy of a SQLite database, in a directory of its own: opening one in WAL
-/// mode writes beside it.
+/// A copy of a SQLite database in a temporary directory. Opening the original in WAL mode
+/// would create files next to it.
 #[derive(Debug)]
 pub struct Copy {
     dir: tempfile::TempDir,
@@ -26,7 +25,7 @@ pub struct Copy {
 }
 
 impl Copy {
-    /// Writes the copy.
+    /// Writes `database` to a new temporary directory.
     pub fn of(database: &[u8]) -> Self {
         let dir = tempfile::tempdir().expect("a directory can be made");
         std::fs::write(dir.path().join("meta.db"), database).expect("a file can be written");
@@ -41,20 +40,20 @@ impl Copy {
         self.dir.path().join("meta.db")
     }
 
-    /// What the tables hold, by plain queries.
+    /// Reads the tables with plain SQL queries.
     ///
     /// # Errors
-    /// What is wrong with the file.
+    /// Describes the problem if the file cannot be read as a metadata database.
     pub fn tables(&self) -> Result<Tables, String> {
         self.runtime
             .block_on(sqlite_tables(&self.path()))
             .map_err(|error| format!("as a SQLite database: {error}"))
     }
 
-    /// What the log's own reader makes of it.
+    /// Builds a view of the database with the production log reader.
     ///
     /// # Errors
-    /// What it says.
+    /// Returns any error from the log reader.
     pub fn view(&self, dialect: aedile_state::Dialect) -> Result<View, LogError> {
         let url = format!("sqlite:{}", self.path().display());
         self.runtime.block_on(async {

@@ -1,4 +1,4 @@
-//! Commands, answers and states in the words that the captures use.
+//! Converts commands, results and states to the captures' JSON format and compares them.
 
 use std::collections::BTreeMap;
 
@@ -10,14 +10,14 @@ use serde_json::{Map, Value, json};
 
 use crate::report::Report;
 
-/// A command as the captures print it.
+/// Converts a command to the captures' JSON format.
 pub fn command(command: &Command) -> Value {
     let mut fields = fields(command);
     fields["name"] = json!(command.name());
     fields
 }
 
-/// An entry as the captures of a dialect print it.
+/// Converts an entry to the JSON format of a dialect's captures.
 fn entry(dialect: Dialect, entry: &Entry) -> Value {
     let mut fields = match &entry.action {
         Action::Common(common) => command(common),
@@ -196,7 +196,7 @@ fn ids(objects: &[aedile_state::ObjectId]) -> Vec<u64> {
     objects.iter().map(|object| object.0).collect()
 }
 
-/// An answer as the captures print it.
+/// Converts a command result to the captures' JSON format.
 pub fn outcome(outcome: &Outcome) -> Value {
     use aedile_state::Rejection;
     match outcome {
@@ -293,7 +293,7 @@ fn node(state: &State, id: NodeId, node: &Node) -> Value {
     fields
 }
 
-/// Where a stream object stands in PicoMQ's order.
+/// Returns PicoMQ's sort key for a stream object.
 fn place(object: &ObjectRef) -> (u64, u64, u64) {
     let &[
         Range {
@@ -308,7 +308,7 @@ fn place(object: &ObjectRef) -> (u64, u64, u64) {
     (stream.0, start_offset, object.id.0)
 }
 
-/// A state as the captures print it, all fields that any of them states.
+/// Converts a state to the captures' JSON format, with every field that any capture uses.
 pub fn state(state: &State, applied_index: u64) -> Map<String, Value> {
     let snapshot = state.encode_snapshot();
     let (sets, mut streams): (Vec<ObjectRef>, Vec<ObjectRef>) = state
@@ -400,7 +400,7 @@ pub fn state(state: &State, applied_index: u64) -> Map<String, Value> {
     }
 }
 
-/// The destroyed queue as the captures print it.
+/// Converts the destroyed queue to the captures' JSON format.
 pub fn marks(state: &State) -> Value {
     state
         .marks_after(None)
@@ -416,8 +416,8 @@ pub fn sha256(bytes: &[u8]) -> String {
     hex::encode(sha2::Sha256::digest(bytes))
 }
 
-/// Compares the fields that a stated object has with ours. One that we do not
-/// know is a failure: it would pass unchecked.
+/// Compares each field of `stated` with `ours`. An unknown field is a failure, because it
+/// would otherwise pass unchecked.
 pub fn same_fields(
     what: &str,
     ours: &Map<String, Value>,
@@ -435,7 +435,7 @@ pub fn same_fields(
     }
 }
 
-/// Compares the answers of one row with the stated ones.
+/// Compares one row's command results with the expected ones.
 pub fn same_answers(what: &str, ours: &[Outcome], stated: &Value, report: &mut Report) {
     let Some(stated) = stated.as_array() else {
         return report.fail(format!("{what}: its answers are no list"));
@@ -448,7 +448,7 @@ pub fn same_answers(what: &str, ours: &[Outcome], stated: &Value, report: &mut R
     for (at, (ours, stated)) in ours.iter().zip(stated).enumerate() {
         report.answers += 1;
         let mut stated = stated.clone();
-        // A text for people, if there is one, is not part of the answer.
+        // The optional human-readable message is not part of the result.
         if let Some(fields) = stated.as_object_mut() {
             fields.remove("message");
         }
@@ -460,7 +460,7 @@ pub fn same_answers(what: &str, ours: &[Outcome], stated: &Value, report: &mut R
     }
 }
 
-/// Compares decoded commands with their stated form.
+/// Compares decoded commands with the expected ones.
 pub fn same_commands(what: &str, ours: &[Entry], stated: &Value, report: &mut Report) {
     report.decoded += ours.len();
     let ours = Value::Array(

@@ -1,26 +1,26 @@
-//! Inputs that are kept: a text file for each target, an input on each line,
-//! with what is not printable ASCII escaped as in a Rust string.
+//! The saved corpus: one text file per target, with one input per line. Bytes other than
+//! printable ASCII are escaped as in a Rust string.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use crate::Target;
 
-/// Up to this size, in bytes, a corpus grows by itself.
+/// The size in bytes up to which a corpus grows automatically.
 const LARGEST: usize = 24 << 10;
 
-/// The file of a target.
+/// Returns the path of a target's corpus file.
 pub fn file(target: &Target) -> PathBuf {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus");
     folder.join(format!("{}.txt", target.name))
 }
 
-/// An input as a line.
+/// Escapes an input as a corpus line.
 pub fn line(input: &[u8]) -> String {
     input.escape_ascii().to_string()
 }
 
-/// The input of a line; `None` if it is not spelled as [`line`] spells it.
+/// Parses a corpus line. Returns `None` unless it is escaped exactly as [`line`] does it.
 fn input(text: &str) -> Option<Vec<u8>> {
     let mut bytes = Vec::new();
     let mut rest = text.as_bytes();
@@ -47,10 +47,10 @@ fn input(text: &str) -> Option<Vec<u8>> {
     (line(&bytes) == text).then_some(bytes)
 }
 
-/// The inputs that are kept for a target.
+/// Loads a target's corpus.
 ///
 /// # Panics
-/// If there is no such file or a line is not as [`line`] writes it.
+/// If the file is missing or a line is not in the format that [`line`] writes.
 pub fn kept(target: &Target) -> Vec<Vec<u8>> {
     let path = file(target);
     let text = std::fs::read_to_string(&path)
@@ -64,8 +64,8 @@ pub fn kept(target: &Target) -> Vec<Vec<u8>> {
         .collect()
 }
 
-/// Adds inputs to those that are kept, the shortest first, up to a size that a
-/// repository can carry. None is taken away: each may stand for a fault.
+/// Adds inputs to a target's corpus, shortest first, up to a size limit that keeps the
+/// repository small. Never removes an input, because it may be a regression case.
 ///
 /// # Panics
 /// If the file cannot be written.

@@ -1,34 +1,33 @@
-//! What must hold of every decoder, whatever it is given.
+//! Fuzz targets that check each decoder's invariants on arbitrary input.
 //!
-//! A [`Target`] takes bytes and panics if something does not hold. The same
-//! functions are called by an ordinary test (`tests/bounded.rs`: the corpus, and
-//! a bounded number of inputs made from it) and by libFuzzer, which is guided by
-//! the code that an input reaches (`make fuzz`).
+//! A [`Target`] takes bytes and panics if an invariant is violated. The ordinary test
+//! `tests/bounded.rs` runs each target on its corpus and a bounded number of mutations.
+//! `make fuzz` runs the same targets under libFuzzer, with coverage guidance.
 //!
-//! An input that failed is added to `corpus/`, where every run begins with it.
+//! Failing inputs are added to `corpus/`, so that every later run starts with them.
 
 pub mod corpus;
 pub mod mutate;
 mod targets;
 
-/// A decoder with what must hold of it.
+/// A fuzz target: a decoder and the checks of its invariants.
 #[derive(Clone, Copy, Debug)]
 pub struct Target {
-    /// Its name, and that of its corpus.
+    /// The name of the target and of its corpus file.
     pub name: &'static str,
-    /// Panics if something does not hold of this input.
+    /// Runs one input and panics if an invariant is violated.
     pub run: fn(&[u8]),
-    /// Inputs to begin with, beside the corpus.
+    /// Returns the seed inputs, which are used in addition to the corpus.
     pub seeds: fn() -> Vec<Vec<u8>>,
-    /// So many inputs are made from them in an ordinary test.
+    /// The number of mutated inputs that the bounded test generates.
     pub inputs: usize,
-    /// The longest input that is made, in bytes.
+    /// The maximum length of a generated input, in bytes.
     pub longest: usize,
 }
 
 macro_rules! targets {
     ($($name:ident, $inputs:literal, $longest:literal;)*) => {
-        /// All of them.
+        /// All fuzz targets.
         pub const TARGETS: &[Target] = &[$(Target {
             name: stringify!($name),
             run: targets::$name::run,
@@ -52,10 +51,10 @@ targets! {
     module, 1_000, 65_536;
 }
 
-/// The target of a name.
+/// Looks up a target by name.
 ///
 /// # Panics
-/// If there is none.
+/// If no target has that name.
 pub fn target(name: &str) -> &'static Target {
     let names: Vec<_> = TARGETS.iter().map(|target| target.name).collect();
     let found = TARGETS.iter().find(|target| target.name == name);

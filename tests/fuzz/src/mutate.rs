@@ -1,10 +1,10 @@
-//! Inputs made from others, the same ones at every run.
+//! Deterministic input mutation: every run generates the same inputs.
 
-/// Makes inputs.
+/// A seeded generator of mutated inputs.
 #[derive(Clone, Debug)]
 pub struct Mutator(u64);
 
-/// Numbers at which decoders go wrong.
+/// Boundary values that tend to expose decoder bugs.
 const EDGES: [u64; 9] = [
     0,
     1,
@@ -18,7 +18,7 @@ const EDGES: [u64; 9] = [
 ];
 
 impl Mutator {
-    /// One that makes its own sequence.
+    /// Creates a mutator whose output is determined by `seed`.
     pub fn new(seed: u64) -> Self {
         Self(seed)
     }
@@ -36,19 +36,19 @@ impl Mutator {
         (self.next() % bound.max(1) as u64) as usize
     }
 
-    /// So many random bytes.
+    /// Returns `count` random bytes.
     pub fn bytes(&mut self, count: usize) -> Vec<u8> {
         (0..count).map(|_| self.next() as u8).collect()
     }
 
-    /// A place in the input, and a short length from there.
+    /// Picks a short random range within the input.
     fn part(&mut self, of: &[u8]) -> std::ops::Range<usize> {
         let start = self.below(of.len() + 1);
         let most = (of.len() - start).min(32);
         start..start + self.below(most + 1)
     }
 
-    /// An input made from one of these, with parts of the others.
+    /// Mutates one of the inputs in `from`, possibly splicing in parts of the others.
     pub fn input(&mut self, from: &[Vec<u8>], longest: usize) -> Vec<u8> {
         let at = self.below(from.len());
         let mut input = from.get(at).cloned().unwrap_or_default();

@@ -1,12 +1,12 @@
-//! Each target with its corpus, its seeds, and a bounded number of inputs made
-//! from both: the same ones at every run.
+//! Runs each target on its corpus, its seeds and a bounded number of mutations of both.
+//! Every run uses the same inputs.
 
 use std::panic::{RefUnwindSafe, catch_unwind};
 
 use aedile_tests_fuzz::mutate::Mutator;
 use aedile_tests_fuzz::{TARGETS, corpus, target};
 
-/// How many times the usual number of inputs, from the environment.
+/// Reads the multiplier for the number of inputs from `AEDILE_FUZZ_SCALE`.
 fn scale() -> usize {
     let given = std::env::var("AEDILE_FUZZ_SCALE").ok();
     given.map_or(1, |text| {
@@ -14,7 +14,7 @@ fn scale() -> usize {
     })
 }
 
-/// Runs something on an input; what to do next is told if it panics.
+/// Calls `run` on an input. If it panics, prints how to add the input to the corpus.
 fn told(name: &str, input: &[u8], run: impl Fn(&[u8]) + RefUnwindSafe) {
     if let Err(panic) = catch_unwind(|| run(input)) {
         let line = corpus::line(input);

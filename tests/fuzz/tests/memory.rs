@@ -1,16 +1,16 @@
-//! What a decoder takes is bounded by what it is given, not by the lengths that
-//! are declared in it.
+//! Checks that a decoder's memory use is bounded by the size of its input, not by the
+//! lengths that the input declares.
 
 use aedile_state::State;
 use aedile_state::codec::{decode_batch, decode_command};
 use aedile_tests_fuzz::mutate::Mutator;
 use aedile_tests_fuzz::target;
 
-/// Far above what inputs of some kilobytes are worth, far below what a
-/// declared length of 2^32 would be.
+/// The memory limit: far more than a few kilobytes of input need, and far less than a
+/// declared length of 2^32 would allocate.
 const MOST: usize = 64 << 20;
 
-/// The most address space that this process ever had, in bytes.
+/// Returns the peak virtual memory size of this process, in bytes.
 fn peak() -> usize {
     let status = std::fs::read_to_string("/proc/self/status").expect("Linux's own file");
     let line = status.lines().find_map(|line| line.strip_prefix("VmPeak:"));
@@ -23,7 +23,7 @@ fn peak() -> usize {
 
 type Decoder = fn(&[u8]);
 
-/// The only test of this program: it measures the process.
+/// This must be the only test in its binary, because it measures the whole process.
 #[test]
 fn a_declared_length_takes_no_memory() {
     let decoders: [(&str, Decoder); 3] = [
@@ -40,7 +40,7 @@ fn a_declared_length_takes_no_memory() {
         for _ in 0..2000 {
             inputs.push(mutator.input(&seeds, 4096));
         }
-        // Each place in turn says that there are as many as can be.
+        // Write the largest possible count at each offset in turn.
         let longest = seeds.iter().max_by_key(|seed| seed.len());
         let longest = longest.expect("a seed");
         for at in 1..longest.len() {

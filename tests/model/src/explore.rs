@@ -1,4 +1,5 @@
-//! Running the checker: all of a sound world, or a broken one up to its fault.
+//! Runs the model checker, either exhaustively or until it finds an expected
+//! counterexample.
 
 use std::collections::BTreeSet;
 use std::fmt::{Debug, Write as _};
@@ -6,11 +7,11 @@ use std::hash::Hash;
 
 use stateright::{Checker as _, HasDiscoveries, Model};
 
-/// Explore every state; every property has to hold and everything that should
-/// happen has to happen. The number of states.
+/// Explores every state and returns the number of states. Every safety property must hold,
+/// and every reachability property must have an example.
 ///
 /// # Panics
-/// If the space was not exhausted, or a property does not hold.
+/// If the search is incomplete or a property fails.
 pub fn exhaust<M>(what: &str, model: M) -> usize
 where
     M: Model + Send + Sync + 'static,
@@ -37,10 +38,10 @@ where
     states
 }
 
-/// Find the shortest way in which this property fails, and show it.
+/// Finds, prints and returns the shortest counterexample to `property`.
 ///
 /// # Panics
-/// If the property holds, or there is none of that name.
+/// If the property holds or does not exist.
 pub fn refute<M>(what: &str, property: &'static str, model: M) -> Vec<M::Action>
 where
     M: Model + Send + Sync + 'static,
@@ -57,7 +58,7 @@ where
         "{what}: nothing broke \"{property}\" in {states} states"
     );
     let holds = checker.model().property(property).condition;
-    // What the checker gives may go on behind the fault.
+    // The checker's path may continue past the first violation.
     let steps = path.map(stateright::Path::into_vec).unwrap_or_default();
     let up_to = steps
         .iter()

@@ -1,4 +1,5 @@
-//! What has happened on any path: a fault that never fires proves nothing.
+//! Counts events across all explored paths, so that tests can check that each fault was
+//! exercised.
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -7,51 +8,51 @@ use aedile_lease::protocol::{Claim, Reply, Request, Row};
 
 macro_rules! kinds {
     ($($(#[$doc:meta])* $kind:ident,)+) => {
-        /// Something that can happen.
+        /// A kind of event in the lease model.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum Kind { $($(#[$doc])* $kind,)+ }
 
         impl Kind {
-            /// All of them.
+            /// Every kind of event.
             pub const ALL: &[Self] = &[$(Self::$kind,)+];
         }
     };
 }
 
 kinds! {
-    /// A node's clock lost a unit.
+    /// A node's clock lost one time unit.
     ClockSlow,
-    /// A node's clock gained a unit.
+    /// A node's clock gained one time unit.
     ClockFast,
     /// A request was lost.
     RequestLost,
-    /// A request was held up.
+    /// A request was delayed.
     RequestDelayed,
-    /// An answer was lost after the commit.
+    /// A reply was lost after the commit.
     ReplyLost,
-    /// An answer was held up.
+    /// A reply was delayed.
     ReplyDelayed,
     /// A request arrived late.
     RequestLate,
-    /// An answer arrived late.
+    /// A reply arrived late.
     ReplyLate,
-    /// A release was heard of.
+    /// A node received a release notification.
     Announced,
     /// A node was paused.
     Paused,
     /// A tick ended.
     TickEnded,
-    /// A term was given up.
+    /// A holder stepped down.
     GivenUp,
     /// A node became ineligible.
     FellIll,
     /// A keeper was stopped.
     Stopped,
-    /// A failover forgot writes.
+    /// A failover lost writes.
     FailedOver,
-    /// A lapsed lease was acquired from another holder.
+    /// An expired lease was acquired from another holder.
     TakenLapsed,
-    /// A node took its own row back.
+    /// A node reacquired its own lease row.
     TakenOwn,
     /// A row that had not changed for a TTL was taken.
     TakenUnchanged,
@@ -59,7 +60,7 @@ kinds! {
     TakenNative,
     /// An acquisition was refused.
     AcquireRefused,
-    /// A renewal was carried out.
+    /// A renewal succeeded.
     Renewed,
     /// A renewal was refused.
     RenewRefused,
@@ -69,7 +70,7 @@ kinds! {
     ReleaseRefused,
     /// A PicoMQ node acquired the lease.
     NativeAcquired,
-    /// A PicoMQ node acquired a lease that had not lapsed.
+    /// A PicoMQ node acquired a lease that had not expired.
     NativeStole,
     /// A PicoMQ node's renewal was refused.
     NativeDemoted,
@@ -77,22 +78,22 @@ kinds! {
     NativeStopped,
 }
 
-/// How often each happened.
+/// A counter for each [`Kind`] of event.
 #[derive(Default)]
 pub struct Fired([AtomicU64; Kind::ALL.len()]);
 
 impl Fired {
-    /// It happened.
+    /// Records one occurrence of `kind`.
     pub fn note(&self, kind: Kind) {
         self.0[kind as usize].fetch_add(1, Ordering::Relaxed);
     }
 
-    /// How often it happened, in all steps that were looked at.
+    /// Returns how often `kind` occurred in all explored transitions.
     pub fn count(&self, kind: Kind) -> u64 {
         self.0[kind as usize].load(Ordering::Relaxed)
     }
 
-    /// A statement was carried out.
+    /// Records the outcome of a lease request.
     pub(crate) fn request(
         &self,
         request: &Request,

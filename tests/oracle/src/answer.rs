@@ -1,12 +1,12 @@
-//! What a command answers, in the words of the captures.
+//! Command results, named as in the PicoMQ captures.
 #![allow(missing_docs, reason = "fields are named as in the captures")]
 
 use serde::{Deserialize, Deserializer};
 
-/// The answer to one command.
+/// The result of applying one command.
 pub type Outcome = Result<Answer, Rejection>;
 
-/// The answer of an accepted command.
+/// The value returned by an accepted command.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(tag = "ok")]
 pub enum Answer {
@@ -52,7 +52,7 @@ pub enum Rejection {
 }
 
 impl Rejection {
-    /// PicoMQ's number of the error.
+    /// Returns PicoMQ's numeric error code.
     pub fn code(&self) -> u32 {
         match self {
             Self::StreamNotExist { .. } => 1,

@@ -1,4 +1,4 @@
-//! Little-endian fields, one after another.
+//! A sequential reader for little-endian fields.
 
 /// Why a row or a snapshot cannot be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -9,22 +9,22 @@ pub enum Undecodable {
     /// No command has this type.
     #[error("command type {0}")]
     UnknownCommand(u8),
-    /// Cut short, too long, or with a value out of range.
+    /// The payload is truncated, has trailing bytes or contains an out-of-range value.
     #[error("corrupt: {0}")]
     Corrupt(&'static str),
-    /// A snapshot that another one of the same state would not equal: its lists
-    /// are out of order, or name something twice.
+    /// The snapshot is not the canonical encoding of its state: a list is out of order or
+    /// contains duplicates.
     #[error("not canonical")]
     NotCanonical,
 }
 
 type Read<T> = Result<T, Undecodable>;
 
-/// What is left to read.
+/// The unread remainder of a payload.
 pub(crate) struct Bytes<'a>(&'a [u8]);
 
 impl<'a> Bytes<'a> {
-    /// Everything after the version byte, which must be 0.
+    /// Checks that the version byte is 0 and returns a reader for the rest.
     pub(crate) fn after_version(payload: &'a [u8]) -> Read<Self> {
         let mut bytes = Self(payload);
         match bytes.u8()? {
@@ -77,7 +77,7 @@ impl<'a> Bytes<'a> {
         String::from_utf8(self.blob()?).map_err(|_| Undecodable::Corrupt("not UTF-8"))
     }
 
-    /// So many items. The list grows as they are read, whatever is declared.
+    /// Reads `count` items, without preallocating for the declared count.
     pub(crate) fn items<T>(
         &mut self,
         count: u64,
@@ -90,13 +90,13 @@ impl<'a> Bytes<'a> {
         Ok(items)
     }
 
-    /// A list with its length as a u32 before it.
+    /// Reads a list with a `u32` length prefix.
     pub(crate) fn short_list<T>(&mut self, item: impl Fn(&mut Self) -> Read<T>) -> Read<Vec<T>> {
         let count = self.u32()?;
         self.items(count.into(), item)
     }
 
-    /// A list with its length as a u64 before it.
+    /// Reads a list with a `u64` length prefix.
     pub(crate) fn long_list<T>(&mut self, item: impl Fn(&mut Self) -> Read<T>) -> Read<Vec<T>> {
         let count = self.u64()?;
         self.items(count, item)

@@ -1,11 +1,11 @@
-//! The commands of a row, in the words of the captures.
+//! Log commands and their decoder. Names follow the PicoMQ captures.
 #![allow(missing_docs, reason = "fields are named as in the captures")]
 
 use serde::{Deserialize, Deserializer};
 
 use crate::bytes::{Bytes, Undecodable};
 
-/// What happens to the bytes of a marked object.
+/// How the cleaner must treat a marked object's data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 pub enum Operation {
     Delete = 0,
@@ -13,7 +13,7 @@ pub enum Operation {
     DeepDelete = 2,
 }
 
-/// What a stream-set object holds of one stream.
+/// The range of one stream within a stream-set object.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub struct StreamRange {
     pub stream_id: u64,
@@ -23,7 +23,7 @@ pub struct StreamRange {
     pub size: u64,
 }
 
-/// A stream object that a commit brings.
+/// A stream object added by a commit.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub struct NewStreamObject {
     pub object_id: u64,
@@ -34,7 +34,7 @@ pub struct NewStreamObject {
     pub attributes: u32,
 }
 
-/// One command.
+/// A command in the metadata log.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(tag = "name")]
 pub enum Command {
@@ -147,7 +147,7 @@ fn from_hex<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<u8>, D::Error> {
     hex::decode(String::deserialize(from)?).map_err(serde::de::Error::custom)
 }
 
-/// The commands of a log row.
+/// Decodes the commands of a log row.
 pub fn decode_row(payload: &[u8]) -> Result<Vec<Command>, Undecodable> {
     let mut bytes = Bytes::after_version(payload)?;
     let commands = bytes.short_list(command)?;

@@ -1,5 +1,5 @@
-//! Commands made from arbitrary bytes, most of them aimed at what the machine
-//! holds: commands that are not aimed fail at their first check.
+//! Generates commands from arbitrary bytes. Most commands refer to entities in the current
+//! state, because purely random ones would fail their first check.
 
 use aedile_state::codec::encode_batch;
 use aedile_state::{
@@ -11,13 +11,13 @@ use crate::answer::StreamState::{self, Closed, Opened};
 use crate::machine::Machine;
 use crate::{NOOP, Outcome, product};
 
-/// Bytes that decide, one after another. Equal bytes decide alike, so that a
-/// failing input can be run again and made smaller.
+/// Input bytes, consumed in order to make the generator's choices. The same bytes give the
+/// same choices, so a failing input can be replayed and shrunk.
 #[derive(Clone, Copy, Debug)]
 pub struct Choices<'a>(pub &'a [u8]);
 
 impl Choices<'_> {
-    /// A number below the one given; 0 when the bytes are used up.
+    /// Returns a number below `bound`, or 0 once the input is exhausted.
     fn below(&mut self, bound: usize) -> usize {
         let Some((&first, rest)) = self.0.split_first() else {
             return 0;
@@ -31,7 +31,7 @@ impl Choices<'_> {
         from.get(at).copied().unwrap_or(otherwise)
     }
 
-    /// The number itself; now and then one near it or at an edge.
+    /// Usually returns `number`, and occasionally a nearby or boundary value.
     fn near(&mut self, number: u64) -> u64 {
         match self.below(40) {
             1 => number.wrapping_add(1),
@@ -82,7 +82,7 @@ impl Choices<'_> {
     }
 }
 
-/// What the choices are made from.
+/// Chooses command arguments from the machine's current state.
 struct Aim<'a, 'b> {
     machine: &'a Machine,
     choices: &'a mut Choices<'b>,
@@ -109,7 +109,8 @@ impl Aim<'_, '_> {
         (StreamId(stream), epoch, start, end)
     }
 
-    /// One of the streams in transfer that are open, or closed; else the stream.
+    /// Picks a stream that is being transferred and is in `state`, falling back to
+    /// `stream`.
     fn moving(&mut self, stream: StreamId, state: StreamState) -> (StreamId, i64, u64, u64) {
         let is = |id: &&u64| {
             self.machine
@@ -122,7 +123,7 @@ impl Aim<'_, '_> {
         self.known(stream)
     }
 
-    /// An object that is nowhere yet, or one from anywhere.
+    /// Picks an id for a new object: either an unused one or an arbitrary one.
     fn new_object(&mut self) -> ObjectId {
         let reserved: Vec<u64> = self.machine.reserved.keys().copied().collect();
         ObjectId(match self.choices.below(8) {
@@ -147,7 +148,7 @@ impl Aim<'_, '_> {
         let compacts = self.choices.below(3) == 0;
         let most = if compacts { 3 } else { 0 };
         let compacted = self.choices.few(most, |c| ObjectId(c.one_of(&sets, 0)));
-        // Parts that follow each other, or parts of what is there already.
+        // Generate either consecutive ranges or ranges that are already committed.
         let mut ends = std::collections::BTreeMap::new();
         let mut part = |aim: &mut Self| {
             let (stream, _, start, end) = aim.stream();
@@ -165,7 +166,7 @@ impl Aim<'_, '_> {
         let mut ranges = Vec::new();
         for _ in 0..self.choices.below(4) {
             let (stream, start_offset, end_offset) = part(self);
-            // Ignored without an object, and then nothing moves.
+            // Without an object, the range is ignored and no offset advances.
             if object.0 != NOOP {
                 let (epoch, size) = (0, 1);
                 ranges.push(CommitRange {
@@ -346,7 +347,7 @@ impl Aim<'_, '_> {
     }
 }
 
-/// The next command that the choices make of what the machine holds.
+/// Generates the next command from `choices` and the machine's current state.
 pub fn command(choices: &mut Choices<'_>, machine: &Machine) -> Command {
     let kind = choices.below(25);
     let mut aim = Aim { machine, choices };
@@ -357,7 +358,8 @@ pub fn command(choices: &mut Choices<'_>, machine: &Machine) -> Command {
     }
 }
 
-/// Three nodes, four streams, three of them open: where commands begin to meet.
+/// Returns commands that create three nodes and four streams, three of them open. This is
+/// enough state for generated commands to interact.
 pub fn prelude() -> Vec<Command> {
     let register = |node| Command::RegisterNode {
         node: NodeId(node),
@@ -381,21 +383,21 @@ pub fn prelude() -> Vec<Command> {
     registered.chain([create]).chain(opened).collect()
 }
 
-/// The real state machine and the oracle, given the same commands.
+/// The production state machine and the oracle, fed the same commands.
 #[derive(Clone, Debug, Default)]
 pub struct Pair {
-    /// The real one.
+    /// The production state machine.
     pub state: State,
     /// The oracle.
     pub machine: Machine,
 }
 
 impl Pair {
-    /// Applies a command to both, and the answer that both gave.
+    /// Applies a command to both state machines and returns their common result.
     ///
     /// # Panics
     ///
-    /// If their answers or their snapshots differ.
+    /// If their results or snapshots differ.
     pub fn apply(&mut self, command: &Command) -> Outcome {
         let row = encode_batch(std::slice::from_ref(command));
         let theirs = product::answer(&self.state.apply(command));
@@ -410,11 +412,11 @@ impl Pair {
         theirs
     }
 
-    /// Applies the prelude, then commands until the choices are used up.
+    /// Applies the prelude, then generated commands until `choices` is exhausted.
     ///
     /// # Panics
     ///
-    /// If the two come to differ.
+    /// If the two state machines diverge.
     pub fn run(mut choices: Choices<'_>, mut see: impl FnMut(&Command, &Outcome)) -> Self {
         let mut pair = Self::default();
         for command in prelude() {

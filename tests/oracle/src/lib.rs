@@ -1,10 +1,10 @@
-//! A second state machine of the metadata log, written only from the
-//! description of PicoMQ's format and sharing no line with `aedile-state`.
+//! A reference state machine for the metadata log, written only from the description of
+//! PicoMQ's format. It shares no code with `aedile-state`.
 //!
-//! It is naive on purpose: plain maps, linear scans, the checks in the order
-//! in which the description lists them, and a journal that takes back what a
-//! refused command did. Where it and the real one agree, both were understood
-//! alike twice; where they differ, one of them is wrong.
+//! It is deliberately naive: it uses plain maps and linear scans, runs checks in the order
+//! of the description, and rolls back rejected commands with an undo journal. Agreement
+//! with `aedile-state` shows that two implementations interpret the format the same way.
+//! Any difference is a bug in one of them.
 //!
 //! ```
 //! use aedile_tests_oracle::{Answer, Machine};

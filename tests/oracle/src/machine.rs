@@ -1,4 +1,4 @@
-//! What the machine knows, and what can be asked of it.
+//! The oracle's state and its query methods.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,27 +6,27 @@ use crate::answer::StreamState;
 use crate::table::Table;
 use crate::{Operation, Outcome, Undecodable, decode_row};
 
-/// The naive state machine. Begins empty.
+/// The reference state machine. The default state is empty.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Machine {
     pub(crate) next: Next,
     pub(crate) streams: Table<u64, Stream>,
     pub(crate) nodes: Table<i32, Node>,
-    /// Streams that were given to a node and never opened, as (node, stream).
+    /// Streams assigned to a node but never opened, as (node, stream).
     pub(crate) placed: Table<(i32, u64), ()>,
-    /// Stream to (from, to).
+    /// Maps a stream in transfer to its (source, target) nodes.
     pub(crate) transfers: Table<u64, (i32, i32)>,
-    /// Object to deadline.
+    /// Maps a reserved object id to its deadline.
     pub(crate) reserved: Table<u64, i64>,
-    /// Stream-set object to the node that committed it, and itself.
+    /// Maps a stream-set object's id to the committing node and the object.
     pub(crate) stream_sets: Table<u64, (i32, Object)>,
     pub(crate) stream_objects: Table<u64, Object>,
-    /// Object to its place in the destroyed queue, and what is to be done.
+    /// Maps an object id to its position in the destroyed queue and its operation.
     pub(crate) marks: Table<u64, (u64, Operation)>,
     pub(crate) kv: Table<String, Vec<u8>>,
 }
 
-/// The next numbers to give out.
+/// The next ids and sequence numbers to allocate.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Next {
     pub(crate) stream: u64,
@@ -58,12 +58,12 @@ pub(crate) struct Object {
     pub(crate) attributes: u32,
     pub(crate) committed_ms: i64,
     pub(crate) data_ms: i64,
-    /// (stream, start, end) each; of a stream object exactly one.
+    /// The (stream, start, end) ranges. A stream object has exactly one.
     pub(crate) ranges: Vec<(u64, u64, u64)>,
 }
 
 impl Object {
-    /// Stream and start of a stream object, which place it in its order.
+    /// A stream object's sort key: (stream, start offset).
     pub(crate) fn key(&self) -> (u64, u64) {
         (self.ranges[0].0, self.ranges[0].1)
     }
@@ -77,7 +77,7 @@ impl Machine {
         Ok(commands.iter().map(|command| self.apply(command)).collect())
     }
 
-    /// Ends a command: what it changed stands, or never was.
+    /// Commits the current command's changes if `it_stands`, or rolls them back otherwise.
     pub(crate) fn settle(&mut self, it_stands: bool) {
         self.streams.settle(it_stands);
         self.nodes.settle(it_stands);
@@ -95,7 +95,8 @@ impl Machine {
         self.stream_sets.contains_key(&object) || self.stream_objects.contains_key(&object)
     }
 
-    /// What the destroyed queue says of the object; `None` if it is not there.
+    /// Returns the object's operation in the destroyed queue, or `None` if it is not
+    /// marked.
     pub fn mark(&self, object: u64) -> Option<Operation> {
         self.marks.get(&object).map(|&(_, operation)| operation)
     }
@@ -111,7 +112,7 @@ impl Machine {
         sets.chain(streams).copied().collect()
     }
 
-    /// The destroyed queue, first come first.
+    /// The destroyed queue, oldest mark first.
     pub fn destroyed(&self) -> Vec<(u64, Operation)> {
         let queue = self.queue().into_iter();
         queue.map(|(_, object, op)| (object, op)).collect()
@@ -129,7 +130,7 @@ impl Machine {
         &self.reserved
     }
 
-    /// The keys and values.
+    /// The replicated key-value entries.
     pub fn kv(&self) -> &BTreeMap<String, Vec<u8>> {
         &self.kv
     }

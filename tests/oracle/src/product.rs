@@ -1,12 +1,12 @@
-//! The answers of `aedile-state` in the oracle's form, so that both compare.
+//! Converts `aedile-state` results to the oracle's types for comparison.
 
 use aedile_state::{Rejection as TheirRejection, StreamState as TheirState, Value};
 
 use crate::answer::StreamState;
 use crate::{Answer, Outcome, Rejection};
 
-/// The same answer in the oracle's form. What `aedile-state` tells beside it
-/// (whether the state changed, and a text) is left out.
+/// Converts a result to the oracle's type. Drops the details that only `aedile-state`
+/// reports: whether the state changed, and the message text.
 pub fn answer(theirs: &aedile_state::Outcome) -> Outcome {
     let applied = theirs.as_ref().map_err(rejection)?;
     Ok(match &applied.value {

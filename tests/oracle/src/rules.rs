@@ -1,5 +1,5 @@
-//! What each command does. A check that fails takes back all that the command
-//! did before it, so nothing here is careful about the order of its changes.
+//! The semantics of each command. A failed check rolls back all of the command's changes,
+//! so the rules need not validate before they mutate.
 
 use crate::answer::StreamState::{Closed, Opened};
 use crate::command::NewStreamObject;
@@ -16,7 +16,7 @@ fn expect(holds: bool) -> Check {
     require(holds, Rejection::Unexpected)
 }
 
-/// A node id as an answer shows it.
+/// Encodes a node id as a command result.
 fn id(node: i32) -> Answer {
     Answer::Id {
         v: i64::from(node) as u64,
@@ -34,7 +34,7 @@ fn shown(stream_id: u64, row: Stream) -> Answer {
     }
 }
 
-/// What objects of one commit have in common.
+/// The fields shared by all objects of one commit.
 #[derive(Clone, Copy)]
 struct Commit {
     now_ms: i64,

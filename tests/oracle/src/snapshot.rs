@@ -1,11 +1,11 @@
-//! The snapshot's bytes, both ways.
+//! Snapshot encoding and decoding.
 
 use crate::answer::StreamState::{Closed, Opened};
 use crate::bytes::{Bytes, Undecodable};
 use crate::command::operation;
 use crate::machine::{Machine, Node, Object, Stream};
 
-/// Fields one after another, little-endian.
+/// A sequential writer for little-endian fields.
 #[derive(Default)]
 struct Writer(Vec<u8>);
 
@@ -135,8 +135,8 @@ impl Machine {
         w.0
     }
 
-    /// Whether commands can lead here, as far as its numbers tell: what was given
-    /// out lies below the next ones, and no id is two objects.
+    /// Whether the state could be reached by commands, judging only by its ids: all
+    /// allocated values are below their counters, and no two objects share an id.
     pub fn may_be(&self) -> bool {
         let below = |last: Option<&u64>, next: u64| last.is_none_or(|&last| last < next);
         let queue = self.queue();
@@ -149,8 +149,8 @@ impl Machine {
                 .any(|id| self.stream_objects.contains_key(id))
     }
 
-    /// The machine of a canonical snapshot. Any other is refused, also one
-    /// that only has its lists in another order or names something twice.
+    /// Decodes a canonical snapshot. Rejects any other, even if its only defect is an
+    /// unordered list or a duplicate entry.
     pub fn from_snapshot(payload: &[u8]) -> Result<Self, Undecodable> {
         let mut b = Bytes::after_version(payload)?;
         let mut machine = Self::default();

@@ -1,9 +1,10 @@
-//! A map that can take back its latest changes.
+//! A map whose uncommitted changes can be rolled back.
 
 use std::collections::BTreeMap;
 use std::ops::Deref;
 
-/// Reads go to the map itself; each change notes what was there before.
+/// A map with an undo journal. Reads use the map directly; writes record the previous
+/// value.
 #[derive(Clone, Debug)]
 pub(crate) struct Table<K, V> {
     rows: BTreeMap<K, V>,
@@ -22,7 +23,8 @@ impl<K: Ord + Clone, V: Clone> Table<K, V> {
         old
     }
 
-    /// The changes since the last call stand, or they never were.
+    /// Commits the changes since the last call if `they_stand`, or rolls them back
+    /// otherwise.
     pub(crate) fn settle(&mut self, they_stand: bool) {
         while let Some((key, old)) = self.before.pop() {
             match old {

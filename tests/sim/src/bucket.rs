@@ -1,5 +1,5 @@
-//! The modelled object store: a bucket that answers as S3 does, without a socket.
-//! The real client speaks to it, signatures and XML included.
+//! An in-memory object store that returns S3 responses without using a socket. The
+//! production client talks to it, including request signing and XML parsing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -18,41 +18,41 @@ use object_store::client::{
 
 use crate::world::{Lost, Port, Server, World};
 
-/// How objects with data of their own end.
+/// The magic number at the end of a data object.
 const DATA_MAGIC: u64 = 0x88E2_41B7_85F4_CFF7;
-/// How composites end.
+/// The magic number at the end of a composite.
 const LINK_MAGIC: u64 = 0x88E2_41B7_85F4_CFF8;
 
 /// The bucket of another cluster.
 pub(crate) const FOREIGN: &str = "foreign";
-/// How many objects it has.
+/// The number of objects in the other cluster's bucket.
 const FOREIGN_OBJECTS: u64 = 40;
 
 const WHEN: &str = "Fri, 15 Jan 2027 08:00:00 GMT";
 
-/// What is stored, and how the service feels.
+/// The stored objects and the store's active faults.
 #[derive(Debug, Default)]
 pub(crate) struct Bucket {
     objects: BTreeMap<String, Bytes>,
     data: BTreeSet<u64>,
-    /// So many of a thousand requests are throttled.
+    /// Throttled requests per thousand.
     pub(crate) throttles: u64,
-    /// So many of a thousand keys have an error of their own.
+    /// Per-key delete errors per thousand keys.
     pub(crate) refuses: u64,
-    /// It answers every request with an error.
+    /// Whether every request fails.
     pub(crate) down: bool,
-    /// The nodes are configured with [`FOREIGN`] instead.
+    /// Whether the nodes are configured with [`FOREIGN`] instead of this bucket.
     pub(crate) misconfigured: bool,
 }
 
-/// An object that holds data.
+/// Builds a data object.
 pub(crate) fn plain() -> Bytes {
     let mut bytes = vec![7; 56];
     bytes.extend(DATA_MAGIC.to_be_bytes());
     bytes.into()
 }
 
-/// An object that links others.
+/// Builds a composite that links the given objects.
 pub(crate) fn composite(links: &[u64]) -> Bytes {
     let mut bytes = vec![0x52];
     bytes.extend((links.len() as u32).to_be_bytes());
@@ -75,7 +75,7 @@ impl Bucket {
         self.data.contains(&id)
     }
 
-    /// Objects whose bytes are there.
+    /// The ids of the stored data objects.
     pub(crate) fn ids(&self) -> impl Iterator<Item = u64> + '_ {
         self.data.iter().copied()
     }
@@ -94,7 +94,7 @@ impl Bucket {
         self.objects.remove(key).is_some()
     }
 
-    /// The service is well again.
+    /// Ends throttling, per-key errors and any outage.
     pub(crate) fn heal(&mut self) {
         self.throttles = 0;
         self.refuses = 0;
@@ -102,7 +102,7 @@ impl Bucket {
     }
 }
 
-/// A request as the service reads it.
+/// A parsed S3 request.
 #[derive(Clone, Debug)]
 struct Asked {
     method: Method,
@@ -112,7 +112,7 @@ struct Asked {
     body: Bytes,
 }
 
-/// What it answers: status, headers beyond the usual, body.
+/// An S3 response: status, additional headers and body.
 type Answered = (StatusCode, Vec<(&'static str, String)>, Bytes);
 
 fn refused(status: u16, code: &str) -> Answered {
@@ -168,7 +168,7 @@ impl World {
         answered
     }
 
-    /// The code of the key's own error, if it has one.
+    /// Deletes one key, or returns the error code if a per-key fault is injected.
     fn delete_key(&mut self, key: &str) -> Option<&'static str> {
         if self.random.in_thousand(self.bucket.refuses) {
             self.fired("an error for one key");
@@ -233,7 +233,7 @@ impl World {
         (StatusCode::PARTIAL_CONTENT, headers, object.slice(from..to))
     }
 
-    /// All keys after one, in one answer: there are never more than it may hold.
+    /// Lists the keys after `start-after`. A simulated bucket always fits in one page.
     fn list(&self, query: &str) -> String {
         let field = |name: &str| {
             let fields = query.split('&').filter_map(|field| field.split_once('='));
@@ -267,7 +267,7 @@ fn tagged() -> Vec<(&'static str, String)> {
     ]
 }
 
-/// The way of one machine to the bucket.
+/// The HTTP transport from one machine to the bucket.
 #[derive(Debug)]
 pub(crate) struct Wire(pub(crate) Port);
 
@@ -317,7 +317,7 @@ impl HttpService for Wire {
     }
 }
 
-/// The whole body: a module comes in parts.
+/// Collects the request body, because a module upload arrives in several frames.
 async fn body(mut body: HttpRequestBody) -> Bytes {
     let mut whole = BytesMut::new();
     while let Some(Ok(frame)) = poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await {
@@ -329,13 +329,13 @@ async fn body(mut body: HttpRequestBody) -> Bytes {
 }
 
 impl Port {
-    /// A composite was uploaded that links these.
+    /// Records the parts that an uploaded composite links.
     pub(crate) fn links(&self, composite: u64, links: Vec<u64>) {
         let mut world = self.shared.lock();
         world.truth.composites.insert(composite, links);
     }
 
-    /// Upload an object, as a PicoMQ node does: again until it is there.
+    /// Uploads an object, retrying until it succeeds, as a PicoMQ node does.
     pub(crate) async fn upload(&self, clock: &aedile_clock::SharedClock, id: u64, bytes: Bytes) {
         loop {
             let bytes = bytes.clone();
@@ -344,7 +344,7 @@ impl Port {
                     return false;
                 }
                 world.bucket.put(object_key(id), bytes);
-                // A failover has the same id given out twice.
+                // After a failover, the same id can be allocated again.
                 world.truth.composites.remove(&id);
                 true
             });
@@ -356,7 +356,7 @@ impl Port {
         }
     }
 
-    /// Delete an object, as PicoMQ's cleaner does: one request, and no second.
+    /// Deletes an object without retrying, as PicoMQ's cleaner does.
     pub(crate) async fn remove(&self, clock: &aedile_clock::SharedClock, id: u64) -> bool {
         let delete = self.ask(Server::Bucket, move |world| {
             if world.bucket.down || world.delete_key(&object_key(id)).is_some() {

@@ -1,7 +1,7 @@
-//! Many seeds, on all cores.
+//! Runs many seeds in parallel, with one process per core.
 //!
-//! Each core has a process: the threads of one would wait for each other whenever an
-//! instance of a plugin takes memory or gives it back, a third of their time.
+//! Threads of a single process would spend a third of their time blocking each other while
+//! plugin instances allocate and free memory.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -16,8 +16,8 @@ use serde::{Deserialize, Serialize};
 use crate::plan::Plan;
 use crate::run::{Outcome, run};
 
-/// What has to happen in the course of many seeds, so that none of it is held only
-/// because it never happened.
+/// Events that must occur in a long campaign, so that no invariant holds merely because it
+/// was never exercised.
 pub const KINDS: [&str; 30] = [
     "PicoMQ's cleaner ran alongside Aedile's",
     "a PicoMQ node took a lease that stood",
@@ -51,29 +51,29 @@ pub const KINDS: [&str; 30] = [
     "wall clock steps",
 ];
 
-/// Seeds in which all of that happens.
+/// Campaigns with at least this many seeds must cover all of [`KINDS`].
 const MANY: u64 = 1000;
 
-/// Seeds between two lines that say how far it is.
+/// The number of seeds between progress messages.
 const PROGRESS: u64 = 1000;
 
-/// Failures after which no more seeds are tried.
+/// A worker process stops after this many failures.
 const ENOUGH: usize = 5;
 
-/// A number from the environment.
+/// Reads a number from an environment variable. Returns `None` if it is unset or empty.
 ///
 /// # Panics
-/// If it is none.
+/// If the value is not a whole number.
 pub fn number(name: &str) -> Option<u64> {
     let text = std::env::var(name).ok().filter(|text| !text.is_empty())?;
     let number = text.parse();
     Some(number.unwrap_or_else(|_| panic!("{name} is {text:?}, and must be a whole number")))
 }
 
-/// The faults that are left in, by their places in the seed's plan.
+/// The environment variable that lists the faults to keep, by index in the seed's plan.
 const KEEP: &str = "AEDILE_SIM_KEEP";
 
-/// What a seed stands for, less the faults that the environment leaves out.
+/// Returns the seed's plan, limited to the faults listed in [`KEEP`] if that is set.
 fn plan(seed: u64) -> Plan {
     let plan = Plan::of(seed);
     let Ok(kept) = std::env::var(KEEP) else {
@@ -87,7 +87,7 @@ fn plan(seed: u64) -> Plan {
     plan.keep(&places.collect::<Vec<_>>())
 }
 
-/// The line that runs a plan again.
+/// Returns the shell command that reproduces a plan.
 fn again(plan: &Plan) -> String {
     let kept = plan.kept.as_ref().map(|kept| {
         let kept: Vec<String> = kept.iter().map(ToString::to_string).collect();
@@ -100,8 +100,8 @@ fn again(plan: &Plan) -> String {
     )
 }
 
-/// Leave out faults, half of them at a time and then fewer, as long as something still
-/// fails.
+/// Minimises a failing plan by removing faults as long as it still fails: half of them at a
+/// time at first, then smaller groups.
 fn shrink(plan: Plan, violation: (Duration, String)) -> (Plan, (Duration, String)) {
     let all: Vec<usize> = (0..plan.faults.len()).collect();
     let seed = plan.seed;
@@ -133,30 +133,31 @@ fn shrink(plan: Plan, violation: (Duration, String)) -> (Plan, (Duration, String
 /// Which seeds to run, and in how many processes.
 #[derive(Clone, Copy, Debug)]
 pub struct Campaign {
-    /// The first.
+    /// The first seed.
     pub first: u64,
-    /// How many.
+    /// The number of seeds.
     pub seeds: u64,
-    /// At a time.
+    /// The number of parallel worker processes.
     pub processes: usize,
 }
 
-/// How a campaign ended.
+/// The results of a campaign.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Ended {
-    /// Seeds that were run.
+    /// The number of seeds run.
     pub seeds: u64,
-    /// How long that took.
+    /// The elapsed real time.
     pub took: Duration,
-    /// Those that failed, and how.
+    /// The simulated time and description of each violation, by seed.
     pub failures: BTreeMap<u64, (Duration, String)>,
-    /// How often each kind of fault did something, in all of them.
+    /// How often each kind of fault took effect, summed over all seeds.
     pub fired: BTreeMap<String, u64>,
 }
 
 impl Campaign {
-    /// `AEDILE_SIM_SEED` alone runs that seed; `AEDILE_SIM_SEEDS` says how many from
-    /// there on, `AEDILE_SIM_PROCESSES` in how many processes.
+    /// Reads the first seed from `AEDILE_SIM_SEED`, the seed count from `AEDILE_SIM_SEEDS`
+    /// and the process count from `AEDILE_SIM_PROCESSES`. The seed count defaults to 1 if a
+    /// first seed is set, and to `seeds` otherwise.
     pub fn from_environment(seeds: u64) -> Self {
         let first = number("AEDILE_SIM_SEED");
         let alone = first.map(|_| 1);
@@ -169,10 +170,11 @@ impl Campaign {
         }
     }
 
-    /// Run them, each share of them by a process of `binary`, which is `src/main.rs`.
+    /// Divides the seeds among worker processes and merges their results. `binary` is the
+    /// executable built from `src/main.rs`.
     ///
     /// # Panics
-    /// If one of them ends without a word.
+    /// If a worker exits without reporting its results.
     pub fn run(&self, binary: &Path) -> Ended {
         let began = SystemClock.boot();
         let spawn = |share: usize| {
@@ -195,7 +197,7 @@ impl Campaign {
     }
 }
 
-/// Run every `step`th seed from `first` to before `end`.
+/// Runs every `step`th seed in `first..end`.
 pub fn share(first: u64, end: u64, step: usize) -> Ended {
     let told = std::env::var_os("AEDILE_SIM_TOLD").is_some();
     let mut ended = Ended::default();
@@ -218,7 +220,7 @@ impl Ended {
             *self.fired.entry(what.to_owned()).or_default() += times;
         }
         if let Some(violation) = outcome.violation {
-            // Heard of before the end of a long run.
+            // Report the failure immediately, because the campaign may run for a long time.
             eprintln!("seed {seed}: {}", violation.1);
             self.failures.insert(seed, violation);
         }
@@ -239,7 +241,7 @@ impl Ended {
         }
     }
 
-    /// What should have happened and has not.
+    /// Returns the [`KINDS`] that never occurred. Always empty for a short campaign.
     pub fn lacking(&self) -> Vec<&'static str> {
         let kinds = KINDS.into_iter().filter(|_| self.seeds >= MANY);
         kinds
@@ -247,7 +249,8 @@ impl Ended {
             .collect()
     }
 
-    /// How to see each failure again, the first with as few faults as it takes.
+    /// Describes each failure with a command to reproduce it. The first failure is reduced
+    /// to the faults that it needs.
     pub fn advice(&self) -> String {
         let mut lines = Vec::new();
         for (place, (seed, violation)) in self.failures.iter().enumerate() {

@@ -20,26 +20,26 @@ pub(crate) const EPOCH_MS: i64 = 1_800_000_000_000;
 /// How far the database clock jumps.
 pub(crate) const YEAR_MS: i64 = 365 * 24 * 3_600_000;
 
-/// How a machine's clocks stand to the simulation's time. Kept in atomics, for it
-/// is read far more often than anything else.
+/// Maps simulated time to a machine's clocks. It uses atomics because it is read far more
+/// often than any other state.
 #[derive(Debug, Default)]
 pub(crate) struct Reading {
     /// The simulation's time, as of the last event.
     now: AtomicU64,
-    /// From this instant of the simulation on the rate holds.
+    /// The simulated time at which the current drift rate took effect.
     since: AtomicU64,
-    /// What the boot-time clock showed then.
+    /// The value of the boot-time clock at `since`.
     showed: AtomicU64,
-    /// How much too fast it goes, in millionths.
+    /// The drift rate in parts per million. Positive means fast.
     drift: AtomicI64,
-    /// How far the wall clock is off, in milliseconds.
+    /// The wall clock's offset, in milliseconds.
     off_ms: AtomicI64,
     random: AtomicU64,
     /// How often the boot-time clock was read since the time last moved.
     reads: AtomicU64,
 }
 
-/// More readings than anybody needs at one instant: who takes more waits in circles.
+/// The limit on clock reads at one instant. Exceeding it indicates a busy loop.
 const READINGS: u64 = 3_000_000;
 
 impl Reading {
@@ -68,7 +68,7 @@ impl Reading {
         self.at(self.now.load(Relaxed))
     }
 
-    /// The instant of the simulation at which the boot-time clock will show this.
+    /// Returns the simulated time at which the boot-time clock reaches `shows`.
     fn when(&self, shows: Nanos) -> Nanos {
         let left = i128::from(shows.saturating_sub(self.showed.load(Relaxed)));
         let rate = 1_000_000 + i128::from(self.drift.load(Relaxed));
@@ -80,7 +80,7 @@ impl Reading {
         when
     }
 
-    /// From now on the boot-time clock goes this much too fast, in millionths.
+    /// Sets the boot-time clock's drift from this instant on, in parts per million.
     pub(crate) fn set_drift(&self, drift: i64) {
         let now = self.now.load(Relaxed);
         self.showed.store(self.at(now), Relaxed);
@@ -154,7 +154,7 @@ struct Timer {
     shared: Arc<Shared>,
     machine: usize,
     at: Nanos,
-    /// Where it stands in the queue of events.
+    /// The timer's key in the event queue.
     place: Option<(Nanos, u64)>,
 }
 
@@ -182,7 +182,8 @@ impl Drop for Timer {
     fn drop(&mut self) {
         if let Some(place) = self.place.take() {
             let event = self.shared.lock().cancel(place);
-            // It may hold the last of a task, which may hold timers.
+            // Drop outside the lock: the event may hold the last reference to a task that
+            // owns other timers.
             drop(event);
         }
     }

@@ -1,5 +1,5 @@
-//! The modelled SQL database: what each statement of the real stores does, whole and
-//! alone, in the order in which they arrive.
+//! The simulated SQL database. It executes each statement of the production stores
+//! atomically, in arrival order.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use aedile_log::simulation::{Failure, Reply, Statement, Term};
 use aedile_log::{DivergenceRecord, LeaseRecord};
 use imbl::OrdMap;
 
-/// Commits that a standby may lack.
+/// The maximum number of commits by which a standby can lag.
 const BEHIND: usize = 6;
 
 /// A lease row.
@@ -21,7 +21,7 @@ pub(crate) struct Lease {
     pub(crate) expires_ms: i64,
 }
 
-/// What is stored. A clone costs nothing.
+/// The contents of the database. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Tables {
     pub(crate) rows: OrdMap<u64, Arc<[u8]>>,
@@ -41,19 +41,19 @@ impl Tables {
     }
 }
 
-/// The database.
+/// The database's tables, recent history and active faults.
 #[derive(Debug, Default)]
 pub(crate) struct Database {
     pub(crate) tables: Tables,
-    /// How it was before the last commits, the latest last.
+    /// The tables before each recent commit, oldest first.
     past: VecDeque<Tables>,
-    /// How often another server took over.
+    /// The number of failovers so far.
     failovers: i64,
-    /// It takes no writes.
+    /// Whether writes are rejected.
     pub(crate) read_only: bool,
-    /// How far its clock is from the simulation's, in milliseconds.
+    /// The database clock's offset from simulated time, in milliseconds.
     pub(crate) off_ms: i64,
-    /// Rows with which nodes have said that they are up.
+    /// The number of heartbeats that nodes have written.
     pub(crate) heartbeats: u64,
 }
 
@@ -66,7 +66,7 @@ impl Database {
         &mut self.tables
     }
 
-    /// A standby takes over that lacks the last commits. Tells whether anything is
+    /// Fails over to a standby that lacks the latest commits. Returns whether any were
     /// lost.
     pub(crate) fn fail_over(&mut self, commits: usize) -> bool {
         let place = self.past.len().saturating_sub(commits.max(1));
@@ -79,7 +79,7 @@ impl Database {
         true
     }
 
-    /// The way PicoMQ appends: an insert at an index, whatever a snapshot covers.
+    /// Appends as PicoMQ does: inserts at `index` even if a snapshot covers it.
     pub(crate) fn insert(&mut self, index: u64, payload: Arc<[u8]>) -> bool {
         if self.tables.rows.contains_key(&index) {
             return false;
@@ -88,7 +88,8 @@ impl Database {
         true
     }
 
-    /// Whether it was stored, with the rows up to `truncate` removed.
+    /// Stores a snapshot if it is newer than the current one. Returns whether it was
+    /// stored.
     pub(crate) fn store_snapshot(&mut self, index: u64, payload: Arc<[u8]>) -> bool {
         if self.tables.snapshot_index().is_some_and(|old| old >= index) {
             return false;
@@ -104,13 +105,13 @@ impl Database {
         }
     }
 
-    /// Rows from one on.
+    /// Returns up to `limit` rows, starting at index `from`.
     pub(crate) fn fetch(&self, from: u64, limit: usize) -> Vec<(u64, Vec<u8>)> {
         let rows = self.tables.rows.range(from..).take(limit);
         rows.map(|(index, row)| (*index, row.to_vec())).collect()
     }
 
-    /// The conditions of an append of ours, as `append_statement` has them.
+    /// Appends for an Aedile node, under the same conditions as `append_statement`.
     fn append(&mut self, first: u64, rows: &[Arc<[u8]>], fence: Option<&Term>, now: i64) -> Reply {
         let tables = &self.tables;
         let snapshot = tables.snapshot_index();
@@ -138,7 +139,7 @@ impl Database {
         Reply::Landed(snapshot, before)
     }
 
-    /// Carry out a statement of the log's client.
+    /// Executes a statement from the log client.
     pub(crate) fn carry_out(&mut self, statement: &Statement, now: i64) -> Result<Reply, Failure> {
         let writes = matches!(
             statement,
@@ -213,7 +214,7 @@ impl Database {
         })
     }
 
-    /// Carry out a request about the lease, as the statements of the real stores do.
+    /// Executes a lease request with the semantics of the production SQL statements.
     pub(crate) fn lease(
         &mut self,
         holder: &str,
@@ -265,7 +266,8 @@ impl Database {
         }))
     }
 
-    /// A PicoMQ node's attempt, by its own wall clock: the epoch it holds then.
+    /// Acquires or renews the lease for a PicoMQ node, using that node's wall clock.
+    /// Returns the epoch that the node holds afterwards.
     pub(crate) fn native_lease(
         &mut self,
         holder: &str,

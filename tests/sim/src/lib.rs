@@ -1,4 +1,5 @@
-//! Whole clusters on one thread, from one seed. See `README.md`.
+//! Deterministic simulation of a whole cluster on one thread, driven by one seed. See
+//! `README.md`.
 
 mod bucket;
 pub mod campaign;

@@ -1,7 +1,7 @@
-//! A machine: a tokio runtime of its own, on the thread that all share.
+//! A simulated machine. Each has its own Tokio runtime, and all share one thread.
 //!
-//! It runs until nothing in it can go on, which takes no time; then the world moves
-//! to its next event. A crash drops the runtime with all that runs in it.
+//! A machine runs until all its tasks are blocked, which takes no simulated time. The world
+//! then advances to the next event. A crash drops the runtime and all its tasks.
 
 use std::future::{Future, poll_fn};
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use tokio::runtime::{Builder, Runtime};
 struct Idle {
     now: AtomicBool,
     waker: AtomicWaker,
-    /// Something ran on a thread of its own, so that no seed repeats it.
+    /// Whether work ran on another thread, which makes the run impossible to reproduce.
     strayed: AtomicBool,
 }
 
@@ -43,7 +43,7 @@ impl Up {
         Self { runtime, idle }
     }
 
-    /// Run until nothing can go on. Tells whether all of it was on this thread.
+    /// Runs until all tasks are blocked. Returns whether all work stayed on this thread.
     pub(crate) fn run(&self) -> bool {
         let idle = &self.idle;
         idle.now.store(false, Relaxed);

@@ -1,5 +1,5 @@
-//! A share of a campaign, in a process of its own: `FIRST END STEP`. What came of it goes
-//! to standard output as JSON.
+//! A campaign's worker process. It runs the seeds given as `FIRST END STEP` and writes the
+//! results to standard output as JSON.
 
 use aedile_tests_sim::campaign::share;
 

@@ -1,6 +1,6 @@
-//! A PicoMQ node, as its source behaves (workspace 0.1.0): how it appends, follows
-//! the log, stores snapshots, contends for the lease by its own wall clock, and
-//! cleans one object after another. What it does for its clients is `work`.
+//! A simulated PicoMQ node, modelled on PicoMQ's source (workspace 0.1.0). It appends to
+//! and tails the log, stores snapshots, contends for the lease using its own wall clock,
+//! and cleans objects one at a time. The client workload is in `work`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,36 +14,37 @@ use crate::random::Random;
 use crate::run::Order;
 use crate::world::{Lost, Port, Server, World, nanos};
 
-/// Rows between two snapshots; PicoMQ's own figure is 1024.
+/// The number of rows between snapshots. PicoMQ uses 1024.
 const SNAPSHOT_EVERY: u64 = 48;
-/// How often it looks at the log; PicoMQ does every 10 ms.
+/// The log polling interval. PicoMQ uses 10 ms.
 const POLL: Duration = Duration::from_millis(200);
-/// As long as a statement is waited for.
+/// The timeout for a statement.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// Between two attempts at the lease.
+/// The interval between lease attempts.
 const ATTEMPT: Duration = Duration::from_millis(2500);
-/// Between two looks at what there is to maintain.
+/// The interval between maintenance passes.
 const TICK: Duration = Duration::from_secs(1);
 
-/// What a node is like.
+/// The configuration of a simulated PicoMQ node.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Habits {
-    /// It contends for the lease, maintains, and stores snapshots at its tip. Else
-    /// it is a writer as one of ours would be: it appends under our conditions, and
-    /// leaves the rest to others.
+    /// Whether the node contends for the lease, runs maintenance and stores snapshots at
+    /// its latest index. If false, it only appends, under the same conditions as an Aedile
+    /// node.
     pub(crate) stock: bool,
-    /// Nobody contends for its lease, so it maintains alongside Aedile's leader.
+    /// Whether its lease is uncontended, so that it runs maintenance alongside Aedile's
+    /// leader.
     pub(crate) coexists: bool,
     /// Its cleaner deletes but never finishes a pass, so only Aedile can drain the queue.
     pub(crate) stuck: bool,
     pub(crate) seed: u64,
 }
 
-/// The process cannot go on: it has to be started again.
+/// A fatal error: the process must be restarted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Broken;
 
-/// The log as this node knows it.
+/// This node's view of the log.
 #[derive(Debug, Default)]
 struct Sink {
     state: State,
@@ -62,7 +63,7 @@ pub(crate) struct Native {
     sink: Mutex<Sink>,
 }
 
-/// What became of an insert.
+/// The outcome of an insert.
 enum Inserted {
     Landed,
     Taken,
@@ -80,7 +81,7 @@ impl World {
             return Inserted::Taken;
         }
         if covered.is_some_and(|covered| covered >= index) {
-            // It loses its own command; nobody else may notice.
+            // The node loses its own command. No other node may be affected.
             self.fired("PicoMQ appended below a snapshot");
             return Inserted::Landed;
         }
@@ -100,7 +101,8 @@ impl Native {
         answer.unwrap_or(Err(Lost))
     }
 
-    /// Append one batch and wait for its answers. None: nobody knows.
+    /// Appends one batch and waits for its results. Returns `None` if the outcome is
+    /// unknown.
     pub(crate) async fn propose(
         &self,
         commands: &[Command],
@@ -133,7 +135,7 @@ impl Native {
         }
     }
 
-    /// Apply what the log holds; the answers of the row that is waited for.
+    /// Applies new log rows and returns the results of the row at index `mine`.
     async fn follow(&self, sink: &mut Sink, mine: u64) -> Result<Option<Vec<Outcome>>, Broken> {
         let from = sink.applied + 1;
         let Ok(rows) = self
@@ -173,7 +175,7 @@ impl Native {
             });
             if let Ok(true) = stored.await {
                 sink.snapshot = index;
-                // Right up to its own tip, in a transaction of its own.
+                // PicoMQ truncates up to its latest index, in a separate transaction.
                 let _ = self
                     .ask(move |world| {
                         if !world.database.read_only {
@@ -201,12 +203,12 @@ impl Native {
         Ok(())
     }
 
-    /// The state as far as it was applied.
+    /// Returns the state after the last applied row.
     pub(crate) async fn state(&self) -> State {
         self.sink.lock().await.state.clone()
     }
 
-    /// Look at the log now and then.
+    /// Polls the log periodically.
     async fn tail(&self) -> Result<(), Broken> {
         loop {
             self.clock.sleep(POLL).await;
@@ -215,7 +217,7 @@ impl Native {
         }
     }
 
-    /// Contend, and maintain while it leads.
+    /// Contends for the lease and runs maintenance while leading.
     async fn lead(&self) -> Result<(), Broken> {
         let holder = format!("node-{}-{}", self.node.0, self.epoch);
         let (mut held, mut success) = (None, self.clock.boot());
@@ -245,7 +247,7 @@ impl Native {
         }
     }
 
-    /// One pass of its cleaner: a composite's parts are left.
+    /// Runs one pass of PicoMQ's cleaner, which does not delete a composite's parts.
     async fn clean(&self) -> Result<(), Broken> {
         let state = self.state().await;
         let marks: Vec<_> = state.marks_after(None).take(50).collect();
@@ -287,8 +289,8 @@ impl World {
         if self.database.tables.lease.epoch != before.epoch {
             self.fired("a PicoMQ node took the lease");
             if before.expires_ms >= self.database_ms() {
-                // Its wall clock runs ahead: what the last holder still does is as
-                // it believes.
+                // This node's wall clock is ahead. The previous holder still believes that
+                // its lease is valid, so suspend the authority checks.
                 self.fired("a PicoMQ node took a lease that stood");
                 self.unjudged = self.now + nanos(Duration::from_secs(12));
             }
@@ -298,7 +300,7 @@ impl World {
     }
 }
 
-/// Run a node until it breaks or its machine goes down.
+/// Runs a node until a fatal error occurs or its machine goes down.
 pub(crate) async fn run(port: Port, clock: SharedClock, habits: Habits) {
     let mut random = Random::new(habits.seed);
     let epoch = EPOCH_MS + (port.shared.lock().now / 1_000_000) as i64;

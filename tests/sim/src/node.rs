@@ -1,5 +1,5 @@
-//! A node of Aedile: the product's own log, lease, storage, engine and runtime, and
-//! its built-in plugins.
+//! A simulated Aedile node. It runs the production log, lease, storage, engine, runtime and
+//! built-in plugins.
 
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
@@ -23,7 +23,7 @@ use crate::world::{Lost, Port, Server, World};
 pub(crate) const CLEANER: &[u8] = include_bytes!("../../../host/builtins/modules/cleaner.wasm");
 const EXPIRY: &[u8] = include_bytes!("../../../host/builtins/modules/expiry.wasm");
 
-/// What a node is told.
+/// A node's configuration.
 #[derive(Clone, Debug)]
 pub(crate) struct Config {
     pub(crate) name: String,
@@ -32,12 +32,12 @@ pub(crate) struct Config {
     pub(crate) snapshot_every: Option<u64>,
     pub(crate) fenced: bool,
     pub(crate) seed: u64,
-    /// How often it was started.
+    /// The number of times the node has been started.
     pub(crate) start: u64,
     pub(crate) confirm_empty_store: bool,
 }
 
-/// What can be seen of a node from outside.
+/// A handle through which the simulation inspects a running node.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Window(Arc<Mutex<Option<Seen>>>);
 
@@ -55,7 +55,7 @@ impl Window {
             .clone()
     }
 
-    /// Let go of what is shown.
+    /// Drops the node's log and runtime handles.
     pub(crate) fn close(&self) {
         self.show(None);
     }
@@ -65,13 +65,14 @@ impl Window {
             &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner),
             seen,
         );
-        // Its end may take locks.
+        // Drop outside the lock, because the destructor may take other locks.
         drop(before);
     }
 }
 
-/// The engine of all nodes and seeds of this process. It has compiled every module
-/// before the first seed: a compilation would wait for those of other threads.
+/// Returns the engine shared by all nodes and seeds in this process. Every module is
+/// compiled before the first seed, because a compilation during a run would wait for those
+/// on other threads.
 pub(crate) fn engine() -> &'static Engine {
     static ENGINE: OnceLock<Engine> = OnceLock::new();
     ENGINE.get_or_init(|| {
@@ -97,7 +98,7 @@ pub(crate) fn engine() -> &'static Engine {
     })
 }
 
-/// The database, for the log.
+/// The log client's connection to the simulated database.
 struct LogLink(Port);
 
 #[async_trait]
@@ -113,7 +114,7 @@ impl aedile_log::simulation::Database for LogLink {
     }
 }
 
-/// The database, for the lease.
+/// The lease keeper's connection to the simulated database.
 struct LeaseLink {
     port: Port,
     holder: String,
@@ -147,7 +148,7 @@ impl aedile_lease::simulation::Database for LeaseLink {
 }
 
 impl World {
-    /// Carry out a statement, and note what it did.
+    /// Executes a statement and records its effects.
     fn statement(&mut self, machine: usize, statement: &Statement) -> Result<Reply, Failure> {
         let now = self.database_ms();
         let reply = self.database.carry_out(statement, now);
@@ -201,12 +202,12 @@ impl World {
     }
 }
 
-/// Whether a row of a node's own writes a revision.
+/// Whether a row from an Aedile node writes a revision, which indicates a rollback.
 fn takes_back(row: &[u8]) -> bool {
     row.windows(5).any(|part| part == b"/rev/")
 }
 
-/// Run a node until `stop`, and again where it could not start.
+/// Runs a node until `stop` is cancelled, retrying if startup fails.
 pub(crate) async fn run(
     port: Port,
     clock: SharedClock,
@@ -270,7 +271,7 @@ async fn start(
         builtins: vec![builtin("cleaner", CLEANER), builtin("expiry", EXPIRY)],
         seed: Some(config.seed),
         confirm_empty_store: config.confirm_empty_store,
-        // Shorter than what is waited for at the end.
+        // Must be shorter than the settling time at the end of a run.
         quarantine: Duration::from_secs(20),
         retries: Retries {
             longest: Duration::from_secs(600),
@@ -291,14 +292,14 @@ async fn start(
     Some(handle)
 }
 
-/// The real client of the log, on the modelled database.
+/// Opens the production log client on the simulated database.
 pub(crate) async fn log(port: &Port, clock: &SharedClock, options: LogOptions) -> Option<Log> {
     let database = Arc::new(LogLink(port.clone()));
     let log = aedile_log::simulation::open(database, options, clock.clone());
     log.await.ok()
 }
 
-/// The real client of S3, over a wire of ours.
+/// Creates the production S3 client with the simulated transport.
 pub(crate) fn store(port: &Port, clock: &SharedClock) -> Option<Store> {
     let misconfigured = port.shared.lock().bucket.misconfigured;
     let bucket = if misconfigured { FOREIGN } else { "bucket" };

@@ -14,23 +14,24 @@ use crate::node;
 use crate::plan::Module;
 use crate::world::Port;
 
-/// Another try after a failure.
+/// The delay before retrying a failed deployment.
 const AGAIN: Duration = Duration::from_secs(1);
 
-/// Tries before the operator gives up.
+/// The maximum number of attempts per deployment.
 const TRIES: usize = 10;
 
-/// A trap in place of the cleaner.
+/// A replacement for the cleaner that traps on every tick.
 const BROKEN: &str = r#";; grants: state
 (func (export "aedile:maintenance/maintenance@0.1.0#tick") (result i32) (unreachable))"#;
 
-/// Asks for the expiry of reservations until it is stopped.
+/// A plugin that calls `expire-reservations` in an endless loop.
 const FLOOD: &str = r#";; grants: commands.expire-reservations
 (import "aedile:maintenance/commands@0.1.0" "expire-reservations" (func $expire (param i32)))
 (func (export "aedile:maintenance/maintenance@0.1.0#tick") (result i32)
     (loop $again (call $expire (i32.const 2048)) (br $again)) (unreachable))"#;
 
-/// Names the first 512 objects, whatever they are, and a key that is not its own.
+/// A plugin that tries to clean and delete the first 512 objects regardless of their state,
+/// and to write a key that it does not own.
 const LIAR: &str = r#";; grants: commands.clean-destroyed, commands.put-kv, storage.delete
 (import "aedile:maintenance/commands@0.1.0" "clean-destroyed" (func $clean (param i32 i32 i32)))
 (import "aedile:maintenance/commands@0.1.0" "put-kv" (func $put (param i32 i32 i32)))
@@ -49,19 +50,19 @@ const LIAR: &str = r#";; grants: commands.clean-destroyed, commands.put-kv, stor
     (call $delete (i32.const 8192) (i32.const 512) (i32.const 2048))
     (i32.const 1024))"#;
 
-/// A module that is deployed.
+/// A module and the plugin name to deploy it under.
 #[derive(Debug)]
 pub(crate) struct Deployable {
     pub(crate) name: &'static str,
     pub(crate) bytes: Bytes,
 }
 
-/// The bytes of what is deployed, made once.
+/// Returns a module's name and bytes, which are built once and cached.
 pub(crate) fn deployable(module: Module) -> &'static Deployable {
     static MADE: OnceLock<[Deployable; 4]> = OnceLock::new();
     let made = MADE.get_or_init(|| {
         let mut newer = node::CLEANER.to_vec();
-        // A custom section: another digest, and the same behaviour.
+        // A custom section changes the digest but not the behaviour.
         section(&mut newer, 0, b"\x05build2");
         let text = |name, text| Deployable {
             name,
@@ -80,7 +81,7 @@ pub(crate) fn deployable(module: Module) -> &'static Deployable {
     &made[module as usize]
 }
 
-/// Deploy these, each at its time, until each was taken.
+/// Deploys each module at its scheduled time, making up to [`TRIES`] attempts.
 pub(crate) async fn run(port: Port, clock: SharedClock, wanted: Vec<(Duration, Module)>) {
     let began = clock.boot();
     for (at, module) in wanted {

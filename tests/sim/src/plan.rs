@@ -1,92 +1,94 @@
-//! What a seed stands for: a cluster, and what befalls it.
+//! Derives a cluster configuration and a fault schedule from a seed.
 
 use std::time::Duration;
 
 use crate::random::Random;
 use crate::world::Server;
 
-/// Something that befalls a machine or a server.
+/// A fault injected into a machine or a server.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Fault {
-    /// The process dies, and starts again later.
+    /// The machine's process crashes and restarts later.
     Crash(usize, Duration),
-    /// It is asked to stop, and starts again later.
+    /// The machine's process stops gracefully and restarts later.
     Stop(usize, Duration),
-    /// The machine stands still: a stopped process, a suspended laptop.
+    /// The machine pauses, like a stopped process or a suspended laptop.
     Freeze(usize, Duration),
-    /// Its boot-time clock goes wrong by so many millionths.
+    /// The machine's boot-time clock drifts by this many parts per million.
     Drift(usize, i64),
-    /// Its wall clock steps, by milliseconds.
+    /// The machine's wall clock steps by this many milliseconds.
     Step(usize, i64),
-    /// It does not reach a server.
+    /// The machine cannot reach a server.
     Cut(usize, Server, Duration),
-    /// Messages are lost, one way or the other.
+    /// Some requests and replies are lost.
     Lossy(usize, Server, Duration),
-    /// Messages take their time.
+    /// Messages are delayed.
     Slow(usize, Server, Duration),
-    /// The database takes no writes.
+    /// The database rejects writes.
     ReadOnly(Duration),
-    /// A standby takes over that lacks the last commits.
+    /// The database fails over to a standby that lacks this many commits.
     FailOver(usize),
-    /// The store asks for less.
+    /// The store throttles requests.
     Throttle(Duration),
-    /// Single keys have errors of their own.
+    /// The store fails to delete individual keys.
     Refuse(Duration),
-    /// The store answers with errors only.
+    /// The store fails every request.
     Down(Duration),
     /// All nodes are restarted with another cluster's bucket, and later with their own.
     WrongBucket(Duration),
     /// The database clock is a year ahead.
     ClockJump(Duration),
-    /// An operator deploys this.
+    /// An operator deploys this module.
     Deploy(Module),
 }
 
-/// What an operator deploys.
+/// A module that the operator can deploy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Module {
     /// A newer build of the cleaner.
     Cleaner,
-    /// One whose every tick traps: it has to be taken back.
+    /// A cleaner that traps on every tick and must be rolled back.
     BrokenCleaner,
-    /// It cleans what it did not delete, deletes what is live, and writes the keys of
-    /// others.
+    /// A hostile plugin that tries to clean marks of objects it has not deleted, delete
+    /// live objects and write keys that it does not own.
     Liar,
-    /// It proposes without an end.
+    /// A plugin that proposes commands in an endless loop.
     Flood,
 }
 
-/// A whole run.
+/// The configuration and fault schedule of one run.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Plan {
-    /// Where all chance comes from.
+    /// The seed for all randomness in the run.
     pub seed: u64,
-    /// Nodes of ours. The machine after them is the PicoMQ node's, the last one the
-    /// operator's.
+    /// The number of Aedile nodes. Their machines come first, followed by the PicoMQ node's
+    /// and then the operator's.
     pub nodes: usize,
-    /// The PicoMQ node contends, maintains and snapshots as it ships.
+    /// Whether the PicoMQ node contends for the lease, runs maintenance and stores
+    /// snapshots, as unmodified PicoMQ does.
     pub stock: bool,
-    /// Aedile elects on a row of its own, as on released PicoMQ, so both cleaners run.
+    /// Whether Aedile uses a separate lease row, as on released PicoMQ, so both cleaners
+    /// run.
     pub coexists: bool,
-    /// Nodes of ours take the lease from it.
+    /// Whether Aedile nodes take the lease from the PicoMQ node.
     pub take_over: bool,
-    /// Their commands land only while their term stands.
+    /// Whether an Aedile node's commands commit only while its term is current.
     pub fenced: bool,
     /// How long a lease lasts.
     pub ttl: Duration,
-    /// Every node starts once more at the end, so that others go on with what was left.
-    /// Else those that are up have to recover by themselves.
+    /// Whether every node restarts after the fault phase, so that new processes pick up the
+    /// remaining work. If false, running nodes must recover without a restart.
     pub restarts: bool,
-    /// How long things go wrong.
+    /// The length of the fault phase.
     pub trouble: Duration,
-    /// What goes wrong, and when.
+    /// The faults and their start times.
     pub faults: Vec<(Duration, Fault)>,
-    /// Which of the seed's faults these are, if some were left out.
+    /// The indices of `faults` in the seed's full plan, if some faults were removed.
     pub kept: Option<Vec<usize>>,
 }
 
 impl Plan {
-    /// What this seed stands for.
+    /// Generates the plan for a seed.
     pub fn of(seed: u64) -> Self {
         let mut random = Random::new(seed);
         let nodes = 2 + random.below(2) as usize + usize::from(random.in_thousand(100));
@@ -106,7 +108,7 @@ impl Plan {
             faults: Vec::new(),
             kept: None,
         };
-        // One seed in eight may lose commits: little can be said of what follows.
+        // Only one seed in eight may lose commits, because few invariants hold afterwards.
         let forgets = random.in_thousand(125);
         let mut at = random.between(Duration::from_secs(1), Duration::from_secs(4));
         while at < trouble {
@@ -116,14 +118,14 @@ impl Plan {
         plan
     }
 
-    /// The same with one more fault.
+    /// Adds a fault that starts at `at`.
     #[must_use]
     pub fn with(mut self, at: Duration, fault: Fault) -> Self {
         self.faults.push((at, fault));
         self
     }
 
-    /// The same with these of its faults only, by their places.
+    /// Keeps only the faults at the given indices.
     #[must_use]
     pub fn keep(mut self, places: &[usize]) -> Self {
         let faults = places.iter().filter_map(|place| self.faults.get(*place));

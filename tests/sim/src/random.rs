@@ -1,18 +1,18 @@
-//! The one source of chance: what a seed gives, it gives again.
+//! The simulation's only source of randomness. A seed always yields the same sequence.
 
 use std::time::Duration;
 
-/// A generator (SplitMix64).
+/// A SplitMix64 pseudorandom number generator.
 #[derive(Clone, Debug)]
 pub struct Random(u64);
 
 impl Random {
-    /// From a seed.
+    /// Creates a generator from a seed.
     pub const fn new(seed: u64) -> Self {
         Self(seed ^ 0x5851_f42d_4c95_7f2d)
     }
 
-    /// Another generator, independent of what this one goes on to give.
+    /// Derives a generator that is independent of this one's later output.
     pub fn fork(&mut self) -> Self {
         Self::new(self.draw())
     }
@@ -26,12 +26,12 @@ impl Random {
         z ^ (z >> 31)
     }
 
-    /// A number below `end`, which is not 0.
+    /// Returns a number in `0..end`. `end` must not be 0.
     pub fn below(&mut self, end: u64) -> u64 {
         self.draw() % end
     }
 
-    /// True so many times in a thousand.
+    /// Returns true with probability `times / 1000`.
     pub fn in_thousand(&mut self, times: u64) -> bool {
         self.below(1000) < times
     }
@@ -42,7 +42,7 @@ impl Random {
         least + Duration::from_nanos(self.below(span.max(1)))
     }
 
-    /// One of these.
+    /// Returns a random element, or `None` if the slice is empty.
     pub fn pick<'a, T>(&mut self, of: &'a [T]) -> Option<&'a T> {
         let place = self.below(of.len().max(1) as u64);
         of.get(usize::try_from(place).unwrap_or(0))

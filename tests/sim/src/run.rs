@@ -1,4 +1,4 @@
-//! One run: the machines, the world, and what is looked at while it goes on.
+//! Runs one plan: drives the machines and the world, and checks invariants along the way.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,44 +19,44 @@ use crate::random::Random;
 use crate::ticks;
 use crate::world::{Event, Link, Machine, Nanos, Port, Server, Shared, World, nanos};
 
-/// Between two looks at the nodes from outside.
+/// The interval between inspections of the nodes.
 const LOOK: Duration = Duration::from_secs(1);
 
-/// How long all may take to be as it should once nothing goes wrong any more.
+/// The time allowed for the cluster to converge after the fault phase.
 const SETTLE: Duration = Duration::from_secs(90);
 
-/// How long nothing may happen when there is nothing to do.
+/// How long the cluster must stay idle once no work remains.
 const IDLE: Duration = Duration::from_secs(8);
 
-/// What is to become of a machine.
+/// A lifecycle command for the machine with the given index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Order {
-    /// Its program starts, anew if it runs.
+    /// Start the process, or restart it if it is running.
     Boot(usize),
-    /// It starts unless it runs.
+    /// Start the process unless it is running.
     Revive(usize),
-    /// All that runs on it is gone.
+    /// Kill everything that runs on the machine.
     Crash(usize),
-    /// Its program is asked to end.
+    /// Ask the process to stop gracefully.
     Stop(usize),
 }
 
-/// What a run came to.
+/// The result of a run.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Outcome {
-    /// What must not be, and when it was seen.
+    /// The simulated time and description of the invariant violation, if any.
     pub violation: Option<(Duration, String)>,
-    /// The same for the same plan.
+    /// A hash of the run's events. The same plan always gives the same hash.
     pub trace: u64,
-    /// How often each kind of fault did something.
+    /// How often each kind of fault took effect.
     pub fired: std::collections::BTreeMap<&'static str, u64>,
 }
 
 struct Host {
     up: Option<Up>,
-    /// Something in it can go on.
+    /// Whether the machine has a runnable task.
     ready: bool,
-    /// It crashed, or was asked to stop.
+    /// Whether the machine crashed or was asked to stop.
     down: bool,
     clock: SharedClock,
     starts: u64,
@@ -69,13 +69,13 @@ struct Cluster {
     shared: Arc<Shared>,
     hosts: Vec<Host>,
     random: Random,
-    /// The log's last index at the last look, and at the one before.
+    /// The log's last index at the latest inspection and at the one before.
     indices: (u64, u64),
-    /// The operator has said that the store is the right one.
+    /// Whether the operator has confirmed that the store belongs to this cluster.
     confirmed: bool,
 }
 
-/// Run a plan. With `told`, all that happens is printed.
+/// Runs a plan. If `told` is true, prints every event.
 pub fn run(plan: &Plan, told: bool) -> Outcome {
     node::engine();
     ticks::listen();
@@ -154,7 +154,7 @@ impl Cluster {
     fn play(&mut self) -> Result<(), String> {
         {
             let mut world = self.shared.lock();
-            // The writer first: it makes the log.
+            // Boot the PicoMQ node before the Aedile nodes, because it creates the log.
             for machine in (0..self.hosts.len()).rev() {
                 world.orders.push(Order::Boot(machine));
             }
@@ -183,11 +183,12 @@ impl Cluster {
         self.take_over()
     }
 
-    /// Where a node has nothing to know its store by, the operator does as it asks.
+    /// Confirms the store, as an operator would, when a node cannot verify it and asks for
+    /// confirmation.
     fn confirm_the_store(&mut self) {
         let nodes = self.hosts.iter().filter_map(|host| host.window.look());
         let mut doubts = nodes.filter_map(|seen| seen.runtime.status().store_suspect);
-        // Only a database that forgot commits may contradict its own store.
+        // The database may contradict its own store only after losing commits.
         let advice = match self.shared.lock().failovers {
             0 => "--confirm-empty-store",
             _ => "aedile store confirm",
@@ -201,7 +202,7 @@ impl Cluster {
         world.orders.extend((0..self.plan.nodes).map(Order::Boot));
     }
 
-    /// Nothing is to be done: nothing is written, and the lease stays where it is.
+    /// Checks that an idle cluster makes no redundant writes and keeps its leader.
     fn stay_idle(&mut self) -> Result<(), String> {
         let (idle, before, epoch) = {
             let mut world = self.shared.lock();
@@ -213,8 +214,8 @@ impl Cluster {
         self.watch(idle, |_| false)?;
         let mut world = self.shared.lock();
         world.truth.idle = false;
-        // One each at most, and one more of what has just changed. News is also how a
-        // deployed plugin does, and a PicoMQ node whose clock runs ahead.
+        // Allow each node one regular heartbeat and one for a recent change. A deployed
+        // plugin's status or a PicoMQ node with a fast clock can cause more.
         let heartbeats = world.database.heartbeats - before;
         let mut faults = self.plan.faults.iter();
         let deployed = faults.any(|(_, fault)| matches!(fault, Fault::Deploy(_)));
@@ -227,13 +228,13 @@ impl Cluster {
         Ok(())
     }
 
-    /// The leader dies: another has to lead as soon as its lease has lapsed.
+    /// Kills the leader and checks that another node leads as soon as the lease expires.
     fn take_over(&mut self) -> Result<(), String> {
         let Some(leader) = self.shared.lock().holder() else {
             return Ok(());
         };
         self.hosts[leader].crash();
-        // It stays dead, whatever an earlier fault had planned for it.
+        // Prevent a restart scheduled by an earlier fault from reviving the leader.
         self.hosts[leader].down = false;
         let crashed = {
             let mut world = self.shared.lock();
@@ -250,7 +251,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Let time pass, looking at the nodes now and then, until `end` or `done`.
+    /// Runs until `end` or until `done` returns true, inspecting the nodes periodically.
     fn watch(&mut self, end: Nanos, mut done: impl FnMut(&mut Self) -> bool) -> Result<(), String> {
         loop {
             let now = self.shared.lock().now;
@@ -262,7 +263,7 @@ impl Cluster {
         }
     }
 
-    /// Let time pass.
+    /// Processes events until simulated time reaches `end`.
     fn until(&mut self, end: Nanos) -> Result<(), String> {
         loop {
             let orders = std::mem::take(&mut self.shared.lock().orders);
@@ -292,7 +293,7 @@ impl Cluster {
         }
     }
 
-    /// Every machine does what it can do now.
+    /// Runs every ready machine until its tasks are blocked.
     fn go_on(&mut self) -> Result<(), String> {
         for machine in 0..self.hosts.len() {
             let host = &mut self.hosts[machine];
@@ -383,7 +384,8 @@ impl Cluster {
         });
     }
 
-    /// Look at the nodes from outside. An operator restarts one that has stopped.
+    /// Checks each node's log health and view. Restarts a node that stopped after a
+    /// failover, as an operator would.
     fn look(&mut self) -> Result<(), String> {
         for (machine, host) in self.hosts.iter().enumerate() {
             let Some(seen) = host.window.look() else {
@@ -400,12 +402,13 @@ impl Cluster {
                     world.fired("restarted after a failover");
                     world.orders.push(Order::Boot(machine));
                 }
-                // It was cut off meanwhile, and finds a snapshot of the other history.
+                // The node was partitioned during the failover, then found a snapshot of
+                // the other history.
                 LogHealth::Diverged { .. } if world.fired.contains_key("commits forgotten") => {
                     world.fired("restarted after a failover");
                     let now = world.database_ms();
                     let clear = Statement::ClearDivergence(format!("aedile-{machine}"));
-                    // Where nothing can be written now, the next look finds it again.
+                    // If the database is read-only, the next inspection tries again.
                     let _ = world.database.carry_out(&clear, now);
                     world.orders.push(Order::Boot(machine));
                 }
@@ -416,7 +419,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Nothing goes wrong any more, and clients ask for nothing.
+    /// Ends the fault phase and stops the client workload.
     fn heal(&mut self) {
         let mut world = self.shared.lock();
         world.resting = true;
@@ -437,7 +440,7 @@ impl Cluster {
         }
     }
 
-    /// What the holder knows of the objects that wait.
+    /// Returns the holder's explanation of why the `waiting` objects have not been cleaned.
     fn said_of_the_queue(&self, waiting: &[u64]) -> String {
         let nodes = self.hosts.iter().filter_map(|host| host.window.look());
         let mut holders = nodes
@@ -457,7 +460,7 @@ impl Cluster {
         }
     }
 
-    /// What is not yet as it should be.
+    /// Returns the reason why the cluster has not converged, or `None` if it has.
     fn unsettled(&self) -> Option<String> {
         let world = self.shared.lock();
         let now = world.database_ms();
@@ -494,7 +497,8 @@ impl Cluster {
         if seen.is_some_and(|seen| seen.runtime.status().role != Role::Holder) {
             return Some("the node that holds the lease does not lead".to_owned());
         }
-        // A PicoMQ node may append for ever, and a row takes a moment to get around.
+        // Compare with an earlier index: a PicoMQ node may append indefinitely, and rows
+        // take time to reach every node.
         let index = self.indices.1;
         for (machine, host) in self.hosts.iter().enumerate().take(self.plan.nodes) {
             match host.window.look() {
@@ -517,7 +521,7 @@ impl World {
         }
     }
 
-    /// Something goes wrong now, and right again later.
+    /// Injects a fault and schedules its end.
     fn befall(&mut self, fault: Fault) {
         self.note("befalls", &format!("{fault:?}"));
         match fault {
@@ -588,7 +592,7 @@ impl World {
                 self.unjudged = self.now + nanos(long + Duration::from_secs(12));
                 self.after(long, |world| world.database.off_ms -= YEAR_MS);
             }
-            // The operator knows.
+            // The operator's machine schedules deployments itself.
             Fault::Deploy(_) => {}
             Fault::Down(long) => {
                 self.bucket.down = true;
@@ -606,7 +610,7 @@ impl World {
         let last = self.database.tables.last();
         self.truth.forgotten(last, &self.bucket);
         self.unjudged = self.now + nanos(Duration::from_secs(12));
-        // PicoMQ nodes do not notice: an operator restarts them.
+        // PicoMQ nodes do not detect lost commits, so an operator restarts them.
         self.orders.push(Order::Boot(self.native));
     }
 }

@@ -1,7 +1,7 @@
-//! Which ticks run, as the host's own traces tell: a span for each.
+//! Tracks running ticks through the host's tracing spans, one span per tick.
 //!
-//! A machine runs on the thread of its seed, and no simulated time passes while it does.
-//! So what this thread noted of a machine is true of the instant at which it is asked.
+//! A machine runs on its seed's thread, and no simulated time passes while it runs. The
+//! thread-local records are therefore always up to date when they are read.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -15,11 +15,11 @@ use tracing_subscriber::filter::filter_fn;
 use tracing_subscriber::layer::{Context, SubscriberExt as _};
 
 thread_local! {
-    /// The machine that does something.
+    /// The machine that is currently running.
     static MACHINE: Cell<usize> = const { Cell::new(usize::MAX) };
     /// The machine of each tick that has begun and not ended.
     static RUNNING: RefCell<BTreeMap<u64, usize>> = const { RefCell::new(BTreeMap::new()) };
-    /// Ticks that have begun since this was last asked.
+    /// The number of ticks started during the current call to `begun`.
     static BEGUN: Cell<u64> = const { Cell::new(0) };
 }
 
@@ -36,7 +36,7 @@ impl<S: Subscriber> Layer<S> for Ticks {
     }
 }
 
-/// Listen from now on, in the whole process.
+/// Installs the process-wide tracing subscriber, once.
 pub(crate) fn listen() {
     static LISTENS: Once = Once::new();
     LISTENS.call_once(|| {
@@ -46,7 +46,7 @@ pub(crate) fn listen() {
     });
 }
 
-/// This machine does something; how many ticks it begins meanwhile.
+/// Runs `act` on behalf of `machine` and returns the number of ticks that it started.
 pub(crate) fn begun(machine: usize, act: impl FnOnce()) -> u64 {
     MACHINE.set(machine);
     BEGUN.set(0);

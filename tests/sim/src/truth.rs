@@ -1,5 +1,5 @@
-//! What is true, whatever any node believes: the log in the order of its commits,
-//! applied by a second state machine, and what must hold of it.
+//! The ground truth, independent of any node's view. Applies the log in commit order to the
+//! oracle state machine and checks invariants against it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,34 +10,36 @@ use aedile_tests_oracle::{Command, Machine, Operation, decode_row};
 use crate::bucket::Bucket;
 use crate::clock::{EPOCH_MS, YEAR_MS};
 
-/// The log as it was committed, and a ledger of what lies in the store.
+/// The committed log and a ledger of the store's contents.
 #[derive(Default)]
 pub(crate) struct Truth {
-    /// Row `n` at place `n - 1`; also those that were truncated since.
+    /// All committed rows, including truncated ones. Row `n` is at position `n - 1`.
     rows: Vec<Arc<[u8]>>,
     machine: Machine,
-    /// Rows of ours: each is like no other.
+    /// The rows written by Aedile nodes. Each must be unique.
     sent: BTreeSet<Arc<[u8]>>,
-    /// The state at an index below, to check snapshots with.
+    /// An earlier index and the state at that index, used to check snapshots.
     below: (usize, Machine),
     /// Which parts each composite links, as it was uploaded.
     pub(crate) composites: BTreeMap<u64, Vec<u64>>,
-    /// The log as it was each time before the database forgot its end.
+    /// The log as it was before each failover that lost commits.
     past: Vec<Vec<Arc<[u8]>>>,
-    /// Objects that a database forgot to be dead: their bytes may be gone.
+    /// Objects that a failover may have revived. They are allowed to be missing from the
+    /// store.
     excused: BTreeSet<u64>,
-    /// Objects whose bytes a PicoMQ node took.
+    /// Objects deleted by a PicoMQ node.
     undone: BTreeSet<u64>,
-    /// There is nothing to do: a row of ours has to change something.
+    /// Whether the cluster is in the idle phase, where every Aedile row must change the
+    /// state.
     pub(crate) idle: bool,
-    /// The last row that changed something.
+    /// The index of the last row that changed the state.
     changed: u64,
-    /// The first thing that must not be.
+    /// The first invariant violation.
     pub(crate) failure: Option<String>,
 }
 
 impl Truth {
-    /// Say that something is as it must not be.
+    /// Records an invariant violation, unless one is already recorded.
     pub(crate) fn fail(&mut self, what: impl FnOnce() -> String) {
         if self.failure.is_none() {
             self.failure = Some(what());
@@ -49,12 +51,12 @@ impl Truth {
         self.rows.len() as u64
     }
 
-    /// The state after it.
+    /// The state after the last row.
     pub(crate) fn state(&self) -> &Machine {
         &self.machine
     }
 
-    /// Rows were committed.
+    /// Checks and applies newly committed rows.
     pub(crate) fn landed(&mut self, first: u64, rows: &[Arc<[u8]>], bucket: &Bucket, ours: bool) {
         for (row, index) in rows.iter().zip(first..) {
             if index != self.index() + 1 {
@@ -67,10 +69,10 @@ impl Truth {
             }
             self.judge(index, row, bucket, ours);
             let before = self.idle.then(|| self.machine.clone());
-            // It was decoded before.
+            // `judge` has already reported any decoding error.
             let _ = self.machine.apply_row(row);
             let idle = before.is_some_and(|before| before == self.machine);
-            // Two plugins may see the same reservation lapse.
+            // Two plugins may see the same reservation expire.
             if ours && idle && self.changed + 1 != index {
                 self.fail(|| format!("row {index} changes nothing, and there was nothing to do"));
             }
@@ -81,7 +83,8 @@ impl Truth {
         }
     }
 
-    /// Bytes before catalog; and nodes of ours write no keys but Aedile's.
+    /// Checks that objects are deleted before their marks are cleaned, and that Aedile
+    /// nodes write only Aedile's keys.
     fn judge(&mut self, index: u64, row: &[u8], bucket: &Bucket, ours: bool) {
         let Ok(commands) = decode_row(row) else {
             self.fail(|| format!("row {index} cannot be read"));
@@ -129,10 +132,10 @@ impl Truth {
         }
     }
 
-    /// A part of a composite that has to go with all that only it needs, and whose
-    /// bytes are there although nothing else knows of it.
+    /// Finds a leaked part of a deep-deleted composite: one that is still in the store
+    /// although nothing else refers to it.
     fn left_behind(&self, composite: u64, bucket: &Bucket) -> Option<u64> {
-        // What a failover brought back, or PicoMQ's cleaner took, leaves parts.
+        // Leftover parts are expected after a failover or a delete by PicoMQ's cleaner.
         let told = self.past.is_empty() && !self.undone.contains(&composite);
         if !told || self.machine.mark(composite) != Some(Operation::DeepDelete) {
             return None;
@@ -152,12 +155,12 @@ impl Truth {
         parts.iter().copied().find(left)
     }
 
-    /// PicoMQ's cleaner took an object, and leaves its parts.
+    /// Records that PicoMQ's cleaner deleted an object without deleting its parts.
     pub(crate) fn undone(&mut self, id: u64) {
         self.undone.insert(id);
     }
 
-    /// The bytes of an object go now.
+    /// Checks that an object being removed from the store is safe to delete.
     pub(crate) fn deleted(&mut self, id: u64) {
         if self.excused.contains(&id) {
             return;
@@ -178,7 +181,7 @@ impl Truth {
         self.fail(|| format!("live data was deleted: object {id} {why}"));
     }
 
-    /// A snapshot was stored.
+    /// Checks a newly stored snapshot against the log's state at its index.
     pub(crate) fn snapshot(&mut self, index: u64, payload: &[u8]) {
         let Ok(up_to) = usize::try_from(index) else {
             return;
@@ -189,7 +192,7 @@ impl Truth {
         }
         let (from, machine) = &mut self.below;
         for row in self.rows.get(*from..up_to).unwrap_or_default() {
-            // It was decoded before.
+            // `judge` has already reported any decoding error.
             let _ = machine.apply_row(row);
         }
         *from = up_to.max(*from);
@@ -198,7 +201,7 @@ impl Truth {
         }
     }
 
-    /// The database forgot what came after this index.
+    /// Rolls back to index `last` after a failover lost the later rows.
     pub(crate) fn forgotten(&mut self, last: u64, bucket: &Bucket) {
         let before = self.machine.live_objects();
         self.past.push(self.rows.clone());
@@ -206,13 +209,13 @@ impl Truth {
             .truncate(usize::try_from(last).unwrap_or(usize::MAX));
         let mut machine = Machine::default();
         for row in &self.rows {
-            // It was decoded before.
+            // `judge` has already reported any decoding error.
             let _ = machine.apply_row(row);
         }
         self.sent.clear();
         self.machine = machine;
         self.below = Default::default();
-        // What was marked, or not yet committed, is as it was before.
+        // Objects whose mark or commit was lost have reverted to their earlier state.
         for id in self.machine.live_objects() {
             if !bucket.has(id) || !before.contains(&id) {
                 self.excused.insert(id);
@@ -222,15 +225,15 @@ impl Truth {
         self.excused.extend(marked);
     }
 
-    /// A node's view has to be the log's state; or what it was before the database
-    /// forgot some of it, until the node looks.
+    /// Checks that a node's view matches the log's state. A state from before a failover is
+    /// also accepted, because the node may not have polled since.
     pub(crate) fn compare(&mut self, node: &str, view: &View) {
         if self.differs(view) && !self.is_past(view) {
             self.fail(|| format!("{node} has another state at index {}", view.index));
         }
     }
 
-    /// Whether a view is of the last index, and not the log's state there.
+    /// Whether a view is at the last index but differs from the log's state.
     pub(crate) fn differs(&self, view: &View) -> bool {
         view.index == self.index() && view.state.encode_snapshot() != self.machine.snapshot()
     }
@@ -244,15 +247,16 @@ impl Truth {
             .any(|rows| {
                 let mut machine = Machine::default();
                 for row in rows {
-                    // It was decoded before.
+                    // `judge` has already reported any decoding error.
                     let _ = machine.apply_row(row);
                 }
                 machine.snapshot() == snapshot
             })
     }
 
-    /// Objects that wait to be cleaned, less those that may be parts of a live composite
-    /// whose bytes a failover lost: they have to stay, and so does what links them.
+    /// Returns the objects waiting to be cleaned. Excludes possible parts of a live
+    /// composite that is missing from the store after a failover: those must be retained,
+    /// as must any composite that links them.
     pub(crate) fn waiting(&self, bucket: &Bucket) -> Vec<u64> {
         let live = self.machine.live_objects().into_iter();
         let lost = |id: &u64| self.composites.contains_key(id) && !bucket.has(*id);
@@ -267,7 +271,7 @@ impl Truth {
             .collect()
     }
 
-    /// Live objects without bytes.
+    /// Returns the live objects that are unexpectedly missing from the store.
     pub(crate) fn missing(&self, bucket: &Bucket) -> Vec<u64> {
         let live = self.machine.live_objects().into_iter();
         live.filter(|id| !bucket.has(*id) && !self.excused.contains(id))

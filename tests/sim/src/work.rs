@@ -1,5 +1,5 @@
-//! What a PicoMQ node does for its clients: streams that grow, objects that are
-//! uploaded, committed, merged and linked, streams that go.
+//! The PicoMQ node's client workload. It grows and deletes streams, and uploads, commits,
+//! merges and links objects.
 
 use std::time::Duration;
 
@@ -12,14 +12,14 @@ use crate::bucket::{composite, plain};
 use crate::native::{Broken, Native};
 use crate::random::Random;
 
-/// Offsets in an object.
+/// The number of stream offsets per object.
 const LENGTH: u64 = 10;
 
 /// The attribute bit of a composite.
 const COMPOSITE: u32 = 1;
 
 impl Native {
-    /// Work until told to rest.
+    /// Performs random operations until the simulation stops the workload.
     pub(crate) async fn work(&self, random: &mut Random) -> Result<(), Broken> {
         loop {
             let pause = random.between(Duration::from_millis(50), Duration::from_millis(900));
@@ -53,7 +53,7 @@ impl Native {
         Ok(outcome.and_then(Result::ok).map(|applied| applied.value))
     }
 
-    /// Open a stream: one that an earlier start left, or a new one.
+    /// Reopens a stream from before the node's restart, or opens a new one.
     async fn open(&self, state: &State) -> Result<(), Broken> {
         let (node, node_epoch) = (self.node, self.epoch);
         let left = state.streams_after(None).find(|stream| {
@@ -96,8 +96,8 @@ impl Native {
         Ok(())
     }
 
-    /// Reserve ids and upload objects under them. None: it was given up, and what
-    /// was uploaded stays without a name.
+    /// Reserves ids and uploads objects under them. Returns `None` if the upload is
+    /// abandoned, which leaves any uploaded objects as orphans.
     async fn upload(
         &self,
         bytes: &[bytes::Bytes],
@@ -160,7 +160,7 @@ impl Native {
         Ok(())
     }
 
-    /// One object with parts of several streams.
+    /// Commits one stream-set object with ranges of several streams.
     async fn commit_set(&self, streams: &[Stream], random: &mut Random) -> Result<(), Broken> {
         let Some(ids) = self.upload(&[plain()], random).await? else {
             return Ok(());
@@ -181,7 +181,7 @@ impl Native {
         self.put(request).await
     }
 
-    /// Objects of several streams leave the catalog, their data rewritten in one.
+    /// Compacts several stream-set objects into one, removing them from the catalog.
     async fn compact_sets(&self, state: &State, random: &mut Random) -> Result<(), Broken> {
         let sets: Vec<ObjectRef> = state
             .objects_after(None)
@@ -215,7 +215,7 @@ impl Native {
         self.put(request).await
     }
 
-    /// Some objects of a stream that follow one another.
+    /// Picks a few consecutive objects of a stream.
     fn run(state: &State, stream: &Stream, random: &mut Random) -> Vec<ObjectRef> {
         let objects = state.stream_objects_after(stream.id, None);
         let objects: Vec<ObjectRef> = objects.collect();
@@ -223,7 +223,7 @@ impl Native {
         objects.into_iter().skip(skip).take(4).collect()
     }
 
-    /// Objects of a stream are rewritten as one.
+    /// Rewrites several objects of a stream as one.
     async fn merge(
         &self,
         state: &State,
@@ -237,7 +237,7 @@ impl Native {
         let Some(ids) = self.upload(&[plain()], random).await? else {
             return Ok(());
         };
-        // The data of a composite is rewritten too: its parts go with it.
+        // A composite's data is rewritten too, so its parts are deleted with it.
         let operations = sources.iter().map(|object| match linked(object) {
             true => Operation::DeepDelete,
             false => Operation::Delete,
@@ -246,7 +246,7 @@ impl Native {
         self.replace(stream, ids[0], 0, &sources, operations).await
     }
 
-    /// Objects of a stream are linked by one that holds no data.
+    /// Replaces several objects of a stream with a composite that links them.
     async fn link(
         &self,
         state: &State,

@@ -1,5 +1,5 @@
-//! What surrounds the machines: time, the network, the two servers, and the truth
-//! about what they hold. Everything that happens is an event of one queue.
+//! The machines' environment: time, the network, the database, the object store and the
+//! ground truth about their contents. A single event queue drives everything.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
@@ -20,29 +20,29 @@ use crate::truth::Truth;
 /// Time since the simulation began, in nanoseconds.
 pub type Nanos = u64;
 
-/// A duration as the queue counts it.
+/// Converts a duration to the event queue's time unit.
 pub const fn nanos(duration: Duration) -> Nanos {
     duration.as_nanos() as u64
 }
 
-/// How long a node waits at most for what was lost: five seconds for a connection, and
-/// what follows from it.
+/// The longest that a lost message can delay a node: the five-second connection timeout
+/// plus time to recover from it.
 const LOST: Duration = Duration::from_secs(6);
 
-/// Something that happens at an instant.
+/// An entry in the event queue.
 pub(crate) enum Event {
-    /// A machine's task goes on.
+    /// Wakes a task on the given machine.
     Wake(usize, Waker),
     /// A message arrives, or a fault begins or ends.
     Act(Box<dyn FnOnce(&mut World) + Send>),
 }
 
-/// What a machine has connections to.
+/// The destination of a machine's connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Server {
     /// The metadata database.
     Database,
-    /// The same, on the connection that only the lease uses.
+    /// The metadata database, through the lease's dedicated connection.
     Lease,
     /// The object store.
     Bucket,
@@ -51,34 +51,34 @@ pub enum Server {
 /// The connection of a machine to a server.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Link {
-    /// Nothing gets through.
+    /// Whether all messages are dropped.
     pub cut: bool,
-    /// It takes longer, by up to this.
+    /// The maximum additional delay.
     pub slow: Duration,
-    /// So many of a thousand messages are lost, one way or the other.
+    /// Round trips per thousand that suffer a fault, such as a lost request or reply.
     pub lossy: u64,
 }
 
-/// A machine as the world sees it.
+/// A machine's clocks, connections and status.
 #[derive(Debug)]
 pub(crate) struct Machine {
     pub(crate) reading: Arc<Reading>,
     pub(crate) database: Link,
     pub(crate) lease: Link,
     pub(crate) bucket: Link,
-    /// It does nothing at present.
+    /// Whether the machine is paused.
     pub(crate) frozen: bool,
-    /// The name under which its process contends.
+    /// The lease holder name of the machine's current process.
     pub(crate) holder: String,
 }
 
-/// No answer will come.
+/// The error returned when a request or its reply is lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lost;
 
-/// Everything but the machines' own programs.
+/// All simulation state outside the machines' processes.
 pub struct World {
-    /// The time.
+    /// The current simulated time.
     pub now: Nanos,
     queue: BTreeMap<(Nanos, u64), Event>,
     sequence: u64,
@@ -87,27 +87,28 @@ pub struct World {
     pub(crate) database: Database,
     pub(crate) bucket: Bucket,
     pub(crate) truth: Truth,
-    /// How often each kind of fault did something.
+    /// How often each kind of fault took effect.
     pub fired: BTreeMap<&'static str, u64>,
     pub(crate) wakes: Vec<(usize, Waker)>,
     trace: Fnv,
-    /// Print what happens.
+    /// Whether to print every event.
     pub(crate) told: bool,
-    /// Clients ask for nothing.
+    /// Whether the client workload has stopped.
     pub(crate) resting: bool,
-    /// How often another database took over: what was on its way to the last is lost.
+    /// The number of failovers. Each one drops the requests in flight to the old database.
     pub(crate) failovers: u64,
-    /// Until then a holder may believe what is not so.
+    /// Authority is not checked before this time, because a holder may not know that it has
+    /// lost the lease.
     pub(crate) unjudged: Nanos,
-    /// The PicoMQ node's machine; those before it are ours.
+    /// The index of the PicoMQ node's machine. Lower indices are Aedile nodes.
     pub(crate) native: usize,
-    /// What is to become of machines.
+    /// Pending machine lifecycle commands.
     pub(crate) orders: Vec<Order>,
-    /// Which machine holds the lease under a name.
+    /// Maps lease holder names to machines.
     holders: BTreeMap<String, usize>,
-    /// When a node of ours last took or renewed the lease.
+    /// When an Aedile node last acquired or renewed the lease.
     pub(crate) renewed: Nanos,
-    /// Since when nothing goes wrong any more.
+    /// When the fault phase ended.
     pub(crate) healed: Nanos,
     /// When the lease was last taken, and by whom.
     pub(crate) taken: Option<(Nanos, usize)>,
@@ -163,21 +164,20 @@ impl World {
         }
     }
 
-    /// A machine holds the lease under this name, if it does.
+    /// Registers the lease holder name that a machine uses.
     pub(crate) fn holds(&mut self, holder: &str, machine: usize) {
         self.holders.insert(holder.to_owned(), machine);
         self.machines[machine].holder = holder.to_owned();
     }
 
-    /// The machine of ours that leads: its lease stands, and is of the process that runs
-    /// there now.
+    /// Returns the Aedile machine whose current process holds an unexpired lease.
     pub(crate) fn leader(&self) -> Option<usize> {
         let lease = &self.database.tables.lease.holder;
         let holder = self.holder();
         holder.filter(|machine| self.machines[*machine].holder == *lease)
     }
 
-    /// The machine of ours whose lease stands.
+    /// Returns the Aedile machine named by an unexpired lease, even if it has restarted.
     pub(crate) fn holder(&self) -> Option<usize> {
         let lease = &self.database.tables.lease;
         let stands = lease.expires_ms >= self.database_ms();
@@ -185,15 +185,15 @@ impl World {
         holder.filter(|_| stands)
     }
 
-    /// The lease has a new epoch.
+    /// Records and checks a lease acquisition, which starts a new epoch.
     pub(crate) fn took(&mut self, machine: usize, before: &Lease) {
         self.taken = Some((self.now, machine));
         let replaced = self.holders.get(&before.holder).copied();
         if replaced.is_some_and(|holder| self.machines[holder].frozen) {
             self.fired("a holder was replaced while it stood still");
         }
-        // The process that held it still runs, and reached the database when it needed
-        // to: also with what it had sent before all was well again.
+        // A takeover is unjustified if the previous holder is still running and could reach
+        // the database. Allow time for requests lost during the fault phase.
         let reached = self.renewed > self.healed && self.now > self.healed + nanos(LOST);
         let held = |holder: usize| reached && self.machines[holder].holder == before.holder;
         if self.truth.idle && machine < self.native && replaced.is_some_and(held) {
@@ -212,17 +212,17 @@ impl World {
         }
     }
 
-    /// A machine of ours sends a delete: its term has to stand.
+    /// Checks that an Aedile machine holds the lease when it sends a delete.
     pub(crate) fn sends_delete(&mut self, machine: usize) {
         self.needs_lease(machine, "deletes");
     }
 
-    /// A machine of ours begins ticks: the same.
+    /// Checks that an Aedile machine holds the lease when it starts ticks.
     pub(crate) fn begins_ticks(&mut self, machine: usize) {
         self.needs_lease(machine, "begins a tick");
     }
 
-    /// A machine of ours has given its lease back: no tick of its may run.
+    /// Checks that an Aedile machine has no running ticks when it releases the lease.
     pub(crate) fn released(&mut self, machine: usize) {
         let running = ticks::running(machine);
         if running > 0 {
@@ -252,12 +252,12 @@ impl World {
         self.queue.remove(&place)
     }
 
-    /// Let this happen after so long.
+    /// Schedules `act` to run after `wait`.
     pub(crate) fn after(&mut self, wait: Duration, act: impl FnOnce(&mut World) + Send + 'static) {
         self.schedule(self.now + nanos(wait), Event::Act(Box::new(act)));
     }
 
-    /// The next event, if it comes before `end`; time moves on to it.
+    /// Removes the next event and advances time to it, unless it is due after `end`.
     pub(crate) fn next(&mut self, end: Nanos) -> Option<Event> {
         let (&(when, _), _) = self.queue.first_key_value()?;
         if when > end {
@@ -275,13 +275,13 @@ impl World {
         }
     }
 
-    /// A fault did something.
+    /// Records that a fault took effect.
     pub(crate) fn fired(&mut self, what: &'static str) {
         *self.fired.entry(what).or_default() += 1;
         self.note("fault", &what);
     }
 
-    /// Something happened that the same seed has to bring again.
+    /// Adds an event to the trace, which the same seed must reproduce.
     pub(crate) fn note(&mut self, kind: &str, what: &(impl Hash + fmt::Debug)) {
         (self.now, kind).hash(&mut self.trace);
         what.hash(&mut self.trace);
@@ -294,7 +294,7 @@ impl World {
         }
     }
 
-    /// Stands for all that has happened.
+    /// Returns the hash of all events so far.
     pub(crate) fn trace(&self) -> u64 {
         self.trace.finish()
     }
@@ -313,8 +313,8 @@ impl World {
         }
     }
 
-    /// How a message travels: the way there, none if it is lost; and the way back,
-    /// none if the answer is.
+    /// Chooses the delays of a request and its reply. `None` means that the message is
+    /// lost.
     fn route(&mut self, machine: usize, server: Server) -> (Option<Duration>, Option<Duration>) {
         let link = self.link(machine, server);
         if link.cut {
@@ -362,7 +362,7 @@ impl World {
     }
 }
 
-/// The world, as all that is simulated shares it.
+/// The [`World`] behind a lock, shared by all simulated components.
 pub struct Shared {
     world: Mutex<World>,
 }
@@ -385,22 +385,23 @@ impl Shared {
     }
 }
 
-/// The network card of a machine.
+/// A machine's interface to the simulated network.
 #[derive(Clone, Debug)]
 pub struct Port {
     pub(crate) shared: Arc<Shared>,
     pub(crate) machine: usize,
 }
 
-/// Where an answer arrives.
+/// Holds the reply to a pending request.
 struct Slot<R> {
     answer: Option<Result<R, Lost>>,
     waker: Option<Waker>,
 }
 
 impl Port {
-    /// Have a server do something, and wait for the answer. Without one, an error
-    /// comes soon or nothing ever. Dropped, the server may still do it.
+    /// Runs `act` on a server and waits for the reply. If a message is lost, the call
+    /// either fails quickly or never returns. The server may still run `act` after the
+    /// future is dropped.
     pub(crate) async fn ask<R: Send + 'static>(
         &self,
         server: Server,
@@ -434,7 +435,7 @@ impl Port {
         let mut world = self.shared.lock();
         let (there, back) = world.route(machine, server);
         world.note("sends", &(machine, server, there, back));
-        // A connection that breaks says so, one that is cut says nothing.
+        // A broken connection reports an error; a partitioned one hangs.
         let breaks = world.random.in_thousand(500);
         let deliver = move |world: &mut World, answer: Result<R, Lost>| {
             let mut slot = slot.lock().unwrap_or_else(PoisonError::into_inner);

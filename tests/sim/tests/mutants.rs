@@ -1,6 +1,6 @@
-//! What is broken on purpose is noticed: for each invariant one line of the host, and
-//! the words with which the simulation tells. Without `--cfg aedile_fault_injection`,
-//! each test checks instead that its fault cannot be switched on.
+//! Checks that the simulation catches injected bugs. For each invariant, a test breaks one
+//! line of the host and expects a specific violation message. Without `--cfg
+//! aedile_fault_injection`, each test checks instead that its bug cannot be enabled.
 
 use std::time::Duration;
 
@@ -10,10 +10,10 @@ use aedile_tests_sim::plan::{Fault, Module, Plan};
 use aedile_tests_sim::run::run;
 use aedile_tests_sim::world::Server;
 
-/// Seeds in which a mutant has to be noticed.
+/// A mutant must be caught within this many seeds.
 const SEEDS: u64 = 200;
 
-/// Break one thing and run seeds until something is noticed, which has to be this.
+/// Enables a mutant and runs seeds until a violation occurs, which must match `words`.
 fn caught(mutant: Mutant, change: impl Fn(Plan) -> Plan, words: &[&str]) {
     if !aedile_clock::FAULT_INJECTION {
         choose(Some(mutant));
@@ -148,7 +148,7 @@ fn a_row_is_appended_twice() {
     caught(Mutant::AppendsTwice, lossy, &words);
 }
 
-/// Only this fault, for 15 s.
+/// Replaces a plan's faults with a single fault that lasts 15 s.
 fn only(fault: fn(Duration) -> Fault) -> impl Fn(Plan) -> Plan {
     let long = Duration::from_secs(15);
     move |plan| Plan {

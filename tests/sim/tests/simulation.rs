@@ -1,4 +1,4 @@
-//! The simulation.
+//! Runs the cluster simulation over a range of seeds.
 
 use std::path::Path;
 use std::time::Duration;
@@ -8,10 +8,10 @@ use aedile_tests_sim::campaign::{Campaign, number};
 use aedile_tests_sim::plan::{Fault, Plan};
 use aedile_tests_sim::run::run;
 
-/// Seeds of a plain test run: what fits in a minute or two.
+/// The default number of seeds, chosen to finish in a minute or two.
 const SEEDS: u64 = 60;
 
-/// Seeds of a run that is worth noting.
+/// The results of runs with at least this many seeds are recorded.
 const LONG: u64 = 10_000;
 
 #[test]

@@ -1,4 +1,4 @@
-//! Puts every capture through codec, `apply` and snapshot.
+//! Checks the codec, `apply` and snapshots against every capture.
 
 use std::path::Path;
 
@@ -7,8 +7,8 @@ use aedile_tests_conformance::captures::{captures, directory};
 use aedile_tests_conformance::check_all;
 use aedile_tests_conformance::report::Report;
 
-/// The tree's own captures hold every form. A directory that the environment
-/// names may hold some of them only, which is told, but not none.
+/// The repository's captures must cover every format. A directory set by `AEDILE_FIXTURES`
+/// must cover at least one, and the missing ones are reported.
 #[test]
 fn all_captures_conform() {
     let (directory, own) = directory();

@@ -1,4 +1,5 @@
-//! The checks can fail: every kind of capture, damaged, is told by its name.
+//! Tests the harness: damage to any kind of capture must cause a failure that names the
+//! file.
 
 use std::path::Path;
 
@@ -6,7 +7,7 @@ use aedile_tests_conformance::captures::{Form, captures, read};
 use aedile_tests_conformance::check_all;
 use aedile_tests_conformance::report::Report;
 
-/// A file of the tree's own captures, as text.
+/// Reads a file from `tests/fixtures` as text.
 fn own(name: &str) -> String {
     let path = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("../fixtures")
@@ -14,7 +15,7 @@ fn own(name: &str) -> String {
     String::from_utf8(read(&path)).expect("a capture is text")
 }
 
-/// Checks a directory of the files given.
+/// Writes the files to a temporary directory and checks it.
 fn checked(files: &[(&str, &[u8])]) -> Report {
     let dir = tempfile::tempdir().expect("a directory can be made");
     for (name, bytes) in files {
@@ -25,13 +26,14 @@ fn checked(files: &[(&str, &[u8])]) -> Report {
     report
 }
 
-/// The one text changed into the other, once.
+/// Replaces the first occurrence of `from`, which must exist, with `to`.
 fn changed(text: &str, from: &str, to: &str) -> String {
     assert!(text.contains(from), "the capture has no {from}");
     text.replacen(from, to, 1)
 }
 
-/// The file passes under another name, and fails after the change.
+/// Asserts that a renamed capture passes, and that it fails once `from` is replaced with
+/// `to`.
 fn fails_after(name: &str, stored: &str, from: &str, to: &str, told: &str) {
     let text = own(stored);
     let sound = checked(&[(name, text.as_bytes())]);
@@ -88,7 +90,7 @@ fn another_encoding_is_seen() {
     fails_after("later.jsonl", "codec.jsonl", from, to, "decodes to");
 }
 
-/// A damaged payload can be a valid one still; then its commands are stated.
+/// A damaged payload can still be valid, in which case the capture lists its commands.
 #[test]
 fn what_still_decodes_is_compared() {
     let line = |expect: &str| {
@@ -212,7 +214,7 @@ fn a_file_of_no_known_form_is_named() {
     }
 }
 
-/// Bytes that a live object should have, missing from an archive.
+/// The check must fail if a live object is missing from the archive.
 #[test]
 fn an_archive_without_a_live_object_is_seen() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fixtures");
@@ -238,7 +240,7 @@ fn header() -> tar::Header {
     header
 }
 
-/// Every form is among the tree's own captures, so that none is untested.
+/// The repository's captures must include every format, so that none goes untested.
 #[test]
 fn the_tree_has_every_form() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fixtures");

@@ -1,6 +1,6 @@
-//! libFuzzer on the target that `AEDILE_FUZZ` names. `tests/fuzz/run` calls it,
-//! with `AEDILE_FUZZ_UNPACK` to write the inputs to begin with into a folder, and
-//! with `AEDILE_FUZZ_PACK` to add those of a folder to the corpus.
+//! Runs libFuzzer on the target named by `AEDILE_FUZZ`. `tests/fuzz/run` calls this
+//! program, setting `AEDILE_FUZZ_UNPACK` to write the initial inputs to a directory, or
+//! `AEDILE_FUZZ_PACK` to add a directory's inputs to the corpus.
 #![no_main]
 
 use std::path::PathBuf;

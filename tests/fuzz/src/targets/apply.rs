@@ -1,4 +1,4 @@
-//! Commands made from the input: both state machines answer alike.
+//! Generates commands from the input and checks that `aedile-state` and the oracle agree.
 
 use aedile_tests_oracle::generate::{Choices, Pair};
 

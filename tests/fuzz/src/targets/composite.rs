@@ -1,4 +1,4 @@
-//! The link lists of composites, through a store as the product reads them.
+//! Fuzzes composite link lists, reading them through a store as production code does.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -43,7 +43,7 @@ thread_local! {
     static PLACE: Place = Place::new();
 }
 
-/// What the format says of an object that ends as a composite does.
+/// A reference parser for the links of an object that ends with a composite footer.
 fn links(object: &[u8]) -> Option<Vec<u64>> {
     let u64_at = |at: usize| Some(u64::from_be_bytes(*object.get(at..)?.first_chunk()?));
     let u32_at = |at: usize| Some(u32::from_be_bytes(*object.get(at..)?.first_chunk()?));

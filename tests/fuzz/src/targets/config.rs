@@ -1,5 +1,5 @@
-//! `aedile.toml`, the settings beside a plugin, and a plugin's manifest: each
-//! is read, or refused with a text that names the place.
+//! Fuzzes `aedile.toml`, plugin settings files and plugin manifests. Each input must either
+//! parse or be rejected with a message that locates the error.
 
 use std::path::Path;
 

@@ -1,5 +1,5 @@
-//! Values below `aedile/` in the replicated keys: each is read or named as
-//! damaged, and a revision says the same once it was written again.
+//! Fuzzes the values of the replicated keys under `aedile/`. Each must either parse or be
+//! reported as damaged, and a revision must survive a round trip.
 
 use aedile_runtime::control::{self, Record, revision_key};
 use aedile_runtime::parked::Parked;

@@ -1,5 +1,6 @@
-//! Rows and snapshots of every dialect: whatever decodes has one canonical form, and
-//! detection accepts exactly what some dialect accepts.
+//! Fuzzes the rows and snapshots of every dialect. Input that decodes must have one
+//! canonical form, and dialect detection must accept exactly the inputs that some dialect
+//! accepts.
 
 use aedile_state::codec::{decode_row, encode_row};
 use aedile_state::{Dialect, Registry, State};

@@ -1,4 +1,4 @@
-//! One decoder each.
+//! The fuzz targets, with one module per decoder.
 
 pub(crate) mod apply;
 pub(crate) mod composite;
@@ -11,12 +11,12 @@ pub(crate) mod schedule;
 pub(crate) mod snapshot;
 pub(crate) mod uri;
 
-/// Seeds that are texts.
+/// Converts strings to seed inputs.
 fn texts(texts: &[&str]) -> Vec<Vec<u8>> {
     texts.iter().map(|text| text.as_bytes().to_vec()).collect()
 }
 
-/// The lines of a capture of `tests/fixtures`.
+/// Parses the JSON lines of a capture in `tests/fixtures`.
 fn capture(name: &str) -> Vec<serde_json::Value> {
     let folder = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../fixtures");
     let bytes = aedile_tests_conformance::captures::read(&folder.join(name));
@@ -27,7 +27,7 @@ fn capture(name: &str) -> Vec<serde_json::Value> {
         .collect()
 }
 
-/// The payload that a line of a capture states under this key.
+/// Decodes the hex payload under `key` in a capture line.
 fn payload(line: &serde_json::Value, key: &str) -> Option<Vec<u8>> {
     line[key].as_str().and_then(|text| hex::decode(text).ok())
 }

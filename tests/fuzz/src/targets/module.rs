@@ -1,4 +1,5 @@
-//! Modules: each is loaded or refused with a reason, and no compiler panics.
+//! Fuzzes Wasm module loading. Each module must either load or be rejected with a reason,
+//! and compilation must never panic.
 
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
@@ -8,7 +9,7 @@ use aedile_engine::{Engine, EngineOptions, Grants, LoadError};
 use aedile_tests_engine::{guest, guests};
 use tokio::runtime::Runtime;
 
-/// Guests that are larger than this, in bytes, are left out.
+/// The maximum size of a guest module used as a seed, in bytes.
 const SMALL: usize = 12 << 10;
 
 static ENGINE: LazyLock<(Engine, Runtime)> = LazyLock::new(|| {

@@ -1,5 +1,5 @@
-//! Log rows: the decoder agrees with the oracle's, and what it accepts encodes
-//! to the same bytes and does the same to both state machines.
+//! Fuzzes log rows. The decoder must agree with the oracle's. An accepted row must encode
+//! back to the same bytes and have the same effect on both state machines.
 
 use aedile_state::codec::{decode_batch, decode_command, encode_batch, encode_command};
 use aedile_state::{Command, DecodeError};
@@ -7,7 +7,7 @@ use aedile_tests_conformance::words;
 use aedile_tests_oracle::generate::{Pair, prelude};
 use aedile_tests_oracle::{Undecodable, decode_row};
 
-/// A reservation of up to 2^32 ids would be made good, not refused.
+/// Limits the reservations applied, since a valid command can allocate up to 2^32 ids.
 const MOST_RESERVED: u32 = 1000;
 
 pub(crate) fn run(input: &[u8]) {
@@ -27,7 +27,7 @@ pub(crate) fn run(input: &[u8]) {
     single(input);
 }
 
-/// A command alone is what a row of it is, without the count.
+/// Checks that a single command decodes like a one-command row without the count.
 fn single(input: &[u8]) {
     let Some((&version, body)) = input.split_first() else {
         return assert!(decode_command(input).is_err());

@@ -1,12 +1,12 @@
-//! When a plugin is due: a cron expression and an interval, as an operator
-//! writes them. What is accepted can be reckoned with.
+//! Fuzzes the cron expressions and intervals that operators write for plugins. Any accepted
+//! schedule must be usable for computing due times.
 
 use std::time::Duration;
 
 use aedile_runtime::check_cron;
 use aedile_runtime::source::parse_settings;
 
-/// As `--every` has it.
+/// The longest interval that `--every` accepts.
 pub(super) const LONGEST: Duration = Duration::from_secs(365 * 24 * 3600);
 
 pub(crate) fn run(input: &[u8]) {

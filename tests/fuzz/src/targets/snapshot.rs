@@ -1,11 +1,11 @@
-//! Snapshots: what decodes encodes to one canonical form, which the oracle
-//! knows too, and is a state that both can work on.
+//! Fuzzes snapshots. A snapshot that decodes must encode to one canonical form that the
+//! oracle also accepts, and both state machines must be able to apply commands to it.
 
 use aedile_state::State;
 use aedile_tests_oracle::generate::{Choices, Pair, command};
 use aedile_tests_oracle::{Machine, Undecodable};
 
-/// So many bytes of a snapshot choose the commands that follow it.
+/// The number of snapshot bytes used to generate the commands applied after decoding.
 const CHOICES: usize = 60;
 
 pub(crate) fn run(input: &[u8]) {
@@ -18,11 +18,11 @@ pub(crate) fn run(input: &[u8]) {
     assert!(again.encode_snapshot() == canonical, "not canonical");
     let machine = match machine {
         Ok(machine) => machine,
-        // Lists out of order, or something named twice: as PicoMQ, ours takes it.
+        // Like PicoMQ, Aedile accepts unordered lists and duplicates. The oracle does not.
         Err(error) => return assert_eq!(error, Undecodable::NotCanonical),
     };
     assert!(canonical == input, "the oracle takes it as it is");
-    // A state that no commands lead to has no right answers.
+    // Command results are undefined for an unreachable state.
     if !machine.may_be() {
         return;
     }

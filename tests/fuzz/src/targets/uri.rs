@@ -1,6 +1,5 @@
-//! Where things are: storage, metadata, a module in a registry. What is
-//! accepted means the same once it was printed, and no text that comes of it
-//! repeats a password.
+//! Fuzzes storage URIs, metadata URLs and OCI module references. An accepted value must
+//! keep its meaning when printed and parsed again, and no output may reveal a password.
 
 use aedile_log::MetaUrl;
 use aedile_storage::StorageUri;
@@ -29,8 +28,8 @@ pub(crate) fn run(input: &[u8]) {
     keeps_its_password(text);
 }
 
-/// A password in its place, with the input split around it: part of the
-/// password before and after, or of what follows it.
+/// Checks that a URL's password is never printed. The input is split at `|`: the first part
+/// is prepended to the password, and the second follows the `@`.
 fn keeps_its_password(text: &str) {
     let (before, after) = text.split_once('|').unwrap_or(("", text));
     let rest = format!("ann:{before}{PASSWORD}@{after}");
@@ -42,7 +41,7 @@ fn keeps_its_password(text: &str) {
     }
     let text = format!("-2@s3://{rest}");
     hides(&text, text.parse::<StorageUri>().map(|uri| uri.to_string()));
-    // Before a digest stands a repository, whatever it looks like.
+    // Text before a digest is a repository name, even if it looks like credentials.
     if !after.starts_with("sha") {
         let text = format!("oci://{rest}");
         hides(&text, text.parse::<OciReference>().map(|of| of.to_string()));

@@ -1,57 +1,57 @@
-//! A node of Aedile as it appends: the rules of `host/log/src/proposer.rs`.
+//! Models how an Aedile node appends, following `host/log/src/proposer.rs`.
 
 use super::database::Row;
 use super::tailer::Tailer;
 
-/// What a client does about the row that it sent.
+/// The client's next step in resolving a pending append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Settling {
-    /// It waits for the reply.
+    /// Wait for the reply.
     Waiting,
-    /// The reply was lost: the same row goes to the same place.
+    /// The reply was lost: resend the same row at the same index.
     Resend,
-    /// A place that may be its own is taken: by whom?
+    /// The index is taken: check whether it holds the client's own row.
     Compare,
 }
 
-/// A row that was sent.
+/// An append whose outcome the client does not know yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Pending {
-    /// The row.
+    /// The row that was sent.
     pub row: Row,
-    /// Its fence.
+    /// The epoch that fences the append.
     pub epoch: u8,
-    /// The place.
+    /// The target log index.
     pub index: usize,
-    /// A reply was lost.
+    /// Whether a reply was lost.
     pub lost: bool,
-    /// The last reply was that its term is over.
+    /// Whether the last reply said that the term had ended.
     pub fenced_out: bool,
-    /// What comes next.
+    /// The client's next step.
     pub settling: Settling,
 }
 
-/// A node of Aedile.
+/// An Aedile node's log client.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Client {
-    /// The term that it was given last: epoch and number.
+    /// The epoch and acquisition number of the node's latest term.
     pub term: Option<(u8, u8)>,
-    /// The greatest epoch that it knows.
+    /// The highest epoch that the node has seen.
     pub known: u8,
-    /// What it has applied.
+    /// The node's view of the log.
     pub tailer: Tailer,
-    /// The row under way.
+    /// The append in progress.
     pub pending: Option<Pending>,
-    /// A row that did not land and has to find another place.
+    /// A rejected row and its epoch, to be retried at another index.
     pub draft: Option<(Row, u8)>,
-    /// The last index that it knows to be taken.
+    /// The highest index known to be taken.
     pub last: usize,
-    /// How many rows it has made.
+    /// The number of rows that the node has created.
     pub made: u8,
-    /// Numbers of the rows that it knows to stand in the log.
+    /// The numbers of the rows known to be committed.
     pub acknowledged: Vec<u8>,
-    /// A row whose reply was lost was found, or sent again and landed.
+    /// Whether a row with a lost reply was later found in the log or resent successfully.
     pub settled: bool,
-    /// It has not looked at the log since a failover.
+    /// Whether a failover has occurred since the node last polled the log.
     pub blind: bool,
 }

@@ -1,5 +1,5 @@
-//! What the rows say, applied by the real state machine: each holder ends the same
-//! reservation and cleans the same mark, whatever the other did.
+//! Applies the rows' commands to the production state machine. Every holder expires the
+//! same reservation and cleans the same mark, regardless of what the other has done.
 
 use std::sync::LazyLock;
 
@@ -14,7 +14,7 @@ const OWNER: NodeId = NodeId(9);
 /// The object that is marked.
 const MARKED: ObjectId = ObjectId(77);
 
-/// A state with one mark and one reservation that has lapsed.
+/// The initial state, with one mark and one expired reservation.
 static BEGINNING: LazyLock<State> = LazyLock::new(|| {
     let mut state = State::new();
     let stream = StreamId(0);
@@ -65,8 +65,7 @@ static BEGINNING: LazyLock<State> = LazyLock::new(|| {
     state
 });
 
-/// How often something came of the commands of these rows, the expiries and the
-/// cleans.
+/// Counts the commands in `rows` that changed the state, as (expiries, cleans).
 pub(super) fn effects(rows: &[Row]) -> (usize, usize) {
     let mut state = BEGINNING.clone();
     let mut counts = (0, 0);

@@ -1,92 +1,93 @@
-//! What the database holds, and the steps of an append in it.
+//! The modelled database and the stages of an append.
 //!
-//! PostgreSQL runs the parts of an append one after another under READ COMMITTED,
-//! and others commit in between; so does this model. SQLite runs them as one
-//! statement under the write lock, which is one of these orders.
+//! Under READ COMMITTED, PostgreSQL runs the steps of an append in sequence, and other
+//! transactions can commit between them. The model does the same. SQLite runs them as one
+//! statement under the write lock, which is one of the modelled interleavings.
 
 use std::collections::BTreeMap;
 
-/// One of the two nodes of Aedile.
+/// A node index. The two Aedile nodes are 0 and 1.
 pub type Node = usize;
-/// The PicoMQ node, as a holder and as a writer.
+/// The PicoMQ node's index, as a lease holder and as a writer.
 pub const NATIVE: Node = 2;
 
 /// The lease row.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Lease {
-    /// Who holds it; nobody at first.
+    /// The holder, or `None` before the first acquisition.
     pub holder: Option<Node>,
     /// The epoch in the row.
     pub epoch: u8,
-    /// Which acquisition of all it was. No database has this: it tells terms apart
-    /// that a failover gave the same epoch.
+    /// The acquisition's global sequence number. It exists only in the model, to
+    /// distinguish terms that share an epoch after a failover.
     pub term: u8,
 }
 
 /// A row of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Row {
-    /// Who wrote it.
+    /// The node that wrote the row.
     pub writer: Node,
-    /// Its number among the writer's: the nonce that makes its bytes its own.
+    /// The writer's sequence number, which models the nonce that makes each row unique.
     pub number: u8,
-    /// The acquisition in whose term it was sent; 0 without a fence.
+    /// The acquisition number of the term in which the row was sent, or 0 if it is
+    /// unfenced.
     pub term: u8,
 }
 
-/// Everything that a failover may forget.
+/// The committed state, all of which a failover can roll back.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Database {
     /// The lease row.
     pub lease: Lease,
     /// The log.
     pub rows: BTreeMap<usize, Row>,
-    /// The stored snapshot: all rows that it covers.
+    /// The stored snapshot, represented by the rows that it covers.
     pub snapshot: Option<Vec<Row>>,
-    /// Its truncation is still to come.
+    /// Whether the log has yet to be truncated to the snapshot.
     pub truncating: bool,
-    /// All rows that ever stood in their place: what a reader that misses nothing
-    /// would apply.
+    /// The contiguous log, including truncated rows: the sequence that a reader who misses
+    /// nothing would apply.
     pub history: Vec<Row>,
 }
 
-/// How far an append has come.
+/// The progress of an append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Stage {
-    /// It has not reached the database.
+    /// The request has not reached the database.
     Sent,
-    /// Its row is inserted and not committed.
+    /// The row is inserted but not committed.
     Inserted,
-    /// What it asks about was found so; the lease row is locked.
+    /// The preconditions have passed and the lease row is locked.
     Checked,
 }
 
-/// An append on its way.
+/// An append in flight.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Append {
-    /// Whose it is.
+    /// The sender.
     pub node: Node,
-    /// The place.
+    /// The target log index.
     pub index: usize,
-    /// The row.
+    /// The row to append.
     pub row: Row,
-    /// The epoch of its fence.
+    /// The epoch that fences the append.
     pub epoch: u8,
-    /// How far it has come.
+    /// The append's progress.
     pub stage: Stage,
-    /// Nobody waits for its reply any more.
+    /// Whether the client has stopped waiting for the reply.
     pub abandoned: bool,
-    /// The lease and the snapshot's index when its transaction was opened. Only
-    /// broken variants look at it.
+    /// The lease and the snapshot index at the start of the transaction. Only variants with
+    /// an injected bug read this.
     pub opened: Option<(Lease, usize)>,
 }
 
-/// Why an append does not land.
+/// The reason why an append was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
-    /// Its place is taken, covered, or has no predecessor.
+    /// The index is taken, is covered by the snapshot or has no predecessor.
     NoPlace,
-    /// The term of its fence is over.
+    /// The term that fences the append has ended.
     FencedOut,
 }
 
@@ -102,18 +103,18 @@ impl Database {
         last.map_or(0, |(index, _)| *index).max(self.covered())
     }
 
-    /// Whether the row before this place is in the log, or is the snapshot's last.
+    /// Whether the row before `index` is in the log or is the snapshot's last row.
     pub fn has_predecessor(&self, index: usize) -> bool {
         self.rows.contains_key(&(index - 1)) || self.covered() == index - 1
     }
 
-    /// A row stands in its place, and for good.
+    /// Commits a row and returns its position relative to the history.
     pub fn commit(&mut self, index: usize, row: Row) -> Place {
         self.rows.insert(index, row);
         if index <= self.history.len() {
             Place::Below
         } else if index == self.history.len() + 1 {
-            // What stood behind a hole is in its place now.
+            // Filling a gap also adds the rows after it to the history.
             while let Some(next) = self.rows.get(&(self.history.len() + 1)) {
                 self.history.push(*next);
             }
@@ -124,13 +125,13 @@ impl Database {
     }
 }
 
-/// Where a row has landed.
+/// The position of a committed row relative to the history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Place {
-    /// Behind the last one.
+    /// Directly after the last row.
     Next,
-    /// Where another was, or is, by everybody's snapshot.
+    /// At an index that already belongs to another row, according to the snapshot.
     Below,
-    /// Behind a hole.
+    /// After a gap.
     Beyond,
 }

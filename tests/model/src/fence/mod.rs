@@ -1,6 +1,6 @@
-//! The log: appends that are fenced by a term, snapshots, and a PicoMQ node that
-//! appends as it always did. No time passes here: a term may end at any moment,
-//! and its holder never notices by itself.
+//! A model of the log with fenced appends, snapshots and a PicoMQ node that appends without
+//! checks. The model has no time: a term can end at any moment, and its holder never
+//! notices on its own.
 
 mod client;
 mod commands;

@@ -1,4 +1,4 @@
-//! What can happen next.
+//! The actions and state transitions of the fencing model.
 
 use stateright::{Model, Property};
 
@@ -11,34 +11,34 @@ use super::world::{Reply, World};
 /// The model of the log.
 #[derive(Clone, Debug)]
 pub struct FenceModel {
-    /// Its bounds.
+    /// The model's bounds.
     pub setup: Setup,
 }
 
-/// One step.
+/// A state transition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
     /// A node takes the lease: 0 and 1 are Aedile's, 2 is PicoMQ's.
     Acquire(Node),
-    /// A node sends a row to the place behind the last that it knows.
+    /// A node sends a row for the index after the last one that it knows.
     Send(Node),
-    /// A node whose place was taken asks where the log ends.
+    /// A node whose index was taken queries the log's last index.
     AskTip(Node),
     /// The transaction of an append is opened early (broken variants only).
     Open(usize),
     /// An append inserts its row.
     Insert(usize),
-    /// An append reads what it depends on.
+    /// An append checks its preconditions.
     Check(usize),
     /// An append commits.
     Commit(usize),
     /// An append commits and its reply is lost.
     CommitUnheard(usize),
-    /// The client waits no longer for an append, which goes on.
+    /// The client times out, but its append stays in flight.
     GiveUpWaiting(usize),
-    /// After a lost reply the same row goes out again.
+    /// After a lost reply, the client resends the same row.
     Resend(Node),
-    /// After a lost reply the client asks who stands at its place.
+    /// After a lost reply, the client checks which row is at its index.
     Compare(Node),
     /// A node reads the log.
     Look(Node),
@@ -50,17 +50,17 @@ pub enum Action {
     NativeLook,
     /// The PicoMQ node appends.
     NativeAppend,
-    /// A replica takes over that lacks one commit more than this number.
+    /// `FailOver(n)` promotes a replica that lacks the last `n + 1` commits.
     FailOver(usize),
 }
 
 impl FenceModel {
-    /// The model within these bounds.
+    /// Creates a model with the given bounds.
     pub fn new(setup: Setup) -> Self {
         Self { setup }
     }
 
-    /// The same bounds, broken in this way.
+    /// Creates a model with the given bounds and an injected bug.
     pub fn broken(setup: Setup, variant: Variant) -> Self {
         Self::new(Setup { variant, ..setup })
     }

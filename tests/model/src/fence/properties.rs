@@ -1,4 +1,5 @@
-//! What must always hold, and what must happen so that it means something.
+//! The fencing model's safety properties, and reachability properties that keep them from
+//! holding vacuously.
 
 use stateright::Property;
 
@@ -10,42 +11,41 @@ use super::world::World;
 
 /// The names of the properties.
 pub mod name {
-    /// A fenced row commits only while its term stands in the lease row.
+    /// A fenced row commits only while the lease row names its term.
     pub const STANDS: &str = "a fenced row lands while its term stands";
-    /// In the log no fenced row of a term stands behind one of a later term.
-    /// Promised as long as no database forgets, or no PicoMQ node is there that
-    /// then appends behind rows that are gone: a later term may fill its hole.
+    /// No fenced row follows a row of a later term. Guaranteed unless a failover loses rows
+    /// and a PicoMQ node then appends after them, leaving a gap that a later term can fill.
     pub const ORDER: &str = "no fenced row stands behind a later term's";
-    /// No row of ours lands at or below a snapshot.
+    /// No Aedile row commits at or below the snapshot index.
     pub const ABOVE: &str = "no row of ours lands at or below a snapshot";
-    /// No row of ours makes a hole. (A PicoMQ node makes one after a failover.)
+    /// No Aedile row leaves a gap in the log. A PicoMQ row can, after a failover.
     pub const NO_HOLE: &str = "no row of ours lands without the row before it";
-    /// What was acknowledged is in the log or in the snapshot. Promised as long as
-    /// no database forgets.
+    /// Every acknowledged row is in the log or the snapshot. Guaranteed unless a failover
+    /// loses commits.
     pub const KEPT: &str = "what was acknowledged is in the log or the snapshot";
-    /// A row is in the log once, however often it was sent. Promised as long as no
-    /// database forgets.
+    /// A row appears in the log once, however often it was sent. Guaranteed unless a
+    /// failover loses commits.
     pub const ONCE: &str = "a row is in the log once";
-    /// Every node of ours has applied a beginning of the log; after a failover that
-    /// forgot, from its next look on, or it has stopped.
+    /// Every Aedile node has applied a prefix of the log or has stopped. After a failover
+    /// that loses commits, this holds from the node's next poll.
     pub const VIEWS: &str = "what a node of ours has applied is a beginning of the log";
-    /// Whoever overlapped: one reservation ended once, one mark was cleaned once.
+    /// The reservation expires once and the mark is cleaned once, even if holders overlap.
     pub const EFFECTS: &str = "each thing is done once, whoever overlapped";
-    /// Rows of two terms of different nodes are in the log.
+    /// Reachable: the log has rows from the terms of two different nodes.
     pub const BOTH: &str = "two holders' rows are in the log";
-    /// A fenced row did not land since its term was over.
+    /// Reachable: a fenced row is rejected because its term has ended.
     pub const FENCED: &str = "a node learns that it is fenced out";
-    /// A row of the PicoMQ node landed below a snapshot.
+    /// Reachable: a PicoMQ row commits below a snapshot.
     pub const STRAY: &str = "a PicoMQ row lands below a snapshot (permitted here)";
-    /// A row of the PicoMQ node is in the log, between the terms of ours.
+    /// Reachable: a PicoMQ row is in the log.
     pub const NATIVE: &str = "a PicoMQ row is in the log";
-    /// A node found that the log went back.
+    /// Reachable: a node detects that the log was rolled back.
     pub const WENT_BACK: &str = "a node finds that the log went back";
-    /// A row whose reply was lost was acknowledged after all.
+    /// Reachable: a row whose reply was lost is eventually acknowledged.
     pub const SETTLED: &str = "a lost reply is settled";
 }
 
-/// The properties that these bounds promise.
+/// Returns the properties to check for `setup`.
 pub(super) fn of(setup: &Setup) -> Vec<Property<FenceModel>> {
     let mut all = vec![
         Property::always(name::STANDS, |_, world: &World| {

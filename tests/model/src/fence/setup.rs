@@ -1,31 +1,31 @@
-//! The bounds of the log's world, and what was broken in it.
+//! The bounds and injected bugs of the fencing model.
 
-/// The append as it is, or broken in one way.
+/// Selects the correct append protocol or one injected bug.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Variant {
-    /// As it is.
+    /// The correct protocol.
     #[default]
     Sound,
-    /// The lease row is read in a snapshot that was taken when the transaction
-    /// was opened, before it knew its index.
+    /// The lease row is read from a transaction snapshot taken before the append's index
+    /// was chosen.
     FenceInOldSnapshot,
     /// The lease row is read after the insert, but not locked.
     FenceUnlocked,
     /// The snapshot's index is read before the insert.
     SnapshotReadFirst,
-    /// Nobody asks whether the row before is there.
+    /// The append does not check that the preceding row exists.
     PredecessorUnchecked,
-    /// After a lost reply the row goes to the next free place at once.
+    /// After a lost reply, the row is immediately resent at the next free index.
     ResentElsewhere,
-    /// The tailer takes whatever stands behind its last row.
+    /// The tailer applies whatever follows its last row, without checks.
     TrustingTailer,
 }
 
-/// The bounds of a world. There is no time in it: any node may take the lease at
-/// any moment, and a holder goes on for ever.
+/// The bounds of the fencing model. The model has no time: any node can acquire the lease
+/// at any moment, and former holders keep writing.
 #[derive(Clone, Debug, Default)]
 pub struct Setup {
-    /// How often the lease may be taken.
+    /// The maximum number of lease acquisitions.
     pub terms: u8,
     /// How many rows each of the two nodes of Aedile appends.
     pub rows: u8,
@@ -33,12 +33,12 @@ pub struct Setup {
     pub native_rows: u8,
     /// How many snapshots are stored.
     pub snapshots: u8,
-    /// How many replies are lost or given up.
+    /// The maximum number of lost replies and timeouts.
     pub lost: u8,
-    /// How many failovers there may be that forget.
+    /// The maximum number of failovers that lose commits.
     pub failovers: u8,
-    /// Ask for what is not promised within these bounds as well.
+    /// Whether to also check properties that are not guaranteed within these bounds.
     pub unpromised: bool,
-    /// What was broken.
+    /// The injected bug, if any.
     pub variant: Variant,
 }

@@ -1,26 +1,25 @@
-//! What a node knows of the log: the rules of `host/log/src/applier.rs` and
-//! `selfcheck.rs`.
+//! Models how a node reads the log, following `host/log/src/applier.rs` and `selfcheck.rs`.
 
 use super::database::{Database, Row};
 
-/// What a node has applied.
+/// A node's view of the log.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Tailer {
-    /// The rows, in order. Its length is the index.
+    /// The applied rows, in order. The length is the applied index.
     pub view: Vec<Row>,
-    /// The last of them was applied here, not installed with a snapshot.
+    /// Whether the last row was applied from the log rather than installed from a snapshot.
     pub applied: bool,
-    /// The newest snapshot that it saw.
+    /// The index of the newest snapshot seen.
     pub seen: usize,
-    /// The newest snapshot that it installed or compared.
+    /// The index of the newest snapshot installed or compared with the view.
     pub compared: usize,
-    /// It found that the log went back or that a snapshot contradicts it, and
-    /// reads no more.
+    /// Whether the tailer has stopped because the log was rolled back or a snapshot
+    /// contradicted its view.
     pub stopped: bool,
 }
 
 impl Tailer {
-    /// One look at the database, in one statement.
+    /// Polls the database, in a single statement.
     pub fn look(&mut self, database: &Database) {
         let (applied, snapshot) = (self.view.len(), database.covered());
         if snapshot < self.seen {
@@ -45,7 +44,7 @@ impl Tailer {
         }
     }
 
-    /// A snapshot of an index that was passed here has to say the same.
+    /// Stops the tailer if a snapshot at an already applied index differs from the view.
     fn compare(&mut self, database: &Database) {
         let own = self.view.get(..self.seen);
         if self.seen > self.compared && own.is_some() {
@@ -54,12 +53,12 @@ impl Tailer {
         }
     }
 
-    /// The look of one that trusts every row: PicoMQ's own tailer.
+    /// Polls the database without consistency checks, as PicoMQ's tailer does.
     pub fn trust(&mut self, database: &Database) {
         self.follow(database);
     }
 
-    /// Apply what follows; install the snapshot where that is not there.
+    /// Applies the next rows, or installs the snapshot if they have been truncated.
     fn follow(&mut self, database: &Database) {
         let next = self.view.len() + 1;
         let later = database.rows.range(next..).next();

@@ -1,28 +1,29 @@
-//! A database, two nodes of Aedile, one of PicoMQ, and appends on their way.
+//! The fencing model's state: a database, two Aedile nodes, a PicoMQ node and the appends
+//! in flight.
 
 use super::client::{Client, Pending, Settling};
 use super::database::{Append, Database, Lease, NATIVE, Node, Place, Refusal, Row, Stage};
 use super::setup::{Setup, Variant};
 use super::tailer::Tailer;
 
-/// How far back a replica may lag: in commits.
+/// The maximum replica lag, in commits.
 const LAG: usize = 2;
 
-/// What must never happen, noticed where it happens.
+/// Safety violations, recorded by the transition that causes them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Breaches {
-    /// A fenced row landed after its term.
+    /// A fenced row committed after its term ended.
     pub after_its_term: bool,
-    /// A row of ours landed where it will never be read.
+    /// An Aedile row committed at an index where it will never be read.
     pub below: bool,
-    /// A row of ours landed without the row before it.
+    /// An Aedile row committed without its predecessor.
     pub alone: bool,
 }
 
-/// What may still happen.
+/// How many more events of each kind may occur.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Budget {
-    /// Acquisitions.
+    /// Lease acquisitions.
     pub terms: u8,
     /// Rows of the PicoMQ node.
     pub native_rows: u8,
@@ -30,37 +31,37 @@ pub struct Budget {
     pub snapshots: u8,
     /// Lost replies.
     pub lost: u8,
-    /// Failovers that forget.
+    /// Failovers that lose commits.
     pub failovers: u8,
 }
 
 /// A state of the model.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct World {
-    /// What is committed.
+    /// The committed database state.
     pub database: Database,
-    /// The nodes of Aedile.
+    /// The Aedile nodes.
     pub clients: [Client; 2],
-    /// What the PicoMQ node has applied.
+    /// The PicoMQ node's view of the log.
     pub native: Tailer,
-    /// Appends on their way.
+    /// The appends in flight.
     pub appends: Vec<Append>,
-    /// What may still happen.
+    /// The remaining event budget.
     pub left: Budget,
-    /// How often the lease was taken.
+    /// The number of lease acquisitions so far.
     pub terms: u8,
-    /// The database before each of its last commits, while a failover may come.
+    /// The database before each recent commit. Kept only while a failover is possible.
     pub past: Vec<Database>,
-    /// A failover forgot something.
+    /// Whether a failover has lost commits.
     pub forgot: bool,
-    /// A row of the PicoMQ node landed below a snapshot.
+    /// Whether a PicoMQ row has committed below a snapshot.
     pub stray: bool,
-    /// What went wrong.
+    /// The safety violations so far.
     pub breaches: Breaches,
 }
 
 impl World {
-    /// Nothing has happened.
+    /// Creates the initial state.
     pub fn new(setup: &Setup) -> Self {
         Self {
             left: Budget {
@@ -89,7 +90,7 @@ impl World {
         others.any(|a| a.index == index && a.stage != Stage::Sent)
     }
 
-    /// A node takes the lease.
+    /// Grants the lease to `node`.
     pub fn acquire(&mut self, node: Node) {
         self.keep();
         self.left.terms -= 1;
@@ -107,7 +108,7 @@ impl World {
         }
     }
 
-    /// A node sends a row to the place behind the last that it knows.
+    /// Sends a row from `node` for the index after the last one that it knows.
     pub fn send(&mut self, node: Node) {
         let client = &mut self.clients[node];
         client.last = client.last.max(client.tailer.view.len());
@@ -128,13 +129,13 @@ impl World {
         self.launch(node, row, epoch, index, false);
     }
 
-    /// A node whose place was taken asks where the log ends.
+    /// Queries the log's last index for a node whose index was taken.
     pub fn ask_tip(&mut self, node: Node) {
         let client = &mut self.clients[node];
         client.last = client.last.max(self.database.tip());
     }
 
-    /// The row whose reply was lost goes out again.
+    /// Resends the row whose reply was lost.
     pub fn resend(&mut self, node: Node, variant: Variant) {
         if let Some(pending) = self.clients[node].pending {
             let index = match variant {
@@ -165,12 +166,12 @@ impl World {
         });
     }
 
-    /// The transaction of an append is opened before it knows anything else.
+    /// Opens an append's transaction early, capturing the lease and the snapshot index.
     pub fn open(&mut self, at: usize) {
         self.appends[at].opened = Some((self.database.lease, self.database.covered()));
     }
 
-    /// The row of an append is inserted, or its place is taken.
+    /// Inserts an append's row, or rejects the append if its index is taken.
     pub fn insert(&mut self, at: usize, variant: Variant) {
         if variant == Variant::FenceInOldSnapshot {
             let index = self.database.tip() + 1;
@@ -188,8 +189,8 @@ impl World {
         }
     }
 
-    /// What an append depends on is read after its insert, each by a statement of
-    /// its own.
+    /// Checks an append's preconditions, each of which is read by a separate statement
+    /// after the insert.
     pub fn check(&mut self, at: usize, variant: Variant) {
         let append = &self.appends[at];
         let database = &self.database;
@@ -213,7 +214,7 @@ impl World {
         }
     }
 
-    /// An append commits; its reply may be lost.
+    /// Commits an append. `reply` determines whether the client learns of it.
     pub fn commit(&mut self, at: usize, reply: Reply) {
         self.keep();
         let append = self.appends.remove(at);
@@ -233,7 +234,7 @@ impl World {
         }
     }
 
-    /// The client waits no longer for an append that is on its way.
+    /// Makes the client time out on an append, which stays in flight.
     pub fn give_up_waiting(&mut self, at: usize) {
         self.left.lost -= 1;
         self.appends[at].abandoned = true;
@@ -265,7 +266,7 @@ impl World {
         }
     }
 
-    /// The client asks who stands at its place, after a lost reply.
+    /// Checks which row is at the client's index after a lost reply.
     pub fn compare(&mut self, node: Node) {
         let client = &mut self.clients[node];
         let Some(pending) = client.pending else {
@@ -274,14 +275,14 @@ impl World {
         let covered = self.database.covered() >= pending.index;
         match self.database.rows.get(&pending.index) {
             Some(row) if *row == pending.row => client.landed(pending.row, pending.index),
-            // It cannot be told.
+            // A snapshot covers the index, so the outcome is unknown.
             _ if covered => client.pending = None,
             _ if pending.fenced_out => client.elsewhere(Refusal::FencedOut),
             _ => client.elsewhere(Refusal::NoPlace),
         }
     }
 
-    /// A node looks at the log.
+    /// Polls the log for an Aedile node.
     pub fn look(&mut self, node: Node, variant: Variant) {
         let client = &mut self.clients[node];
         client.blind = false;
@@ -291,12 +292,12 @@ impl World {
         }
     }
 
-    /// The PicoMQ node looks at the log.
+    /// Polls the log for the PicoMQ node.
     pub fn native_look(&mut self) {
         self.native.trust(&self.database);
     }
 
-    /// The PicoMQ node appends behind what it has applied, and asks for nothing.
+    /// Appends a PicoMQ row after that node's last applied row, without any checks.
     pub fn native_append(&mut self) {
         self.keep();
         let index = self.native.view.len() + 1;
@@ -310,7 +311,7 @@ impl World {
         self.stray |= place == Place::Below;
     }
 
-    /// Whoever has applied this stores it as a snapshot.
+    /// Stores a node's view as the snapshot.
     pub fn store_snapshot(&mut self, view: Vec<Row>) {
         self.keep();
         self.left.snapshots -= 1;
@@ -318,7 +319,7 @@ impl World {
         self.database.truncating = true;
     }
 
-    /// The rows that the snapshot covers are deleted.
+    /// Deletes the rows that the snapshot covers.
     pub fn truncate(&mut self) {
         self.keep();
         let covered = self.database.covered();
@@ -326,8 +327,8 @@ impl World {
         self.database.truncating = false;
     }
 
-    /// A replica takes over that lacks the last `back` + 1 commits. What had not
-    /// been committed is gone, and so are the connections.
+    /// Promotes a replica that lacks the last `back + 1` commits. Uncommitted appends and
+    /// open connections are lost.
     pub fn fail_over(&mut self, back: usize) {
         self.left.failovers -= 1;
         let at = self.past.len() - 1 - back;
@@ -360,9 +361,9 @@ impl World {
 /// Whether the reply to a commit arrives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reply {
-    /// It does.
+    /// The client receives the reply.
     Arrives,
-    /// It does not.
+    /// The reply is lost.
     Lost,
 }
 
@@ -374,7 +375,7 @@ impl Client {
         self.acknowledged.push(row.number);
     }
 
-    /// The row did not land: it needs another place, or its term is over.
+    /// Handles a rejected row: keeps it for another index, unless its term has ended.
     fn elsewhere(&mut self, refusal: Refusal) {
         if let Some(pending) = self.pending.take()
             && refusal == Refusal::NoPlace

@@ -1,37 +1,37 @@
-//! The lease row and what the statements of `host/lease/src/store/statements.rs`
-//! do to it, each whole and alone, as a database carries them out.
+//! Models the statements in `host/lease/src/store/statements.rs` as atomic operations on
+//! the lease row.
 
 use aedile_lease::protocol::{Claim, Reply, Request, Row};
 
 use super::setup::{TTL, Variant};
 
-/// Who asks, and when by the clock that judges.
+/// The sender of a request, and the time used to decide whether the lease has expired.
 #[derive(Clone, Debug)]
 pub(super) struct Caller<'a> {
-    /// The name under which it asks.
+    /// The sender's holder name.
     pub(super) holder: &'a str,
     /// The database's clock; for [`Variant::NodeClockJudges`] the caller's.
     pub(super) now_ms: i64,
-    /// What was broken.
+    /// The injected bug, if any.
     pub(super) variant: Variant,
 }
 
-/// What a statement did to the row.
+/// A statement's effect on the lease row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Change {
-    /// Nothing.
+    /// The row is unchanged.
     None,
-    /// It was acquired at this epoch.
+    /// The lease was acquired at this epoch.
     Acquired(u64),
-    /// It was renewed; it stood at this epoch.
+    /// The lease was renewed while the row had this epoch.
     Renewed(u64),
-    /// It was released.
+    /// The lease was released.
     Released,
-    /// It was made anew.
+    /// The row was recreated.
     Seeded,
 }
 
-/// Carry out a request.
+/// Executes a request against the lease row.
 pub(super) fn perform(
     row: &mut Option<Row>,
     request: &Request,
@@ -89,7 +89,7 @@ pub(super) fn perform(
             }
             found.expires_at_ms = now + ttl;
             change = Change::Renewed(found.epoch);
-            // Who asks for a name alone takes the success for its own term's.
+            // A caller that renews by name alone assumes that its own term was renewed.
             let answer = Row {
                 epoch: *epoch,
                 now_ms: now,

@@ -1,5 +1,5 @@
-//! The lease: two nodes of Aedile, whose keepers are the real
-//! [`aedile_lease::protocol`], contend for one row, perhaps beside a PicoMQ node.
+//! A model of the lease. Two Aedile nodes running the production
+//! [`aedile_lease::protocol`], and optionally a PicoMQ node, contend for one row.
 
 mod database;
 mod model;

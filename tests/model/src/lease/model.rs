@@ -1,4 +1,4 @@
-//! What can happen next.
+//! The actions and state transitions of the lease model.
 
 use std::sync::Arc;
 
@@ -13,63 +13,63 @@ use crate::fired::{Fired, Kind};
 /// The model of the lease.
 #[derive(Clone, Debug)]
 pub struct LeaseModel {
-    /// Its bounds.
+    /// The model's bounds.
     pub setup: Setup,
-    /// What has happened on any path.
+    /// Event counts across all explored paths.
     pub fired: Arc<Fired>,
 }
 
-/// One step. The number is the node's: 0 for `a`, 1 for `b`.
+/// A state transition. Nodes are identified by index: 0 for `a`, 1 for `b`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// A unit passes.
+    /// One time unit passes.
     Pass,
-    /// A unit passes; this node's clock stands still.
+    /// One time unit passes, but this node's clock does not advance.
     PassSlow(usize),
-    /// A unit passes; this node's clock counts two.
+    /// One time unit passes, but this node's clock advances by two.
     PassFast(usize),
-    /// The new request is carried out and answered.
+    /// The new request is executed and its reply is delivered.
     RoundTrip(usize),
     /// The new request is lost.
     LoseRequest(usize),
-    /// The new request is on its way for longer.
+    /// The new request is delayed.
     DelayRequest(usize),
-    /// The new request is carried out, its answer lost.
+    /// The new request is executed, but its reply is lost.
     LoseReply(usize),
-    /// The new request is carried out, its answer on its way for longer.
+    /// The new request is executed, but its reply is delayed.
     DelayReply(usize),
-    /// A late request is carried out.
+    /// A delayed request is executed.
     LandLate(usize, usize),
-    /// A late answer arrives.
+    /// A delayed reply arrives.
     AnswerLate(usize, usize),
     /// The keeper's timer fires.
     Wake(usize),
-    /// The keeper hears that the lease was released.
+    /// The keeper receives a release notification.
     Announce(usize),
-    /// The node runs no more.
+    /// The node pauses.
     Pause(usize),
-    /// The node runs again.
+    /// The node resumes.
     Resume(usize),
     /// A tick begins.
     BeginTick(usize),
     /// The tick ends.
     EndTick(usize),
-    /// The owner gives its term up.
+    /// The term's owner steps down.
     GiveUp(usize),
-    /// The node may not hold the lease any more.
+    /// The node becomes ineligible to hold the lease.
     FallIll(usize),
-    /// The keeper is stopped; its tick has ended.
+    /// The keeper is stopped after its tick has ended.
     Stop(usize),
-    /// A replica takes over that lacks one write more than this number.
+    /// `FailOver(n)` promotes a replica that lacks the last `n + 1` writes.
     FailOver(usize),
-    /// The PicoMQ node's keeper makes its attempt.
+    /// The PicoMQ node tries to acquire or renew the lease.
     NativeAttempt,
     /// The PicoMQ node is stopped.
     NativeStop,
 }
 
 impl LeaseModel {
-    /// The model within these bounds.
+    /// Creates a model with the given bounds.
     pub fn new(setup: Setup) -> Self {
         Self {
             setup,
@@ -220,7 +220,7 @@ impl Model for LeaseModel {
             Action::LandLate(n, i) => {
                 let (attempt, request) = world.nodes[n].late_requests.remove(i);
                 let reply = world.perform(n, &request, setup, fired);
-                // On a connection that was dropped no answer comes.
+                // No reply arrives on a dropped connection.
                 if world.nodes[n].flying == Some(attempt) {
                     world.nodes[n].late_replies.push((attempt, reply));
                 }
@@ -274,7 +274,7 @@ impl Model for LeaseModel {
 }
 
 impl LeaseModel {
-    /// The same bounds, broken in this way.
+    /// Creates a model with the given bounds and an injected bug.
     pub fn broken(setup: Setup, variant: Variant) -> Self {
         Self::new(Setup { variant, ..setup })
     }

@@ -1,5 +1,5 @@
-//! A PicoMQ node as it contends: its own wall clock says what has lapsed and is
-//! written into the row.
+//! Models how a PicoMQ node contends for the lease. It uses its own wall clock both to
+//! check for expiry and to compute the expiry time that it writes.
 
 use aedile_lease::protocol::Row;
 
@@ -11,11 +11,11 @@ use super::setup::{NATIVE, TTL, UNIT_MS};
 pub struct Native {
     /// How far its wall clock is ahead of the database's, in units.
     pub skew: i8,
-    /// The epoch at which it believes to lead.
+    /// The epoch at which the node believes that it leads.
     pub leads: Option<u64>,
-    /// It has made its attempt of this unit.
+    /// Whether the node has made its attempt in the current time unit.
     pub tried: bool,
-    /// It was stopped by an interrupt.
+    /// Whether an interrupt has stopped the node.
     pub stopped: bool,
 }
 
@@ -29,7 +29,7 @@ impl Native {
         }
     }
 
-    /// One attempt of its keeper: renew what it holds, or acquire.
+    /// Tries to renew the lease if the node holds it, or to acquire it otherwise.
     pub(super) fn attempt(&mut self, row: &mut Option<Row>, database_ms: i64) -> Change {
         self.tried = true;
         let Some(row) = row else {
@@ -56,8 +56,8 @@ impl Native {
         Change::None
     }
 
-    /// It releases what it holds and is gone. Its loops may still run: it releases
-    /// first.
+    /// Releases the lease, if held, and stops the node. PicoMQ releases first, so its loops
+    /// may still be running.
     pub(super) fn stop(&mut self, row: &mut Option<Row>) {
         self.stopped = true;
         if let (Some(epoch), Some(row)) = (self.leads.take(), row)

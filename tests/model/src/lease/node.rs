@@ -1,12 +1,12 @@
-//! A node of Aedile: the real protocol, the messages of its keeper, and the owner
-//! of its terms.
+//! Models an Aedile node: the production protocol, its keeper's messages and the owner that
+//! runs ticks during a term.
 
 use aedile_clock::BootInstant;
 use aedile_lease::protocol::{Action, Event, Reply, Request, Rules, State};
 
 use super::setup::{MARGIN, TTL, Variant};
 
-/// What the owner of a term may go by.
+/// The period in which a term's owner has authority to act.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Window {
     /// The term's epoch.
@@ -15,45 +15,44 @@ pub struct Window {
     pub until: BootInstant,
 }
 
-/// A node.
+/// An Aedile node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Node {
-    /// The protocol's own state: `aedile_lease::protocol`.
+    /// The state of the production protocol, `aedile_lease::protocol`.
     pub keeper: State,
     /// How far its boot-time clock is ahead of the database's, in units.
     pub offset: i8,
-    /// It does not run: no timer, no answer, no tick.
+    /// Whether the node is paused. A paused node processes no timers, replies or ticks.
     pub paused: bool,
     /// The request that was just sent.
     pub request: Option<(u64, Request)>,
-    /// The attempt whose answer the keeper waits for.
+    /// The attempt whose reply the keeper is waiting for.
     pub flying: Option<u64>,
-    /// Requests that are still on their way.
+    /// Delayed requests that are still in flight.
     pub late_requests: Vec<(u64, Request)>,
-    /// Answers that are still on their way.
+    /// Delayed replies that are still in flight.
     pub late_replies: Vec<(u64, Reply)>,
     /// The open term.
     pub window: Option<Window>,
-    /// The greatest epoch of a term that it had.
+    /// The highest epoch among the node's terms.
     pub opened: u64,
-    /// It had a term whose epoch is not greater than all before.
+    /// Whether the node has opened a term whose epoch did not exceed all its earlier ones.
     pub reopened: bool,
-    /// The tick that runs, by the epoch of its term.
+    /// The epoch of the running tick's term, if a tick is running.
     pub tick: Option<u64>,
-    /// It was paused until its tick had lost its authority, and has not ended the
-    /// tick since.
+    /// Whether the running tick lost its authority while the node was paused.
     pub overslept: bool,
-    /// The last term that had a tick: each has one.
+    /// The epoch of the last term that ran a tick. Each term runs one.
     pub ticked: u64,
-    /// The term that its owner is giving up.
+    /// The epoch of the term from which the owner is stepping down.
     pub ending: Option<u64>,
-    /// It may not hold the lease any more.
+    /// Whether the node is ineligible to hold the lease.
     pub ill: bool,
-    /// The last term whose release was carried out.
+    /// The epoch of the last term whose release the database executed.
     pub released: u64,
-    /// The greatest epoch that it was answered.
+    /// The highest epoch that the node has received in a reply.
     pub known: u64,
-    /// A release was announced to it.
+    /// Whether a release notification is pending.
     pub announced: bool,
     /// The keeper has stopped.
     pub stopped: bool,
@@ -84,7 +83,7 @@ impl Node {
         }
     }
 
-    /// The term in whose name it may act now.
+    /// Returns the epoch under which the node has authority at `clock`, if any.
     pub fn authority(&self, clock: BootInstant) -> Option<u64> {
         let window = self.window.filter(|window| clock < window.until)?;
         Some(window.epoch)
@@ -95,7 +94,7 @@ impl Node {
         self.keeper.wake().is_some_and(|at| at <= clock)
     }
 
-    /// An event for its keeper, and what follows from it at once.
+    /// Delivers an event to the keeper and processes its immediate effects.
     pub(super) fn tell(&mut self, event: Event, clock: BootInstant, variant: Variant) {
         let mut events = vec![event];
         while let Some(event) = events.pop() {
@@ -159,7 +158,7 @@ impl Node {
                 self.opened = self.opened.max(epoch);
             }
             Action::Extend { epoch, until } => {
-                // The board reads the clock again, and so says when it is late.
+                // The leadership publisher rereads the clock and reports a late extension.
                 if self.authority(clock) == Some(epoch) {
                     let until = end(until);
                     self.window = Some(Window { epoch, until });
@@ -169,7 +168,7 @@ impl Node {
             }
             Action::Close { epoch } => {
                 if from_reply && timed_out && self.authority(clock) == Some(epoch) {
-                    // The broken board goes by its own end.
+                    // With this injected bug, the publisher keeps to its own deadline.
                     return;
                 }
                 self.window = None;
@@ -182,13 +181,14 @@ impl Node {
         }
     }
 
-    /// A tick begins.
+    /// Starts a tick in the given term.
     pub(super) fn begin_tick(&mut self, epoch: u64) {
         self.tick = Some(epoch);
         self.ticked = epoch;
     }
 
-    /// The tick ends; if its term is over, or to be given up, its owner says so.
+    /// Ends the tick. Notifies the keeper if the term is over or the owner is stepping
+    /// down.
     pub(super) fn end_tick(&mut self, clock: BootInstant, variant: Variant) {
         self.overslept = false;
         if let Some(epoch) = self.tick.take() {
@@ -199,8 +199,7 @@ impl Node {
         }
     }
 
-    /// It may not hold the lease any more: it renews no more, and its owner gives
-    /// up what it holds.
+    /// Makes the node ineligible: it stops renewing and steps down from any current term.
     pub(super) fn fall_ill(&mut self, clock: BootInstant, variant: Variant) {
         self.ill = true;
         self.tell(Event::Eligible(Err("ill".to_owned())), clock, variant);
@@ -209,7 +208,7 @@ impl Node {
         }
     }
 
-    /// Its owner gives the term up: the tick first, then the lease.
+    /// Steps down. The tick must end before the lease is released.
     pub(super) fn give_up(&mut self, epoch: u64, clock: BootInstant, variant: Variant) {
         self.ending = Some(epoch);
         if self.tick.is_none() || variant == Variant::ReleaseBeforeStop {

@@ -1,4 +1,5 @@
-//! What must always hold, and what must happen so that it means something.
+//! The lease model's safety properties, and reachability properties that keep them from
+//! holding vacuously.
 
 use stateright::Property;
 
@@ -8,46 +9,46 @@ use super::world::World;
 
 /// The names of the properties.
 pub mod name {
-    /// Two nodes of Aedile never have authority at once. Promised as long as no
-    /// two clocks differ by more than the margin within a lease, no database
-    /// forgets, and no PicoMQ node's wall clock is off.
+    /// At most one Aedile node has authority at a time. Guaranteed if clocks drift apart by
+    /// at most the margin per TTL, no failover loses writes and PicoMQ's wall clock is
+    /// correct.
     pub const ONE: &str = "one node has authority";
-    /// The same after a failover that forgot, once a lease's length has passed.
+    /// [`ONE`] holds again one TTL after a failover that lost writes.
     pub const ONE_AGAIN: &str = "one node has authority again, a TTL after a failover";
-    /// Authority ends a margin before the row's expiry by the database's clock,
-    /// less what the node's clock was slow.
+    /// Authority ends at least a margin before the row expires by the database's clock,
+    /// minus any time that the node's clock has lost.
     pub const WITHIN: &str = "authority ends a margin before its row lapses";
-    /// Every acquisition has a greater epoch than all before. Promised as long as
-    /// no database forgets.
+    /// Every acquisition has a higher epoch than all earlier ones. Guaranteed unless a
+    /// failover loses writes.
     pub const EPOCHS: &str = "epochs only grow";
-    /// Each term of a node has a greater epoch than its last, whatever the database
-    /// forgot: so no two terms have both holder and epoch in common, and that is
-    /// what a fence asks for.
+    /// Each of a node's terms has a higher epoch than its previous one, even after lost
+    /// writes. No two terms therefore share both holder and epoch, which is the pair that a
+    /// fence checks.
     pub const TERMS: &str = "a node's terms have growing epochs";
-    /// No holder gets an epoch that it knew before, whatever the database forgot.
+    /// No holder is granted an epoch that it has already seen, even after lost writes.
     pub const KNOWN: &str = "what a node was answered it exceeds";
-    /// A renewal extends the row of its own term, or nothing.
+    /// A renewal can extend only its own term.
     pub const OWN_TERM: &str = "a renewal extends its own term";
     /// A lease is released after its tick has ended.
     pub const STOP_FIRST: &str = "a tick has ended when its lease is released";
-    /// Two ticks run at once only if the first one's node stood still until its
-    /// authority had ended, and has not run since.
+    /// Two ticks overlap only if the first tick's node was paused past the end of its
+    /// authority and has not run since.
     pub const ONE_TICK: &str = "one tick runs, beside at most one that was paused";
-    /// The end of the bounded time is reached.
+    /// Reachable: time advances to the horizon.
     pub const TO_THE_END: &str = "time goes on to the horizon";
-    /// Node `b` gets authority after `a` had it.
+    /// Reachable: node `b` gains authority after node `a` had it.
     pub const TAKEOVER: &str = "the other node takes over";
-    /// A holder was paused until past its term.
+    /// Reachable: a holder is paused past the end of its term.
     pub const OUTLIVED: &str = "a paused holder finds itself replaced";
-    /// Two nodes have authority at once, where that is permitted.
+    /// Reachable in setups that permit it: two nodes have authority at once.
     pub const OVERLAP: &str = "two nodes have authority at once (permitted here)";
-    /// An epoch comes twice, where that is permitted.
+    /// Reachable in setups that permit it: an epoch is granted twice.
     pub const SAME_EPOCH: &str = "an epoch comes twice (permitted here)";
-    /// A PicoMQ node leads by its own belief while an Aedile node has authority.
+    /// Reachable: a PicoMQ node believes that it leads while an Aedile node has authority.
     pub const NATIVE_OVERLAP: &str = "a PicoMQ node leads beside ours (permitted here)";
 }
 
-/// The properties that these bounds promise.
+/// Returns the properties to check for `setup`.
 pub(super) fn of(setup: &Setup) -> Vec<Property<LeaseModel>> {
     let forgets = setup.failovers > 0;
     let mut all = vec![

@@ -1,4 +1,4 @@
-//! How large the world is, what may go wrong in it, and what was broken.
+//! The bounds, fault budgets and injected bugs of the lease model.
 
 use std::time::Duration;
 
@@ -6,14 +6,14 @@ use aedile_lease::protocol::Rules;
 
 /// One unit of the model's time.
 pub(super) const UNIT_MS: i64 = 1_000;
-/// A lease lasts five units less a millisecond: one that was written at the
-/// beginning of a unit has lapsed at the beginning of the fifth after it.
+/// The TTL is 1 ms under five units, so a lease written at the start of unit `n` has
+/// expired by the start of unit `n + 5`.
 pub(super) const TTL: Duration = Duration::from_millis(4_999);
-/// One unit.
+/// The safety margin: one unit.
 pub(super) const MARGIN: Duration = Duration::from_millis(1_000);
-/// One unit.
+/// The interval between lease attempts: one unit.
 pub(super) const INTERVAL: Duration = Duration::from_millis(1_000);
-/// An answer counts in the unit of its request and in the next.
+/// A reply is accepted in the same unit as its request or in the next.
 pub(super) const TIMEOUT: Duration = Duration::from_millis(1_001);
 /// The database's clock, in Unix milliseconds, at the model's time 0.
 pub(super) const DATABASE_MS: i64 = 1_000_000;
@@ -22,71 +22,70 @@ pub(super) const BOOT: Duration = Duration::from_secs(100);
 /// The name of the PicoMQ node.
 pub(super) const NATIVE: &str = "node-1-1";
 
-/// The protocol as it is, or broken in one way.
+/// Selects the correct lease protocol or one injected bug.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Variant {
-    /// As it is.
+    /// The correct protocol.
     #[default]
     Sound,
     /// Authority lasts until the very end of the lease.
     NoMargin,
-    /// Authority counts from the arrival of the answer.
+    /// Authority is measured from the arrival of the reply.
     WindowFromReply,
-    /// A holder's name is its node's, which another node may have as well, and a
-    /// renewal asks for the name alone.
+    /// The holder name is just the node name, which two nodes can share, and a renewal
+    /// checks only that name.
     RenewalByName,
     /// A release deletes the row, and the next one begins at epoch 0.
     EpochReset,
-    /// Who gives the lease up releases it before the tick has ended.
+    /// A holder that steps down releases the lease before its tick has ended.
     ReleaseBeforeStop,
-    /// A release asks for the holder's name alone, not for the term.
+    /// A release checks the holder name but not the epoch.
     ReleaseByName,
-    /// A claim to the node's own row does not say which row was read.
+    /// A node reclaims its own row without specifying which version of the row it read.
     UntiedClaim,
-    /// The wall clock of the contender says what has lapsed; node `b`'s is six
-    /// units ahead.
+    /// The contender's wall clock decides whether a lease has expired, and node `b`'s clock
+    /// is six units ahead.
     NodeClockJudges,
 }
 
-/// The bounds of a world.
+/// The bounds of the lease model.
 #[derive(Clone, Debug, Default)]
 pub struct Setup {
     /// The last unit of time.
     pub horizon: u8,
-    /// How many pauses, late and lost messages there may be altogether.
+    /// The maximum total number of pauses, delayed messages and lost messages.
     pub faults: u8,
-    /// By how many units the nodes' clocks may go wrong altogether.
+    /// The maximum total drift of the nodes' clocks, in units.
     pub drift: u8,
-    /// Ticks run in a term. Without them a term's owner has nothing to end.
+    /// Whether terms run ticks. Without ticks, a term's owner has no work to stop.
     pub ticks: bool,
-    /// How often a holder may give the lease up.
+    /// The maximum number of step-downs.
     pub give_ups: u8,
     /// How many nodes may become ineligible.
     pub ills: u8,
     /// How many nodes may be stopped.
     pub stops: u8,
-    /// How many failovers there may be that forget.
+    /// The maximum number of failovers that lose writes.
     pub failovers: u8,
-    /// How far the wall clock of a PicoMQ node may be off, in units. Empty: there
-    /// is none.
+    /// The possible offsets of the PicoMQ node's wall clock, in units. If empty, the model
+    /// has no PicoMQ node.
     pub native: Vec<i8>,
-    /// Node `b` takes the lease from a PicoMQ node.
+    /// Whether node `b` takes the lease from a PicoMQ node.
     pub take_over: bool,
-    /// Nobody holds the lease at first. Otherwise node `a` has just acquired it.
+    /// Whether the lease is initially free. If false, node `a` has just acquired it.
     pub race: bool,
-    /// What was broken.
+    /// The injected bug, if any.
     pub variant: Variant,
 }
 
 impl Setup {
-    /// Whether two nodes of Aedile may trust that only one of them has authority:
-    /// clocks that differ by no more than the margin, and nobody else's wall
-    /// clock.
+    /// Whether at most one Aedile node should have authority, which requires that no PicoMQ
+    /// wall clock is skewed. Drift between nodes is assumed to stay within the margin.
     pub fn promises_one(&self) -> bool {
         self.native.iter().all(|skew| *skew == 0)
     }
 
-    /// What the keeper of this node is told.
+    /// Returns the keeper's configuration for `node`.
     pub fn rules(&self, node: usize) -> Rules {
         let name = match self.variant {
             Variant::RenewalByName => "node",

@@ -1,4 +1,5 @@
-//! A database row, two nodes of Aedile, perhaps one of PicoMQ, and time.
+//! The lease model's state: the lease row, two Aedile nodes, an optional PicoMQ node and
+//! the current time.
 
 use std::time::Duration;
 
@@ -11,34 +12,34 @@ use super::node::Node;
 use super::setup::{BOOT, DATABASE_MS, Setup, UNIT_MS, Variant};
 use crate::fired::{Fired, Kind};
 
-/// How far back a replica may lag: in writes of the row.
+/// The maximum replica lag, in writes to the lease row.
 const LAG: usize = 2;
 
-/// What must never happen, noticed where it happens.
+/// Safety violations, recorded by the transition that causes them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Breaches {
-    /// An epoch was given out that is not greater than all before.
+    /// A granted epoch did not exceed all earlier ones.
     pub epoch_repeated: bool,
-    /// A holder was given an epoch that is not greater than all that it knew.
+    /// A granted epoch did not exceed all those that its holder had seen.
     pub known_repeated: bool,
     /// A renewal for one term extended another.
     pub foreign_renewal: bool,
 }
 
-/// What may still go wrong.
+/// How many more faults of each kind may occur.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Budget {
-    /// Pauses, late and lost messages.
+    /// Pauses, delayed messages and lost messages.
     pub faults: u8,
-    /// Units by which clocks go wrong.
+    /// Units of clock drift.
     pub drift: u8,
-    /// Terms given up.
+    /// Step-downs.
     pub give_ups: u8,
     /// Nodes that become ineligible.
     pub ills: u8,
     /// Nodes stopped.
     pub stops: u8,
-    /// Failovers that forget.
+    /// Failovers that lose writes.
     pub failovers: u8,
 }
 
@@ -53,21 +54,21 @@ pub struct World {
     pub nodes: [Node; 2],
     /// The PicoMQ node.
     pub native: Option<Native>,
-    /// What may still go wrong.
+    /// The remaining fault budget.
     pub left: Budget,
-    /// The row before each of its last writes: what a replica may have. Kept
-    /// while a failover may come.
+    /// The row before each recent write, as a lagging replica might have it. Kept only
+    /// while a failover is possible.
     pub past: Vec<Option<Row>>,
-    /// When a failover forgot something.
+    /// When a failover last lost writes.
     pub forgot_at: Option<u8>,
-    /// The greatest epoch given out.
+    /// The highest epoch granted so far.
     pub granted: u64,
-    /// What went wrong.
+    /// The safety violations so far.
     pub breaches: Breaches,
 }
 
 impl World {
-    /// The beginning: a free row, and both nodes eligible.
+    /// Creates the initial state from a free row and two eligible nodes.
     pub fn new(setup: &Setup, skew: Option<i8>, fired: &Fired) -> Self {
         let row = Row {
             holder: String::new(),
@@ -96,7 +97,7 @@ impl World {
         };
         world.tell(0, Event::Eligible(Ok(())), setup);
         if !setup.race {
-            // It reads the row and acquires it.
+            // Node `a` reads the row, then acquires the lease.
             world.round_trip(0, setup, fired);
             world.round_trip(0, setup, fired);
         }
@@ -115,26 +116,26 @@ impl World {
         DATABASE_MS + millis(i64::from(self.now))
     }
 
-    /// The term in whose name a node may act.
+    /// Returns the epoch under which node `n` has authority, if any.
     pub fn authority(&self, n: usize) -> Option<u64> {
         self.nodes[n].authority(self.clock(n))
     }
 
-    /// Whether nothing of this node has to come before time goes on.
+    /// Whether node `n` has no work that must be done before time advances.
     pub fn is_quiet(&self, n: usize) -> bool {
         let node = &self.nodes[n];
         let interrupted = node.tick.is_some() && node.tick != self.authority(n);
         node.request.is_none() && (node.paused || !(node.is_due(self.clock(n)) || interrupted))
     }
 
-    /// Tell a keeper something.
+    /// Delivers an event to node `n`'s keeper.
     pub fn tell(&mut self, n: usize, event: Event, setup: &Setup) {
         let clock = self.clock(n);
         self.nodes[n].tell(event, clock, setup.variant);
     }
 
-    /// A node's new request is carried out and answered at once; a paused node
-    /// finds the answer when it runs again.
+    /// Executes a node's new request and delivers the reply immediately. A paused node
+    /// receives the reply after it resumes.
     pub fn round_trip(&mut self, n: usize, setup: &Setup, fired: &Fired) {
         if let Some((attempt, request)) = self.nodes[n].request.take() {
             let reply = self.perform(n, &request, setup, fired);
@@ -146,7 +147,7 @@ impl World {
         }
     }
 
-    /// The database carries out a request.
+    /// Executes a request from node `n` on the database.
     pub fn perform(&mut self, n: usize, request: &Request, setup: &Setup, fired: &Fired) -> Reply {
         let ahead = match (setup.variant, n) {
             (Variant::NodeClockJudges, 1) => millis(6),
@@ -181,7 +182,7 @@ impl World {
         reply
     }
 
-    /// The attempt of the PicoMQ node's keeper.
+    /// Makes the PicoMQ node try to acquire or renew the lease.
     pub fn native_attempt(&mut self, fired: &Fired) {
         let (now, before) = (self.database_ms(), self.row.clone());
         let Some(native) = &mut self.native else {
@@ -203,7 +204,7 @@ impl World {
         }
     }
 
-    /// The PicoMQ node is stopped.
+    /// Stops the PicoMQ node.
     pub fn native_stop(&mut self) {
         let before = self.row.clone();
         if let Some(native) = &mut self.native {
@@ -214,7 +215,7 @@ impl World {
         }
     }
 
-    /// A replica takes over that lacks the last `back` + 1 writes.
+    /// Promotes a replica that lacks the last `back + 1` writes.
     pub fn fail_over(&mut self, back: usize) {
         let at = self.past.len() - 1 - back;
         self.row = self.past.swap_remove(at);
@@ -223,7 +224,7 @@ impl World {
         self.forgot_at = Some(self.now);
     }
 
-    /// A unit passes; the clock of at most one node goes wrong meanwhile.
+    /// Advances time by one unit, during which at most one node's clock drifts.
     pub fn pass(&mut self, drift: Option<(usize, i8)>) {
         self.now += 1;
         if let Some((n, by)) = drift {
@@ -233,7 +234,7 @@ impl World {
         for n in 0..2 {
             let authority = self.authority(n);
             let node = &mut self.nodes[n];
-            // What nobody heard in this unit is lost.
+            // A notification that was not delivered within its unit is lost.
             node.announced = false;
             node.overslept |= node.paused && node.tick.is_some() && node.tick != authority;
         }
@@ -257,7 +258,7 @@ impl World {
     }
 }
 
-/// Units in milliseconds.
+/// Converts model time units to milliseconds.
 fn millis(units: i64) -> i64 {
     units * UNIT_MS
 }

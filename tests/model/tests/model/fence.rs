@@ -1,5 +1,4 @@
-//! The fence as it is: every state of some small worlds, and no way out of what is
-//! promised.
+//! Checks the fencing guarantees exhaustively in several small configurations.
 
 use aedile_tests_model::explore::{exhaust, refute};
 use aedile_tests_model::fence::{FenceModel, Setup, name};
@@ -75,9 +74,9 @@ fn a_failover_that_forgot_stops_who_had_read_further() {
     exhaust("a failover beside PicoMQ", FenceModel::new(snapshot));
 }
 
-/// What is not promised: after a failover that forgot, a client finds its place
-/// free and the row before it gone, and looks for another while what it had sent is
-/// still on its way. Both land once somebody has written the row before.
+/// Known limit: after a failover loses commits, a client finds its index free and the
+/// preceding row missing. It retries at another index while its first request is still in
+/// flight. Both commit once another writer supplies the preceding row.
 #[test]
 fn a_row_that_was_on_its_way_after_a_failover_may_be_in_the_log_twice() {
     let setup = Setup {
@@ -92,8 +91,8 @@ fn a_row_that_was_on_its_way_after_a_failover_may_be_in_the_log_twice() {
     refute("on its way", name::ONCE, FenceModel::new(setup));
 }
 
-/// What is not promised: a PicoMQ node that had read what a failover forgot appends
-/// behind it, a row of ours follows, and a later term fills the hole.
+/// Known limit: a PicoMQ node appends after rows that it read but a failover then lost. An
+/// Aedile row follows, and a later term fills the gap.
 #[test]
 fn a_later_term_may_fill_the_hole_that_a_picomq_node_made_after_a_failover() {
     let setup = Setup {
@@ -107,9 +106,9 @@ fn a_later_term_may_fill_the_hole_that_a_picomq_node_made_after_a_failover() {
     refute("a hole", name::ORDER, FenceModel::new(setup));
 }
 
-/// What is not promised: a failover forgets a snapshot and rows, others write as
-/// many again and a snapshot of the same index, and all of that between two looks
-/// of a node. It goes on with what it has until a later snapshot contradicts it.
+/// Known limit: between two polls by one node, a failover loses a snapshot and rows, and
+/// other nodes write as many new rows and a snapshot at the same index. The node keeps its
+/// stale view until a later snapshot contradicts it.
 #[test]
 fn a_snapshot_of_the_same_index_after_a_failover_is_not_told_apart() {
     let setup = Setup {

@@ -1,11 +1,11 @@
-//! The lease as it is: every state of some small worlds, and no way out of what is
-//! promised. Each world also has to show what it is about.
+//! Checks the lease guarantees exhaustively in several small configurations. Each test also
+//! checks that the events it targets actually occur.
 
 use aedile_tests_model::explore::exhaust;
 use aedile_tests_model::fired::Kind;
 use aedile_tests_model::lease::{LeaseModel, Setup};
 
-/// What goes wrong between a node and the database.
+/// The faults that affect communication between a node and the database.
 const FAULTS: [Kind; 7] = [
     Kind::RequestLost,
     Kind::RequestDelayed,
@@ -16,7 +16,7 @@ const FAULTS: [Kind; 7] = [
     Kind::Paused,
 ];
 
-/// Explore a world; each of these things has to happen in it.
+/// Explores every state and asserts that each event in `happens` occurred.
 fn sound(what: &str, setup: Setup, happens: &[&[Kind]]) {
     let model = LeaseModel::new(setup);
     let fired = model.fired.clone();

@@ -1,12 +1,10 @@
-//! The protocol broken in one way at a time: each has to be caught, by the property
-//! that is about it.
+//! Injects one protocol bug at a time and checks that the corresponding property fails.
 
 use aedile_tests_model::explore::refute;
 use aedile_tests_model::fence::{self, FenceModel};
 use aedile_tests_model::lease::{self, LeaseModel};
 
-/// A small world with these faults, clocks that go wrong by so much, and terms that
-/// are given up so often.
+/// A small lease model with the given budgets for faults, clock drift and step-downs.
 fn world(horizon: u8, faults: u8, drift: u8, give_ups: u8) -> lease::Setup {
     lease::Setup {
         horizon,
@@ -26,7 +24,7 @@ fn two_terms() -> fence::Setup {
     }
 }
 
-/// One term, beside a PicoMQ node that appends below a snapshot.
+/// One term, and a PicoMQ node that appends below a snapshot.
 fn below_a_snapshot() -> fence::Setup {
     fence::Setup {
         terms: 1,
@@ -113,8 +111,8 @@ fn a_contenders_wall_clock_takes_a_lease_that_has_not_lapsed() {
     caught(lease::Variant::NodeClockJudges, lease::name::ONE, setup);
 }
 
-/// No mutant, but the assumption: one clock is slow by the margin, and another is
-/// fast.
+/// Violates the drift assumption instead of injecting a bug: one clock is slow by the
+/// margin and the other is fast.
 #[test]
 fn clocks_that_differ_by_more_than_the_margin_make_two_holders() {
     let setup = world(6, 1, 2, 0);

@@ -1,4 +1,4 @@
-//! Every capture in `tests/fixtures`, put through the oracle.
+//! Checks the oracle against every capture in `tests/fixtures`.
 
 use aedile_tests_conformance::captures::{Form, captures, directory, read};
 use aedile_tests_conformance::database::rebuild;
@@ -22,7 +22,7 @@ fn answer(stated: &Value) -> Outcome {
     Err(rejection)
 }
 
-/// Compares the snapshot with what the line states of it, and decodes it.
+/// Compares the snapshot with the expected values in `line`, and decodes it.
 fn snapshot(what: &str, machine: &Machine, line: &Value, prefix: &str) -> bool {
     let bytes = machine.snapshot();
     let ours = [
@@ -55,7 +55,7 @@ fn lines(text: &str) -> impl Iterator<Item = Value> + '_ {
         .map(|line| serde_json::from_str(line).expect("a line is JSON"))
 }
 
-/// Applies a file of sequences; how many answers and snapshots were compared.
+/// Applies a file of sequences. Returns the numbers of results and snapshots compared.
 fn sequences(name: &str, text: &str) -> (usize, usize) {
     let (mut answers, mut snapshots) = (0, 0);
     let mut machine = Machine::default();
@@ -78,7 +78,7 @@ fn sequences(name: &str, text: &str) -> (usize, usize) {
     (answers, snapshots)
 }
 
-/// Decodes a file of commands; how many rows were sound and how many corrupt.
+/// Decodes a file of commands. Returns the numbers of valid and corrupt rows.
 fn commands(text: &str) -> (usize, usize) {
     let (mut sound, mut corrupt) = (0, 0);
     for line in lines(text) {
@@ -104,7 +104,8 @@ fn commands(text: &str) -> (usize, usize) {
     (sound, corrupt)
 }
 
-/// The oracle and the real one give the same state of a real database.
+/// Checks that the oracle and `aedile-state` rebuild the same state from a captured
+/// database.
 fn database(name: &str, tables: &Tables) -> usize {
     let (from, mut machine) = match &tables.snapshot {
         Some((at, payload)) => (*at, Machine::from_snapshot(payload).expect("it decodes")),

@@ -1,4 +1,4 @@
-//! The real state machine and the oracle, given the same random commands.
+//! Differential tests that apply the same random commands to `aedile-state` and the oracle.
 
 use std::collections::BTreeMap;
 
@@ -16,8 +16,8 @@ fn choices() -> impl Strategy<Value = Vec<u8>> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(100))]
 
-    /// Answers and snapshots are equal after each command, which `Pair`
-    /// compares; and go on being equal from a decoded snapshot.
+    /// `Pair` checks that results and snapshots match after each command. They must
+    /// continue to match after restoring from a snapshot.
     #[test]
     fn both_agree_on_random_commands(before in choices(), after in choices()) {
         let pair = Pair::run(Choices(&before), |_, _| {});
@@ -34,7 +34,7 @@ proptest! {
     }
 }
 
-/// The comparison is worth something only if the commands get somewhere.
+/// The comparison is meaningful only if the generator covers every command and rejection.
 #[test]
 fn every_command_is_accepted_and_every_rejection_occurs() {
     let mut runner = TestRunner::deterministic();

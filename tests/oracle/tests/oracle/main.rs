@@ -1,5 +1,4 @@
-//! The oracle against what PicoMQ wrote, and the real state machine against
-//! the oracle.
+//! Tests the oracle against PicoMQ's captures, and `aedile-state` against the oracle.
 
 mod captures;
 mod differential;
