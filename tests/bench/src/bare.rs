@@ -1,11 +1,11 @@
-//! The baseline of a tick: the same module in wasmtime alone.
+//! The tick baseline: runs the same module directly in Wasmtime.
 
 use anyhow::Context as _;
 use wasmtime::component::types::ComponentItem;
 use wasmtime::component::{Component, ComponentExportIndex, InstancePre, Linker, Val};
 use wasmtime::{Config, Engine, Store};
 
-/// A component that is ready to be instantiated, with nothing around it.
+/// A component that is ready to instantiate, without Aedile's engine.
 pub(crate) struct Bare {
     engine: Engine,
     pre: InstancePre<()>,
@@ -13,7 +13,7 @@ pub(crate) struct Bare {
 }
 
 impl Bare {
-    /// Compile a module as the product's engine does.
+    /// Compiles a module as Aedile's engine does.
     pub(crate) fn new(module: &[u8]) -> anyhow::Result<Self> {
         let component = wit_component::ComponentEncoder::default()
             .module(module)?
@@ -44,7 +44,7 @@ impl Bare {
         Ok(Self { engine, pre, tick })
     }
 
-    /// One tick in a fresh store.
+    /// Runs one tick in a fresh store.
     pub(crate) async fn tick(&self) -> wasmtime::Result<()> {
         let mut store = Store::new(&self.engine, ());
         store.set_epoch_deadline(u64::MAX / 2);
@@ -57,7 +57,7 @@ impl Bare {
     }
 }
 
-/// Wasmtime's errors are of a type of their own.
+/// Converts Wasmtime's error type to `anyhow::Error`.
 pub(crate) fn bare_error(error: wasmtime::Error) -> anyhow::Error {
     anyhow::anyhow!("wasmtime alone: {error:#}")
 }

@@ -1,5 +1,5 @@
-//! What is measured in a process of its own, because memory is a process's: the
-//! benchmarks' binary started again.
+//! Tasks that run in a child process of the benchmark binary, because memory usage is measured
+//! per process.
 
 use std::path::Path;
 use std::process::Stdio;
@@ -16,27 +16,27 @@ use serde::{Deserialize, Serialize};
 use crate::figures::engine;
 use crate::{hostile, node};
 
-/// A plugin in Rust as it ships.
+/// A shipped Rust plugin.
 pub(crate) const KV_TTL: &[u8] = include_bytes!("../../../host/builtins/modules/kv_ttl.wasm");
 
-/// What a child does.
+/// A task for a child process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Task {
-    /// Decode a snapshot's payload, which lies in a file.
+    /// Decode a snapshot payload from a file.
     Decode,
     /// Open a client of a database, as `aedile run` does.
     Open,
     /// Read a database's state, as `aedile status` does.
     Read,
-    /// Load so many plugins and let each tick once.
+    /// Load a given number of plugins and tick each once.
     Plugins,
-    /// Sweep a place for orphans.
+    /// Sweep a store for orphans.
     Sweep,
-    /// List a place's keys and do nothing with them.
+    /// List a store's keys without processing them.
     List,
-    /// Drain a place's destroyed queue.
+    /// Drain the destroyed queue.
     Drain,
-    /// Clean a place until standard input ends.
+    /// Run the cleaner until standard input closes.
     Clean,
     /// Run every hostile plugin until standard input ends.
     Hostile,
@@ -49,25 +49,26 @@ impl Task {
     }
 }
 
-/// What it took.
+/// The time and memory that a task used.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Report {
-    /// Seconds.
+    /// The elapsed time, in seconds.
     pub seconds: f64,
-    /// Bytes that became resident and stayed.
+    /// The lasting increase in resident memory, in bytes.
     pub resident: u64,
-    /// Resident bytes at their peak, of the whole process.
+    /// The process's peak resident memory, in bytes.
     pub peak: u64,
-    /// Live objects in the state, to tell that it is the one; or what it worked on.
+    /// The number of items processed, or of live objects, to verify that the right state was
+    /// loaded.
     pub objects: usize,
-    /// Seconds of processor time, where they are measured.
+    /// The CPU time in seconds, for tasks that measure it.
     pub cpu: f64,
 }
 
-/// Do it in this process and print what it took.
+/// Runs a task in this process and prints its report.
 ///
 /// # Errors
-/// The task's.
+/// The task fails.
 pub async fn run(task: Task, input: &str) -> anyhow::Result<()> {
     let clock: SharedClock = Arc::new(SystemClock);
     let payload = match task {
@@ -169,10 +170,10 @@ fn resident(name: &str) -> anyhow::Result<u64> {
     Ok(kilobytes * 1024)
 }
 
-/// Do it in a child of this binary.
+/// Runs a task in a child process and returns its report.
 ///
 /// # Errors
-/// The child failed; what it said went to this process's standard error.
+/// The child fails. Its error output goes to this process's standard error.
 pub async fn spawn(binary: &Path, task: Task, input: &str) -> anyhow::Result<Report> {
     let output = tokio::process::Command::new(binary)
         .args(["child", &task.word(), input])

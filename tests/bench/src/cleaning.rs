@@ -1,4 +1,4 @@
-//! Draining a destroyed queue: through Wasm, natively, or one after another.
+//! Drains a destroyed queue with the Wasm cleaner, its native build, or sequential deletes.
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -21,30 +21,30 @@ use crate::native::Native;
 use crate::world::{EPOCH, NODE, NOW, World};
 use crate::{Context, database};
 
-/// The module as it ships.
+/// The shipped cleaner module.
 pub(crate) const MODULE: &[u8] = include_bytes!("../../../host/builtins/modules/cleaner.wasm");
-/// Longest wait for the lease.
+/// The timeout when waiting for the lease.
 const WAIT: Duration = Duration::from_secs(30);
-/// Marks of one clean command of PicoMQ's own cleaner.
+/// The number of marks per clean command in PicoMQ's cleaner.
 const NATIVE_BATCH: usize = 2000;
 
 /// How a queue is drained.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Way {
-    /// The module that ships, in the engine.
+    /// Runs the shipped module in the engine.
     Wasm,
-    /// The same source, natively: only the boundary differs.
+    /// Runs the same source natively. Only the Wasm boundary differs.
     Native,
 }
 
-/// The cleaner as it ships, loaded.
+/// The shipped cleaner, loaded into an engine.
 pub(crate) struct Module {
     engine: Arc<Engine>,
     plugin: aedile_engine::Plugin,
 }
 
 impl Module {
-    /// Compile it.
+    /// Compiles the cleaner.
     pub(crate) async fn load(clock: &SharedClock) -> anyhow::Result<Self> {
         let engine = Arc::new(Engine::new(EngineOptions::default(), clock.clone())?);
         let grants: Grants = [
@@ -60,7 +60,7 @@ impl Module {
         Ok(Self { engine, plugin })
     }
 
-    /// A term on this database and store.
+    /// Acquires the lease and starts a term on this database and store.
     pub(crate) async fn begin(
         &self,
         url: &MetaUrl,
@@ -77,7 +77,7 @@ impl Module {
         Ok(Ticks::begin(RuntimeOptions::default(), parts, WAIT).await?)
     }
 
-    /// One tick; whether more waits.
+    /// Runs one tick and returns whether work remains.
     pub(crate) async fn tick(
         &self,
         ticks: &Ticks,
@@ -106,13 +106,13 @@ impl Module {
     }
 }
 
-/// A queue of marked objects behind one live object, and the engine to drain it.
+/// A catalog with one live object and a queue of marked objects, and the engine to drain it.
 pub(crate) struct Queue {
-    /// A snapshot that has it.
+    /// An encoded snapshot of the catalog.
     pub(crate) payload: Vec<u8>,
-    /// The object that lives.
+    /// The id of the live object.
     pub(crate) live: u64,
-    /// The marked ones, in the queue's order.
+    /// The ids of the marked objects, in queue order.
     pub(crate) marked: Vec<u64>,
     /// The number of issued ids. A store with a higher id is refused as foreign.
     pub(crate) issued: u64,
@@ -120,7 +120,7 @@ pub(crate) struct Queue {
 }
 
 impl Queue {
-    /// One of so many.
+    /// Builds a queue of `count` marks.
     pub(crate) async fn new(context: &Context, count: usize) -> anyhow::Result<Self> {
         let mut world = World::new();
         let stream = world.stream();
@@ -156,8 +156,8 @@ impl Queue {
         })
     }
 
-    /// Drain it from a store that holds all objects: the seconds from the first
-    /// tick to the end of the last, and how many marks are left.
+    /// Drains the queue from a store that holds all of its objects. Returns the time from the
+    /// first tick to the end of the last, and the number of remaining marks.
     pub(crate) async fn drain(
         &self,
         context: &Context,
@@ -175,7 +175,7 @@ impl Queue {
         Ok((took, left))
     }
 
-    /// One tick; whether more waits.
+    /// Runs one tick and returns whether work remains.
     async fn tick(&self, context: &Context, ticks: &Ticks, way: Way) -> anyhow::Result<bool> {
         match way {
             Way::Wasm => self.module.tick(ticks, &CancellationToken::new()).await,
@@ -203,8 +203,8 @@ impl Queue {
         }
     }
 
-    /// A clean for every 2000 deletes, as PicoMQ's own cleaner does it. Only of the
-    /// first `count`; the time that they took.
+    /// Deletes the first `count` objects with one clean command per 2000 deletes, as PicoMQ's
+    /// cleaner does. Returns the elapsed time.
     pub(crate) async fn in_batches(
         &self,
         context: &Context,
@@ -227,7 +227,7 @@ impl Queue {
     }
 }
 
-/// One delete after another by the store.
+/// Deletes objects from the store one at a time.
 pub(crate) async fn delete_each(store: &Store, ids: &[u64]) -> anyhow::Result<()> {
     for &id in ids {
         let outcomes = store.delete(&[id], &|| Some(WAIT)).await;

@@ -1,4 +1,4 @@
-//! What every benchmark is given.
+//! Settings shared by all benchmarks.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -9,29 +9,29 @@ use aedile_clock::{BootInstant, SharedClock, SystemClock};
 /// How large the benchmarks are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Scale {
-    /// As the figures are quoted.
+    /// The size used for published results.
     Full,
-    /// A tenth or so: to look at while working.
+    /// About a tenth of the full size, for use during development.
     Quick,
-    /// As small as may be: whether it runs at all.
+    /// The minimum size, for smoke tests.
     Toy,
 }
 
-/// What every benchmark is given.
+/// The settings and clock passed to every benchmark.
 #[derive(Clone, Debug)]
 pub struct Context {
-    /// How large.
+    /// The workload size.
     pub scale: Scale,
-    /// Runs of product and of baseline.
+    /// The number of runs each for Aedile and the baseline.
     pub rounds: usize,
-    /// The benchmarks' own binary, for what is measured in a process of its own.
+    /// The benchmark executable, for measurements in a child process.
     pub binary: PathBuf,
-    /// Time.
+    /// The clock used for timing.
     pub clock: SharedClock,
 }
 
 impl Context {
-    /// As many runs as the scale asks for.
+    /// Creates a context with the number of rounds that suits `scale`.
     pub fn new(scale: Scale, binary: PathBuf) -> Self {
         let rounds = match scale {
             Scale::Full => 5,
@@ -55,12 +55,12 @@ impl Context {
         }
     }
 
-    /// Now.
+    /// The current time.
     pub fn now(&self) -> BootInstant {
         self.clock.boot()
     }
 
-    /// Time since then.
+    /// The time elapsed since `start`.
     pub fn since(&self, start: BootInstant) -> Duration {
         self.clock.boot().since(start)
     }

@@ -1,4 +1,4 @@
-//! A metadata database that holds a snapshot and no row.
+//! Creates metadata databases with a snapshot and no log rows.
 
 use std::path::Path;
 
@@ -10,7 +10,7 @@ use sqlx::{Connection as _, PgConnection};
 /// Index of the snapshot.
 const INDEX: i64 = 1;
 
-/// Make one, as PicoMQ makes them.
+/// Creates a SQLite database with PicoMQ's schema and the given snapshot.
 pub(crate) async fn with_snapshot(path: &Path, payload: &[u8]) -> anyhow::Result<MetaUrl> {
     let options = SqliteConnectOptions::new()
         .filename(path)
@@ -36,14 +36,14 @@ pub(crate) async fn with_snapshot(path: &Path, payload: &[u8]) -> anyhow::Result
     Ok(MetaUrl::sqlite(path))
 }
 
-/// Put a snapshot into a database on a PostgreSQL server.
+/// Puts a snapshot into a database on a PostgreSQL server.
 pub(crate) async fn on_server(
     url: &str,
     payload: &[u8],
     clock: &SharedClock,
 ) -> anyhow::Result<MetaUrl> {
     let meta: MetaUrl = url.parse()?;
-    // Opened once, it has its tables.
+    // Opening the log creates the tables.
     let log = Log::open(&meta, LogOptions::default(), clock.clone()).await?;
     log.close().await;
     let mut connection = PgConnection::connect(url).await?;

@@ -1,11 +1,11 @@
-//! A figure: samples of the product, of its baseline, and the bar.
+//! Benchmark results: Aedile's samples, the baseline's samples and the target.
 
 use std::fmt;
 
-/// What a sample counts.
+/// The unit of a sample.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unit {
-    /// Things a second, by their name.
+    /// The named items per second.
     PerSecond(&'static str),
     /// Seconds.
     Seconds,
@@ -13,13 +13,13 @@ pub enum Unit {
     Milliseconds,
     /// Microseconds.
     Microseconds,
-    /// Bytes, of what.
+    /// Bytes per named item.
     Bytes(&'static str),
     /// MiB.
     Mebibytes,
-    /// Hundredths.
+    /// A percentage.
     Percent,
-    /// One thing over another.
+    /// A ratio.
     Times,
 }
 
@@ -38,33 +38,33 @@ impl fmt::Display for Unit {
     }
 }
 
-/// What several runs of one thing came to.
+/// The results of repeated runs of one measurement.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Samples(Vec<f64>);
 
 impl Samples {
-    /// How many.
+    /// The number of samples.
     pub fn runs(&self) -> usize {
         self.0.len()
     }
 
-    /// Add one.
+    /// Adds a sample.
     pub fn push(&mut self, sample: f64) {
         self.0.push(sample);
     }
 
-    /// In the order in which they were taken.
+    /// Iterates over the samples in recording order.
     pub fn iter(&self) -> impl Iterator<Item = f64> {
         self.0.iter().copied()
     }
 
-    /// The middle one; of an even number the lower of the two in the middle. NaN
-    /// of none.
+    /// The median: the lower middle sample for an even count, or NaN if there are no samples.
     pub fn median(&self) -> f64 {
         self.quantile(0.5)
     }
 
-    /// The sample below which at least this share of them lies.
+    /// The nearest-rank quantile: the smallest sample with at least `share` of the samples at
+    /// or below it.
     pub fn quantile(&self, share: f64) -> f64 {
         let mut sorted = self.0.clone();
         sorted.sort_by(f64::total_cmp);
@@ -81,38 +81,38 @@ impl FromIterator<f64> for Samples {
     }
 }
 
-/// What a figure must hold.
+/// The target that a measurement should meet.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Bar {
-    /// The product over the baseline, at least.
+    /// The minimum ratio of Aedile's result to the baseline.
     RatioAtLeast(f64),
-    /// The same, at most.
+    /// The maximum ratio of Aedile's result to the baseline.
     RatioAtMost(f64),
-    /// The median, at least; and where the number comes from.
+    /// The minimum median, and the source of that number.
     AtLeast(f64, &'static str),
-    /// The median, at most.
+    /// The maximum median, and the source of that number.
     AtMost(f64, &'static str),
-    /// The 99th percentile, at most.
+    /// The maximum 99th percentile, and the source of that number.
     P99AtMost(f64, &'static str),
 }
 
-/// One line of the report.
+/// A measurement, shown as one row of the report.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Figure {
-    /// What was measured.
+    /// A description of the measurement.
     pub what: String,
-    /// In which unit.
+    /// The unit of the samples.
     pub unit: Unit,
-    /// The product's runs.
+    /// Aedile's samples.
     pub product: Samples,
-    /// The baseline: its name and its runs in between.
+    /// The baseline's name and its samples, from interleaved runs.
     pub baseline: Option<(&'static str, Samples)>,
-    /// What must hold; none for a figure that is only told.
+    /// The target, or `None` for an informational measurement.
     pub bar: Option<Bar>,
 }
 
 impl Figure {
-    /// A figure without a baseline and a bar.
+    /// Creates a measurement with no baseline or target.
     pub fn new(what: impl Into<String>, unit: Unit, product: Samples) -> Self {
         Self {
             what: what.into(),
@@ -123,23 +123,23 @@ impl Figure {
         }
     }
 
-    /// Set it beside a baseline.
+    /// Sets the baseline.
     #[must_use]
     pub fn beside(mut self, name: &'static str, baseline: Samples) -> Self {
         self.baseline = Some((name, baseline));
         self
     }
 
-    /// Set the bar.
+    /// Sets the target.
     #[must_use]
     pub fn must(mut self, bar: Bar) -> Self {
         self.bar = Some(bar);
         self
     }
 
-    /// The product over the baseline: the median of the rounds' own ratios, so
-    /// that a machine that is slower for a while weighs on both; where they did
-    /// not run in rounds, the ratio of the medians.
+    /// The ratio of Aedile's result to the baseline. This is the median of the per-round
+    /// ratios, so that a temporary slowdown affects both sides. If the sample counts differ, it
+    /// is the ratio of the medians.
     pub fn ratio(&self) -> Option<f64> {
         let (_, baseline) = self.baseline.as_ref()?;
         if self.product.runs() != baseline.runs() {
@@ -154,7 +154,7 @@ impl Figure {
         )
     }
 
-    /// Whether the bar holds; none without one.
+    /// Whether the target is met, or `None` if there is no target.
     pub fn holds(&self) -> Option<bool> {
         let ratio = self.ratio().unwrap_or(f64::NAN);
         Some(match self.bar? {
@@ -192,7 +192,8 @@ mod tests {
                 .beside("y", samples(baseline))
                 .ratio()
         };
-        // One slow round: the medians say 2, two of three rounds say 1.
+        // One round is slow: the ratio of the medians is 2, but two of three rounds have ratio
+        // 1.
         assert_eq!(figure(&[1.0, 10.0, 30.0]), Some(1.0));
         assert_eq!(figure(&[10.0]), Some(2.0));
     }

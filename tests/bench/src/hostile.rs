@@ -22,22 +22,22 @@ use crate::other;
 const CLEANER: &[u8] = include_bytes!("../../../host/builtins/modules/cleaner.wasm");
 const EXPIRY: &[u8] = include_bytes!("../../../host/builtins/modules/expiry.wasm");
 
-/// Between two renewals.
+/// The lease renewal interval.
 pub(crate) const INTERVAL: Duration = Duration::from_millis(50);
 
-/// Longest wait for the node.
+/// The timeout when waiting for the node.
 const LIMIT: Duration = Duration::from_secs(600);
 
-/// What a node in a process of its own is given.
+/// The settings for a node in a child process.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Input {
-    /// Its database.
+    /// The database URL.
     pub(crate) url: String,
-    /// The plugins in its directory.
+    /// The plugins to put in the node's plugin directory.
     pub(crate) guests: Vec<String>,
 }
 
-/// Run such a node until standard input ends.
+/// Runs a node with hostile plugins until standard input closes.
 pub(crate) async fn run(clock: &SharedClock, input: &Input) -> anyhow::Result<()> {
     let node = Node::start(clock, &input.url).await?;
     node.have(&input.guests).await?;
@@ -54,7 +54,7 @@ pub(crate) struct Node {
 }
 
 impl Node {
-    /// Start it and wait until it holds the lease.
+    /// Starts a node and waits until it holds the lease.
     pub(crate) async fn start(clock: &SharedClock, url: &str) -> anyhow::Result<Self> {
         let dir = TempDir::new()?;
         let node = Self {
@@ -66,7 +66,8 @@ impl Node {
         Ok(node)
     }
 
-    /// Have just these plugins besides, and wait until each has ticked or is refused.
+    /// Makes `guests` the only plugins besides the built-in ones, and waits until each has
+    /// ticked or been rejected.
     pub(crate) async fn have(&self, guests: &[String]) -> anyhow::Result<()> {
         place(&self.dir.path().join("plugins"), guests)?;
         self.until(|status| {

@@ -1,13 +1,12 @@
-//! Benchmarks: what the product does beside a baseline in the same run, against
-//! the bar that it must hold.
+//! Benchmarks that compare Aedile with a baseline from the same run, and with a target.
 //!
-//! Runs of product and baseline alternate, so that a machine's noise hits both;
-//! a figure is the median of its runs. One file below `figures` holds one
-//! benchmark; [`ALL`] lists them. `native/` builds the cleaner's source against
-//! the host's own types, so that it runs without the Wasm boundary.
+//! Aedile and the baseline run alternately, so that machine noise affects both. Each result is
+//! the median of its runs. Each file in `figures` holds one benchmark, and [`ALL`] lists them.
+//! `native/` builds the cleaner's source against the host's types, so that it runs without the
+//! Wasm boundary.
 //!
-//! Nothing here decides a test: a bar that does not hold is printed, and the
-//! only test is that each benchmark runs and yields its figures.
+//! A missed target is printed but never fails a test. Tests check only that each benchmark runs
+//! and produces its measurements.
 
 mod bare;
 pub mod child;

@@ -8,30 +8,30 @@ use aedile_tests_bench::{ALL, Context, Page, Scale, table};
 use anyhow::Context as _;
 use clap::{Parser, Subcommand};
 
-/// Measures the product beside a baseline in the same run.
+/// Compares Aedile with a baseline measured in the same run.
 #[derive(Debug, Parser)]
 #[command(args_conflicts_with_subcommands = true)]
 struct Arguments {
     #[command(subcommand)]
     inner: Option<Inner>,
-    /// Benchmarks to run; all of them without one.
+    /// Benchmarks to run (default: all).
     names: Vec<String>,
-    /// How large they are.
+    /// Workload size.
     #[arg(long, value_enum, default_value = "full")]
     scale: Scale,
-    /// Write the page here as well; sections of others in it stay.
+    /// Also write the report to this file, keeping the sections of other benchmarks.
     #[arg(long)]
     write: Option<PathBuf>,
 }
 
 #[derive(Debug, Subcommand)]
 enum Inner {
-    /// One task in a process of its own.
+    /// Run one task as a child process.
     #[command(hide = true)]
     Child {
-        /// Which.
+        /// The task to run.
         task: Task,
-        /// On what.
+        /// The task's input.
         input: String,
     },
 }
@@ -68,7 +68,7 @@ async fn main() -> anyhow::Result<()> {
         println!("{} ({ran})\n{}", bench.name, table(&figures));
         missed += figures.iter().filter(|f| f.holds() == Some(false)).count();
         page.set(bench.name, bench.about, &ran, &figures);
-        // After each: a run that is ended early leaves what it measured.
+        // Write after each benchmark, so that an interrupted run keeps its results.
         if let Some(path) = &arguments.write {
             let names: Vec<_> = ALL.iter().map(|bench| bench.name).collect();
             std::fs::write(path, page.text(&machine()?, &names))?;
@@ -85,7 +85,7 @@ fn said(program: &str, arguments: &[&str]) -> anyhow::Result<String> {
     Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
-/// When it is, and how busy the machine.
+/// Describes the current time and load average.
 fn now() -> anyhow::Result<String> {
     let load = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
     Ok(format!(
@@ -95,7 +95,7 @@ fn now() -> anyhow::Result<String> {
     ))
 }
 
-/// Where this was measured, and what.
+/// Describes the machine and the software versions.
 fn machine() -> anyhow::Result<[(&'static str, String); 2]> {
     let cpu = std::fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
     let model = cpu

@@ -1,11 +1,11 @@
-//! Alternating runs.
+//! Interleaves benchmark runs and computes rates.
 
 use std::time::Duration;
 
 use crate::Samples;
 
-/// Run product and baseline in turn, each first in every other round: samples of
-/// both.
+/// Runs `product` and `baseline` once per round, alternating which goes first. Returns the
+/// samples of both.
 pub(crate) async fn alternate(
     rounds: usize,
     mut product: impl AsyncFnMut() -> anyhow::Result<f64>,
@@ -24,7 +24,7 @@ pub(crate) async fn alternate(
     Ok((products, baselines))
 }
 
-/// Things a second.
+/// The rate in items per second.
 pub(crate) fn rate(count: usize, took: Duration) -> f64 {
     count as f64 / took.as_secs_f64().max(f64::EPSILON)
 }

@@ -1,5 +1,5 @@
-//! A plugin's host natively: the host's functions called through the SDK's
-//! traits, on a thread that may block.
+//! A host for natively compiled plugins. It calls the host functions through the SDK's traits,
+//! on a thread that may block.
 
 use std::cell::RefCell;
 use std::future::Future;
@@ -25,10 +25,10 @@ pub(crate) struct Native {
     pub(crate) began: BootInstant,
 }
 
-/// What a tick may take, as in the engine.
+/// The time limit for a tick, matching the engine's.
 const WALL: Duration = Duration::from_secs(60);
 
-/// A page is capped as the engine caps it.
+/// The maximum page size, matching the engine's.
 const PAGE: u32 = 2000;
 
 fn page(limit: u32) -> usize {

@@ -1,4 +1,5 @@
-//! What a node does in a process of its own, on a place that this one prepared.
+//! Node workloads that run in a child process, on a database and store that the parent
+//! prepared.
 
 use std::num::NonZeroU32;
 
@@ -13,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 use crate::cleaning::Module;
 use crate::other;
 
-/// Keys in a page, as the sweep asks for them.
+/// The number of keys per page, matching the orphan sweep.
 const PAGE: usize = 1000;
 
 /// A database and a store.
@@ -21,7 +22,7 @@ const PAGE: usize = 1000;
 pub(crate) struct Place {
     pub(crate) url: String,
     pub(crate) storage: String,
-    /// The most that is deleted in a second.
+    /// The maximum number of keys deleted per second.
     pub(crate) rate: Option<NonZeroU32>,
 }
 
@@ -44,8 +45,8 @@ impl Place {
     }
 }
 
-/// One sweep for orphans, through the functions that its plugin calls; the keys
-/// that it saw.
+/// Runs one orphan sweep through the host functions that the plugin calls. Returns the number
+/// of keys listed.
 pub(crate) async fn sweep(clock: &SharedClock, place: Place) -> anyhow::Result<usize> {
     let module = Module::load(clock).await?;
     let ticks = module
@@ -66,7 +67,7 @@ pub(crate) async fn sweep(clock: &SharedClock, place: Place) -> anyhow::Result<u
     Ok(usize::try_from(listed)?)
 }
 
-/// Every key, a page after the other.
+/// Lists every key, page by page, and returns the count.
 pub(crate) async fn list(clock: &SharedClock, place: Place) -> anyhow::Result<usize> {
     let store = place.store(clock)?;
     let mut listed = 0;
@@ -82,15 +83,15 @@ pub(crate) async fn list(clock: &SharedClock, place: Place) -> anyhow::Result<us
     }
 }
 
-/// What draining a queue took.
+/// The cost of draining a queue.
 pub(crate) struct Drained {
     pub(crate) seconds: f64,
-    /// Of this process, on all its threads.
+    /// The CPU time of all of this process's threads, in seconds.
     pub(crate) cpu: f64,
     pub(crate) objects: usize,
 }
 
-/// Drain the queue; from the first tick to the end of the last.
+/// Drains the queue, measuring from the first tick to the end of the last.
 pub(crate) async fn drain(clock: &SharedClock, place: Place) -> anyhow::Result<Drained> {
     let module = Module::load(clock).await?;
     let ticks = module
@@ -110,12 +111,12 @@ pub(crate) async fn drain(clock: &SharedClock, place: Place) -> anyhow::Result<D
     Ok(drained)
 }
 
-/// Seconds of processor time that this process has had.
+/// The CPU time that this process has used, in seconds.
 fn cpu() -> anyhow::Result<f64> {
-    /// Linux counts them in hundredths, whatever its own clock does.
+    /// Linux reports CPU time in hundredths of a second, regardless of the kernel's tick rate.
     const TICKS: f64 = 100.0;
     let stat = std::fs::read_to_string("/proc/self/stat")?;
-    // The name of the program may hold anything but ends with the last bracket.
+    // The program name may contain any character, but ends at the last parenthesis.
     let fields = stat
         .rsplit_once(')')
         .context("a name in /proc/self/stat")?
@@ -125,7 +126,7 @@ fn cpu() -> anyhow::Result<f64> {
     Ok(ticks as f64 / TICKS)
 }
 
-/// Hold the lease and clean until standard input ends.
+/// Holds the lease and cleans until standard input ends.
 pub(crate) async fn clean(clock: &SharedClock, place: Place) -> anyhow::Result<()> {
     let module = Module::load(clock).await?;
     let ticks = module

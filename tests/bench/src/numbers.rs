@@ -1,5 +1,5 @@
-//! An S3 service whose objects are nothing but their ids: it answers from
-//! arithmetic, so that what is measured is the client.
+//! A simulated S3 service that stores nothing. It computes responses from object ids, so that
+//! benchmarks measure the client.
 
 use std::convert::Infallible;
 use std::fmt::Write as _;
@@ -21,11 +21,11 @@ use hyper_util::rt::TokioIo;
 use s3s::Body;
 use tokio::net::TcpListener;
 
-/// What lies in an object.
+/// The contents of every object.
 const BYTES: &str = "the bytes of an object, more than the last forty-eight of them";
 /// Keys in a page.
 const PAGE: usize = 1000;
-/// Digits of a key that tell its object's id, backwards.
+/// The number of leading key digits, which encode the object id in reverse.
 const DIGITS: u32 = 8;
 
 /// A running service.
@@ -36,7 +36,7 @@ pub(crate) struct Numbers {
 }
 
 struct Inner {
-    /// Ids below it have an object.
+    /// The number of objects. Every id below this exists.
     objects: u64,
     latency: Duration,
     quota: Option<Mutex<Quota>>,
@@ -46,8 +46,9 @@ struct Inner {
 }
 
 impl Numbers {
-    /// Start one on threads of its own, behind all others: a real service has its own
-    /// machine. Each request takes the latency; a quota is of keys deleted in a second.
+    /// Starts the service on dedicated low-priority threads, because a real service would have
+    /// its own machine. Each request is delayed by `latency`, and `quota` limits the keys
+    /// deleted per second.
     pub(crate) async fn start(
         objects: u64,
         latency: Duration,
@@ -82,7 +83,7 @@ impl Numbers {
         })
     }
 
-    /// Where it is.
+    /// The service's storage URI.
     pub(crate) fn uri(&self) -> String {
         format!(
             "-2@s3://numbers?region={REGION}&endpoint=http://{}&pathStyle=true",
@@ -90,8 +91,8 @@ impl Numbers {
         )
     }
 
-    /// Deletes that were asked for since the last time, and how many of them were
-    /// over the quota.
+    /// Returns the number of delete requests since the last call, and how many exceeded the
+    /// quota.
     pub(crate) fn deletes(&self) -> (u64, u64) {
         let take = |count: &AtomicU64| count.swap(0, Ordering::Relaxed);
         (take(&self.inner.deletes), take(&self.inner.rejected))
@@ -100,7 +101,7 @@ impl Numbers {
 
 impl Drop for Numbers {
     fn drop(&mut self) {
-        // It is dropped inside another runtime, where waiting is not allowed.
+        // This runs inside another runtime, where blocking is not allowed.
         if let Some(runtime) = self.runtime.take() {
             runtime.shutdown_background();
         }
@@ -113,7 +114,7 @@ async fn serve(listener: TcpListener, inner: Arc<Inner>) {
         let inner = inner.clone();
         tokio::spawn(async move {
             let service = service_fn(move |request| answer(inner.clone(), request));
-            // A client that goes away is its own business.
+            // A client disconnect is not a server error.
             let _ = http1::Builder::new()
                 .serve_connection(TokioIo::new(stream), service)
                 .await;
@@ -225,8 +226,8 @@ impl Inner {
     }
 }
 
-/// The ids below this one in the order of their keys, whose digits are the id's
-/// backwards, after the key that begins with these.
+/// The ids below `objects` in key order, starting after the key with the prefix `after`. A
+/// key's prefix is its id with the hex digits reversed.
 fn ids(objects: u64, after: Option<u32>) -> impl Iterator<Item = u64> {
     let highest = u32::try_from(objects.saturating_sub(1)).unwrap_or(u32::MAX);
     let digits = (u32::BITS - highest.leading_zeros()).div_ceil(4).max(1);
@@ -239,7 +240,7 @@ fn ids(objects: u64, after: Option<u32>) -> impl Iterator<Item = u64> {
         .filter(move |&id| id < objects)
 }
 
-/// The same hexadecimal digits from the last to the first.
+/// Reverses the hexadecimal digits of `number`.
 fn backwards(number: u32) -> u32 {
     let bytes = number.swap_bytes();
     ((bytes & 0x0f0f_0f0f) << 4) | ((bytes >> 4) & 0x0f0f_0f0f)

@@ -1,4 +1,4 @@
-//! A process of its own that works until it is told to end, beside what is measured.
+//! A child process that generates background load until it is stopped.
 
 use std::path::Path;
 use std::process::Stdio;
@@ -13,12 +13,13 @@ use crate::child::Task;
 
 const READY: &str = "ready";
 
-/// In that process: say that it works. The token is cancelled when it is to end.
+/// Reports readiness from the child. The returned token is cancelled when the child should
+/// exit.
 pub(crate) fn ready() -> CancellationToken {
     let stop = CancellationToken::new();
     let ends = stop.clone();
     tokio::spawn(async move {
-        // An error ends it too.
+        // A read error also stops the child.
         let _ = tokio::io::stdin().read_to_end(&mut Vec::new()).await;
         ends.cancel();
     });
@@ -26,11 +27,11 @@ pub(crate) fn ready() -> CancellationToken {
     stop
 }
 
-/// The process, from outside.
+/// The parent's handle to the child process.
 pub(crate) struct Other(Child);
 
 impl Other {
-    /// Start it and wait until it works.
+    /// Starts the child and waits until it is ready.
     pub(crate) async fn start(
         binary: &Path,
         task: Task,
@@ -48,7 +49,7 @@ impl Other {
         Ok(Self(child))
     }
 
-    /// Let it end its work.
+    /// Asks the child to stop and waits for it to exit.
     pub(crate) async fn stop(mut self) -> anyhow::Result<()> {
         drop(self.0.stdin.take());
         let status = self.0.wait().await?;

@@ -1,5 +1,4 @@
-//! How long things took, by the product's own debug lines: each has the time in its
-//! field `took_us`.
+//! Collects durations from the `took_us` field of Aedile's debug log events.
 
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
@@ -11,20 +10,20 @@ use tracing_subscriber::registry::LookupSpan;
 
 use crate::Samples;
 
-/// What was heard since it was last asked, in microseconds.
+/// A tracing layer that collects durations, in microseconds, until they are taken.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Overheard(Arc<Mutex<Heard>>);
 
 #[derive(Debug, Default)]
 struct Heard {
-    /// Ticks of the built-in plugins.
+    /// The durations of built-in plugin ticks.
     ticks: Samples,
-    /// Answers of the lease's database.
+    /// The durations of lease queries.
     leases: Samples,
 }
 
 impl Overheard {
-    /// Listen from now on, for the whole process.
+    /// Starts collecting for the whole process.
     pub(crate) fn start() -> anyhow::Result<Self> {
         static STARTED: OnceLock<Overheard> = OnceLock::new();
         if let Some(started) = STARTED.get() {
@@ -43,7 +42,7 @@ impl Overheard {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Ticks of built-in plugins and answers about the lease since the last call.
+    /// Takes the durations of built-in plugin ticks and lease queries since the last call.
     pub(crate) fn take(&self) -> (Samples, Samples) {
         let heard = std::mem::take(&mut *self.lock());
         (heard.ticks, heard.leases)

@@ -1,5 +1,5 @@
-//! The baseline of a takeover: a contender that looks at the row every quarter
-//! of the TTL and is woken by nothing, as PicoMQ's nodes contend.
+//! The takeover baseline: a contender that polls the lease row every quarter of the TTL and
+//! receives no notifications, like a PicoMQ node.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use aedile_clock::SharedClock;
 use sqlx::Connection as _;
 use sqlx::postgres::PgConnection;
 
-/// A row that polling contenders share; on PostgreSQL.
+/// A PostgreSQL lease that contenders poll.
 pub(crate) struct Polling {
     url: String,
     clock: SharedClock,
@@ -15,7 +15,7 @@ pub(crate) struct Polling {
 }
 
 impl Polling {
-    /// Make the table.
+    /// Creates the lease table.
     pub(crate) async fn new(
         url: String,
         clock: SharedClock,
@@ -33,9 +33,9 @@ impl Polling {
         Ok(polling)
     }
 
-    /// One handover of the lease `id`: the holder holds it, the follower polls;
-    /// `after` the follower's first look the holder goes, by a release or
-    /// without a word. The milliseconds until the follower has it.
+    /// Measures one handover of the lease `id`. When `after` has elapsed since the follower's
+    /// first poll, the holder releases the lease or silently stops. Returns the milliseconds
+    /// until the follower acquires it.
     pub(crate) async fn handover(
         &self,
         id: i64,
@@ -62,7 +62,7 @@ impl Polling {
             }
         };
         let go = async {
-            // It renews until it goes.
+            // The holder keeps renewing until it stops.
             let mut left = after;
             while left > interval {
                 self.clock.sleep(interval).await;

@@ -1,4 +1,4 @@
-//! The raw rate of a database: one row after another, each committed by itself.
+//! Measures a database's raw insert rate: sequential rows, each in its own transaction.
 
 use std::time::Duration;
 
@@ -7,10 +7,10 @@ use sqlx::{Connection as _, MySqlConnection, PgConnection, SqliteConnection};
 
 use crate::Context;
 
-/// What lies in a row.
+/// The payload of every row.
 const PAYLOAD: &[u8] = &[7; 48];
 
-/// Make a table on a connection, insert so many rows and close it.
+/// Creates a table, times the inserts and closes the connection.
 macro_rules! rows {
     ($context:ident, $connection:ident, $rows:ident, $create:literal, $insert:literal) => {{
         let mut connection = $connection;
@@ -29,7 +29,7 @@ macro_rules! rows {
     }};
 }
 
-/// Insert so many rows; the time that it took.
+/// Inserts `rows` rows and returns the elapsed time.
 pub(crate) async fn insert(context: &Context, url: &str, rows: usize) -> anyhow::Result<Duration> {
     if let Some(path) = url.strip_prefix("sqlite:") {
         let options = SqliteConnectOptions::new()

@@ -1,11 +1,11 @@
-//! The figures as text: a table for the terminal, the same for the page.
+//! Formats measurements as Markdown tables, for the terminal and the report page.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use crate::{Bar, Figure, Samples, Unit};
 
-/// Runs from which on a 99th percentile says something.
+/// The minimum number of runs for a meaningful 99th percentile.
 const MANY: usize = 100;
 
 const HEAD: [&str; 7] = [
@@ -18,7 +18,7 @@ const HEAD: [&str; 7] = [
     "met",
 ];
 
-/// A Markdown table of the figures.
+/// Formats measurements as a Markdown table.
 pub fn table(figures: &[Figure]) -> String {
     let mut text = String::new();
     let _ = writeln!(text, "| {} |", HEAD.join(" | "));
@@ -55,7 +55,7 @@ fn cells(figure: &Figure) -> [String; 7] {
     ]
 }
 
-/// Lowest and highest; of many runs also how most of them went.
+/// Formats the minimum and maximum, and the 99th percentile if there are enough runs.
 fn range(samples: &Samples) -> String {
     let [lowest, most, highest] = [0.0, 0.99, 1.0].map(|share| number(samples.quantile(share)));
     match samples.runs() {
@@ -78,7 +78,8 @@ fn must(bar: Bar, unit: Unit) -> String {
     }
 }
 
-/// Three significant digits below a thousand, thin groups above.
+/// Formats a number with two decimals below 10, and otherwise as an integer with grouped
+/// thousands.
 fn number(value: f64) -> String {
     if !value.is_finite() {
         return "–".to_owned();
@@ -100,17 +101,17 @@ fn number(value: f64) -> String {
     text
 }
 
-/// The head of a section.
+/// The prefix of a section heading.
 const SECTION: &str = "\n## ";
 
-/// The page: the machine, and a section for each benchmark that ever ran there.
+/// The report page: a description of the machine, and a section for each benchmark run so far.
 #[derive(Debug, Default)]
 pub struct Page {
     sections: BTreeMap<String, String>,
 }
 
 impl Page {
-    /// The page as it stands, for some of its sections to be written anew.
+    /// Parses an existing page so that individual sections can be replaced.
     pub fn parse(text: &str) -> Self {
         let sections = text.split(SECTION).skip(1);
         Self {
@@ -121,8 +122,7 @@ impl Page {
         }
     }
 
-    /// Set the section of a benchmark: what it is about, when it ran, and what
-    /// it measured.
+    /// Sets a benchmark's section: its description, when it ran, and its measurements.
     pub fn set(&mut self, name: &str, about: &str, ran: &str, figures: &[Figure]) {
         let text = format!(
             "{about}\n\n`cargo run --release -p aedile-tests-bench -- {name}`, {ran}\n\n{}",
@@ -131,7 +131,7 @@ impl Page {
         self.sections.insert(name.to_owned(), text);
     }
 
-    /// The page as text, its sections in the order of these names.
+    /// Renders the page, with its sections in the order of `names`.
     pub fn text(&self, machine: &[(&str, String)], names: &[&str]) -> String {
         let mut text = String::from(
             "# Benchmarks\n\n\

@@ -1,4 +1,4 @@
-//! Stores to delete from: a directory, and an S3 server on threads of its own.
+//! Stores for delete benchmarks: a local directory, and an S3 server on dedicated threads.
 
 use std::path::Path;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use tempfile::TempDir;
 
 use crate::Context;
 
-/// What lies in an object.
+/// The contents of every object.
 pub(crate) const BYTES: &[u8] = b"the bytes of an object, more than the last forty-eight of them";
 
 /// A local directory.
@@ -21,7 +21,7 @@ pub(crate) struct Files {
 }
 
 impl Files {
-    /// One with these objects.
+    /// Creates a directory that holds these objects.
     pub(crate) fn with(ids: impl Iterator<Item = u64>) -> anyhow::Result<Self> {
         let files = Self {
             dir: tempfile::tempdir()?,
@@ -40,7 +40,7 @@ impl Files {
         self.dir.path()
     }
 
-    /// Put something at an object's key that no unlink removes.
+    /// Replaces an object with a non-empty directory, which `unlink` cannot remove.
     pub(crate) fn undeletable(&self, id: u64) -> anyhow::Result<()> {
         let path = self.path().join(object_key(id));
         std::fs::remove_file(&path)?;
@@ -65,7 +65,7 @@ pub(crate) struct Bucket {
 }
 
 impl Bucket {
-    /// Start one, empty.
+    /// Starts a server with an empty bucket.
     pub(crate) async fn start() -> anyhow::Result<Self> {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(2)
@@ -78,7 +78,7 @@ impl Bucket {
         })
     }
 
-    /// Put objects past the server; then every request takes this much longer.
+    /// Writes objects directly to disk, then adds `latency` to every request.
     pub(crate) fn fill(
         &self,
         ids: impl Iterator<Item = u64>,
@@ -91,12 +91,12 @@ impl Bucket {
         Ok(())
     }
 
-    /// Refuse to delete these.
+    /// Makes the server deny deletes of these objects.
     pub(crate) fn deny(&self, ids: impl Iterator<Item = u64>) {
         self.server.faults().deny(ids.map(object_key));
     }
 
-    /// The same bucket without anything of ours.
+    /// A plain `object_store` client for the bucket, without Aedile's storage layer.
     pub(crate) fn plain(&self) -> anyhow::Result<AmazonS3> {
         let uri: url::Url = self.server.uri().trim_start_matches("-2@").parse()?;
         let mut store = AmazonS3Builder::new()
@@ -128,7 +128,7 @@ impl Bucket {
     }
 }
 
-/// Delete objects in bulk, without a word on any of them.
+/// Deletes objects in bulk, without per-object outcomes.
 pub(crate) async fn delete_all(store: &AmazonS3, ids: &[u64]) -> anyhow::Result<()> {
     let keys: Vec<_> = ids.iter().map(|&id| Ok(object_key(id).into())).collect();
     let deleted = store.delete_stream(futures_util::stream::iter(keys).boxed());
@@ -139,7 +139,7 @@ pub(crate) async fn delete_all(store: &AmazonS3, ids: &[u64]) -> anyhow::Result<
 
 impl Drop for Bucket {
     fn drop(&mut self) {
-        // It is dropped inside another runtime, where waiting is not allowed.
+        // This runs inside another runtime, where blocking is not allowed.
         if let Some(runtime) = self.runtime.take() {
             runtime.shutdown_background();
         }

@@ -1,10 +1,9 @@
 //! The baseline of an append: a client that waits until its row is applied
 //! before it sends the next.
 //!
-//! Like PicoMQ's: whoever proposes puts a command into a queue; one task takes
-//! up to 256 of them, inserts a row behind the last, reads it back, applies it,
-//! publishes the state and answers. It has this database to itself and checks
-//! nothing.
+//! As in PicoMQ, proposers put commands in a queue. One task takes up to 256 of them, appends a
+//! row, reads it back, applies it, publishes the state and replies. The client assumes
+//! exclusive use of the database and performs no checks.
 
 use std::sync::Arc;
 
@@ -16,7 +15,7 @@ use sqlx::sqlite::{SqliteConnectOptions, SqliteJournalMode, SqlitePoolOptions, S
 use sqlx::{MySqlPool, PgPool, SqlitePool};
 use tokio::sync::{mpsc, oneshot, watch};
 
-/// Commands in a row, as PicoMQ packs them.
+/// The maximum number of commands per row, as in PicoMQ.
 const BATCH: usize = 256;
 
 enum Pool {
@@ -27,15 +26,15 @@ enum Pool {
 
 type Proposal = (Command, oneshot::Sender<Outcome>);
 
-/// A client that waits.
+/// The baseline client, which has one append in flight at a time.
 pub(crate) struct Waiting {
     queue: mpsc::Sender<Proposal>,
     task: tokio::task::JoinHandle<anyhow::Result<()>>,
 }
 
 impl Waiting {
-    /// Open the database, as large a pool as PicoMQ has, with every connection
-    /// made; create the table; start the task.
+    /// Opens a fully connected pool of the same size as PicoMQ's, creates the table and starts
+    /// the writer task.
     pub(crate) async fn open(url: &str) -> anyhow::Result<Self> {
         let create = |binary| {
             format!("CREATE TABLE meta_log (idx BIGINT PRIMARY KEY, payload {binary} NOT NULL)")
@@ -85,19 +84,19 @@ impl Waiting {
         Proposer(self.queue.clone())
     }
 
-    /// End the task and close the pool.
+    /// Stops the writer task and closes the pool.
     pub(crate) async fn close(self) -> anyhow::Result<()> {
         drop(self.queue);
         self.task.await?
     }
 }
 
-/// Proposes.
+/// A handle for proposing commands.
 #[derive(Clone)]
 pub(crate) struct Proposer(mpsc::Sender<Proposal>);
 
 impl Proposer {
-    /// Append a command and wait for its answer.
+    /// Appends a command and waits for its answer.
     pub(crate) async fn propose(&self, command: Command) -> anyhow::Result<Outcome> {
         let (reply, answer) = oneshot::channel();
         let sent = self.0.send((command, reply)).await;
@@ -161,7 +160,7 @@ async fn flush(pool: Pool, mut queued: mpsc::Receiver<Proposal>) -> anyhow::Resu
             .collect();
         views.send_replace(Arc::new(state.clone()));
         for (waiter, outcome) in waiters.into_iter().zip(outcomes) {
-            // Whoever went away needs no answer.
+            // The proposer may have stopped waiting.
             let _ = waiter.send(outcome);
         }
     }

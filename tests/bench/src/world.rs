@@ -1,4 +1,4 @@
-//! Logs and catalogs to measure with, built by the log's own commands.
+//! Builds logs and catalogs for benchmarks by applying real log commands.
 
 use aedile_state::{
     Command, CommitRange, CommitRequest, CommitStreamObject, Dialect, NOOP, NodeId, ObjectId,
@@ -7,15 +7,15 @@ use aedile_state::{
 
 /// The node that every command comes from.
 pub(crate) const NODE: NodeId = NodeId(1);
-/// Its epoch.
+/// The epoch of [`NODE`].
 pub(crate) const EPOCH: i64 = 7;
 /// The time in every command, in Unix milliseconds.
 pub(crate) const NOW: i64 = 1_800_000_000_000;
 
-/// Commands in a row, as the log packs them.
+/// The number of commands per row, matching the log's batching.
 const ROW: usize = 256;
 
-/// A state that grows by commands, and the commands.
+/// A state and the commands that built it.
 #[derive(Debug)]
 pub(crate) struct World {
     pub(crate) state: State,
@@ -49,7 +49,7 @@ impl World {
         world
     }
 
-    /// One whose commands are not kept.
+    /// Like [`World::new`], but does not record commands.
     pub(crate) fn of_state_only() -> Self {
         let mut world = Self::new();
         world.keep = false;
@@ -57,7 +57,7 @@ impl World {
         world
     }
 
-    /// Take the commands since the start or the last time, packed into rows.
+    /// Takes the commands recorded since the last call, encoded as rows.
     pub(crate) fn rows(&mut self) -> Vec<Vec<u8>> {
         let rows = self.commands.chunks(ROW).map(codec::encode_batch);
         let rows = rows.collect();
@@ -75,7 +75,7 @@ impl World {
             .value
     }
 
-    /// Create a stream and open it.
+    /// Creates a stream and opens it.
     pub(crate) fn stream(&mut self) -> StreamId {
         let Value::Id(id) = self.apply(Command::CreateStream {
             node: NODE,
@@ -93,7 +93,7 @@ impl World {
         stream
     }
 
-    /// Reserve ids.
+    /// Reserves ids.
     pub(crate) fn prepare(&mut self, count: u32) -> impl Iterator<Item = ObjectId> + use<> {
         let Value::Id(first) = self.apply(Command::PrepareObject {
             node: NODE,
@@ -120,7 +120,7 @@ impl World {
         self.state.stream(stream).map_or(0, |row| row.end_offset)
     }
 
-    /// Reserve and commit one stream object for each of these streams.
+    /// Reserves and commits one stream object for each of these streams.
     pub(crate) fn stream_objects(&mut self, streams: &[StreamId]) -> Vec<ObjectId> {
         let ids: Vec<_> = self.prepare(streams.len() as u32).collect();
         let mut ends = std::collections::HashMap::new();
@@ -152,7 +152,7 @@ impl World {
         ids
     }
 
-    /// Reserve and commit a stream-set object with a range of each of these
+    /// Reserves and commits a stream-set object with a range of each of these
     /// streams, which must differ.
     fn stream_set(&mut self, streams: &[StreamId]) {
         let object = self.prepare(1).next().unwrap_or(NOOP);
@@ -180,13 +180,13 @@ impl World {
     }
 }
 
-/// A catalog of so many streams and objects: half of these are stream objects,
-/// half stream-set objects of three ranges, as the streams take turns.
+/// Builds a catalog of the given size. Half of the objects are stream objects and half are
+/// stream-set objects with three ranges, assigned to streams round-robin.
 pub(crate) fn catalog(dialect: Dialect, streams: usize, objects: usize) -> State {
     grow(World::in_dialect(dialect), streams, objects).0.state
 }
 
-/// The same, to go on with, and its streams.
+/// Like [`catalog`], but returns the builder and its streams so that the caller can add more.
 pub(crate) fn grown(streams: usize, objects: usize) -> (World, Vec<StreamId>) {
     grow(World::of_state_only(), streams, objects)
 }
@@ -206,8 +206,8 @@ fn grow(mut world: World, streams: usize, objects: usize) -> (World, Vec<StreamI
     (world, streams)
 }
 
-/// A catalog of a few live objects that has given out this many ids: those of all
-/// others were for uploads that were never committed.
+/// Builds a catalog that has issued at least `ids` ids. A few are live objects, and the rest
+/// belong to uploads that were never committed.
 pub(crate) fn abandoned(ids: usize) -> State {
     let mut world = World::of_state_only();
     let stream = world.stream();

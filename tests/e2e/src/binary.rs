@@ -9,11 +9,11 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
 
-/// Names a binary to test instead of the workspace's own.
+/// The environment variable that overrides the binary under test.
 const VARIABLE: &str = "AEDILE_TEST_BINARY";
 
-/// Path of the binary: the one that `AEDILE_TEST_BINARY` names, else the
-/// workspace's, built on first use by the cargo that runs the test.
+/// The path of the binary: `AEDILE_TEST_BINARY` if set, or else the workspace's binary, built
+/// on first use by the Cargo that runs the test.
 pub fn path() -> &'static Path {
     static PATH: OnceLock<PathBuf> = OnceLock::new();
     PATH.get_or_init(|| {
@@ -22,8 +22,8 @@ pub fn path() -> &'static Path {
         }
         let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
         let mut build = Command::new(cargo);
-        // Build scripts that look at what cargo tells this test of itself would run
-        // again, and half the dependencies be built again, here and in the next build.
+        // Some build scripts track the variables that Cargo sets for this test. Inheriting them
+        // would rebuild half of the dependencies, both here and in the next build.
         for (name, _) in std::env::vars_os() {
             let text = name.to_string_lossy();
             if text.starts_with("CARGO_PKG_") || text.starts_with("CARGO_MANIFEST_") {
@@ -31,8 +31,8 @@ pub fn path() -> &'static Path {
             }
         }
         let status = build
-            // With the features of the whole workspace, as `cargo test --workspace`
-            // has them: by itself it would build wasmtime a second time.
+            // Use the same features as `cargo test --workspace`. Building the package alone
+            // would compile Wasmtime a second time.
             .args(["build", "--quiet", "--workspace", "--bin", "aedile"])
             .current_dir(env!("CARGO_MANIFEST_DIR"))
             .status()
@@ -50,14 +50,14 @@ pub fn path() -> &'static Path {
     })
 }
 
-/// The binary with nothing of the surroundings that could configure it.
+/// A command for the binary, isolated from this machine's configuration.
 fn command() -> Command {
     let mut command = unconfigured(path());
     command.stdin(Stdio::null());
     command
 }
 
-/// A program that begins without whatever here could configure the binary.
+/// A command for `program` that inherits no settings that could configure `aedile`.
 pub fn unconfigured(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new(program);
     for (name, _) in std::env::vars_os() {
@@ -69,19 +69,19 @@ pub fn unconfigured(program: impl AsRef<OsStr>) -> Command {
             command.env_remove(name);
         }
     }
-    // Nor a service that is installed here.
+    // Also ignore the configuration of a locally installed service.
     command.env("CONFIGURATION_DIRECTORY", "/nowhere");
     command.env("AWS_SHARED_CREDENTIALS_FILE", "/nowhere");
     command.env("AWS_CONFIG_FILE", "/nowhere");
     command
 }
 
-/// Run the binary to its end.
+/// Runs the binary to completion.
 pub fn run(args: &[&str]) -> Output {
     run_with(args, &[])
 }
 
-/// Run the binary to its end with these variables.
+/// Like [`run`], with environment variables.
 pub fn run_with(args: &[&str], variables: &[(&str, &str)]) -> Output {
     command()
         .args(args)
@@ -90,18 +90,17 @@ pub fn run_with(args: &[&str], variables: &[(&str, &str)]) -> Output {
         .expect("the binary can be started")
 }
 
-/// Run the binary and demand an exit code; returns standard output.
+/// Runs the binary, asserts its exit code and returns its standard output.
 pub fn run_for(code: i32, args: &[&str]) -> String {
     demand(code, args, &run(args))
 }
 
-/// Run the binary and demand an exit code; returns its JSON.
+/// Runs the binary, asserts its exit code and returns its JSON output.
 pub fn json_for(code: i32, args: &[&str]) -> Value {
     json_with(code, args, &[])
 }
 
-/// Run the binary with these variables and demand an exit code; returns its
-/// JSON.
+/// Like [`json_for`], with environment variables.
 pub fn json_with(code: i32, args: &[&str], variables: &[(&str, &str)]) -> Value {
     let stdout = demand(code, args, &run_with(args, variables));
     serde_json::from_str(&stdout).unwrap_or_else(|error| panic!("{args:?}: {error}: {stdout}"))
@@ -118,29 +117,29 @@ fn demand(code: i32, args: &[&str], output: &Output) -> String {
     stdout
 }
 
-/// A node that runs until it is ended; dropped, it is killed.
+/// A node process, which is killed on drop.
 #[derive(Debug)]
 pub struct Node {
-    /// Its name.
+    /// The node's name.
     pub name: String,
     child: Child,
     log: PathBuf,
 }
 
 impl Node {
-    /// Start `aedile run` with these arguments. Its log goes to
+    /// Starts `aedile run` with these arguments. Its log goes to
     /// `<dir>/<name>.log`.
     pub fn start(name: &str, dir: &Path, args: &[&str]) -> Self {
         Self::start_with(name, dir, args, &[])
     }
 
-    /// The same with variables.
+    /// Like [`Node::start`], with environment variables.
     pub fn start_with(name: &str, dir: &Path, args: &[&str], variables: &[(&str, &str)]) -> Self {
         Self::spawn(command(), name, dir, args, variables)
     }
 
-    /// One that gets an error, as from a full disk, where a file may not grow; by
-    /// itself the system would kill it. See [`Node::fill_disk`].
+    /// Starts a node that ignores `SIGXFSZ`, so that exceeding the file size limit fails the
+    /// write, as on a full disk, instead of killing the process. See [`Node::fill_disk`].
     pub fn start_on_small_disk(
         name: &str,
         dir: &Path,
@@ -169,7 +168,7 @@ impl Node {
         Self::of(command, name, dir)
     }
 
-    /// Start a command that is a node, or becomes one.
+    /// Spawns a command that runs a node, directly or through `exec`.
     pub fn of(mut command: Command, name: &str, dir: &Path) -> Self {
         let log = dir.join(format!("{name}.log"));
         let file = std::fs::OpenOptions::new()
@@ -189,18 +188,18 @@ impl Node {
         }
     }
 
-    /// Its process id.
+    /// The node's process id.
     pub fn id(&self) -> u32 {
         self.child.id()
     }
 
-    /// Send a signal to this node alone.
+    /// Sends a signal to this node alone.
     pub fn signal(&self, signal: Signal) {
         let pid = i32::try_from(self.child.id()).expect("a process id fits");
         kill(Pid::from_raw(pid), signal).expect("our own child takes a signal");
     }
 
-    /// Let no write of this node to any file succeed from now on, or all again.
+    /// Makes all of the node's file writes fail, or allows them again if `full` is false.
     pub fn fill_disk(&self, full: bool) {
         let limit = if full {
             "--fsize=0:"
@@ -214,19 +213,19 @@ impl Node {
         assert!(status.success(), "{}: the limit cannot be set", self.name);
     }
 
-    /// Kill it as a crash does.
+    /// Simulates a crash with `SIGKILL`.
     pub fn crash(&mut self) {
         self.signal(Signal::SIGKILL);
         self.child.wait().expect("a killed child ends");
     }
 
-    /// Ask it to stop and wait for its exit code.
+    /// Sends `SIGTERM` and waits for the exit code.
     pub fn stop(&mut self) -> Option<i32> {
         self.signal(Signal::SIGTERM);
         self.child.wait().expect("a stopped child ends").code()
     }
 
-    /// Its exit code, if it has ended.
+    /// The exit code, if the process has exited.
     pub fn ended(&mut self) -> Option<Option<i32>> {
         self.child
             .try_wait()
@@ -234,7 +233,7 @@ impl Node {
             .map(|status| status.code())
     }
 
-    /// Everything that it has logged.
+    /// The node's complete log.
     pub fn log(&self) -> String {
         std::fs::read_to_string(&self.log).unwrap_or_default()
     }
@@ -246,20 +245,19 @@ impl Drop for Node {
             eprintln!("-- the log of {}\n{}", self.name, self.log());
         }
         if self.ended().is_none() {
-            // A paused child ends too.
+            // SIGKILL also ends a paused process.
             self.signal(Signal::SIGKILL);
             let _ = self.child.wait();
         }
     }
 }
 
-/// When a log first said this, in Unix milliseconds, by the time at the head of
-/// the line.
+/// The timestamp of the first log line that contains `what`, in Unix milliseconds.
 pub fn when(log: &str, what: &str) -> Option<i64> {
     times(log, what).next()
 }
 
-/// When a log said this, each time.
+/// The timestamps of all log lines that contain `what`, in Unix milliseconds.
 pub fn times<'a>(log: &'a str, what: &'a str) -> impl Iterator<Item = i64> + 'a {
     log.lines()
         .filter(move |line| line.contains(what))

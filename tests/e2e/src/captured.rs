@@ -1,4 +1,4 @@
-//! The clusters that real PicoMQ code wrote, unpacked for one test.
+//! Cluster fixtures captured from real PicoMQ code, unpacked separately for each test.
 
 use std::fs::File;
 use std::io::Read;
@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use tempfile::TempDir;
 
-/// A captured cluster in a directory of its own.
+/// A captured cluster in a temporary directory.
 #[derive(Debug)]
 pub struct Captured {
     dir: TempDir,
@@ -14,7 +14,7 @@ pub struct Captured {
 }
 
 impl Captured {
-    /// Unpack the database and, where it was captured, the object directory.
+    /// Unpacks the database and, where it was captured, the object directory.
     pub fn unpack(name: &'static str) -> Self {
         let dir = tempfile::tempdir().expect("a directory can be made");
         let captured = Self { dir, name };
@@ -29,7 +29,7 @@ impl Captured {
         captured
     }
 
-    /// The directory that holds both.
+    /// The directory that holds the database and the objects.
     pub fn dir(&self) -> &Path {
         self.dir.path()
     }
@@ -44,12 +44,12 @@ impl Captured {
         self.dir.path().join("objects")
     }
 
-    /// The database as `--meta-url` takes it.
+    /// The database URL, for `--meta-url`.
     pub fn meta_url(&self) -> String {
         format!("sqlite:{}", self.database().display())
     }
 
-    /// The object directory as `--storage` takes it.
+    /// The object directory's URI, for `--storage`.
     pub fn storage(&self) -> String {
         format!("-2@file://{}", self.objects().display())
     }

@@ -1,11 +1,10 @@
-//! A cluster of real nodes to which everything happens at once, and what must
-//! hold of it afterwards.
+//! Chaos testing: injects concurrent faults into a cluster of real nodes, then checks its
+//! invariants.
 //!
-//! Three hands work at the same time, each through its own kinds of [`Fault`] in
-//! an order that one seed decides: at the nodes, at the database, and at the
-//! object storage, where plugins are deployed as well. Meanwhile [`load`] keeps
-//! the cluster busy and [`witness`] writes down every row of the log and every
-//! holder of the lease. [`verdict`] judges from those alone.
+//! Three fault schedules ([`Hand`]) run concurrently: one for the nodes, one for the database,
+//! and one for object storage and plugin deployments. One seed determines the order of every
+//! [`Fault`]. Meanwhile, [`load`] keeps the cluster busy and [`witness`] records every log row
+//! and lease holder. [`verdict`] checks the cluster against those records.
 
 pub mod database;
 pub mod load;
@@ -22,42 +21,41 @@ use aedile_clock::BootInstant;
 
 use crate::wait::clock;
 
-/// What can be done to a cluster.
+/// A fault to inject into a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Fault {
     /// A node is killed.
     Kill,
-    /// A node stands still, for longer than its lease as well.
+    /// A node is paused, possibly for longer than its lease.
     Pause,
-    /// A node gets a tenth of the time that it wants: its workers are blocked most
-    /// of the time.
+    /// A node runs for only a tenth of the time, so its workers are mostly blocked.
     Starve,
     /// A node's wall clock is minutes off.
     Offset,
-    /// Nothing that a node writes to a file is taken.
+    /// A node's file writes fail, as on a full disk.
     Full,
-    /// The server ends every connection.
+    /// The database server terminates every connection.
     Terminate,
-    /// The server goes down without a word, and recovers.
+    /// The database server crashes and recovers.
     Crash,
-    /// Nothing passes between a node and the server, with every connection open.
+    /// Traffic between a node and the database stalls, while connections stay open.
     BlackHole,
-    /// The server has no connection left to give.
+    /// The database server reaches its connection limit.
     Exhaust,
-    /// Somebody else holds the database's only lock.
+    /// Another client holds SQLite's write lock.
     Lock,
-    /// The object storage refuses what it is asked.
+    /// Object storage rejects requests.
     Refuse,
     /// A plugin is swapped for another build of it.
     Deploy,
 }
 
-/// The random numbers of one hand: SplitMix64.
+/// The random number generator of a fault schedule (SplitMix64).
 #[derive(Clone, Debug)]
 pub struct Dice(u64);
 
 impl Dice {
-    /// Those that follow from a seed.
+    /// Creates a generator from a seed.
     pub fn new(seed: u64) -> Self {
         Self(seed)
     }
@@ -71,31 +69,31 @@ impl Dice {
         mixed ^ (mixed >> 31)
     }
 
-    /// One of so many.
+    /// A random number in `0..count`.
     pub fn below(&mut self, count: usize) -> usize {
         usize::try_from(self.roll() % count as u64).expect("below a usize")
     }
 
-    /// A time between these, in milliseconds.
+    /// A random duration of `from..to` milliseconds.
     pub fn time(&mut self, from: u64, to: u64) -> Duration {
         Duration::from_millis(from + self.roll() % (to - from))
     }
 }
 
-/// One hand: its faults, again and again, each once before any comes twice.
+/// A fault schedule. It cycles through its faults, using each once before repeating any.
 #[derive(Debug)]
 pub struct Hand {
-    /// Its random numbers.
+    /// The schedule's random number generator.
     pub dice: Dice,
     kinds: Vec<Fault>,
     left: Vec<Fault>,
     end: BootInstant,
-    /// How often each has come true.
+    /// How often each fault has taken effect.
     pub fired: BTreeMap<Fault, usize>,
 }
 
 impl Hand {
-    /// A hand that works until then, and until each of its faults has come true.
+    /// Creates a schedule that runs until `end` has passed and every fault has taken effect.
     pub fn new(seed: u64, kinds: &[Fault], end: BootInstant) -> Self {
         Self {
             dice: Dice::new(seed),
@@ -106,10 +104,10 @@ impl Hand {
         }
     }
 
-    /// The next fault, after a moment of calm; none once it is over.
+    /// Returns the next fault after a short pause, or `None` when the schedule is finished.
     ///
     /// # Panics
-    /// If one of them does not come true however often it is tried.
+    /// A fault never takes effect despite repeated attempts.
     pub async fn next(&mut self) -> Option<Fault> {
         let clock = clock();
         let missing = self
@@ -135,7 +133,7 @@ impl Hand {
         Some(self.left.swap_remove(place))
     }
 
-    /// A fault has come true, or has not.
+    /// Records whether a fault took effect.
     pub fn note(&mut self, fault: Fault, fired: bool) {
         if fired {
             *self.fired.entry(fault).or_default() += 1;
@@ -155,7 +153,7 @@ mod tests {
         };
         assert_eq!(rolls(7), rolls(7));
         assert_ne!(rolls(7), rolls(8));
-        // The first number of the generator's authors for the seed 0.
+        // The reference implementation's first output for seed 0.
         assert_eq!(Dice::new(0).roll(), 0xE220_A839_7B1D_CDAF);
     }
 }

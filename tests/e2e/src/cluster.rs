@@ -1,5 +1,4 @@
-//! A cluster made for a test: a catalog with live and destroyed objects, by
-//! rows of PicoMQ's own forms.
+//! Generates a test catalog of live and destroyed objects, using rows in PicoMQ's format.
 
 use aedile_state::{
     Command, CommitRequest, CommitStreamObject, CompactRequest, NOOP, NodeId, ObjectId, StreamId,
@@ -13,7 +12,7 @@ pub(crate) const STREAM: StreamId = StreamId(0);
 /// Objects in one command.
 const CHUNK: usize = 1000;
 
-/// What the catalog holds.
+/// The contents of a generated catalog.
 #[derive(Clone, Debug, Default)]
 pub struct Made {
     /// Objects that are live.
@@ -34,13 +33,13 @@ impl Made {
     }
 }
 
-/// The bytes of an object: none is a composite, and none so short that the
-/// test's S3 server fails at reading the end of it.
+/// The contents of a test object. They are never a composite, and are long enough for the test
+/// S3 server to serve a read of the footer.
 pub fn content(key: &str) -> Vec<u8> {
     format!("the bytes of {key}\n").repeat(4).into_bytes()
 }
 
-/// Fill an empty database: so many live objects, then so many destroyed ones.
+/// Fills an empty database with `live` live objects, followed by `marked` destroyed ones.
 pub async fn make(raw: &mut Raw, live: usize, marked: usize) -> Made {
     raw.make_tables().await.expect("the tables can be made");
     let all = live + marked;
@@ -100,12 +99,12 @@ pub async fn make(raw: &mut Raw, live: usize, marked: usize) -> Made {
     }
 }
 
-/// A commit of these objects, each one offset long at the place of its id.
+/// A command that commits each object at the single stream offset equal to its id.
 fn commit(ids: &[u64]) -> Command {
     commit_at(ids, ids[0])
 }
 
-/// A commit of these objects, each one offset long, the first at this one.
+/// A command that commits objects at consecutive stream offsets, starting at `offset`.
 pub fn commit_at(ids: &[u64], offset: u64) -> Command {
     Command::CommitStreamSetObject {
         node: NODE,
@@ -153,14 +152,14 @@ pub(crate) fn destroy(ids: &[u64]) -> Command {
     }
 }
 
-/// Destroy live objects of a cluster made here.
+/// Destroys live objects in a catalog created by [`make`].
 pub async fn destroyed(raw: &mut Raw, ids: &[u64]) {
     for chunk in ids.chunks(CHUNK) {
         append(raw, vec![destroy(chunk)]).await;
     }
 }
 
-/// Append one row.
+/// Appends one row.
 pub async fn append(raw: &mut Raw, commands: Vec<Command>) -> i64 {
     raw.append_next(&commands)
         .await

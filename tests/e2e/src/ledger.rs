@@ -1,14 +1,14 @@
-//! Every byte of an object directory, by key.
+//! Hashes an object directory so that tests can detect any change.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
 use sha2::{Digest, Sha256};
 
-/// Key to the hash of its bytes.
+/// Maps each key to the hash of its contents.
 pub type Ledger = BTreeMap<String, [u8; 32]>;
 
-/// Read a whole object directory.
+/// Hashes every file in an object directory.
 pub fn read(root: &Path) -> Ledger {
     let mut ledger = Ledger::new();
     let mut folders = vec![root.to_owned()];

@@ -1,7 +1,6 @@
-//! What the end-to-end tests share: the real binary as a child process, the
-//! captured clusters unpacked into a directory of their own, clusters made for
-//! a test, a ledger of every byte in an object directory, and a look at a
-//! database from outside.
+//! Shared code for the end-to-end tests: runs the real binary as a child process, unpacks
+//! captured clusters, generates test clusters, hashes object directories and inspects databases
+//! directly.
 
 pub mod binary;
 pub mod captured;

@@ -1,5 +1,5 @@
-//! An operator beside the nodes: deploys modules as `aedile plugin` does, by the
-//! product's own log client and object store.
+//! A simulated operator that deploys modules as `aedile plugin` does, using Aedile's log client
+//! and object store.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,10 +15,10 @@ use aedile_storage::{ModuleDigest, Store, StoreOptions};
 use crate::site::{BOUND, Site};
 use crate::wait::{clock, until};
 
-/// Who the operator is.
+/// The operator's identity in revisions and requests.
 pub const WHO: &str = "operator@test";
 
-/// An operator.
+/// A client that deploys plugins and reads node status.
 #[derive(Debug)]
 pub struct Operator {
     url: String,
@@ -30,19 +30,19 @@ pub struct Operator {
 /// A module to deploy.
 #[derive(Clone, Debug)]
 pub struct Module {
-    /// Its plugin's name.
+    /// The plugin's name.
     pub name: String,
-    /// Its version.
+    /// The plugin's version.
     pub version: String,
-    /// Its bytes.
+    /// The Wasm binary.
     pub bytes: Arc<[u8]>,
-    /// What it wants.
+    /// The grants that the plugin requests.
     pub grants: Vec<String>,
 }
 
 impl Module {
-    /// A guest's text, as `aedile_tests_engine` takes it, under this name and
-    /// version, with these grants, every 100 ms.
+    /// Builds a module that ticks every 100 ms, from guest source in the text format of
+    /// `aedile_tests_engine`.
     pub fn of(name: &str, version: &str, grants: &[&str], text: &str) -> Self {
         let listed = grants
             .iter()
@@ -61,7 +61,7 @@ impl Module {
         }
     }
 
-    /// One that puts a value under a key of its own in each tick.
+    /// A module that writes `value` to one of its own keys on each tick.
     pub fn noter(name: &str, version: &str, key: &str, value: &str) -> Self {
         Self::of(
             name,
@@ -71,13 +71,13 @@ impl Module {
         )
     }
 
-    /// One that traps in each tick.
+    /// A module that traps on each tick.
     pub fn trapping(name: &str, version: &str) -> Self {
         let trap = r#"(func (export "aedile:maintenance/maintenance@0.1.0#tick") (result i32) (unreachable))"#;
         Self::of(name, version, &[], trap)
     }
 
-    /// One that logs these words as an error in each tick, and traps.
+    /// A module that logs `words` as an error and then traps, on each tick.
     pub fn dying(name: &str, version: &str, words: &str) -> Self {
         let text = format!(
             r#"(import "aedile:maintenance/logging@0.1.0" "log" (func $log (param i32 i32 i32)))
@@ -90,7 +90,7 @@ impl Module {
         Self::of(name, version, &[], &text)
     }
 
-    /// Other bytes, and so another digest, that do the same.
+    /// A copy with the same behaviour but different bytes, and therefore a different digest.
     #[must_use]
     pub fn variant(&self, mark: &str) -> Self {
         let mut bytes = self.bytes.to_vec();
@@ -105,13 +105,13 @@ impl Module {
         }
     }
 
-    /// The digest by which it is known.
+    /// The module's digest.
     pub fn digest(&self) -> String {
         ModuleDigest::of(&self.bytes).to_string()
     }
 }
 
-/// A tick that puts a value under a key.
+/// The guest source for a tick that writes `value` to `key`.
 pub fn noter(name: &str, key: &str, value: &str) -> String {
     let key = format!("aedile/kv/{name}/{key}");
     format!(
@@ -132,12 +132,12 @@ pub fn noter(name: &str, key: &str, value: &str) -> String {
 }
 
 impl Operator {
-    /// Connect to the site's database and object directory.
+    /// Connects to the site's database and object directory.
     pub async fn new(site: &Site) -> Self {
         Self::at(site.url(), &site.storage()).await
     }
 
-    /// Connect.
+    /// Connects to the given database and storage.
     pub async fn at(url: &str, storage: &str) -> Self {
         let options = LogOptions {
             node: "operator".to_owned(),
@@ -157,12 +157,12 @@ impl Operator {
         }
     }
 
-    /// The log as the operator sees it.
+    /// The operator's log client.
     pub fn log(&self) -> &Log {
         &self.log
     }
 
-    /// Store a module's bytes; how a record names it.
+    /// Uploads a module and returns the reference to use in a revision record.
     pub async fn upload(&self, module: &Module) -> ModuleRef {
         let put = self
             .store
@@ -177,7 +177,7 @@ impl Operator {
         })
     }
 
-    /// Deploy a module with what it wants, changed like this.
+    /// Deploys a module with its requested grants, after applying `change` to the record.
     pub async fn deploy(&self, module: &Module, change: impl FnOnce(&mut Record)) -> u64 {
         let stored = self.upload(module).await;
         let newest = self.newest(&module.name).await;
@@ -204,7 +204,7 @@ impl Operator {
         .await
     }
 
-    /// Write a revision that differs from the newest like this.
+    /// Writes a new revision by applying `change` to a copy of the newest one.
     pub async fn revise(
         &self,
         name: &str,
@@ -217,7 +217,7 @@ impl Operator {
         self.write(name, newest.number, record).await
     }
 
-    /// Write a revision.
+    /// Writes a revision.
     pub async fn write(&self, name: &str, previous: u64, record: Record) -> u64 {
         match control::write(&self.log, name, previous, record).await {
             Ok(Written::Written { number }) => number,
@@ -231,7 +231,7 @@ impl Operator {
         control::latest(&self.log.view().state, name).map(|newest| newest.expect("it can be read"))
     }
 
-    /// Ask for a tick now; the request's key.
+    /// Requests an immediate tick and returns the request's key.
     pub async fn run_now(&self, name: &str) -> String {
         let at = self.log.database_now().await.expect("the time").0;
         let nonce = self.nonce.fetch_add(1, Ordering::Relaxed);
@@ -247,12 +247,12 @@ impl Operator {
         key
     }
 
-    /// Wait until a key is there, or gone; how long it took.
+    /// Waits until a key exists, or is absent if `there` is false. Returns the elapsed time.
     pub async fn key(&self, key: &str, there: bool) -> Duration {
         self.key_within(BOUND, key, there).await
     }
 
-    /// The same, of a plugin that computes for long.
+    /// Like [`Operator::key`], with a custom timeout for slow plugins.
     pub async fn key_within(&self, bound: Duration, key: &str, there: bool) -> Duration {
         let what = format!("the key {key} {}", if there { "there" } else { "gone" });
         until(&what, bound, async || {
@@ -263,7 +263,7 @@ impl Operator {
         .1
     }
 
-    /// What every node has told of itself, by name.
+    /// Each node's name and reported status.
     pub async fn told(&self) -> Vec<(String, Status)> {
         let reader = self.reader().await;
         let nodes = reader.nodes().await.expect("the nodes' rows");
@@ -287,7 +287,7 @@ impl Operator {
         Reader::open(&meta, &clock()).await.expect("a reader")
     }
 
-    /// Wait until these nodes tell this of a plugin.
+    /// Waits until all of `nodes` report a status for the plugin that satisfies `good`.
     pub async fn all(
         &self,
         nodes: &[&str],
@@ -312,7 +312,7 @@ impl Operator {
         until(&format!("{name}: {what}"), BOUND, look).await.0
     }
 
-    /// Wait until one of the nodes tells this of itself.
+    /// Waits until any node reports a status that satisfies `good`.
     pub async fn any(&self, what: &str, mut good: impl FnMut(&Status) -> bool) -> Status {
         until(what, BOUND, async || {
             let told = self.told().await;
@@ -324,7 +324,7 @@ impl Operator {
         .0
     }
 
-    /// Close the log.
+    /// Closes the log.
     pub async fn close(self) {
         self.log.close().await;
     }

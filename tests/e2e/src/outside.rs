@@ -1,4 +1,4 @@
-//! A database as it is, read with nothing of the product but its codec.
+//! Inspects a database directly, using no Aedile code except the codec.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -10,16 +10,16 @@ use sha2::{Digest, Sha256};
 /// The lease row that is shared with PicoMQ.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Lease {
-    /// Who holds it, or held it last.
+    /// The current or most recent holder.
     pub holder: String,
-    /// Its epoch.
+    /// The lease epoch.
     pub epoch: i64,
-    /// When it ends, in Unix milliseconds; 0 if it is free.
+    /// The expiry time in Unix milliseconds, or 0 if the lease is free.
     pub expires: i64,
 }
 
 impl Lease {
-    /// Whether this node is named in it, whatever start of it.
+    /// Whether the holder is any incarnation of `node`.
     pub fn names(&self, node: &str) -> bool {
         self.holder
             .strip_prefix(node)
@@ -27,12 +27,12 @@ impl Lease {
     }
 }
 
-/// Connect beside the nodes.
+/// Opens a direct database connection.
 pub async fn connect(url: &str) -> Raw {
     Raw::connect(url).await.expect("the database can be read")
 }
 
-/// The lease row; none while there is no table or no row.
+/// Reads the lease row. Returns `None` if the table or row does not exist yet.
 pub async fn lease(raw: &mut Raw) -> Option<Lease> {
     let rows = raw
         .texts("SELECT holder || '|' || epoch || '|' || expires_at_ms FROM meta_lease WHERE id = 0")
@@ -49,17 +49,17 @@ pub async fn lease(raw: &mut Raw) -> Option<Lease> {
     })
 }
 
-/// Snapshot and rows.
+/// Reads the snapshot and the rows after it.
 pub async fn replay(raw: &mut Raw) -> Replay {
     raw.read().await.expect("the log can be read")
 }
 
-/// The state that the log stands for.
+/// Replays the log and returns the resulting state.
 pub async fn state(raw: &mut Raw) -> State {
     replay(raw).await.state().0
 }
 
-/// What every row behind an index holds and answered.
+/// The commands in all rows after `index`, with their outcomes.
 pub async fn after(raw: &mut Raw, index: i64) -> Vec<(Command, Outcome)> {
     let (_, rows) = replay(raw).await.state();
     rows.into_iter()
@@ -68,8 +68,7 @@ pub async fn after(raw: &mut Raw, index: i64) -> Vec<(Command, Outcome)> {
         .collect()
 }
 
-/// The ids that these commands took off the destroyed queue, and how often a
-/// clean command named each.
+/// Counts how many clean commands named each id for removal from the destroyed queue.
 pub fn cleaned(commands: &[(Command, Outcome)]) -> BTreeMap<u64, usize> {
     let mut ids = BTreeMap::new();
     for (command, _) in commands {
@@ -97,8 +96,7 @@ pub fn live(state: &State) -> BTreeSet<u64> {
     state.live_after(None).map(|id| id.0).collect()
 }
 
-/// Hash of every file below a directory, by path; what SQLite keeps beside a
-/// database while it is open is left out.
+/// Hashes every file under `root`, by path, except SQLite's `-wal` and `-shm` files.
 pub fn files(root: &Path) -> BTreeMap<String, [u8; 32]> {
     let mut files = crate::ledger::read(root);
     files.retain(|name, _| !name.ends_with("-wal") && !name.ends_with("-shm"));

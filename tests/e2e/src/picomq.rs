@@ -33,7 +33,7 @@ pub struct Picomq {
 }
 
 impl Picomq {
-    /// PicoMQ's tables, without a row.
+    /// Creates PicoMQ's tables with an empty log.
     pub async fn empty(kind: Kind, dialect: Dialect) -> Self {
         let database = Database::create(kind).await.expect("a database");
         let mut raw = outside::connect(&database.url()).await;
@@ -48,7 +48,8 @@ impl Picomq {
         }
     }
 
-    /// A cluster with one live node and one open stream, 0, of so many objects.
+    /// Creates a cluster with one live node and one open stream (id 0) that has `objects`
+    /// objects.
     pub async fn new(kind: Kind, dialect: Dialect, objects: u32) -> Self {
         let mut cluster = Self::empty(kind, dialect).await;
         cluster.start().await;
@@ -56,7 +57,7 @@ impl Picomq {
         cluster
     }
 
-    /// The fixture `log` or `snap` of a dialect, and what one pass must leave of it.
+    /// Loads a dialect's `log` or `snap` fixture. Also returns the expected result of one pass.
     pub async fn fixture(kind: Kind, dialect: Dialect, name: &str) -> (Self, Value) {
         let read = |file: &str| fixture(&format!("dialects/{dialect}/{file}"));
         let mut cluster = Self::empty(kind, dialect).await;
@@ -94,7 +95,7 @@ impl Picomq {
         .await;
     }
 
-    /// Opens a new stream at epoch 1 and uploads so many objects, one offset each.
+    /// Opens a new stream at epoch 1 and uploads `count` objects, one offset each.
     pub async fn stream(&mut self, count: u32) -> StreamId {
         let state = self.state().await;
         let (stream, first) = (state.next_stream_id(), state.next_object_id().0);
@@ -137,7 +138,7 @@ impl Picomq {
         self.send(vec![cluster::destroy(ids)]).await;
     }
 
-    /// Appends a row in the name of [`NODE`].
+    /// Appends a row with [`NODE`] as the sender.
     pub async fn send(&mut self, commands: Vec<Command>) {
         self.append(
             commands
@@ -249,7 +250,7 @@ impl Picomq {
         self.dir.path()
     }
 
-    /// The database as `--meta-url` takes it.
+    /// The database URL, for `--meta-url`.
     pub fn url(&self) -> String {
         self.database.url()
     }

@@ -1,5 +1,5 @@
-//! A site on which `aedile plugin deploy` and its kin are tried: modules made for
-//! the purpose, what the commands say, and what they wrote.
+//! A test environment for `aedile plugin` commands: builds test modules, and checks the
+//! commands' output and writes.
 
 use std::path::{Path, PathBuf};
 
@@ -13,26 +13,26 @@ use crate::{binary, outside};
 /// A database, object storage, and a folder for modules.
 #[derive(Debug)]
 pub struct Place {
-    /// Where it is.
+    /// The underlying database and directories.
     pub site: Site,
 }
 
 impl Place {
-    /// A new one with four live objects.
+    /// Creates an environment with four live objects.
     pub async fn new(kind: Kind) -> Self {
         Self {
             site: Site::new(kind, 4, 0).await,
         }
     }
 
-    /// Write a module to a file; its path.
+    /// Writes a module to a file and returns the path.
     pub fn file(&self, name: &str, bytes: &[u8]) -> String {
         let path = self.site.dir().join(name);
         std::fs::write(&path, bytes).expect("what a test needs");
         path.display().to_string()
     }
 
-    /// `aedile plugin …` on this place.
+    /// Builds the arguments for `aedile plugin …` in this environment.
     pub fn args<'a>(&'a self, args: &[&'a str], storage: Option<&'a str>) -> Vec<&'a str> {
         let mut all = vec!["plugin"];
         all.extend(args);
@@ -43,7 +43,7 @@ impl Place {
         all
     }
 
-    /// Its JSON.
+    /// Runs a plugin command, asserts its exit code and returns its JSON output.
     pub fn json(&self, code: i32, args: &[&str]) -> Value {
         let storage = self.site.storage();
         let needs = matches!(args[0], "deploy" | "set").then_some(storage.as_str());
@@ -52,8 +52,7 @@ impl Place {
         binary::json_for(code, &args)
     }
 
-    /// Demand the exit code and that each part is said on standard error, and
-    /// that nothing was written anywhere.
+    /// Like [`Place::says`], and also asserts that the command wrote nothing.
     pub async fn refuses(&self, code: i32, args: &[&str], parts: &[&str]) {
         let before = self.everything().await;
         self.says(code, args, parts);
@@ -63,7 +62,8 @@ impl Place {
         );
     }
 
-    /// Demand the exit code and that each part is said on standard error.
+    /// Runs a plugin command. Asserts its exit code and that standard error contains all
+    /// `parts`.
     pub fn says(&self, code: i32, args: &[&str], parts: &[&str]) {
         let storage = self.site.storage();
         let needs = matches!(args[0], "deploy" | "set").then_some(storage.as_str());
@@ -110,7 +110,7 @@ impl Place {
         names
     }
 
-    /// A revision, as it lies in the metadata.
+    /// Reads a revision record as stored in the metadata.
     pub async fn record(&self, name: &str, number: u64) -> Option<Value> {
         let state = outside::state(&mut self.site.raw().await).await;
         let key = format!("aedile/plugin/{name}/rev/{number:010}");
@@ -120,7 +120,7 @@ impl Place {
     }
 }
 
-/// A plugin with these lines of a manifest, and this code.
+/// Builds a plugin from manifest fields and guest source.
 pub fn plugin(
     name: &str,
     version: &str,

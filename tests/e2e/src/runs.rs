@@ -1,4 +1,4 @@
-//! The run history, read from outside.
+//! Reads the run history directly from the database.
 
 use std::collections::BTreeMap;
 
@@ -7,13 +7,13 @@ use aedile_tests_support::databases::Raw;
 /// A tick that did something, or failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Run {
-    /// Number of its record.
+    /// The id of the run record.
     pub id: i64,
     /// Epoch of the term in which it ran.
     pub epoch: i64,
-    /// When it began and ended, in Unix milliseconds.
+    /// The start time, in Unix milliseconds.
     pub began: i64,
-    /// See [`Run::began`].
+    /// The end time, in Unix milliseconds.
     pub ended: i64,
     /// The plugin.
     pub plugin: String,
@@ -21,7 +21,7 @@ pub struct Run {
     pub node: String,
 }
 
-/// The runs after a record, in their order.
+/// The runs with an id greater than `id`, in id order.
 pub async fn after(raw: &mut Raw, id: i64) -> Vec<Run> {
     let rows = raw
         .texts(&format!(

@@ -11,16 +11,16 @@ use crate::cluster::{self, Made};
 use crate::outside::{self, Lease};
 use crate::wait::until;
 
-/// Longest wait for what must happen soon. Far above what it takes.
+/// The timeout for expected events, far above the time that they normally take.
 pub const BOUND: Duration = Duration::from_secs(60);
 
-/// The time to live of the lease that most tests set, to be quick.
+/// The short lease TTL that most tests use to run quickly.
 pub const TTL: Duration = Duration::from_secs(2);
 
-/// How often a node with that time to live attempts.
+/// The interval between lease attempts for a node that uses [`TTL`].
 pub const INTERVAL: Duration = Duration::from_millis(500);
 
-/// A port of 127.0.0.1 on which nobody listens: it was ours and was just given back.
+/// Finds a closed port on 127.0.0.1 by binding a free one and releasing it.
 pub fn closed_port() -> u16 {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port is free");
     listener.local_addr().expect("it has an address").port()
@@ -32,20 +32,20 @@ pub struct Site {
     database: Option<Database>,
     url: String,
     dir: TempDir,
-    /// What the catalog was made of.
+    /// The initial contents of the catalog.
     pub made: Made,
 }
 
 impl Site {
-    /// A site with so many live and so many destroyed objects, the bytes of
-    /// each in a local directory.
+    /// Creates a site with `live` live and `marked` destroyed objects, all stored in a local
+    /// directory.
     pub async fn new(kind: Kind, live: usize, marked: usize) -> Self {
         let site = Self::without_bytes(kind, live, marked).await;
         site.put_all();
         site
     }
 
-    /// The same without bytes: they are kept elsewhere.
+    /// Like [`Site::new`], but writes no object files, for tests that store them elsewhere.
     pub async fn without_bytes(kind: Kind, live: usize, marked: usize) -> Self {
         let database = Database::create(kind).await.expect("a database");
         let url = database.url();
@@ -54,7 +54,7 @@ impl Site {
         site
     }
 
-    /// A site on an empty database of somebody else.
+    /// Creates a site on an empty database that the caller owns.
     pub async fn at(url: String, live: usize, marked: usize) -> Self {
         let dir = tempfile::tempdir().expect("a directory can be made");
         std::fs::create_dir(dir.path().join("objects")).expect("a directory can be made");
@@ -69,12 +69,12 @@ impl Site {
         }
     }
 
-    /// The database, if it is a test's own.
+    /// The site's database. Panics if the site does not own it.
     pub fn database(&self) -> &Database {
         self.database.as_ref().expect("a database of its own")
     }
 
-    /// The database as `--meta-url` takes it.
+    /// The database URL, for `--meta-url`.
     pub fn url(&self) -> &str {
         &self.url
     }
@@ -89,19 +89,19 @@ impl Site {
         self.dir.path().join("objects")
     }
 
-    /// The object directory as `--storage` takes it.
+    /// The object directory's URI, for `--storage`.
     pub fn storage(&self) -> String {
         format!("-2@file://{}", self.objects().display())
     }
 
-    /// Write every object that the catalog knows or has marked.
+    /// Writes every live or marked object of the initial catalog.
     pub fn put_all(&self) {
         for key in self.made.keys() {
             self.put(&key);
         }
     }
 
-    /// Write an object.
+    /// Writes an object.
     pub fn put(&self, key: &str) {
         let path = self.objects().join(key);
         std::fs::create_dir_all(path.parent().expect("a key has folders"))
@@ -109,12 +109,12 @@ impl Site {
         std::fs::write(path, cluster::content(key)).expect("an object can be written");
     }
 
-    /// A connection beside the nodes.
+    /// Opens a direct database connection.
     pub async fn raw(&self) -> Raw {
         outside::connect(&self.url).await
     }
 
-    /// Start a node on it with further arguments.
+    /// Starts a node on this site with additional arguments.
     pub fn node(&self, name: &str, ttl: &str, more: &[&str]) -> Node {
         let storage = self.storage();
         let place = ["--meta-url", &self.url, "--storage", &storage, "--ttl", ttl];
@@ -122,8 +122,8 @@ impl Site {
     }
 }
 
-/// Wait until one of these nodes leads; which, by its number, the row, and how
-/// long it took.
+/// Waits until one of `nodes` holds the lease. Returns its index, the lease row and the elapsed
+/// time.
 pub async fn leader(raw: &mut Raw, nodes: &[&Node], bound: Duration) -> (usize, Lease, Duration) {
     let ((which, lease), took) = until("a leader", bound, async || {
         let lease = outside::lease(raw).await?;
@@ -134,7 +134,7 @@ pub async fn leader(raw: &mut Raw, nodes: &[&Node], bound: Duration) -> (usize, 
     (which, lease, took)
 }
 
-/// Wait until a node has said this in its log.
+/// Waits until the node's log contains `what`. Returns the elapsed time.
 pub async fn said(node: &Node, what: &str) -> Duration {
     let log = async || node.log().contains(what).then_some(());
     until(&format!("{} says {what:?}", node.name), BOUND, log)
@@ -142,7 +142,7 @@ pub async fn said(node: &Node, what: &str) -> Duration {
         .1
 }
 
-/// Wait until nothing is marked any more; how long it took.
+/// Waits until the destroyed queue is empty. Returns the elapsed time.
 pub async fn drained(raw: &mut Raw, bound: Duration) -> Duration {
     until("an empty destroyed queue", bound, async || {
         outside::marks(&outside::state(raw).await)

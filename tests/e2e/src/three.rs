@@ -7,28 +7,27 @@ use crate::binary::Node;
 use crate::operator::{Module, Operator};
 use crate::site::{BOUND, Site, leader};
 
-/// Their names.
+/// The node names.
 pub const NAMES: [&str; 3] = ["a", "b", "c"];
 
 /// Three nodes and an operator.
 #[derive(Debug)]
 pub struct Three {
-    /// The nodes, in the order of their names. They go first: a place is not
-    /// taken from under a node.
+    /// The nodes, in name order. Declared first so that they are dropped before their site.
     pub nodes: Vec<Node>,
     /// The operator.
     pub operator: Operator,
-    /// Where they run.
+    /// The database and directories that the nodes use.
     pub site: Site,
 }
 
 impl Three {
-    /// Start them on a small catalog, and wait until one leads.
+    /// Starts the nodes on a small catalog and waits for a leader.
     pub async fn start(kind: Kind) -> Self {
         Self::with(kind, 4, 0).await
     }
 
-    /// Start them on a catalog with so many live and so many destroyed objects.
+    /// Starts the nodes on a catalog of `live` live and `marked` destroyed objects.
     pub async fn with(kind: Kind, live: usize, marked: usize) -> Self {
         let site = Site::new(kind, live, marked).await;
         let nodes = NAMES.map(|name| node(&site, name)).into();
@@ -47,14 +46,14 @@ impl Three {
         three
     }
 
-    /// Which node leads.
+    /// Waits for a leader and returns its index.
     pub async fn leads(&self) -> usize {
         let mut raw = self.site.raw().await;
         let nodes: Vec<&Node> = self.nodes.iter().collect();
         leader(&mut raw, &nodes, BOUND).await.0
     }
 
-    /// Wait until every node runs this module.
+    /// Waits until every node runs this module.
     pub async fn run(&self, module: &Module) -> Vec<PluginStatus> {
         let digest = module.digest();
         self.operator
@@ -68,7 +67,7 @@ impl Three {
             .await
     }
 
-    /// Stop them; none may have ended by itself.
+    /// Stops the nodes and asserts that none had already exited.
     pub async fn end(mut self) {
         self.operator.close().await;
         for node in &mut self.nodes {
@@ -78,17 +77,17 @@ impl Three {
     }
 }
 
-/// Start a node that tells of itself often.
+/// Starts a node with a short heartbeat interval.
 pub fn node(site: &Site, name: &str) -> Node {
     site.node(name, "2s", &["--heartbeat", "1s"])
 }
 
-/// How far a node is with what is wanted.
+/// A node's progress towards the plugin's desired revision.
 pub fn wanted(plugin: &PluginStatus) -> &WantedState {
     &plugin.wanted.as_ref().expect("something is wanted").state
 }
 
-/// A key of a plugin's own.
+/// The full name of a key in the plugin's namespace.
 pub fn key(name: &str, key: &str) -> String {
     format!("aedile/kv/{name}/{key}")
 }

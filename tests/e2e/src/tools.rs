@@ -1,12 +1,12 @@
-//! Programs that tests run beside the binary, as `.ci/setup test` installs them.
+//! External programs that tests use, installed by `.ci/setup test`.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Folder of this repository.
+/// The repository's root directory.
 ///
 /// # Panics
-/// Never: the crate lies below it.
+/// Never in practice, because this crate is inside the repository.
 pub fn root() -> PathBuf {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));
     let root = here.ancestors().nth(2);
@@ -14,7 +14,7 @@ pub fn root() -> PathBuf {
         .to_path_buf()
 }
 
-/// The text of a file of this repository.
+/// Reads a text file, relative to the repository root.
 ///
 /// # Panics
 /// If it cannot be read.
@@ -23,7 +23,7 @@ pub fn text(path: &str) -> String {
     std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
-/// A program of the system.
+/// A command for a system program.
 ///
 /// # Panics
 /// If it is not on `PATH`.
@@ -37,7 +37,7 @@ pub fn program(name: &str) -> Command {
 /// A program that pip installed for a test suite, from its `requirements.txt`.
 ///
 /// # Panics
-/// If it is not there.
+/// The program is not installed.
 pub fn packaged(suite: &str, name: &str) -> Command {
     let path = root().join(format!("target/toolchains/{suite}/bin/{name}"));
     assert!(
@@ -48,10 +48,10 @@ pub fn packaged(suite: &str, name: &str) -> Command {
     Command::new(path)
 }
 
-/// Run a program that must succeed; what it says.
+/// Runs a program and returns its standard output followed by its standard error.
 ///
 /// # Panics
-/// If it fails, with all that it said.
+/// The program fails. The message includes all of its output.
 pub fn passes(command: &mut Command) -> String {
     let output = command
         .output()

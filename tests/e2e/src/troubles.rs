@@ -1,5 +1,5 @@
-//! What a catalog can hold that wants an operator: a composite that cannot be read,
-//! a mark that names a live object, a reservation that has lapsed.
+//! Creates catalog problems that need an operator's attention: an unreadable composite, a mark
+//! on a live object, and an expired reservation.
 
 use aedile_state::{Command, CompactRequest, NOOP, ObjectId, Operation, StreamId, Value as Answer};
 use aedile_storage::object_key;
@@ -8,7 +8,8 @@ use crate::cluster::{self, NODE, NODE_EPOCH, STREAM};
 use crate::outside;
 use crate::site::Site;
 
-/// A compaction of a stream up to an offset: `object` in place of those that it marks.
+/// A command that compacts a stream up to an offset, replacing the objects in `marks` with
+/// `object`.
 fn compact(
     (stream, end_offset): (StreamId, u64),
     object: ObjectId,
@@ -60,14 +61,14 @@ fn reservation(now_ms: i64) -> Command {
     }
 }
 
-/// What is left of a composite's bytes.
+/// Damages a composite by selecting which of its bytes remain.
 pub type Left = fn(&[u8]) -> &[u8];
 
-/// Make a composite of two live objects, marked DeepDelete, whose own bytes are
-/// damaged; the composite and its parts.
+/// Creates a damaged composite of two live objects and marks it `DeepDelete`. Returns the ids
+/// of the composite and its parts.
 ///
 /// # Panics
-/// If the database does not take it.
+/// The database rejects the write.
 pub async fn unreadable(site: &Site, left: Left) -> (u64, Vec<u64>) {
     let parts = site.made.live[..2].to_vec();
     let mut raw = site.raw().await;
@@ -91,18 +92,18 @@ pub async fn unreadable(site: &Site, left: Left) -> (u64, Vec<u64>) {
     (id, parts)
 }
 
-/// Write an object's bytes.
+/// Writes an object's bytes.
 ///
 /// # Panics
-/// If the file system does not take them.
+/// The file cannot be written.
 pub fn write(site: &Site, id: u64, bytes: &[u8]) {
     std::fs::write(site.objects().join(object_key(id)), bytes).expect("a file can be written");
 }
 
-/// Mark a live object: a compaction of another stream names it.
+/// Marks a live object by naming it in a compaction of another stream.
 ///
 /// # Panics
-/// If the database does not take it, or the object is not live afterwards.
+/// The database rejects the write, or the object is no longer live afterwards.
 pub async fn conflict(site: &Site, id: u64) {
     let (other, epoch) = (StreamId(STREAM.0 + 1), 1);
     let (node, node_epoch) = (NODE, NODE_EPOCH);
@@ -122,10 +123,10 @@ pub async fn conflict(site: &Site, id: u64) {
     raw.close().await.expect("a connection closes");
 }
 
-/// Reserve an object whose upload was never committed: it has lapsed long ago.
+/// Adds a long-expired reservation for an upload that was never committed.
 ///
 /// # Panics
-/// If the database does not take it.
+/// The database rejects the write.
 pub async fn lapsed(site: &Site) {
     let mut raw = site.raw().await;
     cluster::append(&mut raw, vec![reservation(0)]).await;

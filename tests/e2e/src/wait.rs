@@ -1,20 +1,20 @@
-//! Waiting for a condition, with a bound.
+//! Polls a condition with a timeout.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_clock::{SharedClock, SystemClock};
 
-/// How often a condition is looked at.
+/// The poll interval.
 const LOOK: Duration = Duration::from_millis(10);
 
-/// The machine's clock.
+/// The system clock.
 pub fn clock() -> SharedClock {
     Arc::new(SystemClock)
 }
 
-/// Look until `condition` gives a value; says `what` was awaited if it does not
-/// within `bound`. Returns the value and how long it took.
+/// Polls until `condition` yields a value, and returns it with the elapsed time. Panics after
+/// `bound`, naming `what`.
 pub async fn until<T, F>(what: &str, bound: Duration, mut condition: F) -> (T, Duration)
 where
     F: AsyncFnMut() -> Option<T>,

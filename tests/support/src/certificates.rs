@@ -9,7 +9,7 @@ use tempfile::TempDir;
 pub struct Certificates(TempDir);
 
 impl Certificates {
-    /// Generate them.
+    /// Generates the authority and the server certificate.
     ///
     /// # Panics
     /// `openssl` is missing or fails.

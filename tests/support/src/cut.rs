@@ -1,35 +1,35 @@
-//! Futures that are dropped at one of their awaits, and sweeps over all of them.
+//! Cancellation testing: drops a future at a chosen await point, or at each one in turn.
 
 use std::future::poll_fn;
 use std::pin::pin;
 use std::task::Poll;
 
-/// More awaits than any future of a suite has: beyond, a sweep has no end.
+/// An upper bound on a tested future's await points. Reaching it means the future never ends.
 const MOST: usize = 10_000;
 
-/// When, at its await, a future is dropped.
+/// When to drop a future at an await point.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Moment {
-    /// As soon as it waits: what it asked for is on its way.
+    /// As soon as the future returns `Pending`, while its request is in flight.
     Waiting,
-    /// Once what it waits for has come, and before it has seen that.
+    /// After the future is woken, but before it sees the result.
     Answered,
 }
 
-/// Where a future is cut off.
+/// The point at which a future is cancelled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cut {
-    /// At which time that it waits; counted from 1.
+    /// Which `Pending` result to cancel at, counted from 1.
     pub wait: usize,
-    /// When at it.
+    /// Whether to cancel before or after the wake-up.
     pub moment: Moment,
 }
 
 impl Cut {
-    /// Run a future up to here and drop it; its output if it ended before.
+    /// Runs a future up to this point and drops it. Returns its output if it completes earlier.
     ///
-    /// Await this by itself, not beside others: it takes being polled for the
-    /// sign that the future was woken.
+    /// Do not join or select this with other futures: it treats every poll as a wake-up of
+    /// `future`.
     pub async fn off<F: Future>(self, future: F) -> Option<F::Output> {
         let mut future = pin!(future);
         let mut waits = 0;
@@ -50,12 +50,12 @@ impl Cut {
     }
 }
 
-/// Try a case with a cut at the first await, the second, and so on, at both
-/// moments, until the case says that its future ended before it was cut. Returns
-/// how many cuts there were.
+/// Runs a test case with a cancellation at each successive await point, for both [`Moment`]s,
+/// until the case returns `true` because its future completed first. Returns the number of
+/// cancellations.
 ///
 /// # Panics
-/// There is no end to them.
+/// The future never completes.
 pub async fn at_every_await(mut ends: impl AsyncFnMut(Cut) -> bool) -> usize {
     let mut cuts = 0;
     for moment in [Moment::Waiting, Moment::Answered] {

@@ -1,9 +1,8 @@
-//! A database of its own for each test, on real SQLite, PostgreSQL and MariaDB.
+//! An isolated database for each test, on real SQLite, PostgreSQL and MariaDB.
 //!
-//! A SQLite database is a file in a temporary directory. The others are made on
-//! the server that [`Server::shared`] finds or starts, and dropped with their
-//! value. Nothing is skipped: without a server the test fails and says
-//! what to install.
+//! A SQLite database is a file in a temporary directory. The others are created on the server
+//! that [`Server::shared`] finds or starts, and removed on drop. Tests are never skipped:
+//! without a server, a test fails and says what to install.
 
 mod binaries;
 mod cluster;
@@ -26,46 +25,46 @@ pub use proxy::{Lose, Proxy};
 pub use raw::{Answers, Raw, Replay};
 pub use server::Server;
 
-/// Why there is no database to test on.
+/// A failure to set up a test database.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum DatabaseError {
-    /// No PostgreSQL, neither running nor installed.
+    /// PostgreSQL is neither running nor installed.
     #[error(
         "the tests need PostgreSQL: set AEDILE_TEST_POSTGRES_URL, or start a server on \
          127.0.0.1:5432, or install its programs (Debian and Ubuntu: apt install postgresql)"
     )]
     NotInstalled,
-    /// No MariaDB, neither running nor installed.
+    /// MariaDB is neither running nor installed.
     #[error(
         "the tests need MariaDB: set AEDILE_TEST_MARIADB_URL, or start a server on \
          127.0.0.1:3306 whose root has no password, or install its programs (Debian and \
          Ubuntu: apt install mariadb-server)"
     )]
     NoMariadb,
-    /// No PgBouncer.
+    /// PgBouncer is not installed.
     #[error("this test needs PgBouncer (Debian and Ubuntu: apt install pgbouncer)")]
     NoPooler,
-    /// A variable does not lead to a server.
+    /// The URL in an environment variable does not point to a usable server.
     #[error("{0}: {1}")]
     Url(&'static str, sqlx::Error),
-    /// A program of a database failed.
+    /// A database program failed.
     #[error("{program} failed: {output}")]
     Program {
-        /// Which.
+        /// The program's name.
         program: &'static str,
-        /// What it said.
+        /// The program's output.
         output: String,
     },
-    /// A private server or pooler did not come up.
+    /// A private server or pooler did not start.
     #[error("a private server in {directory} did not come up: {log}")]
     NotUp {
-        /// Where it is.
+        /// The server's directory.
         directory: String,
-        /// What it logged.
+        /// The server's log.
         log: String,
     },
-    /// Files or processes.
+    /// A file or process operation failed.
     #[error("{0}")]
     Io(#[from] std::io::Error),
     /// The server refused a statement.
@@ -73,19 +72,19 @@ pub enum DatabaseError {
     Sql(#[from] sqlx::Error),
 }
 
-/// Which database.
+/// A database backend.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// A file.
+    /// A SQLite file.
     Sqlite,
-    /// A server.
+    /// A PostgreSQL server.
     Postgres,
-    /// A server.
+    /// A MariaDB server.
     Mariadb,
 }
 
 impl Kind {
-    /// The database of a server that is always there.
+    /// The name of the maintenance database, which exists on every server.
     fn maintenance(self) -> &'static str {
         match self {
             Self::Mariadb => "mysql",
@@ -94,7 +93,7 @@ impl Kind {
     }
 }
 
-/// A database that nobody else uses. It is gone when the value is dropped.
+/// A database that belongs to one test and is removed on drop.
 #[derive(Debug)]
 pub struct Database {
     place: Place,
@@ -113,10 +112,10 @@ enum Place {
 }
 
 impl Database {
-    /// A new database without any table.
+    /// Creates a database without tables.
     ///
     /// # Errors
-    /// There is no server, or it refused.
+    /// No server is available, or the server rejects the request.
     pub async fn create(kind: Kind) -> Result<Self, DatabaseError> {
         let place = match kind {
             Kind::Sqlite => Place::Sqlite {
@@ -136,7 +135,7 @@ impl Database {
         Ok(Self { place })
     }
 
-    /// Which database it is.
+    /// The database's backend.
     pub fn kind(&self) -> Kind {
         match &self.place {
             Place::Sqlite { .. } => Kind::Sqlite,
@@ -144,7 +143,7 @@ impl Database {
         }
     }
 
-    /// Its URL, in the form that `--meta-url` takes.
+    /// The database's URL, in `--meta-url` format.
     pub fn url(&self) -> String {
         match &self.place {
             Place::Sqlite { directory } => {
@@ -154,7 +153,7 @@ impl Database {
         }
     }
 
-    /// The file of a SQLite database; it may not be there yet.
+    /// The file of a SQLite database, which may not exist yet.
     pub fn path(&self) -> Option<PathBuf> {
         match &self.place {
             Place::Sqlite { directory } => Some(directory.path().join("meta.db")),
@@ -170,7 +169,7 @@ impl Database {
         }
     }
 
-    /// Host and port of a server.
+    /// The server's host and port, or `None` for SQLite.
     pub fn address(&self) -> Option<(String, u16)> {
         match &self.place {
             Place::Sqlite { .. } => None,
@@ -178,7 +177,7 @@ impl Database {
         }
     }
 
-    /// The URL by way of another address: that of a proxy before the server.
+    /// The database's URL through a proxy at `host` and `port`, or `None` for SQLite.
     pub fn url_by(&self, host: &str, port: u16) -> Option<String> {
         match &self.place {
             Place::Sqlite { .. } => None,
@@ -186,11 +185,11 @@ impl Database {
         }
     }
 
-    /// A new login role of a server's database with just these grants, each
-    /// the text between `GRANT` and `TO`; the URL that connects as it.
+    /// Creates a login role with only `grants`, each the text between `GRANT` and `TO`. Returns
+    /// a URL that connects as that role.
     ///
     /// # Errors
-    /// The server refused.
+    /// The server rejects a statement.
     ///
     /// # Panics
     /// On SQLite, which has no roles.
@@ -220,10 +219,10 @@ impl Database {
         Ok(server.url_as(name, &role))
     }
 
-    /// A plain connection beside any client.
+    /// Opens a direct connection, independent of the client under test.
     ///
     /// # Errors
-    /// It cannot be had.
+    /// The connection fails.
     pub async fn raw(&self) -> Result<Raw, DatabaseError> {
         Ok(Raw::connect(&self.url()).await?)
     }
@@ -239,7 +238,7 @@ impl Drop for Database {
         else {
             return;
         };
-        // A test that failed may still hold a lock on what is to go.
+        // A failed test may still hold a lock in the database.
         let (patience, force, kind_of_role) = match server.kind() {
             Kind::Mariadb => ("SET STATEMENT lock_wait_timeout = 2 FOR ", "", "USER"),
             Kind::Postgres | Kind::Sqlite => ("", " WITH (FORCE)", "ROLE"),
@@ -267,8 +266,8 @@ fn unique(prefix: &str) -> String {
     format!("{prefix}_{}_{number}_{random:x}", std::process::id())
 }
 
-/// Run an `async fn name(kind: Kind)` as a test on each database: in a module
-/// `sqlite`, a module `postgres` and a module `mariadb`.
+/// Runs an `async fn name(kind: Kind)` as a test on each backend, in the modules `sqlite`,
+/// `postgres` and `mariadb`.
 #[macro_export]
 macro_rules! for_each_database {
     ($($name:ident),+ $(,)?) => {
@@ -288,8 +287,8 @@ macro_rules! for_each_database {
     };
 }
 
-/// The same on each database that is a server: in a module `on_postgres` and a
-/// module `on_mariadb`.
+/// Like `for_each_database!`, but without SQLite. The modules are `on_postgres` and
+/// `on_mariadb`.
 #[macro_export]
 macro_rules! for_each_server {
     ($($name:ident),+ $(,)?) => {

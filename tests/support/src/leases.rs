@@ -1,4 +1,4 @@
-//! Contenders for a lease, and the row they contend for.
+//! Lease contenders for tests, and direct access to the lease row.
 
 mod held;
 mod proxy;
@@ -16,17 +16,17 @@ pub use held::Held;
 pub use proxy::Proxy;
 pub use skewed::Skewed;
 
-/// The TTL of the tests. Short, and long enough for a busy machine.
+/// The lease TTL in tests: short, but long enough for a busy machine.
 pub const TTL: Duration = Duration::from_secs(2);
-/// What any wait of a test is bounded by.
+/// The timeout for every wait in a test.
 pub const LIMIT: Duration = Duration::from_secs(30);
 
-/// The machine's clock.
+/// The system clock.
 pub fn clock() -> SharedClock {
     Arc::new(SystemClock)
 }
 
-/// A contender with the tests' TTL and the smallest margin that is allowed.
+/// Contender options with [`TTL`] and the smallest allowed margin.
 pub fn options(url: &str, node: &str) -> LeaseOptions {
     let mut options = LeaseOptions::new(url, node).with_ttl(TTL);
     options.margin = TTL / 10;
@@ -47,14 +47,14 @@ pub fn long_run() -> bool {
     std::env::var_os("AEDILE_LONG").is_some_and(|value| value == "1")
 }
 
-/// A named lease, which no native node contends for.
+/// Options for a named lease, which PicoMQ nodes do not contend for.
 pub fn named(url: &str, node: &str, lease: &str) -> LeaseOptions {
     let mut options = options(url, node);
     options.name = LeaseName::Named(lease.to_owned());
     options
 }
 
-/// A keeper and what it shows.
+/// A lease keeper and the leadership status that it publishes.
 #[derive(Debug)]
 pub struct Node {
     keeper: Keeper,
@@ -65,10 +65,10 @@ pub struct Node {
 }
 
 impl Node {
-    /// Start one that is not eligible yet.
+    /// Starts a node that is not yet eligible for the lease.
     ///
     /// # Panics
-    /// It cannot be started.
+    /// The keeper cannot start.
     pub fn idle(options: LeaseOptions) -> Self {
         let stoppable = Arc::new(StoppableClock::default());
         let keeper = Keeper::start(options, stoppable.clone()).expect("a keeper");
@@ -78,16 +78,16 @@ impl Node {
         }
     }
 
-    /// The same, by a clock of its own.
+    /// Like [`Node::idle`], with a custom clock.
     ///
     /// # Panics
-    /// It cannot be started.
+    /// The keeper cannot start.
     pub fn idle_by(options: LeaseOptions, clock: SharedClock) -> Self {
         let keeper = Keeper::start(options, clock.clone()).expect("a keeper");
         Self::of(keeper, clock)
     }
 
-    /// Of a keeper that was started already.
+    /// Wraps a running keeper.
     pub fn of(keeper: Keeper, clock: SharedClock) -> Self {
         let leadership = keeper.leadership();
         Self {
@@ -98,40 +98,40 @@ impl Node {
         }
     }
 
-    /// Start one that contends.
+    /// Starts a node that contends for the lease.
     ///
     /// # Panics
-    /// It cannot be started.
+    /// The keeper cannot start.
     pub fn start(options: LeaseOptions) -> Self {
         let node = Self::idle(options);
         node.fit();
         node
     }
 
-    /// Its keeper.
+    /// The node's keeper.
     pub fn keeper(&self) -> &Keeper {
         &self.keeper
     }
 
-    /// Make it eligible.
+    /// Makes the node eligible for the lease.
     pub fn fit(&self) {
         self.keeper.set_eligible(Ok(()));
     }
 
-    /// Make it ineligible.
+    /// Makes the node ineligible for the lease.
     pub fn unfit(&self) {
         self.keeper.set_eligible(Err("unfit".to_owned()));
     }
 
-    /// What it shows now.
+    /// The current leadership status.
     pub fn now(&self) -> Leadership {
         self.leadership.borrow().clone()
     }
 
-    /// Wait until it shows what is wanted.
+    /// Waits until the leadership status satisfies `wanted`.
     ///
     /// # Panics
-    /// It does not within [`LIMIT`].
+    /// The wait exceeds [`LIMIT`].
     pub async fn until(
         &mut self,
         what: &str,
@@ -145,28 +145,28 @@ impl Node {
         found.unwrap_or_else(|| panic!("no {what} within {LIMIT:?}: {:?}", self.now()))
     }
 
-    /// Wait for a term.
+    /// Waits until the node holds the lease.
     ///
     /// # Panics
-    /// It does not come to lead.
+    /// The wait exceeds [`LIMIT`].
     pub async fn term(&mut self) -> (Term, Authority) {
         let held = self.until("term", |now| now.holding().is_some()).await;
         let (term, authority) = held.holding().expect("a term");
         (term.clone(), authority.clone())
     }
 
-    /// Wait for the end of every term.
+    /// Waits until the node no longer holds the lease.
     ///
     /// # Panics
-    /// It goes on leading.
+    /// The wait exceeds [`LIMIT`].
     pub async fn lost(&mut self) -> Leadership {
         self.until("end", |now| now.holding().is_none()).await
     }
 
-    /// Wait until it follows and has seen the row.
+    /// Waits until the node is a follower and has read the lease row.
     ///
     /// # Panics
-    /// It does not follow.
+    /// The wait exceeds [`LIMIT`].
     pub async fn following(&mut self) {
         self.until("following", |now| {
             matches!(now, Leadership::Follower { seen: Some(_) })
@@ -174,13 +174,14 @@ impl Node {
         .await;
     }
 
-    /// End the term as an owner does: not eligible, ticks ended, released.
+    /// Ends the term as the keeper's owner would once its ticks have ended: becomes ineligible,
+    /// then releases the lease.
     pub async fn hand_over(&self, term: &Term) {
         self.unfit();
         self.keeper.release(term).await;
     }
 
-    /// End it.
+    /// Stops the keeper.
     pub async fn stop(self) {
         self.keeper.stop().await;
     }
@@ -226,20 +227,20 @@ impl Node {
         status
     }
 
-    /// The clock's reading.
+    /// The current time on the boot clock.
     pub fn boot(&self) -> BootInstant {
         self.clock.boot()
     }
 }
 
-/// A lease's row as it stands in the database.
+/// A lease row as stored in the database.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaseRow {
-    /// Its holder.
+    /// The lease holder.
     pub holder: String,
-    /// Its epoch.
+    /// The lease epoch.
     pub epoch: i64,
-    /// When it lapses, in Unix milliseconds.
+    /// The expiry time, in Unix milliseconds.
     pub expires_at_ms: i64,
 }
 
@@ -262,18 +263,18 @@ impl LeaseRow {
     }
 }
 
-/// The shared row; `None` if it is not there.
+/// Reads the lease row shared with PicoMQ, if it exists.
 ///
 /// # Panics
-/// The database refuses.
+/// A query fails.
 pub async fn shared_row(raw: &mut Raw) -> Option<LeaseRow> {
     row(raw, "meta_lease WHERE id = 0").await
 }
 
-/// The row that `from` names: a table and a condition.
+/// Reads the lease row selected by `from`, a table name followed by a `WHERE` clause.
 ///
 /// # Panics
-/// The database refuses.
+/// A query fails.
 pub async fn row(raw: &mut Raw, from: &str) -> Option<LeaseRow> {
     let holder = raw.texts(&format!("SELECT holder FROM {from}")).await;
     let numbers = raw
@@ -295,7 +296,7 @@ pub fn wall_ms() -> i64 {
     clock().unix().0
 }
 
-/// PicoMQ's own keeper, statement by statement, under the name of a native node.
+/// A simulated PicoMQ node that runs the same statements as PicoMQ's lease keeper.
 #[derive(Debug)]
 pub struct Native {
     raw: Raw,
@@ -303,7 +304,7 @@ pub struct Native {
 }
 
 impl Native {
-    /// A node that has not asked yet.
+    /// Creates a node that has not yet tried to acquire the lease.
     pub fn new(raw: Raw, holder: &str) -> Self {
         Self {
             raw,
@@ -311,10 +312,10 @@ impl Native {
         }
     }
 
-    /// Its acquisition; whether it has the lease now.
+    /// Tries to acquire the lease. Returns whether it succeeded.
     ///
     /// # Panics
-    /// The database refuses.
+    /// A query fails.
     pub async fn acquire(&mut self, ttl: Duration) -> bool {
         let (now, holder) = (wall_ms(), self.holder.clone());
         let until = now + i64::try_from(ttl.as_millis()).expect("short");
@@ -329,10 +330,10 @@ impl Native {
         after.holder == holder && after.epoch > before.epoch
     }
 
-    /// Its renewal at this epoch; whether it still has the lease.
+    /// Tries to renew the lease at `epoch`. Returns whether the node still holds it.
     ///
     /// # Panics
-    /// The database refuses.
+    /// A query fails.
     pub async fn renew(&mut self, epoch: i64, ttl: Duration) -> bool {
         let (now, holder) = (wall_ms(), self.holder.clone());
         let until = now + i64::try_from(ttl.as_millis()).expect("short");

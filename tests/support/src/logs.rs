@@ -1,4 +1,4 @@
-//! What the suites of the log share: clients, and commands for them.
+//! Clients and commands shared by the metadata log tests.
 
 pub mod expiring;
 pub mod held;
@@ -15,34 +15,34 @@ use crate::databases::Kind;
 
 /// The node that the suites' commands come from.
 pub const NODE: NodeId = NodeId(1);
-/// Its epoch.
+/// The epoch of [`NODE`].
 pub const NODE_EPOCH: i64 = 1;
-/// Longest wait for what must happen. Far above what it takes.
+/// The timeout for expected events, far above the time that they normally take.
 pub const BOUND: Duration = Duration::from_secs(30);
 
-/// The machine's clock.
+/// The system clock.
 pub fn clock() -> SharedClock {
     Arc::new(SystemClock)
 }
 
-/// Parse a URL of the suites.
+/// Parses a metadata URL.
 ///
 /// # Panics
-/// It is none.
+/// The URL is invalid.
 pub fn meta_url(url: &str) -> MetaUrl {
     url.parse().expect("a metadata URL")
 }
 
-/// Open a client.
+/// Opens a client.
 ///
 /// # Errors
-/// Those of the client.
+/// Returns any error from [`Log::open`].
 pub async fn open(url: &str, options: LogOptions) -> Result<Log, LogError> {
     Log::open(&meta_url(url), options, clock()).await
 }
 
-/// Options of a client that looks at the log only when it has appended
-/// something itself, so that it lags behind others.
+/// Options for a client that reads the log only after its own appends, so that it lags behind
+/// other clients.
 pub fn lagging() -> LogOptions {
     LogOptions {
         poll_min: Duration::from_secs(3600),
@@ -51,7 +51,7 @@ pub fn lagging() -> LogOptions {
     }
 }
 
-/// Register the suites' node.
+/// A command that registers [`NODE`].
 pub fn register() -> Command {
     Command::RegisterNode {
         node: NODE,
@@ -61,7 +61,7 @@ pub fn register() -> Command {
     }
 }
 
-/// Create a stream: the answer is its id.
+/// A command that creates a stream and returns its id.
 pub fn create_stream() -> Command {
     Command::CreateStream {
         node: NODE,
@@ -69,7 +69,7 @@ pub fn create_stream() -> Command {
     }
 }
 
-/// Reserve object ids, to lapse at 0 + `ttl_ms`: the answer is the first.
+/// A command that reserves object ids until Unix time `ttl_ms` and returns the first id.
 pub fn prepare(count: u32, ttl_ms: i64) -> Command {
     Command::PrepareObject {
         node: NODE,
@@ -80,7 +80,7 @@ pub fn prepare(count: u32, ttl_ms: i64) -> Command {
     }
 }
 
-/// Store a key.
+/// A command that stores a key.
 pub fn put(key: &str, value: &str) -> Command {
     Command::PutKv {
         key: key.to_owned(),
@@ -88,7 +88,7 @@ pub fn put(key: &str, value: &str) -> Command {
     }
 }
 
-/// Bytes as a literal of the database.
+/// Formats bytes as a SQL literal for the given backend.
 pub fn literal(kind: Kind, bytes: &[u8]) -> String {
     let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
     match kind {
@@ -100,7 +100,7 @@ pub fn literal(kind: Kind, bytes: &[u8]) -> String {
 /// The id in an answer.
 ///
 /// # Panics
-/// There is none.
+/// The command was not applied or returned no id.
 pub fn id(answer: &Answer) -> u64 {
     match answer {
         Answer::Applied(applied) => match applied.value {
@@ -111,7 +111,7 @@ pub fn id(answer: &Answer) -> u64 {
     }
 }
 
-/// Propose one command.
+/// Proposes one command.
 ///
 /// # Panics
 /// The client fails.
@@ -121,10 +121,10 @@ pub async fn propose(log: &Log, command: Command) -> Answer {
     answer
 }
 
-/// Look again and again until there is a value.
+/// Polls `look` until it returns a value.
 ///
 /// # Panics
-/// There is none within [`BOUND`].
+/// The wait exceeds [`BOUND`].
 pub async fn until<T>(what: &str, mut look: impl AsyncFnMut() -> Option<T>) -> T {
     let clock = clock();
     let end = clock.boot() + BOUND;

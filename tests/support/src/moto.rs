@@ -25,7 +25,7 @@ pub struct Moto {
 }
 
 impl Moto {
-    /// Start a server, with TLS if certificates are given.
+    /// Starts a server, with TLS if certificates are given.
     ///
     /// # Panics
     /// Moto is not installed or does not start.
@@ -77,7 +77,7 @@ impl Moto {
         format!("-2@s3://objects?region=us-east-1&endpoint={endpoint}")
     }
 
-    /// Send a PUT for a key or a subresource of the bucket.
+    /// Sends a PUT for a key or a subresource of the bucket.
     ///
     /// # Panics
     /// The request fails.

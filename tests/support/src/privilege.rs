@@ -1,11 +1,11 @@
-//! Tests of permissions that also hold for root.
+//! Makes file permission tests work when run as root.
 
-/// Run a test whose runtime's threads, blocking ones included, have no
-/// privilege: root, who obeys no permission, gives it up on them. The future
-/// itself runs on the caller's thread; spawn what is to be bound.
+/// Runs a test on a runtime whose worker and blocking threads drop root's ability to bypass
+/// file permissions. The future itself runs on the caller's thread, so spawn any work that must
+/// be subject to permissions.
 ///
 /// # Panics
-/// No runtime could be had.
+/// The runtime cannot be built.
 #[allow(clippy::expect_used, reason = "a test that cannot go on ends there")]
 pub fn without_privilege(test: impl Future<Output = ()>) {
     let runtime = tokio::runtime::Builder::new_multi_thread()

@@ -1,5 +1,5 @@
-//! A real OCI registry on loopback: Debian's `docker-registry`, with its blobs
-//! in a directory of its own.
+//! A real OCI registry on loopback: Debian's `docker-registry`, with its blobs in a temporary
+//! directory.
 
 use std::fs;
 use std::io::{BufRead, BufReader};
@@ -8,14 +8,14 @@ use std::process::{Child, Command, Stdio};
 
 use tempfile::TempDir;
 
-/// The one user of a registry that asks who is there.
+/// The only user of a registry that requires authentication.
 pub const USER: &str = "anna";
 /// The user's password.
 pub const PASSWORD: &str = "open sesame";
-/// The password as the registry's file of users holds it.
+/// The password hash for the registry's `htpasswd` file.
 const PASSWORD_HASH: &str = "$2b$05$wja.G0F83OMEgSs6zFptoOOkrh5O7eilbpHXBgyHDNRGBTF4fAwmO";
 
-/// Names the program to run instead of the one on the path.
+/// The environment variable that overrides the registry executable on `PATH`.
 const VARIABLE: &str = "AEDILE_TEST_REGISTRY";
 
 /// A registry that runs until it is dropped.
@@ -27,7 +27,7 @@ pub struct Registry {
 }
 
 impl Registry {
-    /// Start one that everybody may use.
+    /// Starts a registry without authentication.
     ///
     /// # Panics
     /// If the program is not installed or does not start.
@@ -36,7 +36,7 @@ impl Registry {
         Self::with("")
     }
 
-    /// Start one that wants [`USER`] and [`PASSWORD`].
+    /// Starts a registry that requires [`USER`] and [`PASSWORD`].
     ///
     /// # Panics
     /// As [`Registry::start`].
@@ -45,7 +45,7 @@ impl Registry {
         Self::with("auth:\n  htpasswd:\n    realm: tests\n    path: {dir}/users\n")
     }
 
-    /// Start one that serves TLS with these PEM files.
+    /// Starts a registry that serves TLS with the given PEM files.
     ///
     /// # Panics
     /// As [`Registry::start`].
@@ -88,7 +88,7 @@ impl Registry {
                 break address.to_owned();
             }
         };
-        // A full pipe would stop it.
+        // Drain the output, because a full pipe would block the registry.
         std::thread::spawn(move || std::io::copy(&mut lines, &mut std::io::sink()));
         Self {
             process,
@@ -97,20 +97,20 @@ impl Registry {
         }
     }
 
-    /// Its host and port.
+    /// The registry's host and port.
     #[must_use]
     pub fn address(&self) -> &str {
         &self.address
     }
 
-    /// A reference into it: `kv-ttl:1` as `oci://127.0.0.1:…/kv-ttl:1`.
+    /// Builds a reference to this registry: `kv-ttl:1` becomes `oci://127.0.0.1:…/kv-ttl:1`.
     #[must_use]
     pub fn reference(&self, rest: &str) -> String {
         format!("oci://{}/{rest}", self.address)
     }
 
-    /// The file that holds a blob, by its SHA-256 in hex: to be changed under
-    /// the registry's feet.
+    /// The path of the blob with the given hex SHA-256, so that a test can modify it while the
+    /// registry runs.
     #[must_use]
     pub fn blob(&self, hex: &str) -> PathBuf {
         let root = self.directory.path();
@@ -120,7 +120,7 @@ impl Registry {
             .join("data")
     }
 
-    /// End it: nobody answers at its address any more.
+    /// Stops the registry, making its address unreachable.
     pub fn stop(&mut self) {
         let _ = self.process.kill();
         let _ = self.process.wait();

@@ -1,10 +1,8 @@
-//! An S3 server on loopback with real objects in a directory, which fails on
-//! request.
+//! A loopback S3 server with fault injection, which stores objects in a directory.
 //!
-//! The protocol, its signatures included, is served by `s3s` and `s3s-fs`. Two
-//! layers go wrong: one at the wire (statuses, latency, lost replies, answers
-//! of odd services), one at the objects (keys that may not be deleted). Every
-//! fault counts how often it fired.
+//! `s3s` and `s3s-fs` implement the protocol, including signatures. Faults are injected at the
+//! HTTP layer (error statuses, latency, lost replies, nonstandard responses) and at the object
+//! layer (keys that cannot be deleted). Every injected fault is counted.
 
 mod faults;
 mod half;
@@ -34,7 +32,7 @@ pub use quota::Quota;
 
 /// The server's only access key.
 pub const ACCESS_KEY_ID: &str = "AKIAIOSFODNN7EXAMPLE";
-/// Its secret.
+/// The secret for [`ACCESS_KEY_ID`].
 pub const SECRET_ACCESS_KEY: &str = "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY";
 /// The server's region.
 pub const REGION: &str = "us-east-1";
@@ -50,10 +48,10 @@ pub struct S3Server {
 }
 
 impl S3Server {
-    /// Start a server with an empty bucket of this name.
+    /// Starts a server with an empty bucket of this name.
     ///
     /// # Errors
-    /// No directory or no port could be had.
+    /// The directory cannot be created, or no port can be bound.
     pub async fn start(bucket: &str) -> io::Result<Self> {
         let root = TempDir::new()?;
         std::fs::create_dir(root.path().join(bucket))?;
@@ -76,12 +74,12 @@ impl S3Server {
         })
     }
 
-    /// What goes wrong, and what was asked.
+    /// The fault controls and request statistics.
     pub fn faults(&self) -> &Faults {
         &self.faults
     }
 
-    /// Where it listens.
+    /// The listening address.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
@@ -107,10 +105,10 @@ impl S3Server {
         ]
     }
 
-    /// Put an object into the bucket, past the server.
+    /// Writes an object directly to disk, bypassing the server.
     ///
     /// # Errors
-    /// The file system's.
+    /// The file cannot be written.
     pub fn put(&self, key: &str, bytes: &[u8]) -> io::Result<()> {
         let path = self.path(key);
         if let Some(parent) = path.parent() {
@@ -119,12 +117,12 @@ impl S3Server {
         std::fs::write(path, bytes)
     }
 
-    /// Whether the bucket holds an object, past the server.
+    /// Whether an object exists on disk.
     pub fn holds(&self, key: &str) -> bool {
         self.path(key).is_file()
     }
 
-    /// The folder that holds the bucket's objects, past the server.
+    /// The directory that holds the bucket's objects.
     pub fn folder(&self) -> PathBuf {
         self.root.path().join(&self.bucket)
     }
@@ -133,23 +131,23 @@ impl S3Server {
         self.folder().join(key)
     }
 
-    /// Take the bucket away with all that is in it.
+    /// Removes the bucket and its contents.
     ///
     /// # Errors
-    /// The file system's.
+    /// The directory cannot be removed.
     pub fn remove_bucket(&self) -> io::Result<()> {
         std::fs::remove_dir_all(self.root.path().join(&self.bucket))
     }
 
-    /// Cut its connections and let it take no more.
+    /// Closes all connections and stops accepting new ones.
     pub fn cut(&self) {
         self.task.abort();
     }
 
-    /// Stop it. Connections are cut.
+    /// Stops the server and closes its connections.
     pub async fn stop(self) {
         self.task.abort();
-        // It was aborted: there is nothing to learn from how it ended.
+        // The task was aborted, so its result is irrelevant.
         let _ = self.task.await;
     }
 }
@@ -168,7 +166,7 @@ async fn serve(listener: TcpListener, service: S3Service, faults: Arc<Faults>) {
         let service = service.clone();
         let faults = Arc::clone(&faults);
         let clock = Arc::clone(&clock);
-        // Small answers are not to wait for more.
+        // Send small responses without delay.
         let _ = stream.set_nodelay(true);
         connections.spawn(async move {
             let answer = service_fn(move |request| {
@@ -179,7 +177,7 @@ async fn serve(listener: TcpListener, service: S3Service, faults: Arc<Faults>) {
                     request,
                 )
             });
-            // A client that goes away is its own business.
+            // A client disconnect is not a server error.
             let _ = http1::Builder::new()
                 .timer(TokioTimer::new())
                 .header_read_timeout(Duration::from_secs(60))

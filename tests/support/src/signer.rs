@@ -1,4 +1,4 @@
-//! Keys and signatures as people make them: with the program `minisign`.
+//! Creates keys and signatures with the `minisign` program, as users do.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -6,14 +6,14 @@ use std::process::{Command, Stdio};
 
 use tempfile::TempDir;
 
-/// A key pair in a directory of its own.
+/// A key pair in a temporary directory.
 #[derive(Debug)]
 pub struct Signer {
     directory: TempDir,
 }
 
 impl Signer {
-    /// A new pair, without a password.
+    /// Generates a key pair without a password.
     ///
     /// # Panics
     /// If `minisign` is not installed.
@@ -27,7 +27,7 @@ impl Signer {
         signer
     }
 
-    /// The file of the public key, as `--trusted-keys` takes it.
+    /// The public key file, for `--trusted-keys`.
     #[must_use]
     pub fn public_file(&self) -> PathBuf {
         self.directory.path().join("key.pub")
@@ -36,7 +36,7 @@ impl Signer {
     /// The public key itself.
     ///
     /// # Panics
-    /// If its file is gone.
+    /// The key file cannot be read.
     #[must_use]
     pub fn public_key(&self) -> String {
         let file = fs::read_to_string(self.public_file()).expect("the public key");
@@ -50,7 +50,7 @@ impl Signer {
     /// The signature of these bytes.
     ///
     /// # Panics
-    /// If it cannot be made.
+    /// Signing fails.
     #[must_use]
     pub fn sign(&self, bytes: &[u8], comment: &str) -> String {
         let file = self.directory.path().join("module.wasm");
@@ -58,11 +58,10 @@ impl Signer {
         self.sign_file(&file, comment)
     }
 
-    /// Sign a file; the signature is put beside it, as `FILE.minisig`, and
-    /// returned.
+    /// Signs a file, writes the signature to `FILE.minisig` and returns it.
     ///
     /// # Panics
-    /// If it cannot be made.
+    /// Signing fails.
     pub fn sign_file(&self, file: &Path, comment: &str) -> String {
         let secret = self.secret_file();
         minisign(&["-S", "-s", text(&secret), "-m", text(file), "-t", comment]);

@@ -1,4 +1,4 @@
-//! Appends by many proposers.
+//! Measures appends from concurrent proposers.
 
 use std::time::Duration;
 
@@ -94,7 +94,7 @@ fn command(proposer: usize, number: usize) -> Command {
     }
 }
 
-/// The time that all of them take; `one` is given the milliseconds of each.
+/// Returns the total time for all appends, and records each latency in `one`, in milliseconds.
 async fn ours(
     context: &Context,
     database: &Database,
@@ -104,7 +104,7 @@ async fn ours(
 ) -> anyhow::Result<Duration> {
     let url = database.url().parse()?;
     let log = Log::open(&url, LogOptions::default(), context.clock.clone()).await?;
-    // The first append makes the connections.
+    // The first append opens the connections.
     log.propose(vec![command(proposers, 0)]).await?;
     let began = context.now();
     let mut tasks = JoinSet::new();
@@ -128,7 +128,8 @@ async fn ours(
     Ok(took)
 }
 
-/// When the last of the proposers is done; `one` is given what each append took.
+/// Returns the time at which the last proposer finished, and records each append's latency in
+/// `one`.
 async fn ended(
     context: &Context,
     mut tasks: JoinSet<anyhow::Result<Vec<Duration>>>,

@@ -1,4 +1,4 @@
-//! What hostile plugins cost the built-in ones and the lease.
+//! Measures how hostile plugins affect built-in plugins and lease renewal.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ percentile over 20 s, after all plugins have loaded and ticked. Running them on 
 database shows the cost of sharing only the CPU, disk and server. A plain client that updates its \
 own row at the renewal rate shows the cost of SQLite's single writer.";
 
-/// Where the hostile plugins are.
+/// The placements of the hostile plugins: absent, in another process, or on the measured node.
 const PLACES: usize = 3;
 const NOWHERE: usize = 0;
 const ELSEWHERE: usize = 1;
@@ -113,8 +113,7 @@ impl Writer {
         Ok(Self(connection))
     }
 
-    /// Change it as often as the lease is renewed; the 99th percentile of what that
-    /// took, in microseconds.
+    /// Updates the row at the lease renewal interval. Returns the p99 latency in microseconds.
     async fn write(&mut self, context: &Context, long: Duration) -> anyhow::Result<f64> {
         let end = context.now() + long;
         let mut took = Samples::default();

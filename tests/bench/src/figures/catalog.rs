@@ -1,4 +1,4 @@
-//! A large catalog: memory, snapshot, cold start.
+//! Measures memory usage, snapshots and cold starts with a large catalog.
 
 use aedile_state::Dialect;
 use sqlx::Connection as _;

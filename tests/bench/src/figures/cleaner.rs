@@ -1,4 +1,4 @@
-//! The cleaner, through Wasm, natively and one delete after another.
+//! Compares the Wasm cleaner with its native build and with sequential deletes.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ delete, with pages of 1000 at its own concurrency; it stops at the first error a
 per-object results. The S3 server shares the process and cores and adds the stated latency. The \
 unguarded rows show its capacity.";
 
-/// The latency that the bar of bulk deletes speaks of, and the bar.
+/// The latency at which the bulk delete target applies, followed by that target.
 const USUAL: Duration = Duration::from_millis(30);
 const AT_USUAL: Bar = Bar::AtLeast(3500.0, "at 30 ms");
 

@@ -1,4 +1,4 @@
-//! How long it takes from a deploy to the first tick on the new version.
+//! Measures the time from a deployment to the new version's first tick.
 
 use std::fmt::Write as _;
 use std::sync::Arc;
@@ -20,11 +20,11 @@ pub(super) const ABOUT: &str = "Three nodes share a database and a directory. Ea
 and deploys a different module with 500 KB of code, and ends when its first tick writes a key. \
 This includes fetching, verifying, compiling on all three nodes and swapping.";
 
-/// The plugin.
+/// The plugin's name.
 const NAME: &str = "bench";
-/// The key that a tick writes, with what version.
+/// The key to which each tick writes the plugin's version.
 const KEY: &str = "aedile/kv/bench/version";
-/// Longest wait for a tick.
+/// The timeout when waiting for a tick.
 const LIMIT: Duration = Duration::from_secs(60);
 /// Additions in each function of the module.
 const ADDITIONS: usize = 36;
@@ -68,7 +68,7 @@ async fn measure(
     let mut size = 0;
     let mut previous = 0;
     let functions = context.size(2_000, 2_000, 20);
-    // The first one is the first of its name: what is measured are swaps.
+    // Only swaps are measured, so the initial deployment is not counted.
     for number in 0..=deploys {
         let version = format!("{number:06}");
         let module = module(&version, functions);
@@ -126,7 +126,7 @@ fn store(context: &Context, dir: &TempDir) -> anyhow::Result<Store> {
     )?)
 }
 
-/// A node as `aedile run` starts it, with an engine of its own.
+/// Starts a node with its own engine, as `aedile run` does.
 pub(super) async fn node(
     context: &Context,
     url: &MetaUrl,
@@ -148,8 +148,7 @@ pub(super) async fn node(
     Ok(Runtime::start(options, parts).await?)
 }
 
-/// A module that writes its version under a key in each tick, with much code
-/// besides.
+/// Builds a module that writes its version to a key on each tick, padded with extra functions.
 fn module(version: &str, functions: usize) -> Vec<u8> {
     let manifest = format!(
         r#"{{"name":"{NAME}","version":"0.1.0","grants":["commands.put-kv"],"schedule":{{"interval":"1h"}}}}"#
@@ -172,7 +171,7 @@ fn module(version: &str, functions: usize) -> Vec<u8> {
         version.len()
     );
     for function in 0..functions {
-        // Writing to a text does not fail.
+        // Writing to a `String` cannot fail.
         let _ = write!(text, "(func (param i32) (result i32) local.get 0 ");
         for place in 0..ADDITIONS {
             let constant = 1_000_003 * (function + place);

@@ -1,4 +1,4 @@
-//! What the engine itself costs.
+//! Measures the engine's overhead.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ compiled code, so distinct modules need more memory.";
 const MIB: f64 = 1024.0 * 1024.0;
 /// Marks in a page.
 const MARKS: u64 = 2000;
-/// Plugins of which the last bar speaks.
+/// The number of plugins that the memory target assumes.
 const MANY: f64 = 1000.0;
 
 pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
@@ -59,7 +59,7 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
     ])
 }
 
-/// Ticks of the cleaner over a full page of marks in µs, and swaps in ms.
+/// Measures cleaner ticks over a full page of marks, in µs, and module swaps, in ms.
 async fn worked(context: Context) -> anyhow::Result<(Samples, Samples)> {
     let engine = Engine::new(EngineOptions::default(), Arc::new(SystemClock))?;
     let cleaner = engine
@@ -100,7 +100,7 @@ async fn worked(context: Context) -> anyhow::Result<(Samples, Samples)> {
     Ok((ticks, swaps))
 }
 
-/// Times of empty ticks, and of bare ones between them, in µs.
+/// The durations of empty ticks and of interleaved Wasmtime-only ticks, in µs.
 #[derive(Default)]
 struct Empty {
     ticks: Samples,
@@ -130,7 +130,7 @@ async fn empty_ticks(context: Context, ticks: usize) -> anyhow::Result<Empty> {
         let began = context.now();
         bare.tick().await.map_err(bare_error)?;
         let bare = context.since(began);
-        // The first ones warm up.
+        // Discard the warm-up ticks.
         if tick >= ticks / 10 {
             empty.ticks.push(took.as_secs_f64() * 1e6);
             empty.bare.push(bare.as_secs_f64() * 1e6);
@@ -151,7 +151,7 @@ pub(crate) fn input(plugin: &aedile_engine::Plugin) -> TickInput {
     }
 }
 
-/// A term that stands.
+/// A tick control whose term never ends.
 pub(crate) fn control() -> Control {
     Control {
         authority: Arc::new(|| true),

@@ -1,4 +1,4 @@
-//! What cleaning a backlog does to somebody who appends meanwhile.
+//! Measures how cleaning a backlog affects another client's append latency.
 
 use std::num::NonZeroU32;
 use std::time::Duration;
@@ -21,12 +21,13 @@ A sample is one run's 99th percentile. Cleaning another database shows the cost 
 the CPU and server. On the same log, a clean can also take the writer's position; that append is \
 resent and waits for the clean to be applied.";
 
-/// Between two appends.
+/// The interval between appends.
 const PACE: Duration = Duration::from_millis(5);
-/// Appends between two changes, some seconds: several cleans.
+/// The number of appends before the cleaner is switched on or off. They take a few seconds,
+/// which covers several clean commands.
 const TURN: usize = 1000;
 const LATENCY: Duration = Duration::from_millis(30);
-/// Longest wait for the first clean.
+/// The timeout when waiting for the first clean.
 const LIMIT: Duration = Duration::from_secs(60);
 
 pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
@@ -77,7 +78,7 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
             applied(context, &queue)?,
         ),
     ];
-    // A small backlog may be gone before any was met.
+    // A small backlog may drain before any append collides with a clean command.
     if ours.twice.runs() > 0 {
         let what = "append that collides with a clean";
         figures.push(Figure::new(what, Unit::Milliseconds, ours.twice.clone()));
@@ -93,15 +94,15 @@ struct Measured {
     twice: Samples,
 }
 
-/// How many milliseconds appends took.
+/// Appends latencies, in milliseconds.
 #[derive(Default)]
 struct Appends {
     all: Samples,
-    /// Those whose place another's row had taken.
+    /// Appends that were resent because another writer took their index.
     twice: Samples,
 }
 
-/// Append to `log` beside a node that works off the backlog of `cleaned`, and alone.
+/// Measures appends to `log` with and without a node draining the backlog of `cleaned`.
 async fn beside(
     context: &Context,
     log: &Log,
@@ -133,8 +134,8 @@ async fn beside(
     Ok(measured)
 }
 
-/// How long a clean of 1000 marks takes to apply, with the view before it still in use:
-/// what an append has to wait for that comes after it.
+/// Measures applying a clean of 1000 marks while the previous view is still in use. An append
+/// that follows the clean must wait this long.
 fn applied(context: &Context, queue: &Queue) -> anyhow::Result<Samples> {
     let mut state = State::decode_snapshot(&queue.payload)?;
     let mut took = Samples::default();
@@ -149,7 +150,7 @@ fn applied(context: &Context, queue: &Queue) -> anyhow::Result<Samples> {
     Ok(took)
 }
 
-/// Append so many commands, and note what each took.
+/// Appends `count` commands and records their latencies.
 async fn append(
     context: &Context,
     log: &Log,

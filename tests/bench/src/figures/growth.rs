@@ -1,4 +1,4 @@
-//! How costs grow with the catalog.
+//! Measures how costs grow with catalog size.
 
 use std::sync::Arc;
 
@@ -12,9 +12,9 @@ pub(super) const ABOUT: &str = "Shows how costs scale with the size of the `cata
 use that section for absolute snapshot and memory costs. Each baseline is ten times smaller, so a \
 ratio of 1 means no growth. Commands prepare and commit four objects.";
 
-/// Smaller catalogs say nothing.
+/// The smallest catalog that gives meaningful results.
 const LEAST: usize = 10_000;
-/// Views that are made for one figure.
+/// The number of views created per measurement.
 const VIEWS: usize = 10_000;
 
 /// Commits that are replayed on a catalog.
@@ -52,12 +52,13 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
     Ok(figures)
 }
 
-/// A command, encoding and decoding in µs, memory in bytes, a view in µs.
+/// Returns samples of command, encoding and decoding time (µs), memory (bytes) and view
+/// creation time (µs).
 async fn measure(context: &Context, objects: usize) -> anyhow::Result<[Samples; 5]> {
     let (mut world, streams) = world::grown(objects / 10, objects);
     let start = world.state.clone();
     let commits = COMMITS.min(objects);
-    // Spread over the streams, as their uploads are.
+    // Spread the commits across streams, like real uploads.
     let stream = |at: usize| -> StreamId { streams[at * 7919 % streams.len()] };
     for commit in 0..commits {
         let of: Vec<StreamId> = (0..4).map(|at| stream(commit * 4 + at)).collect();

@@ -1,4 +1,4 @@
-//! What a monitoring system costs a node with many plugins.
+//! Measures the cost of monitoring a node with many plugins.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -19,7 +19,7 @@ pub(super) const ABOUT: &str = "Requests `/metrics` from a node with idle plugin
 opens a connection and renders the page. The `/livez` baseline is almost entirely connection \
 cost.";
 
-/// Longest wait for the first ticks.
+/// The timeout when waiting for the first ticks.
 const LIMIT: Duration = Duration::from_secs(120);
 
 pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
@@ -75,7 +75,7 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
     ])
 }
 
-/// The answer to one question, on a connection of its own.
+/// Sends a GET request on a new connection and returns the response.
 async fn get(address: SocketAddr, path: &str) -> anyhow::Result<String> {
     let mut stream = TcpStream::connect(address).await?;
     let request = format!("GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");

@@ -27,15 +27,15 @@ type Run =
 /// A benchmark.
 #[derive(Clone, Copy, Debug)]
 pub struct Bench {
-    /// The word that runs it alone.
+    /// The name that selects this benchmark on the command line.
     pub name: &'static str,
-    /// What is compared, for whoever reads the figures.
+    /// A description of the comparison, shown in the report.
     pub about: &'static str,
-    /// Run it.
+    /// Runs the benchmark.
     pub run: Run,
 }
 
-/// All of them.
+/// All benchmarks.
 pub const ALL: &[Bench] = &[
     Bench {
         name: "cleaner",

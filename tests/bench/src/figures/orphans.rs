@@ -1,4 +1,4 @@
-//! A sweep for orphans over many keys.
+//! Measures an orphan sweep over many keys.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ records the result, through the host functions that the plugin calls. All but 16
 orphans, which is the worst case. A simulated S3 service shares the cores. Each run is a new \
 process and includes its startup.";
 
-/// Longest time for the larger one, and the most memory.
+/// The time target for the larger sweep, followed by the memory target.
 const SECONDS: f64 = 60.0;
 const MIB: f64 = 256.0;
 

@@ -1,5 +1,5 @@
-//! The cleaner against a service that grants so many keys a second, and what it
-//! costs where nothing is granted or refused.
+//! Measures the cleaner's throughput against a rate-limited service, and its CPU cost without a
+//! limit.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ S3 service. The service allows 3500 keys per second, like an S3 partition, and r
 requests above that. The node must discover the quota. The initial burst allowance is not \
 counted. CPU time covers all of the node's threads.";
 
-/// Keys that S3 grants a partition in a second.
+/// S3's limit on keys per second for one partition.
 const QUOTA: usize = 3500;
 
 pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
@@ -42,7 +42,8 @@ async fn quota(context: &Context, keys: usize) -> anyhow::Result<Vec<Figure>> {
     let queue = Queue::new(context, keys).await?;
     let (mut sustained, mut rejected) = (Samples::default(), Samples::default());
     for _ in 0..context.rounds {
-        // A new one each time: it has saved a second's worth.
+        // Use a new service for each round, so that it starts with one second's burst
+        // allowance.
         let quota = Some(QUOTA as f64);
         let numbers = Numbers::start(queue.issued, Duration::ZERO, quota, &context.clock).await?;
         let report = drain(context, &queue, &numbers).await?;

@@ -1,4 +1,4 @@
-//! What contenders cost the holder, and the database.
+//! Measures the load that lease contenders put on the holder and the database.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ follower's polling with three other ways of trying to acquire an expired row.";
 
 const INTERVAL: Duration = Duration::from_millis(2500);
 const CONNECTIONS: usize = 4;
-/// Looks of a follower in an hour.
+/// The number of times that a follower polls per hour.
 const HOURLY: f64 = 1440.0;
 
 const TABLE: &str = "CREATE TABLE other (id INT PRIMARY KEY, holder TEXT, expires TIMESTAMPTZ); \
@@ -102,7 +102,7 @@ async fn session(url: &str, node: &str) -> anyhow::Result<Session> {
         .map_err(anyhow::Error::msg)
 }
 
-/// Make the row and take it; the epoch.
+/// Creates the lease row, acquires the lease and returns the epoch.
 async fn acquire(session: &mut Session) -> anyhow::Result<u64> {
     let seen = session.perform(&Request::Seed { epoch: 0 }).await;
     let seen = seen.map_err(anyhow::Error::msg)?.context("a row")?;
@@ -117,7 +117,7 @@ async fn acquire(session: &mut Session) -> anyhow::Result<u64> {
     Ok(taken.context("the lease is free")?.epoch)
 }
 
-/// Renew so often; the milliseconds of each.
+/// Renews the lease `times` times and returns the latencies in milliseconds.
 async fn renew(
     context: &Context,
     holder: &mut Session,

@@ -1,4 +1,4 @@
-//! Decoding and applying rows of the log.
+//! Measures decoding and applying log rows.
 
 use aedile_state::{State, StreamId};
 
@@ -35,7 +35,7 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
     ])
 }
 
-/// The state that the rows follow, and the rows.
+/// An initial state and the rows to apply to it.
 type Log = (State, Vec<Vec<u8>>);
 
 fn create_and_open(streams: usize) -> Log {
@@ -75,8 +75,8 @@ async fn figure(
         .must(bar))
 }
 
-/// Apply rows to a state, with a view after each command or at the end only:
-/// commands a second.
+/// Applies rows and returns the commands per second. Publishes a view after each command if
+/// `publish` is set, and otherwise only at the end.
 pub(super) fn replay(
     context: &Context,
     start: &State,

@@ -1,4 +1,4 @@
-//! How long nobody leads: after a release, and after a crash.
+//! Measures the time without a leader after a release and after a crash.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,10 +17,10 @@ time runs from the holder's release or crash until the other node holds the leas
 polls every quarter of the TTL, as PicoMQ does. With a 10 s TTL, PicoMQ takes 10 / 706 / 2 072 ms \
 (minimum, median, maximum) after a release, and 8.9 / 9.5 / 11.0 s after a crash.";
 
-/// Longest wait for a term.
+/// The timeout when waiting for a term.
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// How the holder goes.
+/// How the holder's term ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum End {
     Release,
@@ -69,7 +69,7 @@ async fn figure(
         let mut tasks = JoinSet::new();
         for lease in 0..leases {
             id += 1;
-            // Holders go at different moments between two renewals.
+            // Stagger the holders' exits across the renewal interval.
             let after = ttl / 4 + ttl / 4 * lease as u32 / leases as u32;
             let options = |node: &str| {
                 let mut options = LeaseOptions::new(&url, node).with_ttl(ttl);
@@ -106,7 +106,8 @@ async fn figure(
     )
 }
 
-/// The milliseconds from the holder's end to the follower's term.
+/// Returns the milliseconds from the holder's release or crash to the start of the follower's
+/// term.
 async fn handover(
     context: &Context,
     holder: LeaseOptions,
@@ -148,7 +149,7 @@ async fn handover(
     Ok(took.as_secs_f64() * 1000.0)
 }
 
-/// Wait for a term.
+/// Waits for a term.
 async fn term(
     context: &Context,
     mut leadership: watch::Receiver<Leadership>,

@@ -1,4 +1,4 @@
-//! One object in a hundred that cannot be deleted.
+//! Measures the cleaner when 1% of the objects cannot be deleted.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::{Bar, Context, Figure, Unit};
 pub(super) const ABOUT: &str = "Time to drain a queue in which 1% of the objects cannot be \
 deleted. On local files their path is obstructed; on S3 the server denies the delete.";
 
-/// Rounds for each that others have: what is told apart is a tenth.
+/// A multiplier for the number of rounds, needed to resolve a difference of 10%.
 const MORE_ROUNDS: usize = 2;
 
 pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {

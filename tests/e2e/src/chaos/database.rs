@@ -1,4 +1,4 @@
-//! The hand that is laid on the database, and on the way to it.
+//! Injects faults into the database and the connections to it.
 
 use std::time::Duration;
 
@@ -8,20 +8,19 @@ use aedile_tests_support::leases::Proxy;
 use super::{Fault, Hand};
 use crate::wait::clock;
 
-/// What the hand may touch: the server and the way of each node to it, if there is
-/// one.
+/// The targets of database faults: the server, if any, and each node's proxy to it.
 #[derive(Debug)]
 pub struct Ground {
-    /// Leads to the database beside the nodes.
+    /// A direct database URL that bypasses the nodes' proxies.
     pub url: String,
     /// The server.
     pub server: Option<Cluster>,
-    /// One for each node.
+    /// One proxy per node.
     pub ways: Vec<Proxy>,
 }
 
 impl Ground {
-    /// Lay a hand on it until it has done enough.
+    /// Injects faults until the schedule is finished.
     pub async fn suffer(&mut self, hand: &mut Hand) {
         while let Some(fault) = hand.next().await {
             let fired = self.fault(fault, hand).await;
@@ -29,7 +28,7 @@ impl Ground {
         }
     }
 
-    /// None where the database was not to be had.
+    /// Returns whether the fault took effect, or `None` if the database was unavailable.
     async fn fault(&mut self, fault: Fault, hand: &mut Hand) -> Option<bool> {
         let clock = clock();
         match fault {
@@ -51,14 +50,14 @@ impl Ground {
                 let used = *way.connections().borrow() > 0;
                 way.black_hole();
                 clock.sleep(hand.dice.time(500, 5000)).await;
-                // What was held back arrives now.
+                // Deliver the withheld traffic.
                 way.open();
                 Some(used)
             }
             Fault::Exhaust => {
                 let mut taken = Vec::new();
                 let full = take_all(&self.url, &mut taken).await;
-                // Who is connected loses that, and finds no place any more.
+                // Disconnect the nodes and take their slots, so that they cannot reconnect.
                 taken.first_mut()?.integers(TERMINATE_NODES).await.ok()?;
                 let full = take_all(&self.url, &mut taken).await && full;
                 clock.sleep(hand.dice.time(1000, 3000)).await;
@@ -82,7 +81,7 @@ const TERMINATE: &str = "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_ac
 const TERMINATE_NODES: &str = "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity \
      WHERE application_name LIKE 'aedile%'";
 
-/// Connect until the server refuses; whether it did so for want of a place.
+/// Opens connections until one fails. Returns whether the connection limit was the cause.
 async fn take_all(url: &str, taken: &mut Vec<Raw>) -> bool {
     let clock = clock();
     let limit = clock.boot() + Duration::from_secs(20);

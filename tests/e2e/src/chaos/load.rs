@@ -1,5 +1,4 @@
-//! Work for the cluster, as a PicoMQ node makes it: uploads, commits, abandoned
-//! uploads, and objects that are destroyed again.
+//! A workload like a PicoMQ node's: it uploads, commits, abandons and destroys objects.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -15,29 +14,29 @@ use crate::wait::clock;
 
 /// Time between two uploads.
 const REST: Duration = Duration::from_millis(100);
-/// Objects of an upload.
+/// The number of objects per upload.
 const TOGETHER: u32 = 4;
-/// One in so many uploads is abandoned.
+/// One in this many uploads is abandoned.
 const ABANDONED: u64 = 8;
-/// Objects that stay before the oldest are destroyed.
+/// The number of live objects above which the oldest are destroyed.
 const KEPT: usize = 60;
 /// How long an upload is reserved.
 const TTL_MS: i64 = 5_000;
 
-/// What keeps the cluster busy.
+/// The workload generator.
 #[derive(Debug)]
 pub struct Load {
     log: Log,
-    /// Objects that it knows to be live, the oldest first.
+    /// Objects known to be live, oldest first.
     live: VecDeque<u64>,
-    /// Uploads.
+    /// The number of uploads.
     pub uploads: u64,
-    /// Commands whose answer was lost or refused.
+    /// The number of commands that were rejected or whose response was lost.
     pub unanswered: u64,
 }
 
 impl Load {
-    /// Begin with these objects.
+    /// Opens the log, with `live` as the initial live objects.
     pub async fn new(url: &str, live: &[u64]) -> Self {
         let options = LogOptions {
             node: "load".to_owned(),
@@ -53,7 +52,7 @@ impl Load {
         }
     }
 
-    /// Work until told to stop.
+    /// Generates load until `stop` is cancelled.
     pub async fn work(&mut self, server: &S3Server, stop: &CancellationToken) {
         while !stop.is_cancelled() {
             if self.upload(server).await.is_none() {
@@ -104,7 +103,7 @@ impl Load {
         }
     }
 
-    /// End.
+    /// Closes the log.
     pub async fn close(self) {
         self.log.close().await;
     }

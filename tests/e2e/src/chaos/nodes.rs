@@ -1,4 +1,4 @@
-//! The nodes, and the hand that is laid on them.
+//! Runs the node processes and injects faults into them.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -10,38 +10,36 @@ use super::{Fault, Hand};
 use crate::binary::{Node, times};
 use crate::wait::clock;
 
-/// How far off a node's wall clock is, in seconds. An S3 service refuses requests
-/// that are a quarter of an hour off.
+/// Wall-clock offsets, in seconds. S3 rejects requests that are skewed by 15 minutes.
 const OFFSETS: [&str; 2] = ["+150", "-150"];
 
-/// So much of a second that a node gets nothing, and the rest of it.
+/// How long a starved node is paused, and how long it then runs, in each cycle.
 const STARVED: Duration = Duration::from_millis(45);
 const FED: Duration = Duration::from_millis(5);
 
 /// How a node is started.
 #[derive(Clone, Debug)]
 pub struct Start {
-    /// Its name.
+    /// The node's name.
     pub name: String,
-    /// What it gets after `run --node NAME`.
+    /// The arguments after `run --node NAME`.
     pub args: Vec<String>,
-    /// Variables.
+    /// Environment variables.
     pub variables: Vec<(String, String)>,
 }
 
-/// Some nodes.
+/// The node processes of a cluster.
 #[derive(Debug)]
 pub struct Nodes {
     dir: PathBuf,
     starts: Vec<Start>,
     nodes: Vec<Node>,
-    /// With which exit codes nodes had ended by themselves, and their last words;
-    /// each was started again.
+    /// The exit code and last log line of each node that exited on its own and was restarted.
     pub ends: Vec<(Option<i32>, String)>,
 }
 
 impl Nodes {
-    /// Start them. Their logs go into this directory.
+    /// Starts the nodes, with their logs in `dir`.
     pub fn start(dir: &Path, starts: Vec<Start>) -> Self {
         let nodes = starts.iter().map(|start| start.run(dir, &[])).collect();
         Self {
@@ -52,8 +50,8 @@ impl Nodes {
         }
     }
 
-    /// Start those again that have ended by themselves, as a service manager does:
-    /// a node does not start without its database and its storage.
+    /// Restarts nodes that have exited, as a service manager would. A node exits at startup if
+    /// its database or storage is unavailable.
     pub fn revive(&mut self) {
         for (node, start) in self.nodes.iter_mut().zip(&self.starts) {
             if let Some(code) = node.ended() {
@@ -69,8 +67,7 @@ impl Nodes {
         }
     }
 
-    /// Lay a hand on them until it has done enough. `url` leads to the database
-    /// beside them.
+    /// Injects faults until the schedule is finished. `url` connects directly to the database.
     pub async fn suffer(&mut self, hand: &mut Hand, url: &str) {
         while let Some(fault) = hand.next().await {
             self.revive();
@@ -118,7 +115,7 @@ impl Nodes {
                 for node in &self.nodes {
                     node.fill_disk(true);
                 }
-                // What was being written is done by then.
+                // Let writes in progress finish.
                 clock.sleep(Duration::from_millis(300)).await;
                 let before = last_seen(url).await;
                 clock.sleep(hand.dice.time(2000, 4000)).await;
@@ -137,7 +134,7 @@ impl Nodes {
         &self.nodes
     }
 
-    /// Stop them all; each must end well.
+    /// Stops all nodes and asserts that each exits with code 0.
     pub fn stop(mut self) {
         for node in &mut self.nodes {
             assert_eq!(node.stop(), Some(0), "{}", node.log());
@@ -158,14 +155,14 @@ impl Start {
     }
 }
 
-/// When any node last told of itself.
+/// The time of the latest heartbeat from any node.
 async fn last_seen(url: &str) -> Option<i64> {
     let mut raw = Raw::connect(url).await.ok()?;
     let seen = raw.integers("SELECT max(seen_ms) FROM aedile_node").await;
     seen.ok()?.first().copied()
 }
 
-/// Variables that give a process another wall clock. Its other clocks go on.
+/// Environment variables that offset a process's wall clock without affecting its other clocks.
 ///
 /// # Panics
 /// If libfaketime is not installed.

@@ -1,17 +1,16 @@
-//! Two registers that a plugin counts up, one of them fenced, and what the log
-//! tells of them.
+//! Two registers that plugins increment, and checks for stale or lost writes in the log.
 
 use aedile_state::{Command, Outcome};
 
 use crate::operator::Module;
 
-/// The one whose writes land only while the term of their writer stands.
+/// The register deployed with `--fenced`. Its writes commit only during the writer's term.
 pub const FENCED: &str = "register";
-/// The other.
+/// The register deployed without `--fenced`.
 pub const UNFENCED: &str = "counter";
 
-/// A plugin that reads its register and writes it one greater, with the epoch
-/// under which it does.
+/// A plugin that reads its register and writes back the incremented value with the current
+/// epoch.
 pub fn module(name: &str) -> Module {
     let key = key(name);
     let text = format!(
@@ -42,7 +41,7 @@ fn key(name: &str) -> String {
     format!("aedile/kv/{name}/value")
 }
 
-/// One write.
+/// A write to a register.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Write {
     /// The epoch of the term in which it was made.
@@ -51,18 +50,18 @@ pub struct Write {
     pub count: u64,
 }
 
-/// What the writes of a register show, in the order of the log.
+/// The result of checking a register's writes in log order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Found {
-    /// All of them.
+    /// The total number of writes.
     pub writes: usize,
-    /// Those of a term after a later term had written.
+    /// Writes from an earlier term that follow a write from a later term.
     pub stale: usize,
-    /// Those that took another's away: the value had been written before.
+    /// Lost updates: writes of a value that the register had already reached.
     pub lost: usize,
 }
 
-/// Judge a register.
+/// Counts a register's stale writes and lost updates.
 pub fn judge(writes: &[Write]) -> Found {
     let mut found = Found {
         writes: writes.len(),

@@ -1,4 +1,4 @@
-//! The hand that is laid on the object storage, and that swaps plugins meanwhile.
+//! Injects object storage faults and redeploys plugins.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -10,19 +10,19 @@ use super::{Fault, Hand};
 use crate::binary;
 use crate::wait::clock;
 
-/// An operator at the command line.
+/// Runs CLI commands as an operator would.
 #[derive(Debug)]
 pub struct Shell {
     url: String,
     storage: String,
     variables: Vec<(&'static str, &'static str)>,
     dir: PathBuf,
-    /// Builds that were made.
+    /// The number of plugin builds so far.
     builds: usize,
 }
 
 impl Shell {
-    /// One whose files go into this directory.
+    /// Creates a shell that writes its files to `dir`.
     pub fn new(url: &str, server: &S3Server, dir: &Path) -> Self {
         Self {
             url: url.to_owned(),
@@ -33,7 +33,7 @@ impl Shell {
         }
     }
 
-    /// `aedile plugin …`; whether it went well.
+    /// Runs `aedile plugin …` and returns whether it succeeded.
     pub async fn plugin(&self, args: &[&str]) -> bool {
         let mut all = vec!["plugin".to_owned()];
         all.extend(args.iter().map(|&arg| arg.to_owned()));
@@ -46,7 +46,7 @@ impl Shell {
         run.await.expect("the command can be run")
     }
 
-    /// Deploy a new build of a register's plugin; whether it went well.
+    /// Deploys a new build of a register's plugin and returns whether it succeeded.
     pub async fn deploy(&mut self, name: &str) -> bool {
         self.builds += 1;
         let build = module(name).variant(&self.builds.to_string());
@@ -62,7 +62,7 @@ impl Shell {
         self.plugin(&args).await
     }
 
-    /// Lay a hand on the storage and on the plugins until it has done enough.
+    /// Injects storage faults and deploys plugins until the schedule is finished.
     pub async fn suffer(&mut self, hand: &mut Hand, server: &S3Server) {
         let clock = clock();
         while let Some(fault) = hand.next().await {
@@ -93,10 +93,10 @@ impl Shell {
         }
     }
 
-    /// Go on trying until it goes well.
+    /// Retries `aedile plugin …` until it succeeds.
     ///
     /// # Panics
-    /// It does not within a minute.
+    /// The command does not succeed within a minute.
     pub async fn insist(&self, args: &[&str]) {
         let clock = clock();
         let end = clock.boot() + Duration::from_secs(60);

@@ -1,4 +1,4 @@
-//! What must hold of a cluster once it has rest, judged from outside.
+//! Checks a cluster's invariants from outside, once it has settled.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -14,37 +14,36 @@ use super::witness::Witness;
 use crate::wait::{clock, until};
 use crate::{cluster, outside, runs};
 
-/// How long the cluster may take to come to rest: an object whose delete was
-/// refused again and again is left alone for a while.
+/// How long the cluster may take to settle. This allows for the backoff after repeatedly
+/// rejected deletes.
 const REST: Duration = Duration::from_secs(300);
 
-/// How often it is looked whether it has.
+/// The poll interval while the cluster settles.
 const LOOK: Duration = Duration::from_millis(100);
 
-/// What a node says when a snapshot that it did not write is its own state, byte
-/// for byte.
+/// The message that a node logs when another writer's snapshot matches its state byte for byte.
 const SAME: &str = "another node's snapshot matches this node's state";
 
-/// What was found.
+/// The results of the checks.
 #[derive(Debug)]
 pub struct Verdict {
-    /// Live objects, each with its bytes.
+    /// The number of live objects, all intact in storage.
     pub live: usize,
-    /// Objects that were destroyed, none with bytes.
+    /// The number of destroyed objects, all absent from storage.
     pub destroyed: usize,
-    /// The register that is fenced.
+    /// The results for the register deployed with `--fenced`.
     pub fenced: Found,
-    /// The one that is not.
+    /// The results for the register deployed without `--fenced`.
     pub unfenced: Found,
-    /// Pairs of ticks of two terms that overlapped, by the run history. Its times
-    /// are those of the nodes: one whose clock is off adds to this.
+    /// Pairs of ticks from different terms that overlap in the run history. The times come from
+    /// the nodes, so clock skew can inflate this count.
     pub overlaps: usize,
 }
 
-/// Wait until every node is well and nothing is left to do.
+/// Waits until every node is healthy and no work remains.
 ///
 /// # Panics
-/// That takes too long; it says what is left.
+/// The wait times out. The message describes what remains.
 pub async fn rest(nodes: &mut Nodes, raw: &mut Raw) {
     let clock = clock();
     let end = clock.boot() + REST;
@@ -55,7 +54,7 @@ pub async fn rest(nodes: &mut Nodes, raw: &mut Raw) {
     }
 }
 
-/// What is left to do, or which nodes are not well.
+/// Describes the remaining work or the unhealthy nodes, if any.
 async fn unrest(nodes: &Nodes, raw: &mut Raw) -> Option<String> {
     let counts = outside::state(raw).await.counts();
     if counts.marks + counts.reservations > 0 {
@@ -63,7 +62,7 @@ async fn unrest(nodes: &Nodes, raw: &mut Raw) -> Option<String> {
         return Some(format!("{marks} marks, {reservations} reservations"));
     }
     let last = raw.last().await.expect("the log can be read");
-    // Healthy, up to date, and heard of in the last seconds.
+    // Select nodes that are healthy, caught up and have a recent heartbeat.
     let well = format!(
         "SELECT node FROM aedile_node WHERE applied_idx = {last} AND status LIKE '%\"log\":null%' \
          AND seen_ms > (SELECT max(seen_ms) - 3000 FROM aedile_node)"
@@ -76,10 +75,10 @@ async fn unrest(nodes: &Nodes, raw: &mut Raw) -> Option<String> {
     (!ill.is_empty()).then(|| format!("{ill:?} are not well"))
 }
 
-/// Judge a cluster that has come to rest.
+/// Checks all invariants of a settled cluster.
 ///
 /// # Panics
-/// Something does not hold.
+/// An invariant is violated.
 pub async fn judge_all(
     nodes: &Nodes,
     raw: &mut Raw,
@@ -90,7 +89,7 @@ pub async fn judge_all(
     assert!(witness.wrong.is_empty(), "{:#?}", witness.wrong);
     let (state, commands) = witness.replay();
 
-    // Bytes.
+    // Check the stored objects.
     let live = outside::live(&state);
     let mut committed = BTreeSet::new();
     for (command, outcome) in &commands {
@@ -121,7 +120,7 @@ pub async fn judge_all(
     // Key writes are fenced without `--fenced` too.
     let unfenced = judge(&writes(UNFENCED, &commands));
     assert_eq!((unfenced.stale, unfenced.lost), (0, 0), "{unfenced:?}");
-    // A panic: its words may be lost.
+    // Detect panics by exit code too, because the message may have been lost.
     let panicked = nodes.ends.iter().find(|(code, _)| *code == Some(101));
     assert_eq!(panicked, None);
     for node in nodes.all() {
@@ -138,7 +137,7 @@ pub async fn judge_all(
     }
 }
 
-/// Every node compares its state with a snapshot that was made of the rows alone.
+/// Makes every node compare its state with a snapshot built only from the recorded rows.
 async fn same_state_everywhere(nodes: &Nodes, raw: &mut Raw, witness: &mut Witness) {
     let (index, _) = until("a snapshot of all rows", REST, async || {
         let note = Command::PutKv {
@@ -148,7 +147,7 @@ async fn same_state_everywhere(nodes: &Nodes, raw: &mut Raw, witness: &mut Witne
         let index = cluster::append(raw, vec![note]).await;
         witness.look(raw).await.ok()?;
         let payload = witness.replay().0.encode_snapshot();
-        // A node may have stored one there itself.
+        // A node may already have stored a snapshot at this index.
         raw.store_snapshot(index, &payload)
             .await
             .ok()?
@@ -168,8 +167,8 @@ async fn same_state_everywhere(nodes: &Nodes, raw: &mut Raw, witness: &mut Witne
     assert_eq!(diverged.await.expect("a look"), Vec::<String>::new());
 }
 
-/// The run history agrees with who held the lease. Returns how many ticks ran while
-/// one of the same plugin in another term did.
+/// Asserts that the run history matches the lease holders. Returns the number of overlaps
+/// between ticks of the same plugin in different terms.
 async fn history(raw: &mut Raw, holders: &BTreeMap<i64, String>) -> usize {
     let runs = runs::after(raw, 0).await;
     assert!(!runs.is_empty(), "nothing is on record");

@@ -1,4 +1,4 @@
-//! Writes down what the database shows, with nothing of the product but its codec.
+//! Records the database's contents, using no Aedile code except the codec.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,26 +10,26 @@ use tokio_util::sync::CancellationToken;
 use crate::outside;
 use crate::wait::clock;
 
-/// How often it looks. The nodes keep a thousand rows below a snapshot: far more
-/// than are written meanwhile.
+/// The poll interval. Nodes retain 1000 rows below a snapshot, far more than are written
+/// between polls.
 const LOOK: Duration = Duration::from_millis(100);
 
-/// How long a look may take before the connection is given up.
+/// How long a poll may take before its connection is discarded.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Every row of the log and every holder of the lease.
+/// A record of every log row and lease holder.
 #[derive(Debug, Default)]
 pub struct Witness {
     rows: BTreeMap<i64, Vec<u8>>,
     /// The holder of each epoch.
     pub holders: BTreeMap<i64, String>,
-    /// What must never be seen.
+    /// The invariant violations observed.
     pub wrong: Vec<String>,
     epoch: i64,
 }
 
 impl Witness {
-    /// Look until told to stop; the database may be gone at times.
+    /// Polls until `stop` is cancelled, tolerating database outages.
     pub async fn watch(&mut self, url: &str, stop: &CancellationToken) {
         let clock = clock();
         let mut raw = None;
@@ -47,10 +47,10 @@ impl Witness {
         }
     }
 
-    /// One look.
+    /// Records new log rows and the current lease holder.
     ///
     /// # Errors
-    /// Those of the database.
+    /// The log cannot be read.
     pub async fn look(&mut self, raw: &mut Raw) -> Result<(), sqlx::Error> {
         let last = self.rows.keys().next_back().copied().unwrap_or(0);
         self.rows.extend(raw.rows_after(last).await?);
@@ -70,7 +70,7 @@ impl Witness {
         Ok(())
     }
 
-    /// The state that all rows stand for, and what each command answered.
+    /// Replays the recorded rows. Returns the state and each command's outcome.
     ///
     /// # Panics
     /// A row was missed.
@@ -84,7 +84,7 @@ impl Witness {
         (state, commands.collect())
     }
 
-    /// How many rows there are.
+    /// The number of recorded rows.
     pub fn rows(&self) -> usize {
         self.rows.len()
     }

@@ -1,10 +1,10 @@
-//! Where the programs of the databases are, and as whom they may run.
+//! Finds the database executables and a user to run them as.
 
 use std::path::PathBuf;
 use std::process::Command;
 
-/// The directory that holds `initdb` and `postgres`: on the path, or where
-/// packages put them (the newest version there).
+/// Finds the directory of `initdb` and `postgres`: on `PATH`, or else the newest version in the
+/// usual package locations.
 pub(super) fn directory() -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let mut candidates: Vec<PathBuf> = std::env::split_paths(&path).collect();
@@ -28,7 +28,7 @@ pub(super) fn directory() -> Option<PathBuf> {
         .find(|path| path.join("initdb").is_file() && path.join("postgres").is_file())
 }
 
-/// A program by one of its names: on the path, or where packages put it.
+/// Finds a program by any of its names, on `PATH` or in the usual package locations.
 pub(super) fn program(names: &[&str]) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     std::env::split_paths(&path)
@@ -45,7 +45,7 @@ fn version(bin: &std::path::Path) -> u32 {
         .unwrap_or(0)
 }
 
-/// The user to run as, where this process is root: both servers refuse root.
+/// The user to run as when this process is root, because both servers refuse to run as root.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct User {
     pub(super) uid: u32,
@@ -53,7 +53,7 @@ pub(super) struct User {
 }
 
 impl User {
-    /// Nobody else, if this process is not root.
+    /// Finds an unprivileged user. Returns `None` if this process is not root.
     pub(super) fn other_than_root() -> Option<Self> {
         if !nix::unistd::geteuid().is_root() {
             return None;
@@ -68,14 +68,14 @@ impl User {
     }
 }
 
-/// A command that runs as that user.
+/// Builds a command that runs as `user`.
 pub(super) fn command(program: PathBuf, user: Option<User>) -> Command {
     use std::os::unix::process::CommandExt;
     let mut command = Command::new(program);
     if let Some(user) = user {
         command.uid(user.uid).gid(user.gid);
     }
-    // A locale that is not installed would stop it.
+    // The program would fail if it inherited a locale that is not installed.
     command.env("LC_ALL", "C").current_dir("/");
     command
 }

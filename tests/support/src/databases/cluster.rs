@@ -15,13 +15,13 @@ use super::binaries::{self, User};
 use super::{DatabaseError, Kind};
 use crate::certificates::Certificates;
 
-/// How long a start may take.
+/// The startup timeout.
 const START: Duration = Duration::from_secs(60);
-/// Most connections, if nobody wants another number.
+/// The default connection limit.
 const CONNECTIONS: u32 = 200;
 
-/// Runs the server and ends it once standard input ends: also when the test's
-/// process is killed.
+/// A shell script that runs the server and stops it when standard input closes, so that it
+/// stops even if the test process is killed.
 pub(super) const WATCH: &str =
     r#""$@" & server=$!; cat >/dev/null; kill "-${STOP:-INT}" "$server"; wait "$server""#;
 
@@ -30,17 +30,17 @@ pub(super) const WATCH: &str =
 pub struct Cluster {
     kind: Kind,
     directory: TempDir,
-    /// The server's.
+    /// The server executable.
     program: PathBuf,
     user: Option<User>,
     port: u16,
-    /// Most connections.
+    /// The connection limit.
     connections: u32,
     watch: Option<Child>,
 }
 
 impl Cluster {
-    /// Make a PostgreSQL server and start it.
+    /// Initialises and starts a PostgreSQL server.
     ///
     /// # Errors
     /// PostgreSQL is not installed, or fails.
@@ -48,7 +48,7 @@ impl Cluster {
         Self::of(CONNECTIONS).await
     }
 
-    /// The same with so many connections at most.
+    /// Like [`Cluster::start`], with a custom connection limit.
     ///
     /// # Errors
     /// PostgreSQL is not installed, or fails.
@@ -72,7 +72,7 @@ impl Cluster {
         .await
     }
 
-    /// Make a MariaDB server and start it.
+    /// Initialises and starts a MariaDB server.
     ///
     /// # Errors
     /// MariaDB is not installed, or fails.
@@ -92,7 +92,8 @@ impl Cluster {
                 command
                     .args(["--no-defaults", "--auth-root-authentication-method=normal"])
                     .args(["--skip-test-db", "--skip-log-bin"])
-                    // A server that starts empties what it shares with others.
+                    // A starting server clears its temporary directory, so it must not share
+                    // one.
                     .arg(format!("--tmpdir={}", directory.display()))
                     .arg(format!("--datadir={}", directory.join("data").display()));
                 command
@@ -142,7 +143,7 @@ impl Cluster {
         self.port
     }
 
-    /// The URL of one of its databases.
+    /// The URL of a database on this server.
     pub fn url(&self, database: &str) -> String {
         let login = match self.kind {
             Kind::Mariadb => "mariadb://root",
@@ -151,16 +152,16 @@ impl Cluster {
         format!("{login}@127.0.0.1:{}/{database}", self.port)
     }
 
-    /// The URL of the database that is always there.
+    /// The URL of the maintenance database, which always exists.
     pub fn maintenance_url(&self) -> String {
         self.url(self.kind.maintenance())
     }
 
-    /// Start it again after [`Cluster::stop`], at the same port, and wait until
-    /// it answers.
+    /// Restarts the server on the same port after [`Cluster::stop`], and waits until it accepts
+    /// connections.
     ///
     /// # Errors
-    /// It does not come up.
+    /// The server does not start.
     pub async fn restart(&mut self) -> Result<(), DatabaseError> {
         if self.watch.is_some() {
             return Ok(());
@@ -174,7 +175,7 @@ impl Cluster {
             .args(["-c", WATCH, "sh"])
             .arg(&self.program)
             .args(self.arguments())
-            // MariaDB ends by this one; PostgreSQL would wait for its clients.
+            // MariaDB stops on SIGTERM, whereas PostgreSQL would wait for its clients.
             .envs((self.kind == Kind::Mariadb).then_some(("STOP", "TERM")))
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
@@ -196,7 +197,7 @@ impl Cluster {
         })
     }
 
-    /// Stop it: connections are cut, what was committed stays.
+    /// Stops the server, closing its connections and keeping committed data.
     pub fn stop(&mut self) {
         if let Some(mut watch) = self.watch.take() {
             drop(watch.stdin.take());
@@ -206,7 +207,8 @@ impl Cluster {
         }
     }
 
-    /// What the server is started with: durable enough for what a test kills.
+    /// The server's arguments. Durability is relaxed, but sufficient for the crashes that tests
+    /// cause.
     fn arguments(&self) -> Vec<String> {
         let (directory, port) = (self.directory.path().display(), self.port);
         match self.kind {
@@ -233,11 +235,11 @@ impl Cluster {
         }
     }
 
-    /// Stop it as a crash does: nobody is waited for, nothing is written any more,
-    /// and the next start has to recover.
+    /// Simulates a PostgreSQL crash: the server exits without waiting for clients or writing
+    /// anything more, and must recover on its next start.
     ///
     /// # Errors
-    /// It does not run.
+    /// The server is not running.
     pub fn crash(&mut self) -> Result<(), DatabaseError> {
         let file = self.directory.path().join("data/postmaster.pid");
         let text = std::fs::read_to_string(file)?;
@@ -248,7 +250,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Restart PostgreSQL with TLS.
+    /// Restarts PostgreSQL with TLS.
     ///
     /// # Errors
     /// The server does not accept the certificates.
@@ -263,10 +265,10 @@ impl Cluster {
         self.restart().await
     }
 
-    /// Have PostgreSQL log every statement, before it is carried out.
+    /// Makes PostgreSQL log every statement before executing it.
     ///
     /// # Errors
-    /// The server refused.
+    /// The server rejects the setting.
     pub async fn log_statements(&self) -> Result<(), DatabaseError> {
         let mut raw = super::Raw::connect(&self.maintenance_url()).await?;
         raw.run("ALTER SYSTEM SET log_statement = 'all'").await?;
@@ -277,7 +279,7 @@ impl Cluster {
     /// How many statements PostgreSQL has logged.
     ///
     /// # Errors
-    /// Its log cannot be read.
+    /// The server's log cannot be read.
     pub fn statements(&self) -> Result<usize, DatabaseError> {
         let log = std::fs::read(self.log())?;
         let log = String::from_utf8_lossy(&log);

@@ -1,5 +1,5 @@
-//! A private PgBouncer before a private server, in transaction mode: each
-//! transaction may run on another connection of the server.
+//! A private PgBouncer in front of a private server. It uses transaction mode, so each
+//! transaction may run on a different server connection.
 
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::PathBuf;
@@ -14,7 +14,7 @@ use super::DatabaseError;
 use super::binaries::{self, User};
 use super::cluster::{Cluster, WATCH};
 
-/// How long a start may take.
+/// The startup timeout.
 const START: Duration = Duration::from_secs(30);
 
 /// A private pooler. Dropping it stops it and removes its files.
@@ -26,7 +26,7 @@ pub struct Pooler {
 }
 
 impl Pooler {
-    /// Pool this many connections to the server, for all clients together.
+    /// Starts a pooler whose clients share `connections` server connections.
     ///
     /// # Errors
     /// PgBouncer is not installed, or fails.
@@ -34,7 +34,7 @@ impl Pooler {
         Self::with(cluster, connections, "").await
     }
 
-    /// The same with a further line of settings.
+    /// Like [`Pooler::start`], with an additional configuration line.
     ///
     /// # Errors
     /// As [`Pooler::start`].
@@ -92,7 +92,7 @@ impl Pooler {
         })
     }
 
-    /// The URL of a database by way of it.
+    /// The URL of a database through the pooler.
     pub fn url(&self, database: &str) -> String {
         format!(
             "postgres://postgres@127.0.0.1:{}/{database}?sslmode=disable",

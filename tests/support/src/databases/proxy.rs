@@ -1,4 +1,4 @@
-//! A proxy on loopback before a server, which loses messages on request. Every fault counts how often it fired.
+//! A loopback database proxy that drops messages on demand and counts the injected faults.
 
 use std::io;
 use std::net::Ipv4Addr;
@@ -12,25 +12,23 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio_util::task::AbortOnDropHandle;
 
-/// What becomes of the next append.
+/// Which part of an append to drop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lose {
-    /// It reaches the server, which commits it; the reply is dropped and the
-    /// connection cut.
+    /// The server commits the append, but the proxy drops the reply and closes the connection.
     Reply,
-    /// It never reaches the server; the connection is cut.
+    /// The proxy closes the connection before the append reaches the server.
     Request,
 }
 
-/// What a message is known by.
+/// The bytes that identify an append.
 const APPEND: &[u8] = b"INSERT INTO meta_log";
 
-/// PostgreSQL's last word on a request: it waits for the next.
+/// PostgreSQL's `ReadyForQuery` message, which ends a response.
 const READY: &[u8] = b"Z\0\0\0\x05";
 
-/// Whether the server's last word on a request is in this: PostgreSQL's, or a packet
-/// of MariaDB's that says that something failed, or that all is well and that there
-/// are no more results.
+/// Whether `message` contains the end of a response: PostgreSQL's `ReadyForQuery`, a MariaDB
+/// error packet, or a MariaDB OK packet that announces no more results.
 fn is_last(message: &[u8]) -> bool {
     let mut rest = message;
     while let [a, b, c, _, packet @ ..] = rest {
@@ -47,20 +45,20 @@ fn is_last(message: &[u8]) -> bool {
 
 #[derive(Debug, Default)]
 struct Faults {
-    /// The server that new connections lead to.
+    /// The upstream server for new connections.
     server: Mutex<(String, u16)>,
     reply: AtomicUsize,
     request: AtomicUsize,
     lost: AtomicUsize,
-    /// New connections are refused after a loss.
+    /// Whether to refuse connections after the next dropped message.
     shut_after: AtomicBool,
-    /// Nothing passes, and nothing is cut.
+    /// Whether forwarding is paused. Connections stay open.
     frozen: watch::Sender<bool>,
-    /// Connections are cut as soon as they come.
+    /// Whether connections are closed as soon as they are accepted.
     shut: watch::Sender<bool>,
 }
 
-/// The proxy. Dropping it cuts every connection.
+/// A running proxy. Dropping it closes every connection.
 #[derive(Debug)]
 pub struct Proxy {
     port: u16,
@@ -69,10 +67,10 @@ pub struct Proxy {
 }
 
 impl Proxy {
-    /// Start one before a server.
+    /// Starts a proxy in front of the server at `host` and `port`.
     ///
     /// # Errors
-    /// No port could be had.
+    /// No port can be bound.
     pub async fn start(host: String, port: u16) -> io::Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
         let own = listener.local_addr()?.port();
@@ -88,18 +86,18 @@ impl Proxy {
         })
     }
 
-    /// Its port on 127.0.0.1.
+    /// The proxy's port on 127.0.0.1.
     pub fn port(&self) -> u16 {
         self.port
     }
 
-    /// Lead new connections to another server, as a name that was given to it.
+    /// Routes new connections to another server, as a DNS change would.
     pub fn lead_to(&self, host: &str, port: u16) {
         let server = self.faults.server.lock();
         *server.unwrap_or_else(PoisonError::into_inner) = (host.to_owned(), port);
     }
 
-    /// Lose so many of the next appends.
+    /// Drops the request or reply of the next `times` appends.
     pub fn lose(&self, what: Lose, times: usize) {
         match what {
             Lose::Reply => &self.faults.reply,
@@ -108,32 +106,32 @@ impl Proxy {
         .store(times, Ordering::SeqCst);
     }
 
-    /// After the next loss nobody gets through, until [`Proxy::open`].
+    /// Refuses all connections from the next dropped message until [`Proxy::open`].
     pub fn shut_after_loss(&self) {
         self.faults.shut_after.store(true, Ordering::SeqCst);
     }
 
-    /// Let connections through again.
+    /// Accepts connections again.
     pub fn open(&self) {
         self.faults.shut.send_replace(false);
     }
 
-    /// Whether nobody gets through.
+    /// Whether the proxy is refusing connections.
     pub fn is_shut(&self) -> bool {
         *self.faults.shut.borrow()
     }
 
-    /// Cut everything, and let nobody through.
+    /// Closes every connection and refuses new ones.
     pub fn shut(&self) {
         self.faults.shut.send_replace(true);
     }
 
-    /// Stop passing anything on, with every connection open; or go on.
+    /// Pauses or resumes forwarding, keeping every connection open.
     pub fn freeze(&self, frozen: bool) {
         self.faults.frozen.send_replace(frozen);
     }
 
-    /// How many appends were lost.
+    /// The number of appends whose request or reply was dropped.
     pub fn lost(&self) -> usize {
         self.faults.lost.load(Ordering::SeqCst)
     }
@@ -162,7 +160,7 @@ async fn serve(listener: TcpListener, faults: Arc<Faults>) {
             let (from_server, to_server) = server.into_split();
             let swallow = Arc::new(AtomicBool::new(false));
             let mut shut = faults.shut.subscribe();
-            // Whichever way ends, both are cut.
+            // When either direction ends, close both.
             tokio::select! {
                 () = requests(from_client, to_server, &faults, &swallow) => {}
                 () = replies(from_server, to_client, &faults, &swallow) => {}
@@ -172,7 +170,7 @@ async fn serve(listener: TcpListener, faults: Arc<Faults>) {
     }
 }
 
-/// Take one of what is to be lost.
+/// Consumes one pending fault. Returns `false` if none is left.
 fn take(count: &AtomicUsize) -> bool {
     count
         .try_update(Ordering::SeqCst, Ordering::SeqCst, |left| {
@@ -196,7 +194,7 @@ async fn requests(
 ) {
     let mut frozen = faults.frozen.subscribe();
     let mut buffer = vec![0; 1 << 20];
-    // What an append is known by may come in two pieces.
+    // The append marker may be split across two reads.
     let mut seen = Vec::new();
     while let Ok(bytes @ 1..) = from.read(&mut buffer).await {
         let _ = frozen.wait_for(|frozen| !frozen).await;
@@ -232,8 +230,8 @@ async fn replies(
         let _ = frozen.wait_for(|frozen| !frozen).await;
         let message = &buffer[..bytes];
         if swallow.load(Ordering::SeqCst) {
-            // Only once the server is done has it committed. An answer may come in
-            // pieces.
+            // The commit is certain only once the response is complete, which may take several
+            // reads.
             swallowed.extend_from_slice(message);
             if is_last(&swallowed) {
                 fired(faults);

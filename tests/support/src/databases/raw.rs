@@ -1,5 +1,5 @@
-//! A plain connection, as a node of another make has it: each statement its
-//! own transaction, in the forms that PicoMQ uses.
+//! A direct database connection that behaves like a non-Aedile node: it uses PicoMQ's
+//! statements, each in its own transaction.
 
 use std::str::FromStr;
 use std::sync::Arc;
@@ -16,18 +16,18 @@ use sqlx::{
     SqliteConnection,
 };
 
-/// A plain connection.
+/// A direct database connection.
 #[derive(Debug)]
 pub enum Raw {
-    /// To a SQLite file, which is made if it is missing.
+    /// A connection to a SQLite file, which is created if missing.
     Sqlite(SqliteConnection),
-    /// To a PostgreSQL database.
+    /// A PostgreSQL connection.
     Postgres(PgConnection),
-    /// To a MariaDB database.
+    /// A MariaDB connection.
     Mariadb(MySqlConnection),
 }
 
-/// Run one body on whichever connection it is.
+/// Evaluates the same expression for any connection type.
 macro_rules! either {
     ($raw:expr, $connection:ident => $body:expr) => {
         match $raw {
@@ -38,8 +38,8 @@ macro_rules! either {
     };
 }
 
-/// Refuse a NULL. Asked for a plain value, SQLite's driver hands it out as 0 or
-/// as an empty text, where PostgreSQL's fails.
+/// Rejects NULLs. For a non-optional type, the SQLite driver would return 0 or an empty string,
+/// whereas the PostgreSQL driver fails.
 fn whole<T>(column: Vec<Option<T>>) -> Result<Vec<T>, sqlx::Error> {
     column
         .into_iter()
@@ -64,7 +64,7 @@ const POSTGRES_TABLES: &str = "\
       epoch BIGINT NOT NULL, expires_at_ms BIGINT NOT NULL); \
     INSERT INTO meta_lease (id, holder, epoch, expires_at_ms) VALUES (0, '', 0, 0) \
       ON CONFLICT (id) DO NOTHING";
-/// PicoMQ has none for MariaDB: these are Aedile's.
+/// Aedile's MariaDB schema. PicoMQ does not have one.
 const MARIADB_TABLES: &str = "\
     CREATE TABLE IF NOT EXISTS meta_log (idx BIGINT PRIMARY KEY, payload LONGBLOB NOT NULL) \
       ENGINE = InnoDB DEFAULT CHARACTER SET utf8mb4 COLLATE utf8mb4_nopad_bin; \
@@ -77,10 +77,10 @@ const MARIADB_TABLES: &str = "\
     INSERT IGNORE INTO meta_lease (id, holder, epoch, expires_at_ms) VALUES (0, '', 0, 0)";
 
 impl Raw {
-    /// Connect by a URL of `--meta-url`'s form.
+    /// Connects to a URL in `--meta-url` format.
     ///
     /// # Errors
-    /// It cannot be had.
+    /// The connection fails.
     pub async fn connect(url: &str) -> Result<Self, sqlx::Error> {
         if url.starts_with("sqlite:") {
             let options = SqliteConnectOptions::from_str(url)?
@@ -92,9 +92,9 @@ impl Raw {
             let options = MySqlConnectOptions::from_str(url)?;
             return Ok(Self::Mariadb(options.connect().await?));
         }
-        // A pooler refuses what it does not know.
+        // A pooler rejects startup parameters that it does not know.
         let options = PgConnectOptions::from_str(url)?.extra_float_digits(None);
-        // Other tests use the server too: it may be full for a moment.
+        // Other tests share the server, so it may briefly be at its connection limit.
         let clock: SharedClock = Arc::new(SystemClock);
         let mut left = 200;
         loop {
@@ -110,10 +110,10 @@ impl Raw {
         }
     }
 
-    /// Make PicoMQ's tables, as its node does when it starts.
+    /// Creates PicoMQ's tables, as a starting PicoMQ node does.
     ///
     /// # Errors
-    /// Those of the database; as for all that follow.
+    /// Returns any database error, as do the other methods.
     pub async fn make_tables(&mut self) -> Result<(), sqlx::Error> {
         match self {
             Self::Sqlite(_) => self.run(SQLITE_TABLES).await,
@@ -122,7 +122,7 @@ impl Raw {
         }
     }
 
-    /// A statement whose parameters stand in their order, as the driver takes it.
+    /// Converts placeholders to the driver's syntax. They must appear in numerical order.
     fn numbered(&self, sql: &str) -> AssertSqlSafe<String> {
         AssertSqlSafe(match self {
             Self::Sqlite(_) | Self::Postgres(_) => sql.to_owned(),
@@ -130,7 +130,7 @@ impl Raw {
         })
     }
 
-    /// The names of the tables that there are.
+    /// The names of the existing tables.
     pub async fn tables(&mut self) -> Result<Vec<String>, sqlx::Error> {
         let sql = match self {
             Self::Sqlite(_) => "SELECT name FROM sqlite_master WHERE type = 'table'",
@@ -144,7 +144,7 @@ impl Raw {
         self.texts(sql).await
     }
 
-    /// Run statements as they are.
+    /// Executes SQL statements verbatim.
     pub async fn run(&mut self, sql: &str) -> Result<(), sqlx::Error> {
         let sql = AssertSqlSafe(sql.to_owned());
         either!(self, connection => {
@@ -165,7 +165,8 @@ impl Raw {
         whole(either!(self, connection => sqlx::query_scalar(sql).fetch_all(connection).await)?)
     }
 
-    /// PicoMQ's append: a plain insert. False if the index is taken.
+    /// Appends a row with a plain insert, as PicoMQ does. Returns `false` if the index is
+    /// taken.
     pub async fn append(&mut self, index: i64, payload: &[u8]) -> Result<bool, sqlx::Error> {
         let sql = self.numbered("INSERT INTO meta_log (idx, payload) VALUES ($1, $2)");
         let done = either!(self, connection => sqlx::query(sql)
@@ -181,7 +182,7 @@ impl Raw {
         }
     }
 
-    /// Append commands right behind the end; where they stand.
+    /// Appends commands at the end of the log and returns the row's index.
     pub async fn append_next(&mut self, commands: &[Command]) -> Result<i64, sqlx::Error> {
         let payload = codec::encode_batch(commands);
         loop {
@@ -192,7 +193,7 @@ impl Raw {
         }
     }
 
-    /// The last index that is taken.
+    /// The highest index in the log or the snapshot.
     pub async fn last(&mut self) -> Result<i64, sqlx::Error> {
         let found = self
             .integers(
@@ -211,7 +212,7 @@ impl Raw {
         Ok(found.first().copied().unwrap_or(0))
     }
 
-    /// PicoMQ's snapshot: stored if it is newer. Whether it was.
+    /// Stores a snapshot if it is newer, as PicoMQ does. Returns whether it was stored.
     pub async fn store_snapshot(
         &mut self,
         index: i64,
@@ -221,7 +222,7 @@ impl Raw {
              ON CONFLICT (id) DO UPDATE SET applied_idx = excluded.applied_idx, \
              payload = excluded.payload WHERE meta_snapshot.applied_idx < excluded.applied_idx";
         if let Self::Mariadb(connection) = self {
-            // The first that changes a row has done it.
+            // Stop at the first statement that changes a row.
             for sql in [
                 format!(
                     "UPDATE meta_snapshot SET applied_idx = ?, payload = ? \
@@ -243,19 +244,19 @@ impl Raw {
         })
     }
 
-    /// PicoMQ's truncation: every row up to the index.
+    /// Deletes every row up to and including `index`, as PicoMQ does.
     pub async fn truncate(&mut self, index: i64) -> Result<(), sqlx::Error> {
         self.run(&format!("DELETE FROM meta_log WHERE idx <= {index}"))
             .await
     }
 
-    /// The rows behind an index, whatever the snapshot.
+    /// The rows after `index`, regardless of the snapshot.
     pub async fn rows_after(&mut self, index: i64) -> Result<Vec<(i64, Vec<u8>)>, sqlx::Error> {
         let sql = self.numbered("SELECT idx, payload FROM meta_log WHERE idx > $1 ORDER BY idx");
         either!(self, connection => sqlx::query_as(sql).bind(index).fetch_all(connection).await)
     }
 
-    /// The snapshot and the rows behind it, read in one statement.
+    /// Reads the snapshot and the rows after it in one statement.
     pub async fn read(&mut self) -> Result<Replay, sqlx::Error> {
         const SQL: &str = "SELECT applied_idx, payload, 0 FROM meta_snapshot WHERE id = 0 \
              UNION ALL SELECT idx, payload, 1 FROM meta_log \
@@ -273,21 +274,21 @@ impl Raw {
         Ok(replay)
     }
 
-    /// Close it.
+    /// Closes the connection.
     pub async fn close(self) -> Result<(), sqlx::Error> {
         either!(self, connection => connection.close().await)
     }
 }
 
-/// What the commands of each row answered, by the row's index.
+/// Each row's index, with its commands and their outcomes.
 pub type Answers = Vec<(i64, Vec<(Command, Outcome)>)>;
 
-/// What a database holds at one instant.
+/// The contents of the log at one instant.
 #[derive(Clone, Debug, Default)]
 pub struct Replay {
     /// The snapshot and its index.
     pub snapshot: Option<(i64, Vec<u8>)>,
-    /// The rows behind it.
+    /// The rows after the snapshot.
     pub rows: Vec<(i64, Vec<u8>)>,
 }
 
@@ -298,7 +299,7 @@ impl Replay {
         self.rows.last().map_or(snapshot, |(index, _)| *index)
     }
 
-    /// The first index that is missing, if rows behind it are there.
+    /// The first missing index, if the log has a gap.
     pub fn hole(&self) -> Option<i64> {
         let first = self.snapshot.as_ref().map_or(0, |(index, _)| *index) + 1;
         self.rows
@@ -308,8 +309,8 @@ impl Replay {
             .map(|(_, expected)| expected)
     }
 
-    /// The state that a new node makes of it, and what each row's commands
-    /// answered: with nothing of the client under test.
+    /// Replays the log as a new node would, without using the client under test. Returns the
+    /// state and the outcomes of each row's commands.
     ///
     /// # Panics
     /// A row or the snapshot cannot be decoded, or a row is missing.

@@ -1,5 +1,5 @@
-//! The server of each kind that the tests share: the one named, the one that
-//! listens, or a private one.
+//! The database servers that tests share. In order of preference: the server named in the
+//! environment, one on the default local port, or a private one.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -13,29 +13,29 @@ use super::{Cluster, DatabaseError, Kind, Raw};
 const POSTGRES: &str = "AEDILE_TEST_POSTGRES_URL";
 const MARIADB: &str = "AEDILE_TEST_MARIADB_URL";
 
-/// Servers that are often there.
+/// The URLs of default local installations.
 const USUAL_POSTGRES: &str = "postgres://postgres@127.0.0.1:5432/postgres";
 const USUAL_MARIADB: &str = "mariadb://root@127.0.0.1:3306/mysql";
 
-/// How long a statement on the server may take.
+/// The timeout for connecting to the server.
 const LIMIT: Duration = Duration::from_secs(30);
 
-/// A server on which tests make their databases.
+/// A server on which tests create their databases.
 #[derive(Debug)]
 pub struct Server {
     kind: Kind,
     /// The URL of its maintenance database.
     base: url::Url,
-    /// The private server, if it is one.
+    /// Keeps a private server running.
     _cluster: Option<Cluster>,
 }
 
 impl Server {
-    /// The server of this kind that all tests of this process share. A private one
-    /// stops with the last that holds it.
+    /// The server of this kind that all tests in the process share. A private server stops when
+    /// its last reference is dropped.
     ///
     /// # Errors
-    /// There is none, and none can be started.
+    /// No server is running and none can be started.
     pub async fn shared(kind: Kind) -> Result<Arc<Self>, DatabaseError> {
         static POSTGRES: Mutex<Weak<Server>> = Mutex::const_new(Weak::new());
         static MARIADB: Mutex<Weak<Server>> = Mutex::const_new(Weak::new());
@@ -80,19 +80,19 @@ impl Server {
         })
     }
 
-    /// Which database it runs.
+    /// The server's backend.
     pub fn kind(&self) -> Kind {
         self.kind
     }
 
-    /// The URL of a database on it.
+    /// The URL of a database on this server.
     pub fn url(&self, database: &str) -> String {
         let mut url = self.base.clone();
         url.set_path(database);
         url.into()
     }
 
-    /// The URL of a database by way of another address, in the clear.
+    /// The URL of a database through another address, with TLS disabled.
     pub fn url_by(&self, database: &str, host: &str, port: u16) -> String {
         let mut url = self.base.clone();
         url.set_path(database);
@@ -115,7 +115,7 @@ impl Server {
         url.into()
     }
 
-    /// Its host and port.
+    /// The server's host and port.
     pub fn address(&self) -> (String, u16) {
         let host = self.base.host_str().unwrap_or("127.0.0.1").to_owned();
         let usual = match self.kind {
@@ -125,17 +125,17 @@ impl Server {
         (host, self.base.port().unwrap_or(usual))
     }
 
-    /// Run a statement in the maintenance database.
+    /// Runs a statement in the maintenance database.
     ///
     /// # Errors
-    /// The server refused it.
+    /// The server rejects the statement.
     pub async fn execute(&self, statement: String) -> Result<(), sqlx::Error> {
         let mut connection = connect(self.base.as_str()).await?;
         connection.run(&statement).await?;
         connection.close().await
     }
 
-    /// The same for a destructor, on a thread of its own.
+    /// Like [`Server::execute`], but blocks on a separate thread so that `Drop` can call it.
     pub(super) fn execute_blocking(&self, statements: Vec<String>) {
         let url = self.base.to_string();
         let run = move || -> Result<(), sqlx::Error> {
@@ -153,14 +153,14 @@ impl Server {
         };
         match std::thread::spawn(run).join() {
             Ok(Ok(())) => {}
-            // A destructor may run while a test fails: it only tells.
+            // This may run while a failed test unwinds, so report errors without panicking.
             Ok(Err(error)) => eprintln!("a test's database was not dropped: {error}"),
             Err(_) => eprintln!("a test's database was not dropped"),
         }
     }
 }
 
-/// Whether a server answers there.
+/// Checks that the server at `url` accepts connections.
 async fn answers(url: &str) -> Result<(), sqlx::Error> {
     connect(url).await?.close().await
 }

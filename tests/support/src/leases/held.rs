@@ -1,4 +1,4 @@
-//! A keeper's thread that is held at one of its waits.
+//! A clock that pauses a keeper's thread at a chosen wait.
 
 use std::pin::Pin;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
@@ -9,12 +9,12 @@ use tokio::sync::watch;
 
 use super::LIMIT;
 
-/// The thread that a keeper asks the database on.
+/// The name of the thread on which a keeper queries the database.
 const THREAD: &str = "lease-keeper";
 
-/// The machine's clock, for one keeper. Whenever its thread has nothing to do it
-/// looks at the timer that is to wake it: at the look that was asked for, the
-/// thread stands still there until it is let go. What it has sent by then goes on.
+/// A system clock that can pause one keeper. The keeper's thread polls its wake-up timer
+/// whenever it becomes idle, and the chosen poll blocks until [`Held::let_go`]. Requests
+/// already sent continue to run.
 #[derive(Clone, Debug)]
 pub struct Held {
     shared: Arc<Shared>,
@@ -22,7 +22,7 @@ pub struct Held {
 
 #[derive(Debug)]
 struct Shared {
-    /// Waits until it is held.
+    /// The number of waits left before the thread pauses.
     left: Mutex<Option<usize>>,
     let_go: Condvar,
     stands: watch::Sender<bool>,
@@ -41,19 +41,19 @@ impl Default for Held {
 }
 
 impl Held {
-    /// Hold the thread at this wait from now on.
+    /// Pauses the thread at the given wait, counted from this call.
     pub fn at(&self, wait: usize) {
         *self.shared.left() = Some(wait);
     }
 
-    /// Wait until the thread stands.
+    /// Waits until the thread is paused.
     pub async fn stands(&self) {
         let mut stands = self.shared.stands.subscribe();
-        // The sender is in `self`.
+        // This cannot fail, because `self` owns the sender.
         let _ = stands.wait_for(|stands| *stands).await;
     }
 
-    /// Let it go on, and hold it no more.
+    /// Resumes the thread and cancels any pending pause.
     pub fn let_go(&self) {
         *self.shared.left() = None;
         self.shared.stands.send_replace(false);
@@ -74,7 +74,7 @@ impl Shared {
             return;
         }
         self.stands.send_replace(true);
-        // A test that ended meanwhile holds nobody.
+        // The timeout releases the thread if the test has already ended.
         let held = self
             .let_go
             .wait_timeout_while(left, LIMIT, |left| left.is_some());

@@ -10,35 +10,35 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// What happens to bytes.
+/// Which connections are forwarded in each direction.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Flow {
-    /// Connections of this number and above are forwarded to the server.
+    /// The lowest connection number whose requests are forwarded.
     requests_from: u64,
-    /// Connections of this number and above are forwarded back.
+    /// The lowest connection number whose replies are forwarded.
     replies_from: u64,
 }
 
-/// A proxy before a server. What it holds back arrives when it is opened again,
-/// as after a stall of the network or of the server.
+/// A proxy in front of a server. Withheld data is delivered when forwarding resumes, as after a
+/// network or server stall.
 #[derive(Debug)]
 pub struct Proxy {
     address: SocketAddr,
     server: SocketAddr,
     flow: watch::Sender<Flow>,
     next: watch::Sender<u64>,
-    /// Ends the connections that there are.
+    /// Closes the existing connections.
     cut: CancellationToken,
-    /// Ends the listening.
+    /// Stops the listener.
     listening: CancellationToken,
     tasks: TaskTracker,
 }
 
 impl Proxy {
-    /// Begin to forward to this server.
+    /// Starts forwarding to the server at `host` and `port`.
     ///
     /// # Errors
-    /// There is no port.
+    /// The host cannot be resolved, or no port can be bound.
     pub async fn start(host: &str, port: u16) -> io::Result<Self> {
         let server = tokio::net::lookup_host((host, port))
             .await?
@@ -58,12 +58,12 @@ impl Proxy {
         Ok(proxy)
     }
 
-    /// Its port on 127.0.0.1.
+    /// The proxy's port on 127.0.0.1.
     pub fn port(&self) -> u16 {
         self.address.port()
     }
 
-    /// Hold everything back, new connections too.
+    /// Withholds all traffic, including that of new connections.
     pub fn black_hole(&self) {
         self.flow.send_replace(Flow {
             requests_from: u64::MAX,
@@ -71,7 +71,7 @@ impl Proxy {
         });
     }
 
-    /// Hold back the connections that there are; new ones work.
+    /// Withholds traffic on existing connections only.
     pub fn freeze_existing(&self) {
         let from = *self.next.borrow();
         self.flow.send_replace(Flow {
@@ -80,7 +80,7 @@ impl Proxy {
         });
     }
 
-    /// Requests arrive; replies are held back.
+    /// Forwards requests but withholds replies.
     pub fn mute(&self) {
         self.flow.send_replace(Flow {
             requests_from: 0,
@@ -88,12 +88,12 @@ impl Proxy {
         });
     }
 
-    /// Forward everything, what was held back first.
+    /// Resumes forwarding, starting with the withheld data.
     pub fn open(&self) {
         self.flow.send_replace(Flow::default());
     }
 
-    /// End every connection and refuse new ones.
+    /// Closes every connection and refuses new ones.
     pub async fn refuse(&mut self) {
         self.listening.cancel();
         self.cut.cancel();
@@ -101,7 +101,7 @@ impl Proxy {
         self.tasks.wait().await;
     }
 
-    /// Listen again, on the same port.
+    /// Listens again, on the same port.
     ///
     /// # Errors
     /// The port was taken meanwhile.
@@ -115,7 +115,7 @@ impl Proxy {
         Ok(())
     }
 
-    /// How many connections there have been.
+    /// Watches the total number of accepted connections.
     pub fn connections(&self) -> watch::Receiver<u64> {
         self.next.subscribe()
     }
@@ -181,7 +181,7 @@ async fn copy(
     let mut buffer = vec![0; 16 * 1024];
     loop {
         let read = from.read(&mut buffer).await?;
-        // Not even the end of a connection gets through a hole.
+        // A black hole also withholds the end of the stream.
         if flow.wait_for(|flow| passes(flow)).await.is_err() {
             return Ok(());
         }

@@ -1,19 +1,18 @@
-//! A node whose wall clock is wrong.
+//! Simulated wall-clock skew.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use aedile_clock::{BootInstant, Clock, Sleep, SystemClock, UnixMillis};
 
-/// The machine's clocks, but for a wall clock that is off and can be stepped.
-/// Clones share one offset.
+/// The system clock with an adjustable wall-clock offset. Clones share the offset.
 #[derive(Clone, Debug, Default)]
 pub struct Skewed {
     by_ms: Arc<AtomicI64>,
 }
 
 impl Skewed {
-    /// Off by this from now on.
+    /// Sets the wall-clock offset, in milliseconds.
     pub fn step_to(&self, by_ms: i64) {
         self.by_ms.store(by_ms, Ordering::SeqCst);
     }

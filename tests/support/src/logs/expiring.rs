@@ -1,4 +1,4 @@
-//! A clock by which statements run out of time where a test wants it.
+//! A clock that makes statements time out at points chosen by the test.
 
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -8,16 +8,16 @@ use std::time::Duration;
 use aedile_clock::{BootInstant, Clock, Sleep, SystemClock, UnixMillis};
 use aedile_log::LogOptions;
 
-/// The client looks seldom by itself, and soon after a look that failed.
+/// The poll interval: long enough to keep background polls rare, but short enough to retry a
+/// failed poll soon.
 const LOOK: Duration = Duration::from_millis(200);
 
-/// The machine's clock, but for the time of statements: a client bounds each by a
-/// sleep, which is polled whenever the statement has to wait. At the wait that was
-/// asked for the sleep is over, and the client drops the statement there.
+/// A system clock that can fire statement timeouts early. The client bounds each statement with
+/// a sleep, which is polled whenever the statement has to wait. At the chosen wait the sleep
+/// completes, and the client drops the statement.
 #[derive(Clone, Debug)]
 pub struct Expiring {
-    /// No statement is bounded by less; nothing else that is waited for here is as
-    /// long.
+    /// The shortest statement timeout. All other sleeps are shorter.
     patience: Duration,
     plan: Arc<Mutex<Plan>>,
 }
@@ -26,7 +26,7 @@ pub struct Expiring {
 struct Plan {
     /// How often a statement had to wait.
     waited: usize,
-    /// Waits until each of the next expiries, the last first.
+    /// The number of waits before each scheduled timeout, in reverse order.
     waits: Vec<usize>,
     fired: usize,
 }
@@ -38,7 +38,8 @@ impl Default for Expiring {
 }
 
 impl Expiring {
-    /// For a client whose statements may take so long: more than 200 ms.
+    /// Creates a clock for a client whose statement timeout is `patience`, which must exceed
+    /// 200 ms.
     pub fn new(patience: Duration) -> Self {
         Self {
             patience,
@@ -57,20 +58,20 @@ impl Expiring {
         }
     }
 
-    /// Let time run out at this wait of a statement from now on, then at this
-    /// one after that, and so on.
+    /// Schedules timeouts. The first entry counts statement waits from this call, and each
+    /// later entry counts from the previous timeout.
     pub fn expire(&self, waits: &[usize]) {
         let mut plan = self.plan();
         plan.waits = waits.iter().rev().copied().collect();
         plan.fired = 0;
     }
 
-    /// No more of that; how often it happened.
+    /// Cancels the remaining timeouts and returns the number that fired.
     pub fn rest(&self) -> usize {
         std::mem::take(&mut *self.plan()).fired
     }
 
-    /// How often it has happened.
+    /// The number of timeouts that have fired.
     pub fn fired(&self) -> usize {
         self.plan().fired
     }
@@ -113,8 +114,8 @@ impl Clock for Expiring {
     fn sleep_until(&self, at: BootInstant) -> Sleep {
         let inner = SystemClock.sleep_until(at);
         let asked = at.since(self.boot());
-        // Some time has gone by since it was reckoned. The longest is for a whole
-        // snapshot.
+        // The lower bound allows for time elapsed since the deadline was computed. The upper
+        // bound covers the longest timeout, which is for a whole snapshot.
         if asked < self.patience * 9 / 10 || asked > self.patience * 100 {
             return inner;
         }

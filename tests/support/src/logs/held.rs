@@ -1,4 +1,4 @@
-//! Appends that are held at one of their steps, and how that is seen.
+//! Blocks appends at a chosen step, and detects blocked appends.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -10,10 +10,10 @@ use aedile_log::LogOptions;
 use super::{lagging, until};
 use crate::databases::Raw;
 
-/// Longest time of a statement of [`patient`] clients.
+/// The statement timeout of [`patient`] clients.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// Options of a lagging client whose appends may be held for long.
+/// Options for a lagging client whose appends may block for a long time.
 pub fn patient() -> LogOptions {
     LogOptions {
         statement_timeout: PATIENCE,
@@ -21,10 +21,10 @@ pub fn patient() -> LogOptions {
     }
 }
 
-/// Sessions of this database whose append waits for a lock: each with what changes
-/// when it is sent again. MariaDB does not tell what a statement waits for without
-/// a delay of its own; none takes as long as this without waiting, and if one did
-/// the lock would still be there.
+/// Builds a query over this database's sessions whose append is waiting for a lock. In `what`,
+/// `sent` stands for a value that changes when the append is resent. MariaDB reports lock waits
+/// only after a delay, so the query uses elapsed time instead: an unblocked statement does not
+/// take that long, and if one did, the lock would still be held.
 fn waiting(raw: &Raw, what: &str) -> String {
     match raw {
         Raw::Mariadb(_) => format!(
@@ -42,10 +42,10 @@ fn waiting(raw: &Raw, what: &str) -> String {
     }
 }
 
-/// Wait until exactly one append waits for a lock, on a server.
+/// Waits until exactly one append is blocked on a lock, on PostgreSQL or MariaDB.
 ///
 /// # Panics
-/// None comes to wait.
+/// The wait times out.
 pub async fn someone_waits(raw: &mut Raw) {
     let sql = waiting(raw, "count(*)");
     until("an append waits", async || {
@@ -54,7 +54,7 @@ pub async fn someone_waits(raw: &mut Raw) {
     .await;
 }
 
-/// Something of each append that waits now that changes when it is sent again.
+/// Returns a token for each blocked append, which changes when the append is resent.
 ///
 /// # Panics
 /// The database fails.
@@ -63,23 +63,23 @@ pub async fn waiting_since(raw: &mut Raw) -> Vec<String> {
     raw.texts(&sql).await.expect("a look")
 }
 
-/// Have every append wait between its last check and its commit while somebody
-/// holds the advisory lock: see [`HOLD`] and [`LET_GO`] (PostgreSQL).
+/// PostgreSQL statements that block every append between its last check and its commit while
+/// the advisory lock is held. See [`HOLD`] and [`LET_GO`].
 pub const HOLD_AT_COMMIT: &str = "\
     CREATE FUNCTION held() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN \
       PERFORM pg_advisory_xact_lock_shared(4711); RETURN NULL; END $$; \
     CREATE CONSTRAINT TRIGGER held AFTER INSERT ON meta_log \
       DEFERRABLE INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION held()";
 
-/// Hold what comes to its commit.
+/// Takes the advisory lock, blocking appends at commit.
 pub const HOLD: &str = "SELECT pg_advisory_lock(4711)";
 
-/// Let it go.
+/// Releases the advisory lock.
 pub const LET_GO: &str = "SELECT pg_advisory_unlock(4711)";
 
-/// The machine's clock, which tells that an append has been sent and waits: the
-/// client bounds each statement by a sleep of its own length, which is polled
-/// only once the statement has not answered at once.
+/// A system clock that detects appends that were sent and are waiting. The client bounds each
+/// statement with a sleep of a recognisable length, which is polled only if the statement does
+/// not complete immediately.
 #[derive(Debug)]
 pub struct Watching {
     limit: Duration,
@@ -87,16 +87,16 @@ pub struct Watching {
 }
 
 impl Watching {
-    /// For clients with the options of [`patient`] on SQLite.
+    /// Creates a clock for SQLite clients that use the [`patient`] options.
     pub fn appends() -> Self {
         Self {
-            // As the client counts: half as much again, and SQLite's own wait.
+            // Matches the client: 1.5 times the statement timeout, plus SQLite's busy timeout.
             limit: PATIENCE + PATIENCE / 2 + Duration::from_secs(5),
             waits: Arc::default(),
         }
     }
 
-    /// How many appends have been sent that did not answer at once.
+    /// The counter of appends that did not complete immediately.
     pub fn waits(&self) -> Arc<AtomicUsize> {
         self.waits.clone()
     }

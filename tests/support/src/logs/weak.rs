@@ -1,14 +1,14 @@
-//! Statements that look right and lack a guard of the client's: what a rule
-//! forbids, so that a suite can show it to break where the client does not.
-//! Nothing of this is in the client; each runs on a plain connection.
+//! Plausible but unsafe statements, each lacking one of the client's safeguards. Tests run them
+//! on a direct connection to show that they fail where the client does not. The client uses
+//! none of them.
 
 use aedile_state::{State, codec};
 
 use super::literal;
 use crate::databases::{Kind, Raw};
 
-/// An append that judges its place inside the insert: what PostgreSQL judges by
-/// a view from before the insert had to wait.
+/// An append that checks its index inside the insert. PostgreSQL evaluates the check against
+/// data from before the insert blocked.
 pub fn judged_inside(kind: Kind, index: i64, payload: &[u8]) -> String {
     format!(
         "INSERT INTO meta_log (idx, payload) SELECT {index}, {} WHERE NOT EXISTS \
@@ -17,7 +17,7 @@ pub fn judged_inside(kind: Kind, index: i64, payload: &[u8]) -> String {
     )
 }
 
-/// A plain insert, without a look at what stands before it.
+/// A plain insert that does not check what precedes the row.
 pub fn plain(kind: Kind, index: i64, payload: &[u8]) -> String {
     format!(
         "INSERT INTO meta_log (idx, payload) VALUES ({index}, {})",
@@ -25,20 +25,19 @@ pub fn plain(kind: Kind, index: i64, payload: &[u8]) -> String {
     )
 }
 
-/// How many snapshots there are that an append at `index` must not land below,
-/// asked in a statement of its own.
+/// A separate query that counts the snapshots covering `index`, which forbid an append there.
 pub fn covering(index: i64) -> String {
     format!("SELECT count(*) FROM meta_snapshot WHERE id = 0 AND applied_idx >= {index}")
 }
 
-/// How many terms stand, asked without a lock.
+/// A query that counts the lease rows matching a term, without locking them.
 pub fn standing(holder: &str, epoch: u64) -> String {
     format!(
         "SELECT count(*) FROM meta_lease WHERE id = 0 AND holder = '{holder}' AND epoch = {epoch}"
     )
 }
 
-/// A reader that asks for what follows its last row and for no snapshot.
+/// Applies the rows after `applied` without checking for a newer snapshot.
 ///
 /// # Panics
 /// The database fails.

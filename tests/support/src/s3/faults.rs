@@ -1,4 +1,4 @@
-//! What goes wrong at the wire, and what was asked there.
+//! Fault injection and request statistics at the HTTP layer.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::pin::pin;
@@ -19,80 +19,80 @@ use crate::logs::{BOUND, clock};
 /// Kinds of request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// Any of them.
+    /// Any request.
     Any,
-    /// A delete of many objects.
+    /// A bulk delete.
     Bulk,
     /// A delete of one object.
     Single,
     /// A read of an object.
     Get,
-    /// A look at an object.
+    /// A HEAD request for an object.
     Head,
     /// A listing.
     List,
 }
 
-/// An error answer.
+/// An error response.
 #[derive(Clone, Debug)]
 pub struct Refusal {
     /// The HTTP status.
     pub status: u16,
-    /// The service's code; empty for an answer without a body.
+    /// The S3 error code, or empty for a response without a body.
     pub code: &'static str,
 }
 
-/// What a bulk delete is answered with instead of the truth, after the work.
+/// A body that replaces the real response after a bulk delete has been executed.
 #[derive(Clone, Debug)]
 pub enum BulkBody {
-    /// Nothing but errors are named, as in quiet mode.
+    /// Lists only errors, as in quiet mode.
     Quiet,
-    /// This text.
+    /// A fixed body.
     Text(String),
 }
 
-/// Requests seen at the wire.
+/// Counts of the HTTP requests received.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Requests {
-    /// Deletes of many objects.
+    /// Bulk deletes.
     pub bulk: usize,
     /// Deletes of one object.
     pub single: usize,
     /// Reads.
     pub get: usize,
-    /// Looks.
+    /// HEAD requests.
     pub head: usize,
     /// Listings.
     pub list: usize,
     /// Anything else.
     pub other: usize,
-    /// Those that are in work.
+    /// Requests in flight.
     pub in_flight: usize,
-    /// The most that were in work at the same time.
+    /// The peak number of requests in flight.
     pub most_in_flight: usize,
-    /// Those whose client went away before they were answered.
+    /// Requests whose client disconnected before the response.
     pub abandoned: usize,
-    /// Deletes of many objects that came with a `Content-MD5`.
+    /// Bulk deletes with a `Content-MD5` header.
     pub with_md5: usize,
     /// Deletes that the quota refused.
     pub over_quota: usize,
     /// Keys whose delete the quota granted.
     pub granted: usize,
-    /// Requests that a fault at the wire answered or cut.
+    /// Requests that an HTTP-layer fault answered or disconnected.
     pub faulted: usize,
 }
 
-/// Faults of a server, changed while it runs.
+/// A server's faults, which can be changed while it runs.
 #[derive(Debug, Default)]
 pub struct Faults {
     state: Mutex<State>,
-    /// Something about the requests has changed.
+    /// Notified when the request statistics change or held deletes are released.
     changed: Notify,
 }
 
 #[derive(Debug, Default)]
 struct State {
-    /// Keys with the code of the error that their delete gets.
+    /// The error code to return for each undeletable key.
     denied: HashMap<String, &'static str>,
     poison: HashSet<String>,
     longest_bulk: Option<usize>,
@@ -105,7 +105,7 @@ struct State {
     quota: Option<Quota>,
     versioning: Option<&'static str>,
     object_lock: bool,
-    /// Keys that no folder could hold.
+    /// Keys to list that cannot be represented as files.
     foreign: BTreeSet<String>,
     setting_body: Option<&'static str>,
     requests: Requests,
@@ -120,18 +120,18 @@ impl Faults {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// These keys may not be deleted: an error of their own.
+    /// Makes deletes of these keys fail with a per-key `AccessDenied` error.
     pub fn deny(&self, keys: impl IntoIterator<Item = String>) {
         self.fail(keys, "AccessDenied");
     }
 
-    /// The delete of each of these keys gets an error of this code.
+    /// Makes deletes of these keys fail with the error `code`.
     pub fn fail(&self, keys: impl IntoIterator<Item = String>, code: &'static str) {
         let keys = keys.into_iter().map(|key| (key, code));
         self.state().denied.extend(keys);
     }
 
-    /// A bulk delete that names one of these keys is refused as a whole.
+    /// Rejects an entire bulk delete if it contains any of these keys.
     pub fn poison(&self, keys: impl IntoIterator<Item = String>) {
         let mut state = self.state();
         for key in keys {
@@ -140,76 +140,76 @@ impl Faults {
         }
     }
 
-    /// A bulk delete of more keys is malformed.
+    /// Rejects bulk deletes of more than `keys` keys as malformed.
     pub fn set_longest_bulk(&self, keys: usize) {
         self.state().longest_bulk = Some(keys);
     }
 
-    /// Grant the deletes of so many keys a second, as many saved up at most.
+    /// Limits deletes to `keys_per_second`, with a burst allowance of one second.
     pub fn set_quota(&self, keys_per_second: f64, now: BootInstant) {
         self.state().quota = Some(Quota::new(keys_per_second, now));
     }
 
-    /// What the bucket answers when asked for its versioning.
+    /// Sets the versioning status that the bucket reports.
     pub fn set_versioning(&self, status: &'static str) {
         self.state().versioning = Some(status);
     }
 
-    /// The bucket has an object lock.
+    /// Makes the bucket report that Object Lock is enabled.
     pub fn set_object_lock(&self) {
         self.state().object_lock = true;
     }
 
-    /// List these keys among those of the objects, though no folder could hold them.
+    /// Adds keys that cannot be represented as files to listings.
     pub fn list_also(&self, keys: impl IntoIterator<Item = String>) {
         self.state().foreign.extend(keys);
     }
 
-    /// Refuse the next `times` requests of this kind without doing the work.
+    /// Rejects the next `times` requests of this kind without executing them.
     pub fn refuse(&self, kind: Kind, status: u16, code: &'static str, times: usize) {
         self.state()
             .refusals
             .push((kind, Refusal { status, code }, times));
     }
 
-    /// Do the work of the next `times` deletes, then cut the connection.
+    /// Executes the next `times` deletes, but closes the connection instead of responding.
     pub fn drop_replies(&self, times: usize) {
         self.state().drops = times;
     }
 
-    /// Answer every question for a setting of the bucket so.
+    /// Sets the response body for all bucket configuration requests.
     pub fn set_setting_body(&self, body: &'static str) {
         self.state().setting_body = Some(body);
     }
 
-    /// Do the work of the next `times` deletes, then send half of the answer
-    /// and cut the connection.
+    /// Executes the next `times` deletes, but closes the connection halfway through the
+    /// response.
     pub fn halve_replies(&self, times: usize) {
         self.state().halves = times;
     }
 
-    /// Let every request wait.
+    /// Delays every request by `latency`.
     pub fn set_latency(&self, latency: Duration) {
         self.state().latency = latency;
     }
 
-    /// Answer bulk deletes so, after the work.
+    /// Overrides the response body of bulk deletes, which are still executed.
     pub fn set_bulk_body(&self, body: Option<BulkBody>) {
         self.state().bulk_body = body;
     }
 
-    /// Deletes wait at the wire until they are let go.
+    /// Blocks incoming deletes until [`Faults::let_deletes_go`].
     pub fn hold_deletes(&self) {
         self.state().held = true;
     }
 
-    /// Deletes that were held go on, and no more are.
+    /// Releases blocked deletes and stops blocking new ones.
     pub fn let_deletes_go(&self) {
         self.state().held = false;
         self.changed.notify_waiters();
     }
 
-    /// No more faults.
+    /// Removes all faults, keeping the statistics.
     pub fn clear(&self) {
         let mut state = self.state();
         let requests = state.requests;
@@ -229,10 +229,10 @@ impl Faults {
         self.changed.notify_waiters();
     }
 
-    /// Wait until what was asked is as wanted.
+    /// Waits until the request counts satisfy `wanted`.
     ///
     /// # Panics
-    /// If it is not within [`BOUND`], by the system's clock.
+    /// The wait exceeds [`BOUND`] on the system clock.
     pub async fn until(&self, wanted: impl Fn(&Requests) -> bool) {
         let waited = self.changed_until(|| wanted(&self.requests()));
         let waited = clock().timeout(BOUND, waited).await;
@@ -254,28 +254,27 @@ impl Faults {
         }
     }
 
-    /// What was asked so far.
+    /// The request counts so far.
     pub fn requests(&self) -> Requests {
         self.state().requests
     }
 
-    /// How often the delete of each key was asked for, in any kind of request
-    /// that reached the objects.
+    /// The number of deletes of each key, single or bulk, that reached the object layer.
     pub fn asked(&self) -> HashMap<String, usize> {
         self.state().asked.clone()
     }
 
-    /// Bulk deletes that are in work.
+    /// The number of bulk deletes in flight.
     pub fn bulk_in_flight(&self) -> usize {
         self.state().bulk_in_flight
     }
 
-    /// How many requests were in work when each delete arrived, itself included.
+    /// The number of requests in flight when each delete arrived, including that delete.
     pub fn arrivals(&self) -> Vec<usize> {
         self.state().arrivals.clone()
     }
 
-    /// How many keys each bulk delete named that reached the objects.
+    /// The number of keys in each bulk delete that reached the object layer.
     pub fn bulk_sizes(&self) -> Vec<usize> {
         self.state().bulk_sizes.clone()
     }
@@ -295,7 +294,7 @@ impl Faults {
         self.state().longest_bulk.is_some_and(|most| keys > most)
     }
 
-    /// Whether the quota grants the delete of so many keys.
+    /// Whether the quota allows deleting `keys` keys.
     pub(super) fn grants(&self, keys: usize, now: BootInstant) -> bool {
         let mut state = self.state();
         let granted = state
@@ -318,12 +317,12 @@ impl Faults {
         self.state().object_lock
     }
 
-    /// Keys that are listed besides those of the objects.
+    /// Keys to list in addition to the stored objects.
     pub(super) fn foreign(&self) -> BTreeSet<String> {
         self.state().foreign.clone()
     }
 
-    /// The code of the error that the delete of this key gets.
+    /// The error code for a delete of `key`, if it must fail.
     pub(super) fn denied(&self, key: &str) -> Option<&'static str> {
         self.state().denied.get(key).copied()
     }
@@ -396,7 +395,7 @@ enum After {
     Body(BulkBody),
 }
 
-/// The connection is cut.
+/// An error that makes the server close the connection.
 #[derive(Debug)]
 pub(super) struct Cut;
 
@@ -408,7 +407,7 @@ impl std::fmt::Display for Cut {
 
 impl std::error::Error for Cut {}
 
-/// A request in work; it was abandoned if it was not answered when this goes.
+/// Tracks a request in flight, and counts it as abandoned if dropped before the response.
 struct InFlight<'a> {
     faults: &'a Faults,
     kind: Kind,
@@ -492,7 +491,7 @@ fn kind(request: &Request<Incoming>) -> Kind {
         Method::DELETE => Kind::Single,
         Method::HEAD => Kind::Head,
         Method::GET if query.contains("list-type=") => Kind::List,
-        // A setting of the bucket.
+        // A bucket configuration request.
         Method::GET
             if request.uri().path().matches('/').count() < 3 && query.contains("X-Amz-") =>
         {

@@ -1,4 +1,4 @@
-//! An answer that ends in its middle.
+//! Truncated HTTP responses.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -11,10 +11,10 @@ use s3s::Body;
 
 use super::faults::Cut;
 
-/// Half of the bytes, then an error: the server cuts the connection there.
+/// A body that yields half of the bytes and then an error, which closes the connection.
 struct Half {
     bytes: Option<Bytes>,
-    /// There was nothing to send for a moment, so what is there goes out.
+    /// Whether the body has returned `Pending` once, which makes the server flush.
     flushed: bool,
 }
 
@@ -38,7 +38,7 @@ impl HttpBody for Half {
     }
 }
 
-/// The same answer, whose body ends in its middle though its length is told.
+/// Truncates the body to half its size, while `Content-Length` announces the full size.
 pub(super) async fn half(response: Response<Body>) -> Result<Response<Body>, s3s::StdError> {
     let (mut parts, mut body) = response.into_parts();
     let mut whole = Vec::new();

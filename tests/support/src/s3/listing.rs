@@ -31,7 +31,7 @@ pub(super) fn page(
             object(bucket, key).map(|found| objects.push(found))
         };
         match read {
-            // It was deleted meanwhile.
+            // The entry was deleted during the listing.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             other => other?,
         }
@@ -39,7 +39,7 @@ pub(super) fn page(
     Ok(objects)
 }
 
-/// The keys in a folder, last first. Those of folders end with a slash.
+/// The keys in a directory, in descending order. Subdirectories end with a slash.
 fn children(bucket: &Path, folder: &str) -> io::Result<Vec<String>> {
     let mut keys = Vec::new();
     for entry in std::fs::read_dir(bucket.join(folder))? {

@@ -1,4 +1,4 @@
-//! The objects, some of which may not be deleted.
+//! The S3 server's object layer, which can reject deletes of chosen keys.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

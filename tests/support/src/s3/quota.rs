@@ -1,8 +1,8 @@
-//! So many keys a second, as S3 grants them to a partition.
+//! A limit on keys per second, like S3's per-partition limit.
 
 use aedile_clock::BootInstant;
 
-/// A bucket of grants that fills up to a second's worth.
+/// A token bucket that holds up to one second's worth of tokens.
 #[derive(Debug)]
 pub struct Quota {
     keys_per_second: f64,
@@ -11,7 +11,7 @@ pub struct Quota {
 }
 
 impl Quota {
-    /// A full one.
+    /// Creates a full bucket.
     pub fn new(keys_per_second: f64, now: BootInstant) -> Self {
         Self {
             keys_per_second,
@@ -20,7 +20,7 @@ impl Quota {
         }
     }
 
-    /// Whether so many keys may go now; they are counted if so.
+    /// Takes `keys` tokens if they are available, and returns whether it did.
     pub fn grants(&mut self, keys: usize, now: BootInstant) -> bool {
         let since = now.since(self.at).as_secs_f64();
         self.saved = (self.saved + since * self.keys_per_second).min(self.keys_per_second);
