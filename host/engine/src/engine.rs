@@ -4,7 +4,7 @@ mod flight;
 
 use std::fmt;
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use aedile_clock::SharedClock;
 use tokio::sync::Semaphore;
@@ -18,7 +18,7 @@ use crate::error::{EngineError, LoadError};
 use crate::grant::Grants;
 use crate::load::{self, Inspection};
 use crate::options::EngineOptions;
-use crate::plugin::Plugin;
+use crate::plugin::{Code, Plugin};
 use crate::run::{Context, CpuPermits, wasi};
 use crate::text::sanitize;
 use crate::ticker::Ticker;
@@ -158,21 +158,45 @@ impl Engine {
         bytes: impl Into<Arc<[u8]>>,
         grants: &Grants,
     ) -> Result<Plugin, LoadError> {
-        let bytes = bytes.into();
-        let shared = self.shared.clone();
-        let digest = load::digest(&bytes);
-        let limit = shared.options.compile_timeout;
-        let CompiledModule { inspection, pre } = match shared.modules.get(&digest) {
-            Some(cached) => cached,
-            None => shared
-                .clock
-                .timeout(limit, compile(&shared, bytes, digest, grants.clone()))
-                .await
-                .map_err(|_| LoadError::CompileTimeout { limit })??,
-        };
-        inspection.check_grants(grants)?;
-        Ok(Plugin::new(shared, inspection, pre))
+        let CompiledModule { inspection, pre } =
+            compiled(&self.shared, bytes.into(), grants).await?;
+        Ok(Plugin::new(
+            self.shared.clone(),
+            inspection,
+            Code::Ready(pre),
+        ))
     }
+
+    /// Validates a trusted module, but compiles it only when it is first called or
+    /// [prepared](Plugin::prepare). The plugin has the grants that its manifest requests.
+    ///
+    /// # Errors
+    /// See [`Engine::inspect`].
+    pub fn load_deferred(&self, bytes: Arc<[u8]>) -> Result<Plugin, LoadError> {
+        let inspection = self.inspect(&bytes)?;
+        let code = Code::Deferred(bytes, OnceLock::new());
+        Ok(Plugin::new(self.shared.clone(), inspection, code))
+    }
+}
+
+/// Returns the cached module, or compiles it within the timeout.
+pub(crate) async fn compiled(
+    shared: &Arc<Shared>,
+    bytes: Arc<[u8]>,
+    grants: &Grants,
+) -> Result<CompiledModule, LoadError> {
+    let digest = load::digest(&bytes);
+    let limit = shared.options.compile_timeout;
+    let module = match shared.modules.get(&digest) {
+        Some(cached) => cached,
+        None => shared
+            .clock
+            .timeout(limit, compile(shared, bytes, digest, grants.clone()))
+            .await
+            .map_err(|_| LoadError::CompileTimeout { limit })??,
+    };
+    module.inspection.check_grants(grants)?;
+    Ok(module)
 }
 
 /// Compiles and caches a module, or waits for the caller that is already doing so.

@@ -1,11 +1,12 @@
 //! A plugin that is ready to run.
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use crate::bindings::generated::PluginPre;
-use crate::engine::Shared;
+use crate::engine::{Shared, compiled};
+use crate::error::LoadError;
 use crate::grant::Grant;
 use crate::host::Host;
 use crate::limits::Limits;
@@ -13,7 +14,7 @@ use crate::load::Inspection;
 use crate::manifest::Manifest;
 use crate::run::{self, Context, Returned};
 use crate::text::sanitize;
-use crate::tick::{Control, Tick, TickEnd, TickInput};
+use crate::tick::{Control, Metrics, Tick, TickEnd, TickInput, Usage};
 use crate::wit::{Failure, Report};
 
 /// A compiled and linked plugin. Clones share the compiled code.
@@ -25,7 +26,13 @@ pub struct Plugin {
 struct Inner {
     shared: Arc<Shared>,
     inspection: Inspection,
-    pre: PluginPre<Context>,
+    code: Code,
+}
+
+pub(crate) enum Code {
+    Ready(PluginPre<Context>),
+    /// The module, and its compiled code once that has been needed.
+    Deferred(Arc<[u8]>, OnceLock<PluginPre<Context>>),
 }
 
 impl fmt::Debug for Plugin {
@@ -39,18 +46,37 @@ impl fmt::Debug for Plugin {
 }
 
 impl Plugin {
-    pub(crate) fn new(
-        shared: Arc<Shared>,
-        inspection: Inspection,
-        pre: PluginPre<Context>,
-    ) -> Self {
+    pub(crate) fn new(shared: Arc<Shared>, inspection: Inspection, code: Code) -> Self {
         Self {
             inner: Arc::new(Inner {
                 shared,
                 inspection,
-                pre,
+                code,
             }),
         }
+    }
+
+    /// Compiles a plugin from [`Engine::load_deferred`](crate::Engine::load_deferred). Does
+    /// nothing if it is already compiled.
+    ///
+    /// # Errors
+    /// Fails if compiling or linking fails or times out.
+    pub async fn prepare(&self) -> Result<(), LoadError> {
+        self.code().await.map(drop)
+    }
+
+    async fn code(&self) -> Result<&PluginPre<Context>, LoadError> {
+        let (bytes, cell) = match &self.inner.code {
+            Code::Ready(pre) => return Ok(pre),
+            Code::Deferred(bytes, cell) => (bytes, cell),
+        };
+        if let Some(pre) = cell.get() {
+            return Ok(pre);
+        }
+        let grants = self.imports().iter().copied().collect();
+        // Boxed, because this future is part of every tick's.
+        let module = Box::pin(compiled(&self.inner.shared, bytes.clone(), &grants)).await?;
+        Ok(cell.get_or_init(|| module.pre))
     }
 
     /// The plugin's manifest.
@@ -149,6 +175,17 @@ impl Plugin {
         limits: &Limits,
         control: Control,
     ) -> run::CallOutcome {
+        let pre = match self.code().await {
+            Ok(pre) => pre,
+            Err(error) => {
+                return run::CallOutcome {
+                    end: Err(TickEnd::HostError(error.to_string())),
+                    usage: Usage::default(),
+                    metrics: Metrics::default(),
+                    host,
+                };
+            }
+        };
         let context = Context::new(
             self.inner.shared.clock.clone(),
             input,
@@ -157,7 +194,7 @@ impl Plugin {
             control,
             self.inner.shared.permits.slot(),
         );
-        run::run(&self.inner.shared, &self.inner.pre, call, context).await
+        run::run(&self.inner.shared, pre, call, context).await
     }
 }
 

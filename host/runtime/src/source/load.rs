@@ -97,6 +97,14 @@ pub(crate) async fn load(
     origin: String,
 ) -> Result<Arc<LoadedPlugin>, LoadFailure> {
     let unnamed = |text: String| LoadFailure { plugin: None, text };
+    if grant_source == GrantSource::Builtin && !settings.enabled {
+        // Most are never enabled, and compiling them would dominate startup.
+        let plugin = engine
+            .load_deferred(bytes)
+            .map_err(|error| unnamed(chain(&error)))?;
+        let loaded = ready(plugin, settings, origin, None).await;
+        return loaded.map(Arc::new).map_err(unnamed);
+    }
     let inspection = engine
         .inspect(&bytes)
         .map_err(|error| unnamed(chain(&error)))?;

@@ -7,12 +7,16 @@ use aedile_engine::wit::{Level, Mark, Operation};
 use aedile_engine::{Grants, Kind, Plugin, TickEnd};
 use aedile_tests_engine::{Double, Trial, engine};
 
-async fn shipped(name: &str) -> Plugin {
+fn module(name: &str) -> Vec<u8> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("../../host/builtins/modules")
         .join(format!("{name}.wasm"));
-    let bytes = std::fs::read(&path)
-        .unwrap_or_else(|error| panic!("{}: {error}; `make plugins` builds it", path.display()));
+    std::fs::read(&path)
+        .unwrap_or_else(|error| panic!("{}: {error}; `make plugins` builds it", path.display()))
+}
+
+async fn shipped(name: &str) -> Plugin {
+    let bytes = module(name);
     // Grant only what the manifest requests.
     let inspection = engine().inspect(&bytes).expect("it is a plugin");
     assert_eq!(inspection.kind, Kind::Core);
@@ -131,4 +135,14 @@ async fn a_wrong_configuration_is_refused_with_its_key() {
         .await;
     let text = answer.expect("it answers").expect_err("it refuses");
     assert!(text.contains("chunk"), "{text}");
+}
+
+#[tokio::test]
+async fn a_deferred_plugin_is_validated_at_once_and_compiled_by_its_first_tick() {
+    assert!(engine().load_deferred(b"not Wasm".to_vec().into()).is_err());
+    let plugin = engine().load_deferred(module("expiry").into());
+    let mut trial = Trial::with(plugin.expect("it is valid"));
+    trial.limits = aedile_engine::Limits::default();
+    let tick = trial.run(Double::default()).await;
+    assert!(matches!(tick.end, TickEnd::Done(_)), "{tick:?}");
 }

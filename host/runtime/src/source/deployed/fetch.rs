@@ -111,6 +111,7 @@ impl RevisionLoader {
         let Job { name, record, .. } = job;
         if let Some(builtin) = self.builtins.get(name) {
             approve(&builtin.manifest().grants, record)?;
+            builtin.plugin.prepare().await.map_err(compile_error)?;
             return Ok(builtin.plugin.clone());
         }
         match self.standby.iter().find(|builtin| builtin.name == *name) {
@@ -168,13 +169,17 @@ impl RevisionLoader {
         self.engine
             .load(bytes, &grants)
             .await
-            .map_err(|error| match error {
-                LoadError::CompileTimeout { .. } => FetchError::Failed {
-                    reason: chain(&error),
-                    transient: true,
-                },
-                error => refused(chain(&error)),
-            })
+            .map_err(compile_error)
+    }
+}
+
+fn compile_error(error: LoadError) -> FetchError {
+    match error {
+        LoadError::CompileTimeout { .. } => FetchError::Failed {
+            reason: chain(&error),
+            transient: true,
+        },
+        error => refused(chain(&error)),
     }
 }
 
