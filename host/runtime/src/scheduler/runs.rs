@@ -30,6 +30,8 @@ struct Streak {
     cpu_ms: u64,
     requests: u64,
     noted: TickRecord,
+    /// The last tick's text, unless it was idle and had none.
+    summary: String,
     /// Who requested any of the ticks.
     asked: Vec<String>,
 }
@@ -47,6 +49,9 @@ impl Streak {
             (&mut self.requests, ticked.usage.storage_operations),
         ] {
             *sum = sum.saturating_add(more);
+        }
+        if ticked.should_record() || !ticked.end.text.is_empty() {
+            self.summary.clone_from(&ticked.end.text);
         }
         self.noted.add(&ticked.noted);
         self.asked.extend_from_slice(&ticked.asked);
@@ -105,7 +110,7 @@ impl RunRecorder {
             "cpu_ms": streak.cpu_ms,
             "storage_requests": streak.requests,
             "peak_memory": ticked.peak_memory,
-        "log_dropped": ticked.usage.log_dropped,
+            "log_dropped": ticked.usage.log_dropped,
         });
         streak.noted.write_detail(&mut detail);
         if !streak.asked.is_empty() {
@@ -117,7 +122,7 @@ impl RunRecorder {
         let record = RunRecord {
             started: streak.started,
             outcome: ticked.end.outcome.to_owned(),
-            summary: ticked.end.text.clone(),
+            summary: streak.summary,
             detail,
             ..self.record(loaded)
         };
