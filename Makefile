@@ -1,7 +1,7 @@
 # docs/testing.md describes each target.
 
 .PHONY: demo check test test-fast test-integration test-ecosystem test-install \
-	test-binaries real-time-tests background-tests guest-tests \
+	test-binaries real-time-tests background-tests compute-tests guest-tests package-tests \
 	chaos simulation conformance plugins generated fuzz mutants bench bench-quick
 
 demo:
@@ -39,8 +39,7 @@ test-ecosystem:
 	@.ci/setup test
 	$(TEST) --test admin --test e2e -- $(ECOSYSTEM)
 	$(TEST) $(LANGUAGES)
-	$(MAKE) guest-tests
-	tests/packages/build.sh
+	$(MAKE) guest-tests package-tests
 
 # All three tiers, each test once. Work that only computes runs at the lowest priority while the
 # other tests wait. ALSO names further targets to run that way.
@@ -59,9 +58,16 @@ real-time-tests:
 	AEDILE_TEST_BINARY=$${AEDILE_TEST_BINARY:-$(TARGET_DIR)/debug/aedile} MAKEFLAGS= $(TEST) $(UNIT) $(INTEGRATION)
 
 background-tests:
-	MAKEFLAGS= nice -n 19 sh -ec '$(TEST) $(FAST) $(EXPLORATION); $(TEST) --doc; \
-		make guest-tests $(ALSO); tests/packages/build.sh' >$(TARGET_DIR)/background.log 2>&1; \
+	MAKEFLAGS= nice -n 19 make --keep-going compute-tests $(ALSO) guest-tests package-tests \
+		>$(TARGET_DIR)/background.log 2>&1; \
 		status=$$?; cat $(TARGET_DIR)/background.log; exit $$status
+
+compute-tests:
+	$(TEST) $(FAST) $(EXPLORATION)
+	$(TEST) --doc
+
+package-tests:
+	tests/packages/build.sh
 
 guest-tests:
 	cargo test $(GUESTS) --features kv-ttl/next

@@ -9,9 +9,6 @@ use crate::picomq::{Picomq, assert_says};
 use crate::site::BOUND;
 use crate::wait::{clock, until};
 
-/// A configuration that saves the time to compile the default plugins.
-pub const NO_BUILTINS: &str = "plugins.cleaner.enabled = false\nplugins.expiry.enabled = false";
-
 /// The server. A test receives and answers each request itself.
 #[derive(Debug)]
 pub struct Api(TcpListener);

@@ -51,6 +51,7 @@ const MAY_SEE: [(&str, &[&str]); 13] = [
         "aedile-admin",
         &[
             "aedile-ops",
+            "aedile-engine",
             "aedile-clock",
             "aedile-state",
             "aedile-log",
