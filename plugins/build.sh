@@ -24,7 +24,7 @@ esac
 sha256=(sha256sum)
 command -v sha256sum >/dev/null || sha256=(shasum -a 256)
 
-# One hash over all that goes into a module. tests/workspace computes the same.
+# One hash over all that goes into a module. xtask computes the same.
 inputs() {
     find wit plugins sdk/rust -name target -prune -o -type f \( \
         -name '*.rs' -o -name '*.toml' -o -name '*.json' -o -name '*.wit' \
