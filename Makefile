@@ -85,7 +85,7 @@ check:
 	cargo fmt --all --check $(GUESTS)
 	cargo clippy --workspace --all-targets -- -D warnings
 	cargo clippy $(GUESTS) --all-targets --features kv-ttl/next -- -D warnings
-	cargo doc --workspace --no-deps --lib
+	cargo doc --workspace --no-deps $(UNIT)
 	cargo doc $(GUESTS) --no-deps -p aedile-plugin
 	cargo deny $(DENY)
 	cargo deny $(GUESTS) $(DENY)

@@ -30,6 +30,7 @@ impl Author {
 /// A change to one plugin, on all nodes.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
+#[allow(clippy::large_enum_variant, reason = "one value per operator request")]
 pub enum Change {
     /// Deploy or upgrade a module.
     Deploy(Deploy),

@@ -284,6 +284,11 @@ fn unix_millis(text: &str) -> Option<i64> {
     Some(((days * 24 + hours) * 60 + minutes) * 60_000 + (seconds * 1000.0) as i64)
 }
 
+/// Undoes line wrapping, so that a phrase can be matched wherever the lines break.
+pub fn unwrapped(text: &str) -> String {
+    text.split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -296,9 +301,4 @@ mod tests {
         assert_eq!(when(log, "stopped"), Some(1500));
         assert_eq!(when(log, "lost"), None);
     }
-}
-
-/// Undoes line wrapping, so that a phrase can be matched wherever the lines break.
-pub fn unwrapped(text: &str) -> String {
-    text.split_whitespace().collect::<Vec<_>>().join(" ")
 }

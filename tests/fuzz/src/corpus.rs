@@ -20,7 +20,7 @@ pub fn line(input: &[u8]) -> String {
     input.escape_ascii().to_string()
 }
 
-/// Parses a corpus line. Returns `None` unless it is escaped exactly as [`line`] does it.
+/// Parses a corpus line. Returns `None` unless it is escaped exactly as [`line()`] does it.
 fn input(text: &str) -> Option<Vec<u8>> {
     let mut bytes = Vec::new();
     let mut rest = text.as_bytes();
