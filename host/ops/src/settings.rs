@@ -55,7 +55,7 @@ impl Settings {
             Some(SHARED_LEASE) => record.lease = None,
             Some(name) => {
                 control::check_lease(name).map_err(Error::setting("lease"))?;
-                control::stays_shared(plugin).map_err(Error::setting("lease"))?;
+                control::check_named_lease_allowed(plugin).map_err(Error::setting("lease"))?;
                 record.lease = Some(name.to_owned());
             }
         }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use aedile_runtime::explain::{Aside, Explained, Told, explain};
+use aedile_runtime::explain::{Aside, Explained, ObjectHistory, explain};
 use aedile_runtime::runs::deletions;
 use aedile_state::ObjectId;
 use axum::extract::State;
@@ -22,12 +22,12 @@ pub(super) async fn object(
     let id = ObjectId(id);
     let aside = app.observer.set_aside(id);
     let runs = runs::all(&app);
-    let told = Told {
+    let history = ObjectHistory {
         aside: aside.map(|(reason, waits)| Aside { reason, waits }),
         held: app.observer.held(id),
         window: app.observer.undelete_window(),
         deletions: deletions(runs.iter().map(|run| &**run), id),
     };
     let view = app.observer.log().view();
-    Ok(Json(explain(&view, id, told)))
+    Ok(Json(explain(&view, id, history)))
 }

@@ -2,7 +2,7 @@
 
 use aedile_log::{Change, Reader, Trace};
 use aedile_ops::task::{Explanation, Step, Timeline};
-use aedile_runtime::explain::{Aside, Explained, Told, explain};
+use aedile_runtime::explain::{Aside, Explained, ObjectHistory, explain};
 use aedile_runtime::parked::Parked;
 use aedile_runtime::plan::LeftObject;
 use aedile_runtime::runs::deletions;
@@ -11,11 +11,11 @@ use aedile_runtime::{Role, Status};
 use aedile_state::{Command, NOOP, ObjectId, Operation, Registry, State, StreamId};
 use aedile_storage::{KeyKind, key_kind, object_key};
 
-use crate::commands::{self, parked::Refused, runs, told};
+use crate::commands::{self, node_status, parked::Refused, runs};
 use crate::config::Config;
 use crate::exit::Exit;
 use crate::output::style::Style;
-use crate::output::{self, figures, progress};
+use crate::output::{self, format, progress};
 use crate::settings;
 
 /// An object's state in the metadata.
@@ -97,7 +97,7 @@ async fn read(
     let trace = reader.trace(|state| ObjectState::of(state, id)).await?;
     let nodes = reader.nodes().await?;
     let up = nodes.iter().filter(|node| !is_gone(node, now));
-    let mut of = node_reports(&up.filter_map(told).collect::<Vec<_>>(), id);
+    let mut of = node_reports(&up.filter_map(node_status).collect::<Vec<_>>(), id);
     runs::each(reader, |run| {
         of.deletions.extend(deletions([&run], id));
         false
@@ -114,7 +114,7 @@ async fn read(
 }
 
 /// Collects what the running nodes report about an object.
-fn node_reports(nodes: &[Status], id: ObjectId) -> Told {
+fn node_reports(nodes: &[Status], id: ObjectId) -> ObjectHistory {
     let reason = |objects: &[LeftObject]| {
         let object = objects.iter().find(|object| object.id == id.0)?;
         Some(object.reason.clone())
@@ -132,7 +132,7 @@ fn node_reports(nodes: &[Status], id: ObjectId) -> Told {
     };
     // The leader's undelete window is the one in effect.
     let leader = nodes.iter().find(|node| node.role == Role::Holder);
-    Told {
+    ObjectHistory {
         aside: nodes.iter().find_map(aside),
         held: nodes.iter().find_map(|node| reason(&node.held)),
         window: leader.and_then(|node| node.undelete_window),
@@ -194,12 +194,12 @@ fn by(change: &Change<ObjectState>) -> String {
         Command::ExpirePreparedObjects { .. } => return ": expired".to_owned(),
         Command::CommitStreamSetObject { node, request, .. } => format!(
             "node {node} compacted {}{}",
-            figures::count(request.compacted.len() as u64, "object"),
+            format::count(request.compacted.len() as u64, "object"),
             into(request.object)
         ),
         Command::CompactStreamObject { node, request, .. } => format!(
             "node {node} compacted {} of stream {}{}",
-            figures::count(request.sources.len() as u64, "object"),
+            format::count(request.sources.len() as u64, "object"),
             request.stream,
             into(request.object)
         ),
@@ -208,7 +208,7 @@ fn by(change: &Change<ObjectState>) -> String {
             format!("node {node} deleted stream {stream}")
         }
         Command::CleanDestroyedObjects { objects } => {
-            format!("{} cleaned", figures::count(objects.len() as u64, "mark"))
+            format!("{} cleaned", format::count(objects.len() as u64, "mark"))
         }
         other => other.name().to_owned(),
     };
@@ -246,8 +246,8 @@ fn print(found: &Explained, registry: &Registry, steps: &[Step], since: u64, now
             } else {
                 "an object"
             },
-            figures::bytes(live.size),
-            figures::ago(live.committed, now),
+            format::bytes(live.size),
+            format::ago(live.committed, now),
             streams.join(", ")
         ));
     }
@@ -259,7 +259,7 @@ fn print(found: &Explained, registry: &Registry, steps: &[Step], since: u64, now
         output::line(&format!("  {held}"));
     }
     if let Some(until) = found.reserved_until {
-        output::line(&format!("  reserved; expiry {}", figures::ago(until, now)));
+        output::line(&format!("  reserved; expiry {}", format::ago(until, now)));
     }
     if let Some(mark) = &found.mark {
         output::line(&format!(
@@ -275,7 +275,7 @@ fn print(found: &Explained, registry: &Registry, steps: &[Step], since: u64, now
         output::line("  no command in the log affects this object");
     }
     for step in steps {
-        let time = match step.time.map(figures::time) {
+        let time = match step.time.map(format::time) {
             Some(time) if step.exact => time,
             Some(time) => format!("after {time}"),
             None => "at an unknown time".to_owned(),
@@ -291,8 +291,8 @@ fn print(found: &Explained, registry: &Registry, steps: &[Step], since: u64, now
         output::line(&format!(
             "  {}, {} to {}: {} {} on {}, epoch {}",
             deletion.outcome,
-            figures::time(run.started),
-            figures::time(run.ended),
+            format::time(run.started),
+            format::time(run.ended),
             run.plugin,
             run.version,
             run.node,

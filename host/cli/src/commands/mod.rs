@@ -69,6 +69,6 @@ async fn existing_log(config: &Config, clock: &SharedClock) -> anyhow::Result<Lo
 
 /// Parses the status in a node's heartbeat row. Returns `None` if another version wrote it
 /// in an unknown format.
-pub(crate) fn told(record: &NodeRecord) -> Option<aedile_runtime::Status> {
+pub(crate) fn node_status(record: &NodeRecord) -> Option<aedile_runtime::Status> {
     serde_json::from_value(record.status.clone()).ok()
 }

@@ -11,7 +11,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use crate::commands::status::word;
-use crate::commands::{self, supply, told};
+use crate::commands::{self, node_status, supply};
 use crate::config::Config;
 use crate::exit::Exit;
 use crate::output;
@@ -40,7 +40,7 @@ pub(crate) async fn list(config: &Config) -> anyhow::Result<Exit> {
     let (deployed, deployed_json) = commands::control::deployed(&view.state, now);
     let on_nodes: Vec<NodePlugin> = records
         .iter()
-        .filter_map(|record| Some((record, told(record)?)))
+        .filter_map(|record| Some((record, node_status(record)?)))
         .flat_map(|(record, status)| {
             status.plugins.into_iter().map(|plugin| NodePlugin {
                 node: record.node.clone(),

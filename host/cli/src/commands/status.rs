@@ -106,7 +106,7 @@ pub(super) async fn read(reader: &Reader, limit: u32) -> Result<Report, LogError
         nodes: nodes
             .into_iter()
             .map(|record| {
-                let status = commands::told(&record);
+                let status = commands::node_status(&record);
                 (record, status)
             })
             .collect(),

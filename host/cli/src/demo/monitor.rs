@@ -6,7 +6,7 @@ use aedile_clock::SharedClock;
 use aedile_log::{Log, LogOptions, Reader};
 use aedile_state::State;
 
-use crate::commands::{SHARED_LEASE, told};
+use crate::commands::{SHARED_LEASE, node_status};
 use crate::demo::layout::Layout;
 use crate::demo::progress::{Progress, StatusLine};
 
@@ -112,7 +112,7 @@ impl Monitor {
             if record.node != node {
                 continue;
             }
-            let Some(status) = told(&record) else {
+            let Some(status) = node_status(&record) else {
                 return Ok(None);
             };
             let found = status

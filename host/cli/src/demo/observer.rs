@@ -9,7 +9,7 @@ use aedile_clock::SharedClock;
 use aedile_log::{NodeRecord, Reader};
 use tokio::io::AsyncReadExt;
 
-use crate::commands::{SHARED_LEASE, told};
+use crate::commands::{SHARED_LEASE, node_status};
 use crate::demo::layout::Layout;
 use crate::demo::records::{Appender, Observed};
 use crate::exit::Exit;
@@ -102,7 +102,7 @@ async fn changed_nodes(
 }
 
 fn plugins(record: &NodeRecord) -> Vec<(String, String, String)> {
-    let Some(status) = told(record) else {
+    let Some(status) = node_status(record) else {
         return Vec::new();
     };
     status

@@ -10,7 +10,7 @@ use std::cell::RefCell;
 use std::io::{self, Write};
 use std::sync::OnceLock;
 
-pub(crate) use aedile_ops::{format, format as figures};
+pub(crate) use aedile_ops::format;
 use serde::Serialize;
 
 thread_local! {

@@ -6,7 +6,7 @@ use aedile_clock::UnixMillis;
 use aedile_engine::Grant;
 use aedile_ops::rollout::{NodeProgress, Progress, Rollout, Verdict};
 use aedile_ops::{Conflict, Outcome, Report, format};
-use aedile_runtime::control::{Action, HARMLESS, Record, grant_command, missing_grants};
+use aedile_runtime::control::{Action, DEFAULT_GRANTS, Record, grant_command, missing_grants};
 use serde_json::{Value, json};
 
 use super::diff;
@@ -87,7 +87,7 @@ fn deployment(report: &Report) {
         line(&format!("  grants    {granted}"));
     }
     let unused = list(record.grants.iter().filter(|name| {
-        !HARMLESS.contains(&name.as_str())
+        !DEFAULT_GRANTS.contains(&name.as_str())
             && !name.parse().is_ok_and(|grant| requested.contains(&grant))
     }));
     if !unused.is_empty() {
