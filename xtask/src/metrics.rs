@@ -13,7 +13,8 @@ const HEAD: &str = "\
 Generated from `host/admin/src/metrics/table.rs` by `make generated`; do not edit.
 
 `GET /metrics` serves these in the Prometheus text format. Names include the unit.
-Counters end in `_total` and start at 0 with the process.
+Counters end in `_total` and start at 0 with the process. Those of a replaced plugin version
+remain until the node restarts.
 [examples/monitoring](../examples/monitoring) has alerts and a Grafana dashboard.
 
 | name | kind | labels | meaning |
