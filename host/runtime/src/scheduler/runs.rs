@@ -200,26 +200,12 @@ mod tests {
         assert_eq!((streak.done, streak.failed), (u64::MAX, u64::MAX));
         assert_eq!((streak.ticks, streak.effects), (2, 2));
     }
-}
-
-#[cfg(test)]
-mod tests {
-    use aedile_engine::TickEnd;
-    use aedile_engine::wit::Report;
-
-    use super::*;
 
     #[test]
     fn an_idle_last_tick_keeps_the_summary_of_the_work_before_it() {
         let mut streak = Streak::default();
         for summary in ["copied 100", "copied 7", ""] {
-            let end = TickEnd::Done(Report {
-                summary: summary.to_owned(),
-                done: 0,
-                failed: 0,
-                more: false,
-            });
-            streak.add(&TickResult::ended(UnixMillis(0), &end));
+            streak.add(&TickResult::for_test(summary, None, false));
         }
         assert_eq!((streak.ticks, streak.summary.as_str()), (3, "copied 7"));
     }
