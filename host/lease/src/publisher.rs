@@ -12,7 +12,7 @@ use crate::protocol::{Action, Event, Standing};
 use crate::{Authority, Leadership, LeaseName, Term};
 
 /// How long after an authority ends the watchdog waits for the keeper to publish that.
-const GRACE: Duration = Duration::from_millis(20);
+pub(crate) const GRACE: Duration = Duration::from_millis(20);
 
 /// The election status, written by the keeper and, if the keeper is late, by its watchdog.
 pub(crate) struct LeadershipPublisher {

@@ -173,6 +173,11 @@ impl Fixture {
         };
         let ended = self.clock.timeout(LIMIT, ended).await;
         ended.expect("the term ends at its deadline");
+        if fault == Fault::Block {
+            // Only the watchdog can publish, and it first gives the keeper a short grace period.
+            assert!(crate::publisher::GRACE <= Duration::from_millis(50));
+            self.keeper_clock.resume();
+        }
         self.until("loss", |leadership| leadership.holding().is_none())
             .await;
         assert!(self.switch.fired.load(Ordering::Relaxed) > 0, "it fired");
