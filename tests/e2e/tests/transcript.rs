@@ -42,6 +42,11 @@ fn collect_fields(path: &str, value: &Value, fields: &mut BTreeSet<String>) {
 
 /// A field that was null must still exist, but may have a value.
 fn is_kept(released: &str, fields: &BTreeSet<String>) -> bool {
+    // A plugin's JSON Schema is a value, whose keywords change when it accepts more input. Its
+    // properties, which are objects, must remain.
+    if released.contains(".config_schema.properties.") && !released.ends_with(":object") {
+        return true;
+    }
     let prefix = released.trim_end_matches("null");
     fields.iter().any(|field| field.starts_with(prefix))
 }
