@@ -119,7 +119,7 @@ async fn a_module_that_is_too_large_is_not_stored() {
     for place in places().await {
         let large = Bytes::from(vec![0; usize::try_from(MODULE_BYTES).expect("it fits") + 1]);
         let error = place.store.put_module(large).await.expect_err("too large");
-        assert!(error.to_string().contains("at most 33554432"), "{error}");
+        assert!(error.to_string().contains("limit is 33554432"), "{error}");
         assert!(!place.folder.join("aedile").exists(), "{}", place.name);
     }
 }

@@ -239,7 +239,7 @@ async fn a_bucket_whose_bytes_will_not_shrink_is_said_by_check_log_and_status() 
     assert!(warned("deletes free no space"), "{found}");
     let node = [&place[..], &["--ttl", "2s", "--heartbeat", "1s"]].concat();
     let a = Node::start_with("a", site.dir(), &node, &server.environment());
-    said(&a, "keeps versions").await;
+    said(&a, "deletes free no space").await;
     let status = ["status", "--meta-url", site.url()];
     until("status says it", BOUND, async || {
         let text = binary::unwrapped(&binary::run_for(0, &status));

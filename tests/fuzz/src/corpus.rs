@@ -50,7 +50,7 @@ fn input(text: &str) -> Option<Vec<u8>> {
 /// Loads a target's corpus.
 ///
 /// # Panics
-/// If the file is missing or a line is not in the format that [`line`] writes.
+/// If the file is missing or a line is not in the format that [`line()`] writes.
 pub fn kept(target: &Target) -> Vec<Vec<u8>> {
     let path = file(target);
     let text = std::fs::read_to_string(&path)

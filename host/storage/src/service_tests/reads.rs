@@ -417,10 +417,10 @@ async fn a_service_without_bulk_deletes_is_found_out_before_anything_is_deleted(
             None => matches!(probe.bulk_delete, Found::Unknown(_)),
         };
         assert!(found, "{status}: {:?}", probe.bulk_delete);
-        let why = "the answer is ListBucketResult, not";
-        let versioning = format!("{why} VersioningConfiguration");
+        let why = |root| format!("expected a {root} response, got ListBucketResult");
+        let versioning = why("VersioningConfiguration");
         assert_eq!(probe.versioning, Versioning::Unknown(versioning));
-        let lock = format!("{why} ObjectLockConfiguration");
+        let lock = why("ObjectLockConfiguration");
         assert_eq!(probe.object_lock, Found::Unknown(lock));
         assert_eq!(place.store.traits().bulk_delete, knows != Some(false));
     }
