@@ -199,7 +199,8 @@ impl State {
         }
     }
 
-    /// Decodes a later snapshot of the same log, keeping what is known of its dialect.
+    /// Decodes a later snapshot of the same log, keeping what is known of its dialect and
+    /// of the sizes of marked objects.
     ///
     /// # Errors
     /// The snapshot fits no candidate, or not the configured one.
@@ -210,7 +211,7 @@ impl State {
         for dialect in self.candidates().iter() {
             let result = match decoded.last() {
                 Some(base) if dialect == Dialect::Auth => Ok(base.under(dialect)),
-                _ => decode::finish(dialect, prefix.clone()),
+                _ => decode::finish(dialect, prefix.clone()).map(|state| state.inherit_sizes(self)),
             };
             match result {
                 Ok(state) => decoded.push(state),

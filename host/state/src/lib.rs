@@ -68,6 +68,7 @@ mod outcome;
 mod query;
 mod records;
 mod registry;
+mod sizes;
 mod snapshot;
 mod state;
 mod succession;
@@ -88,5 +89,6 @@ pub use records::{
     is_composite,
 };
 pub use registry::{PICOMQ_PREFIXES, Registry};
+pub use sizes::{MarkSize, MarkedBytes};
 pub(crate) use state::NEVER_OPENED;
 pub use state::State;

@@ -346,7 +346,7 @@ impl State {
     }
 
     pub(crate) fn stored_mark(&self, id: ObjectId) -> Option<(u64, Operation)> {
-        let &seq = self.marked.get(&id)?;
+        let &(seq, _) = self.marked.get(&id)?;
         let &(object, operation) = self.marks.get(&seq)?;
         (object == id).then_some((seq, operation))
     }

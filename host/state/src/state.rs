@@ -7,6 +7,7 @@ use std::sync::Arc;
 use crate::detect::Detection;
 use crate::map::SortedMap;
 use crate::records::{Node, NodeDetails, ObjectKind, Range, StreamState};
+use crate::sizes::{Local, MarkSize, MarkedBytes};
 use crate::{Dialect, NodeId, ObjectId, Operation, StreamId};
 
 /// The epoch of a stream that no node has opened yet.
@@ -173,8 +174,10 @@ pub struct State {
     /// Derived: bytes of all live objects.
     pub(crate) live_bytes: u128,
     pub(crate) marks: SortedMap<u64, (ObjectId, Operation)>,
-    /// Derived: marks by object.
-    pub(crate) marked: SortedMap<ObjectId, u64>,
+    /// Derived: the sequence number and size of each marked object.
+    pub(crate) marked: SortedMap<ObjectId, (u64, Local<MarkSize>)>,
+    /// Derived: the total size of the marked objects.
+    pub(crate) marked_bytes: Local<MarkedBytes>,
     pub(crate) kv: SortedMap<Arc<str>, Arc<[u8]>>,
 }
 

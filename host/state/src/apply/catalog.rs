@@ -1,8 +1,8 @@
 //! Inserts and removes catalog objects, keeping the derived indexes up to date.
 
-use crate::ObjectId;
 use crate::records::is_composite;
 use crate::state::{State, StreamObject, StreamObjectKey, StreamSetObject};
+use crate::{MarkSize, ObjectId};
 
 impl State {
     /// Inserts a stream object, replacing any with the same key.
@@ -15,12 +15,13 @@ impl State {
         self.account_in(key.object, object.size, object.attributes);
     }
 
-    pub(super) fn remove_stream_object(&mut self, key: StreamObjectKey) {
+    pub(super) fn remove_stream_object(&mut self, key: StreamObjectKey) -> MarkSize {
         let removed = self.stream_objects.remove(&key);
         self.stream_object_ids.remove(&key.object);
-        if let Some(removed) = removed {
+        removed.map_or(MarkSize::Unknown, |removed| {
             self.account_out(key.object, removed.size, removed.attributes);
-        }
+            MarkSize::new(removed.size, removed.attributes)
+        })
     }
 
     /// Inserts a stream-set object, replacing any with the same id.
@@ -32,10 +33,12 @@ impl State {
         self.account_in(id, size, attributes);
     }
 
-    pub(super) fn remove_stream_set(&mut self, id: ObjectId) {
-        if let Some(removed) = self.stream_sets.remove(&id) {
+    pub(super) fn remove_stream_set(&mut self, id: ObjectId) -> MarkSize {
+        let removed = self.stream_sets.remove(&id);
+        removed.map_or(MarkSize::Unknown, |removed| {
             self.account_out(id, removed.size, removed.attributes);
-        }
+            MarkSize::new(removed.size, removed.attributes)
+        })
     }
 
     fn account_in(&mut self, id: ObjectId, size: u64, attributes: u32) {

@@ -30,8 +30,8 @@ impl State {
         };
 
         for &object in &request.compacted {
-            self.remove_stream_set(object);
-            self.mark_destroyed(object, Operation::Delete);
+            let size = self.remove_stream_set(object);
+            self.mark_destroyed(object, Operation::Delete, size);
         }
         for (stream, end_offset) in ends {
             if let Some(row) = self.streams.get_mut(&stream) {

@@ -7,7 +7,7 @@ use super::{changed_if, unexpected};
 use crate::command::CompactRequest;
 use crate::records::ObjectKind;
 use crate::state::{State, StreamObject, StreamObjectKey};
-use crate::{NOOP, ObjectId, Operation, Outcome, Rejection, Value};
+use crate::{MarkSize, NOOP, ObjectId, Operation, Outcome, Rejection, Value};
 
 impl State {
     pub(super) fn compact(&mut self, now_ms: i64, request: &CompactRequest) -> Outcome {
@@ -31,11 +31,12 @@ impl State {
             self.insert_stream_object(key, new_object(now_ms, last_write_ms, request));
             changed = true;
         }
-        for source in &request.sources {
+        let mut sizes = vec![MarkSize::Unknown; request.sources.len()];
+        for (source, size) in request.sources.iter().zip(&mut sizes) {
             if let Some(&(of, start_offset)) = self.stream_object_ids.get(source)
                 && of == stream
             {
-                self.remove_stream_object(StreamObjectKey {
+                *size = self.remove_stream_object(StreamObjectKey {
                     stream,
                     start_offset,
                     object: *source,
@@ -43,7 +44,7 @@ impl State {
                 changed = true;
             }
         }
-        changed |= self.mark_sources(&request.sources, &request.operations);
+        changed |= self.mark_sources(&request.sources, &request.operations, &sizes);
         Ok(changed_if(changed, Value::Unit))
     }
 
@@ -70,15 +71,20 @@ impl State {
 
     /// Marks every source, even one that is live elsewhere. Returns whether the queue
     /// changed: a source listed twice can end up with its original operation.
-    fn mark_sources(&mut self, sources: &[ObjectId], operations: &[Operation]) -> bool {
+    fn mark_sources(
+        &mut self,
+        sources: &[ObjectId],
+        operations: &[Operation],
+        sizes: &[MarkSize],
+    ) -> bool {
         let operations = operations
             .iter()
             .copied()
             .chain(std::iter::repeat(Operation::Delete));
         let queued = self.next_destroyed_seq;
         let mut before = BTreeMap::new();
-        for (&source, operation) in sources.iter().zip(operations) {
-            if let Some(known) = self.mark_destroyed(source, operation)
+        for ((&source, operation), &size) in sources.iter().zip(operations).zip(sizes) {
+            if let Some(known) = self.mark_destroyed(source, operation, size)
                 && known != operation
             {
                 before.entry(source).or_insert(known);

@@ -1,5 +1,6 @@
 //! The destroyed queue.
 
+use crate::sizes::{Local, MarkSize};
 use crate::state::State;
 use crate::{Applied, Changes, ObjectId, Operation, Value};
 
@@ -10,15 +11,25 @@ impl State {
         &mut self,
         object: ObjectId,
         operation: Operation,
+        size: MarkSize,
     ) -> Option<Operation> {
-        if let Some(&seq) = self.marked.get(&object) {
-            let before = self.marks.insert(seq, (object, operation));
-            return before.map(|(_, operation)| operation);
+        if let Some(&(seq, Local(known))) = self.marked.get(&object) {
+            let size = if size == MarkSize::Unknown {
+                known
+            } else {
+                size
+            };
+            self.marked.insert(object, (seq, Local(size)));
+            self.marked_bytes.0.add(operation, size);
+            let (_, before) = self.marks.insert(seq, (object, operation))?;
+            self.marked_bytes.0.remove(before, known);
+            return Some(before);
         }
         let seq = self.next_destroyed_seq;
         self.next_destroyed_seq = seq.wrapping_add(1);
         self.marks.insert(seq, (object, operation));
-        self.marked.insert(object, seq);
+        self.marked.insert(object, (seq, Local(size)));
+        self.marked_bytes.0.add(operation, size);
         None
     }
 
@@ -38,8 +49,10 @@ impl State {
 
     fn unmark(&mut self, object: ObjectId) -> bool {
         match self.marked.remove(&object) {
-            Some(seq) => {
-                self.marks.remove(&seq);
+            Some((seq, Local(size))) => {
+                if let Some((_, operation)) = self.marks.remove(&seq) {
+                    self.marked_bytes.0.remove(operation, size);
+                }
                 true
             }
             None => false,

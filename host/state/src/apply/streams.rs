@@ -242,8 +242,8 @@ impl State {
             .map(|(&key, _)| key)
             .collect();
         for &key in &keys {
-            self.remove_stream_object(key);
-            self.mark_destroyed(key.object, Operation::Delete);
+            let size = self.remove_stream_object(key);
+            self.mark_destroyed(key.object, Operation::Delete, size);
         }
         !keys.is_empty()
     }

@@ -2,6 +2,7 @@
 
 use crate::map::SortedMap;
 use crate::records::{StreamState, is_composite};
+use crate::sizes::{Local, MarkSize};
 use crate::{NEVER_OPENED, NodeId, State};
 
 impl State {
@@ -22,7 +23,10 @@ impl State {
         let deadlines = self.prepared.iter();
         self.prepared_by_deadline = index(deadlines.map(|(&id, &deadline)| ((deadline, id), ())));
         let marks = self.marks.iter();
-        self.marked = index(marks.map(|(&seq, &(object, _))| (object, seq)));
+        self.marked = index(marks.map(|(&seq, &(object, _))| (object, (seq, Local::default()))));
+        for (_, &(_, operation)) in &self.marks {
+            self.marked_bytes.0.add(operation, MarkSize::Unknown);
+        }
         let keys = self.stream_objects.keys();
         self.stream_object_ids =
             index(keys.map(|key| (key.object, (key.stream, key.start_offset))));

@@ -1,7 +1,7 @@
 //! Reservations and the destroyed queue.
 
 use super::*;
-use crate::Operation;
+use crate::{MarkSize, Operation};
 
 fn mark(world: &mut World, stream: StreamId, marks: &[(u64, Operation)]) -> Outcome {
     let (sources, operations) = marks
@@ -179,4 +179,64 @@ fn a_queue_that_went_back_does_not_panic() {
     .unwrap();
     clean(&mut world, &[1, 2, 3, 4, 5]);
     assert_eq!(world.queue(), []);
+}
+
+fn queued(state: &State) -> (u128, u64) {
+    let total = state.marked_bytes();
+    (total.bytes, total.unknown)
+}
+
+#[test]
+fn a_mark_remembers_the_catalog_size_until_it_is_cleaned() {
+    use Operation::{Delete, KeepData};
+    let mut world = World::new();
+    let stream = world.opened();
+    for id in 1..=3 {
+        world.object(id, stream, 10);
+    }
+    mark(
+        &mut world,
+        stream,
+        &[(1, Delete), (2, KeepData), (9, Delete)],
+    )
+    .unwrap();
+    assert_eq!(queued(&world.state), (101, 1));
+    mark(
+        &mut world,
+        stream,
+        &[(1, KeepData), (2, Delete), (2, Delete)],
+    )
+    .unwrap();
+    assert_eq!(queued(&world.state), (102, 1));
+    world.close(stream, 0).unwrap();
+    world.delete(stream, 0).unwrap();
+    assert_eq!(world.state.mark_size(ObjectId(3)), MarkSize::Stored(103));
+    clean(&mut world, &[1, 2, 9]);
+    assert_eq!(queued(&world.state), (103, 0));
+    assert_eq!(world.state.mark_size(ObjectId(2)), MarkSize::Unknown);
+}
+
+#[test]
+fn a_snapshot_has_only_the_sizes_that_an_earlier_state_knew() {
+    let mut world = World::new();
+    let stream = world.opened();
+    world.object(1, stream, 10);
+    world.object(2, stream, 10);
+    mark(&mut world, stream, &[(1, Operation::Delete)]).unwrap();
+    let earlier = world.state.clone();
+    world.object(3, stream, 10);
+    mark(
+        &mut world,
+        stream,
+        &[2, 3].map(|id| (id, Operation::Delete)),
+    )
+    .unwrap();
+    let snapshot = world.state.encode_snapshot();
+
+    let cold = State::decode_snapshot(&snapshot).unwrap();
+    assert_eq!(cold, world.state);
+    assert_eq!((queued(&world.state), queued(&cold)), ((306, 0), (0, 3)));
+    let warm = earlier.restore(&snapshot).unwrap();
+    assert_eq!(queued(&warm), (203, 1));
+    assert_eq!(warm.encode_snapshot(), snapshot);
 }

@@ -53,9 +53,9 @@ impl Steps {
 
     fn mark(&mut self, id: ObjectId, operation: Operation) {
         let next = self.state.next_destroyed_seq;
-        let seq = self.state.marked.get(&id).copied().unwrap_or(next);
+        let seq = self.state.marked.get(&id).map_or(next, |mark| mark.0);
         if seq == next {
-            self.state.marked.insert(id, seq);
+            self.state.marked.insert(id, (seq, Default::default()));
             self.state.next_destroyed_seq += 1;
         }
         self.state.marks.insert(seq, (id, operation));
