@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use aedile_clock::BootInstant;
 use aedile_lease::{Leadership, Seen};
-use aedile_runtime::LeaseStatus;
+use aedile_runtime::{LeaseStatus, ReclaimedTotals};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -34,6 +34,8 @@ pub(crate) struct Point {
     pub(crate) conflicts: u64,
     pub(crate) backed_off: u64,
     pub(crate) objects: u64,
+    /// Bytes that the cluster has reclaimed so far.
+    pub(crate) reclaimed_bytes: u64,
 }
 
 /// Observations collected since the listener started.
@@ -217,6 +219,7 @@ pub(crate) fn sample(app: &AppState) {
         conflicts: backlog.conflicts,
         backed_off: backlog.backed_off,
         objects: backlog.objects,
+        reclaimed_bytes: ReclaimedTotals::new(&view.state).total.bytes,
     });
 }
 

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use aedile_lease::{RESERVED, frozen_by};
-use aedile_runtime::LeaseStatus;
 use aedile_runtime::compat::DialectStatus;
+use aedile_runtime::{LeaseStatus, Reclaimed};
 
 /// A size in bytes.
 pub fn bytes(count: u64) -> String {
@@ -22,6 +22,58 @@ pub fn bytes(count: u64) -> String {
         unit = name;
     }
     format!("{value:.1} {unit}")
+}
+
+/// A sum of sizes that omits `unknown` objects. It never presents an unknown size as 0 B.
+pub fn bytes_at_least(known: u64, unknown: u64) -> String {
+    match (known, unknown) {
+        (_, 0) => bytes(known),
+        (0, _) => "an unknown amount".to_owned(),
+        _ => format!("at least {}", bytes(known)),
+    }
+}
+
+/// The space freed, followed by what that figure leaves out.
+pub fn reclaimed(amount: &Reclaimed) -> String {
+    if amount.is_empty() {
+        return "nothing".to_owned();
+    }
+    let unknown = amount.unknown_size_objects;
+    let mut text = format!(
+        "{} from {}",
+        bytes_at_least(amount.bytes, unknown_freed(amount)),
+        count(amount.objects, "object")
+    );
+    if unknown > 0 {
+        text += &format!(" ({} of unknown size)", grouped(unknown));
+    }
+    if amount.versioned_objects > 0 {
+        text += &format!(
+            "; deleting {} ({}) does not count because the bucket may keep versions",
+            grouped(amount.versioned_objects),
+            bytes_at_least(amount.versioned_bytes, unknown)
+        );
+    }
+    text
+}
+
+/// The space that a run freed, short enough for a table cell.
+pub fn reclaimed_cell(amount: Option<Reclaimed>) -> String {
+    let Some(amount) = amount.filter(|amount| !amount.is_empty()) else {
+        return "-".to_owned();
+    };
+    match (amount.bytes, unknown_freed(&amount)) {
+        (0, 0) if amount.versioned_objects > 0 => "versioned".to_owned(),
+        (known, 0) => bytes(known),
+        (0, _) => "unknown".to_owned(),
+        (known, _) => format!("≥ {}", bytes(known)),
+    }
+}
+
+/// The most objects of unknown size that can have freed space.
+fn unknown_freed(amount: &Reclaimed) -> u64 {
+    let freeing = amount.objects.saturating_sub(amount.versioned_objects);
+    amount.unknown_size_objects.min(freeing)
 }
 
 /// A duration, with a precision that suits its magnitude.
@@ -151,6 +203,31 @@ mod tests {
         assert_eq!(bytes(1024), "1.0 KiB");
         assert_eq!(bytes(5 << 20), "5.0 MiB");
         assert_eq!(bytes(u64::MAX), "16384.0 PiB");
+    }
+
+    #[test]
+    fn unknown_and_versioned_sizes_are_not_shown_as_freed() {
+        let mut amount = Reclaimed::default();
+        assert_eq!(reclaimed(&amount), "nothing");
+        (amount.objects, amount.unknown_size_objects) = (3, 3);
+        assert_eq!(
+            reclaimed(&amount),
+            "an unknown amount from 3 objects (3 of unknown size)"
+        );
+        assert_eq!(reclaimed_cell(Some(amount)), "unknown");
+        (amount.bytes, amount.unknown_size_objects) = (2048, 1);
+        assert_eq!(reclaimed_cell(Some(amount)), "≥ 2.0 KiB");
+        (
+            amount.bytes,
+            amount.versioned_objects,
+            amount.versioned_bytes,
+        ) = (0, 3, 2048);
+        assert_eq!(reclaimed_cell(Some(amount)), "versioned");
+        let text = reclaimed(&amount);
+        assert!(
+            text.starts_with("0 B") && text.contains("3 (at least 2.0 KiB)"),
+            "{text}"
+        );
     }
 
     #[test]

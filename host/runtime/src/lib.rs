@@ -73,6 +73,7 @@ pub use guard::{OrphanOptions, StoreVerdict, verify_store};
 pub use model::counted::Counted;
 pub use model::error::RuntimeError;
 pub use model::options::{Builtin, Retries, RuntimeOptions};
+pub use model::reclaimed::{Reclaimed, ReclaimedTotals, WithReclaimed};
 pub use model::report::{Outcome, PassTotals};
 pub use model::status::{
     Backlog, EffectiveLimits, LastTick, LeaseStatus, NamedLease, OrphanStatus, PluginState,

@@ -58,6 +58,8 @@ pub(crate) struct S3Store {
     bulk_limit: AtomicUsize,
     /// Whether the bucket is known to be versioned.
     versioned: AtomicBool,
+    /// The bucket's versioning setting, and when it was last requested.
+    last_versioning: Mutex<Option<(crate::Versioning, aedile_clock::BootInstant)>>,
 }
 
 impl fmt::Debug for S3Store {
@@ -87,6 +89,7 @@ impl S3Store {
             bulk_unsupported: AtomicBool::new(false),
             bulk_limit: AtomicUsize::new(PAGE),
             versioned: AtomicBool::new(false),
+            last_versioning: Mutex::default(),
         })
     }
 

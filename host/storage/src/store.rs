@@ -218,6 +218,15 @@ impl Store {
         }
     }
 
+    /// Whether a delete is known to free space: `false` if the bucket's versioning is enabled,
+    /// suspended or unreadable. The setting is cached for a minute.
+    pub async fn deletes_free_space(&self) -> bool {
+        match &self.inner.backend {
+            Backend::File(_) => true,
+            Backend::S3(store) => store.deletes_free_space().await,
+        }
+    }
+
     /// Like [`Store::probe`], and also finds out whether data objects may be deleted.
     ///
     /// This has no side effects. It deletes only keys that cannot exist, and only from a

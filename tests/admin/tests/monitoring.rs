@@ -89,6 +89,8 @@ fn ticked(status: &Value, name: &str) -> bool {
 #[tokio::test(flavor = "multi_thread")]
 async fn exported_metrics_match_the_metric_table() {
     let site = Site::new(Kind::Sqlite, 5, 5).await;
+    let size = |key| site.objects().join(key).metadata().unwrap().len();
+    let marked: u64 = site.made.keys().skip(5).map(size).sum();
     let config = site.dir().join("aedile.toml");
     let plugins = "[plugins.orphans]\nenabled = true\nlease = \"sweeps\"\n\
                    [plugins.scrub]\nenabled = true\n";
@@ -108,6 +110,8 @@ async fn exported_metrics_match_the_metric_table() {
         .ask("GET", "/api/v1/status", &[], None)
         .await;
     let page = client.ask("GET", "/metrics", &[], None).await.body;
+    let total = format!("\naedile_reclaimed_bytes {marked}\n");
+    assert!(page.contains(&total), "{page}");
     let mut rendered = BTreeSet::new();
     let mut described = BTreeSet::new();
     for line in page.lines().filter(|line| !line.is_empty()) {

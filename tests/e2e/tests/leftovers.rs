@@ -195,9 +195,21 @@ async fn a_pass_removes_exactly_what_the_plan_shows() {
     assert_eq!(bucket.list(Version).await.entries, before);
     assert_eq!(bucket.keys(Upload).await.len(), 7);
 
-    bucket.aedile(0, &format!("run --until-idle {BOTH}"));
+    let plan = bucket.aedile(0, &format!("plan {BOTH}"));
+    let pass = bucket.aedile(0, &format!("run --until-idle {BOTH}"));
     assert_only_eligible_entries_are_gone(&bucket, &current).await;
-    assert_eq!(bucket.list(Version).await.entries.len(), before.len() - 7);
+    let after = bucket.list(Version).await.entries;
+    assert_eq!(after.len(), before.len() - 7);
+
+    let size = |entries: &[Leftover]| entries.iter().map(|entry| entry.size).sum::<u64>();
+    // The total also covers the earlier deletes, which freed nothing.
+    for report in [plan, pass, bucket.aedile(0, "status")] {
+        assert_eq!(report["reclaimed"]["bytes"], size(&before) - size(&after));
+        assert_eq!(
+            report["reclaimed"]["unknown_size_objects"], 3,
+            "the uploads"
+        );
+    }
 }
 
 /// A guest that passes these entries to a function, claiming that each is old and eligible.

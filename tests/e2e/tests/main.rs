@@ -32,6 +32,7 @@ mod parked;
 mod plugin_data;
 mod plugins;
 mod pooler;
+mod reclaimed;
 mod restore;
 mod shipped;
 mod storage;

@@ -16,7 +16,7 @@ use aedile_tests_support::databases::Kind;
 use aedile_tests_support::s3::{self, ACCESS_KEY_ID, S3Server, SECRET_ACCESS_KEY};
 
 /// A site whose bytes are on a server.
-async fn on_server(live: usize, marked: usize) -> (Site, S3Server) {
+pub(crate) async fn on_server(live: usize, marked: usize) -> (Site, S3Server) {
     let server = S3Server::start("records").await.unwrap();
     let site = Site::without_bytes(Kind::Sqlite, live, marked).await;
     for key in site.made.keys() {

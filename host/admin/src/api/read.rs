@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use aedile_runtime::compat::DialectStatus;
-use aedile_runtime::{Counted, LeaseStatus, Role, Status, runs, status::is_gone};
+use aedile_runtime::{Counted, LeaseStatus, ReclaimedTotals, Role, Status, runs, status::is_gone};
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use serde::{Deserialize, Serialize};
@@ -69,6 +69,7 @@ pub(crate) struct Overview {
     now: i64,
     node: Status,
     leader: Leader,
+    reclaimed: ReclaimedTotals,
     #[schema(inline)]
     dialect: DialectStatus,
     /// Held objects and streams whose data has disappeared.
@@ -102,6 +103,7 @@ pub(crate) fn overview(app: &AppState) -> Overview {
     Overview {
         now: app.clock.unix().0,
         leader,
+        reclaimed: ReclaimedTotals::new(&app.observer.log().view().state),
         dialect: app.observer.dialect(),
         lost_holds: app
             .observer

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use aedile_ops::Report;
 use aedile_ops::task::{Checked, Explanation, Exported};
+use aedile_runtime::Counted;
 use aedile_runtime::explain::Explained;
 use aedile_runtime::parked::ParkedList;
-use aedile_runtime::{Counted, Plan};
 use axum::extract::DefaultBodyLimit;
 use axum::handler::Handler;
 use axum::routing::{MethodRouter, get, post};
@@ -123,7 +123,7 @@ fn cluster() -> Vec<Route> {
         route(
             "/api/v1/plan",
             tasks::plan,
-            Op::post::<tasks::PlanRequest, Plan>("plan", "Dry-run a maintenance pass")
+            Op::post::<tasks::PlanRequest, tasks::PassPlan>("plan", "Dry-run a maintenance pass")
                 .errors(&[409, 422]),
         ),
         route(

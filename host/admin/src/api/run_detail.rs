@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use aedile_runtime::Reclaimed;
 use utoipa::ToSchema;
 use utoipa::openapi::ObjectBuilder;
 
@@ -18,6 +19,7 @@ pub(super) struct Detail {
     done: u64,
     failed: u64,
     effects: u64,
+    reclaimed: Reclaimed,
     cpu_ms: u64,
     peak_memory: u64,
     storage_requests: u64,

@@ -4,6 +4,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use aedile_log::RunRecord;
+use aedile_runtime::Reclaimed;
 use aedile_runtime::runs::{Choice, Run, name};
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
@@ -49,11 +50,39 @@ pub(super) struct RunsQuery {
     limit: Option<usize>,
 }
 
+/// A run with the storage that it reclaimed.
+#[derive(Debug, Serialize, ToSchema)]
+struct ListedRun {
+    #[serde(flatten)]
+    #[schema(inline)]
+    run: Run,
+    /// Null for a canary, and for a run recorded by an older version.
+    #[schema(required)]
+    reclaimed: Option<Reclaimed>,
+    /// Whether the run was scheduled, succeeded, and reported no failed item or warning.
+    routine: bool,
+}
+
+impl ListedRun {
+    fn new(record: &RunRecord) -> Self {
+        let detail = &record.detail;
+        let mut log = detail["log"].as_array().into_iter().flatten();
+        Self {
+            run: Run::new(record),
+            reclaimed: Reclaimed::of_run(record),
+            routine: matches!(record.outcome.as_str(), "done" | "more")
+                && detail["failed"] == 0
+                && detail["asked_by"].is_null()
+                && log.all(|line| line["level"] == "info"),
+        }
+    }
+}
+
 /// Runs, newest first.
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct Runs {
     database: Freshness,
-    runs: Vec<Run>,
+    runs: Vec<ListedRun>,
 }
 
 /// `GET /api/v1/runs`.
@@ -78,7 +107,7 @@ pub(super) async fn list(
         .iter()
         .filter(|run| choice.takes(run))
         .take(limit)
-        .map(|run| Run::new(run))
+        .map(|run| ListedRun::new(run))
         .collect();
     Ok(Json(Runs {
         runs,

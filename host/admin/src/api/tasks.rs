@@ -144,6 +144,15 @@ pub(super) struct Import {
     kv_prefixes: Vec<String>,
 }
 
+/// The changes that a pass would make, and the storage that it would reclaim.
+#[derive(serde::Serialize, ToSchema)]
+pub(super) struct PassPlan {
+    #[serde(flatten)]
+    #[schema(inline)]
+    plan: aedile_runtime::Plan,
+    reclaimed: aedile_runtime::Reclaimed,
+}
+
 /// Options for a plan.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use aedile_engine::series;
 use aedile_log::LogHealth;
-use aedile_runtime::{PluginState, PluginStatus, Role};
+use aedile_runtime::{PluginState, PluginStatus, ReclaimedTotals, Role};
 
 use super::page::Page;
 use super::process;
@@ -31,6 +31,7 @@ pub(super) fn render(app: &AppState, counted: String) -> String {
     plugins(&status.plugins, &mut page);
     page.one("aedile_plugins_refused", status.problems.len() as f64);
     backlog(app, &status, &mut page);
+    reclaimed(app, &mut page);
     process::write(&mut page, status.started);
     page.text()
 }
@@ -155,6 +156,27 @@ fn plugins(plugins: &[PluginStatus], page: &mut Page) {
             labels.extend(custom.iter().map(|(label, text)| (*label, text.as_str())));
             values.value(&labels, *value);
         }
+    }
+}
+
+fn reclaimed(app: &AppState, page: &mut Page) {
+    let totals = ReclaimedTotals::new(&app.observer.log().view().state);
+    let total = totals.total;
+    for (name, value) in [
+        ("aedile_reclaimed_bytes", total.bytes),
+        ("aedile_reclaimed_objects", total.objects),
+        (
+            "aedile_reclaimed_unknown_size_objects",
+            total.unknown_size_objects,
+        ),
+        ("aedile_deleted_versioned_bytes", total.versioned_bytes),
+        ("aedile_destroyed_bytes", totals.pending_bytes),
+        (
+            "aedile_destroyed_unknown_size_objects",
+            totals.pending_unknown_size_objects,
+        ),
+    ] {
+        page.one(name, value as f64);
     }
 }
 

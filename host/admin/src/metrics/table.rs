@@ -253,6 +253,11 @@ pub const TABLE: &[Metric] = &[
         "Object deletions sent to the store, by outcome.",
     ),
     counter(
+        "aedile_plugin_reclaimed_bytes_total",
+        PLUGIN,
+        "Bytes that this process has freed in the store.",
+    ),
+    counter(
         "aedile_plugin_storage_requests_total",
         PLUGIN,
         "Requests to the store that count against the plugin's limit.",
@@ -301,6 +306,36 @@ pub const TABLE: &[Metric] = &[
         "aedile_plugin_figure",
         &["plugin", "name"],
         "Custom counters and gauges set by the plugin, with any labels that it adds.",
+    ),
+    gauge(
+        "aedile_reclaimed_bytes",
+        &[],
+        "Bytes that all nodes have freed so far. Every node reports the same total, so aggregate with max.",
+    ),
+    gauge(
+        "aedile_reclaimed_objects",
+        &[],
+        "Objects, versions and uploads that all nodes have removed so far.",
+    ),
+    gauge(
+        "aedile_reclaimed_unknown_size_objects",
+        &[],
+        "How many of the removed objects had an unknown size.",
+    ),
+    gauge(
+        "aedile_deleted_versioned_bytes",
+        &[],
+        "Bytes deleted so far while bucket versioning was enabled, suspended or unreadable. These deletes do not count as reclaimed.",
+    ),
+    gauge(
+        "aedile_destroyed_bytes",
+        &[],
+        "Known size of the objects marked for deletion, including held and parked ones.",
+    ),
+    gauge(
+        "aedile_destroyed_unknown_size_objects",
+        &[],
+        "Objects marked for deletion whose size this node does not know.",
     ),
     gauge(
         "aedile_destroyed_objects",

@@ -6,7 +6,7 @@ use aedile_engine::Engine;
 use aedile_log::{Reader, View};
 use aedile_runtime::compat::DialectStatus;
 use aedile_runtime::plan::{LeftObject, plan_from};
-use aedile_runtime::{Plan, PlanParts, RuntimeOptions, Services};
+use aedile_runtime::{Plan, PlanParts, Reclaimed, RuntimeOptions, Services};
 use aedile_storage::Store;
 
 use crate::commands::{self, LISTED, run::runtime_options};
@@ -51,9 +51,9 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
     } else {
         output::line(&format!("database {url}"));
         output::line(&format!("storage  {storage}"));
-        print(&plan, limit);
+        print(&plan.report, &plan.reclaimed, limit);
     }
-    Ok(exit_of(&plan))
+    Ok(exit_of(&plan.report))
 }
 
 /// Read the view, and warn about or refuse the settings as `run` would.
@@ -84,7 +84,7 @@ fn exit_of(plan: &Plan) -> Exit {
     }
 }
 
-fn print(plan: &Plan, limit: Option<usize>) {
+fn print(plan: &Plan, reclaimed: &Reclaimed, limit: Option<usize>) {
     let style = Style::stdout();
     output::line(&format!(
         "log index {}, database time {}",
@@ -128,7 +128,7 @@ fn print(plan: &Plan, limit: Option<usize>) {
             problem.origin, problem.text
         )));
     }
-    totals(plan, style);
+    totals(plan, reclaimed, style);
 }
 
 fn show(table: &Table, more: Option<String>) {
@@ -299,7 +299,7 @@ fn left(heading: String, objects: &[LeftObject], limit: Option<usize>) {
     show(&table, more);
 }
 
-fn totals(plan: &Plan, style: Style) {
+fn totals(plan: &Plan, reclaimed: &Reclaimed, style: Style) {
     let totals = plan.totals;
     output::heading(&style.bold(&format!(
         "total: {} ({}) deleted, {} cleaned, {} expired, {}",
@@ -309,6 +309,7 @@ fn totals(plan: &Plan, style: Style) {
         format::count(totals.expires, "reservation"),
         format::count(totals.commands, "other command"),
     )));
+    output::line(&format!("would reclaim {}", format::reclaimed(reclaimed)));
     output::line(&format!(
         "remaining: {}, {} parked, {} refused, {} held",
         format::count(totals.conflicts, "conflict"),
@@ -322,5 +323,6 @@ fn totals(plan: &Plan, style: Style) {
             format::count(totals.waiting, "mark")
         ));
     }
+    output::line("`aedile usage` shows what else the store holds and how to reclaim it");
     output::line("nothing was written");
 }

@@ -13,7 +13,7 @@ use aedile_lease::{Keeper, LeaseOptions};
 use aedile_log::{DialectOptions, Log, LogOptions, MetaUrl, Reader};
 use aedile_ops::check::{NodeSettings, log_store_properties};
 use aedile_runtime::plan::LeftObject;
-use aedile_runtime::{Outcome, Parts, Runtime, RuntimeOptions, Services};
+use aedile_runtime::{Outcome, Parts, Reclaimed, Runtime, RuntimeOptions, Services};
 use aedile_storage::{StorageUri, Store, StoreOptions};
 use tokio_util::sync::CancellationToken;
 
@@ -258,13 +258,13 @@ async fn pass(
         (all > 0).then(|| (all - left, all))
     };
     let ran = Runtime::run_until_idle_with(setup.runtime, parts, setup.services, wait, stop);
-    let outcome = progress::during(&clock, "marks cleaned", ran, position).await?;
+    let pass = progress::during(&clock, "marks cleaned", ran, position).await?;
     if json {
-        output::json(&outcome)?;
+        output::json(&pass)?;
     } else {
-        print(&outcome);
+        print(&pass.report, &pass.reclaimed);
     }
-    Ok(exit_of(&outcome))
+    Ok(exit_of(&pass.report))
 }
 
 fn exit_of(outcome: &Outcome) -> Exit {
@@ -280,7 +280,7 @@ fn exit_of(outcome: &Outcome) -> Exit {
     }
 }
 
-fn print(outcome: &Outcome) {
+fn print(outcome: &Outcome, reclaimed: &Reclaimed) {
     let totals = outcome.totals();
     output::line(&format!(
         "deleted {}, cleaned {}, expired {}, {} in {}",
@@ -290,6 +290,7 @@ fn print(outcome: &Outcome) {
         format::count(totals.commands, "other command"),
         format::count(totals.ticks, "tick"),
     ));
+    output::line(&format!("reclaimed {}", format::reclaimed(reclaimed)));
     if totals.held > 0 {
         output::line(&format!(
             "kept by holds: {}; see `aedile hold list`",

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use aedile_log::{LogError, Reader, RunRecord};
+use aedile_runtime::Reclaimed;
 use aedile_runtime::runs::{Choice, Run};
 use serde_json::{Value, json};
 
@@ -43,6 +44,7 @@ pub(super) async fn each(
 pub(super) fn as_json(run: &RunRecord) -> Value {
     let mut value = json!(Run::new(run));
     value["id"] = run.id.into();
+    value["reclaimed"] = json!(Reclaimed::of_run(run));
     value
 }
 
@@ -117,6 +119,7 @@ fn print(runs: &[RunRecord], now: i64, more: bool) {
         ("node", Align::Left),
         ("epoch", Align::Right),
         ("outcome", Align::Left),
+        ("reclaimed", Align::Right),
         ("summary", Align::Left),
     ]);
     for run in runs {
@@ -128,6 +131,7 @@ fn print(runs: &[RunRecord], now: i64, more: bool) {
             run.node.clone(),
             run.epoch.to_string(),
             run.outcome.clone(),
+            format::reclaimed_cell(Reclaimed::of_run(run)),
             run.summary.clone(),
         ]);
     }
@@ -213,6 +217,9 @@ fn print_one(run: &RunRecord, now: i64) {
             None => String::new(),
         }
     ));
+    if let Some(reclaimed) = Reclaimed::of_run(run) {
+        output::line(&format!("reclaimed {}", format::reclaimed(&reclaimed)));
+    }
     let revision =
         number("revision").map_or(String::new(), |number| format!(", revision {number}"));
     output::line(&format!(

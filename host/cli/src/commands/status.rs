@@ -4,7 +4,8 @@ use aedile_log::{DivergenceRecord, LogError, NodeRecord, Reader, RunRecord};
 use aedile_runtime::compat::DialectStatus;
 use aedile_runtime::status::is_gone;
 use aedile_runtime::{
-    Counted, LeaseStatus, PluginState, PluginStatus, Role, Status, Wanted, WantedState,
+    Counted, LeaseStatus, PluginState, PluginStatus, Reclaimed, ReclaimedTotals, Role, Status,
+    Wanted, WantedState,
 };
 use serde_json::{Value, json};
 
@@ -32,6 +33,7 @@ pub(super) struct Report {
     pub(super) now: i64,
     pub(super) leases: Vec<LeaseStatus>,
     counted: Counted,
+    reclaimed: ReclaimedTotals,
     dialect: DialectStatus,
     pub(super) nodes: Vec<(NodeRecord, Option<Status>)>,
     pub(super) runs: Vec<RunRecord>,
@@ -103,6 +105,7 @@ pub(super) async fn read(reader: &Reader, limit: u32) -> Result<Report, LogError
             .collect(),
         dialect: DialectStatus::new(&view, verification),
         counted: Counted::new(&view, now),
+        reclaimed: ReclaimedTotals::new(&view.state),
         nodes: nodes
             .into_iter()
             .map(|record| {
@@ -146,6 +149,7 @@ pub(super) fn as_json(found: &Report) -> Value {
                 "ended": run.ended.0,
                 "outcome": run.outcome,
                 "summary": run.summary,
+                "reclaimed": Reclaimed::of_run(run),
             })
         })
         .collect();
@@ -167,6 +171,7 @@ pub(super) fn as_json(found: &Report) -> Value {
         "leases": found.leases,
         "dialect": found.dialect,
         "state": found.counted,
+        "reclaimed": found.reclaimed,
         "nodes": nodes,
         "runs": runs,
     })
@@ -220,7 +225,15 @@ pub(super) fn print(found: &Report) {
         format::grouped(counts.lapsed_reservations as u64),
     );
     field("backlog", &backlog);
+    let totals = &found.reclaimed;
+    let (known, unknown) = (totals.pending_bytes, totals.pending_unknown_size_objects);
+    if known > 0 || unknown > 0 {
+        let pending = format::bytes_at_least(known, unknown);
+        field("", &format!("{pending} is marked for deletion"));
+    }
     retained(found);
+    let reclaimed = format::reclaimed(&totals.total);
+    field("storage", &format!("reclaimed {reclaimed}"));
     for record in &found.divergences {
         let ago = format::ago(record.found.0, found.now);
         alert(
@@ -487,6 +500,7 @@ fn runs(found: &Report, style: Style) {
         ("node", Align::Left),
         ("epoch", Align::Right),
         ("outcome", Align::Left),
+        ("reclaimed", Align::Right),
         ("summary", Align::Left),
     ])
     .max_width(WIDTH - INDENT);
@@ -497,6 +511,7 @@ fn runs(found: &Report, style: Style) {
             run.node.clone(),
             run.epoch.to_string(),
             run.outcome.clone(),
+            format::reclaimed_cell(Reclaimed::of_run(run)),
             run.summary.clone(),
         ]);
     }

@@ -10,6 +10,7 @@ use tokio_util::task::TaskTracker;
 
 use super::delete::DeleteState;
 use super::holds::{HoldFilter, RetentionRules, unread_held_objects};
+use super::ledger::Ledger;
 use super::link_cache::LinkCache;
 use super::{
     DeferredDeletes, Deletion, OrphanOptions, OrphanSweeper, StoreTrust, SweepStep, WITHOUT_GUARD,
@@ -65,6 +66,7 @@ pub(crate) struct Guards<B> {
     pub(crate) trust: StoreTrust,
     pub(crate) entropy: Arc<Entropy>,
     pub(crate) counters: Counters,
+    pub(crate) ledger: Ledger,
     /// Calls in progress. They are joined before the lease is released.
     pub(crate) in_flight: TaskTracker,
     pub(crate) orphans: OrphanSweeper,
@@ -94,6 +96,7 @@ impl<B: Backend> Guards<B> {
             trust,
             entropy,
             counters: Counters::default(),
+            ledger: Ledger::default(),
             in_flight: TaskTracker::new(),
             orphans: OrphanSweeper::default(),
             window: Window::default(),

@@ -14,6 +14,7 @@ mod judge;
 #[cfg(test)]
 mod judge_tests;
 mod keys;
+mod ledger;
 pub(crate) mod leftovers;
 mod link_cache;
 mod links;

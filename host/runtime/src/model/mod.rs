@@ -6,6 +6,7 @@ pub(crate) mod error;
 pub(crate) mod options;
 pub(crate) mod orphan;
 pub(crate) mod plan;
+pub(crate) mod reclaimed;
 pub(crate) mod report;
 pub mod runs;
 pub(crate) mod schedule;

@@ -12,6 +12,7 @@ use crate::backend::{BackendError, Live};
 use crate::control::lease_history::record;
 use crate::guard::{Guards, update_parked};
 use crate::model::error::RuntimeError;
+use crate::model::reclaimed::{Reclaimed, WithReclaimed};
 use crate::model::report::{Outcome, PassTotals};
 use crate::node::context::NodeContext;
 use crate::node::election::Election;
@@ -24,7 +25,7 @@ pub(crate) async fn run(
     election: &mut Election,
     wait: Option<Duration>,
     stop: &CancellationToken,
-) -> Result<Outcome, RuntimeError> {
+) -> Result<WithReclaimed<Outcome>, RuntimeError> {
     if let Some(reason) = context.deps.log.write_obstacle() {
         return Err(RuntimeError::Unavailable { reason });
     }
@@ -38,14 +39,16 @@ pub(crate) async fn run(
         .await?
         .refusal()
     {
-        return Ok(Outcome::LeftOver {
+        let report = Outcome::LeftOver {
             totals: PassTotals::default(),
             parked: Vec::new(),
             conflicts: Vec::new(),
             failed: Vec::new(),
             plugins: Vec::new(),
             store_suspect: Some(reason.to_owned()),
-        });
+        };
+        let reclaimed = Reclaimed::default();
+        return Ok(WithReclaimed { report, reclaimed });
     }
     election
         .relocate(context)
@@ -59,6 +62,7 @@ pub(crate) async fn run(
     let new_record = || record(None, node, &term.holder, term.epoch, clock.unix());
     context.leases.history.enqueue(new_record());
     let outcome = lead(context, &held.guards, &held.term, stop).await;
+    let reclaimed = held.guards.ledger.take_report();
     election.update_reservation(context);
     held.end(keeper).await;
     let mut end = new_record();
@@ -68,7 +72,7 @@ pub(crate) async fn run(
     };
     context.leases.history.enqueue(end);
     context.leases.history.write(&context.deps.log, clock).await;
-    outcome
+    outcome.map(|report| WithReclaimed { report, reclaimed })
 }
 
 /// An acquired term and its guards.

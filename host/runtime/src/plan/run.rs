@@ -16,6 +16,7 @@ use crate::guard::{DeferredDeletes, Guards, RetryPolicy, StoreTrust, Window};
 use crate::model::entropy::Entropy;
 use crate::model::error::RuntimeError;
 use crate::model::options::RuntimeOptions;
+use crate::model::reclaimed::{Reclaimed, WithReclaimed};
 use crate::scheduler::{LeaderIdentity, PluginPass, drain, left_over};
 use crate::source::{DeploySource, Sources, load_timeout};
 
@@ -51,7 +52,7 @@ pub async fn plan_with(
 ) -> Result<Plan, RuntimeError> {
     options.validate()?;
     match parts.reader.view().await {
-        Ok(view) => plan_from(view, options, parts, services).await,
+        Ok(view) => Ok(plan_from(view, options, parts, services).await?.report),
         Err(error) => {
             parts.reader.close().await;
             Err(RuntimeError::Log(error))
@@ -60,6 +61,7 @@ pub async fn plan_with(
 }
 
 /// [`plan_with`] for a caller that has just read `view`, which saves replaying the log.
+/// Also reports the storage that the pass would reclaim.
 ///
 /// # Errors
 /// As [`plan`].
@@ -68,7 +70,7 @@ pub async fn plan_from(
     options: RuntimeOptions,
     parts: PlanParts,
     services: &Services,
-) -> Result<Plan, RuntimeError> {
+) -> Result<WithReclaimed<Plan>, RuntimeError> {
     options.validate()?;
     let PlanParts {
         clock,
@@ -98,7 +100,7 @@ async fn dry_run(
     engine: Arc<Engine>,
     reader: &Arc<Reader>,
     store: Store,
-) -> Result<Plan, RuntimeError> {
+) -> Result<WithReclaimed<Plan>, RuntimeError> {
     let run = DryRun::begin(
         view,
         options,
@@ -121,9 +123,19 @@ async fn dry_run(
     let result = drain(&run.guards, &set, &run.identity, control, async |_, _| {})
         .await
         .map_err(|_| RuntimeError::LeaseLost)?;
-    let mut plan = run.end(&result);
-    plan.problems = set.problems;
-    Ok(plan)
+    let guards = run.guards.clone();
+    let mut report = run.end(&result);
+    report.problems = set.problems;
+    // The ledger of a dry run has only the removals that need no mark.
+    let mut reclaimed = guards.ledger.take_report();
+    let marked = report
+        .deletes
+        .iter()
+        .filter(|delete| delete.operation != "orphan" && delete.bytes.is_some())
+        .map(|delete| Reclaimed::object(delete.bytes))
+        .sum();
+    reclaimed += guards.freed_by(marked).await;
+    Ok(WithReclaimed { report, reclaimed })
 }
 
 /// A dry run needs no lease, so only resource limits interrupt its ticks.

@@ -16,6 +16,10 @@ pub(crate) fn tick(loaded: &LoadedPlugin, ticked: &TickResult) {
     metrics::histogram!("aedile_plugin_tick_duration_seconds", of(&[])).record(ticked.took);
     for (metric, count) in [
         (
+            "aedile_plugin_reclaimed_bytes_total",
+            ticked.reclaimed.bytes,
+        ),
+        (
             "aedile_plugin_storage_requests_total",
             ticked.usage.storage_operations,
         ),

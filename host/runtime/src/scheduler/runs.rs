@@ -12,6 +12,7 @@ use aedile_log::{Log, RunRecord};
 use super::{LeaderIdentity, PluginHealthRegistry, TickResult};
 use crate::host::notes::TickRecord;
 use crate::model::error::chain;
+use crate::model::reclaimed::Reclaimed;
 use crate::source::{Canary, LoadedPlugin};
 
 /// Longest streak that one record covers.
@@ -27,6 +28,7 @@ struct Streak {
     done: u64,
     failed: u64,
     effects: u64,
+    reclaimed: Reclaimed,
     cpu_ms: u64,
     requests: u64,
     noted: TickRecord,
@@ -53,6 +55,7 @@ impl Streak {
         if ticked.should_record() || !ticked.end.text.is_empty() {
             self.summary.clone_from(&ticked.end.text);
         }
+        self.reclaimed += ticked.reclaimed;
         self.noted.add(&ticked.noted);
         self.asked.extend_from_slice(&ticked.asked);
     }
@@ -107,6 +110,7 @@ impl RunRecorder {
             "done": streak.done,
             "failed": streak.failed,
             "effects": streak.effects,
+            "reclaimed": streak.reclaimed,
             "cpu_ms": streak.cpu_ms,
             "storage_requests": streak.requests,
             "peak_memory": ticked.peak_memory,

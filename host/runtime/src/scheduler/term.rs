@@ -15,6 +15,7 @@ use crate::backend::{Backend as _, BackendError, Live};
 use crate::control::StepDown;
 use crate::control::stop_file::StopList;
 use crate::guard::{Guards, update_parked};
+use crate::model::reclaimed::ReclaimedTotals;
 use crate::source::PluginSet;
 
 /// How long a tick may continue after it is asked to stop.
@@ -23,6 +24,8 @@ pub(super) const GRACE: Duration = Duration::from_secs(2);
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 const HOUSEKEEPING_INTERVAL: Duration = Duration::from_secs(1);
+/// Minimum time between log lines about reclaimed storage.
+const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 
 /// State shared by the tasks of one term.
 #[derive(Debug)]
@@ -56,7 +59,27 @@ pub(crate) async fn run_term(term: Arc<TermContext>, mut set: watch::Receiver<Ar
     term.hard.cancel();
     term.guards.in_flight.close();
     term.guards.in_flight.wait().await;
+    log_reclaimed(&term.guards);
     term.health.term_ended(&set.borrow(), term.lease.as_deref());
+}
+
+/// Logs what the term has reclaimed since its last such line. Returns whether there was any.
+fn log_reclaimed(guards: &Guards<Live>) -> bool {
+    let recent = guards.ledger.take_report();
+    if recent.is_empty() {
+        return false;
+    }
+    let cluster = ReclaimedTotals::new(&guards.backend.latest().state);
+    tracing::info!(
+        bytes = recent.bytes,
+        objects = recent.objects,
+        unknown_size_objects = recent.unknown_size_objects,
+        versioned_bytes = recent.versioned_bytes,
+        total_bytes = cluster.total.bytes,
+        pending_bytes = cluster.pending_bytes,
+        "reclaimed storage"
+    );
+    true
 }
 
 /// Waits for the view to catch up with the log, which must precede the first tick. Returns
@@ -84,7 +107,11 @@ async fn caught_up(term: &TermContext) -> bool {
 /// retries unreadable composites. Under the shared lease it also records clock jumps and
 /// updates parked objects. It reads the cached view, so an idle round makes no queries.
 async fn housekeeping(term: Arc<TermContext>) {
+    let mut next_report = term.clock.boot();
     while !term.soft.is_cancelled() {
+        if term.clock.boot() >= next_report && log_reclaimed(&term.guards) {
+            next_report = term.clock.boot() + REPORT_INTERVAL;
+        }
         let (lease, epoch) = (term.lease.as_deref(), term.identity.epoch);
         if let Some(request) = step_down(&term.guards, lease, epoch).await {
             let _ = term.step_down.set(request);

@@ -17,6 +17,7 @@ use crate::guard::{Guards, KeyRule};
 use crate::host::notes::{TickRecord, TickRecorder};
 use crate::host::{KvQuota, PluginHost};
 use crate::model::entropy::tick_seed;
+use crate::model::reclaimed::Reclaimed;
 use crate::model::tick::{TickOutcome, describe};
 use crate::source::LoadedPlugin;
 
@@ -44,6 +45,7 @@ pub(crate) struct TickResult {
     pub(crate) failed: u64,
     /// Objects deleted plus commands that changed the state.
     pub(crate) effects: u64,
+    pub(crate) reclaimed: Reclaimed,
     /// Whether it made progress on work that spans several ticks.
     pub(crate) advanced: bool,
     pub(crate) cpu: Duration,
@@ -77,6 +79,7 @@ impl TickResult {
             done: 0,
             failed: 0,
             effects: 0,
+            reclaimed: Reclaimed::default(),
             advanced: false,
             cpu: Duration::ZERO,
             usage: Usage::default(),
@@ -131,6 +134,7 @@ impl TickResult {
     /// Whether the tick belongs in the run history.
     pub(crate) fn should_record(&self) -> bool {
         self.effects > 0
+            || !self.reclaimed.is_empty()
             || self.noted.has_command(HTTP_REQUEST)
             || self.noted.has_answer("applied")
             || self.done > 0
@@ -265,6 +269,7 @@ pub(crate) async fn tick_seeded<B: Backend + std::fmt::Debug>(
     let mut ticked = TickResult {
         now: Some(now),
         effects: effects.load(Ordering::Relaxed),
+        reclaimed: guards.ledger.take_tick(name),
         advanced: advanced.load(Ordering::Relaxed),
         cpu: tick.usage.cpu,
         usage: tick.usage,

@@ -1,6 +1,8 @@
 //! Probes a bucket's settings and capabilities before anything is deleted.
 
+use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use object_store::ObjectStore as _;
@@ -22,6 +24,11 @@ const UNUSED_ID: u64 = u64::MAX;
 
 /// Maximum response size, in bytes.
 const LIMIT: usize = 64 << 10;
+
+/// How long the versioning setting is cached.
+const VERSIONING_TTL: Duration = Duration::from_secs(60);
+/// Time limit for refreshing it, which the cleaner waits for.
+const VERSIONING_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The relevant fields of the versioning and Object Lock documents.
 #[derive(Debug, Deserialize)]
@@ -50,6 +57,7 @@ impl Failure {
 impl S3Store {
     pub(crate) async fn probe(&self) -> StoreProbe {
         let (versioning, object_lock) = self.settings().await;
+        self.cache_versioning(versioning.clone());
         // The caller reports the result, so skip the warning.
         if versioning == Versioning::On {
             self.versioned.store(true, Ordering::Relaxed);
@@ -103,6 +111,44 @@ impl S3Store {
             return (Versioning::Off, Found::No);
         }
         tokio::join!(self.versioning(), self.object_lock())
+    }
+
+    pub(crate) async fn deletes_free_space(&self) -> bool {
+        if self.versioned() || self.routes.express {
+            return !self.versioned();
+        }
+        let cached = self
+            .last_versioning
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone();
+        let versioning = match cached {
+            Some((known, at)) if self.clock.boot().since(at) < VERSIONING_TTL => known,
+            _ => {
+                let read = self
+                    .clock
+                    .timeout(VERSIONING_TIMEOUT, self.versioning())
+                    .await;
+                self.cache_versioning(
+                    read.unwrap_or_else(|late| Versioning::Unknown(late.to_string())),
+                )
+            }
+        };
+        versioning == Versioning::Off
+    }
+
+    /// Caches and returns the setting. A failed read keeps the previous value.
+    fn cache_versioning(&self, read: Versioning) -> Versioning {
+        let mut cached = self
+            .last_versioning
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        let versioning = match (read, cached.take()) {
+            (Versioning::Unknown(_), Some((previous, _))) => previous,
+            (read, _) => read,
+        };
+        *cached = Some((versioning.clone(), self.clock.boot()));
+        versioning
     }
 
     async fn versioning(&self) -> Versioning {

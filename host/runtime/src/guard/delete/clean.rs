@@ -52,7 +52,7 @@ impl<B: Backend> Guards<B> {
             [] => Vec::new(),
             _ => {
                 commands.extend(self.trust.store_record(&self.backend, &view.state));
-                self.propose(plugin, commands).await?
+                self.propose_clean(plugin, &allowed, commands).await?
             }
         };
         for (number, chunk) in allowed.chunks(CHUNK).enumerate() {

@@ -269,7 +269,9 @@ impl<B: Backend> Guards<B> {
                 continue;
             }
             self.authority()?;
-            for (part, outcome) in self.backend.delete(plugin, &selected).await {
+            let outcomes = self.backend.delete(plugin, &selected).await;
+            self.account_deletes(&selected, &outcomes, &HashSet::new());
+            for (part, outcome) in outcomes {
                 match outcome {
                     DeleteOutcome::Deleted | DeleteOutcome::Absent => {
                         self.record_deleted_part(&view.state, part, &outcome);

@@ -166,6 +166,7 @@ impl<B: Backend> Guards<B> {
         self.authority()?;
         let mut unsent = false;
         let mut outcomes = self.backend.delete(plugin, selected).await;
+        self.account_deletes(selected, &outcomes, absent);
         // Record successes last. A success after a failure shows that the store works,
         // which makes the failed object eligible for parking.
         outcomes.sort_by_key(|(_, outcome)| {

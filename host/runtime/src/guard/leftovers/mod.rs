@@ -22,6 +22,7 @@ use self::scan::Cursor;
 use super::{Guards, Item, READ_CONCURRENCY};
 use crate::backend::{Backend, BackendError, Effect, Mode};
 use crate::control::hold::Holds;
+use crate::model::reclaimed::Reclaimed;
 
 /// Far longer than the one hour for which PicoMQ reserves an object id.
 const DEFAULT_UPLOAD_GRACE: Duration = Duration::from_secs(24 * 3600);
@@ -81,6 +82,15 @@ fn describe(entry: &Leftover) -> String {
     }
 }
 
+/// What removing an entry frees. A listing does not give the size of an upload.
+fn freed(entry: &Leftover) -> Reclaimed {
+    match entry.kind {
+        LeftoverKind::Upload => Reclaimed::object(None),
+        LeftoverKind::Version if entry.delete_marker => Reclaimed::default(),
+        LeftoverKind::Version => Reclaimed::object(Some(entry.size)),
+    }
+}
+
 /// One plugin call on the uploads or the versions of the store.
 pub(crate) struct Leftovers<'a, B> {
     guards: &'a Guards<B>,
@@ -94,6 +104,7 @@ struct Removal {
     answers: Vec<Item>,
     /// The entries for which a request was sent.
     sent: HashSet<String>,
+    reclaimed: Reclaimed,
     denial: Option<String>,
     /// A failure that ends the call.
     failure: Option<LeftoverError>,
@@ -203,6 +214,7 @@ impl<'a, B: Backend> Leftovers<'a, B> {
                 removal.failure = Some(error);
             }
         }
+        guards.account_unmarked(plugin, removal.reclaimed).await;
         if !removal.answers.contains(&Item::Applied) {
             if let Some(error) = removal.failure {
                 return Err(error);
@@ -260,17 +272,21 @@ impl<'a, B: Backend> Leftovers<'a, B> {
                     if backend.begin(plugin, effect.removes(describe(&entry)))? == Mode::Live {
                         let (index, gate) = (answers.len(), &gate);
                         requests.push(async move {
-                            (index, backend.store().remove_leftover(&entry, gate).await)
+                            let outcome = backend.store().remove_leftover(&entry, gate).await;
+                            (index, freed(&entry), outcome)
                         });
+                    } else {
+                        removal.reclaimed += freed(&entry);
                     }
                     Item::Applied
                 }
             });
         }
-        for (index, outcome) in join_all(requests).await {
+        for (index, freed, outcome) in join_all(requests).await {
             answers[index] = removal.answer(outcome);
             backend.count(plugin, command_name(self.kind), answers[index].label());
             if answers[index] == Item::Applied {
+                removal.reclaimed += freed;
                 self.guards
                     .counters
                     .commands

@@ -24,6 +24,7 @@ use super::{CHUNK, Deletion, Guards, OrphanOptions, READ_CONCURRENCY, Refusal, k
 use crate::backend::{Backend, BackendError};
 use crate::model::lock;
 use crate::model::orphan::Orphan;
+use crate::model::reclaimed::Reclaimed;
 
 /// Limits on a sweep's work and memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -522,7 +523,15 @@ impl OrphanSweeper {
         }
         guards.authority()?;
         let mut unsent = false;
-        for (id, outcome) in guards.backend.delete_orphans(plugin, &send).await {
+        let outcomes = guards.backend.delete_orphans(plugin, &send).await;
+        let deleted = outcomes
+            .iter()
+            .filter(|(_, outcome)| *outcome == DeleteOutcome::Deleted)
+            .map(|(id, _)| Reclaimed::object(ready.orphans.get(id).map(|orphan| orphan.size)))
+            .sum();
+        let freed = guards.freed_by(deleted).await;
+        guards.account_unmarked(plugin, freed).await;
+        for (id, outcome) in outcomes {
             match &outcome {
                 DeleteOutcome::Deleted | DeleteOutcome::Absent => {
                     ready.gone.insert(id);

@@ -21,6 +21,7 @@ use crate::guard::RetryPolicy;
 use crate::model::entropy::Entropy;
 use crate::model::error::RuntimeError;
 use crate::model::options::RuntimeOptions;
+use crate::model::reclaimed::WithReclaimed;
 use crate::model::report::Outcome;
 use crate::model::status::Status;
 use crate::node::context::{Dependencies, NodeContext};
@@ -145,10 +146,11 @@ impl Runtime {
         wait: Option<Duration>,
         stop: CancellationToken,
     ) -> Result<Outcome, RuntimeError> {
-        Self::run_until_idle_with(options, parts, Services::default(), wait, stop).await
+        let pass = Self::run_until_idle_with(options, parts, Services::default(), wait, stop);
+        Ok(pass.await?.report)
     }
 
-    /// [`Runtime::run_until_idle`] with outside services.
+    /// [`Runtime::run_until_idle`] with outside services. Also reports the storage reclaimed.
     ///
     /// # Errors
     /// As [`Runtime::run_until_idle`].
@@ -158,7 +160,7 @@ impl Runtime {
         services: Services,
         wait: Option<Duration>,
         stop: CancellationToken,
-    ) -> Result<Outcome, RuntimeError> {
+    ) -> Result<WithReclaimed<Outcome>, RuntimeError> {
         let set = match open(&options, &parts, &services, load_timeout(&parts.engine)).await {
             Ok((_, set)) => set,
             Err(error) => {
