@@ -21,7 +21,7 @@ use rustix::io::Errno;
 use crate::delete::Verdict;
 use crate::dir_cleanup::DirCleanup;
 use crate::walk::Walk;
-use crate::{DeleteAccess, DeleteOutcome, StorageError, Stored, object_key};
+use crate::{DeleteAccess, DeleteOutcome, ListingPage, StorageError, Stored, object_key};
 
 /// A store in a local directory.
 #[derive(Debug)]
@@ -307,7 +307,7 @@ impl FileStore {
         prefix: &str,
         after: Option<&str>,
         limit: usize,
-    ) -> Result<Vec<Stored>, StorageError> {
+    ) -> Result<ListingPage, StorageError> {
         self.check_root()?;
         let parked = self
             .walk
@@ -328,10 +328,14 @@ impl FileStore {
                 found.push(stored(key, &metadata));
             }
         }
+        let skipped = std::mem::take(&mut walk.skipped);
         if found.len() == limit {
             *self.walk.lock().unwrap_or_else(PoisonError::into_inner) = Some(walk);
         }
-        Ok(found)
+        Ok(ListingPage {
+            objects: found,
+            skipped,
+        })
     }
 
     /// Returns the metadata for `key` if it is a regular file.

@@ -110,6 +110,14 @@ impl Store {
             .await
     }
 
+    /// Whether versioning is enabled or suspended; `None` if the setting cannot be read.
+    pub async fn may_have_versions(&self) -> Option<bool> {
+        match self.bucket_with(LeftoverKind::Version) {
+            Ok(bucket) => Some(!bucket.versioning_status().await.ok()?.is_empty()),
+            Err(_) => Some(false),
+        }
+    }
+
     /// Lists one page of uploads or versions, for keys of every kind. Some services ignore
     /// `after` and `limit`, and return all uploads at once.
     ///

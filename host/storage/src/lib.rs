@@ -50,6 +50,7 @@ mod identity;
 mod keys;
 mod leftovers;
 mod limiter;
+mod listing;
 mod modules;
 mod options;
 mod outcome;
@@ -72,6 +73,7 @@ pub use contents::Contents;
 pub use error::StorageError;
 pub use keys::{KeyKind, key_kind, object_key};
 pub use leftovers::{Leftover, LeftoverKind, LeftoverPage, ListMarker};
+pub use listing::{Listing, ListingPage, Skipped};
 pub use modules::{MODULE_BYTES, MODULE_PREFIX, ModuleDigest, ModuleError, PutModule};
 /// The HTTP client type of [`StoreOptions::http`].
 pub use object_store::client::HttpClient;

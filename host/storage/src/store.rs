@@ -374,7 +374,7 @@ impl Store {
                 let prefix = prefix.to_owned();
                 let after = after.map(str::to_owned);
                 on_file(store, move |store| {
-                    store.list(&prefix, after.as_deref(), limit)
+                    Ok(store.list(&prefix, after.as_deref(), limit)?.objects)
                 })
                 .await
             }

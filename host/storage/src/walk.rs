@@ -4,6 +4,8 @@ use std::io::{self, ErrorKind};
 
 use cap_std::fs::Dir;
 
+use crate::Skipped;
+
 /// A system directory at the root of ext filesystems. Only root can read it, and it holds
 /// no objects.
 const LOST_AND_FOUND: &str = "lost+found";
@@ -18,6 +20,8 @@ pub(crate) struct Walk {
     begun: bool,
     /// A stack of paths to visit. Directory paths end with a slash.
     ahead: Vec<String>,
+    /// The entries seen so far that cannot be objects.
+    pub(crate) skipped: Vec<Skipped>,
 }
 
 impl Walk {
@@ -27,6 +31,7 @@ impl Walk {
             after: after.map(str::to_owned),
             begun: false,
             ahead: Vec::new(),
+            skipped: Vec::new(),
         }
     }
 
@@ -68,7 +73,7 @@ impl Walk {
         }
     }
 
-    fn children(&self, root: &Dir, path: &str) -> io::Result<Vec<String>> {
+    fn children(&mut self, root: &Dir, path: &str) -> io::Result<Vec<String>> {
         let entries = if path.is_empty() {
             root.entries()?
         } else {
@@ -77,14 +82,23 @@ impl Walk {
         let mut children = Vec::new();
         for entry in entries {
             let entry = entry?;
-            // A name that is not UTF-8 cannot be a key.
-            let Ok(name) = entry.file_name().into_string() else {
-                continue;
-            };
             let kind = match entry.file_type() {
                 Ok(kind) => kind,
                 Err(error) if error.kind() == ErrorKind::NotFound => continue,
                 Err(error) => return Err(error),
+            };
+            if kind.is_symlink() {
+                self.skipped.push(Skipped::Link);
+                continue;
+            }
+            // A name that is not UTF-8 cannot be a key.
+            let Ok(name) = entry.file_name().into_string() else {
+                if kind.is_dir() {
+                    self.skipped.push(Skipped::Directory);
+                } else if let Ok(metadata) = entry.metadata() {
+                    self.skipped.push(Skipped::File(metadata.len()));
+                }
+                continue;
             };
             if path.is_empty() && name == LOST_AND_FOUND {
                 continue;

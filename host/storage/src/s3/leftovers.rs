@@ -91,7 +91,8 @@ impl S3Store {
         }
     }
 
-    pub(crate) async fn require_versioning(&self) -> Result<(), StorageError> {
+    /// The bucket's versioning status; empty if versioning was never enabled.
+    pub(crate) async fn versioning_status(&self) -> Result<String, StorageError> {
         let (body, _) = self.fetch(&VERSIONING, "", &[("versioning", "")]).await?;
         let mut status = String::new();
         elements(&body, |name, text| {
@@ -101,7 +102,11 @@ impl S3Store {
             Ok(())
         })
         .map_err(|reason| self.list_error(&reason))?;
-        let reason = match status.as_str() {
+        Ok(status)
+    }
+
+    pub(crate) async fn require_versioning(&self) -> Result<(), StorageError> {
+        let reason = match self.versioning_status().await?.as_str() {
             "Enabled" => return Ok(()),
             "" => "it has never kept old versions".to_owned(),
             other => format!("its versioning status is {other}"),

@@ -89,8 +89,7 @@ pub(crate) struct SweepStep {
 #[derive(Debug)]
 struct Listing {
     before: Arc<View>,
-    /// The last key listed.
-    cursor: Option<String>,
+    cursor: aedile_storage::Listing,
     found: SweepTotals,
     kept: Vec<(ObjectId, u64)>,
     /// Of the objects whose ids `before` has not issued, the highest and the one
@@ -276,7 +275,7 @@ impl OrphanSweeper {
             .await?;
         Ok(Listing {
             before,
-            cursor: None,
+            cursor: aedile_storage::Listing::default(),
             found: SweepTotals::default(),
             kept: Vec::new(),
             highest_unissued: None,
@@ -295,29 +294,12 @@ impl OrphanSweeper {
         } = self.bounds;
         for _ in 0..pages {
             guards.authority()?;
-            let cursor = listing.cursor.as_deref();
-            let read = guards.backend.store().list("", cursor, size);
+            let read = listing.cursor.next(guards.backend.store(), size);
             let page = guards.read_store(read).await?.map_err(|error| {
                 BackendError::Unavailable(format!("the store cannot be listed: {error}"))
             })?;
-            // A service that ignores the cursor would cause a partial or endless listing.
-            let mut last = listing.cursor.as_deref();
-            for stored in &page {
-                if last.is_some_and(|last| last >= stored.key.as_str()) {
-                    return Err(BackendError::Unavailable(format!(
-                        "the store lists its keys out of order: {} after {}",
-                        stored.key.escape_debug(),
-                        last.unwrap_or_default().escape_debug()
-                    )));
-                }
-                last = Some(&stored.key);
-            }
-            self.scan_page(guards, listing, &page);
-            let end = page.len() < size;
-            if let Some(last) = page.into_iter().last() {
-                listing.cursor = Some(last.key);
-            }
-            if end {
+            self.scan_page(guards, listing, &page.objects);
+            if listing.cursor.is_complete() {
                 return Ok(true);
             }
         }

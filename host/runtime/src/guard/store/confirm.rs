@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use aedile_log::Log;
 use aedile_state::{ObjectId, State};
-use aedile_storage::Store;
+use aedile_storage::{Listing, Store};
 use serde::Serialize;
 
 use super::evidence::storage_error;
@@ -119,17 +119,10 @@ struct Inventory {
 impl Inventory {
     async fn take(store: &Store, state: &State) -> Result<Self, RuntimeError> {
         let mut inventory = Self::default();
-        let mut cursor: Option<String> = None;
-        loop {
-            let page = store.list("", cursor.as_deref(), PAGE).await;
-            let page = page.map_err(|error| storage_error(&error))?;
-            let complete = page.len() < PAGE;
-            for object in page {
-                if cursor.is_some_and(|last| last >= object.key) {
-                    let reason = "it lists its keys out of order".to_owned();
-                    return Err(RuntimeError::Storage(reason));
-                }
-                cursor = Some(object.key);
+        let mut listing = Listing::default();
+        while !listing.is_complete() {
+            let page = listing.next(store, PAGE).await;
+            for object in page.map_err(|error| storage_error(&error))?.objects {
                 let Some(id) = object.id.map(ObjectId) else {
                     continue;
                 };
@@ -141,10 +134,8 @@ impl Inventory {
                     inventory.unissued.insert(id, object.modified.0);
                 }
             }
-            if complete {
-                return Ok(inventory);
-            }
         }
+        Ok(inventory)
     }
 }
 
