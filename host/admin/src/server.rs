@@ -93,6 +93,7 @@ impl Listener {
             }
         });
         tasks.spawn(events::follow(app.clone()));
+        tasks.spawn(api::run_scans(app.clone()));
         self.spawn(api::router(app), clock, stop, tasks)
     }
 

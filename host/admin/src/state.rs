@@ -26,6 +26,15 @@ const STREAMS: usize = 128;
 /// Requests per second and burst size, for authenticated and other clients separately.
 const RATE: u32 = 1000;
 
+/// The state of this node's measurement of the store.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct UsageRefresh {
+    /// Setting this starts a scan.
+    pub(crate) running: bool,
+    /// Why the last scan failed.
+    pub(crate) error: Option<String>,
+}
+
 /// The node's observer, cached data and request limits.
 #[derive(Debug)]
 pub(crate) struct AppState {
@@ -36,6 +45,7 @@ pub(crate) struct AppState {
     pub(crate) cache: watch::Sender<Arc<ClusterCache>>,
     /// The latest server-sent event.
     pub(crate) events: watch::Sender<Bytes>,
+    pub(crate) usage: watch::Sender<UsageRefresh>,
     history: Mutex<History>,
     pub(crate) requests: Semaphore,
     pub(crate) streams: Arc<Semaphore>,
@@ -60,6 +70,7 @@ impl AppState {
             options,
             cache: watch::Sender::default(),
             events: watch::Sender::default(),
+            usage: watch::Sender::default(),
             history: Mutex::default(),
             requests: Semaphore::new(REQUESTS),
             streams: Arc::new(Semaphore::new(STREAMS)),

@@ -116,7 +116,7 @@ pub(crate) fn public() -> Command {
              does the work. The jobs are WebAssembly plugins: two are enabled by default, and seven \
              more are built in.\n\n\
              New here:              aedile demo\n\
-             Before production:     aedile check, then aedile plan (neither writes anything)\n\
+             Before production:     aedile usage, aedile check, aedile plan (none writes anything)\n\
              In production:         aedile run, on two or more machines",
         )
         .after_long_help(exit::help())
@@ -126,6 +126,7 @@ pub(crate) fn public() -> Command {
         .disable_help_subcommand(true)
         .max_term_width(100)
         .subcommand(run())
+        .subcommand(inspect::usage())
         .subcommand(plan())
         .subcommand(check())
         .subcommand(status())

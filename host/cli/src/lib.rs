@@ -124,6 +124,7 @@ fn execute(matches: &ArgMatches) -> anyhow::Result<Exit> {
 async fn run(path: &[&str], leaf: &ArgMatches, config: &Config) -> anyhow::Result<Exit> {
     match path {
         ["run"] => commands::run::run(config).await,
+        ["usage"] => commands::usage::run(config).await,
         ["plan"] => commands::plan::run(config).await,
         ["check"] => commands::check::run(config).await,
         ["status"] => commands::status::run(config).await,

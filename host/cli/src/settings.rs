@@ -231,6 +231,13 @@ settings! {
     EVERY = "all", "AEDILE_ALL", None, file: false, secret: false,
         "List everything instead of the first 20 of each kind",
         "";
+    PRICE = "price", "AEDILE_PRICE", Some("PRICE"), file: false, secret: false,
+        "Monthly storage price, to show costs [default: none]",
+        "Such as 0.023, '$6/TB' or '0.01 EUR per GB'. The unit is GiB unless you give GB, TB or \
+         TiB. GB and TB are decimal.";
+    SAVE = "save", "AEDILE_SAVE", None, file: false, secret: false,
+        "Also store the breakdown in the metadata, for the dashboard",
+        "Appends one log row, so it needs write access to the database.";
     LANG = "lang", "AEDILE_LANG", Some("LANGUAGE"), file: false, secret: false,
         "Language of the new plugin: rust, c, js, ts or python [default: rust]",
         "Go is not supported yet.";

@@ -126,6 +126,15 @@ impl Reader {
             .await
     }
 
+    /// The index of the last committed row. A view with this index is current.
+    ///
+    /// # Errors
+    /// The database is unreachable or rejects the statement.
+    pub async fn tip(&self) -> Result<u64, LogError> {
+        self.read(|store| async move { Ok(store.tip().await?.last()) })
+            .await
+    }
+
     /// Reads the database clock.
     ///
     /// # Errors

@@ -1,6 +1,7 @@
 //! The entry point: a cluster's location and the operations on it.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use aedile_clock::{SharedClock, SystemClock};
 use aedile_engine::{Engine, EngineOptions};
@@ -22,14 +23,16 @@ pub struct Cluster {
     pub url: MetaUrl,
     /// How the log's dialect is chosen.
     pub dialect: DialectOptions,
-    /// The object store. Only operations that read or write a deployed module need it.
+    /// The object store. Only [`Cluster::usage`] and operations on a deployed module need it.
     pub storage: Option<StorageUri>,
     /// The nodes' built-in plugins with their configured settings.
     pub builtins: Vec<Builtin>,
     /// The signature policy for new modules.
     pub trust: Trust,
-    /// The orphan sweep's rules, used when a new module's first tick is dry-run.
+    /// The orphan sweep's rules, for [`Cluster::usage`] and a new module's dry run.
     pub orphans: OrphanOptions,
+    /// The nodes' `--version-grace`, for the command that [`Cluster::usage`] suggests.
+    pub version_grace: Option<Duration>,
     /// The limits on validating and compiling a module.
     pub engine: EngineOptions,
     /// The source of time.
@@ -46,6 +49,7 @@ impl Cluster {
             builtins: aedile_builtins::defaults(),
             trust: Trust::default(),
             orphans: OrphanOptions::default(),
+            version_grace: None,
             engine: EngineOptions::default(),
             clock: Arc::new(SystemClock),
         }

@@ -35,6 +35,7 @@ pub mod schema;
 mod settings;
 mod standby;
 pub mod task;
+pub mod usage;
 
 pub use cluster::Cluster;
 pub use edit::{Editor, check_name};

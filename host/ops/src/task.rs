@@ -30,6 +30,8 @@ pub enum Task {
     Check,
     /// Explain the object with this id or key; yields [`Explanation`].
     Explain(String),
+    /// Measure the store and save the breakdown; yields [`Usage`](crate::usage::Usage).
+    SaveUsage,
 }
 
 /// Why a task failed.

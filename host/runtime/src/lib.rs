@@ -69,6 +69,8 @@ pub use backend::services::{LOG_TRIM_WARNING, Services};
 pub use control::lease_history::{TermStatus, terms};
 #[doc(inline)]
 pub use control::{compat, explain, hold, parked};
+#[doc(inline)]
+pub use guard::usage;
 pub use guard::{OrphanOptions, StoreVerdict, verify_store};
 pub use model::counted::Counted;
 pub use model::error::RuntimeError;

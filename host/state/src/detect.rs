@@ -296,6 +296,12 @@ impl State {
             .count()
     }
 
+    /// Whether the object has one of the [disputed marks](Self::disputed_marks).
+    pub fn has_disputed_mark(&self, id: ObjectId) -> bool {
+        self.stored_mark(id)
+            .is_some_and(|(_, operation)| self.is_disputed(id, operation))
+    }
+
     pub(crate) fn is_disputed(&self, id: ObjectId, operation: Operation) -> bool {
         self.detection.alternative.as_ref().is_some_and(|other| {
             other.stored_mark(id).is_none_or(|(_, theirs)| theirs != operation)

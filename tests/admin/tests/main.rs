@@ -14,6 +14,7 @@ mod schema;
 mod starting;
 mod step_down;
 mod tasks;
+mod usage;
 
 use aedile_tests_admin::{Client, TOKEN};
 use aedile_tests_e2e::binary::Node;

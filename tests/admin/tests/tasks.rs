@@ -131,4 +131,6 @@ pub(crate) async fn looks(client: &Client, site: &Site) {
     assert!(marked, "{steps:?}");
     let state = client.get("/api/v1/state").await;
     assert_eq!(state["objects"], site.made.live.len());
+    let usage = crate::usage::refresh(client).await["usage"].take();
+    assert_eq!(usage["categories"]["live"]["objects"], state["objects"]);
 }

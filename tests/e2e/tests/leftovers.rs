@@ -59,12 +59,6 @@ impl Bucket {
         self.server.put("?versioning", body.as_bytes()).await;
     }
 
-    async fn begin_upload(&self, key: &str) {
-        self.server
-            .send("POST", &format!("{key}?uploads"), b"")
-            .await;
-    }
-
     async fn list(&self, kind: LeftoverKind) -> LeftoverPage {
         self.store.leftovers(kind, None, 1000).await.unwrap()
     }
@@ -165,7 +159,7 @@ async fn mixed_bucket() -> Bucket {
     for key in keys(&[0, 2, 3, 4, 5, 900]) {
         bucket.put(&key).await;
         bucket.put(&key).await;
-        bucket.begin_upload(&key).await;
+        bucket.server.begin_upload(&key).await;
     }
     for id in [3, 900] {
         bucket.server.send("DELETE", &object_key(id), b"").await;
@@ -321,7 +315,7 @@ async fn both_jobs_finish_after_the_leader_is_killed() {
     let bucket = Bucket::new(12).await;
     bucket.set_versioning("Enabled").await;
     for id in &bucket.site.made.marked {
-        bucket.begin_upload(&object_key(*id)).await;
+        bucket.server.begin_upload(&object_key(*id)).await;
     }
     bucket.aedile(0, "run --until-idle");
     bucket.outlast_grace().await;

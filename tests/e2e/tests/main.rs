@@ -48,3 +48,5 @@ mod transcript;
 mod trim_api;
 mod unheard;
 mod upgrade;
+mod usage;
+mod usage_s3;

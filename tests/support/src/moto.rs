@@ -90,6 +90,24 @@ impl Moto {
     /// # Panics
     /// The request fails.
     pub async fn send(&self, method: &str, key: &str, body: &[u8]) {
+        self.exchange(method, key, body).await;
+    }
+
+    /// Starts a multipart upload and returns its id.
+    ///
+    /// # Panics
+    /// The request fails.
+    pub async fn begin_upload(&self, key: &str) -> String {
+        let response = self.exchange("POST", &format!("{key}?uploads"), b"").await;
+        let text = response.text().await.expect("a response body");
+        let id = text
+            .split(['<', '>'])
+            .skip_while(|part| *part != "UploadId")
+            .nth(1);
+        id.expect("an upload id").to_owned()
+    }
+
+    async fn exchange(&self, method: &str, key: &str, body: &[u8]) -> reqwest::Response {
         let url = format!("{}/objects/{key}", self.endpoint);
         let request = self
             .client
@@ -99,7 +117,7 @@ impl Moto {
         let response = request.body(body.to_vec()).send().await;
         response
             .and_then(reqwest::Response::error_for_status)
-            .expect("moto accepts the request");
+            .expect("moto accepts the request")
     }
 }
 

@@ -15,6 +15,7 @@ mod routes;
 mod run_detail;
 mod runs;
 mod tasks;
+mod usage;
 
 use std::sync::Arc;
 
@@ -28,6 +29,7 @@ pub(crate) use json::Json;
 pub(crate) use problem::Problem;
 pub(crate) use read::overview;
 pub(crate) use routes::routes;
+pub(crate) use usage::run_scans;
 
 use crate::ready::{ALIVE, Check, ready};
 use crate::state::AppState;

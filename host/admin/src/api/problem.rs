@@ -19,7 +19,7 @@ pub(crate) struct Problem {
     /// A machine-readable error code.
     error: &'static str,
     /// A human-readable description.
-    message: String,
+    pub(super) message: String,
     /// Suggestions for a misspelled name.
     near: Vec<String>,
 }

@@ -13,7 +13,9 @@ use axum::routing::{MethodRouter, get, post};
 
 use super::actions::Done;
 use super::tasks::{ChangeRequest, Empty};
-use super::{actions, divergence, explain, holds, lease, parked, plugins, read, runs, tasks};
+use super::{
+    actions, divergence, explain, holds, lease, parked, plugins, read, runs, tasks, usage,
+};
 use crate::openapi::Operation as Op;
 use crate::ready::{Alive, Ready};
 use crate::state::AppState;
@@ -186,6 +188,19 @@ fn objects() -> Vec<Route> {
                 "Drop parked or conflicting marks without deleting data",
             )
             .errors(&[409]),
+        ),
+        route(
+            "/api/v1/usage",
+            usage::get,
+            Op::get::<usage::LatestUsage>("usage", "Get the latest breakdown of the store"),
+        ),
+        route(
+            "/api/v1/usage/refresh",
+            usage::refresh,
+            Op::post::<Empty, usage::LatestUsage>(
+                "refreshUsage",
+                "Start measuring the store, unless this node already is",
+            ),
         ),
     ]
 }

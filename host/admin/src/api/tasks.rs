@@ -17,6 +17,7 @@ use super::actions::author;
 use super::name::Name;
 use super::plugins::require_plugin;
 use super::{Json, Problem};
+use crate::Program;
 use crate::state::AppState;
 
 const SIGNATURE_START: &str = "untrusted comment:";
@@ -169,13 +170,17 @@ pub(super) struct PlanRequest {
 #[schema(as = Nothing)]
 pub(super) struct Empty {}
 
-/// Runs a task and forwards its JSON report.
-async fn run(app: &AppState, task: Task) -> ApiResult {
-    let Some(program) = &app.options.program else {
+/// The executable that runs tasks.
+pub(super) fn program(app: &AppState) -> Result<&Program, Problem> {
+    app.options.program.as_ref().ok_or_else(|| {
         let text = "this node has no `aedile` executable configured to run the request";
-        return Err(Problem::new(501, "no-program", text.to_owned()));
-    };
-    let result = program.run(task).await;
+        Problem::new(501, "no-program", text.to_owned())
+    })
+}
+
+/// Runs a task and forwards its JSON report.
+pub(super) async fn run(app: &AppState, task: Task) -> ApiResult {
+    let result = program(app)?.run(task).await;
     // The next request must see what the child wrote.
     let _ = app.observer.log().catch_up(CATCH_UP_TIMEOUT).await;
     let report = result.map_err(|error| match error.kind() {

@@ -1,9 +1,42 @@
-//! The `runs`, `explain` and `hold` commands.
+//! The `usage`, `runs`, `explain` and `hold` commands.
 
 use clap::{Arg, Command};
 
 use super::named;
 use crate::settings as s;
+
+/// `aedile usage`.
+pub(super) fn usage() -> Command {
+    let settings = [
+        s::META_URL,
+        s::STORAGE,
+        s::PRICE,
+        s::EVERY,
+        s::SAVE,
+        s::JSON,
+        s::ORPHAN_GRACE,
+        s::ORPHAN_BREAKER_COUNT,
+        s::ORPHAN_BREAKER_PERCENT,
+        s::VERSION_GRACE,
+    ];
+    named("usage", &settings)
+        .mut_arg(s::EVERY.name, |arg| {
+            arg.help("List every stream instead of the 10 largest")
+        })
+        .about("Show what the store holds, and how much can be reclaimed")
+        .long_about(
+            "List the store and assign every byte to one category, with the largest streams and \
+             the commands that reclaim space. Needs no running node, and only read access unless \
+             --save is given. If something cannot be measured, the report says so and the exit \
+             code is 5.",
+        )
+        .after_long_help(
+            "Examples:\n  \
+             aedile usage --meta-url sqlite:./pico.db --storage -2@file://./objects\n  \
+             aedile usage --price '$0.023/GiB'\n  \
+             aedile usage --json | jq .categories.orphaned.bytes",
+        )
+}
 
 /// `aedile runs`.
 pub(super) fn runs() -> Command {

@@ -23,6 +23,7 @@ pub(crate) mod state;
 pub(crate) mod status;
 pub(crate) mod supply;
 pub(crate) mod task;
+pub(crate) mod usage;
 mod watch;
 
 use std::sync::Arc;

@@ -6,7 +6,7 @@ use aedile_ops::task::{Exported, Failure, Task};
 use aedile_ops::{ErrorKind, describe};
 use clap::ArgMatches;
 
-use crate::commands::{check, control::cluster, explain, plan};
+use crate::commands::{check, control::cluster, explain, plan, usage};
 use crate::config::Config;
 use crate::exit::{self, Exit};
 use crate::{output, secrets, settings};
@@ -53,6 +53,10 @@ async fn execute(leaf: &ArgMatches) -> anyhow::Result<()> {
         }
         Task::Check => check::run(&config).await.map(drop),
         Task::Explain(object) => explain::run(&config, &object).await.map(drop),
+        Task::SaveUsage => {
+            config.set(settings::SAVE, "true".to_owned());
+            usage::run(&config).await.map(drop)
+        }
         _ => anyhow::bail!("this build does not support the requested task"),
     }
 }

@@ -241,15 +241,18 @@ impl Config {
         StoreOptions::default()
     }
 
+    /// The grace period of uploads or versions. Zero is refused because it could mean "off".
+    pub(crate) fn grace(&self, setting: Setting) -> Result<Option<Duration>, ConfigError> {
+        let ten_years = Duration::from_hours(87_660);
+        self.duration(setting, Duration::from_secs(1), ten_years)
+    }
+
     /// The outside services that the runtime uses.
     pub(crate) fn services(&self) -> Result<Services, ConfigError> {
         let mut services = Services::default();
         services.standby = aedile_builtins::standby();
-        // Zero is refused because it could be meant as "off".
-        let ten_years = Duration::from_hours(87_660);
-        let grace = |setting| self.duration(setting, Duration::from_secs(1), ten_years);
-        services.upload_grace = grace(settings::UPLOAD_GRACE)?;
-        services.version_grace = grace(settings::VERSION_GRACE)?;
+        services.upload_grace = self.grace(settings::UPLOAD_GRACE)?;
+        services.version_grace = self.grace(settings::VERSION_GRACE)?;
         let token = self.text(settings::PICOMQ_TOKEN);
         if let Some(url) = self.text(settings::PICOMQ_URL) {
             let api = PicomqApi::new(url, token);

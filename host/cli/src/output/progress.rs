@@ -1,4 +1,4 @@
-//! A progress indicator for slow operations, shown only on a terminal.
+//! Progress indicators for slow operations, on standard error.
 
 use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
@@ -11,19 +11,44 @@ use super::{format, style};
 const DELAY: Duration = Duration::from_secs(1);
 /// Redraw interval.
 const INTERVAL: Duration = Duration::from_millis(200);
+/// Interval between progress lines where they cannot be redrawn.
+const LINE_INTERVAL: Duration = Duration::from_secs(10);
 /// Width of the bar, in columns.
 const WIDTH: u64 = 24;
 
-/// Awaits `work` while showing progress. `position` returns `(done, total)` if known.
+/// Awaits `work` while showing progress on a terminal. `position` is `(done, total)` if known.
 pub(crate) async fn during<T>(
     clock: &SharedClock,
     what: &str,
     work: impl Future<Output = T>,
     position: impl Fn() -> Option<(u64, u64)>,
 ) -> T {
-    if !io::stderr().is_terminal() || style::dumb() {
+    if !can_redraw() {
         return work.await;
     }
+    show(clock, work, |elapsed| bar(what, position(), elapsed)).await
+}
+
+/// Awaits `work` while showing its `status`. Without a terminal, prints a line now and then.
+pub(crate) async fn reporting<T>(
+    clock: &SharedClock,
+    work: impl Future<Output = T>,
+    status: impl Fn() -> String,
+) -> T {
+    show(clock, work, |elapsed| bar(&status(), None, elapsed)).await
+}
+
+fn can_redraw() -> bool {
+    io::stderr().is_terminal() && !style::dumb()
+}
+
+async fn show<T>(
+    clock: &SharedClock,
+    work: impl Future<Output = T>,
+    text: impl Fn(Duration) -> String,
+) -> T {
+    let redraw = can_redraw();
+    let interval = if redraw { INTERVAL } else { LINE_INTERVAL };
     let began = clock.boot();
     let mut drawn = false;
     tokio::pin!(work);
@@ -36,11 +61,13 @@ pub(crate) async fn during<T>(
                 }
                 return done;
             }
-            () = clock.sleep(INTERVAL) => {}
+            () = clock.sleep(interval) => {}
         }
         let elapsed = clock.boot().since(began);
-        if elapsed >= DELAY {
-            draw(&bar(what, position(), elapsed));
+        if !redraw {
+            let _ = writeln!(io::stderr(), "{}", text(elapsed));
+        } else if elapsed >= DELAY {
+            draw(&text(elapsed));
             drawn = true;
         }
     }

@@ -24,7 +24,7 @@ use async_trait::async_trait;
 
 use crate::model::orphan::Orphan;
 
-pub(crate) use catalog::{Catalog, Tailed, stored_size};
+pub(crate) use catalog::{Catalog, Sizes, Tailed, stored_size};
 pub use clock::ClockJump;
 pub(crate) use clock::{ClockGuard, DatabaseTime, clock_acceptance};
 pub(crate) use dry::{Dry, Effects, World};

@@ -8,13 +8,13 @@
 //! the object's index. This happens once per term, before any plugin sees the mark, and
 //! only while a stream is held.
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Mutex;
 use std::time::Duration;
 
 use aedile_clock::BootInstant;
 use aedile_state::{ObjectId, Operation, State, StreamId};
-use aedile_storage::{Contents, StorageError};
+use aedile_storage::{Contents, StorageError, Store};
 
 use super::links::LinkState;
 use super::{Item, LinkIndex, READ_CONCURRENCY, item, term};
@@ -72,7 +72,12 @@ pub(super) struct RetentionRules {
 
 /// The reason for a hold on the object, on a composite that links it, or on an unreadable
 /// object that may link it.
-fn object_hold(holds: &Holds, state: &State, links: &LinkIndex, id: ObjectId) -> Option<String> {
+pub(super) fn object_hold(
+    holds: &Holds,
+    state: &State,
+    links: &LinkIndex,
+    id: ObjectId,
+) -> Option<String> {
     if holds.objects.is_empty() {
         return None;
     }
@@ -84,6 +89,28 @@ fn object_hold(holds: &Holds, state: &State, links: &LinkIndex, id: ObjectId) ->
             "a held object that cannot be read may link it: {reason}"
         ))
     })
+}
+
+/// The reason for an [`object_hold`] on anything that a mark with this operation deletes.
+pub(super) fn mark_hold(
+    holds: &Holds,
+    state: &State,
+    links: &LinkIndex,
+    id: ObjectId,
+    operation: Operation,
+) -> Option<String> {
+    let own = object_hold(holds, state, links, id);
+    if own.is_none()
+        && operation == Operation::DeepDelete
+        && !holds.objects.is_empty()
+        && let Some(LinkState::Links(parts)) = links.known(id)
+    {
+        return parts.iter().find_map(|&part| {
+            let reason = object_hold(holds, state, links, part)?;
+            Some(format!("its part {part}: {reason}"))
+        });
+    }
+    own
 }
 
 impl RetentionRules {
@@ -143,19 +170,9 @@ impl HoldFilter {
             return None;
         }
         let holds = &retention.holds;
-        if let Some(reason) = object_hold(holds, state, links, id) {
-            return Some(RetainReason::Held(reason));
-        }
-        if operation == Operation::DeepDelete
-            && !holds.objects.is_empty()
-            && let Some(LinkState::Links(parts)) = links.known(id)
-            && let Some((part, reason)) = parts
-                .iter()
-                .find_map(|&part| Some((part, object_hold(holds, state, links, part)?)))
-        {
-            return Some(RetainReason::Held(format!("its part {part}: {reason}")));
-        }
-        self.stream_hold(holds, id).map(RetainReason::Held)
+        mark_hold(holds, state, links, id, operation)
+            .or_else(|| self.stream_hold(holds, id))
+            .map(RetainReason::Held)
     }
 
     /// Why a stream hold protects the object. An object not yet read counts as protected.
@@ -326,9 +343,17 @@ pub(super) async fn held_orphans(
     if held.is_empty() {
         return Ok(HashMap::new());
     }
+    term::until_end(backend, held_by_streams(backend.store(), &held, ids)).await
+}
+
+/// Returns the objects that contain or may contain data of the `held` streams, with the reasons.
+pub(super) async fn held_by_streams(
+    store: &Store,
+    held: &BTreeMap<StreamId, String>,
+    ids: &[ObjectId],
+) -> HashMap<ObjectId, String> {
     let ids: Vec<u64> = ids.iter().map(|id| id.0).collect();
-    let read = backend.store().contents_many(&ids, READ_CONCURRENCY);
-    let found = term::until_end(backend, read).await?;
+    let found = store.contents_many(&ids, READ_CONCURRENCY).await;
     let why = |found: Result<Contents, StorageError>| match found {
         Ok(Contents::Absent) => None,
         Ok(Contents::Streams(of)) => of
@@ -338,10 +363,10 @@ pub(super) async fn held_orphans(
         Ok(Contents::Unreadable(why)) => Some(why),
         Err(error) => Some(error.to_string()),
     };
-    let held = found.into_iter();
-    Ok(held
+    found
+        .into_iter()
         .filter_map(|(id, found)| Some((ObjectId(id), why(found)?)))
-        .collect())
+        .collect()
 }
 
 /// Fails if `now` has a stream hold that a check against `checked` did not cover.

@@ -26,6 +26,7 @@ mod store;
 mod term;
 #[cfg(test)]
 pub(crate) mod testing;
+pub mod usage;
 mod window;
 
 pub use clock::{accept_clock, check_clock};

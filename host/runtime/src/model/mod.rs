@@ -6,6 +6,7 @@ pub(crate) mod error;
 pub(crate) mod options;
 pub(crate) mod orphan;
 pub(crate) mod plan;
+pub(crate) mod ranges;
 pub(crate) mod reclaimed;
 pub(crate) mod report;
 pub mod runs;
@@ -16,6 +17,7 @@ pub(crate) mod settings;
 pub mod status;
 pub(crate) mod tick;
 pub(crate) mod timetable;
+pub(crate) mod usage;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

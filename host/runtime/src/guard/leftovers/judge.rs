@@ -89,13 +89,13 @@ pub(super) fn observe(history: &[Leftover], store_time: UnixMillis) -> Vec<Obser
 }
 
 /// The inputs that all decisions on one view share.
-pub(super) struct Rules<'a> {
-    pub(super) state: &'a State,
+pub(in crate::guard) struct Rules<'a> {
+    pub(in crate::guard) state: &'a State,
     /// Must cover the live composites of `state`.
-    pub(super) links: &'a LinkIndex,
-    pub(super) holds: Holds,
-    pub(super) database_time: UnixMillis,
-    pub(super) grace: Duration,
+    pub(in crate::guard) links: &'a LinkIndex,
+    pub(in crate::guard) holds: Holds,
+    pub(in crate::guard) database_time: UnixMillis,
+    pub(in crate::guard) grace: Duration,
 }
 
 impl Rules<'_> {
@@ -119,6 +119,14 @@ impl Rules<'_> {
             return Err(Retained::WithinGrace);
         }
         Ok(())
+    }
+
+    /// Whether the catalog and the holds allow removing the entry, whatever its age.
+    pub(in crate::guard) fn is_unreferenced(&self, entry: &Leftover) -> bool {
+        data_object(&entry.key).is_some_and(|id| match entry.kind {
+            LeftoverKind::Upload => self.judge_upload(id).is_ok(),
+            LeftoverKind::Version => self.judge_version(id).is_ok(),
+        })
     }
 
     /// An upload for a live object is an abandoned attempt. Aborting it leaves the object.

@@ -3,7 +3,7 @@
 //! A plugin only names candidates. Each is listed again and judged against a caught-up view
 //! immediately before its request, so no state is carried from a scan to a removal.
 
-mod judge;
+pub(super) mod judge;
 mod scan;
 #[cfg(test)]
 mod tests;

@@ -57,7 +57,7 @@ impl Lookups {
     }
 }
 
-pub(super) fn storage_error(error: &StorageError) -> RuntimeError {
+pub(in crate::guard) fn storage_error(error: &StorageError) -> RuntimeError {
     RuntimeError::Storage(error.to_string())
 }
 
@@ -139,11 +139,7 @@ impl Inspector<'_> {
         }
         let view = catalog.current().await.map_err(RuntimeError::Log)?;
         let state = &view.state;
-        evidence.unissued.take_if(|id| *id < state.next_object_id());
-        evidence.missing.retain(|&id| state.is_live(id));
-        evidence
-            .marked_absent
-            .retain(|&id| state.mark(id).is_some());
+        evidence.discount(state);
         Ok((absent(evidence) < before).then(|| state.clone()))
     }
 

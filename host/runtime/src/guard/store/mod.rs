@@ -9,6 +9,7 @@
 //! decides, `trust` applies the decision during a term, and `record` is what the
 //! database remembers. `confirm` lets an operator accept a restore or migration.
 
+mod audit;
 mod confirm;
 mod evidence;
 mod record;
@@ -20,7 +21,9 @@ mod verdict_tests;
 use aedile_log::{Log, Reader, View};
 use aedile_storage::Store;
 
+pub(super) use audit::StoreAudit;
 pub use confirm::{ConfirmStore, StoreConfirmation, confirm_store};
+pub(super) use evidence::storage_error;
 pub(crate) use trust::StoreTrust;
 
 use self::evidence::Inspector;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use aedile_state::ObjectId;
+use aedile_state::{ObjectId, State};
 use aedile_storage::object_key;
 
 /// If this many of the oldest objects all differ, a second cluster that also
@@ -98,6 +98,34 @@ pub(super) fn sizes_contradict(compared: &BTreeMap<ObjectId, bool>) -> bool {
 }
 
 impl Evidence {
+    /// Drops the discrepancies that a state read after the observations explains.
+    pub(super) fn discount(&mut self, state: &State) {
+        self.unissued.take_if(|id| *id < state.next_object_id());
+        self.missing.retain(|&id| state.is_live(id));
+        self.marked_absent.retain(|&id| state.mark(id).is_some());
+    }
+
+    /// Checks what a sweep needs beyond an accepted store: every sampled live object, or
+    /// without any, the operator's confirmation.
+    pub(super) fn allows_sweep(&self, confirmed: bool) -> Result<(), String> {
+        if let Some(id) = self.missing.first().or(self.unreadable.first()) {
+            return Err(format!(
+                "the live object {id} ({}) is missing or unreadable; no orphan is deleted, and \
+                 no upload or version removed, until it is restored, or its loss is accepted with \
+                 `aedile store confirm`",
+                object_key(id.0)
+            ));
+        }
+        if confirmed || (self.present > 0 && judge_store(self) == Finding::Verified) {
+            return Ok(());
+        }
+        Err(
+            "the catalog has no live object to identify the store by; if it is the right one, \
+             run `aedile store confirm`, or start once with --confirm-empty-store"
+                .to_owned(),
+        )
+    }
+
     fn differing(&self) -> Vec<ObjectId> {
         let differing = self.compared.iter().filter(|(_, same)| !**same);
         differing.map(|(&id, _)| id).collect()

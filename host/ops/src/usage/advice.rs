@@ -1,0 +1,197 @@
+//! Chooses the command that reclaims each category, for the cluster as it is now.
+
+use std::time::Duration;
+
+use aedile_log::{LogError, NodeRecord, Reader};
+use aedile_runtime::compat::{LeasePolicy, picomq_lease};
+use aedile_runtime::{LeaseStatus, control};
+use aedile_state::State;
+
+use super::{Category, Usage};
+use crate::{Cluster, rollout};
+
+/// Suggested if none is configured. It is long because a purge cannot be undone.
+const VERSION_GRACE: Duration = Duration::from_hours(365 * 24);
+
+pub(super) struct Advisor<'a> {
+    cluster: &'a Cluster,
+    state: &'a State,
+    /// The running nodes that can lead.
+    nodes: Vec<NodeRecord>,
+    /// Whether a PicoMQ node holds the lease that Aedile needs.
+    picomq_leads: bool,
+    frozen: bool,
+}
+
+impl<'a> Advisor<'a> {
+    pub(super) async fn read(
+        cluster: &'a Cluster,
+        reader: &Reader,
+        state: &'a State,
+    ) -> Result<Self, LogError> {
+        let now = reader.database_now().await?.0;
+        // A role that can read only the log still gets its breakdown.
+        let unreadable = |error: &LogError| {
+            tracing::warn!(%error, "the suggested commands assume that no node is running");
+        };
+        let nodes = reader
+            .nodes()
+            .await
+            .inspect_err(unreadable)
+            .unwrap_or_default();
+        let rows = reader
+            .lease_rows()
+            .await
+            .inspect_err(unreadable)
+            .unwrap_or_default();
+        let leases: Vec<_> = rows
+            .into_iter()
+            .map(|row| LeaseStatus::new(row, now))
+            .collect();
+        let eligible = |node: &&NodeRecord| node.status["role"] != "ineligible";
+        Ok(Self {
+            cluster,
+            state,
+            nodes: rollout::live(&nodes, now)
+                .filter(eligible)
+                .cloned()
+                .collect(),
+            picomq_leads: LeasePolicy::of(state.dialect()) == LeasePolicy::Shared
+                && picomq_lease(&leases).is_some_and(|row| row.native && row.left_ms > 0),
+            frozen: leases.iter().any(|row| row.frozen.is_some()),
+        })
+    }
+
+    pub(super) fn advise(&self, usage: &mut Usage) {
+        let mut needs_dialect = false;
+        for (&category, found) in &mut usage.categories {
+            if found.reclaimable_bytes > 0 {
+                (found.command, found.note) = self.remedy(category).unzip();
+                needs_dialect |= !matches!(category, Category::AwaitingDeletion | Category::Parked);
+            } else if category == Category::Held && found.objects > Some(0) {
+                found.note =
+                    Some("see `aedile hold list`; release with `aedile hold rm`".to_owned());
+            }
+        }
+        let notes = [
+            (
+                self.frozen,
+                "maintenance is frozen; nothing is reclaimed until `aedile lease unfreeze`",
+            ),
+            (
+                self.picomq_leads,
+                "a PicoMQ node holds the lease, so Aedile works only with --take-over",
+            ),
+            (
+                needs_dialect && !self.state.is_dialect_confirmed(),
+                "the optional plugins wait until a running node has verified the dialect against \
+                 PicoMQ's next snapshot",
+            ),
+        ];
+        for (applies, note) in notes {
+            if applies && usage.reclaimable_bytes > 0 {
+                usage.notes.push(note.to_owned());
+            }
+        }
+    }
+
+    /// A command, and what to know before running it.
+    fn remedy(&self, category: Category) -> Option<(String, String)> {
+        let grace = duration(self.cluster.orphans.grace);
+        let (plugin, note) = match category {
+            Category::Live | Category::CompositeParts => {
+                ("trimmed", "objects that are wholly trimmed".to_owned())
+            }
+            Category::AwaitingDeletion => (
+                "cleaner",
+                "deleted at once, unless --min-age is set".to_owned(),
+            ),
+            Category::Parked => {
+                let mut command = "aedile parked retry --all".to_owned();
+                if self.nodes.is_empty() {
+                    command = format!("{command} && {}", self.command("cleaner"));
+                }
+                return Some((
+                    command,
+                    "first fix the causes in `aedile parked list`".to_owned(),
+                ));
+            }
+            Category::Reserved => (
+                "orphans",
+                format!("overdue uploads; waits {grace}; unsafe if clusters share the store"),
+            ),
+            Category::Orphaned => (
+                "orphans",
+                format!("waits {grace}; unsafe if clusters share the store"),
+            ),
+            Category::NoncurrentVersions => (
+                "versions",
+                "permanent; set every node's --version-grace above the age of your oldest backup"
+                    .to_owned(),
+            ),
+            Category::IncompleteUploads => (
+                "multipart",
+                "aborted once older than --upload-grace".to_owned(),
+            ),
+            _ => return None,
+        };
+        Some((self.command(plugin), note))
+    }
+
+    /// The command that makes a built-in plugin run.
+    fn command(&self, plugin: &str) -> String {
+        // A revision overrides the nodes' flags and files.
+        let enabled = control::latest(self.state, plugin)
+            .and_then(Result::ok)
+            .map(|revision| revision.record.enabled);
+        if !self.nodes.is_empty() {
+            let enabled =
+                enabled.unwrap_or_else(|| self.nodes.iter().all(|node| runs(node, plugin)));
+            let action = if enabled { "run" } else { "enable" };
+            return format!("aedile plugin {action} {plugin}");
+        }
+        let optional = plugin != "cleaner";
+        let configured_off = self
+            .cluster
+            .builtins
+            .iter()
+            .any(|builtin| builtin.name == plugin && !builtin.settings.enabled);
+        // Only a node that keeps running can outlast the grace period or verify the dialect.
+        let waits = plugin == "orphans" || (optional && !self.state.is_dialect_confirmed());
+        let grace = duration(self.cluster.version_grace.unwrap_or(VERSION_GRACE));
+        let words = [
+            (
+                !enabled.unwrap_or(optional || !configured_off),
+                &*format!("aedile plugin enable {plugin} && "),
+            ),
+            (true, "aedile run"),
+            (!waits, " --until-idle"),
+            (self.picomq_leads, " --take-over"),
+            (
+                optional && enabled.is_none(),
+                &*format!(" --enable {plugin}"),
+            ),
+            (plugin == "versions", &*format!(" --version-grace {grace}")),
+        ];
+        words
+            .iter()
+            .filter(|(wanted, _)| *wanted)
+            .map(|(_, text)| *text)
+            .collect()
+    }
+}
+
+fn runs(node: &NodeRecord, plugin: &str) -> bool {
+    let mut plugins = node.status["plugins"].as_array().into_iter().flatten();
+    plugins.any(|status| status["name"] == plugin && status["state"] != "disabled")
+}
+
+/// A duration as one shell word.
+fn duration(duration: Duration) -> String {
+    match duration.as_secs() / 86_400 {
+        days @ 1.. if duration == Duration::from_hours(days * 24) => format!("{days}d"),
+        _ => humantime::format_duration(duration)
+            .to_string()
+            .replace(' ', ""),
+    }
+}

@@ -1,0 +1,74 @@
+//! Store verification around a read-only listing, with only one catalog in memory at a time.
+
+use std::sync::Arc;
+
+use aedile_log::{LogError, Reader, View};
+use aedile_state::{ObjectId, State};
+use aedile_storage::{Store, Stored};
+use async_trait::async_trait;
+
+use super::StoreVerdict;
+use super::evidence::Inspector;
+use super::record::{Confirmation, Record};
+use super::verdict::Evidence;
+use crate::backend::{Catalog, Sizes};
+use crate::model::error::RuntimeError;
+
+/// Evidence that is judged once the listing has ended.
+pub(in crate::guard) struct StoreAudit {
+    evidence: Evidence,
+    confirmation: Confirmation,
+}
+
+impl StoreAudit {
+    /// Samples the store as a leader would.
+    pub(in crate::guard) async fn begin(
+        reader: &Reader,
+        view: &View,
+        store: &Store,
+    ) -> Result<Self, RuntimeError> {
+        let inspector = Inspector {
+            store,
+            catalog: Some(&Pinned(reader, view)),
+            attested: false,
+            suspects: &[],
+            candidates: &[],
+        };
+        let evidence = inspector.gather(&view.state).await?;
+        let (_, confirmation) = Record::lookup(&view.state, &evidence.location);
+        Ok(Self {
+            evidence,
+            confirmation: confirmation.unwrap_or_default(),
+        })
+    }
+
+    /// Notes a listed object whose id had not been issued when the listing began.
+    pub(in crate::guard) fn unissued(&mut self, id: ObjectId, stored: &Stored) {
+        if !self.confirmation.covers(id, stored) {
+            self.evidence.unissued = self.evidence.unissued.max(Some(id));
+        }
+    }
+
+    /// The verdict, and why an orphan sweep would not run even in an accepted store. `state`
+    /// must have been read after the listing.
+    pub(in crate::guard) fn finish(&mut self, state: &State) -> (StoreVerdict, Option<String>) {
+        self.evidence.discount(state);
+        let obstacle = self.evidence.allows_sweep(self.evidence.attested).err();
+        (StoreVerdict::of(&self.evidence), obstacle)
+    }
+}
+
+/// A catalog that stays at one view. [`StoreAudit::finish`] accounts for later changes.
+#[derive(Debug)]
+struct Pinned<'a>(&'a Reader, &'a View);
+
+#[async_trait]
+impl Catalog for Pinned<'_> {
+    async fn current(&self) -> Result<Arc<View>, LogError> {
+        Ok(Arc::new(self.1.clone()))
+    }
+
+    async fn former_sizes(&self, ids: &[ObjectId]) -> Result<Sizes, LogError> {
+        self.0.former_sizes(ids).await
+    }
+}

@@ -1,0 +1,215 @@
+//! Classifies stored objects by one view of the catalog.
+
+use std::collections::HashSet;
+
+use aedile_clock::SharedClock;
+use aedile_state::{ObjectId, Operation, State};
+use aedile_storage::{KeyKind, Store, key_kind};
+
+use super::Category;
+use crate::control::hold::Holds;
+use crate::control::parked::Parked;
+use crate::guard::holds::{held_by_streams, mark_hold, object_hold, unread_held_objects};
+use crate::guard::{LinkIndex, LinkState, NotOrphan, READ_CONCURRENCY, known};
+
+/// Composites read per batch.
+const BATCH: usize = 512;
+
+/// What the catalog says about a data object.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Class {
+    Live,
+    /// Live in one possible dialect and destroyed in another.
+    Disputed,
+    /// A part of this live composite.
+    Part(ObjectId),
+    /// An unreadable live composite may link it.
+    PossiblePart,
+    /// The cleaner will delete it.
+    Destroyed,
+    /// It was both created and dropped during the listing.
+    Transient,
+    Held,
+    Parked,
+    Reserved,
+    /// Its reservation is overdue.
+    Abandoned,
+    /// An orphan, now or as soon as the cleaner has removed the marks that refer to it.
+    Orphan,
+    Unissued,
+}
+
+impl Class {
+    pub(super) fn category(self) -> Category {
+        match self {
+            Self::Live | Self::Disputed => Category::Live,
+            Self::Part(_) | Self::PossiblePart => Category::CompositeParts,
+            Self::Destroyed | Self::Transient => Category::AwaitingDeletion,
+            Self::Held => Category::Held,
+            Self::Parked => Category::Parked,
+            Self::Reserved | Self::Abandoned => Category::Reserved,
+            Self::Orphan => Category::Orphaned,
+            Self::Unissued => Category::Foreign,
+        }
+    }
+
+    pub(super) fn is_garbage(self) -> bool {
+        matches!(
+            self,
+            Self::Destroyed | Self::Parked | Self::Abandoned | Self::Orphan
+        )
+    }
+}
+
+/// A listed data object.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Object {
+    pub(super) id: ObjectId,
+    pub(super) size: u64,
+    pub(super) class: Class,
+}
+
+/// The category of a key that does not name a data object.
+pub(super) fn key_category(key: &str) -> Category {
+    match key_kind(key) {
+        KeyKind::Wal | KeyKind::Index | KeyKind::Probe => Category::WalAndIndex,
+        KeyKind::Module => Category::Aedile,
+        // These objects fence each node's write-ahead log.
+        _ if key.starts_with("reservation/_kafka_") => Category::WalAndIndex,
+        _ => Category::Foreign,
+    }
+}
+
+/// A view, with everything else that classification needs.
+pub(super) struct Classifier {
+    pub(super) state: State,
+    pub(super) links: LinkIndex,
+    pub(super) holds: Holds,
+    pub(super) store: Store,
+    /// The database time, in Unix milliseconds.
+    pub(super) now: i64,
+    parked: HashSet<u64>,
+}
+
+impl Classifier {
+    /// Completes `links` with the composites that are live, held or marked DeepDelete. Other
+    /// marks leave their parts behind as orphans, so they need no request.
+    pub(super) async fn load(
+        state: State,
+        mut links: LinkIndex,
+        now: i64,
+        store: &Store,
+        clock: &SharedClock,
+    ) -> Self {
+        let boot = clock.boot();
+        let mut unread = links.missing(&state, boot);
+        unread.extend(unread_held_objects(&state, &links, boot));
+        unread.extend(deep_marks(&state).filter(|&id| links.needs_read(id, boot)));
+        for batch in unread.chunks(BATCH) {
+            let ids: Vec<u64> = batch.iter().map(|id| id.0).collect();
+            for (id, found) in store.links_many(&ids, READ_CONCURRENCY).await {
+                match found {
+                    Ok(found) => links.record(&state, ObjectId(id), found, boot),
+                    Err(error) => links.failed(&state, ObjectId(id), error.to_string(), boot),
+                }
+            }
+        }
+        Self {
+            holds: Holds::of(&state),
+            parked: Parked::read(&state)
+                .objects()
+                .map(|object| object.id)
+                .collect(),
+            store: store.clone(),
+            state,
+            links,
+            now,
+        }
+    }
+
+    pub(super) fn into_links(self) -> LinkIndex {
+        self.links
+    }
+
+    /// Classifies an object, except for [stream holds](Self::apply_stream_holds).
+    pub(super) fn classify(&self, id: ObjectId) -> Class {
+        let Self { state, links, .. } = self;
+        let held = || object_hold(&self.holds, state, links, id).is_some();
+        match known(state, links, id) {
+            Some(NotOrphan::Unissued) => return Class::Unissued,
+            Some(NotOrphan::Live) => return Class::Live,
+            Some(NotOrphan::Reserved) if state.reservation(id) > Some(self.now) => {
+                return Class::Reserved;
+            }
+            Some(NotOrphan::Reserved) if !held() => return Class::Abandoned,
+            _ => {}
+        }
+        if let Some(composite) = links.linked_by(state, id) {
+            Class::Part(composite)
+        } else if state.has_disputed_mark(id) {
+            Class::Disputed
+        } else if links.holds_back(state, id).is_some() {
+            Class::PossiblePart
+        } else if held() {
+            Class::Held
+        } else {
+            self.by_mark(id)
+                .or_else(|| self.by_mark(links.left_to(state, id, |_| false)?))
+                .unwrap_or(Class::Orphan)
+        }
+    }
+
+    /// The class of everything that the mark of `id` deletes, if it deletes anything.
+    fn by_mark(&self, id: ObjectId) -> Option<Class> {
+        let (_, operation) = self.state.mark(id)?;
+        if operation == Operation::KeepData {
+            None
+        } else if self.is_held(id, operation) {
+            Some(Class::Held)
+        } else if self.parked.contains(&id.0) {
+            Some(Class::Parked)
+        } else {
+            Some(Class::Destroyed)
+        }
+    }
+
+    /// Whether a hold on an object would block this operation.
+    pub(super) fn is_held(&self, id: ObjectId, operation: Operation) -> bool {
+        mark_hold(&self.holds, &self.state, &self.links, id, operation).is_some()
+    }
+
+    /// Reclassifies the garbage that a stream hold protects. While a stream is held, this
+    /// reads each such object's index.
+    pub(super) async fn apply_stream_holds(&self, objects: &mut [Object]) {
+        if self.holds.streams.is_empty() {
+            return;
+        }
+        let garbage = objects.iter().filter(|object| object.class.is_garbage());
+        let ids: Vec<ObjectId> = garbage.map(|object| object.id).collect();
+        let held = held_by_streams(&self.store, &self.holds.streams, &ids).await;
+        for object in objects
+            .iter_mut()
+            .filter(|object| held.contains_key(&object.id))
+        {
+            object.class = Class::Held;
+        }
+    }
+
+    /// Describes a destroyed composite whose parts are unknown, if there is one.
+    pub(super) fn unreadable_mark(&self) -> Option<String> {
+        deep_marks(&self.state).find_map(|id| match self.links.known(id)? {
+            LinkState::Unreadable(reason) | LinkState::Failed(reason) => Some(format!(
+                "the links of destroyed object {id} cannot be read, so any parts of it are \
+                 counted as orphaned: {reason}"
+            )),
+            _ => None,
+        })
+    }
+}
+
+fn deep_marks(state: &State) -> impl Iterator<Item = ObjectId> + '_ {
+    state
+        .marks_after(None)
+        .filter(|&(_, id, operation)| operation == Operation::DeepDelete && !state.is_live(id))
+        .map(|(_, id, _)| id)
+}

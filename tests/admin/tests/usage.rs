@@ -1,0 +1,47 @@
+//! The latest breakdown of the store.
+
+use aedile_tests_admin::{Client, TOKEN};
+use aedile_tests_e2e::site::Site;
+use aedile_tests_support::databases::Kind;
+use serde_json::{Value, json};
+
+use crate::start;
+
+const LATEST: &str = "/api/v1/usage";
+const REFRESH: &str = "/api/v1/usage/refresh";
+
+/// Requests a scan and waits for its end.
+pub(crate) async fn refresh(client: &Client) -> Value {
+    assert_eq!(client.post(REFRESH, &json!({})).await.status, 200);
+    client
+        .until("the end of the scan", LATEST, |latest| {
+            latest["refreshing"] == false
+        })
+        .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_breakdown_outlasts_its_node_and_a_failed_refresh() {
+    let site = Site::new(Kind::Sqlite, 3, 0).await;
+    let (mut node, client) = start(&site, "a", &[]).await;
+    assert_eq!(client.post(REFRESH, &json!({})).await.status, 401);
+    let nothing = json!({"usage": null, "age_ms": null, "refreshing": false, "error": null});
+    assert_eq!(client.get(LATEST).await, nothing);
+    let first = refresh(&client.with(TOKEN)).await;
+    assert_eq!(
+        first["usage"]["categories"]["live"]["objects"], 3,
+        "{first}"
+    );
+    node.crash();
+
+    let (_node, client) = start(&site, "b", &[]).await;
+    client.until_leader().await;
+    std::fs::remove_dir_all(site.objects()).unwrap();
+    let second = refresh(&client.with(TOKEN)).await;
+    assert!(
+        second["error"].to_string().contains("does not exist"),
+        "{second}"
+    );
+    assert_eq!(second["usage"], first["usage"]);
+    assert!(second["age_ms"].as_u64() > first["age_ms"].as_u64());
+}
