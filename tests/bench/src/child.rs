@@ -32,6 +32,8 @@ pub enum Task {
     Plugins,
     /// Sweep a store for orphans.
     Sweep,
+    /// Measure a store, as `aedile usage` does.
+    Usage,
     /// List a store's keys without processing them.
     List,
     /// Drain the destroyed queue.
@@ -108,6 +110,10 @@ pub async fn run(task: Task, input: &str) -> anyhow::Result<()> {
         }
         Task::Sweep => {
             let listed = node::sweep(&clock, serde_json::from_str(input)?).await?;
+            (clock.boot().since(start).as_secs_f64(), listed, 0)
+        }
+        Task::Usage => {
+            let listed = node::usage(&clock, serde_json::from_str(input)?).await?;
             (clock.boot().since(start).as_secs_f64(), listed, 0)
         }
         Task::List => {

@@ -4,7 +4,9 @@
 use std::num::NonZeroU32;
 
 use aedile_clock::SharedClock;
-use aedile_log::MetaUrl;
+use aedile_log::{MetaUrl, Reader};
+use aedile_runtime::OrphanOptions;
+use aedile_runtime::usage::Scan;
 use aedile_storage::{Credentials, Store, StoreOptions};
 use aedile_tests_support::s3::{ACCESS_KEY_ID, SECRET_ACCESS_KEY};
 use anyhow::Context as _;
@@ -65,6 +67,21 @@ pub(crate) async fn sweep(clock: &SharedClock, place: Place) -> anyhow::Result<u
     drop(host);
     ticks.end().await;
     Ok(usize::try_from(listed)?)
+}
+
+/// Measures the store and returns the number of objects.
+pub(crate) async fn usage(clock: &SharedClock, place: Place) -> anyhow::Result<usize> {
+    let (reader, store) = (
+        Reader::open(&place.url()?, clock).await?,
+        place.store(clock)?,
+    );
+    let (usage, _) = Scan::default()
+        .run(&reader, &store, OrphanOptions::default(), clock)
+        .await?;
+    reader.close().await;
+    let bytes = usage.total_objects * crate::stores::BYTES.len() as u64;
+    anyhow::ensure!(usage.complete && usage.total_bytes == bytes, "{usage:?}");
+    Ok(usize::try_from(usage.total_objects)?)
 }
 
 /// Lists every key, page by page, and returns the count.

@@ -134,6 +134,12 @@ async fn answer(
     let method = request.method().clone();
     Ok(match method {
         Method::GET if query.contains("list-type=2") => text(200, inner.page(query)),
+        Method::GET if query.contains("versioning") => {
+            text(200, "<VersioningConfiguration/>".to_owned())
+        }
+        Method::GET if query.contains("uploads") => {
+            text(200, "<ListMultipartUploadsResult/>".to_owned())
+        }
         Method::POST => {
             let mut sent = Vec::new();
             let mut body = Body::from(request.into_body());

@@ -218,3 +218,13 @@ pub(crate) fn abandoned(ids: usize) -> State {
     }
     world.state
 }
+
+/// Builds a catalog of at least `objects` live objects, a thousand to a stream.
+pub(crate) fn committed(objects: usize) -> State {
+    let mut world = World::of_state_only();
+    for _ in 0..objects.div_ceil(1000) {
+        let stream = world.stream();
+        world.stream_objects(&[stream; 1000]);
+    }
+    world.state
+}

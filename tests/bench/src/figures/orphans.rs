@@ -1,62 +1,112 @@
-//! Measures an orphan sweep over many keys.
+//! Measures an orphan sweep and `aedile usage` over many keys.
 
 use std::time::Duration;
 
 use crate::child::{self, Report, Task};
-use crate::measure::alternate;
 use crate::node::Place;
 use crate::numbers::Numbers;
 use crate::{Bar, Context, Figure, Samples, Unit, database, world};
 
-pub(super) const ABOUT: &str = "A new leader lists every key, checks it against two views and \
-records the result, through the host functions that the plugin calls. All but 16 objects are \
-orphans, which is the worst case. A simulated S3 service shares the cores. Each run is a new \
-process and includes its startup.";
+pub(super) const ABOUT: &str = "In a sweep, a new leader lists every key, checks it against two \
+views and records the result, through the host functions that the plugin calls. All but 16 \
+objects are orphans, which is its worst case. `usage` runs on that catalog, and on one in which \
+every object is live. It lists eight key ranges at a time, while the sweep and the baseline list \
+one page after another. Its memory is the peak above that of a process that only loads the \
+catalog. The catalogs have no composites and do not change. A simulated S3 service without \
+latency shares the cores. Each run is a new process and includes loading the catalog.";
 
-/// The time target for the larger sweep, followed by the memory target.
+/// The time target of the sweep, and that of `usage` relative to a listing.
 const SECONDS: f64 = 60.0;
+const RATIO: f64 = 1.2;
+/// The memory target of both.
 const MIB: f64 = 256.0;
 
 pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
+    let some = context.size(1_000_000, 100_000, 2_000);
     let many = context.size(10_000_000, 1_000_000, 3_000);
-    let some = context.size(1_000_000, 100_000, 1_500);
-    let payload = world::abandoned(many).encode_snapshot();
-    let mut figures = Vec::new();
-    for (keys, rounds) in [(some, context.rounds), (many, context.rounds.div_ceil(2))] {
-        let numbers = Numbers::start(keys as u64, Duration::ZERO, None, &context.clock).await?;
-        let run = async |task| -> anyhow::Result<Report> {
-            let dir = tempfile::tempdir()?;
-            let url = database::with_snapshot(&dir.path().join("meta.db"), &payload).await?;
+    let mut figures = measure(context, some, context.rounds.div_ceil(2)).await?;
+    figures.extend(measure(context, many, 1).await?);
+    Ok(figures)
+}
+
+async fn measure(context: &Context, keys: usize, rounds: usize) -> anyhow::Result<Vec<Figure>> {
+    let numbers = Numbers::start(keys as u64, Duration::ZERO, None, &context.clock).await?;
+    let dir = tempfile::tempdir()?;
+    let create = async |name: &str, payload: &[u8]| {
+        anyhow::Ok(
+            database::with_snapshot(&dir.path().join(name), payload)
+                .await?
+                .expose(),
+        )
+    };
+    let live = create("live", &world::committed(keys).encode_snapshot()).await?;
+    let payload = world::abandoned(keys).encode_snapshot();
+    let orphaned = create("orphaned", &payload).await?;
+
+    let mut reports: [Vec<Report>; 4] = Default::default();
+    for round in 0..rounds {
+        // A sweep writes its result, so each needs a new database.
+        let fresh = create(&round.to_string(), &payload).await?;
+        let tasks = [
+            (Task::Sweep, &fresh),
+            (Task::Usage, &orphaned),
+            (Task::List, &orphaned),
+            (Task::Usage, &live),
+        ];
+        let mut order: Vec<_> = tasks.into_iter().zip(&mut reports).collect();
+        if round % 2 == 1 {
+            order.reverse();
+        }
+        for ((task, url), reports) in order {
             let place = Place {
-                url: url.expose(),
+                url: url.clone(),
                 storage: numbers.uri(),
                 rate: None,
             };
-            let input = serde_json::to_string(&place)?;
-            let report = child::spawn(&context.binary, task, &input).await?;
+            let report =
+                child::spawn(&context.binary, task, &serde_json::to_string(&place)?).await?;
             anyhow::ensure!(report.objects == keys, "{} keys", report.objects);
-            Ok(report)
-        };
-        let mut peak = Samples::default();
-        let (swept, listed) = alternate(
-            rounds,
-            async || {
-                let report = run(Task::Sweep).await?;
-                peak.push(report.peak as f64 / f64::from(1 << 20));
-                Ok(report.seconds)
-            },
-            async || Ok(run(Task::List).await?.seconds),
-        )
-        .await?;
-        figures.push(
-            Figure::new(format!("{keys} keys"), Unit::Seconds, swept)
-                .beside("listing only", listed)
-                .must(Bar::AtMost(SECONDS, "")),
-        );
-        figures.push(
-            Figure::new(format!("{keys} keys: peak memory"), Unit::Mebibytes, peak)
-                .must(Bar::AtMost(MIB, "")),
-        );
+            reports.push(report);
+        }
+    }
+
+    let [sweep, of_orphaned, listing, of_live] = reports;
+    let seconds = |reports: &[Report]| {
+        reports
+            .iter()
+            .map(|report| report.seconds)
+            .collect::<Samples>()
+    };
+    let time = |what, reports, bar| {
+        Figure::new(what, Unit::Seconds, seconds(reports))
+            .beside("listing only", seconds(&listing))
+            .must(bar)
+    };
+    let memory = |what, reports: &[Report], base| {
+        let above = |report: &Report| report.peak.saturating_sub(base) as f64 / f64::from(1 << 20);
+        Figure::new(what, Unit::Mebibytes, reports.iter().map(above).collect())
+            .must(Bar::AtMost(MIB, ""))
+    };
+    let mut figures = vec![
+        time(
+            format!("sweep, {keys} keys"),
+            &sweep,
+            Bar::AtMost(SECONDS, ""),
+        ),
+        memory(format!("sweep, {keys} keys: peak memory"), &sweep, 0),
+    ];
+    for (kind, url, reports) in [
+        ("orphaned", &orphaned, &of_orphaned),
+        ("live", &live, &of_live),
+    ] {
+        let catalog = child::spawn(&context.binary, Task::Read, url).await?.peak;
+        let what = format!("usage, {keys} {kind} keys");
+        figures.push(time(what.clone(), reports, Bar::RatioAtMost(RATIO)));
+        figures.push(memory(
+            format!("{what}: memory beyond the catalog"),
+            reports,
+            catalog,
+        ));
     }
     Ok(figures)
 }
