@@ -4,13 +4,14 @@
 //! applied index. To detect both, each poll reads the snapshot index, the last applied row
 //! and the rows after it in one statement.
 
-use aedile_clock::Workers;
+use aedile_clock::{BootInstant, UnixMillis, Workers};
 use aedile_state::State;
 
+use crate::appender::Observation;
 use crate::pending::{Delivery, Pending};
 use crate::selfcheck::{self, Comparison, MAX_VIEWS, RecentViews};
 use crate::speculative::{self, SpeculativeApply};
-use crate::store::{Fetch, Row, Store};
+use crate::store::{Anchor, Fetch, Fingerprint, Row, Store};
 use crate::verification;
 use crate::view::{Answer, LogHealth, View};
 use crate::{DialectOptions, LogError, LogOptions, Verification};
@@ -32,6 +33,8 @@ pub(crate) struct Applier {
     compared: u64,
     /// The server that answered the last fetch.
     server: Option<i64>,
+    /// The database time of the last fetch, and when it was first observed.
+    time: Option<(UnixMillis, Option<BootInstant>)>,
     /// The server has changed, and its log is not yet known to match the view.
     history_unconfirmed: bool,
     /// The views of the last rows.
@@ -86,6 +89,22 @@ impl Applier {
     /// Index of the newest snapshot that was seen; 0 if none was.
     pub(crate) fn snapshot(&self) -> u64 {
         self.seen
+    }
+
+    /// What the appender needs to know about the view and the database clock.
+    pub(crate) fn observe(&mut self, now: BootInstant) -> Observation {
+        let time = self.time.as_mut();
+        Observation {
+            time: time.map(|(time, observed)| (*time, *observed.get_or_insert(now))),
+            anchor: Anchor {
+                index: self.view.index,
+                row: self.last.as_deref().map(Fingerprint::of),
+                snapshot: self.seen,
+                server: self
+                    .server
+                    .filter(|_| !self.history_unconfirmed || self.view.index == 0),
+            },
+        }
     }
 
     /// Returns the view to compare with a snapshot that appeared since the last call.
@@ -167,6 +186,7 @@ impl Applier {
                     Step::Gap(*index)
                 }
             }
+            None if snapshot > applied => Step::Reinstall,
             _ => {
                 // Apply the contiguous prefix. Rows after a gap wait for the next poll.
                 let keep = rows
@@ -280,6 +300,7 @@ impl Applier {
         self.recent.trim();
         let from = self.view.index;
         let fetch = store.fetch(from, options.fetch).await?;
+        self.time = fetch.now.map(|now| (now, None));
         let all = fetch.reached_end(from, options.fetch);
         self.process(store, fetch, all, pending).await
     }
@@ -368,7 +389,6 @@ impl Applier {
                         return Ok(self.contradicts(index, section));
                     }
                 }
-                pending.covered(self.view.index);
                 Ok(Progress::Installed)
             }
             Step::WentBack(found) => Ok(Progress::Final(LogHealth::WentBack {
@@ -385,7 +405,6 @@ impl Applier {
                         return Ok(self.contradicts(index, section));
                     }
                 }
-                pending.covered(self.view.index);
                 Ok(Progress::Installed)
             }
         }
@@ -469,6 +488,7 @@ mod tests {
     fn fetch(snapshot: Option<u64>, rows: &[(u64, &[u8])]) -> Fetch {
         Fetch {
             server: Some(1),
+            now: None,
             snapshot,
             rows: rows
                 .iter()
@@ -508,6 +528,7 @@ mod tests {
             (Some(7), &[(5, OTHER), (6, OTHER)], Step::Reinstall),
             (Some(5), &[(5, OTHER), (6, OTHER)], Step::Reinstall),
             // It is ahead, and the next row is gone.
+            (Some(7), &[(5, OURS)], Step::Reinstall),
             (Some(7), &[(5, OURS), (8, OTHER)], Step::Reinstall),
             // Rows after a gap wait for the next poll.
             (Some(7), &[(5, OURS), (6, OTHER), (8, OTHER)], rows(&[6])),

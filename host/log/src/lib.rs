@@ -33,8 +33,8 @@
 //! 2. **No appends at or below a snapshot.** The append's transaction checks this, even if
 //!    a snapshot and a truncation commit concurrently.
 //! 3. **An acknowledged command is in the log** or in a snapshot. After a lost reply, the
-//!    same payload is resent to the same index until it is taken; the stored payload then
-//!    identifies the writer.
+//!    same payload is resent, and its transaction commits only if its nonce is not already
+//!    in the log.
 //! 4. **No row is skipped.** An undecodable row or a rolled-back log stops the client, and
 //!    [`LogHealth`] reports the index.
 //! 5. **An idle client writes nothing.**
@@ -43,13 +43,16 @@
 //!    restarts, until an operator clears it.
 //! 7. **A fenced command commits only while its term is current.** See [`Fence`].
 //! 8. **Rows use the log's dialect**, which is detected. See [`DialectOptions`].
+//! 9. **Busy writers do not starve a distant client.** Under contention, the database
+//!    chooses the index.
 //!
 //! # Implementation
 //!
 //! `store` holds the SQL. The read path is `tailer`, `applier` and `selfcheck`. The write
-//! path is `log` and `proposer`. `pending` connects the two by matching applied rows to the
-//! callers that wait for an [`Answer`].
+//! path is `log`, `proposer` and `appender`. `pending` connects the two by matching applied
+//! rows to the callers that wait for an [`Answer`].
 
+mod appender;
 mod applier;
 pub mod bench;
 mod convert;
@@ -79,7 +82,7 @@ mod view;
 /// Runs a log client against a simulated database.
 #[cfg(feature = "simulation")]
 pub mod simulation {
-    pub use crate::store::simulated::{Database, Failure, Reply, Statement, Term, open};
+    pub use crate::store::simulated::{Database, Failure, FollowUp, Reply, Statement, Term, open};
 }
 
 pub use convert::convert;

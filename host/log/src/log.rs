@@ -12,6 +12,7 @@ use tokio::sync::{Mutex, Notify, mpsc, oneshot};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
+use crate::appender::{Appender, History};
 use crate::applier::Applier;
 use crate::pending::{Pending, Waiter};
 use crate::proposer::{Proposal, Proposer, first_row};
@@ -131,7 +132,7 @@ impl Log {
         if !log_exists {
             applier.load(store.as_ref(), &options).await?;
         }
-        let tip = store.tip().await?;
+        let (observed, observations) = watch::channel(applier.observe(clock.boot()));
         let recorded = store.divergences().await?;
         let recorded = recorded
             .into_iter()
@@ -150,18 +151,21 @@ impl Log {
         let pending = Arc::new(Pending::default());
         pending.answered(applier.view.index);
         let proposer = Proposer {
-            store: store.clone(),
+            appender: Appender {
+                store: store.clone(),
+                clock: clock.clone(),
+                pending: pending.clone(),
+                wake_tailer: wake_tailer.clone(),
+                views: views.clone(),
+                observations,
+                health: health.clone(),
+                cancel: cancel.clone(),
+                reloads: reloads.clone(),
+                history: History::default(),
+            },
             options: options.clone(),
             clock: clock.clone(),
-            pending: pending.clone(),
-            wake_tailer: wake_tailer.clone(),
-            views: views.clone(),
-            health: health.clone(),
             cancel: cancel.clone(),
-            last: tip.last(),
-            reloads: reloads.clone(),
-            reloads_seen: 0,
-            has_appended: false,
             own_epoch: 0,
         };
         let tailer = Tailer {
@@ -169,7 +173,7 @@ impl Log {
                 store.clone(),
                 &options,
                 clock.clone(),
-                tip.snapshot.unwrap_or(0),
+                applier.snapshot(),
                 own.clone(),
             ),
             check: SelfCheck::start(store.clone(), clock.clone(), own),
@@ -181,6 +185,7 @@ impl Log {
             dialect,
             verified,
             views: view_sender,
+            observations: observed,
             health: health_sender,
             catch_ups: catch_ups.clone(),
             reloads,
@@ -236,6 +241,9 @@ impl Log {
 
     /// Appends commands and returns one answer per command, in order. Concurrent proposals
     /// are batched. A view that includes the commands is published before this returns.
+    ///
+    /// Other writers' rows may land between [`Log::view`] and the commands. The answers
+    /// reflect the state at the commands' actual position.
     ///
     /// In dialects with senders, a command that names no node is sent on behalf of a live
     /// node, and resent on behalf of another if that node has gone.

@@ -15,7 +15,7 @@ use tempfile::TempDir;
 
 use crate::records::{DivergenceRecord, LeaseRecord, NodeRecord, RunRecord};
 use crate::schema::Table;
-use crate::store::{self, Access, Append, AppendError, Fetch, Row, Store, Tip};
+use crate::store::{self, Access, Append, AppendError, Fetch, Position, Row, Store, Tip};
 use crate::{Answer, Fence, Log, LogError, LogHealth, LogOptions, MetaUrl};
 
 /// The fault to inject into an append.
@@ -97,17 +97,17 @@ impl Lossy {
 impl Store for Lossy {
     async fn append(
         &self,
-        first: u64,
+        position: &Position,
         rows: &[Arc<[u8]>],
         fence: Option<&Fence>,
     ) -> Result<Append, AppendError> {
         let fault = self.faults.lock().unwrap().pop();
         let Some(fault) = fault else {
-            return self.inner.append(first, rows, fence).await;
+            return self.inner.append(position, rows, fence).await;
         };
         self.fired.lock().unwrap().push(fault);
         match fault {
-            Fault::No => return self.inner.append(first, rows, fence).await,
+            Fault::No => return self.inner.append(position, rows, fence).await,
             Fault::Refused => {
                 return Err(AppendError::Refused(LogError::TooLarge {
                     url: "a test".to_owned(),
@@ -117,7 +117,7 @@ impl Store for Lossy {
             }
             Fault::LateReply => {
                 let fetch_lock = self.fetch_lock.lock().await;
-                let sent = self.inner.append(first, rows, fence).await;
+                let sent = self.inner.append(position, rows, fence).await;
                 self.snapshot_all().await;
                 drop(fetch_lock);
                 let fetches = || self.fetches.load(Ordering::SeqCst);
@@ -136,22 +136,27 @@ impl Store for Lossy {
                     .await
                     .unwrap();
                 self.fetches_blocked.store(false, Ordering::SeqCst);
-                return self.inner.append(first, rows, fence).await;
+                return self.inner.append(position, rows, fence).await;
             }
             Fault::Reply => {
-                self.inner.append(first, rows, fence).await.unwrap();
+                self.inner.append(position, rows, fence).await.unwrap();
             }
             Fault::Request => {}
             Fault::ReplyAndSnapshot => {
-                let sent = self.inner.append(first, rows, fence).await.unwrap();
-                assert!(matches!(sent, Append::Landed(_)), "{sent:?}");
+                let sent = self.inner.append(position, rows, fence).await.unwrap();
+                assert!(matches!(sent, Append::Landed(..)), "{sent:?}");
                 self.snapshot_all().await;
             }
             Fault::RequestAndRow => {
                 let other = codec::encode_batch(&[put("/other")]);
                 let other = [other.into()];
-                let sent = self.inner.append(first, &other, None).await.unwrap();
-                assert!(matches!(sent, Append::Landed(_)), "{sent:?}");
+                let next = self.inner.tip().await.unwrap().last() + 1;
+                let sent = self
+                    .inner
+                    .append(&Position::At(next), &other, None)
+                    .await
+                    .unwrap();
+                assert!(matches!(sent, Append::Landed(..)), "{sent:?}");
             }
         }
         Err(lost())
@@ -425,7 +430,7 @@ async fn a_partly_appended_proposal_reports_its_committed_commands() {
     }
 }
 
-/// The proposer has asked for the log's end; the tailer has not seen it yet.
+/// The appender has met other writers' rows; the tailer has not seen them yet.
 #[tokio::test]
 async fn a_tip_lost_in_a_failover_does_not_block_appends() {
     let fixture = fixture(NEVER).await;
@@ -434,12 +439,12 @@ async fn a_tip_lost_in_a_failover_does_not_block_appends() {
     let sent = fixture
         .lossy
         .inner
-        .append(next, &others, None)
+        .append(&Position::At(next), &others, None)
         .await
         .unwrap();
-    assert!(matches!(sent, Append::Landed(_)), "{sent:?}");
-    // Two indexes conflict, then a failover loses the tip that the proposer just read.
-    let faults = vec![Fault::Forgotten(next), Fault::No, Fault::No];
+    assert!(matches!(sent, Append::Landed(..)), "{sent:?}");
+    // The index conflicts, then a failover loses the rows that took it.
+    let faults = vec![Fault::Forgotten(next), Fault::No];
     *fixture.lossy.faults.lock().unwrap() = faults;
     fixture.lossy.fetches_blocked.store(true, Ordering::SeqCst);
     let answer = fixture.log.propose(vec![create_stream()]);
@@ -464,8 +469,12 @@ async fn fetches_are_size_limited_and_always_make_progress() {
             // One row exceeds the fetch size limit.
             value: vec![0; if next == before + 6 { 4 * LARGE } else { LARGE }],
         }]);
-        let sent = fixture.lossy.inner.append(next, &[row.into()], None).await;
-        assert!(matches!(sent, Ok(Append::Landed(_))), "{sent:?}");
+        let sent = fixture
+            .lossy
+            .inner
+            .append(&Position::At(next), &[row.into()], None)
+            .await;
+        assert!(matches!(sent, Ok(Append::Landed(..))), "{sent:?}");
     }
     let mut at = before;
     let mut pages = Vec::new();
@@ -529,10 +538,10 @@ async fn own_appends_are_not_fetched() {
     let sent = fixture
         .lossy
         .inner
-        .append(next, &other, None)
+        .append(&Position::At(next), &other, None)
         .await
         .unwrap();
-    assert!(matches!(sent, Append::Landed(_)), "{sent:?}");
+    assert!(matches!(sent, Append::Landed(..)), "{sent:?}");
     let answers = fixture.log.propose(vec![create_stream()]).await.unwrap();
     assert_eq!(stream(&answers[0]), StreamId(21));
     assert!(fetches() > before + 1);

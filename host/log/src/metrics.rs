@@ -7,8 +7,8 @@ use crate::store::{Append, AppendError};
 /// Records the duration and outcome of an append.
 pub(crate) fn append(took: Duration, answer: &Result<Append, AppendError>) {
     let outcome = match answer {
-        Ok(Append::Landed(_)) => "landed",
-        Ok(Append::Conflict) => "conflict",
+        Ok(Append::Landed(..)) => "landed",
+        Ok(Append::Conflict | Append::Stale | Append::Covered) => "conflict",
         Ok(Append::FencedOut(_)) => "fenced-out",
         Err(AppendError::Refused(_)) => "refused",
         Err(AppendError::Unknown(_)) => "unknown",

@@ -1,10 +1,10 @@
 //! Tracks this client's in-flight rows and their waiters.
 //!
-//! The proposer registers a row before sending it, because the tailer may fetch it before
-//! the append returns. A nonce makes each payload unique, which distinguishes it from
-//! another writer's row at the same index.
+//! The appender registers a batch before sending it, because the tailer may fetch its rows
+//! before the append returns their index. A nonce makes each payload unique, so the tailer
+//! recognizes them wherever they land.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use aedile_clock::{BootInstant, watch};
@@ -24,7 +24,8 @@ pub(crate) struct Waiter {
 }
 
 impl Waiter {
-    fn unknown(self) {
+    /// Reports that the commands may or may not have taken effect.
+    pub(crate) fn unknown(self) {
         let answers = vec![Answer::Unknown; self.count];
         let _ = self.reply.send(Ok(answers));
     }
@@ -43,16 +44,42 @@ impl Waiter {
     }
 }
 
+/// An encoded row and its waiters.
 #[derive(Debug)]
-struct Row {
-    payload: Arc<[u8]>,
-    waiters: Vec<Waiter>,
+pub(crate) struct Draft {
+    pub(crate) payload: Arc<[u8]>,
+    pub(crate) waiters: Vec<Waiter>,
+}
+
+/// Identifies a registered batch.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct BatchId(u64);
+
+/// The unanswered rows of one append, which are consecutive in the log.
+#[derive(Debug)]
+struct Batch {
+    rows: VecDeque<Draft>,
     until: BootInstant,
-    /// Whether the row is known to be committed.
+    /// The index of the first of `rows`: certain if `landed`, otherwise expected.
+    first: Option<u64>,
+    /// Whether the rows are known to be committed.
     landed: bool,
-    /// On the first row of an append: its row count and context, which save the tailer a
-    /// poll.
-    head: Option<(usize, AppendContext)>,
+    /// The append's context, which saves the tailer a poll.
+    context: Option<AppendContext>,
+}
+
+impl Batch {
+    /// Removes the first row, which is committed at `index`, and returns its waiters.
+    fn advance(&mut self, index: u64) -> Vec<Waiter> {
+        (self.first, self.landed, self.context) = (Some(index + 1), true, None);
+        self.rows
+            .pop_front()
+            .map_or_else(Vec::new, |row| row.waiters)
+    }
+
+    fn into_waiters(self) -> impl Iterator<Item = Waiter> {
+        self.rows.into_iter().flat_map(|row| row.waiters)
+    }
 }
 
 /// Answers that are delivered once the view that holds them is published.
@@ -70,17 +97,24 @@ impl Delivery {
 
 #[derive(Debug, Default)]
 struct Rows {
-    rows: BTreeMap<u64, Row>,
+    batches: BTreeMap<BatchId, Batch>,
+    last_id: BatchId,
     /// The tailer has stopped, so new waiters are dropped immediately.
     closed: bool,
 }
 
-/// This client's in-flight rows, by index.
+impl Rows {
+    fn unconfirmed(&mut self, id: BatchId) -> Option<&mut Batch> {
+        self.batches.get_mut(&id).filter(|batch| !batch.landed)
+    }
+}
+
+/// This client's in-flight rows.
 #[derive(Debug, Default)]
 pub(crate) struct Pending {
     rows: Mutex<Rows>,
-    /// Notified when a row is registered.
-    registered: Notify,
+    /// Notified when a batch gets an expected index.
+    expected: Notify,
     /// The index up to which all waiters have been answered.
     answered: watch::Sender<u64>,
 }
@@ -90,59 +124,66 @@ impl Pending {
         self.rows.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Registers a row about to be sent to `index`. Its waiters time out at `until`.
-    pub(crate) fn register(
-        &self,
-        index: u64,
-        payload: Arc<[u8]>,
-        waiters: Vec<Waiter>,
-        until: BootInstant,
-    ) {
-        let row = Row {
-            payload,
-            waiters,
-            until,
-            landed: false,
-            head: None,
-        };
+    /// Registers rows that are about to be sent. Their waiters time out at `until`.
+    pub(crate) fn register(&self, rows: Vec<Draft>, until: BootInstant) -> BatchId {
         let mut lock = self.lock();
-        if !lock.closed {
-            lock.rows.insert(index, row);
-            drop(lock);
-            self.registered.notify_one();
+        lock.last_id.0 += 1;
+        let id = lock.last_id;
+        if !lock.closed && !rows.is_empty() {
+            let batch = Batch {
+                rows: rows.into(),
+                until,
+                first: None,
+                landed: false,
+                context: None,
+            };
+            lock.batches.insert(id, batch);
+        }
+        id
+    }
+
+    /// Sets the index at which the next attempt would commit, if that is known.
+    pub(crate) fn expect_at(&self, id: BatchId, first: Option<u64>) {
+        if let Some(batch) = self.lock().unconfirmed(id) {
+            batch.first = first;
+        }
+        if first.is_some() {
+            self.expected.notify_one();
         }
     }
 
-    /// Waits until a row has been registered since the last call.
-    pub(crate) async fn registered(&self) {
-        self.registered.notified().await;
+    /// Waits until a batch has got an expected index since the last call.
+    pub(crate) async fn expected(&self) {
+        self.expected.notified().await;
     }
 
-    /// The payload registered for `index`, if any.
+    /// The payload expected at `index`, if any.
     pub(crate) fn payload(&self, index: u64) -> Option<Arc<[u8]>> {
-        let lock = self.lock();
-        lock.rows.get(&index).map(|row| row.payload.clone())
+        self.lock().batches.values().find_map(|batch| {
+            let offset = usize::try_from(index.checked_sub(batch.first?)?).ok()?;
+            Some(batch.rows.get(offset)?.payload.clone())
+        })
     }
 
-    /// Unregisters `count` rows and returns their waiters, or `None` for a row that the
-    /// tailer has already answered.
-    pub(crate) fn withdraw(&self, first: u64, count: usize) -> Vec<Option<Vec<Waiter>>> {
-        let mut lock = self.lock();
-        let rows = &mut lock.rows;
-        (first..first + count as u64)
-            .map(|index| rows.remove(&index).map(|row| row.waiters))
-            .collect()
+    /// Whether a batch is still awaited and not known to be committed.
+    pub(crate) fn is_unconfirmed(&self, id: BatchId) -> bool {
+        self.lock().unconfirmed(id).is_some()
     }
 
-    /// Marks `count` rows as committed and stores the append's context, if known.
-    pub(crate) fn landed(&self, first: u64, count: usize, context: Option<AppendContext>) {
+    /// Unregisters a batch and returns its waiters, unless the tailer has found it.
+    pub(crate) fn withdraw(&self, id: BatchId) -> Vec<Waiter> {
         let mut lock = self.lock();
-        let rows = &mut lock.rows;
-        for (_, row) in rows.range_mut(first..first + count as u64) {
-            row.landed = true;
+        if lock.unconfirmed(id).is_none() {
+            return Vec::new();
         }
-        if let (Some(row), Some(context)) = (rows.get_mut(&first), context) {
-            row.head = Some((count, context));
+        let batch = lock.batches.remove(&id);
+        batch.into_iter().flat_map(Batch::into_waiters).collect()
+    }
+
+    /// Marks a batch as committed at `first` and stores the append's context, if known.
+    pub(crate) fn landed(&self, id: BatchId, first: u64, context: Option<AppendContext>) {
+        if let Some(batch) = self.lock().unconfirmed(id) {
+            (batch.first, batch.landed, batch.context) = (Some(first), true, context);
         }
     }
 
@@ -150,16 +191,22 @@ impl Pending {
     /// `applied` and returned its context.
     pub(crate) fn take_appended(&self, applied: u64) -> Option<Fetch> {
         let mut lock = self.lock();
-        let rows = &mut lock.rows;
-        let (count, context) = rows.get_mut(&(applied + 1))?.head.take()?;
-        let own = rows.range(applied + 1..=applied + count as u64);
-        let own = own.map(|(index, row)| (*index, row.payload.to_vec()));
+        let mut batches = lock.batches.values_mut();
+        let batch = batches.find(|batch| batch.first == Some(applied + 1))?;
+        let context = batch.context.take()?;
+        let own = (applied + 1..).zip(batch.rows.iter().map(|row| row.payload.to_vec()));
         let before = context.before.map(|payload| (applied, payload));
         Some(Fetch {
             server: None,
+            now: None,
             snapshot: context.snapshot,
             rows: before.into_iter().chain(own).collect(),
         })
+    }
+
+    /// Whether a committed row is waiting to be applied.
+    pub(crate) fn has_landed(&self) -> bool {
+        self.lock().batches.values().any(|batch| batch.landed)
     }
 
     /// Collects the answers of an applied row if this client sent it.
@@ -170,18 +217,20 @@ impl Pending {
         answers: &mut dyn Iterator<Item = Answer>,
         delivery: &mut Delivery,
     ) {
-        let mut lock = self.lock();
-        let rows = &mut lock.rows;
-        if rows.get(&index).is_none_or(|row| *row.payload != *payload) {
-            return;
-        }
-        let Some(row) = rows.remove(&index) else {
-            return;
-        };
-        for waiter in row.waiters {
-            let mine: Vec<Answer> = answers.take(waiter.count).collect();
-            delivery.0.push((waiter, mine));
-        }
+        self.lock().batches.retain(|_, batch| {
+            let Some(offset) = batch.rows.iter().position(|row| *row.payload == *payload) else {
+                return true;
+            };
+            // An installed snapshot has skipped the batch's earlier rows.
+            for waiter in batch.rows.drain(..offset).flat_map(|row| row.waiters) {
+                waiter.unknown();
+            }
+            for waiter in batch.advance(index) {
+                let mine = answers.take(waiter.count).collect();
+                delivery.0.push((waiter, mine));
+            }
+            !batch.rows.is_empty()
+        });
     }
 
     /// Records that all waiters up to `index` have been answered.
@@ -199,27 +248,24 @@ impl Pending {
     /// Answers [`Answer::Unknown`] for committed rows that an installed snapshot covers.
     /// They took effect, but their results are not available.
     pub(crate) fn covered(&self, index: u64) {
-        let mut lock = self.lock();
-        let rows = &mut lock.rows;
-        let covered: Vec<u64> = rows
-            .range(..=index)
-            .filter(|(_, row)| row.landed)
-            .map(|(&index, _)| index)
-            .collect();
-        for index in covered {
-            if let Some(row) = rows.remove(&index) {
-                row.waiters.into_iter().for_each(Waiter::unknown);
+        self.lock().batches.retain(|_, batch| {
+            while let Some(first) = batch.first.filter(|first| *first <= index)
+                && batch.landed
+                && !batch.rows.is_empty()
+            {
+                batch.advance(first).into_iter().for_each(Waiter::unknown);
             }
-        }
+            !batch.rows.is_empty()
+        });
     }
 
     /// Answers [`Answer::Unknown`] for rows past their deadline, oldest first.
     pub(crate) fn expire(&self, now: BootInstant) {
         let mut lock = self.lock();
-        while let Some(first) = lock.rows.first_entry()
+        while let Some(first) = lock.batches.first_entry()
             && first.get().until <= now
         {
-            answer_unknown(first.remove().waiters);
+            first.remove().into_waiters().for_each(Waiter::unknown);
         }
     }
 
@@ -227,20 +273,15 @@ impl Pending {
     pub(crate) fn abandon(&self) {
         let mut lock = self.lock();
         lock.closed = true;
-        lock.rows.clear();
+        lock.batches.clear();
     }
 
     /// Accepts rows again after the log was reloaded up to `index`.
     pub(crate) fn reopen(&self, index: u64) {
         let mut lock = self.lock();
         lock.closed = false;
-        lock.rows.clear();
+        lock.batches.clear();
         drop(lock);
         self.answered(index);
     }
-}
-
-/// Answers waiters whose row may or may not be committed.
-pub(crate) fn answer_unknown(waiters: Vec<Waiter>) {
-    waiters.into_iter().for_each(Waiter::unknown);
 }

@@ -100,6 +100,7 @@ mod tests {
     use aedile_state::codec;
 
     use super::*;
+    use crate::pending::Draft;
 
     fn put(value: u8) -> Arc<[u8]> {
         let key = "/k".to_owned();
@@ -107,19 +108,28 @@ mod tests {
         codec::encode_batch(&[Command::PutKv { key, value }]).into()
     }
 
+    /// A batch that is expected at index 6.
+    fn expecting<const N: usize>(rows: [Arc<[u8]>; N]) -> Pending {
+        let pending = Pending::default();
+        let rows = rows.map(|payload| Draft {
+            payload,
+            waiters: Vec::new(),
+        });
+        let id = pending.register(rows.into(), BootInstant::default());
+        pending.expect_at(id, Some(6));
+        pending
+    }
+
     /// Two speculatively applied rows that follow index 5.
-    fn two() -> (View, Pending, SpeculativeApply) {
+    fn two() -> (View, SpeculativeApply) {
         let view = View {
             index: 5,
             state: State::new(),
         };
-        let pending = Pending::default();
-        let until = BootInstant::default();
-        pending.register(6, put(6), Vec::new(), until);
-        pending.register(7, put(7), Vec::new(), until);
+        let pending = expecting([put(6), put(7)]);
         let mut speculative = SpeculativeApply::default();
         speculative.prepare(&view, &pending);
-        (view, pending, speculative)
+        (view, speculative)
     }
 
     fn value(state: &State) -> Option<&[u8]> {
@@ -128,7 +138,7 @@ mod tests {
 
     #[test]
     fn rows_committed_in_order_use_precomputed_results() {
-        let (view, _, mut speculative) = two();
+        let (view, mut speculative) = two();
         assert_eq!(value(&view.state), None);
         for number in [6, 7] {
             let (state, outcomes) = speculative.take(&put(number)).expect("known");
@@ -140,7 +150,7 @@ mod tests {
 
     #[test]
     fn another_writers_row_discards_precomputed_results() {
-        let (_, _, mut speculative) = two();
+        let (_, mut speculative) = two();
         assert!(speculative.take(&put(9)).is_none());
         assert!(
             speculative.take(&put(7)).is_none(),
@@ -150,9 +160,8 @@ mod tests {
 
     #[test]
     fn a_replaced_row_is_recomputed() {
-        let (view, pending, mut speculative) = two();
-        pending.withdraw(6, 2);
-        pending.register(6, put(9), Vec::new(), BootInstant::default());
+        let (view, mut speculative) = two();
+        let pending = expecting([put(9)]);
         speculative.prepare(&view, &pending);
         let (state, _) = speculative.take(&put(9)).expect("known");
         assert_eq!(value(&state), Some(&[9][..]));
@@ -161,9 +170,8 @@ mod tests {
 
     #[test]
     fn an_undecodable_row_is_left_to_the_applier() {
-        let (view, pending, mut speculative) = two();
-        pending.withdraw(6, 1);
-        pending.register(6, vec![0xff; 3].into(), Vec::new(), BootInstant::default());
+        let (view, mut speculative) = two();
+        let pending = expecting([vec![0xff; 3].into(), put(7)]);
         speculative.prepare(&view, &pending);
         assert!(speculative.take(&[0xff; 3]).is_none());
         assert!(speculative.take(&put(7)).is_none());

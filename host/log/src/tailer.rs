@@ -8,6 +8,7 @@ use aedile_clock::{SharedClock, watch};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
+use crate::appender::Observation;
 use crate::applier::{Applier, Progress};
 use crate::forecast::Forecast;
 use crate::pending::Pending;
@@ -31,6 +32,7 @@ pub(crate) struct Tailer {
     pub(crate) pending: Arc<Pending>,
     pub(crate) wake_tailer: Arc<Notify>,
     pub(crate) views: watch::Sender<Arc<View>>,
+    pub(crate) observations: watch::Sender<Observation>,
     pub(crate) health: watch::Sender<LogHealth>,
     pub(crate) snapshots: Option<Snapshots>,
     pub(crate) check: SelfCheck,
@@ -156,9 +158,9 @@ impl Tailer {
                     // Leave the change for the next poll to consume.
                     Ok(()) = self.check.found.changed() => self.check.found.mark_changed(),
                     () = self.wake_tailer.notified() => wait = self.options.poll_min,
-                    // Checked first so that a stream of registrations cannot starve it.
+                    // Checked first so that a stream of appends cannot starve it.
                     () = &mut due => wait = (wait * 2).min(self.options.poll_max),
-                    () = self.pending.registered() => {
+                    () = self.pending.expected() => {
                         applier.prepare(&self.pending);
                         continue;
                     }
@@ -294,6 +296,8 @@ impl Tailer {
                     self.publish(applier);
                     rows.delivery.send();
                     self.pending.answered(applier.view.index);
+                } else {
+                    self.observe(applier);
                 }
                 if let Some(view) = applier.take_due() {
                     self.check.offer(view);
@@ -306,6 +310,8 @@ impl Tailer {
                 }
                 match (rows.count, rows.all) {
                     _ if own && requested != self.catch_ups.last() => PollOutcome::More,
+                    // One wake-up may stand for several appends.
+                    _ if own && self.pending.has_landed() => PollOutcome::More,
                     _ if own => PollOutcome::Advanced,
                     (0, _) => PollOutcome::Idle,
                     (_, true) => PollOutcome::Advanced,
@@ -315,6 +321,7 @@ impl Tailer {
             Ok(Progress::Installed) => {
                 self.mark_reachable();
                 self.publish(applier);
+                self.pending.covered(applier.view.index);
                 self.pending.answered(applier.view.index);
                 tracing::info!(index = applier.view.index, "a snapshot was installed");
                 metrics::snapshot("installed");
@@ -383,9 +390,15 @@ impl Tailer {
         });
     }
 
-    fn publish(&self, applier: &Applier) {
+    fn observe(&self, applier: &mut Applier) {
+        self.observations
+            .send_replace(applier.observe(self.clock.boot()));
+    }
+
+    fn publish(&self, applier: &mut Applier) {
         self.verified.send_replace(applier.verification);
         self.views.send_replace(Arc::new(applier.view.clone()));
+        self.observe(applier);
         if let Some(snapshots) = &self.snapshots {
             snapshots.offer(&applier.view, applier.server(), applier.snapshot());
         }

@@ -8,7 +8,7 @@ use aedile_clock::{ManualClock, SharedClock, UnixMillis};
 use aedile_engine::{Engine, EngineOptions};
 use aedile_lease::LeaseOptions;
 use aedile_lease::protocol::{Request, Row};
-use aedile_log::simulation::{Failure, Reply, Statement};
+use aedile_log::simulation::{Failure, FollowUp, Reply, Statement};
 use aedile_log::{Log, LogOptions};
 use aedile_runtime::{Builtin, Observer, Parts, PluginSettings, Retries, Runtime, RuntimeOptions};
 use aedile_storage::{Credentials, HttpClient, StorageUri, Store, StoreOptions};
@@ -108,6 +108,22 @@ impl aedile_log::simulation::Database for LogLink {
         self.0
             .ask(Server::Database, move |world| {
                 world.statement(machine, &statement)
+            })
+            .await
+            .unwrap_or(Err(Failure::Lost))
+    }
+
+    async fn transact(
+        &self,
+        read: Statement,
+        then: FollowUp,
+    ) -> Result<(Reply, Option<Reply>), Failure> {
+        let machine = self.0.machine;
+        self.0
+            .ask(Server::Database, move |world| {
+                let first = world.statement(machine, &read)?;
+                let second = then(&first).map(|statement| world.statement(machine, &statement));
+                Ok((first, second.transpose()?))
             })
             .await
             .unwrap_or(Err(Failure::Lost))

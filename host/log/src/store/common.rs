@@ -6,13 +6,15 @@
 use std::sync::Arc;
 
 use aedile_clock::UnixMillis;
+use aedile_sql::Syntax;
 use async_trait::async_trait;
 use sqlx::{ColumnIndex, Database, Decode, Encode, Executor, Row as _, Type};
 
 use super::pool::{Pool, run_idempotent, run_once};
 use super::statement::{self, EncodedStatement, Value};
 use super::{
-    Append, AppendError, FETCH_BYTES, Fetch, Row, Store, Timeouts, Tip, classify, fault, rows,
+    Append, AppendError, Bounds, FETCH_BYTES, Fetch, Position, Row, Store, Timeouts, Tip, classify,
+    fault, rows,
 };
 use crate::records::{
     DivergenceRecord, LeaseRecord, NODE_KEPT, NodeRecord, PICOMQ_LEASE, RUNS_KEPT, RunRecord,
@@ -20,6 +22,9 @@ use crate::records::{
 use crate::schema::{AEDILE_DIALECT, Table};
 use crate::url::Backend;
 use crate::{Fence, LogError, Verification};
+
+/// The name of an append in error messages.
+pub(super) const APPEND: &str = "an append";
 
 /// A connection pool with its timeouts and redacted URL.
 pub(super) struct Client<D: Database> {
@@ -35,12 +40,8 @@ impl<D: Database> Client<D> {
     }
 
     /// Classifies the error of a failed append.
-    pub(super) fn append_failure(
-        &self,
-        error: sqlx::Error,
-        what: &'static str,
-    ) -> Result<Append, AppendError> {
-        match classify(error, &self.url, what) {
+    pub(super) fn append_failure(&self, error: sqlx::Error) -> Result<Append, AppendError> {
+        match classify(error, &self.url, APPEND) {
             super::Classified::Taken => Ok(Append::Conflict),
             super::Classified::Refused(error) => Err(AppendError::Refused(error)),
             super::Classified::Unknown(error) => Err(AppendError::Unknown(error)),
@@ -56,6 +57,9 @@ pub(super) trait Dialect: Send + Sync {
 
     /// The kind of database.
     const BACKEND: Backend;
+
+    /// The syntax of its literals.
+    const SYNTAX: Syntax;
 
     /// Now, in Unix milliseconds, read when the expression is evaluated; not when
     /// the transaction began.
@@ -99,10 +103,18 @@ pub(super) trait Dialect: Send + Sync {
     /// As [`Store::writable`].
     async fn writable(&self) -> Result<(), LogError>;
 
-    /// As [`Store::append`].
-    async fn append(
+    /// [`Store::append`] for [`Position::At`].
+    async fn append_at(
         &self,
         first: u64,
+        rows: &[Arc<[u8]>],
+        fence: Option<&Fence>,
+    ) -> Result<Append, AppendError>;
+
+    /// [`Store::append`] for [`Position::End`].
+    async fn append_at_end(
+        &self,
+        bounds: &Bounds,
         rows: &[Arc<[u8]>],
         fence: Option<&Fence>,
     ) -> Result<Append, AppendError>;
@@ -216,12 +228,13 @@ where
              FROM meta_log WHERE idx >= $1 ORDER BY idx LIMIT $2) sizes) sums \
              WHERE total - bytes < $3";
         let sql = format!(
-            "SELECT s.applied_idx, l.idx, l.payload, s.server \
+            "SELECT s.applied_idx, l.idx, l.payload, s.server, s.now_ms \
              FROM (SELECT (SELECT applied_idx FROM meta_snapshot WHERE id = 0) AS applied_idx, \
-             {} AS server) s \
+             {} AS server, {} AS now_ms) s \
              LEFT JOIN (SELECT idx, payload FROM meta_log WHERE idx >= $1 AND idx <= ({LAST}) \
              ORDER BY idx LIMIT $2) l ON true ORDER BY l.idx",
-            S::SERVER
+            S::SERVER,
+            S::NOW
         );
         let bytes = i64::try_from(FETCH_BYTES).unwrap_or(i64::MAX);
         let values = [from.into(), i64::from(limit).into(), bytes.into()];
@@ -232,6 +245,7 @@ where
                     row.try_get(1)?,
                     row.try_get(2)?,
                     row.try_get(3)?,
+                    row.try_get(4)?,
                 ))
             };
             found.iter().map(fetched).collect()
@@ -251,11 +265,14 @@ where
 
     async fn append(
         &self,
-        first: u64,
+        position: &Position,
         rows: &[Arc<[u8]>],
         fence: Option<&Fence>,
     ) -> Result<Append, AppendError> {
-        Dialect::append(self, first, rows, fence).await
+        match position {
+            Position::At(first) => self.append_at(*first, rows, fence).await,
+            Position::End(bounds) => self.append_at_end(bounds, rows, fence).await,
+        }
     }
 
     async fn store_snapshot(

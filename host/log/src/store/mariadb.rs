@@ -8,11 +8,12 @@ use aedile_clock::SharedClock;
 use aedile_sql::{Literal, Syntax, mariadb};
 use async_trait::async_trait;
 use sqlx::mysql::{MySqlConnection, MySqlQueryResult, MySqlRow};
-use sqlx::{AssertSqlSafe, Row as _};
+use sqlx::{AssertSqlSafe, FromRow, Row as _};
 
-use super::common::{Client, Dialect};
+use super::common::{APPEND, Client, Dialect};
 use super::pool::{Pool, ReadOnlyServer, Session, run_idempotent, run_once};
-use super::{Access, Append, AppendError, Timeouts, fault, rows, to_column};
+use super::position::{ALLOWED, Claim, declined, next_index_sql};
+use super::{Access, Append, AppendError, Bounds, Timeouts, fault, rows, to_column};
 use crate::schema::{KEY_MARK, Table};
 use crate::url::Backend;
 use crate::{Fence, LogError, LogOptions, MetaUrl};
@@ -24,6 +25,9 @@ const ALWAYS_FITS_BYTES: usize = 512 * 1024;
 /// Whether the server is read-only. Privileged users can still write to a replica, but
 /// those writes never reach the primary.
 const READ_ONLY: &str = "SELECT CAST(@@global.read_only AS CHAR) NOT IN ('0', 'OFF')";
+
+/// How many consecutive indexes one request tries to claim.
+const CLAIMS: usize = 8;
 
 /// A MariaDB or MySQL server.
 pub(super) struct Mariadb {
@@ -64,6 +68,27 @@ impl Mariadb {
                 url: shown,
             },
         })
+    }
+
+    /// Runs an append's query and passes the results of [`appended`] to `outcome`.
+    async fn transact<T: for<'r> FromRow<'r, MySqlRow>>(
+        &self,
+        sql: String,
+        outcome: impl FnOnce(T, String) -> Result<Append, AppendError>,
+    ) -> Result<Append, AppendError> {
+        let client = &self.client;
+        self.fits(APPEND, sql.len()).await?;
+        let answer = run_once!(client, client.timeouts.append, |connection| {
+            run_or_roll_back(connection, sql)
+        });
+        match answer {
+            Ok(answer) => {
+                let answer = appended(&answer).map_err(client.fail(APPEND));
+                let (row, lease) = answer.map_err(AppendError::Unknown)?;
+                outcome(row, lease)
+            }
+            Err(error) => client.append_failure(error),
+        }
     }
 }
 
@@ -106,10 +131,7 @@ fn append_statement(first: u64, rows: &[Arc<[u8]>], fence: Option<&Fence>) -> St
         let _ = write!(sql, "{comma}({index}, {payload})");
     }
     let (before, last) = (first - 1, first + rows.len() as u64 - 1);
-    let (check, is_current, description) = match fence {
-        Some(fence) => fence_check(fence),
-        None => (String::new(), "1", String::new()),
-    };
+    let (check, is_current, description) = fence_check(fence);
     // A missing snapshot counts as one at index 0. The check's result is saved as the
     // session's last insert id, so the server can skip the `DELETE` without a scan.
     let _ = write!(
@@ -125,9 +147,56 @@ fn append_statement(first: u64, rows: &[Arc<[u8]>], fence: Option<&Fence>) -> St
     sql
 }
 
+/// Like [`append_statement`], but the server chooses the index, and tries the next one when
+/// it loses a race. The query returns whether it reached a verdict, the index of the first
+/// row, the verdict and whether the fence held.
+///
+/// MySQL has no control flow outside stored programs, so the attempts are unrolled and the
+/// last statement is chosen as text. A lost race raises no error, which would skip that
+/// statement. Tables are read with `SELECT … INTO`, because `SET` would lock their rows.
+///
+/// The verdict is also evaluated beforehand, to skip a claim that would be undone: in InnoDB,
+/// two writers that wait for such a row deadlock, and one must retry.
+fn append_at_end_statement(bounds: &Bounds, rows: &[Arc<[u8]>], fence: Option<&Fence>) -> String {
+    const ATTEMPT: &str = "INSERT IGNORE INTO meta_log (idx, payload) \
+         SELECT @aedile_index, @aedile_row FROM DUAL WHERE NOT @aedile_done; \
+         SET @aedile_index = @aedile_index + IF(@aedile_done OR ROW_COUNT() = 1, 0, 1), \
+         @aedile_done = @aedile_done OR ROW_COUNT() = 1; ";
+    let Claim { row, rest, offset } = Claim::new(Syntax::Mariadb, rows);
+    let (check, is_current, description) = fence_check(fence);
+    let allowed = format!("@aedile_done AND @aedile_verdict = {ALLOWED}");
+    let mut sql = format!(
+        "SET @aedile_row = {row}; START TRANSACTION; \
+         SELECT {next} INTO @aedile_index; SELECT {verdict} INTO @aedile_verdict; \
+         SELECT {next}, @aedile_verdict <> {ALLOWED} INTO @aedile_index, @aedile_done; {attempts}\
+         SELECT IF(@aedile_verdict = {ALLOWED}, {verdict}, @aedile_verdict) INTO @aedile_verdict; ",
+        next = next_index_sql(Syntax::Mariadb),
+        attempts = ATTEMPT.repeat(CLAIMS),
+        verdict = bounds.verdict_sql::<Mariadb>("@aedile_index", rows),
+    );
+    for (step, payload) in (1..).zip(rest) {
+        let _ = write!(
+            sql,
+            "INSERT INTO meta_log (idx, payload) \
+             SELECT @aedile_index + {step}, {payload} FROM DUAL WHERE {allowed}; "
+        );
+    }
+    let _ = write!(
+        sql,
+        "{check}SELECT @aedile_done, CAST(@aedile_index + {offset} AS UNSIGNED), \
+         CAST(@aedile_verdict AS SIGNED), {is_current}; {description}\
+         SET @aedile_end = IF({allowed} AND {is_current}, 'COMMIT', 'ROLLBACK'); \
+         PREPARE aedile_end FROM @aedile_end; EXECUTE aedile_end"
+    );
+    sql
+}
+
 /// Returns a statement that checks the fence, the variable that holds its result, and a
 /// statement that describes the lease row.
-fn fence_check(fence: &Fence) -> (String, &'static str, String) {
+fn fence_check(fence: Option<&Fence>) -> (String, &'static str, String) {
+    let Some(fence) = fence else {
+        return (String::new(), "1", String::new());
+    };
     let text = |text: &str| Syntax::Mariadb.encode(Literal::HexText(text));
     let row = match &fence.name {
         None => "meta_lease WHERE id = 0".to_owned(),
@@ -147,7 +216,7 @@ fn fence_check(fence: &Fence) -> (String, &'static str, String) {
 
 /// Runs a multi-statement transaction and rolls it back on error. Until then it locks the
 /// conflicting row, which does not block appends after that row.
-async fn transact(
+async fn run_or_roll_back(
     connection: &mut MySqlConnection,
     sql: String,
 ) -> Result<Vec<MySqlRow>, sqlx::Error> {
@@ -160,19 +229,15 @@ async fn transact(
     answer
 }
 
-/// An append's result: the snapshot index, the preceding payload, whether the index was
-/// valid, whether the fence held, and a description of the lease row.
-type Appended = (Option<i64>, Option<Vec<u8>>, bool, bool, Option<String>);
-
-fn appended(rows: &[MySqlRow]) -> Result<Appended, sqlx::Error> {
+/// Decodes an append's result row and its description of the lease row.
+fn appended<T: for<'r> FromRow<'r, MySqlRow>>(
+    rows: &[MySqlRow],
+) -> Result<(T, String), sqlx::Error> {
     let row = rows.first().ok_or(sqlx::Error::RowNotFound)?;
-    let description = rows.get(1).map(|row| row.try_get(0)).transpose()?;
+    let lease = rows.get(1).map(|row| row.try_get(0)).transpose()?;
     Ok((
-        row.try_get(0)?,
-        row.try_get(1)?,
-        row.try_get(2)?,
-        row.try_get(3)?,
-        description,
+        T::from_row(row)?,
+        lease.unwrap_or_else(|| rows::NO_LEASE.to_owned()),
     ))
 }
 
@@ -180,6 +245,7 @@ fn appended(rows: &[MySqlRow]) -> Result<Appended, sqlx::Error> {
 impl Dialect for Mariadb {
     type Driver = sqlx::MySql;
     const BACKEND: Backend = Backend::Mariadb;
+    const SYNTAX: Syntax = Syntax::Mariadb;
     const NOW: &'static str = mariadb::NOW_MS;
     const SERVER: &'static str =
         "CAST(CRC32(CONCAT_WS(' ', @@server_id, @@hostname, @@port)) AS SIGNED)";
@@ -250,29 +316,40 @@ impl Dialect for Mariadb {
         }
     }
 
-    async fn append(
+    async fn append_at(
         &self,
         first: u64,
         rows: &[Arc<[u8]>],
         fence: Option<&Fence>,
     ) -> Result<Append, AppendError> {
-        const WHAT: &str = "an append";
-        let client = &self.client;
         let sql = append_statement(first, rows, fence);
-        self.fits(WHAT, sql.len()).await?;
-        let answer = match run_once!(client, client.timeouts.append, |connection| transact(
-            connection, sql
-        )) {
-            Ok(answer) => appended(&answer).map_err(client.fail(WHAT)),
-            Err(error) => return client.append_failure(error, WHAT),
-        };
-        match answer.map_err(AppendError::Unknown)? {
-            (snapshot, before, true, true, _) => rows::landed((snapshot, before)),
-            (_, _, true, false, description) => Ok(Append::FencedOut(
-                description.unwrap_or_else(|| rows::NO_LEASE.to_owned()),
-            )),
-            (_, _, false, _, _) => Ok(Append::Conflict),
-        }
+        self.transact(
+            sql,
+            |(snapshot, before, is_valid, is_current), lease| match (is_valid, is_current) {
+                (true, true) => rows::landed(first, (snapshot, before)),
+                (true, false) => Ok(Append::FencedOut(lease)),
+                (false, _) => Ok(Append::Conflict),
+            },
+        )
+        .await
+    }
+
+    async fn append_at_end(
+        &self,
+        bounds: &Bounds,
+        rows: &[Arc<[u8]>],
+        fence: Option<&Fence>,
+    ) -> Result<Append, AppendError> {
+        let sql = append_at_end_statement(bounds, rows, fence);
+        self.transact(sql, |(done, first, verdict, is_current), lease| {
+            Ok(match (done, declined(verdict), is_current) {
+                (false, ..) => Append::Conflict,
+                (true, Some(outcome), _) => outcome,
+                (true, None, false) => Append::FencedOut(lease),
+                (true, None, true) => Append::Landed(first, None),
+            })
+        })
+        .await
     }
 
     /// The server may drop the connection instead of reporting an oversized packet.

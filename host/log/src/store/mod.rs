@@ -4,6 +4,7 @@ mod common;
 mod fault;
 mod mariadb;
 mod pool;
+mod position;
 mod postgres;
 mod rows;
 #[cfg(feature = "simulation")]
@@ -23,6 +24,7 @@ use crate::url::Backend;
 use crate::{Fence, LogError, LogOptions, MetaUrl, Verification};
 
 pub(crate) use fault::{Classified, classify};
+pub(crate) use position::{Anchor, Bounds, Fingerprint, Position};
 
 /// Whether a connection may write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,6 +90,8 @@ pub(crate) struct Fetch {
     /// Identifies the server that answered, if queried. On PostgreSQL it also changes when
     /// the server restarts.
     pub(crate) server: Option<i64>,
+    /// The database clock, if queried.
+    pub(crate) now: Option<UnixMillis>,
     /// Index of the snapshot.
     pub(crate) snapshot: Option<u64>,
     /// The rows from the requested index, inclusive, in ascending order.
@@ -116,11 +120,17 @@ pub(crate) struct AppendContext {
 /// The outcome of an append.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Append {
-    /// All rows were committed.
-    Landed(AppendContext),
+    /// All rows were committed, starting at this index, by this attempt or an earlier one.
+    /// Only [`Position::At`] returns a context.
+    Landed(u64, Option<AppendContext>),
     /// Nothing was committed: the index is taken, is at or below the snapshot, or has no
     /// predecessor.
     Conflict,
+    /// This attempt committed nothing: the log is outside its [`Bounds`].
+    Stale,
+    /// This attempt committed nothing: the snapshot is above [`Bounds::after`], and may
+    /// contain an earlier attempt.
+    Covered,
     /// Nothing was committed: the fence's term has ended. The text describes the lease row.
     FencedOut(String),
 }
@@ -165,11 +175,10 @@ pub(crate) trait Store: Send + Sync {
     /// The snapshot.
     async fn snapshot(&self) -> Result<Option<Row>, LogError>;
 
-    /// Atomically appends consecutive rows starting at `first`, if the fence, if any,
-    /// holds.
+    /// Atomically appends consecutive rows at `position`, if the fence, if any, holds.
     async fn append(
         &self,
-        first: u64,
+        position: &Position,
         rows: &[Arc<[u8]>],
         fence: Option<&Fence>,
     ) -> Result<Append, AppendError>;

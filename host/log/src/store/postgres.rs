@@ -8,12 +8,13 @@ use aedile_clock::SharedClock;
 use aedile_sql::{Literal, PostgresUrl, Syntax};
 use async_trait::async_trait;
 use sqlx::postgres::{PgConnection, PgQueryResult, PgRow};
-use sqlx::{AssertSqlSafe, Executor as _, Row as _};
+use sqlx::{AssertSqlSafe, Executor as _, FromRow, Row as _};
 
-use super::common::{Client, Dialect, encode_statement, fetch_rows};
+use super::common::{APPEND, Client, Dialect, encode_statement, fetch_rows};
 use super::pool::{Pool, PoolerMode, ReadOnlyServer, Session, run_idempotent, run_once};
+use super::position::{ALLOWED, Claim, declined, next_index_sql};
 use super::statement::Value;
-use super::{Access, Append, AppendError, Timeouts, rows, to_column};
+use super::{Access, Append, AppendError, Bounds, Timeouts, rows, to_column};
 use crate::schema::Table;
 use crate::url::Backend;
 use crate::{Fence, LogError, LogOptions, MetaUrl};
@@ -24,6 +25,12 @@ const INVALID_INDEX: &str = "22012";
 
 /// Raised by the check of an append whose fence does not hold.
 const FENCED_OUT: &str = "AE002";
+
+/// Raised and caught within an append, to undo its claim.
+const DECLINED: &str = "AE003";
+
+/// How many times one request tries to claim the next index.
+const CLAIMS: usize = 64;
 
 /// Logged once when a connection pooler is detected.
 const POOLED: &str = "connection pooler detected; using the simple query protocol. Transaction \
@@ -102,6 +109,34 @@ impl Postgres {
             append_timeout: options.statement_timeout,
         })
     }
+
+    /// Runs an append's query and passes its result row to `outcome`.
+    async fn transact<T: for<'r> FromRow<'r, PgRow>>(
+        &self,
+        sql: String,
+        outcome: impl FnOnce(T) -> Result<Append, AppendError>,
+    ) -> Result<Append, AppendError> {
+        let client = &self.client;
+        let timeout_ms = self.append_timeout.as_millis();
+        match run_once!(client, client.timeouts.append, |connection| {
+            let settings = client.pool.settings().unwrap_or_default();
+            let sql = format!("{settings}SET LOCAL statement_timeout = {timeout_ms}; {sql}");
+            sqlx::raw_sql(AssertSqlSafe(sql)).fetch_all(connection)
+        }) {
+            Ok(answer) => {
+                let row = answer.first().ok_or(sqlx::Error::RowNotFound);
+                let row = row.and_then(T::from_row).map_err(client.fail(APPEND));
+                outcome(row.map_err(AppendError::Unknown)?)
+            }
+            Err(sqlx::Error::Database(error)) if error.code().as_deref() == Some(INVALID_INDEX) => {
+                Ok(Append::Conflict)
+            }
+            Err(sqlx::Error::Database(error)) if error.code().as_deref() == Some(FENCED_OUT) => {
+                Ok(Append::FencedOut(error.message().to_owned()))
+            }
+            Err(error) => client.append_failure(error),
+        }
+    }
 }
 
 /// Connections to whichever host is the primary at the time. `settings` apply to sessions
@@ -137,7 +172,7 @@ fn pool(
 /// Detects whether the session is shared: some poolers accept settings but drop them.
 ///
 /// Also enables LZ4 compression on a dedicated session, if available. The default method
-/// takes 10 ms for an 80 KB row, long enough to lose every index to busy writers.
+/// takes 10 ms for an 80 KB row, during which an append may block other writers.
 async fn session(connection: &mut PgConnection, access: Access) -> Result<Session, sqlx::Error> {
     const SQL: &str = "SELECT own, \
          pg_is_in_recovery() OR current_setting('default_transaction_read_only')::bool, (SELECT set_config(name, 'lz4', false) FROM pg_settings \
@@ -177,20 +212,10 @@ async fn own_session(
 ///
 /// The fence is checked last, with a row lock that serializes it with a takeover. Without
 /// the lock, a takeover could commit between the check and the append's commit.
-fn append_statement(
-    settings: &str,
-    first: u64,
-    rows: &[Arc<[u8]>],
-    fence: Option<&Fence>,
-    timeout_ms: u128,
-) -> String {
+fn append_statement(first: u64, rows: &[Arc<[u8]>], fence: Option<&Fence>) -> String {
     let bytes: usize = rows.iter().map(|row| row.len() * 2 + 32).sum();
     let mut sql = String::with_capacity(bytes + 1024);
-    let _ = write!(
-        sql,
-        "{settings}SET LOCAL statement_timeout = {timeout_ms}; \
-         INSERT INTO meta_log (idx, payload) VALUES "
-    );
+    sql.push_str("INSERT INTO meta_log (idx, payload) VALUES ");
     for (row, payload) in rows.iter().enumerate() {
         let comma = if row == 0 { "" } else { ", " };
         let _ = write!(
@@ -217,6 +242,43 @@ fn append_statement(
     sql
 }
 
+/// Like [`append_statement`], but the server chooses the index, and tries the next one when
+/// it loses a race. The query returns the index of the first row and the verdict, or nulls
+/// if it lost every race.
+///
+/// An anonymous block needs no stored function, and passes its result on in a setting that
+/// ends with the transaction, so it works for any role and through a pooler.
+fn append_at_end_statement(bounds: &Bounds, rows: &[Arc<[u8]>], fence: Option<&Fence>) -> String {
+    let Claim { row, rest, offset } = Claim::new(Syntax::Postgres, rows);
+    let mut finish = String::new();
+    for (step, payload) in (1..).zip(rest) {
+        let _ = write!(
+            finish,
+            "INSERT INTO meta_log (idx, payload) VALUES (claimed + {step}, {payload}); "
+        );
+    }
+    finish.extend(fence.map(fence_check));
+    format!(
+        "DO $append$ DECLARE claimed bigint; verdict bigint; BEGIN \
+           BEGIN \
+             FOR attempt IN 1..{CLAIMS} LOOP \
+               INSERT INTO meta_log (idx, payload) VALUES ({next}, {row}) \
+                 ON CONFLICT DO NOTHING RETURNING idx INTO claimed; \
+               CONTINUE WHEN NOT FOUND; \
+               SELECT {verdict} INTO verdict; \
+               IF verdict <> {ALLOWED} THEN RAISE SQLSTATE '{DECLINED}'; END IF; \
+               {finish} EXIT; \
+             END LOOP; \
+           EXCEPTION WHEN SQLSTATE '{DECLINED}' THEN NULL; END; \
+           PERFORM set_config('aedile.append', ARRAY[claimed + {offset}, verdict]::text, true); \
+         END $append$; \
+         SELECT result[1], result[2] \
+         FROM (SELECT current_setting('aedile.append')::bigint[] AS result) setting",
+        next = next_index_sql(Syntax::Postgres),
+        verdict = bounds.verdict_sql::<Postgres>("claimed", rows),
+    )
+}
+
 /// Statements that raise an error unless the fence's term is current.
 fn fence_check(fence: &Fence) -> String {
     let text = |text: &str| Syntax::Postgres.encode(Literal::HexText(text));
@@ -240,6 +302,7 @@ fn fence_check(fence: &Fence) -> String {
 impl Dialect for Postgres {
     type Driver = sqlx::Postgres;
     const BACKEND: Backend = Backend::Postgres;
+    const SYNTAX: Syntax = Syntax::Postgres;
     const NOW: &'static str = "(EXTRACT(EPOCH FROM clock_timestamp()) * 1000)::bigint";
     const SERVER: &'static str =
         "(EXTRACT(EPOCH FROM pg_postmaster_start_time()) * 1000000)::bigint";
@@ -289,34 +352,31 @@ impl Dialect for Postgres {
         })
     }
 
-    async fn append(
+    async fn append_at(
         &self,
         first: u64,
         rows: &[Arc<[u8]>],
         fence: Option<&Fence>,
     ) -> Result<Append, AppendError> {
-        const WHAT: &str = "an append";
-        let client = &self.client;
-        let timeout_ms = self.append_timeout.as_millis();
-        match run_once!(client, client.timeouts.append, |connection| {
-            let settings = client.pool.settings().unwrap_or_default();
-            let sql = append_statement(settings, first, rows, fence, timeout_ms);
-            sqlx::raw_sql(AssertSqlSafe(sql)).fetch_all(connection)
-        }) {
-            Ok(answer) => {
-                let context = answer.first().map_or(Ok((None, None)), |row: &PgRow| {
-                    Ok((row.try_get(0)?, row.try_get(1)?))
-                });
-                let context = context.map_err(client.fail(WHAT));
-                rows::landed(context.map_err(AppendError::Unknown)?)
-            }
-            Err(sqlx::Error::Database(error)) if error.code().as_deref() == Some(INVALID_INDEX) => {
-                Ok(Append::Conflict)
-            }
-            Err(sqlx::Error::Database(error)) if error.code().as_deref() == Some(FENCED_OUT) => {
-                Ok(Append::FencedOut(error.message().to_owned()))
-            }
-            Err(error) => client.append_failure(error, WHAT),
-        }
+        let sql = append_statement(first, rows, fence);
+        self.transact(sql, |context| rows::landed(first, context))
+            .await
+    }
+
+    async fn append_at_end(
+        &self,
+        bounds: &Bounds,
+        rows: &[Arc<[u8]>],
+        fence: Option<&Fence>,
+    ) -> Result<Append, AppendError> {
+        let sql = append_at_end_statement(bounds, rows, fence);
+        self.transact(sql, |(first, verdict): (Option<i64>, Option<i64>)| {
+            Ok(first
+                .zip(verdict)
+                .map_or(Append::Conflict, |(first, verdict)| {
+                    declined(verdict).unwrap_or(Append::Landed(first.unsigned_abs(), None))
+                }))
+        })
+        .await
     }
 }

@@ -7,8 +7,9 @@ use super::{Append, AppendContext, AppendError, Fetch, Row, Tip, from_column};
 use crate::LogError;
 use crate::records::{DivergenceRecord, LeaseRecord, NodeRecord, RunRecord};
 
-/// A row of a fetch: the snapshot's index, and a row of the log if there is one.
-pub(super) type Fetched = (Option<i64>, Option<i64>, Option<Vec<u8>>, i64);
+/// A row of a fetch: the snapshot's index, a row of the log if there is one, the server and
+/// its time.
+pub(super) type Fetched = (Option<i64>, Option<i64>, Option<Vec<u8>>, i64, i64);
 
 pub(super) const NODES: &str =
     "SELECT node, started_ms, seen_ms, version, applied_idx, status FROM aedile_node ORDER BY node";
@@ -43,10 +44,11 @@ pub(super) fn tip((row, snapshot): (Option<i64>, Option<i64>)) -> Result<Tip, Lo
 pub(super) fn fetch(found: Vec<Fetched>) -> Result<Fetch, LogError> {
     let mut fetch = Fetch {
         server: found.first().map(|row| row.3),
+        now: found.first().map(|row| UnixMillis(row.4)),
         snapshot: index("meta_snapshot", found.first().and_then(|row| row.0))?,
         rows: Vec::with_capacity(found.len()),
     };
-    for (_, idx, payload, _) in found {
+    for (_, idx, payload, ..) in found {
         if let (Some(idx), Some(payload)) = (idx, payload) {
             fetch.rows.push((from_column("meta_log", idx)?, payload));
         }
@@ -56,10 +58,14 @@ pub(super) fn fetch(found: Vec<Fetched>) -> Result<Fetch, LogError> {
 
 /// Decodes a committed append's context. If it is invalid, the next poll reports the cause.
 pub(super) fn landed(
+    first: u64,
     (snapshot, before): (Option<i64>, Option<Vec<u8>>),
 ) -> Result<Append, AppendError> {
     let snapshot = index("meta_snapshot", snapshot).map_err(AppendError::Unknown)?;
-    Ok(Append::Landed(AppendContext { snapshot, before }))
+    Ok(Append::Landed(
+        first,
+        Some(AppendContext { snapshot, before }),
+    ))
 }
 
 pub(super) fn snapshot(row: Option<(i64, Vec<u8>)>) -> Result<Option<Row>, LogError> {

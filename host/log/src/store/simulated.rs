@@ -6,7 +6,9 @@ use std::time::Duration;
 use aedile_clock::{SharedClock, UnixMillis};
 use async_trait::async_trait;
 
-use super::{Append, AppendContext, AppendError, Fetch, Row, Store, Timeouts, Tip};
+use super::{
+    Append, AppendContext, AppendError, Bounds, Fetch, Position, Row, Store, Timeouts, Tip,
+};
 use crate::records::{DivergenceRecord, LeaseRecord, NodeRecord, RunRecord};
 use crate::schema::Table;
 use crate::{Fence, Log, LogError, LogOptions, MetaUrl};
@@ -116,12 +118,30 @@ pub enum Failure {
     Lost,
 }
 
+/// Chooses the second statement of a transaction, if any, from the reply to the first.
+pub type FollowUp = Box<dyn FnOnce(&Reply) -> Option<Statement> + Send>;
+
 /// A simulated metadata database.
 #[async_trait]
 pub trait Database: Send + Sync + 'static {
     /// Executes a statement atomically and in isolation. It may take effect even if the
     /// future is dropped.
     async fn carry_out(&self, statement: Statement) -> Result<Reply, Failure>;
+
+    /// Executes `read` and its follow-up, and returns both replies. Override this to run
+    /// them as one request, as a real database does when it chooses an append's index.
+    async fn transact(
+        &self,
+        read: Statement,
+        then: FollowUp,
+    ) -> Result<(Reply, Option<Reply>), Failure> {
+        let first = self.carry_out(read).await?;
+        let second = match then(&first) {
+            Some(statement) => Some(self.carry_out(statement).await?),
+            None => None,
+        };
+        Ok((first, second))
+    }
 }
 
 /// Opens a log on a simulated database.
@@ -178,7 +198,74 @@ fn unexpected_reply(reply: Reply) -> LogError {
     LogError::Stopped(format!("unexpected reply from the simulation: {reply:?}"))
 }
 
+fn fetched(reply: Reply) -> Result<Fetch, LogError> {
+    match reply {
+        Reply::Rows(server, snapshot, rows) => Ok(Fetch {
+            server: Some(server),
+            now: None,
+            snapshot,
+            rows,
+        }),
+        other => Err(unexpected_reply(other)),
+    }
+}
+
+fn appended(first: u64, reply: Reply) -> Result<Append, AppendError> {
+    match reply {
+        Reply::Landed(snapshot, before) => Ok(Append::Landed(
+            first,
+            Some(AppendContext { snapshot, before }),
+        )),
+        Reply::Conflict => Ok(Append::Conflict),
+        Reply::FencedOut(description) => Ok(Append::FencedOut(description)),
+        other => Err(unexpected_reply(other).into()),
+    }
+}
+
 impl Simulated {
+    /// Waits for the reply to an append.
+    async fn await_append<T>(
+        &self,
+        request: impl Future<Output = Result<T, Failure>>,
+    ) -> Result<T, AppendError> {
+        let reply = self.clock.timeout(self.timeouts.append, request).await;
+        reply
+            .unwrap_or(Err(Failure::Lost))
+            .map_err(|failure| match failure {
+                Failure::Lost => AppendError::Unknown(error(failure)),
+                _ => AppendError::Refused(error(failure)),
+            })
+    }
+
+    async fn append_at_end(
+        &self,
+        bounds: &Bounds,
+        rows: &[Arc<[u8]>],
+        fence: Option<Term>,
+    ) -> Result<Append, AppendError> {
+        let read = Statement::Fetch {
+            from: bounds.after.min(bounds.anchor.index),
+            limit: u32::MAX,
+        };
+        let then: FollowUp = {
+            let (bounds, rows) = (bounds.clone(), rows.to_vec());
+            Box::new(move |log| {
+                let first = bounds.judge(&fetched(log.clone()).ok()?, &rows).ok()?;
+                Some(Statement::Append { first, rows, fence })
+            })
+        };
+        let (log, reply) = self
+            .await_append(self.database.transact(read, then))
+            .await?;
+        match bounds.judge(&fetched(log)?, rows) {
+            Ok(first) => match reply.unwrap_or(Reply::Conflict) {
+                Reply::Landed(..) => Ok(Append::Landed(first, None)),
+                other => appended(first, other),
+            },
+            Err(outcome) => Ok(outcome),
+        }
+    }
+
     async fn within(&self, limit: Duration, statement: Statement) -> Result<Reply, LogError> {
         let request = self.database.carry_out(statement);
         match self.clock.timeout(limit, request).await {
@@ -228,14 +315,7 @@ impl Store for Simulated {
 
     async fn fetch(&self, from: u64, limit: u32) -> Result<Fetch, LogError> {
         let statement = Statement::Fetch { from, limit };
-        match self.within(self.timeouts.fetch, statement).await? {
-            Reply::Rows(server, snapshot, rows) => Ok(Fetch {
-                server: Some(server),
-                snapshot,
-                rows,
-            }),
-            other => Err(unexpected_reply(other)),
-        }
+        fetched(self.within(self.timeouts.fetch, statement).await?)
     }
 
     async fn snapshot(&self) -> Result<Option<Row>, LogError> {
@@ -250,30 +330,24 @@ impl Store for Simulated {
 
     async fn append(
         &self,
-        first: u64,
+        position: &Position,
         rows: &[Arc<[u8]>],
         fence: Option<&Fence>,
     ) -> Result<Append, AppendError> {
-        let statement = Statement::Append {
-            first,
-            rows: rows.to_vec(),
-            fence: fence.map(|fence| Term {
-                name: fence.name.clone(),
-                holder: fence.holder.clone(),
-                epoch: fence.epoch,
-            }),
-        };
-        let request = self.database.carry_out(statement);
-        let reply = self.clock.timeout(self.timeouts.append, request).await;
-        match reply.unwrap_or(Err(Failure::Lost)) {
-            Ok(Reply::Landed(snapshot, before)) => {
-                Ok(Append::Landed(AppendContext { snapshot, before }))
+        let fence = fence.map(|fence| Term {
+            name: fence.name.clone(),
+            holder: fence.holder.clone(),
+            epoch: fence.epoch,
+        });
+        match position {
+            &Position::At(first) => {
+                let rows = rows.to_vec();
+                let request = self
+                    .database
+                    .carry_out(Statement::Append { first, rows, fence });
+                appended(first, self.await_append(request).await?)
             }
-            Ok(Reply::Conflict) => Ok(Append::Conflict),
-            Ok(Reply::FencedOut(description)) => Ok(Append::FencedOut(description)),
-            Ok(other) => Err(AppendError::Refused(unexpected_reply(other))),
-            Err(Failure::Lost) => Err(AppendError::Unknown(error(Failure::Lost))),
-            Err(failure) => Err(AppendError::Refused(error(failure))),
+            Position::End(bounds) => self.append_at_end(bounds, rows, fence).await,
         }
     }
 

@@ -6,14 +6,16 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use aedile_clock::SharedClock;
-use aedile_sql::sqlite;
+use aedile_sql::{Syntax, sqlite};
 use async_trait::async_trait;
 use sqlx::AssertSqlSafe;
-use sqlx::sqlite::SqliteQueryResult;
+use sqlx::query::QueryAs;
+use sqlx::sqlite::{SqliteArguments, SqliteQueryResult};
 
-use super::common::{Client, Dialect};
+use super::common::{APPEND, Client, Dialect};
 use super::pool::{Pool, run_idempotent, run_once};
-use super::{Access, Append, AppendError, Timeouts, rows, to_column};
+use super::position::{ALLOWED, declined, next_index_sql};
+use super::{Access, Append, AppendError, Bounds, Timeouts, rows, to_column};
 use crate::schema::Table;
 use crate::url::Backend;
 use crate::{Fence, LogError, LogOptions, MetaUrl};
@@ -169,6 +171,30 @@ fn append_statement(rows: usize, fence: Option<&Fence>) -> String {
     )
 }
 
+/// Builds an insert at the end of the log, and a query for the verdict that explains why it
+/// inserted nothing. The write lock serves as the claim. The insert returns its indexes.
+fn append_at_end_statements(
+    bounds: &Bounds,
+    rows: &[Arc<[u8]>],
+    fence: Option<&Fence>,
+) -> (String, String) {
+    let next = format!("(SELECT {} AS claimed)", next_index_sql(Syntax::Sqlite));
+    let verdict = bounds.verdict_sql::<Sqlite>("claimed", rows);
+    let values: Vec<String> = (0..rows.len())
+        .map(|row| format!("({row}, ?{})", row + 1))
+        .collect();
+    let insert = format!(
+        "WITH allowed AS MATERIALIZED (SELECT claimed FROM {next} WHERE {verdict} = {ALLOWED}{}) \
+         INSERT INTO meta_log (idx, payload) \
+         SELECT claimed + column1, column2 FROM allowed, (VALUES {}) RETURNING idx",
+        fence
+            .map(|fence| format!(" AND EXISTS ({})", fence_statement(fence, rows.len() + 1)))
+            .unwrap_or_default(),
+        values.join(", "),
+    );
+    (insert, format!("SELECT {verdict} FROM {next}"))
+}
+
 /// Selects the lease row if the term is current. The parameters, numbered from `first`, are
 /// the row's key, the holder and the epoch.
 fn fence_statement(fence: &Fence, first: usize) -> String {
@@ -199,11 +225,29 @@ macro_rules! bind_key {
     };
 }
 
+/// Binds the payloads and the fence of an append.
+fn bind_append<'q, T>(
+    mut query: QueryAs<'q, sqlx::Sqlite, T, SqliteArguments>,
+    rows: &[Arc<[u8]>],
+    fence: Option<&Fence>,
+) -> QueryAs<'q, sqlx::Sqlite, T, SqliteArguments> {
+    for row in rows {
+        query = query.bind(row.to_vec());
+    }
+    match fence {
+        Some(fence) => bind_key!(query, fence)
+            .bind(fence.holder.clone())
+            .bind(to_column(fence.epoch)),
+        None => query,
+    }
+}
+
 impl Sqlite {
     /// Describes the lease row if the fence's term has ended. A term never resumes, so this
     /// can be checked after the append.
-    async fn fenced_out(&self, fence: &Fence) -> Result<Option<String>, LogError> {
+    async fn fenced_out(&self, fence: Option<&Fence>) -> Result<Option<String>, LogError> {
         const WHAT: &str = "checking the fence";
+        let Some(fence) = fence else { return Ok(None) };
         let client = &self.client;
         let is_current: Option<i64> =
             run_idempotent!(client, client.timeouts.small, |connection| bind_key!(
@@ -235,6 +279,7 @@ impl Sqlite {
 impl Dialect for Sqlite {
     type Driver = sqlx::Sqlite;
     const BACKEND: Backend = Backend::Sqlite;
+    const SYNTAX: Syntax = Syntax::Sqlite;
     const NOW: &'static str = "CAST(round(unixepoch('subsec') * 1000) AS INTEGER)";
     // SQLite has no server.
     const SERVER: &'static str = "0";
@@ -275,39 +320,55 @@ impl Dialect for Sqlite {
         }
     }
 
-    async fn append(
+    async fn append_at(
         &self,
         first: u64,
         rows: &[Arc<[u8]>],
         fence: Option<&Fence>,
     ) -> Result<Append, AppendError> {
-        const WHAT: &str = "an append";
-        let mut query = sqlx::query_as(AssertSqlSafe(append_statement(rows.len(), fence)))
-            .bind(to_column(first));
-        for row in rows {
-            query = query.bind(row.to_vec());
-        }
-        if let Some(fence) = fence {
-            query = bind_key!(query, fence)
-                .bind(fence.holder.clone())
-                .bind(to_column(fence.epoch));
-        }
+        let query = sqlx::query_as(AssertSqlSafe(append_statement(rows.len(), fence)));
+        let query = bind_append(query.bind(to_column(first)), rows, fence);
         let client = &self.client;
         match run_once!(client, client.timeouts.append, |connection| query
             .fetch_all(connection))
         {
             Ok(landed) if landed.len() == rows.len() => {
-                rows::landed(landed.into_iter().next().unwrap_or_default())
+                rows::landed(first, landed.into_iter().next().unwrap_or_default())
             }
-            Ok(_) => match fence {
-                Some(fence) => Ok(match self.fenced_out(fence).await? {
-                    Some(description) => Append::FencedOut(description),
-                    None => Append::Conflict,
-                }),
-                None => Ok(Append::Conflict),
-            },
-            Err(error) => client.append_failure(error, WHAT),
+            Ok(_) => {
+                let lease = self.fenced_out(fence).await?;
+                Ok(lease.map_or(Append::Conflict, Append::FencedOut))
+            }
+            Err(error) => client.append_failure(error),
         }
+    }
+
+    async fn append_at_end(
+        &self,
+        bounds: &Bounds,
+        rows: &[Arc<[u8]>],
+        fence: Option<&Fence>,
+    ) -> Result<Append, AppendError> {
+        let client = &self.client;
+        let (insert, explain) = append_at_end_statements(bounds, rows, fence);
+        let query = sqlx::query_as(AssertSqlSafe(insert)).persistent(false);
+        let inserted = run_once!(client, client.timeouts.append, |connection| {
+            bind_append(query, rows, fence).fetch_all(connection)
+        });
+        match inserted.map(|indexes| indexes.into_iter().min()) {
+            Ok(Some((first,))) => return Ok(Append::Landed(first, None)),
+            Ok(None) => {}
+            Err(error) => return client.append_failure(error),
+        }
+        // In this order, the verdict finds an attempt that committed before the term ended.
+        let lease = self.fenced_out(fence).await?;
+        let verdict = run_idempotent!(client, client.timeouts.small, |connection| {
+            sqlx::query_scalar(AssertSqlSafe(explain.clone()))
+                .persistent(false)
+                .fetch_one(connection)
+        })
+        .map_err(client.fail(APPEND))?;
+        Ok(declined(verdict).unwrap_or_else(|| lease.map_or(Append::Stale, Append::FencedOut)))
     }
 
     fn is_stale(&self) -> bool {

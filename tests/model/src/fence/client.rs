@@ -1,4 +1,4 @@
-//! Models how an Aedile node appends, following `host/log/src/proposer.rs`.
+//! Models how an Aedile node appends, following `host/log/src/appender.rs`.
 
 use super::database::Row;
 use super::tailer::Tailer;
@@ -8,10 +8,8 @@ use super::tailer::Tailer;
 pub enum Settling {
     /// Wait for the reply.
     Waiting,
-    /// The reply was lost: resend the same row at the same index.
+    /// Send the row again, and let the database choose its index.
     Resend,
-    /// The index is taken: check whether it holds the client's own row.
-    Compare,
 }
 
 /// An append whose outcome the client does not know yet.
@@ -21,12 +19,10 @@ pub struct Pending {
     pub row: Row,
     /// The epoch that fences the append.
     pub epoch: u8,
-    /// The target log index.
-    pub index: usize,
+    /// The index that the last attempt was above. It is fixed once a reply is lost.
+    pub after: usize,
     /// Whether a reply was lost.
     pub lost: bool,
-    /// Whether the last reply said that the term had ended.
-    pub fenced_out: bool,
     /// The client's next step.
     pub settling: Settling,
 }
@@ -42,9 +38,7 @@ pub struct Client {
     pub tailer: Tailer,
     /// The append in progress.
     pub pending: Option<Pending>,
-    /// A rejected row and its epoch, to be retried at another index.
-    pub draft: Option<(Row, u8)>,
-    /// The highest index known to be taken.
+    /// The index of the node's last row, or 0.
     pub last: usize,
     /// The number of rows that the node has created.
     pub made: u8,

@@ -54,12 +54,30 @@ pub struct Database {
 /// The progress of an append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Stage {
-    /// The request has not reached the database.
+    /// The database has yet to choose the index.
     Sent,
+    /// The index is decided, but the row is not inserted.
+    Placed,
     /// The row is inserted but not committed.
     Inserted,
     /// The preconditions have passed and the lease row is locked.
     Checked,
+}
+
+/// The conditions under which the database may choose an index, following
+/// `host/log/src/store/position.rs`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Bounds {
+    /// The row must land above this index, and the snapshot must not be above it.
+    pub after: usize,
+    /// The client's applied index.
+    pub applied: usize,
+    /// The row at that index, unless the view came from a snapshot.
+    pub anchor: Option<Row>,
+    /// The newest snapshot that the client has seen.
+    pub seen: usize,
+    /// Whether the view was read from the current server.
+    pub same_server: bool,
 }
 
 /// An append in flight.
@@ -69,6 +87,8 @@ pub struct Append {
     pub node: Node,
     /// The target log index.
     pub index: usize,
+    /// Present if the database chooses the index.
+    pub bounds: Option<Bounds>,
     /// The row to append.
     pub row: Row,
     /// The epoch that fences the append.
@@ -87,6 +107,12 @@ pub struct Append {
 pub enum Refusal {
     /// The index is taken, is covered by the snapshot or has no predecessor.
     NoPlace,
+    /// The log does not continue the client's history.
+    Stale,
+    /// A snapshot may contain an earlier attempt.
+    Covered,
+    /// An earlier attempt committed at this index.
+    Duplicate(usize),
     /// The term that fences the append has ended.
     FencedOut,
 }
@@ -106,6 +132,17 @@ impl Database {
     /// Whether the row before `index` is in the log or is the snapshot's last row.
     pub fn has_predecessor(&self, index: usize) -> bool {
         self.rows.contains_key(&(index - 1)) || self.covered() == index - 1
+    }
+
+    /// Whether the log continues the client's history up to `index`, without a gap.
+    pub fn continues(&self, bounds: Bounds, index: usize) -> bool {
+        let has_anchor = bounds
+            .anchor
+            .is_some_and(|row| self.rows.get(&bounds.applied) == Some(&row));
+        index > bounds.after.max(bounds.applied)
+            && self.covered() >= bounds.seen
+            && (bounds.applied + 1..index).all(|at| self.rows.contains_key(&at))
+            && (has_anchor || (self.covered() == bounds.applied && bounds.same_server))
     }
 
     /// Commits a row and returns its position relative to the history.

@@ -20,10 +20,10 @@ pub struct FenceModel {
 pub enum Action {
     /// A node takes the lease: 0 and 1 are Aedile's, 2 is PicoMQ's.
     Acquire(Node),
-    /// A node sends a row for the index after the last one that it knows.
+    /// A node sends a new row.
     Send(Node),
-    /// A node whose index was taken queries the log's last index.
-    AskTip(Node),
+    /// The database chooses an append's index.
+    Choose(usize),
     /// The transaction of an append is opened early (broken variants only).
     Open(usize),
     /// An append inserts its row.
@@ -36,10 +36,8 @@ pub enum Action {
     CommitUnheard(usize),
     /// The client times out, but its append stays in flight.
     GiveUpWaiting(usize),
-    /// After a lost reply, the client resends the same row.
+    /// After a conflict or a lost reply, the client resends the same row.
     Resend(Node),
-    /// After a lost reply, the client checks which row is at its index.
-    Compare(Node),
     /// A node reads the log.
     Look(Node),
     /// A node stores what it has applied as a snapshot.
@@ -81,18 +79,12 @@ impl FenceModel {
         }
         match client.pending.map(|pending| pending.settling) {
             None => {
-                let more = client.draft.is_some() || client.made < self.setup.rows;
-                if more && client.term.is_some() {
+                if client.made < self.setup.rows && client.term.is_some() {
                     actions.push(Action::Send(node));
-                }
-                let known = client.last.max(client.tailer.view.len());
-                if client.draft.is_some() && world.database.tip() > known {
-                    actions.push(Action::AskTip(node));
                 }
             }
             Some(Settling::Waiting) => {}
             Some(Settling::Resend) => actions.push(Action::Resend(node)),
-            Some(Settling::Compare) => actions.push(Action::Compare(node)),
         }
         let longer = client.tailer.view.len() > world.database.covered();
         if world.left.snapshots > 0 && longer && !client.blind {
@@ -107,9 +99,12 @@ impl FenceModel {
             Variant::FenceInOldSnapshot | Variant::SnapshotReadFirst
         );
         match append.stage {
-            Stage::Sent if opens && append.opened.is_none() => actions.push(Action::Open(at)),
-            Stage::Sent if !world.is_blocked(append.index) => actions.push(Action::Insert(at)),
-            Stage::Sent => {}
+            Stage::Sent | Stage::Placed if opens && append.opened.is_none() => {
+                actions.push(Action::Open(at))
+            }
+            Stage::Sent => actions.push(Action::Choose(at)),
+            Stage::Placed if !world.is_blocked(append.index) => actions.push(Action::Insert(at)),
+            Stage::Placed => {}
             Stage::Inserted => actions.push(Action::Check(at)),
             Stage::Checked => {
                 actions.push(Action::Commit(at));
@@ -170,16 +165,15 @@ impl Model for FenceModel {
         let mut world = last.clone();
         match action {
             Action::Acquire(node) => world.acquire(node),
-            Action::Send(node) => world.send(node),
-            Action::AskTip(node) => world.ask_tip(node),
+            Action::Send(node) => world.send(node, self.setup.contended),
+            Action::Choose(at) => world.choose(at),
             Action::Open(at) => world.open(at),
-            Action::Insert(at) => world.insert(at, variant),
+            Action::Insert(at) => world.insert(at),
             Action::Check(at) => world.check(at, variant),
             Action::Commit(at) => world.commit(at, Reply::Arrives),
             Action::CommitUnheard(at) => world.commit(at, Reply::Lost),
             Action::GiveUpWaiting(at) => world.give_up_waiting(at),
             Action::Resend(node) => world.resend(node, variant),
-            Action::Compare(node) => world.compare(node),
             Action::Look(node) => world.look(node, variant),
             Action::Snapshot(node) => {
                 let view = world.clients[node].tailer.view.clone();

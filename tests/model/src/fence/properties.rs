@@ -23,8 +23,7 @@ pub mod name {
     /// Every acknowledged row is in the log or the snapshot. Guaranteed unless a failover
     /// loses commits.
     pub const KEPT: &str = "what was acknowledged is in the log or the snapshot";
-    /// A row appears in the log once, however often it was sent. Guaranteed unless a
-    /// failover loses commits.
+    /// A row appears in the log once, however often it was sent.
     pub const ONCE: &str = "a row is in the log once";
     /// Every Aedile node has applied a prefix of the log or has stopped. After a failover
     /// that loses commits, this holds from the node's next poll.
@@ -80,13 +79,11 @@ pub(super) fn of(setup: &Setup) -> Vec<Property<FenceModel>> {
                 .all(|(one, next)| one.term <= next.term)
         }));
     }
-    if setup.failovers == 0 || setup.unpromised {
-        all.push(Property::always(name::ONCE, |_, world: &World| {
-            let history = &world.database.history;
-            let mut at = history.iter().enumerate();
-            at.all(|(at, row)| !history[at + 1..].contains(row))
-        }));
-    }
+    all.push(Property::always(name::ONCE, |_, world: &World| {
+        let history = &world.database.history;
+        let mut at = history.iter().enumerate();
+        at.all(|(at, row)| !history[at + 1..].contains(row))
+    }));
     if setup.failovers > 0 {
         all.push(Property::sometimes(name::WENT_BACK, |_, world: &World| {
             world.clients.iter().any(|client| client.tailer.stopped)

@@ -15,8 +15,12 @@ pub enum Variant {
     SnapshotReadFirst,
     /// The append does not check that the preceding row exists.
     PredecessorUnchecked,
-    /// After a lost reply, the row is immediately resent at the next free index.
+    /// The append does not search the log for an earlier attempt.
     ResentElsewhere,
+    /// A resend searches only the rows after the client's current view.
+    SearchStartMoves,
+    /// The append trusts its search although a snapshot covers some of those rows.
+    SearchesTruncatedRows,
     /// The tailer applies whatever follows its last row, without checks.
     TrustingTailer,
 }
@@ -37,6 +41,8 @@ pub struct Setup {
     pub lost: u8,
     /// The maximum number of failovers that lose commits.
     pub failovers: u8,
+    /// Whether the database also chooses the index of first attempts.
+    pub contended: bool,
     /// Whether to also check properties that are not guaranteed within these bounds.
     pub unpromised: bool,
     /// The injected bug, if any.

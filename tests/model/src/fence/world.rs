@@ -2,7 +2,7 @@
 //! in flight.
 
 use super::client::{Client, Pending, Settling};
-use super::database::{Append, Database, Lease, NATIVE, Node, Place, Refusal, Row, Stage};
+use super::database::{Append, Bounds, Database, Lease, NATIVE, Node, Place, Refusal, Row, Stage};
 use super::setup::{Setup, Variant};
 use super::tailer::Tailer;
 
@@ -87,7 +87,7 @@ impl World {
     /// Whether an append would wait for another's commit to insert its row.
     pub fn is_blocked(&self, index: usize) -> bool {
         let mut others = self.appends.iter();
-        others.any(|a| a.index == index && a.stage != Stage::Sent)
+        others.any(|a| a.index == index && matches!(a.stage, Stage::Inserted | Stage::Checked))
     }
 
     /// Grants the lease to `node`.
@@ -108,62 +108,67 @@ impl World {
         }
     }
 
-    /// Sends a row from `node` for the index after the last one that it knows.
-    pub fn send(&mut self, node: Node) {
+    /// Sends a new row from `node`, to the end of the log or after the last row it knows.
+    pub fn send(&mut self, node: Node, to_end: bool) {
         let client = &mut self.clients[node];
-        client.last = client.last.max(client.tailer.view.len());
-        let index = client.last + 1;
         let Some((epoch, term)) = client.term else {
             return;
         };
-        let (row, epoch) = client.draft.take().unwrap_or_else(|| {
-            client.made += 1;
-            let number = client.made;
-            let row = Row {
+        client.made += 1;
+        let pending = Pending {
+            row: Row {
                 writer: node,
-                number,
+                number: client.made,
                 term,
-            };
-            (row, epoch)
-        });
-        self.launch(node, row, epoch, index, false);
+            },
+            epoch,
+            after: client.known_index(),
+            lost: false,
+            settling: Settling::Waiting,
+        };
+        self.launch(node, pending, to_end);
     }
 
-    /// Queries the log's last index for a node whose index was taken.
-    pub fn ask_tip(&mut self, node: Node) {
-        let client = &mut self.clients[node];
-        client.last = client.last.max(self.database.tip());
-    }
-
-    /// Resends the row whose reply was lost.
+    /// Resends the pending row to the end of the log.
     pub fn resend(&mut self, node: Node, variant: Variant) {
-        if let Some(pending) = self.clients[node].pending {
-            let index = match variant {
-                Variant::ResentElsewhere => self.database.tip() + 1,
-                _ => pending.index,
-            };
-            self.launch(node, pending.row, pending.epoch, index, true);
+        let client = &self.clients[node];
+        if let Some(mut pending) = client.pending {
+            if !pending.lost || variant == Variant::SearchStartMoves {
+                pending.after = client.known_index();
+            }
+            pending.settling = Settling::Waiting;
+            self.launch(node, pending, true);
         }
     }
 
-    fn launch(&mut self, node: Node, row: Row, epoch: u8, index: usize, lost: bool) {
-        self.clients[node].pending = Some(Pending {
-            row,
-            epoch,
-            index,
-            lost,
-            fenced_out: false,
-            settling: Settling::Waiting,
-        });
+    fn launch(&mut self, node: Node, pending: Pending, to_end: bool) {
+        let client = &mut self.clients[node];
+        client.pending = Some(pending);
+        let tailer = &client.tailer;
         self.appends.push(Append {
             node,
-            index,
-            row,
-            epoch,
-            stage: Stage::Sent,
+            index: pending.after + 1,
+            bounds: to_end.then(|| Bounds {
+                after: pending.after,
+                applied: tailer.view.len(),
+                anchor: tailer.view.last().copied().filter(|_| tailer.applied),
+                seen: tailer.seen,
+                same_server: !client.blind,
+            }),
+            row: pending.row,
+            epoch: pending.epoch,
+            stage: if to_end { Stage::Sent } else { Stage::Placed },
             abandoned: false,
             opened: None,
         });
+        // Their order means nothing, so keep one order to avoid equivalent states.
+        self.appends.sort_by_key(|append| append.node);
+    }
+
+    /// Chooses the index after the last committed row.
+    pub fn choose(&mut self, at: usize) {
+        self.appends[at].index = self.database.tip() + 1;
+        self.appends[at].stage = Stage::Placed;
     }
 
     /// Opens an append's transaction early, capturing the lease and the snapshot index.
@@ -171,21 +176,30 @@ impl World {
         self.appends[at].opened = Some((self.database.lease, self.database.covered()));
     }
 
-    /// Inserts an append's row, or rejects the append if its index is taken.
-    pub fn insert(&mut self, at: usize, variant: Variant) {
-        if variant == Variant::FenceInOldSnapshot {
-            let index = self.database.tip() + 1;
-            self.appends[at].index = index;
-            let node = self.appends[at].node;
-            if let Some(pending) = &mut self.clients[node].pending {
-                pending.index = index;
-            }
-        }
+    /// Inserts an append's row. If the index is taken, the append fails or gets another.
+    pub fn insert(&mut self, at: usize) {
         let append = &mut self.appends[at];
-        if self.database.rows.contains_key(&append.index) {
-            self.refuse(at, Refusal::NoPlace);
-        } else {
+        if !self.database.rows.contains_key(&append.index) {
             append.stage = Stage::Inserted;
+        } else if let Some(bounds) = append.bounds {
+            (append.index, append.stage) = (bounds.after + 1, Stage::Sent);
+        } else {
+            self.refuse(at, Refusal::NoPlace);
+        }
+    }
+
+    /// Why an append may not commit at the index that the database chose, if it may not.
+    fn verdict(&self, append: &Append, bounds: Bounds, variant: Variant) -> Option<Refusal> {
+        let database = &self.database;
+        let earlier = (bounds.after + 1..append.index)
+            .find(|index| database.rows.get(index) == Some(&append.row))
+            .filter(|_| variant != Variant::ResentElsewhere);
+        if let Some(index) = earlier {
+            Some(Refusal::Duplicate(index))
+        } else if database.covered() > bounds.after && variant != Variant::SearchesTruncatedRows {
+            Some(Refusal::Covered)
+        } else {
+            (!database.continues(bounds, append.index)).then_some(Refusal::Stale)
         }
     }
 
@@ -205,8 +219,12 @@ impl World {
         let follows = database.has_predecessor(append.index)
             || variant == Variant::PredecessorUnchecked
             || (variant == Variant::SnapshotReadFirst && covered == append.index - 1);
-        if covered >= append.index || !follows {
-            self.refuse(at, Refusal::NoPlace);
+        let refusal = match append.bounds {
+            Some(bounds) => self.verdict(append, bounds, variant),
+            None => (covered >= append.index || !follows).then_some(Refusal::NoPlace),
+        };
+        if let Some(refusal) = refusal {
+            self.refuse(at, refusal);
         } else if lease.holder != Some(append.node) || lease.epoch != append.epoch {
             self.refuse(at, Refusal::FencedOut);
         } else {
@@ -254,31 +272,19 @@ impl World {
         let Some(pending) = &mut client.pending else {
             return;
         };
-        let fenced_out = refusal == Refusal::FencedOut;
-        if fenced_out {
-            client.term = client.term.filter(|(epoch, _)| *epoch != append.epoch);
-        }
-        pending.fenced_out = fenced_out;
-        if pending.lost {
-            pending.settling = Settling::Compare;
-        } else {
-            client.elsewhere(refusal);
-        }
-    }
-
-    /// Checks which row is at the client's index after a lost reply.
-    pub fn compare(&mut self, node: Node) {
-        let client = &mut self.clients[node];
-        let Some(pending) = client.pending else {
-            return;
-        };
-        let covered = self.database.covered() >= pending.index;
-        match self.database.rows.get(&pending.index) {
-            Some(row) if *row == pending.row => client.landed(pending.row, pending.index),
-            // A snapshot covers the index, so the outcome is unknown.
-            _ if covered => client.pending = None,
-            _ if pending.fenced_out => client.elsewhere(Refusal::FencedOut),
-            _ => client.elsewhere(Refusal::NoPlace),
+        match refusal {
+            Refusal::Duplicate(index) => client.landed(append.row, index),
+            Refusal::FencedOut => {
+                client.term = client.term.filter(|(epoch, _)| *epoch != append.epoch);
+                client.pending = None;
+            }
+            // The outcome is unknown.
+            Refusal::Covered if pending.lost => client.pending = None,
+            Refusal::Covered | Refusal::Stale => {
+                pending.settling = Settling::Resend;
+                client.last = 0;
+            }
+            Refusal::NoPlace => pending.settling = Settling::Resend,
         }
     }
 
@@ -375,12 +381,8 @@ impl Client {
         self.acknowledged.push(row.number);
     }
 
-    /// Handles a rejected row: keeps it for another index, unless its term has ended.
-    fn elsewhere(&mut self, refusal: Refusal) {
-        if let Some(pending) = self.pending.take()
-            && refusal == Refusal::NoPlace
-        {
-            self.draft = Some((pending.row, pending.epoch));
-        }
+    /// The highest index known to be taken.
+    fn known_index(&self) -> usize {
+        self.last.max(self.tailer.view.len())
     }
 }

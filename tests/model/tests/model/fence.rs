@@ -1,7 +1,8 @@
 //! Checks the fencing guarantees exhaustively in several small configurations.
 
 use aedile_tests_model::explore::{exhaust, refute};
-use aedile_tests_model::fence::{FenceModel, Setup, name};
+use aedile_tests_model::fence::{Action, FenceModel, Setup, name};
+use stateright::{Model as _, Path};
 
 #[test]
 fn a_fenced_row_lands_while_its_term_stands() {
@@ -74,21 +75,20 @@ fn a_failover_that_forgot_stops_who_had_read_further() {
     exhaust("a failover beside PicoMQ", FenceModel::new(snapshot));
 }
 
-/// Known limit: after a failover loses commits, a client finds its index free and the
-/// preceding row missing. It retries at another index while its first request is still in
-/// flight. Both commit once another writer supplies the preceding row.
 #[test]
-fn a_row_that_was_on_its_way_after_a_failover_may_be_in_the_log_twice() {
-    let setup = Setup {
-        terms: 1,
-        rows: 1,
-        native_rows: 1,
-        lost: 2,
-        failovers: 1,
-        unpromised: true,
-        ..Setup::default()
-    };
-    refute("on its way", name::ONCE, FenceModel::new(setup));
+fn a_late_original_whose_index_the_database_chooses_lands_at_most_once() {
+    for (what, snapshots, failovers) in [("with a snapshot", 1, 0), ("with a failover", 0, 1)] {
+        let setup = Setup {
+            terms: 2,
+            rows: 1,
+            lost: 1,
+            snapshots,
+            failovers,
+            contended: true,
+            ..Setup::default()
+        };
+        exhaust(what, FenceModel::new(setup));
+    }
 }
 
 /// Known limit: a PicoMQ node appends after rows that it read but a failover then lost. An
@@ -97,13 +97,39 @@ fn a_row_that_was_on_its_way_after_a_failover_may_be_in_the_log_twice() {
 fn a_later_term_may_fill_the_hole_that_a_picomq_node_made_after_a_failover() {
     let setup = Setup {
         terms: 2,
-        rows: 2,
+        rows: 3,
         native_rows: 1,
         failovers: 1,
         unpromised: true,
         ..Setup::default()
     };
-    refute("a hole", name::ORDER, FenceModel::new(setup));
+    // The steps are given, because a search to this depth takes minutes.
+    let append = |node| {
+        [
+            Action::Send(node),
+            Action::Insert(0),
+            Action::Check(0),
+            Action::Commit(0),
+        ]
+    };
+    let steps = [
+        &[Action::Acquire(0)][..],
+        &append(0),
+        &[Action::NativeLook],
+        &append(0),
+        &[Action::FailOver(1), Action::NativeAppend],
+        &append(0),
+        &[Action::Acquire(1)],
+        &append(1),
+    ]
+    .concat();
+    let model = FenceModel::new(setup);
+    let path = Path::from_actions(&model, model.init_states().remove(0), &steps);
+    let is_ordered = model.property(name::ORDER).condition;
+    assert!(!is_ordered(
+        &model,
+        path.expect("possible steps").last_state()
+    ));
 }
 
 /// Known limit: between two polls by one node, a failover loses a snapshot and rows, and

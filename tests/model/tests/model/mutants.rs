@@ -121,7 +121,10 @@ fn clocks_that_differ_by_more_than_the_margin_make_two_holders() {
 
 #[test]
 fn a_fence_read_in_an_old_snapshot_lets_an_older_term_in() {
-    let setup = two_terms();
+    let setup = fence::Setup {
+        contended: true,
+        ..two_terms()
+    };
     let variant = fence::Variant::FenceInOldSnapshot;
     caught_in_log(variant, fence::name::STANDS, setup.clone());
     caught_in_log(variant, fence::name::ORDER, setup);
@@ -171,4 +174,21 @@ fn a_row_that_is_sent_elsewhere_after_a_lost_reply_is_in_the_log_twice() {
 fn a_tailer_that_trusts_every_row_takes_one_from_below_a_snapshot() {
     let setup = below_a_snapshot();
     caught_in_log(fence::Variant::TrustingTailer, fence::name::VIEWS, setup);
+}
+
+#[test]
+fn an_incomplete_search_for_an_earlier_attempt_repeats_the_row() {
+    let setup = fence::Setup {
+        terms: 1,
+        rows: 1,
+        lost: 1,
+        snapshots: 1,
+        ..fence::Setup::default()
+    };
+    for variant in [
+        fence::Variant::SearchStartMoves,
+        fence::Variant::SearchesTruncatedRows,
+    ] {
+        caught_in_log(variant, fence::name::ONCE, setup.clone());
+    }
 }

@@ -1,0 +1,303 @@
+//! Appends one batch of rows at most once, retrying until its outcome is known.
+//!
+//! While no other client writes, a batch names the index after the last known row. After a
+//! conflict or a lost reply, and for as long as the log is busy, the database chooses the
+//! index, because a distant client's guess is outdated before it arrives.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use aedile_clock::{BootInstant, Mutant, SharedClock, UnixMillis, mutant, watch};
+use aedile_state::{Dialect, State, codec};
+use tokio::sync::Notify;
+use tokio_util::sync::CancellationToken;
+
+use crate::pending::{BatchId, Draft, Pending};
+use crate::store::{Anchor, Append, AppendContext, AppendError, Bounds, Position, Store};
+use crate::view::{LogHealth, View};
+use crate::{Fence, LogErrorKind, metrics};
+
+/// Shortest wait after a failure.
+const BACKOFF_MIN: Duration = Duration::from_millis(5);
+
+/// Longest wait after a failure.
+const BACKOFF_MAX: Duration = Duration::from_secs(1);
+
+/// How long to wait for a committed row to be applied, beyond the batch's deadline.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The most unread rows that an append may follow. The database reads them while it blocks
+/// other writers.
+const UNREAD_MAX: u64 = 4096;
+
+/// Rows that go out in one transaction.
+pub(crate) struct Batch {
+    pub(crate) dialect: Dialect,
+    pub(crate) drafts: Vec<Draft>,
+    /// The deadline for committing.
+    pub(crate) until: BootInstant,
+    /// Shared by all rows, so that unfenced commands never fail because of a fence.
+    pub(crate) fence: Option<Arc<Fence>>,
+}
+
+/// What the tailer knew after its last successful poll.
+#[derive(Clone, Debug)]
+pub(crate) struct Observation {
+    pub(crate) anchor: Anchor,
+    /// A reading of the database clock, and a local time after it was taken.
+    pub(crate) time: Option<(UnixMillis, BootInstant)>,
+}
+
+impl Observation {
+    /// Converts a deadline to the database clock, rounding down.
+    fn database_time(&self, deadline: BootInstant) -> UnixMillis {
+        let millis = |span: Duration| i64::try_from(span.as_millis()).unwrap_or(i64::MAX);
+        UnixMillis(self.time.map_or(i64::MAX, |(then, read)| {
+            then.0
+                .saturating_add(millis(deadline.since(read)))
+                .saturating_sub(millis(read.since(deadline)))
+        }))
+    }
+}
+
+/// What a client has learned from its own appends since the log was last loaded.
+#[derive(Debug, Default)]
+pub(crate) struct History {
+    /// The reload count for which the other fields are valid.
+    reloads: u64,
+    /// The index of this client's last row, which may be ahead of the view; 0 if unknown.
+    last: u64,
+    /// Whether other writers are likely to take the next index first.
+    contended: bool,
+}
+
+/// Sends batches, one at a time.
+pub(crate) struct Appender {
+    pub(crate) store: Arc<dyn Store>,
+    pub(crate) clock: SharedClock,
+    pub(crate) pending: Arc<Pending>,
+    pub(crate) wake_tailer: Arc<Notify>,
+    pub(crate) views: watch::Receiver<Arc<View>>,
+    pub(crate) observations: watch::Receiver<Observation>,
+    pub(crate) health: watch::Receiver<LogHealth>,
+    pub(crate) cancel: CancellationToken,
+    /// Counts reloads of the log.
+    pub(crate) reloads: Arc<AtomicU64>,
+    pub(crate) history: History,
+}
+
+/// A batch that is being sent.
+struct InFlight {
+    id: BatchId,
+    dialect: Dialect,
+    rows: Vec<Arc<[u8]>>,
+    deadline: BootInstant,
+    fence: Option<Arc<Fence>>,
+    /// Set by the first lost reply: the index above which that attempt may have committed,
+    /// or may still commit. All further attempts use it as [`Bounds::after`].
+    lost_after: Option<u64>,
+}
+
+/// Why a batch is no longer sent.
+enum Failure {
+    /// No attempt has committed or will, because the fence's term has ended.
+    FencedOut(String),
+    /// Retrying is pointless. An attempt whose reply was lost may have committed.
+    GaveUp(String),
+}
+
+impl Appender {
+    /// Appends a batch. The tailer answers its waiters, unless it fails.
+    pub(crate) async fn send(&mut self, batch: Batch) {
+        let mut flight = InFlight {
+            rows: batch.drafts.iter().map(|row| row.payload.clone()).collect(),
+            id: self
+                .pending
+                .register(batch.drafts, batch.until + ANSWER_TIMEOUT),
+            dialect: batch.dialect,
+            deadline: batch.until,
+            fence: batch.fence,
+            lost_after: None,
+        };
+        if let Err(failure) = self.commit(&mut flight).await {
+            for waiter in self.pending.withdraw(flight.id) {
+                match &failure {
+                    Failure::FencedOut(reason) => waiter.fenced_out(reason),
+                    Failure::GaveUp(_) if flight.lost_after.is_some() => waiter.unknown(),
+                    Failure::GaveUp(reason) => waiter.not_appended(reason),
+                }
+            }
+        }
+        self.wake_tailer.notify_one();
+    }
+
+    /// Waits until the waiters of this client's last row have been answered.
+    pub(crate) async fn until_answered(&self) {
+        self.pending.until_answered(self.history.last).await;
+    }
+
+    /// Retries until the batch is committed or the tailer has stopped and dropped it.
+    async fn commit(&mut self, flight: &mut InFlight) -> Result<(), Failure> {
+        let mut backoff = Duration::ZERO;
+        // Never resend a row that the tailer has applied: it could commit again on a promoted
+        // standby that lost it.
+        while !self.health.borrow().has_stopped()
+            && (self.pending.is_unconfirmed(flight.id) || mutant(Mutant::AppendsTwice))
+        {
+            let (after, position) = self.position(flight)?;
+            let (began, fence) = (self.clock.boot(), flight.fence.as_deref());
+            let appended = self.store.append(&position, &flight.rows, fence).await;
+            metrics::append(self.clock.boot().since(began), &appended);
+            let lost = flight.lost_after.is_some();
+            let reason = match appended {
+                Ok(Append::Landed(first, context)) => {
+                    // One unread row is a chance collision rather than a busy log.
+                    self.history.contended = first > after + 2;
+                    self.landed(flight, first, context);
+                    break;
+                }
+                Ok(Append::FencedOut(lease)) => {
+                    let reason = fence.map_or(lease.clone(), |own| own.rejection(&lease));
+                    tracing::warn!(%reason, "an append was fenced out");
+                    return Err(Failure::FencedOut(reason));
+                }
+                Ok(Append::Conflict) => {
+                    self.history.contended = true;
+                    self.wake_tailer.notify_one();
+                    // No pause: another writer has made progress, and waiting improves nothing.
+                    "timed out after repeated conflicts with other writers".to_owned()
+                }
+                Ok(Append::Covered) if lost => {
+                    // Let the caller find the batch's effect, if any, in the view.
+                    self.observe(flight.deadline, after + 1).await;
+                    return Err(Failure::GaveUp("a snapshot may cover it".to_owned()));
+                }
+                Ok(Append::Covered | Append::Stale) => {
+                    // A promoted standby may lack this client's last row.
+                    self.history.last = 0;
+                    self.pause(&mut backoff, flight.deadline).await;
+                    self.observe(flight.deadline, 0).await;
+                    "timed out catching up with other writers".to_owned()
+                }
+                Err(AppendError::Refused(error)) => {
+                    tracing::warn!(%error, "an append was refused");
+                    if !lost && error.kind() != LogErrorKind::Unavailable {
+                        return Err(Failure::GaveUp(error.to_string()));
+                    }
+                    self.pause(&mut backoff, flight.deadline).await;
+                    error.to_string()
+                }
+                Err(AppendError::Unknown(error)) => {
+                    tracing::warn!(%error, after, "the reply to an append was lost");
+                    if mutant(Mutant::AppendsTwice) {
+                        self.observations.mark_unchanged();
+                        self.observe(flight.deadline, 0).await;
+                    } else {
+                        flight.lost_after = Some(after);
+                    }
+                    self.pause(&mut backoff, flight.deadline).await;
+                    error.to_string()
+                }
+            };
+            if self.cancel.is_cancelled() || self.clock.boot() >= flight.deadline {
+                return Err(Failure::GaveUp(reason));
+            }
+        }
+        Ok(())
+    }
+
+    /// Chooses the position of the next attempt. Also returns the index that it is above.
+    fn position(&mut self, flight: &InFlight) -> Result<(u64, Position), Failure> {
+        let reloads = self.reloads.load(Ordering::SeqCst);
+        if reloads != self.history.reloads {
+            self.history = History {
+                reloads,
+                ..History::default()
+            };
+        }
+        let view = self.views.borrow().clone();
+        let detected = view.state.dialect();
+        let unreadable = |row: &Arc<[u8]>| codec::decode_row(detected, row).is_err();
+        if detected != flight.dialect && flight.rows.iter().any(unreadable) {
+            return Err(Failure::GaveUp(format!(
+                "PicoMQ has just started this log in dialect {detected}; try again"
+            )));
+        }
+        let known = self.history.last.max(view.index);
+        if !self.history.contended && flight.lost_after.is_none() {
+            self.pending.expect_at(flight.id, Some(known + 1));
+            return Ok((known, Position::At(known + 1)));
+        }
+        self.pending.expect_at(flight.id, None);
+        // One row in the wrong layout halts every PicoMQ node. While the layout is a guess,
+        // never append behind another writer's row that has not been read.
+        let unread = if is_layout_open(&view.state) {
+            0
+        } else {
+            UNREAD_MAX
+        };
+        let after = flight.lost_after.unwrap_or(known);
+        let observation = self.observations.borrow_and_update();
+        let bounds = Bounds {
+            anchor: observation.anchor.clone(),
+            after,
+            limit: known.max(view.index + unread) + 1,
+            expires: observation.database_time(flight.deadline),
+        };
+        Ok((after, Position::End(bounds)))
+    }
+
+    fn landed(&mut self, flight: &InFlight, first: u64, context: Option<AppendContext>) {
+        self.history.last = first + flight.rows.len() as u64 - 1;
+        self.pending.landed(flight.id, first, context);
+        // The tailer never applies these rows if it installed a snapshot past them before
+        // the reply arrived.
+        self.pending.covered(self.views.borrow().index);
+    }
+
+    /// Waits until the tailer has polled since the last attempt was built and has reached a
+    /// snapshot at `snapshot` or above, or has stopped.
+    async fn observe(&mut self, deadline: BootInstant, snapshot: u64) {
+        self.wake_tailer.notify_one();
+        let observed = async {
+            while self.observations.changed().await.is_ok() {
+                let anchor = &self.observations.borrow().anchor;
+                if anchor.snapshot.min(anchor.index) >= snapshot {
+                    break;
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            () = self.cancel.cancelled() => {}
+            _ = self.health.wait_for(LogHealth::has_stopped) => {}
+            () = observed => {}
+            () = self.clock.sleep_until(deadline) => {}
+        }
+    }
+
+    /// Sleeps for the jittered backoff, at most until the deadline, and increases it.
+    async fn pause(&self, backoff: &mut Duration, deadline: BootInstant) {
+        let mut random = [0];
+        self.clock.random(&mut random);
+        let jittered = backoff.mul_f64(0.5 + f64::from(random[0]) / 512.0);
+        *backoff = (*backoff * 2).clamp(BACKOFF_MIN, BACKOFF_MAX);
+        if jittered.is_zero() {
+            return;
+        }
+        tokio::select! {
+            biased;
+            () = self.cancel.cancelled() => {}
+            () = self.clock.sleep_until(deadline.min(self.clock.boot() + jittered)) => {}
+        }
+    }
+}
+
+/// Whether dialects with and without senders both still fit the log.
+fn is_layout_open(state: &State) -> bool {
+    state
+        .candidates()
+        .iter()
+        .any(|other| other.has_senders() != state.dialect().has_senders())
+}
