@@ -21,6 +21,7 @@
 
 mod change;
 pub mod compat;
+mod confirm;
 pub mod explain;
 mod freeze;
 pub mod hold;

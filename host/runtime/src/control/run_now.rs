@@ -3,11 +3,12 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use aedile_clock::SharedClock;
-use aedile_log::{Answer, Log};
+use aedile_log::Log;
 use aedile_state::{Command, State};
 use serde::{Deserialize, Serialize};
 
 use super::{ControlError, Current, PREFIX, VERSION, is_name};
+use crate::control::confirm::write_keys;
 
 /// An operator's request for an immediate tick.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,7 +62,7 @@ pub async fn ask_for_tick(
         ))));
     }
     let at = log.database_now().await?.0;
-    propose(log, run_now(name, who, at, nonce(clock))).await?;
+    write_keys(log, vec![run_now(name, who, at, nonce(clock))]).await?;
     Ok(at)
 }
 
@@ -72,14 +73,6 @@ pub(crate) fn nonce(clock: &SharedClock) -> u64 {
     let nanos = u64::from(clock.boot().since_boot().subsec_nanos());
     let low = nanos.wrapping_add(count) & u64::from(u32::MAX);
     (u64::from(std::process::id()) << 32) | low
-}
-
-/// Write one request.
-pub(super) async fn propose(log: &Log, request: Command) -> Result<(), ControlError> {
-    match log.propose(vec![request]).await?.first() {
-        Some(Answer::Applied(_)) => Ok(()),
-        _ => Err(ControlError::Request),
-    }
 }
 
 /// Pending requests, ordered by plugin and age. An unreadable value counts as a request,

@@ -10,8 +10,9 @@ use aedile_log::Log;
 use aedile_state::{Command, State};
 use serde::{Deserialize, Serialize};
 
-use super::run_now::{nonce, propose};
+use super::run_now::nonce;
 use super::{ControlError, VERSION};
+use crate::control::confirm::write_keys;
 
 /// Key prefix of the requests.
 const PREFIX: &str = "aedile/lease/step-down/";
@@ -75,7 +76,7 @@ pub async fn ask_to_step_down(
         key: format!("{PREFIX}{:020}-{:016x}", at.max(0), nonce(clock)),
         value: serde_json::to_vec(&stored).unwrap_or_default(),
     };
-    propose(log, request).await?;
+    write_keys(log, vec![request]).await?;
     Ok(at)
 }
 

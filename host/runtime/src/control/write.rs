@@ -143,6 +143,10 @@ pub async fn write(
         Some(Answer::Redundant(Value::Bytes(Some(known)))) => Ok(WriteOutcome::Lost {
             winner: Box::new(read(name, &key, &known)),
         }),
+        // A snapshot replaced the row before this client read it.
+        Some(Answer::Unknown) if log.view().state.kv_get(&key) == Some(&value) => {
+            Ok(WriteOutcome::Written { number })
+        }
         other => Err(ControlError::Unknown(match other {
             Some(Answer::Rejected(rejection)) => rejection.to_string(),
             _ => "the write was not acknowledged".to_owned(),

@@ -18,11 +18,12 @@ use std::fmt;
 use std::str::FromStr;
 
 use aedile_clock::SharedClock;
-use aedile_log::{Answer, Log};
+use aedile_log::Log;
 use aedile_state::{Command, ObjectId, Operation, Registry, State, StreamId};
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::lost::LostHolds;
+use crate::control::confirm::write_keys;
 use crate::control::{ControlError, nonce};
 
 /// The key prefix of holds.
@@ -347,10 +348,8 @@ pub async fn add(
         key: format!("{}{:020}-{:016x}", target.prefix(), at.max(0), nonce(clock)),
         value: serde_json::to_vec(&form).unwrap_or_default(),
     };
-    match log.propose(vec![put]).await?.first() {
-        Some(Answer::Applied(_)) => Ok(at),
-        _ => Err(ControlError::Request),
-    }
+    write_keys(log, vec![put]).await?;
+    Ok(at)
 }
 
 /// Releases these holds.
@@ -358,14 +357,7 @@ pub async fn add(
 /// # Errors
 /// Fails if the log does not confirm the write.
 pub async fn remove(log: &Log, holds: &[Hold]) -> Result<(), ControlError> {
-    let removed = log.propose(holds.iter().map(release).collect()).await?;
-    if !removed
-        .iter()
-        .all(|answer| matches!(answer, Answer::Applied(_) | Answer::Redundant(_)))
-    {
-        return Err(ControlError::Request);
-    }
-    Ok(())
+    write_keys(log, holds.iter().map(release).collect()).await
 }
 
 /// The command that ends a hold.

@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 
 use aedile_clock::SharedClock;
-use aedile_log::{Answer, Log};
+use aedile_log::Log;
 use aedile_state::{ObjectId, State};
 
 use super::{Asked, Parked, Request};
+use crate::control::confirm::write_keys;
 use crate::control::{ControlError, nonce};
 
 /// Maximum number of ids listed in an error.
@@ -69,12 +70,5 @@ pub async fn ask(
 ) -> Result<(), ControlError> {
     let at = log.database_now().await?.0;
     let request = Request::new(asked, by.to_owned(), at);
-    match log
-        .propose(vec![request.command(nonce(clock))])
-        .await?
-        .first()
-    {
-        Some(Answer::Applied(_)) => Ok(()),
-        _ => Err(ControlError::Request),
-    }
+    write_keys(log, vec![request.command(nonce(clock))]).await
 }
