@@ -67,6 +67,15 @@ async fn check_names_missing_privileges(kind: Kind) {
     run(0, PASS, &site, &url);
     // CREATE is needed only while a table is missing.
     run(0, CHECK, &site, &role(&[&basic, &update]).await);
+    if kind == Kind::Mariadb {
+        let report = run(
+            3,
+            CHECK,
+            &site,
+            &role(&["SELECT, INSERT, UPDATE ON *"]).await,
+        );
+        assert!(report.contains("DELETE for meta_log"), "{report}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -57,6 +57,10 @@ impl Usage {
                 false,
                 "plugins on named leases cannot run",
             ),
+            // An append withdraws its own uncommitted rows if a check fails.
+            "meta_log" if backend == Backend::Mariadb => {
+                need(&[Delete], true, "a node cannot append")
+            }
             "meta_log" if self.writes_snapshots => {
                 need(&[Delete], true, "the log cannot be truncated")
             }
