@@ -6,6 +6,7 @@
 
 mod binaries;
 mod cluster;
+mod delay;
 mod pooler;
 mod proxy;
 mod raw;
@@ -20,6 +21,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use tempfile::TempDir;
 
 pub use cluster::Cluster;
+pub use delay::Delay;
 pub use pooler::Pooler;
 pub use proxy::{Lose, Proxy};
 pub use raw::{Answers, Raw, Replay};

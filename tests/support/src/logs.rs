@@ -1,5 +1,6 @@
 //! Clients and commands shared by the metadata log tests.
 
+pub mod busy;
 pub mod expiring;
 pub mod held;
 pub mod weak;

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -22,7 +22,7 @@ pub enum Lose {
 }
 
 /// The bytes that identify an append.
-const APPEND: &[u8] = b"INSERT INTO meta_log";
+const APPEND: &[u8] = b" INTO meta_log";
 
 /// PostgreSQL's `ReadyForQuery` message, which ends a response.
 const READY: &[u8] = b"Z\0\0\0\x05";
@@ -50,6 +50,12 @@ struct Faults {
     reply: AtomicUsize,
     request: AtomicUsize,
     lost: AtomicUsize,
+    /// Whether to detain the next append.
+    detain: AtomicBool,
+    /// Releases the detained append.
+    release: Notify,
+    /// Closes the current connections.
+    disconnect: Notify,
     /// Whether to refuse connections after the next dropped message.
     shut_after: AtomicBool,
     /// Whether forwarding is paused. Connections stay open.
@@ -104,6 +110,22 @@ impl Proxy {
             Lose::Request => &self.faults.request,
         }
         .store(times, Ordering::SeqCst);
+    }
+
+    /// Keeps the next append, which must fit one read, from the server until
+    /// [`Proxy::release_detained`], even if its client disconnects.
+    pub fn detain_next(&self) {
+        self.faults.detain.store(true, Ordering::SeqCst);
+    }
+
+    /// Delivers the detained append and drops its reply.
+    pub fn release_detained(&self) {
+        self.faults.release.notify_one();
+    }
+
+    /// Closes every connection, but accepts new ones.
+    pub fn disconnect(&self) {
+        self.faults.disconnect.notify_waiters();
     }
 
     /// Refuses all connections from the next dropped message until [`Proxy::open`].
@@ -164,6 +186,7 @@ async fn serve(listener: TcpListener, faults: Arc<Faults>) {
             tokio::select! {
                 () = requests(from_client, to_server, &faults, &swallow) => {}
                 () = replies(from_server, to_client, &faults, &swallow) => {}
+                () = faults.disconnect.notified() => {}
                 _ = shut.wait_for(|shut| *shut) => {}
             }
         });
@@ -202,7 +225,15 @@ async fn requests(
         seen.extend_from_slice(message);
         let append = seen.windows(APPEND.len()).any(|part| part == APPEND);
         seen.drain(..seen.len().saturating_sub(APPEND.len() - 1));
-        if append {
+        // An append can have several inserts, and counts once.
+        if append && !swallow.load(Ordering::SeqCst) {
+            if faults.detain.swap(false, Ordering::SeqCst) {
+                faults.release.notified().await;
+                swallow.store(true, Ordering::SeqCst);
+                let _ = to.write_all(message).await;
+                // The reply ends the connection.
+                return std::future::pending().await;
+            }
             if take(&faults.request) {
                 fired(faults);
                 return;

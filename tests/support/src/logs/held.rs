@@ -29,7 +29,7 @@ fn waiting(raw: &Raw, what: &str) -> String {
     match raw {
         Raw::Mariadb(_) => format!(
             "SELECT {} FROM information_schema.processlist WHERE db = DATABASE() \
-             AND time_ms > 100 AND (info LIKE 'INSERT INTO meta_log%' \
+             AND time_ms > 100 AND (info LIKE 'INSERT%INTO meta_log%' \
              OR info LIKE 'SELECT snapshot.applied_idx%' \
              OR info LIKE 'SELECT EXISTS (SELECT 1 FROM meta_lease%')",
             what.replace("sent", "CAST(query_id AS CHAR)")
