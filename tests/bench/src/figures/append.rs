@@ -27,9 +27,9 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
     ] {
         figures.push(beside_inserts(context, name, kind).await?);
         for (proposers, each, bar) in [
-            (1, context.size(1_000, 200, 3), 1.0),
-            (16, context.size(500, 100, 3), 1.3),
-            (256, context.size(400, 60, 2), 1.0),
+            (1, context.size(500, 200, 3), 1.0),
+            (16, context.size(250, 100, 3), 1.3),
+            (256, context.size(160, 60, 2), 1.0),
         ] {
             let count = proposers * each;
             let (mut own, mut theirs) = (Samples::default(), Samples::default());
@@ -65,7 +65,7 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
 }
 
 async fn beside_inserts(context: &Context, name: &str, kind: Kind) -> anyhow::Result<Figure> {
-    let count = context.size(1_000, 200, 3);
+    let count = context.size(500, 200, 3);
     let (product, baseline) = alternate(
         context.rounds,
         async || {

@@ -50,10 +50,12 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
         logs.push((log, place));
     }
     let writer = logs[0].0.clone();
-    append(context, &writer, TURN, &mut Appends::default()).await?;
+    append(context, &writer, TURN / 5, &mut Appends::default()).await?;
     let mut measured = Vec::new();
-    for (cleaned, place) in &logs {
-        measured.push(beside(context, &writer, cleaned, place).await?);
+    // The control has no target, so it gets fewer rounds.
+    let rounds = [context.rounds, context.rounds.min(3)];
+    for ((cleaned, place), rounds) in logs.iter().zip(rounds) {
+        measured.push(beside(context, &writer, cleaned, place, rounds).await?);
     }
     for (log, _) in logs {
         log.close().await;
@@ -108,25 +110,24 @@ async fn beside(
     log: &Log,
     cleaned: &Log,
     place: &Place,
+    rounds: usize,
 ) -> anyhow::Result<Measured> {
-    let appends = context.size(2_000, 400, 5);
+    let appends = context.size(TURN, 400, 5);
     let mut measured = Measured::default();
     let marks = || cleaned.view().state.counts().marks;
-    for _ in 0..context.rounds {
+    for _ in 0..rounds {
         let (mut with, mut without) = (Appends::default(), Appends::default());
-        for _ in 0..appends.div_ceil(TURN) {
-            let before = marks();
-            let node = Other::start(&context.binary, Task::Clean, place).await?;
-            let begins = async {
-                while marks() == before {
-                    context.clock.sleep(PACE).await;
-                }
-            };
-            context.clock.timeout(LIMIT, begins).await?;
-            append(context, log, TURN.min(appends), &mut with).await?;
-            node.stop().await?;
-            append(context, log, TURN.min(appends), &mut without).await?;
-        }
+        let before = marks();
+        let node = Other::start(&context.binary, Task::Clean, place).await?;
+        let begins = async {
+            while marks() == before {
+                context.clock.sleep(PACE).await;
+            }
+        };
+        context.clock.timeout(LIMIT, begins).await?;
+        append(context, log, appends, &mut with).await?;
+        node.stop().await?;
+        append(context, log, appends, &mut without).await?;
         measured.beside.push(with.all.quantile(0.99));
         measured.alone.push(without.all.quantile(0.99));
         with.twice.iter().for_each(|took| measured.twice.push(took));

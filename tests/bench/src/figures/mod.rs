@@ -5,6 +5,7 @@ mod beside;
 mod catalog;
 mod cleaner;
 mod deploy;
+mod distant;
 pub(crate) mod engine;
 mod foreground;
 mod growth;
@@ -66,6 +67,11 @@ pub const ALL: &[Bench] = &[
         name: "append",
         about: append::ABOUT,
         run: |context| Box::pin(append::run(context)),
+    },
+    Bench {
+        name: "distant",
+        about: distant::ABOUT,
+        run: |context| Box::pin(distant::run(context)),
     },
     Bench {
         name: "replay",
