@@ -17,13 +17,14 @@ use anyhow::Context as _;
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
+use crate::durations::Durations;
 use crate::other;
 
 const CLEANER: &[u8] = include_bytes!("../../../host/builtins/modules/cleaner.wasm");
 const EXPIRY: &[u8] = include_bytes!("../../../host/builtins/modules/expiry.wasm");
 
 /// The lease renewal interval.
-pub(crate) const INTERVAL: Duration = Duration::from_millis(50);
+const INTERVAL: Duration = Duration::from_millis(50);
 
 /// The timeout when waiting for the node.
 const LIMIT: Duration = Duration::from_secs(600);
@@ -33,21 +34,51 @@ const LIMIT: Duration = Duration::from_secs(600);
 pub(crate) struct Input {
     /// The database URL.
     pub(crate) url: String,
-    /// The plugins to put in the node's plugin directory.
-    pub(crate) guests: Vec<String>,
+    /// The longest delay before a failed plugin is retried.
+    pub(crate) retry: Duration,
 }
 
-/// Runs a node with hostile plugins until standard input closes.
+/// A request to the child process, which replies with the [`Latencies`] seen while serving it.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Request {
+    /// Add these plugins, and wait until each has ticked or been rejected.
+    Load(Vec<String>),
+    /// Keep running for this long.
+    Measure(Duration),
+}
+
+/// 99th percentiles, in microseconds.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Latencies {
+    pub(crate) tick: f64,
+    pub(crate) renewal: f64,
+}
+
+/// Runs a node and serves [`Request`]s until standard input closes.
 pub(crate) async fn run(clock: &SharedClock, input: &Input) -> anyhow::Result<()> {
-    let node = Node::start(clock, &input.url).await?;
-    node.have(&input.guests).await?;
-    other::ready().cancelled().await;
-    node.stop().await;
-    Ok(())
+    let durations = Durations::collect()?;
+    let node = Node::start(clock, input).await?;
+    let served = other::serve(async |request| {
+        durations.take();
+        match request {
+            Request::Load(guests) => node.load(&guests).await?,
+            Request::Measure(window) => clock.sleep(window).await,
+        }
+        // A short window on a busy machine can pass without a sample.
+        node.until(|_| durations.has_both()).await?;
+        let (ticks, renewals) = durations.take();
+        Ok(Latencies {
+            tick: ticks.quantile(0.99),
+            renewal: renewals.quantile(0.99),
+        })
+    })
+    .await;
+    node.runtime.stop().await;
+    served
 }
 
 /// A node that ticks its built-in plugins ten times a second each.
-pub(crate) struct Node {
+struct Node {
     runtime: RuntimeHandle,
     clock: SharedClock,
     dir: TempDir,
@@ -55,10 +86,10 @@ pub(crate) struct Node {
 
 impl Node {
     /// Starts a node and waits until it holds the lease.
-    pub(crate) async fn start(clock: &SharedClock, url: &str) -> anyhow::Result<Self> {
+    async fn start(clock: &SharedClock, input: &Input) -> anyhow::Result<Self> {
         let dir = TempDir::new()?;
         let node = Self {
-            runtime: start(clock, url, dir.path()).await?,
+            runtime: start(clock, input, dir.path()).await?,
             clock: clock.clone(),
             dir,
         };
@@ -66,9 +97,7 @@ impl Node {
         Ok(node)
     }
 
-    /// Makes `guests` the only plugins besides the built-in ones, and waits until each has
-    /// ticked or been rejected.
-    pub(crate) async fn have(&self, guests: &[String]) -> anyhow::Result<()> {
+    async fn load(&self, guests: &[String]) -> anyhow::Result<()> {
         place(&self.dir.path().join("plugins"), guests)?;
         self.until(|status| {
             let ticked = status.plugins.iter().filter(|plugin| plugin.ticks > 0);
@@ -77,23 +106,16 @@ impl Node {
         .await
     }
 
-    pub(crate) async fn stop(self) {
-        self.runtime.stop().await;
-    }
-
     async fn until(&self, holds: impl Fn(&Status) -> bool) -> anyhow::Result<()> {
         let mut watch = self.runtime.watch();
         let reached = watch.wait_for(|status| holds(status));
         let reached = self.clock.timeout(LIMIT, reached).await;
-        reached.context("the node does not get there")??;
+        reached.context("timed out waiting for the node")??;
         Ok(())
     }
 }
 
 fn place(plugins: &Path, guests: &[String]) -> anyhow::Result<()> {
-    for entry in std::fs::read_dir(plugins)? {
-        std::fs::remove_file(entry?.path())?;
-    }
     let grants: Vec<String> = Grant::all().map(|grant| format!("\"{grant}\"")).collect();
     for name in guests {
         let settings = format!("grants = [{}]\n[limits]\ncpu = \"1s\"\n", grants.join(","));
@@ -105,7 +127,8 @@ fn place(plugins: &Path, guests: &[String]) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn start(clock: &SharedClock, url: &str, dir: &Path) -> anyhow::Result<RuntimeHandle> {
+async fn start(clock: &SharedClock, input: &Input, dir: &Path) -> anyhow::Result<RuntimeHandle> {
+    let url = &input.url;
     for name in ["objects", "plugins"] {
         std::fs::create_dir(dir.join(name))?;
     }
@@ -133,6 +156,8 @@ async fn start(clock: &SharedClock, url: &str, dir: &Path) -> anyhow::Result<Run
         node: "a".to_owned(),
         builtins: vec![builtin("cleaner", CLEANER), builtin("expiry", EXPIRY)],
         plugin_dir: Some(dir.join("plugins")),
+        failures: 1,
+        quarantine: input.retry,
         ..RuntimeOptions::default()
     };
     Ok(Runtime::start(options, parts).await?)

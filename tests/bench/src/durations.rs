@@ -1,6 +1,6 @@
 //! Collects durations from the `took_us` field of Aedile's debug log events.
 
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Subscriber};
@@ -12,44 +12,46 @@ use crate::Samples;
 
 /// A tracing layer that collects durations, in microseconds, until they are taken.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Overheard(Arc<Mutex<Heard>>);
+pub(crate) struct Durations(Arc<Mutex<Collected>>);
 
 #[derive(Debug, Default)]
-struct Heard {
+struct Collected {
     /// The durations of built-in plugin ticks.
     ticks: Samples,
     /// The durations of lease queries.
     leases: Samples,
 }
 
-impl Overheard {
+impl Durations {
     /// Starts collecting for the whole process.
-    pub(crate) fn start() -> anyhow::Result<Self> {
-        static STARTED: OnceLock<Overheard> = OnceLock::new();
-        if let Some(started) = STARTED.get() {
-            return Ok(started.clone());
-        }
+    pub(crate) fn collect() -> anyhow::Result<Self> {
         let listener = Self::default();
         let targets = Targets::new()
             .with_target("aedile_lease", Level::DEBUG)
             .with_target("aedile_runtime::scheduler", Level::DEBUG);
         let layer = listener.clone().with_filter(targets);
         tracing::subscriber::set_global_default(tracing_subscriber::registry().with(layer))?;
-        Ok(STARTED.get_or_init(|| listener).clone())
+        Ok(listener)
     }
 
-    fn lock(&self) -> MutexGuard<'_, Heard> {
+    fn lock(&self) -> MutexGuard<'_, Collected> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Whether a tick and a lease query have completed since the last [`Self::take`].
+    pub(crate) fn has_both(&self) -> bool {
+        let collected = self.lock();
+        collected.ticks.runs() > 0 && collected.leases.runs() > 0
     }
 
     /// Takes the durations of built-in plugin ticks and lease queries since the last call.
     pub(crate) fn take(&self) -> (Samples, Samples) {
-        let heard = std::mem::take(&mut *self.lock());
-        (heard.ticks, heard.leases)
+        let collected = std::mem::take(&mut *self.lock());
+        (collected.ticks, collected.leases)
     }
 }
 
-impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for Overheard {
+impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for Durations {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         let mut fields = Fields::default();
         event.record(&mut fields);
