@@ -25,7 +25,9 @@ try() { # try NAME CARGO-INSTALL-ARGUMENT...
     )
 }
 
-try from-packages --path packages/cli
+# Point the packaged lock file at the unpacked crates. All other versions stay as packaged.
+cargo update --quiet --workspace --manifest-path packages/cli/Cargo.toml
+try from-packages --locked --path packages/cli
 
 # The example inherits its dependency versions. Give it a workspace that has them without paths.
 mkdir service
