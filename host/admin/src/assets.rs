@@ -22,6 +22,8 @@ const FILES: &[(&str, &str, &str)] = files! {
     "/assets/chart.js", SCRIPT, "chart.js";
     "/assets/dialog.js", SCRIPT, "dialog.js";
     "/assets/dom.js", SCRIPT, "dom.js";
+    "/assets/groups.js", SCRIPT, "groups.js";
+    "/assets/storage.js", SCRIPT, "storage.js";
     "/assets/text.js", SCRIPT, "text.js";
     "/assets/view.js", SCRIPT, "view.js";
     "/assets/icon.svg", SVG, "icon.svg";

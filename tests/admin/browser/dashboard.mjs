@@ -3,6 +3,8 @@
 
 import { createInterface } from 'node:readline';
 
+import { checkStorage } from './storage.mjs';
+
 const { chromium } = await import(process.env.PLAYWRIGHT);
 const answers = createInterface({ input: process.stdin })[Symbol.asyncIterator]();
 
@@ -111,6 +113,8 @@ await confirm();
 const ran = page.locator('.run', { hasText: 'expiry' }).first();
 await ran.locator('button').click();
 await ran.locator('.more', { hasText: 'Requested by' }).filter({ hasText: 'ann' }).waitFor();
+
+await checkStorage({ page, has, shoot, happen });
 
 // A node that does not answer is not taken for one that does.
 await happen('stop the node');

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use aedile_tests_admin::{Client, TOKEN, root};
+use aedile_tests_e2e::cluster;
 use aedile_tests_e2e::operator::{Module, Operator};
 use aedile_tests_e2e::site::Site;
 use aedile_tests_support::databases::Kind;
@@ -44,6 +45,17 @@ fn playwright() -> PathBuf {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_dashboard_shows_what_happens_and_acts_with_the_token() {
     let site = Site::new(Kind::Sqlite, 40, 60).await;
+    let marked: Vec<_> = site
+        .made
+        .keys()
+        .skip(40)
+        .map(|key| site.objects().join(key))
+        .collect();
+    let reclaimed: u64 = marked
+        .iter()
+        .map(|path| path.metadata().unwrap().len())
+        .sum();
+    let mut live = site.made.live.chunks(1);
     let config = site.dir().join("aedile.toml");
     let orphans = "[plugins.orphans]\nenabled = true\nlease = \"sweeps\"\n";
     std::fs::write(&config, orphans).unwrap();
@@ -63,6 +75,7 @@ async fn the_dashboard_shows_what_happens_and_acts_with_the_token() {
         .env("PLAYWRIGHT", playwright())
         .env("CHROMIUM", chromium())
         .env("DASHBOARD", format!("http://{}/", second.address))
+        .env("RECLAIMED", format!("{:.1} KiB", reclaimed as f64 / 1024.0))
         .env("TOKEN", TOKEN)
         .env("SHOTS", &shots)
         .stdin(Stdio::piped())
@@ -80,6 +93,13 @@ async fn the_dashboard_shows_what_happens_and_acts_with_the_token() {
             "break a plugin" => {
                 let broken = Module::dying("broken", "1.0.0", "the tape has ended");
                 operator.deploy(&broken, |_| {}).await;
+            }
+            "destroy an object" => {
+                cluster::destroyed(&mut site.raw().await, live.next().unwrap()).await;
+            }
+            "leave an orphan" => {
+                std::fs::create_dir_all(marked[0].parent().unwrap()).unwrap();
+                std::fs::write(&marked[0], [0; 2048]).unwrap();
             }
             "stop the node" => bert.signal(Signal::SIGSTOP),
             "go on with the node" => bert.signal(Signal::SIGCONT),

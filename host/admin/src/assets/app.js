@@ -13,6 +13,8 @@ const state = {
   why: null,
   overview: null,
   at: 0,
+  usage: null,
+  usageError: null,
   curve: [],
   span: 'hour',
   over: null,
@@ -57,7 +59,7 @@ function locked() {
 const quietly = (work) => work.catch(() => {});
 
 const loadRuns = () => quietly((async () => {
-  const query = new URLSearchParams({ limit: 50, failed: state.filter.failed });
+  const query = new URLSearchParams({ limit: 100, failed: state.filter.failed });
   if (state.filter.plugin) query.set('plugin', state.filter.plugin);
   state.runs = (await ask(`runs?${query}`)).runs;
   show();
@@ -67,6 +69,16 @@ const loadCurve = () => quietly((async () => {
   state.curve = (await ask(`backlog?span=${state.span}`)).points;
   show();
 })());
+
+async function loadUsage() {
+  try {
+    state.usage = await ask('usage');
+    state.usageError = null;
+  } catch (error) {
+    state.usageError = error.message;
+  }
+  show();
+}
 
 const loadNodes = () => quietly((async () => {
   state.nodes = await ask('nodes');
@@ -86,6 +98,7 @@ const loadHistory = (name) => quietly((async () => {
 })());
 
 function loadAll() {
+  loadUsage();
   loadRuns();
   loadCurve();
   loadNodes();
@@ -142,6 +155,15 @@ const act = {
     toast([done.outcome === 'unchanged' ? 'No change was needed.' : `${button}: done.`, ...done.notes].join(' '));
     loadHistory(name);
   },
+  async measure() {
+    if (!state.token && !(await unlock())) return;
+    try {
+      state.usage = await change('usage/refresh', {});
+    } catch (error) {
+      toast(`Cannot measure the store: ${error.message}`);
+    }
+    show();
+  },
   async stepDown() {
     if (!state.token && !(await unlock())) return;
     const { holder, epoch } = state.overview.leader;
@@ -167,6 +189,11 @@ const act = {
         show();
       }));
     }
+    show();
+  },
+  openGroup(key, runs) {
+    if (state.open.delete(key)) runs.forEach(({ run }) => state.open.delete(run));
+    else state.open.add(key);
     show();
   },
   filter(change) {
@@ -239,6 +266,8 @@ setInterval(() => state.overview && show(), STEP);
 // Whoever is not let in does not go on asking.
 const regularly = (work, ms) => setInterval(() => state.link === 'live' && work(), ms);
 regularly(loadCurve, 10_000);
+regularly(loadUsage, 15_000);
+regularly(() => state.usage?.refreshing && loadUsage(), 1000);
 regularly(loadNodes, 15_000);
 regularly(loadLeases, 15_000);
 regularly(loadRuns, 15_000);

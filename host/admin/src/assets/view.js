@@ -1,7 +1,9 @@
 // What the page shows, made of what is known.
 
-import { curve } from './chart.js';
+import { BYTES, curve } from './chart.js';
 import { h } from './dom.js';
+import { groupRuns } from './groups.js';
+import { freed, storage } from './storage.js';
 import { ago, bytes, clock, count, moment, number, span } from './text.js';
 
 const chip = (kind, text, title) => h('span', { class: `chip ${kind}`, title }, text);
@@ -159,9 +161,27 @@ function tile(s, act, { id, title, value, now: current, sub }) {
   const over = s.over?.id === id ? s.over.point : null;
   return h('article', { class: 'panel tile', key: id },
     h('h3', null, title),
-    h('p', { class: 'figure', id: `figure-${id}` }, number(over ? value(over) : current)),
-    h('p', { class: 'sub' }, over ? `at ${clock(over.at)}` : sub),
+    h('p', { class: 'figure', id: `figure-${id}` }, number(current)),
+    h('p', { class: 'sub' }, sub),
     curve(s.curve, value, title, over, (point) => act.over(point && { id, point })));
+}
+
+function results(s, act) {
+  const id = 'reclaimed';
+  const gained = (point) => Math.max(0, point.reclaimed_bytes - s.curve[0].reclaimed_bytes);
+  const over = s.over?.id === id ? s.over.point : null;
+  return storage({
+    totals: s.overview.reclaimed,
+    latest: s.usage,
+    loadError: s.usageError,
+    now: now(s) + (s.overview.clock_offset_ms ?? 0),
+    measure: s.overview.writes ? act.measure : null,
+    chart: [
+      s.curve.length > 1 && h('p', { class: 'sub' },
+        `${bytes(gained({ reclaimed_bytes: s.overview.reclaimed.bytes }))} in the last ${span(now(s) - s.curve[0].at)}`),
+      curve(s.curve, gained, 'Bytes reclaimed', over, (point) => act.over(point && { id, point }), BYTES),
+    ],
+  });
 }
 
 function backlog(s, act) {
@@ -295,6 +315,36 @@ function detail(s, run) {
       : h('p', { class: 'calm' }, 'No log output.'));
 }
 
+function runCells(s, all, summary) {
+  const [run] = all;
+  const amounts = all.map((of) => of.reclaimed).filter((amount) => amount?.objects > 0);
+  return [
+    h('time', { title: moment(run.ended) }, ago(run.ended, now(s))),
+    h('strong', null, run.plugin),
+    all.length === 1 ? outcome(run.outcome) : chip('calm', count(all.length, 'run')),
+    h('span', { class: 'last' }, summary),
+    h('span', { class: 'freed' }, amounts.length > 0 && `Freed: ${freed(amounts)}`),
+    h('span', { class: 'next' }, run.node),
+  ];
+}
+
+function runRow(s, act, run) {
+  return h('li', { key: run.run, class: run.failed ? 'run failed' : 'run' },
+    h('button', { class: 'row', 'aria-expanded': `${s.open.has(run.run)}`, onclick: () => act.openRun(run.run) },
+      runCells(s, [run], run.summary)),
+    s.open.has(run.run) && detail(s, run));
+}
+
+function groupRow(s, act, { key, runs: all }) {
+  const open = s.open.has(key);
+  // A run that is being read stays visible when it joins a group.
+  const shown = all.filter((run) => open || s.open.has(run.run));
+  return h('li', { key, class: 'run group' },
+    h('button', { class: 'row', 'aria-expanded': `${open}`, onclick: () => act.openGroup(key, all) },
+      runCells(s, all, [h('span', { class: 'when' }, `over ${span(all[0].ended - all.at(-1).started)}, latest: `), all[0].summary])),
+    shown.length > 0 && h('ul', { class: 'list' }, shown.map((run) => runRow(s, act, run))));
+}
+
 function runs(s, act) {
   const names = s.overview.node.plugins.map((of) => of.name);
   return h('section', { 'aria-labelledby': 'runs' },
@@ -308,14 +358,8 @@ function runs(s, act) {
         'Failed only')),
     h('ul', { class: 'panel list', id: 'run-list' },
       s.runs.length === 0 && h('li', { class: 'calm none' }, 'No runs. Idle ticks are not recorded.'),
-      s.runs.map((run) => h('li', { key: run.run, class: run.failed ? 'run failed' : 'run' },
-        h('button', { class: 'row', 'aria-expanded': `${s.open.has(run.run)}`, onclick: () => act.openRun(run.run) },
-          h('time', { title: moment(run.ended) }, ago(run.ended, now(s))),
-          h('strong', null, run.plugin),
-          outcome(run.outcome),
-          h('span', { class: 'last' }, run.summary),
-          h('span', { class: 'next' }, run.node)),
-        s.open.has(run.run) && detail(s, run)))));
+      groupRuns(s.runs).slice(0, 50).map((group) =>
+        (group.runs.length === 1 ? runRow(s, act, group.runs[0]) : groupRow(s, act, group)))));
 }
 
 // What a node is, by its last word. One that has crashed cannot take it back.
@@ -379,6 +423,7 @@ export function page(s, act) {
   }
   return h('div', { class: s.link === 'lost' ? 'page old' : 'page' },
     stale(s),
+    results(s, act),
     h('div', { class: 'first' }, lease(s), concerns(s)),
     backlog(s, act),
     plugins(s, act),
