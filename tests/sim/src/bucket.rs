@@ -35,6 +35,8 @@ const WHEN: &str = "Fri, 15 Jan 2027 08:00:00 GMT";
 pub(crate) struct Bucket {
     objects: BTreeMap<String, Bytes>,
     data: BTreeSet<u64>,
+    /// How many data objects anyone has deleted.
+    pub(crate) deleted: u64,
     /// Throttled requests per thousand.
     pub(crate) throttles: u64,
     /// Per-key delete errors per thousand keys.
@@ -89,7 +91,7 @@ impl Bucket {
 
     fn remove(&mut self, key: &str) -> bool {
         if let KeyKind::Data(id) = key_kind(key) {
-            self.data.remove(&id);
+            self.deleted += u64::from(self.data.remove(&id));
         }
         self.objects.remove(key).is_some()
     }

@@ -83,8 +83,8 @@ impl Truth {
         }
     }
 
-    /// Checks that objects are deleted before their marks are cleaned, and that Aedile
-    /// nodes write only Aedile's keys.
+    /// Checks that objects are deleted before their marks are cleaned or they are counted
+    /// as reclaimed, and that Aedile nodes write only Aedile's keys.
     fn judge(&mut self, index: u64, row: &[u8], bucket: &Bucket, ours: bool) {
         let Ok(commands) = decode_row(row) else {
             self.fail(|| format!("row {index} cannot be read"));
@@ -97,6 +97,13 @@ impl Truth {
                     self.fail(|| {
                         format!("row {index} expires reservations by a clock that jumped")
                     });
+                    continue;
+                }
+                Command::PutKv { key, value } if key.starts_with("aedile/reclaimed/") => {
+                    let total = serde_json::from_slice::<aedile_runtime::Reclaimed>(value);
+                    if !total.is_ok_and(|total| total.objects <= bucket.deleted) {
+                        self.fail(|| format!("row {index} counts more deletes than were made"));
+                    }
                     continue;
                 }
                 Command::PutKv { key, .. }

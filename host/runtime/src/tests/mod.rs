@@ -11,4 +11,5 @@ mod ownership;
 mod parking;
 mod pass;
 mod plugin_directory;
+mod reclaimed;
 mod supervision;
