@@ -75,7 +75,7 @@ async function checkFailures({ page, has, shoot }) {
   const url = '**/api/v1/usage';
   await page.route(url, (route) => route.fulfill({ status: 503, json: { message: 'the node is busy' } }));
   await page.reload();
-  await has('#breakdown', 'Cannot load the breakdown. the node is busy');
+  await has('#breakdown', 'Cannot load the breakdown: the node is busy');
   await page.unroute(url);
 
   await page.route(url, async (route) => {
@@ -88,12 +88,13 @@ async function checkFailures({ page, has, shoot }) {
     await route.fulfill({ json });
   });
   await page.reload();
-  await has('#breakdown .notice', 'failed. the store is unreachable');
-  await has('#breakdown .notice', 'incomplete. listing versions was denied');
+  await has('#breakdown .notice', 'failed: the store is unreachable');
+  await has('#breakdown .notice', 'incomplete: listing versions was denied');
   await has('#breakdown time.warn', '3 days ago');
   await has('#breakdown tr', /Noncurrent versions.*unknown/);
   await has('#reclaimable .figure', '≥ 2.0 KiB');
   await page.getByText('Largest streams').click();
   await has('#breakdown dt', MARKUP);
   await shoot('incomplete');
+  await page.unrouteAll({ behavior: 'wait' });
 }

@@ -197,9 +197,9 @@ function breakdown(props) {
       }, `Measured ${ago(usage.measured_at, now)}`),
       measure && h('button', { key: 'measure', onclick: measure, disabled: latest?.refreshing },
         latest?.refreshing ? 'Measuring…' : 'Measure now')),
-    loadError !== null && notice('bad', 'Cannot load the breakdown.', loadError),
-    latest?.error && notice('bad', 'The last measurement failed.', latest.error),
-    usage && !usage.complete && notice('warn', 'This breakdown is incomplete.', usage.problems.join('; ')),
+    loadError !== null && notice('bad', 'Cannot load the breakdown:', loadError),
+    latest?.error && notice('bad', 'The last measurement failed:', latest.error),
+    usage && !usage.complete && notice('warn', 'This breakdown is incomplete:', usage.problems.join('; ')),
     usage ? [categories(usage), h('div', { class: 'folds', key: 'folds' }, details(usage))] : placeholder(props));
 }
 

@@ -31,7 +31,7 @@ async fn linked_bytes_count_only_if_every_part_is_deleted() {
         }
         world.compact(&[composite], &[operation]);
         let cluster = Cluster::with(&world.commands).await;
-        cluster.put(&[&live, &parts[..parts_stored]].concat(), b"data");
+        cluster.put(&[&live[..], &parts[..parts_stored]].concat(), b"data");
         cluster.put(&[composite], &composite_bytes(&parts));
         cluster.pass().await;
         assert_eq!(totals(&cluster).await, expected, "{operation:?}");
