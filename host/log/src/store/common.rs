@@ -80,6 +80,11 @@ pub(super) trait Dialect: Send + Sync {
     /// The backend's connections.
     fn client(&self) -> &Client<Self::Driver>;
 
+    /// The connections that write the run history.
+    fn history_client(&self) -> &Client<Self::Driver> {
+        self.client()
+    }
+
     /// How many rows a statement has changed.
     fn changed(done: &<Self::Driver as Database>::QueryResult) -> u64;
 
@@ -163,8 +168,11 @@ macro_rules! fetch_rows {
 
 /// Executes a write at most once and returns the affected-row count.
 macro_rules! change {
-    ($store:ident, $limit:ident, $what:literal, $sql:expr, $values:expr) => {{
-        let client = $store.client();
+    ($store:ident, $($rest:tt)*) => {
+        change!($store.client, $($rest)*)
+    };
+    ($store:ident.$client:ident, $limit:ident, $what:literal, $sql:expr, $values:expr) => {{
+        let client = $store.$client();
         let (sql, values): (&str, &[Value]) = ($sql, $values);
         run_once!(client, client.timeouts.$limit, |connection| async {
             connection
@@ -368,9 +376,9 @@ where
             (&record.summary).into(),
             Value::Text(record.detail.to_string()),
         ];
-        change!(self, small, "recording a run", ADD, &values);
+        change!(self.history_client, small, "recording a run", ADD, &values);
         let values = [(&record.plugin).into(), i64::from(RUNS_KEPT).into()];
-        change!(self, small, "accessing the run history", DROP, &values);
+        change!(self.history_client, small, "pruning runs", DROP, &values);
         Ok(())
     }
 
@@ -513,6 +521,7 @@ where
     }
 
     async fn close(&self) {
+        self.history_client().pool.close().await;
         self.client().pool.close().await;
     }
 }

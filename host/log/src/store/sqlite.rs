@@ -10,7 +10,7 @@ use aedile_sql::{Syntax, sqlite};
 use async_trait::async_trait;
 use sqlx::AssertSqlSafe;
 use sqlx::query::QueryAs;
-use sqlx::sqlite::{SqliteArguments, SqliteQueryResult};
+use sqlx::sqlite::{SqliteArguments, SqliteConnectOptions, SqliteQueryResult, SqliteSynchronous};
 
 use super::common::{APPEND, Client, Dialect};
 use super::pool::{Pool, run_idempotent, run_once};
@@ -26,6 +26,9 @@ const BUSY: Duration = Duration::from_secs(5);
 /// A SQLite file.
 pub(super) struct Sqlite {
     client: Client<sqlx::Sqlite>,
+    /// Commits without syncing, so that failing plugins do not make lease renewals wait for the
+    /// write lock. The next renewal or append syncs the WAL, and these commits with it.
+    history: Client<sqlx::Sqlite>,
     immutable_file: Option<ImmutableFile>,
 }
 
@@ -122,11 +125,13 @@ impl Sqlite {
             *limit += BUSY;
         }
         let limit = options.connect_timeout + BUSY;
-        let client = Client::<sqlx::Sqlite> {
+        let client = |connect: SqliteConnectOptions| Client::<sqlx::Sqlite> {
             pool: Pool::new(connect.busy_timeout(BUSY), clock, limit, &shown),
             timeouts,
             url: shown.clone(),
         };
+        let history = client(connect.clone().synchronous(SqliteSynchronous::Normal));
+        let client = client(connect);
         // Only a query detects a file that is not a database.
         let probe = async {
             run_idempotent!(client, client.timeouts.small, |connection| {
@@ -137,6 +142,7 @@ impl Sqlite {
         match probe.await {
             Ok(_) => Ok(Self {
                 client,
+                history,
                 immutable_file,
             }),
             Err(LogError::ReadOnly { reason, .. }) if access == Access::Read => {
@@ -288,6 +294,10 @@ impl Dialect for Sqlite {
         &self.client
     }
 
+    fn history_client(&self) -> &Client<sqlx::Sqlite> {
+        &self.history
+    }
+
     fn changed(done: &SqliteQueryResult) -> u64 {
         done.rows_affected()
     }
@@ -376,5 +386,30 @@ impl Dialect for Sqlite {
             FileFingerprint::of(&immutable_file.path)
                 .is_ok_and(|fingerprint| fingerprint != immutable_file.fingerprint)
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use aedile_clock::SystemClock;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn only_the_run_history_commits_without_syncing() {
+        const NORMAL: i64 = 1;
+        const FULL: i64 = 2;
+        let directory = tempfile::tempdir().expect("a directory");
+        let url = format!("sqlite:{}", directory.path().join("meta.db").display());
+        let url: MetaUrl = url.parse().expect("a URL");
+        let clock: SharedClock = Arc::new(SystemClock);
+        let store = Sqlite::connect(&url, Access::Write, &LogOptions::default(), &clock).await;
+        let store = store.expect("a store");
+        for (client, expected) in [(store.history_client(), NORMAL), (store.client(), FULL)] {
+            let mut connection = client.pool.checkout().await.expect("a connection");
+            let query = sqlx::query_scalar("PRAGMA synchronous");
+            let level: i64 = query.fetch_one(&mut *connection).await.expect("a level");
+            assert_eq!(level, expected);
+        }
     }
 }
