@@ -1,8 +1,8 @@
 //! A low-priority thread pool for compilation and CPU-heavy ticks.
 //!
 //! A tick starts on its caller's runtime, where most finish within a millisecond. A
-//! long-running tick moves to this pool. Its host calls still use the caller's runtime,
-//! because the connections they open outlive the tick.
+//! long-running tick moves to this pool, and the plugin's next tick starts there. Host calls
+//! still use the caller's runtime, because the connections they open outlive the tick.
 
 use std::future::{Future, poll_fn};
 use std::io;

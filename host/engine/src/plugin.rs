@@ -1,6 +1,7 @@
 //! A plugin that is ready to run.
 
 use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -27,6 +28,9 @@ struct Inner {
     shared: Arc<Shared>,
     inspection: Inspection,
     code: Code,
+    /// Whether the last tick was CPU-heavy. The next one then starts on the background pool,
+    /// instead of first blocking a thread that other plugins need.
+    was_long: AtomicBool,
 }
 
 pub(crate) enum Code {
@@ -52,6 +56,7 @@ impl Plugin {
                 shared,
                 inspection,
                 code,
+                was_long: AtomicBool::new(false),
             }),
         }
     }
@@ -151,6 +156,8 @@ impl Plugin {
         let outcome = self
             .run(run::Call::Tick, input, Some(host), limits, control)
             .await;
+        let was_long = outcome.usage.cpu >= run::LONG_TICK_THRESHOLD;
+        self.inner.was_long.store(was_long, Ordering::Relaxed);
         let end = match outcome.end {
             Ok(Returned::Tick(Ok(report))) => reported(report),
             Ok(Returned::Tick(Err(failure))) => failed(failure),
@@ -194,7 +201,8 @@ impl Plugin {
             control,
             self.inner.shared.permits.slot(),
         );
-        run::run(&self.inner.shared, pre, call, context).await
+        let expect_long = self.inner.was_long.load(Ordering::Relaxed);
+        run::run(&self.inner.shared, pre, call, context, expect_long).await
     }
 }
 

@@ -33,7 +33,7 @@ use crate::wit::{Failure, Report};
 use abort::{AbortReason, classify};
 pub(crate) use context::Context;
 use context::{AbortSignal, wall_limit_exceeded};
-pub(crate) use permits::{CpuPermits, PermitSlot};
+pub(crate) use permits::{CpuPermits, LONG_TICK_THRESHOLD, PermitSlot};
 
 /// Which export to call.
 pub(crate) enum Call {
@@ -62,13 +62,15 @@ pub(crate) async fn run(
     pre: &PluginPre<Context>,
     call: Call,
     context: Context,
+    expect_long: bool,
 ) -> CallOutcome {
     let (started, slot) = (context.started, context.slot.clone());
     let _abort = AbortOnDrop(context.abort.clone());
     // No state that a panic could leave inconsistent is used afterwards.
     let outcome = AssertUnwindSafe(run_in_store(shared.clone(), pre.clone(), call, context));
     let outcome = outcome.catch_unwind().boxed();
-    let outcome = match shared.background.run(outcome, || slot.is_long()).await {
+    let is_long = || expect_long || slot.is_long();
+    let outcome = match shared.background.run(outcome, is_long).await {
         Ok(Ok(outcome)) => Ok(outcome),
         Ok(Err(payload)) => Err(format!(
             "a host call panicked: {}",

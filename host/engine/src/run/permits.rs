@@ -13,7 +13,7 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// The CPU time that a tick may use before it needs a permit.
-const LONG_TICK_THRESHOLD: Duration = Duration::from_millis(20);
+pub(crate) const LONG_TICK_THRESHOLD: Duration = Duration::from_millis(20);
 
 /// An engine's pool of permits.
 #[derive(Clone, Debug)]

@@ -1,5 +1,6 @@
 //! Guests that load, and misbehave.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_engine::wit::{Level, Report};
@@ -25,6 +26,16 @@ async fn well_behaved() {
         Double::from(tick.host).log,
         [(Level::Info, "all is well".to_owned())]
     );
+}
+
+#[tokio::test]
+async fn the_tick_after_a_long_one_never_runs_on_the_calling_thread() {
+    let mut trial = Trial::of("host_call_loop").await;
+    limited(&trial.run(Double::default()).await, LimitName::Cpu);
+    // Every host call checks the authority, which now fails on this thread.
+    let caller = std::thread::current().id();
+    trial.control.authority = Arc::new(move || std::thread::current().id() != caller);
+    limited(&trial.run(Double::default()).await, LimitName::Cpu);
 }
 
 #[tokio::test]
