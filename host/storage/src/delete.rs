@@ -1,11 +1,12 @@
 //! Deletes objects in rate-limited batches and reports one outcome per object.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use aedile_clock::SharedClock;
+use aedile_clock::{BootInstant, SharedClock};
+use async_trait::async_trait;
 use futures_util::future::OptionFuture;
 use tokio::task::{Id, JoinError, JoinSet};
 
@@ -22,6 +23,29 @@ const GATE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Attempts per call for a throttled object, with a backoff between them. Throttling does
 /// not count as a failure of the object.
 const THROTTLED_ATTEMPTS: u8 = 3;
+
+/// Single deletes wait until one in this many slots is free, so that several share a check.
+const SINGLE_GROUPS: usize = 4;
+
+/// The caller's final check in [`Store::delete_checked`](crate::Store::delete_checked).
+#[async_trait]
+pub trait DeleteCheck: Send {
+    /// Returns those of `ids` that may be deleted, or `None` to end the call.
+    ///
+    /// This is called after all waiting for the limiter, and again before a retry. Earlier
+    /// requests continue meanwhile. `progressed` is whether any of them has succeeded.
+    async fn approve(&mut self, ids: &[u64], progressed: bool) -> Option<HashSet<u64>>;
+}
+
+/// Approves every object.
+pub(crate) struct Unchecked;
+
+#[async_trait]
+impl DeleteCheck for Unchecked {
+    async fn approve(&mut self, ids: &[u64], _: bool) -> Option<HashSet<u64>> {
+        Some(ids.iter().copied().collect())
+    }
+}
 
 /// The result of one request for one object.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,8 +67,8 @@ pub(crate) struct DeleteContext<'a> {
     pub(crate) gate: Gate<'a>,
 }
 
-/// A request in flight.
-struct InFlight {
+/// A request that the limiter has admitted.
+struct Request {
     ids: Vec<u64>,
     bulk: bool,
 }
@@ -52,6 +76,7 @@ struct InFlight {
 /// The state of one delete call.
 struct Run<'a> {
     context: DeleteContext<'a>,
+    /// The latest outcome of each object that the check has not withdrawn.
     outcomes: HashMap<u64, DeleteOutcome>,
     /// Objects waiting for a bulk request.
     bulk_queue: VecDeque<u64>,
@@ -61,8 +86,12 @@ struct Run<'a> {
     /// Maximum objects per request.
     chunk: usize,
     requests: JoinSet<Vec<(u64, Verdict)>>,
-    in_flight: HashMap<Id, InFlight>,
-    bulk_in_flight: usize,
+    /// The requests in flight, and when each was sent.
+    in_flight: HashMap<Id, (Request, BootInstant)>,
+    /// Whether any object is gone.
+    progressed: bool,
+    /// Whether the check has ended the call.
+    ended: bool,
     stop: Arc<AtomicBool>,
 }
 
@@ -74,7 +103,11 @@ impl Drop for Run<'_> {
 }
 
 impl DeleteContext<'_> {
-    pub(crate) async fn run(self, ids: &[u64]) -> Vec<(u64, DeleteOutcome)> {
+    pub(crate) async fn run(
+        self,
+        ids: &[u64],
+        check: &mut dyn DeleteCheck,
+    ) -> Vec<(u64, DeleteOutcome)> {
         let mut unique = ids.to_vec();
         // Neighbouring ids lie in different partitions of the store.
         unique.sort_unstable();
@@ -86,31 +119,39 @@ impl DeleteContext<'_> {
         };
         let mut run = Run {
             context: self,
-            outcomes: HashMap::with_capacity(unique.len()),
+            outcomes: unique
+                .iter()
+                .map(|&id| (id, DeleteOutcome::NotSent))
+                .collect(),
             bulk_queue: unique.into(),
             single_queue: VecDeque::new(),
             throttled: HashMap::new(),
             chunk,
             requests: JoinSet::new(),
             in_flight: HashMap::new(),
-            bulk_in_flight: 0,
+            progressed: false,
+            ended: false,
             stop: Arc::new(AtomicBool::new(false)),
         };
-        run.drain().await;
+        run.drain(check).await;
         ids.iter()
-            .map(|id| {
-                let outcome = run.outcomes.get(id).cloned();
-                (*id, outcome.unwrap_or(DeleteOutcome::NotSent))
-            })
+            .filter_map(|id| Some((*id, run.outcomes.get(id)?.clone())))
             .collect()
     }
 }
 
 impl Run<'_> {
     /// Runs until the queues are empty and no request is in flight.
-    async fn drain(&mut self) {
+    async fn drain(&mut self, check: &mut dyn DeleteCheck) {
         loop {
-            let rest = self.send_ready();
+            while let Some(joined) = self.requests.try_join_next_with_id() {
+                self.complete(joined);
+            }
+            let (admitted, rest) = self.admit();
+            if !admitted.is_empty() {
+                self.send_approved(admitted, check).await;
+                continue;
+            }
             let pause = rest.map(|rest| self.context.clock.sleep(rest.min(GATE_POLL_INTERVAL)));
             tokio::select! {
                 biased;
@@ -121,35 +162,68 @@ impl Run<'_> {
         }
     }
 
-    /// Sends as many requests as the limiter and gate allow. Returns the delay if the
-    /// limiter requires one.
-    fn send_ready(&mut self) -> Option<Duration> {
-        loop {
-            if self.context.limiter.gave_up() {
-                self.abandon_queued();
+    /// Takes as many requests as the limiter allows. Also returns the delay before the next,
+    /// if the limiter requires one.
+    fn admit(&mut self) -> (Vec<Request>, Option<Duration>) {
+        let limiter = self.context.limiter;
+        if limiter.gave_up() {
+            self.abandon_queued();
+        }
+        if self.ended {
+            for id in self.bulk_queue.drain(..).chain(self.single_queue.drain(..)) {
+                self.outcomes.remove(&id);
             }
-            let bulk = self.bulk_is_next()?;
-            let left = (self.context.gate)().filter(|left| !left.is_zero());
-            let Some(left) = left else {
-                // The gate is closed. Objects without an outcome are reported as not sent.
-                self.bulk_queue.clear();
-                self.single_queue.clear();
-                return None;
+        }
+        let mut admitted = Vec::new();
+        while let Some(bulk) = self.bulk_is_next(&admitted) {
+            let now = self.context.clock.boot();
+            if let Some(rest) = limiter.delay(now) {
+                return (admitted, self.time_left().map(|_| rest));
+            }
+            let request = self.take(bulk);
+            limiter.sent(now, request.ids.len());
+            admitted.push(request);
+        }
+        (admitted, None)
+    }
+
+    /// Checks the requests together and sends what is approved, with no wait in between.
+    async fn send_approved(&mut self, admitted: Vec<Request>, check: &mut dyn DeleteCheck) {
+        let ids: Vec<u64> = admitted
+            .iter()
+            .flat_map(|request| &request.ids)
+            .copied()
+            .collect();
+        let approved = check.approve(&ids, self.progressed).await;
+        self.ended = approved.is_none();
+        let approved = approved.unwrap_or_default();
+        for mut request in admitted {
+            for withdrawn in request.ids.extract_if(.., |id| !approved.contains(id)) {
+                self.outcomes.remove(&withdrawn);
+            }
+            if request.ids.is_empty() {
+                continue;
+            }
+            let Some(left) = self.time_left() else {
+                return;
             };
-            if let Some(rest) = self.context.limiter.delay(self.context.clock.boot()) {
-                return Some(rest);
-            }
-            let flight = self.take(bulk);
-            self.context
-                .limiter
-                .sent(self.context.clock.boot(), flight.ids.len());
-            self.send(flight, left.min(self.context.options.request_timeout));
+            self.send(request, left.min(self.context.options.request_timeout));
         }
     }
 
-    /// Whether the next request is a bulk delete. `None` if the queues are empty or the
-    /// concurrency limit is reached.
-    fn bulk_is_next(&mut self) -> Option<bool> {
+    /// The time that the gate allows for a request. Empties the queues if it is closed.
+    fn time_left(&mut self) -> Option<Duration> {
+        let left = (self.context.gate)().filter(|left| !left.is_zero());
+        if left.is_none() {
+            self.bulk_queue.clear();
+            self.single_queue.clear();
+        }
+        left
+    }
+
+    /// Whether the request after those `admitted` is a bulk delete. `None` if the queues are
+    /// empty or the concurrency limit is reached.
+    fn bulk_is_next(&mut self, admitted: &[Request]) -> Option<bool> {
         if let Backend::S3(store) = self.context.backend
             && store.bulk_unsupported()
         {
@@ -164,13 +238,23 @@ impl Run<'_> {
                 self.context.limiter.concurrency(options.concurrency),
             ),
         };
-        if !self.single_queue.is_empty() && self.in_flight.len() - self.bulk_in_flight < singles {
+        let active = |bulk| {
+            let sent = self.in_flight.values().map(|(request, _)| request);
+            sent.chain(admitted)
+                .filter(|request| request.bulk == bulk)
+                .count()
+        };
+        let slots = match admitted {
+            [] => singles.div_ceil(SINGLE_GROUPS).max(1),
+            _ => 1,
+        };
+        if !self.single_queue.is_empty() && active(false) + slots <= singles {
             return Some(false);
         }
-        (!self.bulk_queue.is_empty() && self.bulk_in_flight < chunks).then_some(true)
+        (!self.bulk_queue.is_empty() && active(true) < chunks).then_some(true)
     }
 
-    fn take(&mut self, bulk: bool) -> InFlight {
+    fn take(&mut self, bulk: bool) -> Request {
         let ids = if bulk {
             let max = match self.context.backend {
                 Backend::File(_) => self.chunk,
@@ -181,12 +265,12 @@ impl Run<'_> {
         } else {
             self.single_queue.pop_front().into_iter().collect()
         };
-        InFlight { ids, bulk }
+        Request { ids, bulk }
     }
 
-    fn send(&mut self, flight: InFlight, limit: Duration) {
-        let ids = flight.ids.clone();
-        let bulk = flight.bulk;
+    fn send(&mut self, request: Request, limit: Duration) {
+        let ids = request.ids.clone();
+        let bulk = request.bulk;
         let handle = match self.context.backend {
             Backend::File(store) => {
                 let store = Arc::clone(store);
@@ -213,8 +297,8 @@ impl Run<'_> {
                 })
             }
         };
-        self.bulk_in_flight += usize::from(bulk);
-        self.in_flight.insert(handle.id(), flight);
+        self.in_flight
+            .insert(handle.id(), (request, self.context.clock.boot()));
     }
 
     fn complete(&mut self, joined: Result<(Id, Vec<(u64, Verdict)>), JoinError>) {
@@ -222,20 +306,19 @@ impl Run<'_> {
             Ok((id, verdicts)) => (id, Ok(verdicts)),
             Err(error) => (error.id(), Err(error)),
         };
-        let Some(flight) = self.in_flight.remove(&id) else {
+        let Some((request, sent)) = self.in_flight.remove(&id) else {
             return;
         };
-        self.bulk_in_flight -= usize::from(flight.bulk);
         let verdicts = verdicts.unwrap_or_else(|error| {
-            tracing::error!(%error, objects = flight.ids.len(), "delete task failed");
+            tracing::error!(%error, objects = request.ids.len(), "delete task failed");
             let lost = DeleteOutcome::Retry("the delete task failed without a result".into());
-            flight
+            request
                 .ids
                 .iter()
                 .map(|id| (*id, Verdict::Done(lost.clone())))
                 .collect()
         });
-        let max = if flight.bulk {
+        let max = if request.bulk {
             self.context.options.concurrency
         } else {
             self.context.options.single_concurrency
@@ -245,11 +328,9 @@ impl Run<'_> {
             .filter(|(_, verdict)| *verdict == Verdict::Done(DeleteOutcome::Throttled))
             .count();
         let (now, accepted) = (self.context.clock.boot(), verdicts.len() - throttled);
-        if throttled > 0 {
-            self.context.limiter.throttled(now, throttled, accepted);
-        } else {
-            self.context.limiter.succeeded(now, accepted, max);
-        }
+        self.context
+            .limiter
+            .answered(sent..now, throttled, accepted, max);
         // A slow filesystem worker can reach the gate's deadline. If it made progress,
         // requeue the remainder, since the deadline may have been extended.
         let unsent = Verdict::Done(DeleteOutcome::NotSent);
@@ -257,7 +338,7 @@ impl Run<'_> {
         for (id, verdict) in verdicts {
             match verdict {
                 verdict if progressed && verdict == unsent => self.bulk_queue.push_back(id),
-                Verdict::Done(outcome) => self.note(id, outcome, flight.bulk),
+                Verdict::Done(outcome) => self.note(id, outcome, request.bulk),
                 Verdict::RetrySingle => self.single_queue.push_back(id),
                 Verdict::RetrySmaller => self.bulk_queue.push_back(id),
             }
@@ -281,6 +362,7 @@ impl Run<'_> {
             DeleteOutcome::Denied(reason) => {
                 tracing::debug!(key = object_key(id), %reason, "delete denied");
             }
+            DeleteOutcome::Deleted | DeleteOutcome::Absent => self.progressed = true,
             _ => {}
         }
         self.outcomes.insert(id, outcome);

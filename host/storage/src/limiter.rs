@@ -15,6 +15,7 @@ mod simulation;
 mod window;
 
 use std::num::NonZeroU32;
+use std::ops::Range;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -113,6 +114,33 @@ impl AdaptiveLimiter {
         state.throttles = state.throttles.min(MAX_THROTTLES - 1);
     }
 
+    /// Records the response to a request that was in flight `during` this time.
+    ///
+    /// A request sent before the last throttle says nothing about the limits set since, so
+    /// only its accepted keys count, however late it is answered.
+    pub(crate) fn answered(
+        &self,
+        during: Range<BootInstant>,
+        throttled: usize,
+        accepted: usize,
+        max: usize,
+    ) {
+        let stale = self
+            .state()
+            .last_throttle
+            .is_some_and(|last| during.start <= last);
+        match (stale, throttled, accepted) {
+            (false, 0, _) => self.succeeded(during.end, accepted, max),
+            (false, ..) => self.throttled(during.end, throttled, accepted),
+            (true, _, 0) => {}
+            (true, ..) => {
+                let mut state = self.state();
+                state.throttles = 0;
+                state.rate.accepted_late(during.end, accepted);
+            }
+        }
+    }
+
     /// Records a response in which `keys` keys were throttled and `accepted` were not.
     pub(crate) fn throttled(&self, now: BootInstant, keys: usize, accepted: usize) {
         let mut state = self.state();
@@ -166,6 +194,21 @@ mod tests {
         limiter.throttled(at(1_050), 10, 1);
         assert_eq!((limiter.concurrency(8), limiter.concurrency(1)), (2, 1));
         assert_eq!(limiter.share(), 0.25);
+    }
+
+    #[test]
+    fn the_order_of_overlapping_responses_does_not_change_the_limits() {
+        for early in 1..=3 {
+            let limiter = AdaptiveLimiter::new(None);
+            // Of ten requests sent together, three are accepted.
+            for response in 0..10 {
+                let rejected = (early..early + 7).contains(&response);
+                let (throttled, accepted) = if rejected { (1000, 0) } else { (0, 1000) };
+                limiter.answered(at(0)..at(10 + 60 * response), throttled, accepted, 10);
+                assert!(!limiter.gave_up());
+            }
+            assert_eq!(limiter.estimate(), Some(2850.0));
+        }
     }
 
     #[test]

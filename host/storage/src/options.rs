@@ -58,7 +58,7 @@ pub struct StoreOptions {
 impl Default for StoreOptions {
     fn default() -> Self {
         Self {
-            concurrency: 4,
+            concurrency: 10,
             single_concurrency: 32,
             chunk: 1000,
             keys_per_second: None,

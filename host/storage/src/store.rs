@@ -10,7 +10,7 @@ use futures_util::StreamExt as _;
 use object_store::GetRange;
 
 use crate::composite::{self, FOOTER, Footer, PREFIX};
-use crate::delete::DeleteContext;
+use crate::delete::{DeleteCheck, DeleteContext, Unchecked};
 use crate::dir_cleanup::{self, Pause};
 use crate::file::FileStore;
 use crate::limiter::AdaptiveLimiter;
@@ -255,6 +255,18 @@ impl Store {
     /// Await the future to completion. Dropping it stops new requests, but a blocking
     /// worker finishes the delete it has started.
     pub async fn delete(&self, ids: &[u64], gate: Gate<'_>) -> Vec<(u64, DeleteOutcome)> {
+        self.delete_checked(ids, gate, &mut Unchecked).await
+    }
+
+    /// Like [`Store::delete`], but `check` must approve each request just before the gate is
+    /// called. The result omits objects that it withdrew or that were waiting when it ended
+    /// the call.
+    pub async fn delete_checked(
+        &self,
+        ids: &[u64],
+        gate: Gate<'_>,
+        check: &mut dyn DeleteCheck,
+    ) -> Vec<(u64, DeleteOutcome)> {
         let inner = &*self.inner;
         let _pause = match &inner.backend {
             Backend::File(store) => Some(Pause::new(store)),
@@ -268,7 +280,7 @@ impl Store {
             limiter: &inner.limiter,
             gate,
         };
-        deleting.run(ids).await
+        deleting.run(ids, check).await
     }
 
     /// Waits for the background removal of empty directories. If the future is dropped,

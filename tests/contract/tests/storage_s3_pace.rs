@@ -301,7 +301,7 @@ async fn icechunk_2408_a_quota_of_3500_keys_is_used_and_little_is_refused() {
     );
     // Wide bounds: the machine may be busy.
     assert!(used > 0.5 && refused < 0.15, "{used} {refused}");
-    assert!((1..=4).contains(&requests.most_in_flight));
+    assert!((1..=options().concurrency).contains(&requests.most_in_flight));
     assert!(store.traits().keys_per_second.is_some());
     let notes = store.notes();
     assert!(notes[0].contains("the service is throttling"), "{notes:?}");

@@ -19,6 +19,8 @@ const RAISE_INTERVAL: Duration = Duration::from_secs(1);
 const FIRST_RAISE: f64 = 0.005;
 const RAISE_GROWTH: f64 = 1.5;
 const MAX_RAISE: f64 = 0.5;
+/// The first step once paced requests were throttled, which shows that the quota is near.
+const CAUTIOUS_RAISE: f64 = 0.001;
 
 /// The minimum estimate, so that requests never stop entirely.
 const MIN_ESTIMATE: f64 = 50.0;
@@ -53,6 +55,8 @@ struct Estimate {
     /// True if no keys were accepted, so nothing was measured. A guess doubles with each
     /// success.
     guess: bool,
+    /// True if it was measured on unpaced requests, some of which may still be in flight.
+    first: bool,
 }
 
 impl Rate {
@@ -130,6 +134,16 @@ impl Rate {
         }
     }
 
+    /// Records accepted keys that were in flight at the last throttle. A store rejects
+    /// faster than it deletes, so the first estimate has missed them.
+    pub(super) fn accepted_late(&mut self, now: BootInstant, keys: usize) {
+        self.accepted.push_back((now, keys));
+        if let Some(estimate) = self.estimate.as_mut().filter(|estimate| estimate.first) {
+            estimate.keys_per_second +=
+                keys as f64 / SAMPLE_PERIOD.as_secs_f64() * TARGET_UTILISATION;
+        }
+    }
+
     /// Records a throttled request. `again` means that the previous one was throttled too.
     pub(super) fn throttled(&mut self, now: BootInstant, keys: usize, again: bool) {
         self.expire_samples(now);
@@ -149,9 +163,10 @@ impl Rate {
         };
         self.estimate = Some(Estimate {
             keys_per_second: keys_per_second.max(MIN_ESTIMATE),
-            raise: FIRST_RAISE,
+            raise: before.map_or(FIRST_RAISE, |_| CAUTIOUS_RAISE),
             raised_at: now,
             guess: accepted == 0,
+            first: before.is_none() && accepted > 0,
         });
     }
 

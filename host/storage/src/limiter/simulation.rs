@@ -9,7 +9,7 @@ use aedile_clock::BootInstant;
 use super::AdaptiveLimiter;
 
 /// Maximum requests in flight.
-const MOST: usize = 4;
+const MOST: usize = 10;
 const CHUNK: usize = 1_000;
 
 /// A token bucket that holds one second's quota.
@@ -69,15 +69,15 @@ fn run(quota: &mut Quota, latency: u64, seconds: u64) -> Run {
     };
     let mut in_flight = BinaryHeap::new();
     for now in 0..seconds * 1_000 {
-        while let Some(&Reverse((due, takes, keys))) = in_flight.peek()
+        while let Some(&Reverse((due, takes, keys, sent))) = in_flight.peek()
             && due <= now
         {
             in_flight.pop();
             if takes {
-                limiter.succeeded(at(now), keys, MOST);
+                limiter.answered(at(sent)..at(now), 0, keys, MOST);
                 run.accepted[usize::try_from(now / 1_000).unwrap_or(0)] += keys;
             } else {
-                limiter.throttled(at(now), keys, 0);
+                limiter.answered(at(sent)..at(now), keys, 0, MOST);
                 run.refused += 1;
             }
         }
@@ -86,7 +86,7 @@ fn run(quota: &mut Quota, latency: u64, seconds: u64) -> Run {
             limiter.sent(at(now), keys);
             // Add jitter.
             let due = now + latency + (run.requests as u64 * 7) % (latency / 3 + 1);
-            in_flight.push(Reverse((due, quota.takes(now, keys), keys)));
+            in_flight.push(Reverse((due, quota.takes(now, keys), keys, now)));
             run.requests += 1;
             run.most_in_flight = run.most_in_flight.max(in_flight.len());
         }
@@ -97,6 +97,7 @@ fn run(quota: &mut Quota, latency: u64, seconds: u64) -> Run {
 #[test]
 fn icechunk_2408_the_quota_is_used_and_few_requests_are_refused() {
     for (keys_per_second, latency) in [
+        (3_500.0, 3),
         (3_500.0, 10),
         (3_500.0, 50),
         (3_500.0, 150),

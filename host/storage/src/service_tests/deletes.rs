@@ -1,3 +1,4 @@
+use std::collections::HashSet;
 use std::io::Seek as _;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
@@ -346,5 +347,58 @@ async fn a_detected_limitation_is_logged_once() {
         let said = std::io::read_to_string(&*file).unwrap();
         assert_eq!(said.matches("WARN").count(), 1, "{said}");
         assert!(said.contains(word), "{said}");
+    }
+}
+
+/// Approves everything until a deadline, then withdraws odd ids or ends the call.
+struct Deadline {
+    clock: ManualClock,
+    at: aedile_clock::BootInstant,
+    ends_call: bool,
+}
+
+#[async_trait]
+impl crate::DeleteCheck for Deadline {
+    async fn approve(&mut self, ids: &[u64], _: bool) -> Option<HashSet<u64>> {
+        let early = self.clock.boot() < self.at;
+        let approved = ids.iter().copied().filter(|id| early || id % 2 == 0);
+        (early || !self.ends_call).then(|| approved.collect())
+    }
+}
+
+/// Deletes objects 0 to 3, with a deadline just before the limiter's first wait ends.
+async fn delete_until_deadline(place: &Fixture, ends_call: bool) -> Vec<(u64, DeleteOutcome)> {
+    let clock = place.service.clock.clone();
+    let at = clock.boot() + Duration::from_millis(99);
+    let mut check = Deadline {
+        clock,
+        at,
+        ends_call,
+    };
+    let gate = || Some(Duration::from_secs(60));
+    place
+        .run(place.store.delete_checked(&[0, 1, 2, 3], &gate, &mut check))
+        .await
+}
+
+#[tokio::test]
+async fn a_request_is_checked_after_it_has_waited_for_the_rate() {
+    let capped = StoreOptions {
+        keys_per_second: std::num::NonZeroU32::new(20),
+        ..StoreOptions::default()
+    };
+    let place = Fixture::with(capped, |asked| confirm(asked, &[]));
+    let outcomes = delete_until_deadline(&place, false).await;
+    assert_eq!(outcomes, [(0, GONE), (1, GONE), (2, GONE)]);
+    assert_eq!(sizes(&place.asked()), [2, 1]);
+}
+
+#[tokio::test]
+async fn a_retry_is_checked_again_and_is_no_failure_if_withdrawn() {
+    for ends_call in [false, true] {
+        let place = Fixture::new(|asked| confirm(asked, &[(1, "SlowDown")]));
+        let outcomes = delete_until_deadline(&place, ends_call).await;
+        assert_eq!(outcomes, [(0, GONE), (2, GONE), (3, GONE)]);
+        assert_eq!(sizes(&place.asked()), [4]);
     }
 }
