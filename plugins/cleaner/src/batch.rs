@@ -39,12 +39,10 @@ impl CleanBatch {
     /// Cleans the batched marks, if any.
     pub(crate) fn clean(&mut self, host: &mut impl Host, tally: &mut Tally) -> Result<(), Failure> {
         self.left = host.wall_left();
-        let ids = std::mem::take(&mut self.ids);
-        if ids.is_empty() {
-            return Ok(());
-        }
-        for (id, answer) in ids.iter().zip(host.clean_destroyed(&ids)?) {
-            tally.record_clean(*id, answer);
+        for ids in std::mem::take(&mut self.ids).chunks(MAX_BATCH) {
+            for (id, answer) in ids.iter().zip(host.clean_destroyed(ids)?) {
+                tally.record_clean(*id, answer);
+            }
         }
         Ok(())
     }

@@ -8,7 +8,7 @@ use serde::Deserialize;
 pub struct Config {
     /// Marks read from the queue at once, 1 to 2000.
     pub batch: u32,
-    /// Marks per delete call, 1 to 1000.
+    /// Marks per delete call, 1 to 10 000. The host overlaps the requests of one call.
     pub chunk: u32,
     /// Maximum marks per tick, 1 to 100 000. Against the tick's limits, every 1000 marks
     /// count as one command, and each mark that needs a delete as one storage operation.
@@ -19,7 +19,7 @@ impl Default for Config {
     fn default() -> Self {
         Self {
             batch: 2000,
-            chunk: 1000,
+            chunk: 10_000,
             objects_per_tick: 10_000,
         }
     }
@@ -33,7 +33,7 @@ impl Config {
     pub fn validate(&self) -> Result<(), String> {
         for (key, value, max) in [
             ("batch", self.batch, 2000),
-            ("chunk", self.chunk, 1000),
+            ("chunk", self.chunk, 10_000),
             ("objects-per-tick", self.objects_per_tick, 100_000),
         ] {
             if value < 1 || value > max {

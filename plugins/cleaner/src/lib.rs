@@ -4,6 +4,9 @@
 //! because each append makes other log writers wait. A crash before the clean repeats the
 //! deletes, which are idempotent. A `keep-data` mark is cleaned without a storage call.
 //!
+//! Delete calls are large, so that the host can overlap their requests. If the store is slow,
+//! the host postpones the rest of a call, and the next tick continues from there.
+//!
 //! An object that cannot be deleted stays in the queue without blocking the others: this
 //! tick skips it, and the host hides it from later ticks during its backoff.
 
@@ -58,7 +61,7 @@ impl Plugin for Cleaner {
 }
 
 /// Processes the queue until it is empty, the budget is exhausted, the host requests a stop
-/// or the store check fails. Returns whether work remains.
+/// or postpones deletes, or the store check fails. Returns whether work remains.
 fn drain(
     host: &mut impl Host,
     config: &Config,
@@ -66,28 +69,34 @@ fn drain(
     batch: &mut CleanBatch,
 ) -> Result<bool, Failure> {
     let mut cursor = None;
-    let mut budget = config.objects_per_tick;
+    let mut budget = config.objects_per_tick as usize;
+    let size = config.chunk as usize;
+    let mut unhandled: Vec<Mark> = Vec::new();
     loop {
-        let page = host.destroyed(cursor, config.batch.min(budget));
-        if page.is_empty() {
+        while unhandled.len() < size && budget > 0 {
+            let limit = config.batch.min(u32::try_from(budget).unwrap_or(u32::MAX));
+            let page = host.destroyed(cursor, limit);
+            let Some(last) = page.last() else { break };
+            cursor = Some(last.seq);
+            budget = budget.saturating_sub(page.len());
+            unhandled.extend(page);
+        }
+        if unhandled.is_empty() {
+            return Ok(budget == 0 && !host.destroyed(cursor, 1).is_empty());
+        }
+        if host.should_stop() {
+            return Ok(true);
+        }
+        let chunk = unhandled.drain(..size.min(unhandled.len()));
+        delete(host, chunk.as_slice(), tally, batch)?;
+        if tally.store_suspect {
             return Ok(false);
         }
-        for chunk in page.chunks(config.chunk as usize) {
-            if host.should_stop() {
-                return Ok(true);
-            }
-            delete(host, chunk, tally, batch)?;
-            if tally.store_suspect {
-                return Ok(false);
-            }
-            if batch.is_due(host) {
-                batch.clean(host, tally)?;
-            }
+        if tally.postponed {
+            return Ok(true);
         }
-        cursor = page.last().map(|mark| mark.seq);
-        budget = budget.saturating_sub(u32::try_from(page.len()).unwrap_or(u32::MAX));
-        if budget == 0 {
-            return Ok(!host.destroyed(cursor, 1).is_empty());
+        if batch.is_due(host) {
+            batch.clean(host, tally)?;
         }
     }
 }

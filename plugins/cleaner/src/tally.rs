@@ -4,8 +4,11 @@ use std::fmt::Write;
 
 use aedile_plugin::{Answer, DeleteOutcome, Host, Mark, ObjectId, Operation, Refusal, Report};
 
-/// Per-tick counters. Each mark counts in exactly one of `kept`, `deleted`, `absent`,
-/// `throttled`, `retry`, `denied` and `refused`.
+/// The host's retry reason for an object that a delete call did not reach.
+const POSTPONED: &str = "postponed";
+
+/// Per-tick counters. Each mark that is not postponed counts in exactly one of `kept`,
+/// `deleted`, `absent`, `throttled`, `retry`, `denied` and `refused`.
 #[derive(Debug, Default)]
 pub(crate) struct Tally {
     /// Marks that keep their data.
@@ -14,6 +17,8 @@ pub(crate) struct Tally {
     pub(crate) cleaned: u64,
     /// The host's check on the store failed.
     pub(crate) store_suspect: bool,
+    /// The host ended a delete call early.
+    pub(crate) postponed: bool,
     deleted: u64,
     absent: u64,
     throttled: u64,
@@ -42,6 +47,10 @@ impl Tally {
             DeleteOutcome::Absent => {
                 self.absent += 1;
                 return true;
+            }
+            DeleteOutcome::Retry(text) if text == POSTPONED => {
+                self.postponed = true;
+                return false;
             }
             DeleteOutcome::Throttled => (&mut self.throttled, "throttled".to_owned()),
             DeleteOutcome::Retry(text) => (&mut self.retry, text),

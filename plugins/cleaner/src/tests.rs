@@ -45,8 +45,8 @@ fn manifest_is_valid_and_schema_matches_config() {
         let error = Host::validate::<Cleaner>(&text).expect_err("zero");
         assert!(error.starts_with(key), "{error}");
     }
-    let error = Host::validate::<Cleaner>(r#"{"chunk":1001}"#).expect_err("too many");
-    assert_eq!(error, "chunk is 1001; it must be 1 to 1000");
+    let error = Host::validate::<Cleaner>(r#"{"chunk":10001}"#).expect_err("too many");
+    assert_eq!(error, "chunk is 10001; it must be 1 to 10000");
     let error = Host::validate::<Cleaner>(r#"{"chunks":1}"#).expect_err("unknown");
     assert!(error.contains("chunks"), "{error}");
     assert_eq!(Host::validate::<Cleaner>("{}"), Ok(()));
@@ -72,8 +72,8 @@ fn all_are_cleaned_at_once_after_their_deletes_in_queue_order() {
         host.calls,
         [
             Call::Delete(vec![0, 1]),
-            Call::Delete(vec![2]),
-            Call::Delete(vec![3, 4]),
+            Call::Delete(vec![2, 3]),
+            Call::Delete(vec![4]),
             Call::CleanDestroyed(ids(0..5)),
         ]
     );
@@ -161,7 +161,7 @@ fn failed_deletes_are_counted_and_do_not_block_others() {
         report.summary,
         "cleaned 9996 (9996 deleted), failed 4 (1 throttled, 1 to retry, 1 denied, 1 refused)"
     );
-    assert_eq!(host.calls[10], Call::CleanDestroyed(ids(4..10_000)));
+    assert_eq!(host.calls[1], Call::CleanDestroyed(ids(4..10_000)));
     let lines = host.lines();
     assert_eq!(lines.len(), 1);
     assert_eq!(lines[0].message, "failed 4; object 0: throttled");
@@ -210,6 +210,20 @@ fn it_stops_between_chunks_when_asked_to() {
     let report = host.tick::<Cleaner>(r#"{"chunk":3}"#).expect("a report");
     assert_eq!((report.done, report.more), (6, true));
     assert_eq!(host.state.destroyed.len(), 4);
+}
+
+#[test]
+fn postponed_deletes_end_the_tick_and_are_not_failures() {
+    let mut host = host(10);
+    let postponed = DeleteOutcome::Retry("postponed".to_owned());
+    host.delete_outcomes.insert(2, postponed);
+    let report = host.tick::<Cleaner>(r#"{"chunk":3}"#).expect("a report");
+    assert_eq!(
+        host.calls,
+        [Call::Delete(ids(0..3)), Call::CleanDestroyed(ids(0..2))]
+    );
+    assert_eq!((report.done, report.failed, report.more), (2, 0, true));
+    assert_eq!(host.lines(), []);
 }
 
 #[test]

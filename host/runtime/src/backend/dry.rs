@@ -8,7 +8,7 @@ use std::time::Duration;
 use aedile_clock::{SharedClock, UnixMillis};
 use aedile_log::{Answer, View};
 use aedile_state::{Changes, Command, ObjectId, Rejection, State, Value};
-use aedile_storage::{DeleteOutcome, Store, Stored, object_key};
+use aedile_storage::{DeleteCheck, DeleteOutcome, Store, Stored, object_key};
 use async_trait::async_trait;
 
 use super::effect::Overlay;
@@ -21,6 +21,8 @@ use crate::model::report::operation_name;
 
 /// Maximum concurrent HEAD requests.
 const READ_CONCURRENCY: usize = 16;
+/// Objects looked up per check of a simulated delete.
+const LOOKUP_BATCH: usize = 1000;
 
 /// The effects that a dry run has recorded.
 #[derive(Debug, Default)]
@@ -218,12 +220,25 @@ impl Backend for Dry {
         &self,
         plugin: &str,
         objects: &[DeleteCandidate],
+        check: &mut dyn DeleteCheck,
     ) -> Vec<(ObjectId, DeleteOutcome)> {
-        let ids: Vec<u64> = objects.iter().map(|selected| selected.id.0).collect();
-        let looks = self.store.head_many(&ids, READ_CONCURRENCY).await;
+        let mut looks = Vec::with_capacity(objects.len());
+        for batch in objects.chunks(LOOKUP_BATCH) {
+            let mut ids: Vec<u64> = batch.iter().map(|selected| selected.id.0).collect();
+            // A dry run has no progress that a crash could lose.
+            let Some(approved) = check.approve(&ids, false).await else {
+                break;
+            };
+            ids.retain(|id| approved.contains(id));
+            let found = self.store.head_many(&ids, READ_CONCURRENCY).await;
+            let selected = batch
+                .iter()
+                .filter(|selected| approved.contains(&selected.id.0));
+            looks.extend(selected.zip(found));
+        }
         let mut scratch = self.scratch();
         let mut outcomes = Vec::with_capacity(objects.len());
-        for (selected, (_, look)) in objects.iter().zip(looks) {
+        for (selected, (_, look)) in looks {
             let id = selected.id;
             let bytes = match look {
                 Ok(stored) if !scratch.world.gone.contains(&id) => stored.map(|stored| stored.size),
@@ -258,6 +273,7 @@ impl Backend for Dry {
         &self,
         plugin: &str,
         orphans: &[Orphan],
+        _: &mut dyn DeleteCheck,
     ) -> Vec<(ObjectId, DeleteOutcome)> {
         let mut scratch = self.scratch();
         let mut outcomes = Vec::with_capacity(orphans.len());

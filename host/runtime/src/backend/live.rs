@@ -7,7 +7,7 @@ use aedile_clock::SharedClock;
 use aedile_lease::{Authority, LeaseName, Term};
 use aedile_log::{Answer, Fence, Log, LogError, View};
 use aedile_state::{Command, ObjectId};
-use aedile_storage::{DeleteOutcome, Store};
+use aedile_storage::{DeleteCheck, DeleteOutcome, Store};
 use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
@@ -49,8 +49,16 @@ impl Live {
         self.authority().ok_or(BackendError::LeaseLost)
     }
 
-    async fn unlink(&self, plugin: &str, ids: &[u64]) -> Vec<(ObjectId, DeleteOutcome)> {
-        let outcomes = self.store.delete(ids, &|| self.authority()).await;
+    async fn unlink(
+        &self,
+        plugin: &str,
+        ids: &[u64],
+        check: &mut dyn DeleteCheck,
+    ) -> Vec<(ObjectId, DeleteOutcome)> {
+        let outcomes = self
+            .store
+            .delete_checked(ids, &|| self.authority(), check)
+            .await;
         let outcomes: Vec<_> = outcomes
             .into_iter()
             .map(|(id, outcome)| (ObjectId(id), outcome))
@@ -139,18 +147,20 @@ impl Backend for Live {
         &self,
         plugin: &str,
         objects: &[DeleteCandidate],
+        check: &mut dyn DeleteCheck,
     ) -> Vec<(ObjectId, DeleteOutcome)> {
         let ids: Vec<u64> = objects.iter().map(|selected| selected.id.0).collect();
-        self.unlink(plugin, &ids).await
+        self.unlink(plugin, &ids, check).await
     }
 
     async fn delete_orphans(
         &self,
         plugin: &str,
         orphans: &[Orphan],
+        check: &mut dyn DeleteCheck,
     ) -> Vec<(ObjectId, DeleteOutcome)> {
         let ids: Vec<u64> = orphans.iter().map(|orphan| orphan.id.0).collect();
-        self.unlink(plugin, &ids).await
+        self.unlink(plugin, &ids, check).await
     }
 
     fn count(&self, plugin: &str, command: &'static str, answer: &'static str) {

@@ -19,7 +19,7 @@ use std::time::Duration;
 use aedile_clock::{Mutant, SharedClock, UnixMillis, mutant};
 use aedile_log::{Answer, View};
 use aedile_state::{Command, ObjectId, Operation, State};
-use aedile_storage::{DeleteOutcome, Store, Stored};
+use aedile_storage::{DeleteCheck, DeleteOutcome, Store, Stored};
 use async_trait::async_trait;
 
 use crate::model::orphan::Orphan;
@@ -100,18 +100,21 @@ pub(crate) trait Backend: Send + Sync + 'static {
         commands: Vec<Command>,
     ) -> Result<Vec<Answer>, BackendError>;
 
-    /// Deletes objects that the guards have approved. Outcomes are in input order.
+    /// Deletes objects that the guards have approved. Outcomes are in input order, and omit
+    /// the objects that `check` kept from being sent.
     async fn delete(
         &self,
         plugin: &str,
         objects: &[DeleteCandidate],
+        check: &mut dyn DeleteCheck,
     ) -> Vec<(ObjectId, DeleteOutcome)>;
 
-    /// Deletes orphans that the guards have approved. Outcomes are in input order.
+    /// Like [`Backend::delete`], for orphans.
     async fn delete_orphans(
         &self,
         plugin: &str,
         orphans: &[Orphan],
+        check: &mut dyn DeleteCheck,
     ) -> Vec<(ObjectId, DeleteOutcome)>;
 
     /// Checks the lease for an effect, or records the effect in a dry run. Call this after

@@ -40,7 +40,7 @@ pub use store::{
 };
 
 pub(crate) use delete::deferred::{DeferReason, DeferredDeletes, RetryPolicy};
-pub(crate) use delete::{Deletion, NOT_SENT, Refusal};
+pub(crate) use delete::{CallLimit, Deletion, NOT_SENT, Refusal};
 pub(crate) use guards::{Guards, Item, item};
 pub(crate) use keys::KeyRule;
 #[cfg(test)]

@@ -37,6 +37,7 @@ use aedile_engine::{Call, Fatal, Host, Reply};
 use aedile_log::View;
 use aedile_state::{Registry, State, StreamId};
 use async_trait::async_trait;
+use tokio_util::sync::CancellationToken;
 
 use self::names::StreamNames;
 pub(crate) use self::quota::KvQuota;
@@ -54,6 +55,8 @@ pub(crate) struct PluginHost<B> {
     pub(crate) view: Arc<View>,
     /// Time of this tick, in milliseconds.
     pub(crate) now: i64,
+    /// Cancelled when the tick is asked to return.
+    pub(crate) stop: CancellationToken,
     pub(crate) keys: KeyRule,
     /// The plugin's key-value quota.
     pub(crate) quota: KvQuota,

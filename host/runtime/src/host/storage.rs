@@ -15,8 +15,11 @@ impl<B: Backend> PluginHost<B> {
     pub(super) async fn delete_bytes(&self, ids: Vec<u64>) -> Call<Vec<DeleteOutcome>> {
         let asked: Vec<ObjectId> = ids.iter().copied().map(ObjectId).collect();
         let (guards, plugin) = (self.guards.clone(), self.plugin.clone());
+        let limit = guard::CallLimit::new(ids.len(), &self.stop);
+        // The task outlives an interrupted tick, but only to join its requests.
+        let _interrupted = limit.end_on_drop();
         let deletions = self
-            .tracked(async move { guards.delete(&plugin, &asked).await })
+            .tracked(async move { guards.delete(&plugin, &asked, &limit).await })
             .await?;
         Ok(deletions.map(|deletions| self.outcomes(&ids, deletions)))
     }
@@ -37,6 +40,8 @@ impl<B: Backend> PluginHost<B> {
         use aedile_storage::DeleteOutcome as Outcome;
         let outcome = match deletion {
             guard::Deletion::Outcome(outcome) => outcome,
+            // Plugins match this text, because the released variant cannot gain a case.
+            guard::Deletion::Postponed => return DeleteOutcome::Retry("postponed".to_owned()),
             guard::Deletion::Refused(refusal) => {
                 let retained = matches!(refusal, guard::Refusal::Retained(_));
                 let word = if retained { "held" } else { "refused" };

@@ -255,6 +255,7 @@ pub(crate) async fn tick_seeded<B: Backend + std::fmt::Debug>(
         plugin: name.into(),
         view,
         now: now.0,
+        stop: control.stop.clone(),
         keys: KeyRule::new(name, loaded.settings.kv_prefixes.clone()),
         quota: KvQuota::new(loaded.settings.limits.kv_bytes),
         names: std::sync::OnceLock::new(),

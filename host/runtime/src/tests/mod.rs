@@ -7,6 +7,7 @@ mod expiry;
 mod fence;
 mod keys;
 mod named;
+mod overlap;
 mod ownership;
 mod parking;
 mod pass;

@@ -12,7 +12,7 @@ use super::cluster::Cluster;
 use crate::backend::{Backend as _, BackendError, Dry};
 use crate::guard::testing::{NOW, World};
 use crate::guard::{
-    ConfirmStore, DeferredDeletes, Deletion, Guards, Refusal, RetryPolicy, StoreTrust,
+    CallLimit, ConfirmStore, DeferredDeletes, Deletion, Guards, Refusal, RetryPolicy, StoreTrust,
     confirm_store, verify_store_with_reader,
 };
 use crate::model::entropy::Entropy;
@@ -255,7 +255,7 @@ async fn the_sweep_of_a_clone_keeps_uploads_that_production_committed() {
         .await
         .expect("answers");
     guards
-        .delete("cleaner", &site.marked)
+        .delete("cleaner", &site.marked, &CallLimit::default())
         .await
         .expect("answers");
     assert_eq!(guards.backend.take_effects().deletes, []);
@@ -267,7 +267,7 @@ async fn the_verdict_is_renewed_during_a_term() {
     let (guards, clock) = site.guards().await;
     let delete = async |at: usize| {
         guards
-            .delete("cleaner", &[site.marked[at]])
+            .delete("cleaner", &[site.marked[at]], &CallLimit::default())
             .await
             .expect("answers")
             .remove(0)

@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 use super::cluster::{Cluster, KV_TTL, LONG};
 use crate::backend::Live;
 use crate::guard::testing::World;
-use crate::guard::{DeferredDeletes, Guards, RetryPolicy, StoreTrust};
+use crate::guard::{CallLimit, DeferredDeletes, Guards, RetryPolicy, StoreTrust};
 use crate::model::entropy::Entropy;
 use crate::source::PluginSet;
 use crate::{Parts, PluginState, Role, Runtime};
@@ -120,7 +120,10 @@ async fn overlapping_leaders_clean_each_mark_once() {
         let drain = |guards: &'static str, at: usize| {
             let both = &both;
             async move {
-                let deleted = both[at].delete(guards, chunk).await.expect("deleted");
+                let deleted = both[at]
+                    .delete(guards, chunk, &CallLimit::default())
+                    .await
+                    .expect("deleted");
                 let cleaned = both[at].clean(guards, chunk).await.expect("cleaned");
                 (deleted.len(), cleaned)
             }
@@ -173,7 +176,10 @@ async fn past_its_authority_a_holder_sends_nothing() {
         Arc::new(Entropy::new(Some(1))),
     );
     use crate::backend::BackendError::LeaseLost;
-    assert_eq!(guards.delete("x", &delete).await, Err(LeaseLost));
+    assert_eq!(
+        guards.delete("x", &delete, &CallLimit::default()).await,
+        Err(LeaseLost)
+    );
     assert_eq!(guards.expire("x").await, Err(LeaseLost));
     let put = Command::PutKv {
         key: "aedile/kv/x/y".to_owned(),

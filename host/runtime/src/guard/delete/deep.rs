@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use aedile_state::{ObjectId, Operation, State};
 use aedile_storage::DeleteOutcome;
 
-use super::{Deletion, NOT_SENT, Refusal};
+use super::{CallLimit, Deletion, NOT_SENT, Recheck, Refusal, is_deep};
 use crate::backend::{Backend, BackendError, DeleteCandidate};
 use crate::guard::judge::{PartVerdict, judge_part};
 use crate::guard::links::{LinkState, UnreadableComposite};
@@ -26,6 +26,8 @@ use crate::model::lock;
 const MAX_COMPOSITES: usize = 256;
 /// Maximum parts per batch, unless one composite alone has more.
 const MAX_PARTS: usize = 100_000;
+/// Parts passed to the store at once, which overlaps their requests.
+const PARTS_PER_CALL: usize = 10 * CHUNK;
 /// Maximum passes over a batch before it is left for the next tick. Extra passes are needed
 /// only if the catalog changes.
 const ROUNDS: usize = 5;
@@ -65,11 +67,13 @@ struct Batch {
 }
 
 impl<B: Backend> Guards<B> {
-    /// Deletes the composites `ids` and their parts.
+    /// Deletes the composites `ids` and their parts. The limit applies between batches,
+    /// because an interrupted batch would start again from its first part.
     pub(super) async fn delete_deep(
         &self,
         plugin: &str,
         ids: &[ObjectId],
+        limit: &CallLimit,
         answers: &mut HashMap<ObjectId, Deletion>,
     ) -> Result<(), BackendError> {
         let Some(_permit) = Permit::take(&self.deletes.deep) else {
@@ -79,7 +83,7 @@ impl<B: Backend> Guards<B> {
             return Ok(());
         };
         let mut rest = ids;
-        while !rest.is_empty() {
+        while !rest.is_empty() && self.may_continue(limit, answers) {
             let view = self.synced_view().await?;
             let (next, _) = rest.split_at(rest.len().min(MAX_COMPOSITES));
             self.links
@@ -119,7 +123,7 @@ impl<B: Backend> Guards<B> {
                     .keys()
                     .map(|&id| DeleteCandidate::marked(&view.state, id))
                     .collect();
-                self.send(plugin, &selected, &HashSet::new(), answers)
+                self.send(plugin, &selected, &HashSet::new(), None, answers)
                     .await?;
                 return Ok(consumed);
             }
@@ -166,10 +170,7 @@ impl<B: Backend> Guards<B> {
             .into_iter()
             .collect();
         // A build without the guard accepts any mark.
-        let deep = |id: &ObjectId| {
-            crate::guard::WITHOUT_GUARD
-                || matches!(state.mark(*id), Some((_, Operation::DeepDelete)))
-        };
+        let deep = |id: &ObjectId| crate::guard::WITHOUT_GUARD || is_deep(state, *id);
         for id in allowed.iter().filter(|id| !deep(id)) {
             let text = "the object's mark changed; retry on the next tick".to_owned();
             answers.insert(*id, Deletion::Outcome(DeleteOutcome::Retry(text)));
@@ -253,7 +254,7 @@ impl<B: Backend> Guards<B> {
         (todo.into_iter().collect(), blocked)
     }
 
-    /// Deletes parts in chunks, rechecking each chunk just before it is sent.
+    /// Deletes parts, rechecking each request just before it is sent.
     async fn delete_parts(
         &self,
         plugin: &str,
@@ -261,7 +262,7 @@ impl<B: Backend> Guards<B> {
         batch: &mut Batch,
         answers: &mut HashMap<ObjectId, Deletion>,
     ) -> Result<(), BackendError> {
-        for chunk in todo.chunks(CHUNK) {
+        for chunk in todo.chunks(PARTS_PER_CALL) {
             let view = self.synced_view().await?;
             self.filter_batch(&view.state, batch, answers);
             let selected = self.deletable_parts(&view.state, batch, chunk);
@@ -269,7 +270,18 @@ impl<B: Backend> Guards<B> {
                 continue;
             }
             self.authority()?;
-            let outcomes = self.backend.delete(plugin, &selected).await;
+            let composites: HashMap<ObjectId, ObjectId> = chunk.iter().copied().collect();
+            let mut check = Recheck::new(self, None, |state, ids| {
+                self.filter_batch(state, batch, answers);
+                let parts: Vec<Part> = ids
+                    .iter()
+                    .filter_map(|id| Some((*id, *composites.get(id)?)))
+                    .collect();
+                let approved = self.deletable_parts(state, batch, &parts);
+                Ok(approved.iter().map(|part| part.id).collect())
+            });
+            let outcomes = self.backend.delete(plugin, &selected, &mut check).await;
+            let checked = check.finish();
             self.account_deletes(&selected, &outcomes, &HashSet::new());
             for (part, outcome) in outcomes {
                 match outcome {
@@ -285,6 +297,7 @@ impl<B: Backend> Guards<B> {
                     failed => drop(batch.failed.insert(part, of_part(part, failed))),
                 }
             }
+            checked?;
         }
         Ok(())
     }

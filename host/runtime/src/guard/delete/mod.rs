@@ -1,9 +1,14 @@
 //! Deletes marked objects: checks each against a fresh view, sends the requests, and
 //! records the outcomes.
+//!
+//! Objects are judged twice. The first pass keeps refused ones from using up the delete
+//! rate. The store then overlaps the requests, and `recheck` judges each as it leaves.
 
 mod clean;
 mod deep;
 pub(super) mod deferred;
+mod limit;
+mod recheck;
 #[cfg(test)]
 mod tests;
 
@@ -13,14 +18,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use aedile_state::{ObjectId, Operation, State};
 use aedile_storage::DeleteOutcome;
-use futures_util::{FutureExt as _, StreamExt as _};
 
+pub(crate) use self::limit::CallLimit;
+pub(super) use self::recheck::Recheck;
 use super::{CHUNK, Conflict, DeferReason, Guards, Verdict, judge};
 use crate::backend::{Backend, BackendError, DeleteCandidate};
 use crate::model::lock;
 
-/// Maximum concurrent chunks per call.
-const CONCURRENT_CHUNKS: usize = 4;
 /// Maximum refusals kept for reports.
 const MAX_REFUSALS: usize = 10_000;
 /// The retry reason for an object whose request was never sent.
@@ -33,6 +37,17 @@ pub(crate) enum Deletion {
     Outcome(DeleteOutcome),
     /// The guards refused, so no request was sent.
     Refused(Refusal),
+    /// The call ended before it reached the object.
+    Postponed,
+}
+
+impl Deletion {
+    fn is_gone(&self) -> bool {
+        matches!(
+            self,
+            Self::Outcome(DeleteOutcome::Deleted | DeleteOutcome::Absent)
+        )
+    }
 }
 
 /// Why the guards refused a delete.
@@ -64,100 +79,90 @@ impl<B: Backend> Guards<B> {
         &self,
         plugin: &str,
         ids: &[ObjectId],
+        limit: &CallLimit,
     ) -> Result<Vec<Deletion>, BackendError> {
         self.authority()?;
-        // A stale view is enough to partition, since each chunk is checked against a fresh
-        // one.
+        // A stale view is enough to partition, since each request is checked against a
+        // fresh one.
         let state = self.backend.latest();
-        let deeply =
-            |id: &ObjectId| matches!(state.state.mark(*id), Some((_, Operation::DeepDelete)));
+        let deeply = |id: &ObjectId| is_deep(&state.state, *id);
         let unique: BTreeSet<ObjectId> = ids.iter().copied().collect();
         let (deep, plain): (Vec<ObjectId>, Vec<ObjectId>) = unique.into_iter().partition(deeply);
         let mut answers = HashMap::with_capacity(ids.len());
-        let mut chunks: Vec<&[ObjectId]> = plain.chunks(CHUNK).collect();
-        // Until the store is verified, run the first chunk alone: it may reveal a wrong
-        // store.
-        let unverified = !self.trust.is_verified(self.boot());
-        let first = (unverified && !chunks.is_empty()).then(|| chunks.remove(0));
-        let mut first_error = None;
-        if let Some(chunk) = first {
-            self.delete_chunk(plugin, chunk, &mut answers).await?;
+        let mut end = self.delete_plain(plugin, &plain, limit, &mut answers).await;
+        if end.is_ok() && !deep.is_empty() {
+            end = self.delete_deep(plugin, &deep, limit, &mut answers).await;
         }
-        let mut rest = Vec::with_capacity(chunks.len());
-        for chunk in chunks {
-            rest.push(self.one_chunk(plugin, chunk).boxed());
+        match end {
+            // Completed deletes must be reported, so that they are recorded and cleaned. A
+            // lasting error fails the next call.
+            Err(error) if !answers.values().any(Deletion::is_gone) => return Err(error),
+            Err(BackendError::Unavailable(reason)) => {
+                tracing::warn!(plugin, %reason, "a delete call ended early");
+            }
+            Ok(()) | Err(BackendError::LeaseLost) => {}
         }
-        let mut running = futures_util::stream::iter(rest).buffer_unordered(CONCURRENT_CHUNKS);
-        // Await every chunk even after a failure, so that no request outlives the call.
-        while let Some((part, end)) = running.next().await {
-            answers.extend(part);
-            first_error = first_error.or(end.err());
-        }
-        if let Some(error) = first_error {
-            return Err(error);
-        }
-        if !deep.is_empty() {
-            self.delete_deep(plugin, &deep, &mut answers).await?;
-        }
-        ids.iter()
-            .map(|id| {
-                answers.get(id).cloned().ok_or_else(|| {
-                    BackendError::Unavailable(format!("no delete result for object {id}"))
-                })
-            })
-            .collect()
+        let answer = |id| answers.get(id).cloned().unwrap_or(Deletion::Postponed);
+        Ok(ids.iter().map(answer).collect())
     }
 
-    async fn one_chunk(
+    /// Deletes objects without following their links.
+    async fn delete_plain(
         &self,
         plugin: &str,
         ids: &[ObjectId],
-    ) -> (HashMap<ObjectId, Deletion>, Result<(), BackendError>) {
-        let mut answers = HashMap::with_capacity(ids.len());
-        let end = self.delete_chunk(plugin, ids, &mut answers).await;
-        (answers, end)
-    }
-
-    async fn delete_chunk(
-        &self,
-        plugin: &str,
-        ids: &[ObjectId],
+        limit: &CallLimit,
         answers: &mut HashMap<ObjectId, Deletion>,
     ) -> Result<(), BackendError> {
-        let mut view = self.synced_view().await?;
-        let mut candidates = self.filter_deletable(&view.state, ids, answers);
-        let mut absent = HashSet::new();
-        if !self.trust.is_verified(self.boot()) {
-            match self
-                .verify_store_for(&view.state, &candidates, answers)
-                .await?
-            {
-                Some(looked) => absent = looked,
-                None => return Ok(()),
+        if ids.is_empty() {
+            return Ok(());
+        }
+        let view = self.synced_view().await?;
+        let candidates = self.filter_deletable(&view.state, ids, answers);
+        let mut rest = &candidates[..];
+        while !rest.is_empty() {
+            let mut next = &rest[..rest.len().min(CHUNK)];
+            let absent = if self.trust.is_verified(self.boot()) {
+                Some(HashSet::new())
+            } else {
+                self.verify_store_for(&view.state, next, answers).await?
+            };
+            if let Some(absent) = absent {
+                // If nothing identifies the store, only the objects just looked up may go.
+                if self.trust.is_verified(self.boot()) {
+                    next = rest;
+                }
+                let plain = |&id| DeleteCandidate {
+                    id,
+                    operation: Operation::Delete,
+                    part_of: None,
+                };
+                let selected: Vec<DeleteCandidate> = next.iter().map(plain).collect();
+                self.send(plugin, &selected, &absent, Some(limit), answers)
+                    .await?;
+                if !self.may_continue(limit, answers) {
+                    break;
+                }
             }
-            // Verifying the store took time, so check again against a fresh view.
-            view = self.synced_view().await?;
-            candidates = self.filter_deletable(&view.state, &candidates, answers);
+            rest = &rest[next.len()..];
         }
-        let (deep, plain): (Vec<DeleteCandidate>, Vec<DeleteCandidate>) = candidates
-            .into_iter()
-            .map(|id| DeleteCandidate::marked(&view.state, id))
-            .partition(|selected| selected.operation == Operation::DeepDelete);
-        for selected in deep {
-            let text = "the object's mark changed to DeepDelete; retry on the next tick";
-            let outcome = Deletion::Outcome(DeleteOutcome::Retry(text.to_owned()));
-            answers.insert(selected.id, outcome);
-        }
-        self.send(plugin, &plain, &absent, answers).await
+        Ok(())
     }
 
-    /// Deletes objects that were just checked and records the outcomes. `absent` lists
+    /// Whether a call with these results so far may start more work.
+    fn may_continue(&self, limit: &CallLimit, answers: &HashMap<ObjectId, Deletion>) -> bool {
+        let progressed = !self.backend.is_dry_run() && answers.values().any(Deletion::is_gone);
+        limit.admits(self.boot(), progressed)
+    }
+
+    /// Deletes the objects that pass a final check and records the outcomes. `absent` lists
     /// those that a HEAD request did not find, which a bulk delete does not report.
     async fn send(
         &self,
         plugin: &str,
         selected: &[DeleteCandidate],
         absent: &HashSet<ObjectId>,
+        limit: Option<&CallLimit>,
         answers: &mut HashMap<ObjectId, Deletion>,
     ) -> Result<(), BackendError> {
         if selected.is_empty() {
@@ -165,7 +170,22 @@ impl<B: Backend> Guards<B> {
         }
         self.authority()?;
         let mut unsent = false;
-        let mut outcomes = self.backend.delete(plugin, selected).await;
+        let parts_gone: HashSet<ObjectId> = selected
+            .iter()
+            .filter(|selected| selected.operation == Operation::DeepDelete)
+            .map(|selected| selected.id)
+            .collect();
+        let mut check = Recheck::new(self, limit, |state, ids| {
+            let mut approved = self.filter_deletable(state, ids, answers);
+            for id in approved.extract_if(.., |id| is_deep(state, *id) && !parts_gone.contains(id))
+            {
+                let text = "the object's mark changed to DeepDelete; retry on the next tick";
+                answers.insert(id, Deletion::Outcome(DeleteOutcome::Retry(text.to_owned())));
+            }
+            Ok(approved)
+        });
+        let mut outcomes = self.backend.delete(plugin, selected, &mut check).await;
+        let checked = check.finish();
         self.account_deletes(selected, &outcomes, absent);
         // Record successes last. A success after a failure shows that the store works,
         // which makes the failed object eligible for parking.
@@ -183,7 +203,7 @@ impl<B: Backend> Guards<B> {
             // A slow store can reach the deadline even though the lease was renewed since.
             self.authority()?;
         }
-        Ok(())
+        checked
     }
 
     /// Records the store's outcome for one object.
@@ -329,4 +349,8 @@ impl<B: Backend> Guards<B> {
             }
         }
     }
+}
+
+fn is_deep(state: &State, id: ObjectId) -> bool {
+    matches!(state.mark(id), Some((_, Operation::DeepDelete)))
 }

@@ -13,12 +13,12 @@ use std::time::Duration;
 use aedile_clock::{SharedClock, SystemClock};
 use aedile_log::{Answer, View};
 use aedile_state::{Command, ObjectId, Operation, State};
-use aedile_storage::{DeleteOutcome, Store, StoreOptions, object_key};
+use aedile_storage::{DeleteCheck, DeleteOutcome, Store, StoreOptions, object_key};
 use async_trait::async_trait;
 use proptest::prelude::*;
 use tempfile::TempDir;
 
-use super::Deletion;
+use super::{CallLimit, Deletion};
 use crate::backend::{Backend, BackendError, Catalog, DatabaseTime, DeleteCandidate};
 use crate::guard::testing::{World, composite_bytes};
 use crate::guard::{DeferredDeletes, Guards, RetryPolicy, StoreTrust};
@@ -136,10 +136,11 @@ impl Bench {
             .filter(|(_, operation)| *operation == Operation::KeepData)
             .map(|&(id, _)| id)
             .collect();
-        for (id, deletion) in selected
-            .iter()
-            .zip(guards.delete("cleaner", &selected).await?)
-        {
+        for (id, deletion) in selected.iter().zip(
+            guards
+                .delete("cleaner", &selected, &CallLimit::default())
+                .await?,
+        ) {
             if let Deletion::Outcome(DeleteOutcome::Deleted | DeleteOutcome::Absent) = deletion {
                 gone.push(*id);
             }
@@ -188,9 +189,16 @@ impl Backend for Arc<Bench> {
             .collect())
     }
 
-    async fn delete(&self, _: &str, objects: &[DeleteCandidate]) -> Vec<(ObjectId, DeleteOutcome)> {
+    async fn delete(
+        &self,
+        _: &str,
+        objects: &[DeleteCandidate],
+        check: &mut dyn DeleteCheck,
+    ) -> Vec<(ObjectId, DeleteOutcome)> {
         let mut outcomes = Vec::new();
-        for selected in objects {
+        let ids: Vec<u64> = objects.iter().map(|selected| selected.id.0).collect();
+        let approved = check.approve(&ids, false).await.unwrap_or_default();
+        for selected in objects.iter().filter(|it| approved.contains(&it.id.0)) {
             let outcome = if lock(&self.denied).contains(&selected.id) {
                 DeleteOutcome::Denied("locked".to_owned())
             } else if self.fuel.fetch_sub(1, Ordering::Relaxed) <= 0 {
@@ -205,7 +213,12 @@ impl Backend for Arc<Bench> {
         outcomes
     }
 
-    async fn delete_orphans(&self, _: &str, _: &[Orphan]) -> Vec<(ObjectId, DeleteOutcome)> {
+    async fn delete_orphans(
+        &self,
+        _: &str,
+        _: &[Orphan],
+        _: &mut dyn DeleteCheck,
+    ) -> Vec<(ObjectId, DeleteOutcome)> {
         panic!("nobody sweeps here")
     }
 
@@ -663,7 +676,7 @@ async fn a_failed_read_of_a_held_composite_does_not_expose_its_parts() {
     );
 
     let results = guards
-        .delete("cleaner", &[composite, parts[0]])
+        .delete("cleaner", &[composite, parts[0]], &CallLimit::default())
         .await
         .expect("results");
     assert!(

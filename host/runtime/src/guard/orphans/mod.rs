@@ -16,9 +16,10 @@ use std::time::Duration;
 
 use aedile_clock::{BootInstant, UnixMillis};
 use aedile_log::View;
-use aedile_state::{Command, ObjectId};
+use aedile_state::{Command, ObjectId, State};
 use aedile_storage::{Composite, DeleteOutcome, Stored};
 
+use super::delete::Recheck;
 use super::holds::{check_no_new_stream_hold, held_orphans};
 use super::{CHUNK, Deletion, Guards, OrphanOptions, READ_CONCURRENCY, Refusal, known};
 use crate::backend::{Backend, BackendError};
@@ -482,30 +483,40 @@ impl OrphanSweeper {
             .trust
             .verify_for_sweep(&guards.backend, &holds.state)
             .await?;
-        // Check against a fresh view, so that a late commit protects its object.
-        let view = self.known_composites(guards).await?;
-        check_no_new_stream_hold(&holds.state, &view.state)?;
-        let mut send = Vec::with_capacity(chunk.len());
-        {
+        let mut judge = |state: &State, ids: &[ObjectId]| {
+            check_no_new_stream_hold(&holds.state, state)?;
             let links = guards.links.lock();
-            for id in chunk {
-                if let Some(text) = held.get(id) {
-                    answers.insert(*id, Deletion::Refused(Refusal::Retained(text.clone())));
-                    continue;
-                }
-                match known(&view.state, &links, *id) {
-                    Some(known) => {
-                        let text = known.to_string();
-                        tracing::info!(object = id.0, reason = %text, "object is no longer an orphan");
-                        answers.insert(*id, Deletion::Refused(Refusal::Conflict(text)));
-                    }
-                    None => send.extend(ready.orphans.get(id).copied()),
+            if let Some(doubt) = links.doubt(state) {
+                return Err(BackendError::Unavailable(doubt));
+            }
+            let mut approved = Vec::with_capacity(ids.len());
+            for &id in ids {
+                if let Some(text) = held.get(&id) {
+                    answers.insert(id, Deletion::Refused(Refusal::Retained(text.clone())));
+                } else if let Some(known) = known(state, &links, id) {
+                    let text = known.to_string();
+                    tracing::info!(object = id.0, reason = %text, "object is no longer an orphan");
+                    answers.insert(id, Deletion::Refused(Refusal::Conflict(text)));
+                } else {
+                    approved.push(id);
                 }
             }
-        }
+            Ok(approved)
+        };
+        // Check against a fresh view, so that a late commit protects its object.
+        let view = self.known_composites(guards).await?;
+        let send: Vec<Orphan> = judge(&view.state, chunk)?
+            .iter()
+            .filter_map(|id| ready.orphans.get(id).copied())
+            .collect();
         guards.authority()?;
         let mut unsent = false;
-        let outcomes = guards.backend.delete_orphans(plugin, &send).await;
+        let mut check = Recheck::new(guards, None, judge);
+        let outcomes = guards
+            .backend
+            .delete_orphans(plugin, &send, &mut check)
+            .await;
+        let checked = check.finish();
         let deleted = outcomes
             .iter()
             .filter(|(_, outcome)| *outcome == DeleteOutcome::Deleted)
@@ -528,7 +539,7 @@ impl OrphanSweeper {
             // A slow store can reach the deadline even though the lease was renewed since.
             guards.authority()?;
         }
-        Ok(())
+        checked
     }
 
     /// Returns a fresh view after reading the links of all its live and marked composites.

@@ -61,6 +61,11 @@ impl StoreTrust {
         self.current(now) == Some(Ok(())) || mutant(Mutant::TrustsAnyStore)
     }
 
+    /// Whether the last inspection reached a verdict about the whole store, expired or not.
+    pub(in crate::guard) fn has_verdict(&self) -> bool {
+        lock(&self.inner).reached.is_some()
+    }
+
     /// Probe these ids in every inspection from now on.
     pub(crate) fn set_suspects(&self, ids: Vec<ObjectId>) {
         lock(&self.inner).suspects = ids;
@@ -155,6 +160,20 @@ impl StoreTrust {
             }
         };
         Ok(verdict.map(|()| absent.into_iter().collect()))
+    }
+
+    /// Renews a verdict that has expired during a call. Fails unless the store is verified.
+    pub(in crate::guard) async fn renew(
+        &self,
+        backend: &impl Backend,
+        state: &State,
+    ) -> Result<(), BackendError> {
+        let reason = match self.verify_for_delete(backend, state, &[]).await? {
+            Ok(_) if self.has_verdict() => return Ok(()),
+            Ok(_) => "nothing identifies the store any longer".to_owned(),
+            Err(reason) => reason,
+        };
+        Err(BackendError::Unavailable(reason))
     }
 
     /// Verify the store for the orphan sweep, which deletes what the catalog does

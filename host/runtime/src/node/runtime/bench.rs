@@ -70,15 +70,13 @@ impl Ticks {
     pub async fn host(&self, plugin: &str) -> Result<(Box<dyn Host>, i64), RuntimeError> {
         let backend = &self.guards().backend;
         let pinned = async { Ok((backend.fresh().await?, backend.now().await?.0)) };
-        let (view, now) = pinned.await.map_err(|error| match error {
-            BackendError::LeaseLost => RuntimeError::LeaseLost,
-            BackendError::Unavailable(reason) => RuntimeError::Unavailable { reason },
-        })?;
+        let (view, now) = pinned.await.map_err(runtime_error)?;
         let host = PluginHost {
             guards: self.guards().clone(),
             plugin: plugin.into(),
             view,
             now,
+            stop: CancellationToken::new(),
             keys: KeyRule::new(plugin, Vec::new()),
             quota: KvQuota::new(aedile_engine::Limits::default().kv_bytes),
             names: std::sync::OnceLock::new(),
@@ -89,6 +87,17 @@ impl Ticks {
             notes: Arc::default(),
         };
         Ok((Box::new(host), now))
+    }
+
+    /// Verifies the store, as a pass does before its first tick. Returns whether it is refused.
+    ///
+    /// # Errors
+    /// The term has ended, or the log or the store is unreachable.
+    pub async fn is_store_refused(&self) -> Result<bool, RuntimeError> {
+        self.guards()
+            .is_store_refused()
+            .await
+            .map_err(runtime_error)
     }
 
     /// The stop signal and authority check for a tick.
@@ -109,5 +118,12 @@ impl Ticks {
     pub async fn end(self) {
         self.held.end(&self.keeper).await;
         close(self.keeper, self.context.deps.log.clone()).await;
+    }
+}
+
+fn runtime_error(error: BackendError) -> RuntimeError {
+    match error {
+        BackendError::LeaseLost => RuntimeError::LeaseLost,
+        BackendError::Unavailable(reason) => RuntimeError::Unavailable { reason },
     }
 }
