@@ -17,7 +17,9 @@ use anyhow::Context as _;
 use cleaner::{Cleaner, Config};
 use tokio_util::sync::CancellationToken;
 
+use crate::measure::rate;
 use crate::native::Native;
+use crate::stores::memory_dir;
 use crate::world::{EPOCH, NODE, NOW, World};
 use crate::{Context, database};
 
@@ -26,13 +28,15 @@ pub(crate) const MODULE: &[u8] = include_bytes!("../../../host/builtins/modules/
 /// The timeout when waiting for the lease.
 const WAIT: Duration = Duration::from_secs(30);
 /// The number of marks per clean command in PicoMQ's cleaner.
-const NATIVE_BATCH: usize = 2000;
+pub(crate) const PICOMQ_BATCH: usize = 2000;
 
 /// How a queue is drained.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Way {
     /// Runs the shipped module in the engine.
     Wasm,
+    /// Like `Wasm`, in a term that has already verified the store.
+    WasmVerified,
     /// Runs the same source natively. Only the Wasm boundary differs.
     Native,
 }
@@ -67,6 +71,8 @@ impl Module {
         store: Store,
         clock: &SharedClock,
     ) -> anyhow::Result<Ticks> {
+        // A node reads this setting when it starts, not in its first tick.
+        store.deletes_free_space().await;
         let parts = Parts {
             clock: clock.clone(),
             engine: self.engine.clone(),
@@ -156,6 +162,11 @@ impl Queue {
         })
     }
 
+    /// The ids of all objects that the store must hold.
+    pub(crate) fn objects(&self) -> impl Iterator<Item = u64> {
+        self.marked.iter().copied().chain([self.live])
+    }
+
     /// Drains the queue from a store that holds all of its objects. Returns the time from the
     /// first tick to the end of the last, and the number of remaining marks.
     pub(crate) async fn drain(
@@ -164,9 +175,12 @@ impl Queue {
         store: Store,
         way: Way,
     ) -> anyhow::Result<(Duration, usize)> {
-        let dir = tempfile::tempdir()?;
+        let dir = memory_dir()?;
         let url = database::with_snapshot(&dir.path().join("meta.db"), &self.payload).await?;
         let ticks = self.module.begin(&url, store, &context.clock).await?;
+        if way == Way::WasmVerified {
+            anyhow::ensure!(!ticks.is_store_refused().await?, "the store is refused");
+        }
         let began = context.now();
         while self.tick(context, &ticks, way).await? {}
         let took = context.since(began);
@@ -178,7 +192,9 @@ impl Queue {
     /// Runs one tick and returns whether work remains.
     async fn tick(&self, context: &Context, ticks: &Ticks, way: Way) -> anyhow::Result<bool> {
         match way {
-            Way::Wasm => self.module.tick(ticks, &CancellationToken::new()).await,
+            Way::Wasm | Way::WasmVerified => {
+                self.module.tick(ticks, &CancellationToken::new()).await
+            }
             Way::Native => {
                 let (host, now) = ticks.host("cleaner").await?;
                 let control = ticks.control();
@@ -203,19 +219,20 @@ impl Queue {
         }
     }
 
-    /// Deletes the first `count` objects with one clean command per 2000 deletes, as PicoMQ's
-    /// cleaner does. Returns the elapsed time.
+    /// Deletes the first `count` objects with one clean command per `batch`. Returns the
+    /// objects per second.
     pub(crate) async fn in_batches(
         &self,
         context: &Context,
         count: usize,
+        batch: usize,
         mut delete: impl AsyncFnMut(&[u64]) -> anyhow::Result<()>,
-    ) -> anyhow::Result<Duration> {
-        let dir = tempfile::tempdir()?;
+    ) -> anyhow::Result<f64> {
+        let dir = memory_dir()?;
         let url = database::with_snapshot(&dir.path().join("meta.db"), &self.payload).await?;
         let log = Log::open(&url, LogOptions::default(), context.clock.clone()).await?;
         let began = context.now();
-        for batch in self.marked[..count.min(self.marked.len())].chunks(NATIVE_BATCH) {
+        for batch in self.marked[..count.min(self.marked.len())].chunks(batch) {
             delete(batch).await?;
             let objects = batch.iter().copied().map(ObjectId).collect();
             log.propose(vec![Command::CleanDestroyedObjects { objects }])
@@ -223,7 +240,7 @@ impl Queue {
         }
         let took = context.since(began);
         log.close().await;
-        Ok(took)
+        Ok(rate(count, took))
     }
 }
 

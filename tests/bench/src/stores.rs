@@ -1,6 +1,7 @@
 //! Stores for delete benchmarks: a local directory, and an S3 server on dedicated threads.
 
 use std::path::Path;
+use std::sync::Once;
 use std::time::Duration;
 
 use aedile_storage::{Credentials, Store, StoreOptions, object_key};
@@ -15,6 +16,23 @@ use crate::Context;
 /// The contents of every object.
 pub(crate) const BYTES: &[u8] = b"the bytes of an object, more than the last forty-eight of them";
 
+/// A filesystem in memory, and the free bytes that the largest store needs there.
+const MEMORY: &str = "/dev/shm";
+const MEMORY_NEEDED: u64 = 256 << 20;
+
+/// A temporary directory whose speed does not depend on a disk. Warns and falls back to the
+/// default location if there is none.
+pub(crate) fn memory_dir() -> std::io::Result<TempDir> {
+    static WARNING: Once = Once::new();
+    if rustix::fs::statvfs(MEMORY).is_ok_and(|fs| fs.f_bavail * fs.f_frsize >= MEMORY_NEEDED) {
+        return tempfile::tempdir_in(MEMORY);
+    }
+    WARNING.call_once(|| {
+        eprintln!("warning: {MEMORY} is missing or too small; for repeatable results, set TMPDIR to a RAM disk");
+    });
+    tempfile::tempdir()
+}
+
 /// A local directory.
 pub(crate) struct Files {
     dir: TempDir,
@@ -23,9 +41,7 @@ pub(crate) struct Files {
 impl Files {
     /// Creates a directory that holds these objects.
     pub(crate) fn with(ids: impl Iterator<Item = u64>) -> anyhow::Result<Self> {
-        let files = Self {
-            dir: tempfile::tempdir()?,
-        };
+        let files = Self { dir: memory_dir()? };
         for id in ids {
             let path = files.path().join(object_key(id));
             if let Some(folder) = path.parent() {
@@ -71,7 +87,9 @@ impl Bucket {
             .worker_threads(2)
             .enable_all()
             .build()?;
-        let server = runtime.spawn(S3Server::start("bench")).await??;
+        let server = runtime
+            .spawn(S3Server::start_in(memory_dir()?, "bench"))
+            .await??;
         Ok(Self {
             server,
             runtime: Some(runtime),

@@ -53,7 +53,14 @@ impl S3Server {
     /// # Errors
     /// The directory cannot be created, or no port can be bound.
     pub async fn start(bucket: &str) -> io::Result<Self> {
-        let root = TempDir::new()?;
+        Self::start_in(TempDir::new()?, bucket).await
+    }
+
+    /// Like [`S3Server::start`], storing the objects under `root`.
+    ///
+    /// # Errors
+    /// As [`S3Server::start`].
+    pub async fn start_in(root: TempDir, bucket: &str) -> io::Result<Self> {
         std::fs::create_dir(root.path().join(bucket))?;
         let files = s3s_fs::FileSystem::new(root.path())
             .map_err(|error| io::Error::other(format!("{error:?}")))?;

@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+use futures_util::future::try_join_all;
+
 use crate::child::{self, Report, Task};
 use crate::cleaning::Queue;
 use crate::node::Place;
@@ -12,7 +14,8 @@ use crate::{Bar, Context, Figure, Samples, Unit, database};
 pub(super) const ABOUT: &str = "The shipped cleaner runs in its own process against a simulated \
 S3 service. The service allows 3500 keys per second, like an S3 partition, and rejects whole \
 requests above that. The node must discover the quota. The initial burst allowance is not \
-counted. CPU time covers all of the node's threads.";
+counted. These runs mostly wait, so they run concurrently, each with its own service. CPU time \
+is measured one run at a time and covers all of the node's threads.";
 
 /// S3's limit on keys per second for one partition.
 const QUOTA: usize = 3500;
@@ -24,7 +27,7 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
 }
 
 async fn drain(context: &Context, queue: &Queue, numbers: &Numbers) -> anyhow::Result<Report> {
-    let dir = tempfile::tempdir()?;
+    let dir = crate::stores::memory_dir()?;
     let url = database::with_snapshot(&dir.path().join("meta.db"), &queue.payload).await?;
     let place = Place {
         url: url.expose(),
@@ -41,15 +44,17 @@ async fn drain(context: &Context, queue: &Queue, numbers: &Numbers) -> anyhow::R
 async fn quota(context: &Context, keys: usize) -> anyhow::Result<Vec<Figure>> {
     let queue = Queue::new(context, keys).await?;
     let (mut sustained, mut rejected) = (Samples::default(), Samples::default());
-    for _ in 0..context.rounds {
+    let round = async |_| {
         // Use a new service for each round, so that it starts with one second's burst
         // allowance.
         let quota = Some(QUOTA as f64);
         let numbers = Numbers::start(queue.issued, Duration::ZERO, quota, &context.clock).await?;
         let report = drain(context, &queue, &numbers).await?;
+        anyhow::Ok((report, numbers.deletes()))
+    };
+    for (report, (requests, over)) in try_join_all((0..context.rounds).map(&round)).await? {
         let counted = keys.saturating_sub(QUOTA) as f64;
         sustained.push(100.0 * counted / report.seconds / QUOTA as f64);
-        let (requests, over) = numbers.deletes();
         rejected.push(100.0 * over as f64 / requests as f64);
     }
     Ok(vec![

@@ -10,7 +10,8 @@ use crate::stores::{Bucket, Files};
 use crate::{Bar, Context, Figure, Unit};
 
 pub(super) const ABOUT: &str = "Time to drain a queue in which 1% of the objects cannot be \
-deleted. On local files their path is obstructed; on S3 the server denies the delete.";
+deleted. On local files their path is obstructed; on S3 the server denies the delete. Objects \
+and databases are in `/dev/shm`.";
 
 /// A multiplier for the number of rounds, needed to resolve a difference of 10%.
 const MORE_ROUNDS: usize = 2;
@@ -43,11 +44,10 @@ fn figure(what: String, (product, clean): (crate::Samples, crate::Samples)) -> F
 async fn files(context: &Context) -> anyhow::Result<Figure> {
     let objects = context.size(20_000, 5_000, 200);
     let queue = Queue::new(context, objects).await?;
-    let ids = || queue.marked.iter().copied().chain([queue.live]);
     let both = alternate(
         MORE_ROUNDS * context.rounds,
         async || {
-            let files = Files::with(ids())?;
+            let files = Files::with(queue.objects())?;
             for id in stuck(&queue) {
                 files.undeletable(id)?;
             }
@@ -55,7 +55,7 @@ async fn files(context: &Context) -> anyhow::Result<Figure> {
             seconds(context, &queue, store, stuck(&queue).count()).await
         },
         async || {
-            let files = Files::with(ids())?;
+            let files = Files::with(queue.objects())?;
             seconds(context, &queue, files.store(context)?, 0).await
         },
     )
@@ -66,18 +66,17 @@ async fn files(context: &Context) -> anyhow::Result<Figure> {
 async fn bucket(context: &Context) -> anyhow::Result<Figure> {
     let objects = context.size(10_000, 3_000, 200);
     let queue = Queue::new(context, objects).await?;
-    let ids = || queue.marked.iter().copied().chain([queue.live]);
     let (stubborn, willing) = (Bucket::start().await?, Bucket::start().await?);
     stubborn.deny(stuck(&queue));
     let both = alternate(
         MORE_ROUNDS * context.rounds,
         async || {
-            stubborn.fill(ids(), Duration::ZERO)?;
+            stubborn.fill(queue.objects(), Duration::ZERO)?;
             let store = stubborn.store(context)?;
             seconds(context, &queue, store, stuck(&queue).count()).await
         },
         async || {
-            willing.fill(ids(), Duration::ZERO)?;
+            willing.fill(queue.objects(), Duration::ZERO)?;
             seconds(context, &queue, willing.store(context)?, 0).await
         },
     )
