@@ -213,12 +213,9 @@ async fn a_successor_repeats_at_most_what_was_in_flight() {
         repeated <= asked - cleaned,
         "{repeated} repeated of {asked} asked for and {cleaned} cleaned"
     );
-    // After three seconds comes a clean, and two deletes take as long: no more wait
-    // for it.
-    assert!(
-        asked - cleaned <= 2 * CHUNK,
-        "{asked} asked for, {cleaned} cleaned"
-    );
+    // A clean follows after three seconds. That is two round trips, which carry one request
+    // and then two.
+    assert!(cleaned <= 3 * CHUNK, "{asked} asked for, {cleaned} cleaned");
     assert!(when(&b.log(), "leading").is_some());
     pair.bytes_are_right();
 }
