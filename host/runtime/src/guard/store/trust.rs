@@ -187,24 +187,10 @@ impl StoreTrust {
         let evidence = self.inspect_store(backend, state, &[]).await?;
         let verdict = self.update(&evidence, backend.clock().boot());
         verdict.map_err(BackendError::Unavailable)?;
-        if let Some(id) = evidence.missing.first().or(evidence.unreadable.first()) {
-            return Err(BackendError::Unavailable(format!(
-                "the live object {id} ({}) is missing or unreadable; no orphan is deleted, and \
-                 no upload or version removed, until it is restored, or its loss is accepted with \
-                 `aedile store confirm`",
-                aedile_storage::object_key(id.0)
-            )));
-        }
         let (_, confirmation) = Record::lookup(state, &evidence.location);
-        let identified = evidence.present > 0 && judge_store(&evidence) == Finding::Verified;
-        if identified || self.confirmed || confirmation.is_some() {
-            return Ok(());
-        }
-        Err(BackendError::Unavailable(
-            "the catalog has no live object to identify the store by; if it is the right one, \
-             run `aedile store confirm`, or start once with --confirm-empty-store"
-                .to_owned(),
-        ))
+        evidence
+            .allows_sweep(self.confirmed || confirmation.is_some())
+            .map_err(BackendError::Unavailable)
     }
 
     /// The command that records the verified store, if none is recorded yet. It
