@@ -17,7 +17,7 @@ call. At 2000 keys per call it has only 2 requests in flight; given the whole qu
 20. The cleaner has up to 10, which limits it on a long queue at high latency.\n\n\
 Each run starts a new term, so the cleaner must verify the store before its first delete. That \
 takes one round trip, which a leader pays every 30 s and no baseline pays. At quick scale the \
-whole queue also takes one round trip, so the ratio cannot exceed 0.5 when latency dominates. The \
+whole queue also takes one round trip, so the ratio stays near 0.5 when latency dominates. The \
 `verified` rows start the clock after the verification.\n\n\
 The S3 server shares the process and cores and adds the stated latency. The unguarded rows show \
 its capacity, and take the client past its slow start. Objects and databases are in `/dev/shm`, \

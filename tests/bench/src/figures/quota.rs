@@ -15,7 +15,8 @@ pub(super) const ABOUT: &str = "The shipped cleaner runs in its own process agai
 S3 service. The service allows 3500 keys per second, like an S3 partition, and rejects whole \
 requests above that. The node must discover the quota. The initial burst allowance is not \
 counted. These runs mostly wait, so they run concurrently, each with its own service. CPU time \
-is measured one run at a time and covers all of the node's threads.";
+is measured one run at a time and covers all of the node's threads. The throttled requests \
+include all that are in flight when the node first reaches the quota.";
 
 /// S3's limit on keys per second for one partition.
 const QUOTA: usize = 3500;
