@@ -34,7 +34,7 @@ struct Windows {
 }
 
 async fn measure(context: &Context, kind: Kind, on: &str) -> anyhow::Result<Vec<Figure>> {
-    let window = Duration::from_millis(context.size(15_000, 10_000, 500) as u64);
+    let window = Duration::from_millis(context.size(15_000, 10_000, 1_000) as u64);
     let mut guests = guests();
     guests.truncate(context.size(usize::MAX, usize::MAX, 3));
     let start = async |database: &Database| {
