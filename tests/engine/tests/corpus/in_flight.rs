@@ -85,15 +85,26 @@ async fn a_call_that_outlives_the_term_is_awaited() {
 #[tokio::test]
 async fn a_call_that_ignores_the_end_of_the_term_is_dropped() {
     let mut trial = Trial::of("expire_once").await;
-    // The checks before the call pass, and a later one by the watchdog fails.
-    trial.control.authority = first(2);
+    let lease = Arc::new(AtomicBool::new(true));
+    let holds = lease.clone();
+    trial.control.authority = Arc::new(move || holds.load(Ordering::SeqCst));
     trial.limits.grace = Duration::from_millis(100);
     // Only the grace period can end the call before the test times out.
     trial.limits.wall = Duration::from_secs(3600);
-    let dropped = Arc::new(AtomicBool::new(false));
-    let tick = trial.run(host(Behaviour::Hang(dropped.clone()))).await;
+    let began = Arc::new(Notify::new());
+    let tick = trial.run(host(Behaviour::Wait {
+        began: began.clone(),
+        go: Arc::default(),
+        ended: Arc::default(),
+    }));
+    let end_term = async {
+        began.notified().await;
+        lease.store(false, Ordering::SeqCst);
+    };
+    let (tick, ()) = tokio::join!(tick, end_term);
     assert_eq!(tick.end, TickEnd::LeaseLost);
-    assert!(dropped.load(Ordering::SeqCst));
+    drop(tick.host);
+    assert_eq!(Arc::strong_count(&began), 1, "the call was not dropped");
 }
 
 /// Without authority the host is not even asked.
