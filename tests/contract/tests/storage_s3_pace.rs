@@ -255,6 +255,8 @@ async fn a_slow_service_does_not_lower_the_rate() {
     let store = open_on(&server.uri(), options, clock.clone());
     // Some seconds without trouble, so that four requests may be in flight.
     assert!(deleted_in(&store, &clock, 2).await > 1_000);
+    // The request that the closed gate stopped has still used its share of the rate.
+    clock.manual.advance(Duration::from_millis(100));
     server.faults().set_latency(Duration::from_secs(600));
     let call = {
         let store = store.clone();
