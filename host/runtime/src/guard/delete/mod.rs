@@ -128,7 +128,7 @@ impl<B: Backend> Guards<B> {
                 self.verify_store_for(&view.state, next, answers).await?
             };
             if let Some(absent) = absent {
-                // If nothing identifies the store, only the objects just looked up may go.
+                // If nothing identifies the store, delete only the objects just looked up.
                 if self.trust.is_verified(self.boot()) {
                     next = rest;
                 }
