@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use aedile_clock::{BootInstant, SharedClock};
 use async_trait::async_trait;
+use foldhash::fast::RandomState;
 use futures_util::future::OptionFuture;
 use tokio::task::{Id, JoinError, JoinSet};
 
@@ -34,7 +35,7 @@ pub trait DeleteCheck: Send {
     ///
     /// This is called after all waiting for the limiter, and again before a retry. Earlier
     /// requests continue meanwhile. `progressed` is whether any of them has succeeded.
-    async fn approve(&mut self, ids: &[u64], progressed: bool) -> Option<HashSet<u64>>;
+    async fn approve(&mut self, ids: &[u64], progressed: bool) -> Option<Vec<u64>>;
 }
 
 /// Approves every object.
@@ -42,8 +43,8 @@ pub(crate) struct Unchecked;
 
 #[async_trait]
 impl DeleteCheck for Unchecked {
-    async fn approve(&mut self, ids: &[u64], _: bool) -> Option<HashSet<u64>> {
-        Some(ids.iter().copied().collect())
+    async fn approve(&mut self, ids: &[u64], _: bool) -> Option<Vec<u64>> {
+        Some(ids.to_vec())
     }
 }
 
@@ -77,7 +78,7 @@ struct Request {
 struct Run<'a> {
     context: DeleteContext<'a>,
     /// The latest outcome of each object that the check has not withdrawn.
-    outcomes: HashMap<u64, DeleteOutcome>,
+    outcomes: HashMap<u64, DeleteOutcome, RandomState>,
     /// Objects waiting for a bulk request.
     bulk_queue: VecDeque<u64>,
     single_queue: VecDeque<u64>,
@@ -196,7 +197,7 @@ impl Run<'_> {
             .collect();
         let approved = check.approve(&ids, self.progressed).await;
         self.ended = approved.is_none();
-        let approved = approved.unwrap_or_default();
+        let approved: HashSet<u64, RandomState> = HashSet::from_iter(approved.unwrap_or_default());
         for mut request in admitted {
             for withdrawn in request.ids.extract_if(.., |id| !approved.contains(id)) {
                 self.outcomes.remove(&withdrawn);

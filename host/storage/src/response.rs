@@ -2,9 +2,11 @@
 
 use std::collections::HashMap;
 
+use foldhash::fast::RandomState;
 use serde::Deserialize;
 
 use crate::DeleteOutcome;
+use crate::page::elements;
 
 /// Maximum length, in characters, of service text included in a message.
 const TEXT_LIMIT: usize = 300;
@@ -169,7 +171,7 @@ pub(crate) fn line(text: &str) -> String {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct BulkResponse {
     /// The keys in the response, each with its error if it failed.
-    named: HashMap<String, Option<ErrorResponse>>,
+    named: HashMap<String, Option<ErrorResponse>, RandomState>,
     /// Whether the response has any `Error` entry.
     errors: bool,
     /// Whether the response has any `Deleted` entry. In quiet mode it has none.
@@ -193,28 +195,34 @@ impl BulkResponse {
     /// Fails if the body is not a valid `DeleteResult` document.
     pub(crate) fn read(body: &[u8]) -> Result<Self, String> {
         expect_root(body, "DeleteResult")?;
-        let document: DeleteResult = quick_xml::de::from_reader(body)
-            .map_err(|error| line(&format!("cannot parse the response: {error}")))?;
         let mut answer = Self::default();
-        for entry in document.deleted {
-            answer.deleted = true;
-            answer.delete_marker |= entry.delete_marker.as_deref() == Some("true");
-            if let Some(key) = entry.key {
-                answer.named.insert(key, None);
+        let (mut key, mut error) = (None, ErrorResponse::default());
+        elements(body, |name, text| {
+            match name {
+                b"Key" => key = Some(text.to_owned()),
+                b"Code" => text.trim().clone_into(&mut error.code),
+                b"Message" => text.trim().clone_into(&mut error.message),
+                b"DeleteMarker" => answer.delete_marker |= text.trim() == "true",
+                b"Deleted" => {
+                    answer.deleted = true;
+                    if let Some(key) = key.take() {
+                        // An error wins over a success that names the same key.
+                        answer.named.entry(key).or_insert(None);
+                    }
+                }
+                b"Error" => {
+                    answer.errors = true;
+                    let refusal = ErrorResponse {
+                        status: 200,
+                        ..std::mem::take(&mut error)
+                    };
+                    let key = key.take().unwrap_or_default();
+                    answer.named.insert(key, Some(refusal));
+                }
+                _ => {}
             }
-        }
-        for entry in document.errors {
-            answer.errors = true;
-            let refusal = ErrorResponse {
-                status: 200,
-                code: entry.code.unwrap_or_default(),
-                message: entry.message.unwrap_or_default(),
-            };
-            // An error wins over a success that names the same key.
-            answer
-                .named
-                .insert(entry.key.unwrap_or_default(), Some(refusal));
-        }
+            Ok(())
+        })?;
         Ok(answer)
     }
 
@@ -249,32 +257,6 @@ impl BulkResponse {
 
 #[derive(Debug, Default, Deserialize)]
 struct ErrorDocument {
-    #[serde(rename = "Code")]
-    code: Option<String>,
-    #[serde(rename = "Message")]
-    message: Option<String>,
-}
-
-#[derive(Debug, Deserialize)]
-struct DeleteResult {
-    #[serde(rename = "Deleted", default)]
-    deleted: Vec<DeletedEntry>,
-    #[serde(rename = "Error", default)]
-    errors: Vec<ErrorEntry>,
-}
-
-#[derive(Debug, Deserialize)]
-struct DeletedEntry {
-    #[serde(rename = "Key")]
-    key: Option<String>,
-    #[serde(rename = "DeleteMarker")]
-    delete_marker: Option<String>,
-}
-
-#[derive(Debug, Deserialize)]
-struct ErrorEntry {
-    #[serde(rename = "Key")]
-    key: Option<String>,
     #[serde(rename = "Code")]
     code: Option<String>,
     #[serde(rename = "Message")]
@@ -403,6 +385,23 @@ mod tests {
                 KeyResult::Deleted,
                 KeyResult::Unreported
             ]
+        );
+        let key_results = read(
+            "<Deleted><Key>a/DEFAULT/1</Key></Deleted>\
+             <Error><Key>a/DEFAULT/1</Key><Code>InternalError</Code></Error>",
+        );
+        assert_eq!(key_results[0], refused("InternalError"));
+    }
+
+    #[test]
+    fn an_entry_inherits_nothing_from_the_previous_one() {
+        let key_results = read(
+            "<Error>\n  <Code> SlowDown </Code>\n  <Key>a&#x2F;DEFAULT/1</Key>\n</Error>\
+             <Deleted/><Error><Key>b/DEFAULT/2</Key></Error>",
+        );
+        assert_eq!(
+            key_results,
+            [refused("SlowDown"), refused(""), KeyResult::Unreported]
         );
     }
 

@@ -126,10 +126,7 @@ impl S3Store {
             Err(reason) => return all(&retry(reason)),
         };
         let keys: Vec<String> = ids.iter().map(|id| object_key(*id)).collect();
-        let paths: Vec<_> = keys
-            .iter()
-            .map(|key| Ok(Path::from(key.as_str())))
-            .collect();
+        let paths: Vec<_> = keys.iter().map(|key| Ok(exact_path(key))).collect();
         let requests = clients
             .bulk
             .delete_stream(futures_util::stream::iter(paths).boxed())

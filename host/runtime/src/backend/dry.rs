@@ -229,6 +229,7 @@ impl Backend for Dry {
             let Some(approved) = check.approve(&ids, false).await else {
                 break;
             };
+            let approved: HashSet<u64> = approved.into_iter().collect();
             ids.retain(|id| approved.contains(id));
             let found = self.store.head_many(&ids, READ_CONCURRENCY).await;
             let selected = batch

@@ -58,8 +58,8 @@ pub(crate) fn commands(
 /// Counts deletes by outcome.
 pub(crate) fn deletions(plugin: &str, version: &str, outcomes: &[(ObjectId, DeleteOutcome)]) {
     let mut counts: BTreeMap<&'static str, u64> = BTreeMap::new();
-    for (_, outcome) in outcomes {
-        *counts.entry(word(outcome)).or_default() += 1;
+    for run in outcomes.chunk_by(|a, b| a.1 == b.1) {
+        *counts.entry(word(&run[0].1)).or_default() += run.len() as u64;
     }
     for (outcome, count) in counts {
         let labels = labels(plugin, version, &[("outcome", outcome)]);

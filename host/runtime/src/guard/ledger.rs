@@ -12,7 +12,7 @@ use aedile_log::Answer;
 use aedile_state::{Command, MarkSize, ObjectId, Operation, State};
 use aedile_storage::DeleteOutcome;
 
-use super::{Guards, LinkState};
+use super::{Guards, IdMap, IdSet, LinkState};
 use crate::backend::{Backend, BackendError, DeleteCandidate};
 use crate::model::lock;
 use crate::model::reclaimed::Reclaimed;
@@ -23,9 +23,9 @@ const PRUNE_SLACK: usize = 100_000;
 /// Confirmed deletes whose marks have not been cleaned yet.
 #[derive(Debug, Default)]
 struct Uncounted {
-    marked: HashSet<ObjectId>,
+    marked: IdSet,
     /// The parts deleted with each composite, and their sizes.
-    parts: HashMap<ObjectId, HashMap<ObjectId, Option<u64>>>,
+    parts: IdMap<IdMap<Option<u64>>>,
     pruned_len: usize,
 }
 
@@ -158,7 +158,7 @@ impl<B: Backend> Guards<B> {
     ) -> Result<Vec<Answer>, BackendError> {
         let state = &self.backend.latest().state;
         let taken = lock(&self.ledger.uncounted).take(state, ids);
-        let more = self.freed_by(self.measure(state, &taken)).await;
+        let more = self.freed_by(self.measure(state, ids, &taken)).await;
         if more.is_empty() {
             return self.propose(plugin, commands).await;
         }
@@ -177,10 +177,12 @@ impl<B: Backend> Guards<B> {
         answers
     }
 
-    fn measure(&self, state: &State, deletes: &Uncounted) -> Reclaimed {
-        let sizes = deletes
-            .marked
+    /// The size of `deletes`, which were taken for the distinct marks `ids`.
+    fn measure(&self, state: &State, ids: &[ObjectId], deletes: &Uncounted) -> Reclaimed {
+        // Lookups in id order are several times faster than in the set's order.
+        let sizes = ids
             .iter()
+            .filter(|id| deletes.marked.contains(id))
             .map(|&id| state.mark_size(id).stored());
         let mut sum: Reclaimed = sizes.map(Reclaimed::object).sum();
         for (&composite, parts) in &deletes.parts {

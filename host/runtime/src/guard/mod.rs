@@ -29,6 +29,11 @@ pub(crate) mod testing;
 pub mod usage;
 mod window;
 
+use std::collections::{HashMap, HashSet};
+
+use aedile_state::ObjectId;
+use foldhash::fast::RandomState;
+
 pub use clock::{accept_clock, check_clock};
 pub(crate) use judge::{CleanVerdict, judge_clean};
 pub use judge::{Conflict, PartVerdict, Verdict, WITHOUT_GUARD, judge, judge_part};
@@ -52,6 +57,10 @@ pub(crate) use window::{Window, ripe};
 
 pub use crate::backend::ClockJump;
 pub use crate::model::orphan::OrphanOptions;
+
+/// The delete path hashes each id a dozen times, so it avoids the slower default hasher.
+type IdMap<V> = HashMap<ObjectId, V, RandomState>;
+type IdSet = HashSet<ObjectId, RandomState>;
 
 /// Maximum objects per delete chunk or clean command.
 const CHUNK: usize = 1000;

@@ -64,9 +64,8 @@ pub(crate) async fn update_parked<B: Backend>(guards: &Guards<B>) -> Result<(), 
         );
     }
     settle(guards, &due, &edit);
-    for id in edit.retried.iter().chain(&edit.forgotten) {
-        guards.deferred.forget(*id);
-    }
+    let released = edit.retried.iter().chain(&edit.forgotten);
+    guards.deferred.forget(released.copied());
     Ok(())
 }
 
@@ -75,9 +74,8 @@ pub(crate) async fn update_parked<B: Backend>(guards: &Guards<B>) -> Result<(), 
 fn settle<B: Backend>(guards: &Guards<B>, due: &[ParkedObject], edit: &Edit) {
     let now = guards.backend.clock().boot();
     guards.deferred.reschedule(&edit.no_room, now);
-    for object in due {
-        if !edit.no_room.contains(&object.id) {
-            guards.deferred.forget(object.id);
-        }
-    }
+    let ids = due.iter().map(|object| object.id);
+    guards
+        .deferred
+        .forget(ids.filter(|id| !edit.no_room.contains(id)));
 }

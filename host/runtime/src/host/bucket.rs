@@ -328,7 +328,7 @@ impl<B: Backend> Bucket<B> {
     }
 
     fn record(&self, command: &'static str, answer: &'static str) {
-        self.notes.answer(command, answer);
+        self.notes.answers(command, &[answer]);
         self.guards.backend.count(&self.plugin, command, answer);
     }
 

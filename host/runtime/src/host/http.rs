@@ -57,7 +57,7 @@ impl<B: Backend> PluginHost<B> {
     /// A request does not count towards `effects`. It creates no work for other plugins, and a
     /// pass would repeat it in every round.
     fn record_request(&self, item: &Item) {
-        self.notes.answer(HTTP_REQUEST, item.label());
+        self.notes.answers(HTTP_REQUEST, &[item.label()]);
         self.guards
             .backend
             .count(&self.plugin, HTTP_REQUEST, item.label());

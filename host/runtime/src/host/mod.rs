@@ -101,22 +101,31 @@ impl<B: Backend> PluginHost<B> {
         }
     }
 
+    /// Records a command's results and converts them for the plugin, preserving order.
     fn answers(&self, command: &'static str, items: Vec<Item>) -> Vec<Answer> {
-        let answer = |item| self.answer(command, item);
-        items.into_iter().map(answer).collect()
+        self.record_answers(command, &items);
+        items.into_iter().map(to_answer).collect()
     }
 
     fn answer(&self, command: &'static str, item: Item) -> Answer {
-        self.notes.answer(command, item.label());
-        match item {
-            Item::Applied => {
-                self.effects.fetch_add(1, Ordering::Relaxed);
-                Answer::Applied
-            }
-            Item::Redundant => Answer::Redundant,
-            Item::Rejected(text) => Answer::Rejected(text),
-            Item::Unknown => Answer::Unknown,
-        }
+        self.record_answers(command, std::slice::from_ref(&item));
+        to_answer(item)
+    }
+
+    fn record_answers(&self, command: &'static str, items: &[Item]) {
+        let labels: Vec<_> = items.iter().map(Item::label).collect();
+        self.notes.answers(command, &labels);
+        let applied = items.iter().filter(|item| **item == Item::Applied).count();
+        self.effects.fetch_add(applied as u64, Ordering::Relaxed);
+    }
+}
+
+fn to_answer(item: Item) -> Answer {
+    match item {
+        Item::Applied => Answer::Applied,
+        Item::Redundant => Answer::Redundant,
+        Item::Rejected(text) => Answer::Rejected(text),
+        Item::Unknown => Answer::Unknown,
     }
 }
 

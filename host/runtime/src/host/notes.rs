@@ -139,12 +139,15 @@ impl TickRecorder {
         self.noted().line(Line { at, level, text });
     }
 
-    /// Records a command's result.
-    pub(crate) fn answer(&self, command: &'static str, answer: &'static str) {
+    /// Records the results of a command's items.
+    pub(crate) fn answers(&self, command: &'static str, answers: &[&'static str]) {
         let mut noted = self.noted();
-        *noted.answers.entry(answer).or_default() += 1;
-        let answers = noted.commands.entry(command).or_default();
-        *answers.entry(answer).or_default() += 1;
+        for run in answers.chunk_by(PartialEq::eq) {
+            let (answer, count) = (run[0], run.len() as u64);
+            *noted.answers.entry(answer).or_default() += count;
+            let of_command = noted.commands.entry(command).or_default();
+            *of_command.entry(answer).or_default() += count;
+        }
     }
 
     /// Records the outcome of a store read.
@@ -152,11 +155,14 @@ impl TickRecorder {
         *self.noted().reads.entry((call, outcome)).or_default() += 1;
     }
 
-    /// Records the outcome of a delete.
-    pub(crate) fn deletion(&self, id: u64, outcome: &'static str) {
+    /// Records the outcomes of deletes.
+    pub(crate) fn deletions(&self, outcomes: &[(u64, &'static str)]) {
         let mut noted = self.noted();
-        *noted.deletions.entry(outcome).or_default() += 1;
-        noted.objects(outcome, (id, id));
+        for run in outcomes.chunk_by(|a, b| a.0.checked_add(1) == Some(b.0) && a.1 == b.1) {
+            let ((first, outcome), count) = (run[0], run.len() as u64);
+            *noted.deletions.entry(outcome).or_default() += count;
+            noted.objects(outcome, (first, first + (count - 1)));
+        }
     }
 
     /// Takes the record, leaving it empty.
@@ -175,12 +181,12 @@ mod tests {
         for at in 0..30 {
             notes.line(at, "info", &"x".repeat(1000));
         }
-        notes.answer("PutKv", "applied");
+        notes.answers("PutKv", &["applied"]);
         let mut sum = notes.take();
         assert_eq!(notes.take(), TickRecord::default());
         notes.line(99, "error", "the last");
-        notes.answer("PutKv", "applied");
-        notes.deletion(7, "absent");
+        notes.answers("PutKv", &["applied"]);
+        notes.deletions(&[(7, "absent")]);
         for outcome in ["failed", "found", "failed"] {
             notes.read("head", outcome);
         }
@@ -206,14 +212,10 @@ mod tests {
     #[test]
     fn objects_are_kept_as_ranges_and_no_more_than_fit() {
         let notes = TickRecorder::default();
-        for id in 10..5000 {
-            notes.deletion(id, "deleted");
-        }
+        notes.deletions(&(10..5000).map(|id| (id, "deleted")).collect::<Vec<_>>());
         let mut sum = notes.take();
-        notes.deletion(5000, "deleted");
-        for id in (0..1000).step_by(2) {
-            notes.deletion(id, "absent");
-        }
+        notes.deletions(&[(5000, "deleted")]);
+        notes.deletions(&(0..500).map(|id| (2 * id, "absent")).collect::<Vec<_>>());
         sum.add(&notes.take());
         let mut detail = json!({});
         sum.write_detail(&mut detail);

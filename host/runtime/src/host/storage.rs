@@ -30,45 +30,15 @@ impl<B: Backend> PluginHost<B> {
         ids: &[u64],
         deletions: Vec<guard::Deletion>,
     ) -> Vec<DeleteOutcome> {
-        let results = ids.iter().zip(deletions);
-        results
-            .map(|(&id, deletion)| self.outcome(id, deletion))
-            .collect()
-    }
-
-    fn outcome(&self, id: u64, deletion: guard::Deletion) -> DeleteOutcome {
-        use aedile_storage::DeleteOutcome as Outcome;
-        let outcome = match deletion {
-            guard::Deletion::Outcome(outcome) => outcome,
-            // Plugins match this text, because the released variant cannot gain a case.
-            guard::Deletion::Postponed => return DeleteOutcome::Retry("postponed".to_owned()),
-            guard::Deletion::Refused(refusal) => {
-                let retained = matches!(refusal, guard::Refusal::Retained(_));
-                let word = if retained { "held" } else { "refused" };
-                self.notes.deletion(id, word);
-                return DeleteOutcome::Refused(match refusal {
-                    guard::Refusal::NotMarked => Refusal::NotMarked,
-                    guard::Refusal::KeepData => Refusal::KeepData,
-                    guard::Refusal::Conflict(text) => Refusal::Conflict(text),
-                    guard::Refusal::Parked(text) | guard::Refusal::Retained(text) => {
-                        Refusal::Parked(text)
-                    }
-                    guard::Refusal::StoreSuspect(text) => Refusal::StoreSuspect(text),
-                });
-            }
-        };
-        self.notes.deletion(id, metrics::word(&outcome));
-        if matches!(outcome, Outcome::Deleted | Outcome::Absent) {
-            self.effects.fetch_add(1, Ordering::Relaxed);
-        }
-        match outcome {
-            Outcome::Deleted => DeleteOutcome::Deleted,
-            Outcome::Absent => DeleteOutcome::Absent,
-            Outcome::Throttled => DeleteOutcome::Throttled,
-            Outcome::Retry(text) => DeleteOutcome::Retry(text),
-            Outcome::Denied(text) => DeleteOutcome::Denied(text),
-            Outcome::NotSent => DeleteOutcome::Retry(guard::NOT_SENT.to_owned()),
-        }
+        let labels: Vec<_> = ids
+            .iter()
+            .zip(&deletions)
+            .filter_map(|(&id, deletion)| Some((id, label(deletion)?)))
+            .collect();
+        self.notes.deletions(&labels);
+        let gone = deletions.iter().filter(|it| it.is_gone()).count();
+        self.effects.fetch_add(gone as u64, Ordering::Relaxed);
+        deletions.into_iter().map(to_outcome).collect()
     }
 
     pub(super) async fn list_keys(
@@ -144,6 +114,39 @@ impl<B: Backend> PluginHost<B> {
         };
         self.notes.read(call, outcome);
         answer.map_err(|error| HostError::Unavailable(error.to_string()))
+    }
+}
+
+/// The result's name in the run history, which omits postponed objects.
+fn label(deletion: &guard::Deletion) -> Option<&'static str> {
+    match deletion {
+        guard::Deletion::Outcome(outcome) => Some(metrics::word(outcome)),
+        guard::Deletion::Refused(guard::Refusal::Retained(_)) => Some("held"),
+        guard::Deletion::Refused(_) => Some("refused"),
+        guard::Deletion::Postponed => None,
+    }
+}
+
+fn to_outcome(deletion: guard::Deletion) -> DeleteOutcome {
+    use aedile_storage::DeleteOutcome as Outcome;
+    match deletion {
+        guard::Deletion::Outcome(outcome) => match outcome {
+            Outcome::Deleted => DeleteOutcome::Deleted,
+            Outcome::Absent => DeleteOutcome::Absent,
+            Outcome::Throttled => DeleteOutcome::Throttled,
+            Outcome::Retry(text) => DeleteOutcome::Retry(text),
+            Outcome::Denied(text) => DeleteOutcome::Denied(text),
+            Outcome::NotSent => DeleteOutcome::Retry(guard::NOT_SENT.to_owned()),
+        },
+        guard::Deletion::Refused(refusal) => DeleteOutcome::Refused(match refusal {
+            guard::Refusal::NotMarked => Refusal::NotMarked,
+            guard::Refusal::KeepData => Refusal::KeepData,
+            guard::Refusal::Conflict(text) => Refusal::Conflict(text),
+            guard::Refusal::Parked(text) | guard::Refusal::Retained(text) => Refusal::Parked(text),
+            guard::Refusal::StoreSuspect(text) => Refusal::StoreSuspect(text),
+        }),
+        // Plugins match this text, because the released variant cannot gain a case.
+        guard::Deletion::Postponed => DeleteOutcome::Retry("postponed".to_owned()),
     }
 }
 

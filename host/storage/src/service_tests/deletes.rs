@@ -1,4 +1,3 @@
-use std::collections::HashSet;
 use std::io::Seek as _;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
@@ -359,7 +358,7 @@ struct Deadline {
 
 #[async_trait]
 impl crate::DeleteCheck for Deadline {
-    async fn approve(&mut self, ids: &[u64], _: bool) -> Option<HashSet<u64>> {
+    async fn approve(&mut self, ids: &[u64], _: bool) -> Option<Vec<u64>> {
         let early = self.clock.boot() < self.at;
         let approved = ids.iter().copied().filter(|id| early || id % 2 == 0);
         (early || !self.ends_call).then(|| approved.collect())

@@ -1,13 +1,13 @@
 //! Removes marks from the destroyed queue once their objects are confirmed deleted.
 
-use std::collections::{BTreeSet, HashMap};
 use std::sync::atomic::Ordering;
 
 use aedile_log::Answer;
 use aedile_state::{Changes, Command, ObjectId};
 
+use super::sorted_unique;
 use crate::backend::{Backend, BackendError};
-use crate::guard::{CHUNK, CleanVerdict, Guards, Item, judge_clean};
+use crate::guard::{CHUNK, CleanVerdict, Guards, IdMap, Item, judge_clean};
 use crate::model::lock;
 
 /// Size above which unmarked objects are pruned from the set of confirmed deletes.
@@ -20,27 +20,27 @@ impl<B: Backend> Guards<B> {
         plugin: &str,
         ids: &[ObjectId],
     ) -> Result<Vec<Item>, BackendError> {
-        let mut answers: HashMap<ObjectId, Item> = HashMap::with_capacity(ids.len());
+        let mut answers = IdMap::default();
+        answers.reserve(ids.len());
         let mut allowed = Vec::with_capacity(ids.len());
         let view = self.backend.latest();
-        {
-            // Prune objects whose marks another leader cleaned.
-            let mut deleted = lock(&self.deletes.deleted);
-            if deleted.len() > PRUNE_THRESHOLD {
-                deleted.retain(|&id| view.state.mark(id).is_some());
-            }
-        }
         // If this is the wrong store, cleaning would leak the objects in the right one.
         if let Some(text) = self.trust.refusal() {
             return Ok(vec![Item::Rejected(text); ids.len()]);
         }
-        for id in ids.iter().copied().collect::<BTreeSet<_>>() {
-            let deleted = lock(&self.deletes.deleted).contains(&id);
-            match judge_clean(&view.state, deleted, id) {
-                CleanVerdict::Clean(_) => allowed.push(id),
-                // Nothing to propose: an idle cluster's log does not grow.
-                CleanVerdict::NotMarked => drop(answers.insert(id, Item::Redundant)),
-                CleanVerdict::Refused(text) => drop(answers.insert(id, Item::Rejected(text))),
+        {
+            let mut deleted = lock(&self.deletes.deleted);
+            // Prune objects whose marks another leader cleaned.
+            if deleted.len() > PRUNE_THRESHOLD {
+                deleted.retain(|&id| view.state.mark(id).is_some());
+            }
+            for id in sorted_unique(ids) {
+                match judge_clean(&view.state, deleted.contains(&id), id) {
+                    CleanVerdict::Clean(_) => allowed.push(id),
+                    // Nothing to propose: an idle cluster's log does not grow.
+                    CleanVerdict::NotMarked => drop(answers.insert(id, Item::Redundant)),
+                    CleanVerdict::Refused(text) => drop(answers.insert(id, Item::Rejected(text))),
+                }
             }
         }
         let clean = |chunk: &[ObjectId]| Command::CleanDestroyedObjects {
@@ -55,6 +55,7 @@ impl<B: Backend> Guards<B> {
                 self.propose_clean(plugin, &allowed, commands).await?
             }
         };
+        let (mut unmarked, mut cleaned) = (Vec::with_capacity(allowed.len()), 0);
         for (number, chunk) in allowed.chunks(CHUNK).enumerate() {
             for (at, &id) in chunk.iter().enumerate() {
                 let item = match answers_of.get(number) {
@@ -70,15 +71,18 @@ impl<B: Backend> Guards<B> {
                     Some(Answer::FencedOut(reason)) => Item::Rejected(reason.clone()),
                     _ => Item::Unknown,
                 };
-                if item == Item::Applied {
-                    self.counters.cleaned.fetch_add(1, Ordering::Relaxed);
-                }
+                cleaned += u64::from(item == Item::Applied);
                 if matches!(item, Item::Applied | Item::Redundant) {
-                    lock(&self.deletes.deleted).remove(&id);
-                    self.deferred.forget(id.0);
+                    unmarked.push(id);
                 }
                 answers.insert(id, item);
             }
+        }
+        self.counters.cleaned.fetch_add(cleaned, Ordering::Relaxed);
+        self.deferred.forget(unmarked.iter().map(|id| id.0));
+        let mut deleted = lock(&self.deletes.deleted);
+        for id in &unmarked {
+            deleted.remove(id);
         }
         Ok(ids
             .iter()

@@ -15,11 +15,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use aedile_state::{ObjectId, Operation, State};
 use aedile_storage::DeleteOutcome;
 
-use super::{CallLimit, Deletion, NOT_SENT, Recheck, Refusal, is_deep};
+use super::{CallLimit, Deletion, NOT_SENT, Recheck, Refusal, failure_reason, is_deep};
 use crate::backend::{Backend, BackendError, DeleteCandidate};
 use crate::guard::judge::{PartVerdict, judge_part};
 use crate::guard::links::{LinkState, UnreadableComposite};
-use crate::guard::{CHUNK, DeferReason, Guards};
+use crate::guard::{CHUNK, DeferReason, Guards, IdMap};
 use crate::model::lock;
 
 /// Maximum composites per batch.
@@ -74,7 +74,7 @@ impl<B: Backend> Guards<B> {
         plugin: &str,
         ids: &[ObjectId],
         limit: &CallLimit,
-        answers: &mut HashMap<ObjectId, Deletion>,
+        answers: &mut IdMap<Deletion>,
     ) -> Result<(), BackendError> {
         let Some(_permit) = Permit::take(&self.deletes.deep) else {
             let text = "another deep delete is in progress; retry on the next tick";
@@ -100,7 +100,7 @@ impl<B: Backend> Guards<B> {
         &self,
         plugin: &str,
         ids: &[ObjectId],
-        answers: &mut HashMap<ObjectId, Deletion>,
+        answers: &mut IdMap<Deletion>,
     ) -> Result<usize, BackendError> {
         let (mut batch, consumed) = self.next_batch(ids);
         let view = self.synced_view().await?;
@@ -158,12 +158,7 @@ impl<B: Backend> Guards<B> {
 
     /// Removes the composites that `state` does not allow deleting, and records their
     /// results.
-    fn filter_batch(
-        &self,
-        state: &State,
-        batch: &mut Batch,
-        answers: &mut HashMap<ObjectId, Deletion>,
-    ) {
+    fn filter_batch(&self, state: &State, batch: &mut Batch, answers: &mut IdMap<Deletion>) {
         let ids: Vec<ObjectId> = batch.composites.keys().copied().collect();
         let allowed: HashSet<ObjectId> = self
             .filter_deletable(state, &ids, answers)
@@ -186,7 +181,7 @@ impl<B: Backend> Guards<B> {
         &self,
         state: &State,
         batch: &mut Batch,
-        answers: &mut HashMap<ObjectId, Deletion>,
+        answers: &mut IdMap<Deletion>,
     ) -> Vec<Part> {
         self.filter_batch(state, batch, answers);
         // Repeat until stable, because a blocked composite protects the parts it shares.
@@ -260,7 +255,7 @@ impl<B: Backend> Guards<B> {
         plugin: &str,
         todo: &[Part],
         batch: &mut Batch,
-        answers: &mut HashMap<ObjectId, Deletion>,
+        answers: &mut IdMap<Deletion>,
     ) -> Result<(), BackendError> {
         for chunk in todo.chunks(PARTS_PER_CALL) {
             let view = self.synced_view().await?;
@@ -336,7 +331,7 @@ impl<B: Backend> Guards<B> {
         }
         if state.mark(part).is_some() {
             lock(&self.deletes.deleted).insert(part);
-            self.deferred.forget(part.0);
+            self.deferred.forget([part.0]);
         }
     }
 }
@@ -355,13 +350,6 @@ fn of_part(part: ObjectId, outcome: DeleteOutcome) -> DeleteOutcome {
         DeleteOutcome::Retry(text) => DeleteOutcome::Retry(with_part(text)),
         DeleteOutcome::Denied(text) => DeleteOutcome::Denied(with_part(text)),
         other => other,
-    }
-}
-
-fn failure_reason(outcome: &DeleteOutcome) -> String {
-    match outcome {
-        DeleteOutcome::Retry(text) | DeleteOutcome::Denied(text) => text.clone(),
-        _ => "the store is throttling requests".to_owned(),
     }
 }
 

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use aedile_clock::BootInstant;
 use aedile_state::ObjectId;
+use foldhash::fast::RandomState;
 
 use crate::control::parked::{CHUNK, ParkedObject};
 use crate::guard::links::UnreadableComposite;
@@ -82,7 +83,7 @@ pub(crate) enum RetryPolicy {
 #[derive(Debug)]
 pub(crate) struct DeferredDeletes {
     tries: RetryPolicy,
-    entries: Mutex<HashMap<u64, Entry>>,
+    entries: Mutex<HashMap<u64, Entry, RandomState>>,
     /// When the store last deleted something.
     last_success: Mutex<Option<BootInstant>>,
 }
@@ -96,7 +97,7 @@ impl DeferredDeletes {
         }
     }
 
-    fn entries(&self) -> MutexGuard<'_, HashMap<u64, Entry>> {
+    fn entries(&self) -> MutexGuard<'_, HashMap<u64, Entry, RandomState>> {
         self.entries.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -147,13 +148,13 @@ impl DeferredDeletes {
         entries.insert(id, entry).is_none()
     }
 
-    /// Records a successful delete.
-    pub(super) fn deleted(&self, id: u64, now: BootInstant) {
+    /// Records successful deletes.
+    pub(super) fn deleted(&self, ids: impl IntoIterator<Item = u64>, now: BootInstant) {
         *self
             .last_success
             .lock()
             .unwrap_or_else(PoisonError::into_inner) = Some(now);
-        self.forget(id);
+        self.forget(ids);
     }
 
     /// Whether the object is deferred at `now`.
@@ -229,9 +230,12 @@ impl DeferredDeletes {
         self.entries().extend(ids.map(|id| (id, entry.clone())));
     }
 
-    /// Removes an object's entry.
-    pub(crate) fn forget(&self, id: u64) {
-        self.entries().remove(&id);
+    /// Removes the entries of these objects.
+    pub(crate) fn forget(&self, ids: impl IntoIterator<Item = u64>) {
+        let mut entries = self.entries();
+        for id in ids {
+            entries.remove(&id);
+        }
     }
 
     /// Forget what is no longer marked.
@@ -293,7 +297,7 @@ mod tests {
             expect = (expect * 2).min(Duration::from_secs(3600));
         }
         // Other deletes succeeded in the meantime.
-        deferred.deleted(8, now);
+        deferred.deleted([8], now);
         deferred.put(9, failed(), now, &entropy);
         assert!(deferred.is_deferred(9, now + Duration::from_secs(1_000_000)));
         assert_eq!(deferred.due(now), [], "others may follow");
@@ -302,7 +306,7 @@ mod tests {
             (due[0].id, due[0].tries, due[0].reason.as_str()),
             (9, 14, "denied")
         );
-        deferred.forget(9);
+        deferred.forget([9]);
         assert!(deferred.list().is_empty());
     }
 
@@ -314,14 +318,14 @@ mod tests {
         let deferred = backoff();
         let gather = Retries::default().gather;
         let mut now = BootInstant::from_boot(Duration::from_secs(100));
-        deferred.deleted(1, now);
+        deferred.deleted([1], now);
         for _ in 0..100 {
             now = now + Duration::from_secs(3600);
             deferred.put(9, failed(), now, &entropy);
             assert_eq!(deferred.due(now + gather), []);
             assert!(!deferred.is_deferred(9, now + Duration::from_secs(3600 * 5 / 4)));
         }
-        deferred.deleted(2, now);
+        deferred.deleted([2], now);
         deferred.put(9, failed(), now, &entropy);
         assert_eq!(deferred.due(now + gather).len(), 1);
     }

@@ -12,7 +12,7 @@ mod recheck;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::HashSet;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -21,7 +21,7 @@ use aedile_storage::DeleteOutcome;
 
 pub(crate) use self::limit::CallLimit;
 pub(super) use self::recheck::Recheck;
-use super::{CHUNK, Conflict, DeferReason, Guards, Verdict, judge};
+use super::{CHUNK, Conflict, DeferReason, Guards, IdMap, IdSet, Verdict, judge};
 use crate::backend::{Backend, BackendError, DeleteCandidate};
 use crate::model::lock;
 
@@ -42,7 +42,8 @@ pub(crate) enum Deletion {
 }
 
 impl Deletion {
-    fn is_gone(&self) -> bool {
+    /// Whether the object is no longer in the store.
+    pub(crate) fn is_gone(&self) -> bool {
         matches!(
             self,
             Self::Outcome(DeleteOutcome::Deleted | DeleteOutcome::Absent)
@@ -68,9 +69,9 @@ pub(super) struct DeleteState {
     /// Whether a deep delete is in progress.
     deep: AtomicBool,
     /// Objects whose deletion the store confirmed in this term.
-    deleted: Mutex<HashSet<ObjectId>>,
+    deleted: Mutex<IdSet>,
     /// Refusals for reports, other than conflicts and parked objects.
-    refused: Mutex<HashMap<ObjectId, String>>,
+    refused: Mutex<IdMap<String>>,
 }
 
 impl<B: Backend> Guards<B> {
@@ -84,11 +85,13 @@ impl<B: Backend> Guards<B> {
         self.authority()?;
         // A stale view is enough to partition, since each request is checked against a
         // fresh one.
-        let state = self.backend.latest();
-        let deeply = |id: &ObjectId| is_deep(&state.state, *id);
-        let unique: BTreeSet<ObjectId> = ids.iter().copied().collect();
-        let (deep, plain): (Vec<ObjectId>, Vec<ObjectId>) = unique.into_iter().partition(deeply);
-        let mut answers = HashMap::with_capacity(ids.len());
+        let view = self.backend.latest();
+        let mut plain = sorted_unique(ids);
+        let deep: Vec<ObjectId> = plain
+            .extract_if(.., |id| is_deep(&view.state, *id))
+            .collect();
+        let mut answers = IdMap::default();
+        answers.reserve(plain.len());
         let mut end = self.delete_plain(plugin, &plain, limit, &mut answers).await;
         if end.is_ok() && !deep.is_empty() {
             end = self.delete_deep(plugin, &deep, limit, &mut answers).await;
@@ -112,7 +115,7 @@ impl<B: Backend> Guards<B> {
         plugin: &str,
         ids: &[ObjectId],
         limit: &CallLimit,
-        answers: &mut HashMap<ObjectId, Deletion>,
+        answers: &mut IdMap<Deletion>,
     ) -> Result<(), BackendError> {
         if ids.is_empty() {
             return Ok(());
@@ -150,7 +153,7 @@ impl<B: Backend> Guards<B> {
     }
 
     /// Whether a call with these results so far may start more work.
-    fn may_continue(&self, limit: &CallLimit, answers: &HashMap<ObjectId, Deletion>) -> bool {
+    fn may_continue(&self, limit: &CallLimit, answers: &IdMap<Deletion>) -> bool {
         let progressed = !self.backend.is_dry_run() && answers.values().any(Deletion::is_gone);
         limit.admits(self.boot(), progressed)
     }
@@ -163,13 +166,12 @@ impl<B: Backend> Guards<B> {
         selected: &[DeleteCandidate],
         absent: &HashSet<ObjectId>,
         limit: Option<&CallLimit>,
-        answers: &mut HashMap<ObjectId, Deletion>,
+        answers: &mut IdMap<Deletion>,
     ) -> Result<(), BackendError> {
         if selected.is_empty() {
             return Ok(());
         }
         self.authority()?;
-        let mut unsent = false;
         let parts_gone: HashSet<ObjectId> = selected
             .iter()
             .filter(|selected| selected.operation == Operation::DeepDelete)
@@ -184,21 +186,13 @@ impl<B: Backend> Guards<B> {
             }
             Ok(approved)
         });
-        let mut outcomes = self.backend.delete(plugin, selected, &mut check).await;
+        let outcomes = self.backend.delete(plugin, selected, &mut check).await;
         let checked = check.finish();
         self.account_deletes(selected, &outcomes, absent);
-        // Record successes last. A success after a failure shows that the store works,
-        // which makes the failed object eligible for parking.
-        outcomes.sort_by_key(|(_, outcome)| {
-            matches!(outcome, DeleteOutcome::Deleted | DeleteOutcome::Absent)
-        });
-        for (id, outcome) in outcomes {
-            unsent |= outcome == DeleteOutcome::NotSent;
-            answers.insert(
-                id,
-                Deletion::Outcome(self.record_outcome(id, outcome, absent)),
-            );
-        }
+        let unsent = outcomes
+            .iter()
+            .any(|(_, outcome)| *outcome == DeleteOutcome::NotSent);
+        self.record_outcomes(outcomes, absent, answers);
         if unsent {
             // A slow store can reach the deadline even though the lease was renewed since.
             self.authority()?;
@@ -206,31 +200,40 @@ impl<B: Backend> Guards<B> {
         checked
     }
 
-    /// Records the store's outcome for one object.
-    fn record_outcome(
+    /// Records the store's outcomes and adds them to `answers`.
+    fn record_outcomes(
         &self,
-        id: ObjectId,
-        outcome: DeleteOutcome,
+        outcomes: Vec<(ObjectId, DeleteOutcome)>,
         absent: &HashSet<ObjectId>,
-    ) -> DeleteOutcome {
-        let failed = match &outcome {
-            DeleteOutcome::Deleted | DeleteOutcome::Absent => {
-                lock(&self.deletes.deleted).insert(id);
-                self.deferred.deleted(id.0, self.boot());
-                lock(&self.deletes.refused).remove(&id);
-                // Bulk deletes report absent objects as deleted; an earlier HEAD can tell.
-                if outcome == DeleteOutcome::Absent || absent.contains(&id) {
-                    return DeleteOutcome::Absent;
-                }
-                self.counters.deleted.fetch_add(1, Ordering::Relaxed);
-                return outcome;
+        answers: &mut IdMap<Deletion>,
+    ) {
+        let (mut gone, mut deleted) = (Vec::with_capacity(outcomes.len()), 0);
+        for (id, mut outcome) in outcomes {
+            // Bulk deletes report absent objects as deleted; an earlier HEAD can tell.
+            if outcome == DeleteOutcome::Deleted && absent.contains(&id) {
+                outcome = DeleteOutcome::Absent;
             }
-            DeleteOutcome::Throttled => "the store is throttling requests".to_owned(),
-            DeleteOutcome::Retry(text) | DeleteOutcome::Denied(text) => text.clone(),
-            DeleteOutcome::NotSent => return outcome,
-        };
-        self.defer(id, DeferReason::Failed(failed));
-        outcome
+            deleted += u64::from(outcome == DeleteOutcome::Deleted);
+            match &outcome {
+                DeleteOutcome::Deleted | DeleteOutcome::Absent => gone.push(id),
+                DeleteOutcome::NotSent => {}
+                failed => drop(self.defer(id, DeferReason::Failed(failure_reason(failed)))),
+            }
+            answers.insert(id, Deletion::Outcome(outcome));
+        }
+        if gone.is_empty() {
+            return;
+        }
+        self.counters.deleted.fetch_add(deleted, Ordering::Relaxed);
+        // Record successes last. A success after a failure shows that the store works,
+        // which makes the failed object eligible for parking.
+        self.deferred
+            .deleted(gone.iter().map(|id| id.0), self.boot());
+        lock(&self.deletes.deleted).extend(&gone);
+        let mut refused = lock(&self.deletes.refused);
+        for id in &gone {
+            refused.remove(id);
+        }
     }
 
     /// Defers an object. Returns whether it is newly deferred.
@@ -243,7 +246,7 @@ impl<B: Backend> Guards<B> {
         &self,
         state: &State,
         ids: &[ObjectId],
-        answers: &mut HashMap<ObjectId, Deletion>,
+        answers: &mut IdMap<Deletion>,
     ) -> Vec<ObjectId> {
         let parked = self.parked.of(state);
         let retention = self.retention_rules(state);
@@ -329,7 +332,7 @@ impl<B: Backend> Guards<B> {
         &self,
         state: &State,
         candidates: &[ObjectId],
-        answers: &mut HashMap<ObjectId, Deletion>,
+        answers: &mut IdMap<Deletion>,
     ) -> Result<Option<HashSet<ObjectId>>, BackendError> {
         if candidates.is_empty() {
             return Ok(None);
@@ -348,6 +351,20 @@ impl<B: Backend> Guards<B> {
                 Ok(None)
             }
         }
+    }
+}
+
+fn sorted_unique(ids: &[ObjectId]) -> Vec<ObjectId> {
+    let mut unique = ids.to_vec();
+    unique.sort_unstable();
+    unique.dedup();
+    unique
+}
+
+fn failure_reason(outcome: &DeleteOutcome) -> String {
+    match outcome {
+        DeleteOutcome::Retry(text) | DeleteOutcome::Denied(text) => text.clone(),
+        _ => "the store is throttling requests".to_owned(),
     }
 }
 

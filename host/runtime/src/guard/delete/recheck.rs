@@ -1,7 +1,5 @@
 //! The final check of a delete request, after it has waited in the store's limiter.
 
-use std::collections::HashSet;
-
 use aedile_state::{ObjectId, State};
 use aedile_storage::DeleteCheck;
 use async_trait::async_trait;
@@ -48,7 +46,7 @@ where
         self.result
     }
 
-    async fn approved(&mut self, ids: &[u64]) -> Result<HashSet<u64>, BackendError> {
+    async fn approved(&mut self, ids: &[u64]) -> Result<Vec<u64>, BackendError> {
         let Guards { trust, backend, .. } = self.guards;
         let mut view = self.guards.synced_view().await?;
         if self.needs_verdict && !trust.is_verified(self.guards.boot()) {
@@ -70,7 +68,7 @@ where
     B: Backend,
     J: FnMut(&State, &[ObjectId]) -> Result<Vec<ObjectId>, BackendError> + Send,
 {
-    async fn approve(&mut self, ids: &[u64], progressed: bool) -> Option<HashSet<u64>> {
+    async fn approve(&mut self, ids: &[u64], progressed: bool) -> Option<Vec<u64>> {
         match self.approved(ids).await {
             Ok(approved) => self
                 .limit
