@@ -111,6 +111,23 @@ fn cleans_after_three_seconds_or_10_000_marks() {
     assert_eq!(cleans.collect::<Vec<_>>(), [10_000, 1000]);
 }
 
+/// This is the work that a successor repeats after a crash.
+#[test]
+fn at_most_10_000_deletes_wait_for_their_clean() {
+    let mut host = host(25_000);
+    drain(&mut host, "{}");
+    let (mut waiting, mut most) = (0, 0);
+    for call in &host.calls {
+        match call {
+            Call::Delete(ids) => waiting += ids.len(),
+            Call::CleanDestroyed(ids) => waiting -= ids.len(),
+            other => panic!("unexpected call: {other:?}"),
+        }
+        most = most.max(waiting);
+    }
+    assert_eq!((most, waiting), (10_000, 0));
+}
+
 #[test]
 fn kept_data_is_cleaned_without_a_storage_call() {
     let mut host = Host::new("cleaner");
