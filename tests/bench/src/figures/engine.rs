@@ -13,12 +13,15 @@ use crate::{Bar, Context, Figure, Samples, Unit};
 
 pub(super) const ABOUT: &str = "An empty tick creates a store and instance, calls the plugin and \
 drops both. The baseline does the same in Wasmtime without limits or metering, and host overhead \
-is the difference within each pair. Most of the time goes to memory mapping and page faults. The \
-cleaner tick reads, deletes and cleans marks on a host that responds instantly. A swap loads, \
-checks and ticks a module; recently used modules are not recompiled. Idle plugins are \
-copies of `kv-ttl` (Rust, 90 KB), each loaded and ticked once in one separate process. They share \
-compiled code, so distinct modules need more memory.";
+is the difference within each pair. The target ratio is 10% above that of the first release. Most \
+of the time goes to memory mapping and page faults. The cleaner tick reads, deletes and cleans \
+marks on a host that responds instantly. A swap loads, checks and ticks a module; recently used \
+modules are not recompiled. Idle plugins are copies of `kv-ttl` (Rust, 90 KB), each loaded and \
+ticked once in one separate process. They share compiled code, so distinct modules need more \
+memory.";
 
+/// 10% above the 1.20 of the first release, which had no WASI.
+const EMPTY_TICK_RATIO: f64 = 1.32;
 const MIB: f64 = 1024.0 * 1024.0;
 /// Marks in a page.
 const MARKS: u64 = 2000;
@@ -36,7 +39,8 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
     let one = |value: f64| std::iter::once(value).collect::<Samples>();
     Ok(vec![
         Figure::new("empty tick", Unit::Microseconds, empty.ticks)
-            .beside("wasmtime alone", empty.bare),
+            .beside("wasmtime alone", empty.bare)
+            .must(Bar::RatioAtMost(EMPTY_TICK_RATIO)),
         Figure::new("host overhead", Unit::Microseconds, added).must(Bar::AtMost(25.0, "")),
         Figure::new(
             format!("cleaner tick over {MARKS} marks"),
