@@ -34,12 +34,20 @@ const LISTED: [Category; 10] = [
 /// The most objects of each kind that are kept for the second view, at 32 bytes each. The
 /// first view decides the rest.
 const KEPT: usize = 1 << 20;
+/// Keys list objects in scattered order, and a scattered lookup in a large catalog takes
+/// several cache misses. Objects are therefore classified in this many sorted batches.
+const BATCHES: usize = 8;
+/// The most objects in a batch, at 16 bytes each.
+const MAX_BATCH: usize = 1 << 22;
 
 /// The counts of a listing.
 pub(super) struct Census {
     audit: Result<StoreAudit, RuntimeError>,
     tallies: BTreeMap<Category, Tally>,
     streams: Streams,
+    /// The ids and sizes of listed objects that are not classified yet.
+    batch: Vec<(ObjectId, u64)>,
+    batch_len: usize,
     /// Objects that are reserved or not yet issued in the first view.
     new: Vec<Object>,
     /// Other objects that the first view does not explain.
@@ -62,6 +70,8 @@ impl Census {
             audit,
             tallies: LISTED.map(|category| (category, Tally::default())).into(),
             streams: Streams::default(),
+            batch: Vec::new(),
+            batch_len: (state.counts().live_objects() / BATCHES).min(MAX_BATCH),
             new: Vec::new(),
             unexplained: Vec::new(),
             data_objects: 0,
@@ -83,31 +93,21 @@ impl Census {
         self.tallies.entry(category).or_default()
     }
 
-    /// Counts a page by the view from before the listing.
+    /// Counts a page by the view from before the listing. Call [`Self::flush`] after the last.
     pub(super) async fn add_page(&mut self, rules: &Classifier, page: &ListingPage) {
-        let mut decided = Vec::with_capacity(page.objects.len());
+        let unissued = rules.state.next_object_id();
         for stored in &page.objects {
-            let size = stored.size;
             let Some(id) = stored.id.map(ObjectId) else {
-                self.tally(key_category(&stored.key)).add(size, false);
+                self.tally(key_category(&stored.key))
+                    .add(stored.size, false);
                 continue;
             };
-            let class = rules.classify(id);
-            self.data_objects += 1;
-            self.live_listed += u64::from(class == Class::Live);
-            if let (Class::Unissued, Ok(audit)) = (class, &mut self.audit) {
+            if id >= unissued
+                && let Ok(audit) = &mut self.audit
+            {
                 audit.unissued(id, stored);
             }
-            let kept = match class {
-                Class::Unissued | Class::Reserved => Some(&mut self.new),
-                Class::Orphan | Class::Abandoned | Class::PossiblePart => {
-                    Some(&mut self.unexplained)
-                }
-                _ => None,
-            };
-            kept.filter(|kept| kept.len() < KEPT)
-                .unwrap_or(&mut decided)
-                .push(Object { id, size, class });
+            self.batch.push((id, stored.size));
         }
         for skipped in &page.skipped {
             match *skipped {
@@ -116,7 +116,36 @@ impl Census {
                 _ => self.skipped_directories += 1,
             }
         }
-        self.add(rules, &mut decided).await;
+        if self.batch.len() >= self.batch_len {
+            self.flush(rules).await;
+        }
+    }
+
+    /// Classifies the current batch by the view from before the listing.
+    pub(super) async fn flush(&mut self, rules: &Classifier) {
+        let mut batch = std::mem::take(&mut self.batch);
+        batch.sort_unstable_by_key(|&(id, _)| id);
+        self.data_objects += batch.len() as u64;
+        for chunk in batch.chunks(PAGE) {
+            let mut decided = Vec::with_capacity(chunk.len());
+            for &(id, size) in chunk {
+                let class = rules.classify(id);
+                self.live_listed += u64::from(class == Class::Live);
+                let kept = match class {
+                    Class::Unissued | Class::Reserved => Some(&mut self.new),
+                    Class::Orphan | Class::Abandoned | Class::PossiblePart => {
+                        Some(&mut self.unexplained)
+                    }
+                    _ => None,
+                };
+                kept.filter(|kept| kept.len() < KEPT)
+                    .unwrap_or(&mut decided)
+                    .push(Object { id, size, class });
+            }
+            self.add(rules, &mut decided).await;
+            // A batch can take seconds, and other requests share this task.
+            tokio::task::yield_now().await;
+        }
     }
 
     /// Counts the objects that were kept, by the view from after the listing.

@@ -33,8 +33,8 @@ pub use saved::{latest, save};
 
 /// Keys per listing request.
 const PAGE: usize = 1000;
-/// Pages that may wait to be classified.
-const QUEUED_PAGES: usize = 8;
+/// Pages that may be listed ahead while a batch is classified.
+const QUEUED_PAGES: usize = 128;
 /// The number of streams in a saved breakdown, and by default in any other.
 const LARGEST_STREAMS: usize = 10;
 
@@ -106,6 +106,8 @@ impl Scan {
             self.list_rest(listing, &mut census, &rules),
             leftovers::measure(self, &rules, clock, &mut usage),
         );
+        census.flush(&rules).await;
+        lock(&self.progress).percent = census.percent();
 
         if reader.tip().await.map_err(RuntimeError::Log)? != view.index {
             // Frees the first catalog before the second is loaded.

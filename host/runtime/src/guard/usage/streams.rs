@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::HashMap;
 
 use aedile_state::{ObjectId, ObjectKind, Operation, Registry, State, StreamId};
+use foldhash::fast::RandomState;
 
 use super::classify::Classifier;
 use super::{LiveUsage, RangeUsage, StreamUsage};
@@ -12,7 +13,7 @@ use crate::model::ranges::range_sizes;
 #[derive(Debug, Default)]
 pub(super) struct Streams {
     /// Each stream's stored and trimmed bytes.
-    sizes: HashMap<StreamId, (RangeUsage, RangeUsage)>,
+    sizes: HashMap<StreamId, (RangeUsage, RangeUsage), RandomState>,
     trimmed: RangeUsage,
     dead: RangeUsage,
 }

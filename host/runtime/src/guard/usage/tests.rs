@@ -58,6 +58,38 @@ async fn a_conflicting_mark_does_not_make_data_reclaimable() {
 }
 
 #[tokio::test]
+async fn batches_count_every_object_once_whatever_the_page_size() {
+    let mut world = World::new();
+    let live = world.objects(41);
+    let marked = world.marked(2, Operation::Delete);
+    let dir = tempfile::tempdir().unwrap();
+    for id in live.iter().chain(&marked) {
+        let path = dir.path().join(object_key(id.0));
+        std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+        std::fs::write(path, [0; 100]).unwrap();
+    }
+    let uri = format!("file://{}", dir.path().display()).parse().unwrap();
+    let store = Store::open(&uri, StoreOptions::default(), Arc::new(SystemClock)).unwrap();
+    let rules = classifier(&world, &[]).await;
+    for page_size in [1, 2, 7, 1000] {
+        let mut census = Census::new(&world.state, Err(RuntimeError::LeaseLost));
+        let mut listing = Listing::default();
+        while !listing.is_complete() {
+            let page = listing.next(&store, page_size).await.unwrap();
+            census.add_page(&rules, &page).await;
+        }
+        assert!(census.percent() >= Some(85), "progress lags by one batch");
+        census.flush(&rules).await;
+        assert_eq!(census.percent(), Some(100));
+        let usage = census.report(Usage::default(), &rules, Ok(()), Default::default(), 1);
+        let bytes = |category| usage.categories[&category].bytes;
+        assert_eq!(bytes(Category::Live), Some(4100));
+        assert_eq!(bytes(Category::AwaitingDeletion), Some(200));
+        assert_eq!(usage.total_objects, 43);
+    }
+}
+
+#[tokio::test]
 async fn only_wholly_trimmed_objects_are_exact_and_removable() {
     let mut world = World::new();
     let ids = world.objects(3);
