@@ -16,7 +16,11 @@ second. One also runs all hostile plugins from `tests/engine/guests`. The other 
 shares only the CPU, disk and database server with that load. The idle baseline is the first node \
 before the plugins are added. A sample is the 99th percentile over 15 s. Limits are the defaults, \
 except that a tick gets 1 s of CPU time and a failed plugin is retried within 15 s, so that \
-quarantine does not reduce the load.";
+quarantine does not reduce the load.\n\n\
+The ratio to the control is what the plugins cost within a node. There they share the worker \
+threads, the address space and the log: a tick first applies their commands, and on SQLite a \
+renewal waits for their writes. A window has only 300 ticks and 300 renewals, so expect ratios to \
+differ by about 0.3 between runs.";
 
 pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
     let mut figures = Vec::new();

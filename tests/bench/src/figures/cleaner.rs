@@ -14,7 +14,10 @@ separate run for each baseline. The native baseline compiles the same source for
 the same guards. The sequential baseline imitates PicoMQ's cleaner: one delete at a time, and one \
 clean per 2000. The `object_store` baselines use that crate's bulk delete and clean after each \
 call. At 2000 keys per call it has only 2 requests in flight; given the whole queue, it has up to \
-20. The cleaner has up to 10, which limits it on a long queue at high latency.\n\n\
+20. The cleaner deletes 10 000 objects per call, so it has up to 10, and none while it cleans. \
+That limits it on a queue longer than one call, most at high latency. A call's checks and \
+accounting also run on one thread, before and after its requests, which shows on a fast store. So \
+does copying the ids and results through the Wasm boundary.\n\n\
 Each run starts a new term, so the cleaner must verify the store before its first delete. That \
 takes one round trip, which a leader pays every 30 s and no baseline pays. At quick scale the \
 whole queue also takes one round trip, so the ratio stays near 0.5 when latency dominates. The \
@@ -30,6 +33,8 @@ const AT_USUAL: Bar = Bar::AtLeast(3500.0, "at 30 ms");
 const DISTANT: Duration = Duration::from_millis(150);
 /// The target against a baseline that should be no faster.
 const ON_PAR: Bar = Bar::RatioAtLeast(0.9);
+/// A multiplier for the rounds of those comparisons, needed to resolve a difference of 10%.
+const MORE_ROUNDS: usize = 2;
 /// Maximum objects per round of HEAD requests.
 const LOOKUPS: usize = 512;
 const RATE: Unit = Unit::PerSecond("objects");
@@ -82,7 +87,8 @@ async fn files(context: &Context, objects: usize) -> anyhow::Result<Vec<Figure>>
         drained(&queue, context, files.store(context)?, way).await
     };
     let wasm = async || through(Way::Wasm).await;
-    let native = alternate(context.rounds, wasm, async || through(Way::Native).await).await?;
+    let rounds = MORE_ROUNDS * context.rounds;
+    let native = alternate(rounds, wasm, async || through(Way::Native).await).await?;
     let sequential = alternate(context.rounds, wasm, async || {
         let files = Files::with(queue.objects())?;
         let delete = async |ids: &[u64]| {
@@ -170,10 +176,11 @@ impl<'a> Site<'a> {
         &self,
         way: Way,
         name: &'static str,
+        multiplier: usize,
         baseline: impl AsyncFn() -> anyhow::Result<f64>,
     ) -> anyhow::Result<Figure> {
         let (product, baseline) = alternate(
-            self.context.rounds,
+            multiplier * self.context.rounds,
             async || {
                 self.fill()?;
                 self.drain(way).await
@@ -206,7 +213,7 @@ impl<'a> Site<'a> {
                 .in_batches(self.context, all, batch, delete)
                 .await
         };
-        self.compare(way, name, baseline).await
+        self.compare(way, name, MORE_ROUNDS, baseline).await
     }
 
     async fn against_batches(&self) -> anyhow::Result<Figure> {
@@ -221,7 +228,8 @@ impl<'a> Site<'a> {
 
     async fn against_native(&self) -> anyhow::Result<Figure> {
         let baseline = async || self.drain(Way::Native).await;
-        self.compare(Way::Wasm, "native", baseline).await
+        self.compare(Way::Wasm, "native", MORE_ROUNDS, baseline)
+            .await
     }
 
     async fn against_sequential(&self, count: usize) -> anyhow::Result<Figure> {
@@ -231,7 +239,7 @@ impl<'a> Site<'a> {
                 .in_batches(self.context, count, PICOMQ_BATCH, delete)
                 .await
         };
-        self.compare(Way::Wasm, "sequential", baseline).await
+        self.compare(Way::Wasm, "sequential", 1, baseline).await
     }
 }
 

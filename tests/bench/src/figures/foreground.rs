@@ -19,7 +19,7 @@ for the result. Another process cleans 1 000 000 objects at 3500 keys per second
 store latency. It is started or stopped every 1000 appends, so machine noise affects both cases. \
 A sample is one run's 99th percentile. Cleaning another database shows the cost of sharing only \
 the CPU and server. On the same log, a clean can also take the writer's position; that append is \
-resent and waits for the clean to be applied.";
+resent and waits for the clean to be applied. Such collisions affect about 0.3% of the appends.";
 
 /// The interval between appends.
 const PACE: Duration = Duration::from_millis(5);
@@ -52,8 +52,8 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
     let writer = logs[0].0.clone();
     append(context, &writer, TURN / 5, &mut Appends::default()).await?;
     let mut measured = Vec::new();
-    // The control has no target, so it gets fewer rounds.
-    let rounds = [context.rounds, context.rounds.min(3)];
+    // One run's percentile rests on ten appends, so the comparison with a target gets more runs.
+    let rounds = [2 * context.rounds, context.rounds];
     for ((cleaned, place), rounds) in logs.iter().zip(rounds) {
         measured.push(beside(context, &writer, cleaned, place, rounds).await?);
     }

@@ -13,7 +13,8 @@ objects are orphans, which is its worst case. `usage` runs on that catalog, and 
 every object is live. It lists eight key ranges at a time, while the sweep and the baseline list \
 one page after another. Its memory is the peak above that of a process that only loads the \
 catalog. The catalogs have no composites and do not change. A simulated S3 service without \
-latency shares the cores. Each run is a new process and includes loading the catalog.";
+latency shares the cores. Each run is a new process and includes loading the catalog, which the \
+baseline does not need. That takes about as long per object as a cold start in `catalog`.";
 
 /// The time target of the sweep, and that of `usage` relative to a listing.
 const SECONDS: f64 = 60.0;
