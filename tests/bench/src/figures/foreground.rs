@@ -31,7 +31,8 @@ const LATENCY: Duration = Duration::from_millis(30);
 const LIMIT: Duration = Duration::from_secs(60);
 
 pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
-    let backlog = context.size(1_000_000, 100_000, 20_000);
+    // The backlog must outlast all runs, each of which cleans tens of thousands of marks.
+    let backlog = context.size(1_000_000, 200_000, 50_000);
     let queue = Queue::new(context, backlog).await?;
     let numbers = Numbers::start(queue.issued, LATENCY, None, &context.clock).await?;
     let (own, other) = (
