@@ -199,6 +199,7 @@ impl BulkResponse {
         let (mut key, mut error) = (None, ErrorResponse::default());
         elements(body, |name, text| {
             match name {
+                b"Key" if key.is_some() => return Err("an entry has several keys"),
                 b"Key" => key = Some(text.to_owned()),
                 b"Code" => text.trim().clone_into(&mut error.code),
                 b"Message" => text.trim().clone_into(&mut error.message),
@@ -413,6 +414,7 @@ mod tests {
             "<html><body>login</body></html>",
             "<Error><Code>X</Code></Error>",
             "<DeleteResult><Deleted><Key>a/DEFAULT/1</Key>",
+            "<DeleteResult><Error><Key>a</Key><Key>b</Key></Error></DeleteResult>",
             "<DeleteResult><Deleted><Key>a/DEFAULT/1</Wrong></DeleteResult>",
         ] {
             assert!(BulkResponse::read(body.as_bytes()).is_err(), "{body}");
