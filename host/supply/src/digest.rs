@@ -9,6 +9,7 @@ pub fn sha256_hex(bytes: &[u8]) -> String {
 }
 
 /// Whether a text is a SHA-256 in lower-case hex.
+#[cfg(feature = "oci")]
 pub(crate) fn is_sha256_hex(text: &str) -> bool {
     text.len() == 64
         && text
