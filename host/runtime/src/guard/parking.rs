@@ -1,5 +1,7 @@
 //! Parks objects that exhausted their retries, and applies operator requests.
 
+use std::collections::HashSet;
+
 use aedile_log::Answer;
 
 use super::Guards;
@@ -74,8 +76,9 @@ pub(crate) async fn update_parked<B: Backend>(guards: &Guards<B>) -> Result<(), 
 fn settle<B: Backend>(guards: &Guards<B>, due: &[ParkedObject], edit: &Edit) {
     let now = guards.backend.clock().boot();
     guards.deferred.reschedule(&edit.no_room, now);
+    let no_room: HashSet<u64> = edit.no_room.iter().copied().collect();
     let ids = due.iter().map(|object| object.id);
     guards
         .deferred
-        .forget(ids.filter(|id| !edit.no_room.contains(id)));
+        .forget(ids.filter(|id| !no_room.contains(id)));
 }
