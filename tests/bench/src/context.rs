@@ -46,6 +46,11 @@ impl Context {
         }
     }
 
+    /// The number of runs for a comparison whose target is close to its noise.
+    pub fn more_rounds(&self) -> usize {
+        2 * self.rounds
+    }
+
     /// The size at this scale.
     pub fn size(&self, full: usize, quick: usize, toy: usize) -> usize {
         match self.scale {

@@ -33,8 +33,6 @@ const AT_USUAL: Bar = Bar::AtLeast(3500.0, "at 30 ms");
 const DISTANT: Duration = Duration::from_millis(150);
 /// The target against a baseline that should be no faster.
 const ON_PAR: Bar = Bar::RatioAtLeast(0.9);
-/// A multiplier for the rounds of those comparisons, needed to resolve a difference of 10%.
-const MORE_ROUNDS: usize = 2;
 /// Maximum objects per round of HEAD requests.
 const LOOKUPS: usize = 512;
 const RATE: Unit = Unit::PerSecond("objects");
@@ -87,7 +85,7 @@ async fn files(context: &Context, objects: usize) -> anyhow::Result<Vec<Figure>>
         drained(&queue, context, files.store(context)?, way).await
     };
     let wasm = async || through(Way::Wasm).await;
-    let rounds = MORE_ROUNDS * context.rounds;
+    let rounds = context.more_rounds();
     let native = alternate(rounds, wasm, async || through(Way::Native).await).await?;
     let sequential = alternate(context.rounds, wasm, async || {
         let files = Files::with(queue.objects())?;
@@ -176,11 +174,11 @@ impl<'a> Site<'a> {
         &self,
         way: Way,
         name: &'static str,
-        multiplier: usize,
+        rounds: usize,
         baseline: impl AsyncFn() -> anyhow::Result<f64>,
     ) -> anyhow::Result<Figure> {
         let (product, baseline) = alternate(
-            multiplier * self.context.rounds,
+            rounds,
             async || {
                 self.fill()?;
                 self.drain(way).await
@@ -213,7 +211,8 @@ impl<'a> Site<'a> {
                 .in_batches(self.context, all, batch, delete)
                 .await
         };
-        self.compare(way, name, MORE_ROUNDS, baseline).await
+        self.compare(way, name, self.context.more_rounds(), baseline)
+            .await
     }
 
     async fn against_batches(&self) -> anyhow::Result<Figure> {
@@ -228,7 +227,7 @@ impl<'a> Site<'a> {
 
     async fn against_native(&self) -> anyhow::Result<Figure> {
         let baseline = async || self.drain(Way::Native).await;
-        self.compare(Way::Wasm, "native", MORE_ROUNDS, baseline)
+        self.compare(Way::Wasm, "native", self.context.more_rounds(), baseline)
             .await
     }
 
@@ -239,7 +238,8 @@ impl<'a> Site<'a> {
                 .in_batches(self.context, count, PICOMQ_BATCH, delete)
                 .await
         };
-        self.compare(Way::Wasm, "sequential", 1, baseline).await
+        self.compare(Way::Wasm, "sequential", self.context.rounds, baseline)
+            .await
     }
 }
 

@@ -54,7 +54,7 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
     append(context, &writer, TURN / 5, &mut Appends::default()).await?;
     let mut measured = Vec::new();
     // One run's percentile rests on ten appends, so the comparison with a target gets more runs.
-    let rounds = [2 * context.rounds, context.rounds];
+    let rounds = [context.more_rounds(), context.rounds];
     for ((cleaned, place), rounds) in logs.iter().zip(rounds) {
         measured.push(beside(context, &writer, cleaned, place, rounds).await?);
     }

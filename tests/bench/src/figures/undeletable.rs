@@ -13,9 +13,6 @@ pub(super) const ABOUT: &str = "Time to drain a queue in which 1% of the objects
 deleted. On local files their path is obstructed; on S3 the server denies the delete. Objects \
 and databases are in `/dev/shm`.";
 
-/// A multiplier for the number of rounds, needed to resolve a difference of 10%.
-const MORE_ROUNDS: usize = 2;
-
 pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
     Ok(vec![files(context).await?, bucket(context).await?])
 }
@@ -45,7 +42,7 @@ async fn files(context: &Context) -> anyhow::Result<Figure> {
     let objects = context.size(20_000, 5_000, 200);
     let queue = Queue::new(context, objects).await?;
     let both = alternate(
-        MORE_ROUNDS * context.rounds,
+        context.more_rounds(),
         async || {
             let files = Files::with(queue.objects())?;
             for id in stuck(&queue) {
@@ -69,7 +66,7 @@ async fn bucket(context: &Context) -> anyhow::Result<Figure> {
     let (stubborn, willing) = (Bucket::start().await?, Bucket::start().await?);
     stubborn.deny(stuck(&queue));
     let both = alternate(
-        MORE_ROUNDS * context.rounds,
+        context.more_rounds(),
         async || {
             stubborn.fill(queue.objects(), Duration::ZERO)?;
             let store = stubborn.store(context)?;
