@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use aedile_log::{Log, LogOptions, Reader, RunRecord};
+use aedile_log::{Log, LogOptions, RunRecord};
 use aedile_runtime::control::{
     self, Action, ModuleRef, Record, Revision, StoredModule, Written, run_now,
 };
@@ -21,7 +21,6 @@ pub const WHO: &str = "operator@test";
 /// A client that deploys plugins and reads node status.
 #[derive(Debug)]
 pub struct Operator {
-    url: String,
     log: Log,
     store: Store,
     nonce: AtomicU64,
@@ -141,6 +140,10 @@ impl Operator {
     pub async fn at(url: &str, storage: &str) -> Self {
         let options = LogOptions {
             node: "operator".to_owned(),
+            // The operator is not under test, so it waits for a busy machine.
+            statement_timeout: BOUND / 4,
+            connect_timeout: BOUND,
+            propose_timeout: BOUND,
             ..LogOptions::default()
         };
         let meta = url.parse().expect("a URL");
@@ -150,7 +153,6 @@ impl Operator {
         let storage = storage.parse().expect("a storage URI");
         let store = Store::open(&storage, StoreOptions::default(), clock()).expect("a store");
         Self {
-            url: url.to_owned(),
             log,
             store,
             nonce: AtomicU64::new(0),
@@ -265,9 +267,7 @@ impl Operator {
 
     /// Each node's name and reported status.
     pub async fn told(&self) -> Vec<(String, Status)> {
-        let reader = self.reader().await;
-        let nodes = reader.nodes().await.expect("the nodes' rows");
-        reader.close().await;
+        let nodes = self.log.records().nodes().await.expect("the nodes' rows");
         nodes
             .into_iter()
             .filter_map(|node| Some((node.node, serde_json::from_value(node.status).ok()?)))
@@ -276,15 +276,7 @@ impl Operator {
 
     /// The newest runs.
     pub async fn runs(&self, most: u32) -> Vec<RunRecord> {
-        let reader = self.reader().await;
-        let runs = reader.runs(most).await.expect("the runs");
-        reader.close().await;
-        runs
-    }
-
-    async fn reader(&self) -> Reader {
-        let meta = self.url.parse().expect("a URL");
-        Reader::open(&meta, &clock()).await.expect("a reader")
+        self.log.records().runs(most).await.expect("the runs")
     }
 
     /// Waits until all of `nodes` report a status for the plugin that satisfies `good`.

@@ -1,7 +1,12 @@
 //! Three nodes on one database, and an operator who deploys to them.
 
+use std::num::NonZero;
+use std::sync::LazyLock;
+use std::thread::available_parallelism;
+
 use aedile_runtime::{PluginStatus, WantedState};
 use aedile_tests_support::databases::Kind;
+use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::binary::Node;
 use crate::operator::{Module, Operator};
@@ -9,6 +14,11 @@ use crate::site::{BOUND, Site, leader};
 
 /// The node names.
 pub const NAMES: [&str; 3] = ["a", "b", "c"];
+
+/// Allows one cluster per core. Tests run several to a core, and that many clusters would
+/// starve each other until their leases and waits time out.
+static CLUSTERS: LazyLock<Semaphore> =
+    LazyLock::new(|| Semaphore::new(available_parallelism().map_or(1, NonZero::get)));
 
 /// Three nodes and an operator.
 #[derive(Debug)]
@@ -19,6 +29,7 @@ pub struct Three {
     pub operator: Operator,
     /// The database and directories that the nodes use.
     pub site: Site,
+    _permit: SemaphorePermit<'static>,
 }
 
 impl Three {
@@ -29,6 +40,7 @@ impl Three {
 
     /// Starts the nodes on a catalog of `live` live and `marked` destroyed objects.
     pub async fn with(kind: Kind, live: usize, marked: usize) -> Self {
+        let permit = CLUSTERS.acquire().await.expect("an open semaphore");
         let site = Site::new(kind, live, marked).await;
         let nodes = NAMES.map(|name| node(&site, name)).into();
         let operator = Operator::new(&site).await;
@@ -36,6 +48,7 @@ impl Three {
             site,
             nodes,
             operator,
+            _permit: permit,
         };
         three.leads().await;
         // `--wait` waits only for nodes that have reported.

@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use aedile_clock::{SharedClock, SystemClock};
 
-/// The poll interval.
-const LOOK: Duration = Duration::from_millis(10);
+/// The shortest and longest pause between polls.
+const MIN_PAUSE: Duration = Duration::from_millis(10);
+const MAX_PAUSE: Duration = Duration::from_millis(500);
 
 /// The system clock.
 pub fn clock() -> SharedClock {
@@ -15,6 +16,9 @@ pub fn clock() -> SharedClock {
 
 /// Polls until `condition` yields a value, and returns it with the elapsed time. Panics after
 /// `bound`, naming `what`.
+///
+/// A slow poll is followed by a longer pause, so that polling does not starve the processes
+/// under test.
 pub async fn until<T, F>(what: &str, bound: Duration, mut condition: F) -> (T, Duration)
 where
     F: AsyncFnMut() -> Option<T>,
@@ -22,11 +26,13 @@ where
     let clock = clock();
     let start = clock.boot();
     loop {
+        let poll = clock.boot();
         if let Some(value) = condition().await {
             return (value, clock.boot().since(start));
         }
         let waited = clock.boot().since(start);
         assert!(waited < bound, "{what}: not within {bound:?}");
-        clock.sleep(LOOK).await;
+        let pause = clock.boot().since(poll) * 3;
+        clock.sleep(pause.clamp(MIN_PAUSE, MAX_PAUSE)).await;
     }
 }
