@@ -1,23 +1,20 @@
-//! Two holders over one backlog, and a holder that dies in the midst of it.
+//! Two leaders that work on one backlog, and a leader that dies with deletes in flight.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on ends there")]
 
 use std::collections::{HashMap, HashSet};
-use std::time::Duration;
 
 use aedile_state::{Changes, Command};
 use aedile_storage::object_key;
-use aedile_tests_e2e::binary::{Node, when};
+use aedile_tests_e2e::binary::Node;
 use aedile_tests_e2e::site::{BOUND, Site, drained, leader, said};
 use aedile_tests_e2e::wait::until;
 use aedile_tests_e2e::{cluster, outside};
 use aedile_tests_support::databases::Kind;
 use aedile_tests_support::s3::S3Server;
 
-/// Keys in one request for a bulk delete.
-const CHUNK: usize = 1000;
-/// Destroyed objects of the holder that dies.
-const MARKED: usize = 6000;
+/// A backlog that takes more than one bulk delete.
+const BACKLOG: usize = 1200;
 
 struct Pair {
     site: Site,
@@ -25,13 +22,12 @@ struct Pair {
 }
 
 impl Pair {
-    async fn new(live: usize, marked: usize, latency: Duration) -> Self {
+    async fn new(live: usize, marked: usize) -> Self {
         let server = S3Server::start("records").await.unwrap();
         let site = Site::without_bytes(Kind::Postgres, live, marked).await;
         for key in site.made.keys() {
             server.put(&key, &cluster::content(&key)).unwrap();
         }
-        server.faults().set_latency(latency);
         Self { site, server }
     }
 
@@ -85,7 +81,7 @@ impl Pair {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_forced_holders_apply_each_command_once() {
-    let mut pair = Pair::new(150, 0, Duration::ZERO).await;
+    let mut pair = Pair::new(150, 0).await;
     let mut raw = pair.site.raw().await;
     // With so long a lease its holder next looks at the row after 75 s.
     let a = pair.node("a", "5m");
@@ -179,43 +175,35 @@ async fn two_forced_holders_apply_each_command_once() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_successor_repeats_at_most_what_was_in_flight() {
-    // Slow enough to be seen in the midst of it, however busy the machine is.
-    let pair = Pair::new(50, MARKED, Duration::from_millis(1500)).await;
+    let mut pair = Pair::new(50 + BACKLOG, BACKLOG).await;
     let mut raw = pair.site.raw().await;
     let mut a = pair.node("a", "6s");
-    leader(&mut raw, &[&a], BOUND).await;
-    // In the midst of it: something is cleaned, more is gone and waits for that, and a
-    // delete is under way.
-    until("a is in the midst of it", BOUND, async || {
-        let cleaned = outside::cleaned(&outside::after(&mut raw, pair.site.made.index).await);
-        let waits = pair.asked().len() > cleaned.len();
-        (!cleaned.is_empty() && waits && pair.server.faults().bulk_in_flight() > 0).then_some(())
+    drained(&mut raw, BOUND).await;
+    let confirmed = pair.asked();
+    assert_eq!(confirmed.len(), BACKLOG);
+
+    // The store executes the next deletes, but the leader dies before it gets a response.
+    pair.server.faults().hold_delete_responses();
+    let unconfirmed = pair.site.made.live.split_off(50);
+    pair.site.made.marked.extend(&unconfirmed);
+    cluster::destroyed(&mut raw, &unconfirmed).await;
+    until("the store executes a delete", BOUND, async || {
+        let gone = |id: &u64| !pair.server.holds(&object_key(*id));
+        unconfirmed.iter().any(gone).then_some(())
     })
     .await;
     a.crash();
-    // What it had asked for, and what of that the log knows.
+    pair.server.faults().let_deletes_go();
     pair.server.faults().until(|seen| seen.in_flight == 0).await;
-    let first = pair.asked();
-    let asked = first.len();
-    let cleaned = outside::cleaned(&outside::after(&mut raw, pair.site.made.index).await).len();
-    assert!(cleaned < MARKED, "it was done already");
-    let b = pair.node("b", "6s");
-    said(&b, "leading").await;
+    let marks = outside::marks(&outside::state(&mut raw).await);
+    assert_eq!(Vec::from_iter(marks), unconfirmed);
+    let before = pair.asked();
+
+    let _b = pair.node("b", "6s");
     drained(&mut raw, BOUND).await;
-    // What the second one alone asked for, it may on a slow machine ask for again.
-    let both = pair.asked();
-    let repeated = first.iter().filter(|(key, times)| both[*key] > **times);
-    let repeated = repeated.count();
-    println!(
-        "killed with {asked} of {MARKED} asked for and {cleaned} cleaned: {repeated} deletes were repeated"
-    );
-    assert!(
-        repeated <= asked - cleaned,
-        "{repeated} repeated of {asked} asked for and {cleaned} cleaned"
-    );
-    // A clean follows after three seconds. That is two round trips, which carry one request
-    // and then two.
-    assert!(cleaned <= 3 * CHUNK, "{asked} asked for, {cleaned} cleaned");
-    assert!(when(&b.log(), "leading").is_some());
+    let mut successor = pair.asked();
+    successor.retain(|key, times| before.get(key).is_none_or(|before| *times > *before));
+    let expected: HashSet<String> = unconfirmed.iter().map(|&id| object_key(id)).collect();
+    assert_eq!(successor.into_keys().collect::<HashSet<_>>(), expected);
     pair.bytes_are_right();
 }

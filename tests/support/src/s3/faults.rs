@@ -90,6 +90,13 @@ pub struct Faults {
     changed: Notify,
 }
 
+/// Where a delete is blocked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    Request,
+    Response,
+}
+
 #[derive(Debug, Default)]
 struct State {
     /// The error code to return for each undeletable key.
@@ -99,7 +106,7 @@ struct State {
     refusals: Vec<(Kind, Refusal, usize)>,
     drops: usize,
     halves: usize,
-    held: bool,
+    held: Option<Stage>,
     latency: Duration,
     bulk_body: Option<BulkBody>,
     quota: Option<Quota>,
@@ -200,12 +207,17 @@ impl Faults {
 
     /// Blocks incoming deletes until [`Faults::let_deletes_go`].
     pub fn hold_deletes(&self) {
-        self.state().held = true;
+        self.state().held = Some(Stage::Request);
+    }
+
+    /// Executes deletes, but blocks their responses until [`Faults::let_deletes_go`].
+    pub fn hold_delete_responses(&self) {
+        self.state().held = Some(Stage::Response);
     }
 
     /// Releases blocked deletes and stops blocking new ones.
     pub fn let_deletes_go(&self) {
-        self.state().held = false;
+        self.state().held = None;
         self.changed.notify_waiters();
     }
 
@@ -239,8 +251,11 @@ impl Faults {
         assert!(waited.is_ok(), "it stays at {:?}", self.requests());
     }
 
-    async fn while_held(&self) {
-        self.changed_until(|| !self.state().held).await;
+    async fn while_held(&self, kind: Kind, stage: Stage) {
+        if matches!(kind, Kind::Bulk | Kind::Single) {
+            self.changed_until(|| self.state().held != Some(stage))
+                .await;
+        }
     }
 
     async fn changed_until(&self, done: impl Fn() -> bool) {
@@ -440,15 +455,14 @@ pub(super) async fn answer(
     if !latency.is_zero() {
         clock.sleep(latency).await;
     }
-    if matches!(kind, Kind::Bulk | Kind::Single) {
-        faults.while_held().await;
-    }
+    faults.while_held(kind, Stage::Request).await;
     let setting = faults.state().setting_body.filter(|_| kind == Kind::Any);
     let answer = match (refusal, setting) {
         (Some(refusal), _) => Ok(refused(&refusal)),
         (None, Some(body)) => Ok(Response::new(Body::from(body.to_owned()))),
         (None, None) => serve(service, &faults, kind, request).await,
     };
+    faults.while_held(kind, Stage::Response).await;
     in_flight.answered = true;
     answer
 }
