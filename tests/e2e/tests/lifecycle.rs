@@ -74,15 +74,11 @@ impl Fixture {
         binary::json_with(code, &Vec::from_iter(args.split_whitespace()), &place)
     }
 
-    /// Deploys with `--wait`, and returns the verdict.
+    /// Deploys with a bare `--wait`, and returns the verdict.
     fn deploy(&self, code: i32, module: &Module, flags: &str) -> Value {
         let path = self.site.dir().join("job.wasm");
         std::fs::write(&path, &module.bytes).unwrap();
-        self.plugin(
-            code,
-            &format!("deploy {} --wait 60s {flags}", path.display()),
-        )["verdict"]
-            .take()
+        self.plugin(code, &format!("deploy {} --wait {flags}", path.display()))["verdict"].take()
     }
 
     fn install(&self, module: &Module, schedule: &str) -> std::path::PathBuf {

@@ -3,7 +3,7 @@
 use clap::{Arg, ArgAction, Command, builder::ValueParser};
 
 use super::named;
-use crate::commands::control::DEFAULT_RUN_WAIT;
+use crate::commands::control::flags::DEFAULT_WAIT;
 use crate::settings::{self as s, Setting};
 
 /// The subcommands of `aedile plugin`.
@@ -53,10 +53,13 @@ fn grants() -> Arg {
 /// How long to wait for the nodes.
 pub(super) fn wait() -> Arg {
     s::arg(&s::WAIT)
-        .help("How long to wait for all live nodes [default: 30s on a terminal, otherwise no wait]")
+        .num_args(0..=1)
+        .allow_hyphen_values(false)
+        .default_missing_value(DEFAULT_WAIT)
+        .help("Wait for all live nodes, by default for up to 2m")
         .long_help(
-            "How long to wait for all live nodes [default: 30s on a terminal, otherwise no \
-             wait]\n\n\
+            "Wait for all live nodes, by default for up to 2m. Without this flag, the command \
+             waits 30s on a terminal and not at all elsewhere.\n\n\
              Also waits for the first tick, or the canary, if it is due in that time. Exits 6 with \
              the reason if the change is rolled back, is failing, or has not reached every node. \
              A timeout does not undo the change.",
@@ -271,10 +274,7 @@ fn promote() -> Command {
 }
 
 fn run() -> Command {
-    let wait = s::arg(&s::WAIT)
-        .num_args(0..=1)
-        .allow_hyphen_values(false)
-        .default_missing_value(DEFAULT_RUN_WAIT)
+    let wait = wait()
         .hide_env(true)
         .help("Wait for the tick, by default for up to 2m, and print its log and result")
         .long_help(None::<&str>);

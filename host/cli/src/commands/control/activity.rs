@@ -17,9 +17,6 @@ use crate::output::style::Style;
 use crate::output::{self, progress};
 use crate::{settings, signals};
 
-/// The timeout of `plugin run --wait` without a value.
-pub(crate) const DEFAULT_RUN_WAIT: &str = "2m";
-
 /// `aedile plugin run`.
 pub(crate) async fn run(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Exit> {
     // Scripts set AEDILE_WAIT for rollouts, so only the flag makes this command wait.
@@ -31,7 +28,7 @@ pub(crate) async fn run(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Ex
         Some(text) => (
             check_name(text)
                 .map_err(|_| refused("name a plugin: aedile plugin run NAME --wait"))?,
-            humantime::parse_duration(DEFAULT_RUN_WAIT)?,
+            humantime::parse_duration(flags::DEFAULT_WAIT)?,
         ),
     };
     let (author, cluster) = (flags::author(config)?, cluster(config, None)?);

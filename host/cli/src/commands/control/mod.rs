@@ -9,7 +9,7 @@ mod render;
 mod show;
 mod write;
 
-pub(crate) use activity::{DEFAULT_RUN_WAIT, logs, run};
+pub(crate) use activity::{logs, run};
 pub(crate) use diff::diff;
 pub(crate) use prune::prune;
 pub(crate) use show::{deployed, history, show};
