@@ -186,6 +186,16 @@ pub enum LogError {
     /// The log cannot be converted to another dialect.
     #[error("the log cannot be converted: {0}")]
     NotConvertible(String),
+    /// Another client held a lock for longer than the lock timeout. The statement had no effect.
+    #[error("{what} timed out waiting for a lock in the metadata database {url}: {reason}")]
+    Locked {
+        /// The URL, without its password.
+        url: String,
+        /// The operation that failed.
+        what: &'static str,
+        /// The database's error message.
+        reason: String,
+    },
 }
 
 /// The category of a [`LogError`], which determines how to handle it.
@@ -233,6 +243,7 @@ impl LogError {
             Self::Unreachable { .. }
             | Self::Login { .. }
             | Self::Timeout { .. }
+            | Self::Locked { .. }
             | Self::NotAppended { .. }
             | Self::Database { .. } => LogErrorKind::Unavailable,
             Self::ReadOnly { .. } => LogErrorKind::ReadOnly,

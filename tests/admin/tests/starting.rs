@@ -1,9 +1,10 @@
-//! A node whose database is unreachable at startup.
+//! A node whose database is unreachable or locked at startup.
 
 use aedile_tests_admin::{Client, TOKEN};
 use aedile_tests_e2e::binary::{self, Node};
-use aedile_tests_e2e::site::{Site, closed_port};
+use aedile_tests_e2e::site::{BOUND, Site, closed_port, drained, said};
 use aedile_tests_support::databases::{Database, Kind};
+use aedile_tests_support::for_each_database;
 use aedile_tests_support::leases::Proxy;
 use serde_json::json;
 
@@ -50,6 +51,25 @@ async fn a_node_waits_for_its_database_and_says_so() {
             .await;
         assert_eq!(node.stop(), Some(0));
     }
+}
+
+for_each_database!(a_node_waits_for_a_locked_database);
+
+/// A backup or a `VACUUM` can hold a lock for longer than the lock timeout.
+async fn a_node_waits_for_a_locked_database(kind: Kind) {
+    let site = Site::new(kind, 5, 5).await;
+    let (lock, unlock) = match kind {
+        Kind::Sqlite => ("BEGIN IMMEDIATE", "ROLLBACK"),
+        Kind::Postgres => ("BEGIN; LOCK TABLE meta_log", "ROLLBACK"),
+        Kind::Mariadb => ("LOCK TABLES meta_log WRITE", "UNLOCK TABLES"),
+    };
+    let mut raw = site.raw().await;
+    raw.run(lock).await.unwrap();
+    let mut node = site.node("anna", "10s", &["--admin", "off"]);
+    said(&node, "retrying until it is available").await;
+    raw.run(unlock).await.unwrap();
+    drained(&mut raw, BOUND).await;
+    assert_eq!(node.stop(), Some(0), "{}", node.log());
 }
 
 #[tokio::test(flavor = "multi_thread")]

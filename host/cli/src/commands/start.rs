@@ -1,5 +1,5 @@
-//! Retries startup while the database or store is unreachable, and reports the reason in
-//! the log and on the dashboard.
+//! Retries startup while the database or store is unreachable or locked, and reports the reason
+//! in the log and on the dashboard.
 
 use std::time::Duration;
 
@@ -50,7 +50,7 @@ pub(super) async fn open_with_retry(
         };
         let reason = secrets::mask(&error.to_string()).into_owned();
         if reason != last_reason {
-            tracing::warn!("{reason}; retrying until it is reachable");
+            tracing::warn!("{reason}; retrying until it is available");
             last_reason.clone_from(&reason);
         }
         startup = match startup {
@@ -69,15 +69,16 @@ pub(super) async fn open_with_retry(
 }
 
 /// The dependency that is temporarily unavailable, or `None` for a permanent failure.
-/// Failing to open a SQLite file is always permanent.
+/// Failing to open a SQLite file is permanent, unless the file is locked.
 fn unavailable(error: &anyhow::Error, is_server: bool) -> Option<Part> {
     error.chain().find_map(|error| {
         if let Some(error) = error.downcast_ref::<LogError>() {
-            let unavailable = matches!(
-                error,
-                LogError::Unreachable { .. } | LogError::Timeout { .. }
-            );
-            return (unavailable && is_server).then_some(Part::Database);
+            let unavailable = match error {
+                LogError::Locked { .. } => true,
+                LogError::Unreachable { .. } | LogError::Timeout { .. } => is_server,
+                _ => false,
+            };
+            return unavailable.then_some(Part::Database);
         }
         let error = error.downcast_ref::<StorageError>()?;
         let unavailable = matches!(

@@ -47,6 +47,9 @@ const MARIADB_READ_ONLY: [u16; 3] = [1290, 1792, 1836];
 /// A table privilege is missing.
 const MARIADB_DENIED: u16 = 1142;
 
+/// The wait for a row or table lock timed out.
+const MARIADB_LOCK_TIMEOUT: u16 = 1205;
+
 /// Classifies a statement's error.
 pub(crate) fn classify(error: sqlx::Error, url: &str, what: &'static str) -> Classified {
     let refused = |reason: String| {
@@ -95,6 +98,12 @@ pub(crate) fn classify(error: sqlx::Error, url: &str, what: &'static str) -> Cla
                     url: url.to_owned(),
                     reason,
                 })
+            } else if is_lock_timeout(&**database) {
+                Classified::Refused(LogError::Locked {
+                    url: url.to_owned(),
+                    what,
+                    reason,
+                })
             } else {
                 refused(reason)
             }
@@ -115,6 +124,11 @@ pub(crate) fn classify_connect(error: &dyn DatabaseError, url: &str) -> LogError
             reason: format!("{reason}, or its write-ahead log"),
         },
         _ if is_read_only(error) => LogError::ReadOnly { url, reason },
+        _ if is_lock_timeout(error) => LogError::Locked {
+            url,
+            what: "connecting",
+            reason,
+        },
         // Wrong user, wrong password or unknown database (42000 on MariaDB).
         Some("28000" | "28P01" | "3D000" | "42000") => LogError::Login { url, reason },
         _ => LogError::Unreachable { url, reason },
@@ -139,6 +153,13 @@ pub(crate) fn ends_connection(error: &dyn DatabaseError) -> bool {
 /// Whether SQLite found the file locked by another client.
 pub(crate) fn is_busy(error: &dyn DatabaseError) -> bool {
     is_sqlite(&error.code().unwrap_or_default(), 5)
+}
+
+/// Whether the statement timed out waiting for another client's lock.
+fn is_lock_timeout(error: &dyn DatabaseError) -> bool {
+    is_busy(error)
+        || error.code().as_deref() == Some("55P03")
+        || mariadb::error_number(error) == Some(MARIADB_LOCK_TIMEOUT)
 }
 
 /// Whether another client concurrently created the table, its row type or its seed row.
