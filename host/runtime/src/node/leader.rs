@@ -14,6 +14,7 @@ use crate::control::SHARED_LEASE;
 use crate::control::lease_history::record;
 use crate::node::context::NodeContext;
 use crate::node::election::Election;
+use crate::node::store_health::StoreAccess;
 use crate::scheduler::{LeaderIdentity, TermContext, run_term};
 
 /// How often eligibility is checked when nothing changes.
@@ -144,6 +145,9 @@ impl Leader {
         if self.eligible.as_ref() != Some(&eligible) {
             let lease = self.lease.as_deref().unwrap_or(SHARED_LEASE);
             match &eligible {
+                Err(reason) if reason == StoreAccess::VERIFYING => {
+                    tracing::info!(lease, "{reason}");
+                }
                 Err(reason) if self.context.deps.options.contends => {
                     tracing::warn!(lease, %reason, "this node does not contend for the lease");
                 }

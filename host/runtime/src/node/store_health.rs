@@ -23,6 +23,9 @@ pub(crate) enum StoreAccess {
 }
 
 impl StoreAccess {
+    /// Why a node is ineligible while [`Self::Unverified`], which is part of a normal start.
+    pub(crate) const VERIFYING: &str = "verifying the store before taking over";
+
     pub(crate) fn problem(&self) -> Option<&String> {
         match self {
             Self::Usable | Self::Unverified => None,
@@ -34,7 +37,7 @@ impl StoreAccess {
     pub(crate) fn eligibility(&self) -> Result<(), String> {
         match self {
             Self::Usable | Self::Impaired(_) => Ok(()),
-            Self::Unverified => Err("verifying the store before taking over".to_owned()),
+            Self::Unverified => Err(Self::VERIFYING.to_owned()),
             Self::Yielding(_) => Err("this node cannot use the store".to_owned()),
         }
     }
