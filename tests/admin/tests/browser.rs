@@ -8,7 +8,6 @@ use aedile_tests_e2e::cluster;
 use aedile_tests_e2e::operator::{Module, Operator};
 use aedile_tests_e2e::site::Site;
 use aedile_tests_support::databases::Kind;
-use nix::sys::signal::Signal;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 
 use crate::start;
@@ -101,8 +100,8 @@ async fn the_dashboard_shows_what_happens_and_acts_with_the_token() {
                 std::fs::create_dir_all(marked[0].parent().unwrap()).unwrap();
                 std::fs::write(&marked[0], [0; 2048]).unwrap();
             }
-            "stop the node" => bert.signal(Signal::SIGSTOP),
-            "go on with the node" => bert.signal(Signal::SIGCONT),
+            "stop the node" => bert.pause(),
+            "go on with the node" => bert.resume(),
             _ => continue,
         }
         orders.write_all(b"done\n").await.unwrap();

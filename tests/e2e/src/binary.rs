@@ -6,6 +6,7 @@ use std::process::{Child, Command, Output, Stdio};
 use std::sync::OnceLock;
 
 use nix::sys::signal::{Signal, kill};
+use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid};
 use nix::unistd::Pid;
 use serde_json::Value;
 
@@ -193,10 +194,32 @@ impl Node {
         self.child.id()
     }
 
-    /// Sends a signal to this node alone.
+    fn pid(&self) -> Pid {
+        Pid::from_raw(i32::try_from(self.child.id()).expect("a process id fits"))
+    }
+
+    /// Sends a signal to this node alone, without waiting for its effect.
     pub fn signal(&self, signal: Signal) {
-        let pid = i32::try_from(self.child.id()).expect("a process id fits");
-        kill(Pid::from_raw(pid), signal).expect("our own child takes a signal");
+        kill(self.pid(), signal).expect("the signal is sent");
+    }
+
+    /// Sends `SIGSTOP` and waits until every thread has stopped. Until then, the node can still
+    /// send requests and take locks.
+    pub fn pause(&self) {
+        self.signal(Signal::SIGSTOP);
+        // `WNOWAIT` leaves an exit status for `Child` to collect.
+        let events = WaitPidFlag::WSTOPPED | WaitPidFlag::WEXITED | WaitPidFlag::WNOWAIT;
+        let status = waitid(Id::Pid(self.pid()), events);
+        assert!(
+            matches!(status, Ok(WaitStatus::Stopped(..))),
+            "{} did not pause: {status:?}",
+            self.name
+        );
+    }
+
+    /// Resumes a paused node.
+    pub fn resume(&self) {
+        self.signal(Signal::SIGCONT);
     }
 
     /// Makes all of the node's file writes fail, or allows them again if `full` is false.

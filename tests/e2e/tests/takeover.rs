@@ -1,17 +1,18 @@
-//! Who leads, whatever becomes of the leader: killed, stopped, paused.
+//! Failover after the leader is killed, stopped or paused.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on ends there")]
 
 use std::time::Duration;
 
-use aedile_tests_e2e::binary::{Node, times, when};
+use aedile_storage::object_key;
+use aedile_tests_e2e::binary::{Node, when};
+use aedile_tests_e2e::outside::Lease;
 use aedile_tests_e2e::site::{BOUND, Site, drained, leader, said};
 use aedile_tests_e2e::wait::{clock, until};
 use aedile_tests_e2e::{cluster, outside};
 use aedile_tests_support::databases::{Kind, Raw};
 use aedile_tests_support::for_each_database;
 use aedile_tests_support::s3::S3Server;
-use nix::sys::signal::Signal;
 
 for_each_database!(
     a_killed_leader_is_succeeded,
@@ -22,12 +23,7 @@ for_each_database!(
 
 const TWO_SECONDS: &str = "2s";
 
-async fn ready(node: &Node) {
-    // A follower says nothing when it has started: its heartbeat is its word.
-    said(node, "starting").await;
-}
-
-/// Wait until a node shows itself in the database: it has started.
+/// Waits for the node's first heartbeat.
 async fn seen(raw: &mut Raw, node: &Node) {
     let name = node.name.clone();
     until(&format!("{name} is up"), BOUND, async || {
@@ -41,7 +37,6 @@ async fn killed(kind: Kind, ttl: &str) {
     let site = Site::new(kind, 20, 20).await;
     let mut raw = site.raw().await;
     let mut a = site.node("a", ttl, &[]);
-    ready(&a).await;
     drained(&mut raw, BOUND).await;
     let (_, before, _) = leader(&mut raw, &[&a], BOUND).await;
     let b = site.node("b", ttl, &[]);
@@ -72,14 +67,14 @@ async fn a_killed_leader_is_succeeded_with_the_defaults() {
     killed(Kind::Sqlite, "10s").await;
 }
 
-/// Destroy some of the live objects; their keys.
+/// Destroys five live objects and returns their keys.
 async fn more_marks(site: &Site, raw: &mut Raw) -> Vec<String> {
     let state = outside::state(raw).await;
     let some: Vec<u64> = outside::live(&state).into_iter().take(5).collect();
     assert_eq!(some.len(), 5, "live objects are left to destroy");
-    cluster::destroyed(raw, &some).await;
-    let keys: Vec<String> = some.into_iter().map(aedile_storage::object_key).collect();
+    let keys: Vec<String> = some.iter().copied().map(object_key).collect();
     assert!(keys.iter().all(|key| site.objects().join(key).exists()));
+    cluster::destroyed(raw, &some).await;
     keys
 }
 
@@ -122,61 +117,63 @@ async fn a_stopped_leader_hands_over(kind: Kind) {
         handovers.push(began - ended);
     }
     println!("handovers after a clean stop on {kind:?}: {handovers:?} ms");
-    // How much sooner a release that is announced is heard of is the benchmark's to
-    // say (`takeover`): here other tests share the machine.
 }
 
 async fn a_paused_leader_never_acts_again(kind: Kind) {
     let server = S3Server::start("records").await.unwrap();
-    let site = Site::without_bytes(kind, 20, 400).await;
+    let site = Site::without_bytes(kind, 60, 20).await;
     for key in site.made.keys() {
         server.put(&key, &cluster::content(&key)).unwrap();
     }
-    // Slow enough to be paused with requests in flight.
-    server.faults().set_latency(Duration::from_millis(100));
     let uri = server.uri();
     let place = ["--meta-url", site.url(), "--storage", &uri];
-    let args = [&place[..], &["--ttl", TWO_SECONDS, "--heartbeat", "1s"]].concat();
-    let start = |name: &str| Node::start_with(name, site.dir(), &args, &server.environment());
+    let start = |name: &str, ttl: &str| {
+        let args = [&place[..], &["--ttl", ttl, "--heartbeat", "1s"]].concat();
+        Node::start_with(name, site.dir(), &args, &server.environment())
+    };
     let mut raw = site.raw().await;
-    let a = start("a");
-    let (_, before, _) = leader(&mut raw, &[&a], BOUND).await;
-    until("it works", BOUND, async || {
-        (server.faults().bulk_in_flight() > 0).then_some(())
+    let a = start("a", TWO_SECONDS);
+    drained(&mut raw, BOUND).await;
+
+    // The leader is paused between a delete and the clean that would follow its response.
+    let (live, destroyed) = site.made.live.split_at(20);
+    server.faults().hold_delete_responses();
+    cluster::destroyed(&mut raw, destroyed).await;
+    until("the store executes the deletes", BOUND, async || {
+        let gone = |id: &u64| !server.holds(&object_key(*id));
+        destroyed.iter().all(gone).then_some(())
     })
     .await;
-    pause(&a, &mut raw, kind).await;
-    let clock = clock();
-    let paused = clock.boot();
-    let paused_at = clock.unix().0;
-    let b = start("b");
-    // The bound counts from when b is up to take it.
+    let before = pause_while_leading(&a, &mut raw, kind).await;
+    let paused_at = clock().unix().0;
+    let logged = a.log().len();
+    server.faults().let_deletes_go();
+
+    // A long TTL keeps the successor in one term on a busy machine.
+    let b = start("b", "20s");
     let (_, after, _) = leader(&mut raw, &[&b], BOUND).await;
-    assert!(clock.boot().since(paused) < BOUND);
-    assert!(
-        after.epoch > before.epoch,
-        "{} follows {}",
-        after.epoch,
-        before.epoch
-    );
-    server.faults().set_latency(Duration::ZERO);
+    assert!(after.epoch > before.epoch, "{after:?} follows {before:?}");
     drained(&mut raw, BOUND).await;
     let last = raw.last().await.unwrap();
-    let requests = server.faults().requests();
+    let deletes = || {
+        let asked = server.faults().asked();
+        Vec::from_iter(destroyed.iter().map(|id| asked[&object_key(*id)]))
+    };
+    let deletes_while_paused = deletes();
 
-    a.signal(Signal::SIGCONT);
-    said(&a, "no longer leading").await;
-    until("a follows", BOUND, async || {
-        let status = raw
-            .texts("SELECT status FROM aedile_node WHERE node = 'a'")
+    a.resume();
+    until("a ends its term and follows", BOUND, async || {
+        let status = "SELECT status FROM aedile_node WHERE node = 'a'";
+        let follows = raw
+            .texts(status)
             .await
-            .ok()?;
-        status.first()?.contains("\"follower\"").then_some(())
+            .ok()?
+            .pop()?
+            .contains("\"follower\"");
+        (follows && a.log()[logged..].contains("no longer leading")).then_some(())
     })
     .await;
-    let lost = times(&a.log(), "no longer leading").next().expect("a time");
-    assert!(lost >= paused_at, "it lost the lease before it was paused");
-    // Nothing of its old term came after: no row, no record, no delete.
+    // The old term left no log row, run record or delete.
     assert_eq!(raw.last().await.unwrap(), last);
     let records = raw
         .integers(&format!(
@@ -187,26 +184,29 @@ async fn a_paused_leader_never_acts_again(kind: Kind) {
         .await
         .unwrap();
     assert_eq!(records, [0], "a tick of the old term is on record");
-    let now = server.faults().requests();
-    assert_eq!((now.bulk, now.single), (requests.bulk, requests.single));
+    assert_eq!(deletes(), deletes_while_paused);
     let lease = outside::lease(&mut raw).await.unwrap();
     assert!(lease.names("b") && lease.epoch == after.epoch, "{lease:?}");
-    for id in &site.made.live {
-        assert!(server.holds(&aedile_storage::object_key(*id)));
+    for id in live {
+        assert!(server.holds(&object_key(*id)));
     }
 }
 
-/// Pause a node. One that is inside a write would keep SQLite's only lock for
-/// as long as it is paused, which is not what is asked here: then it goes on
-/// and is paused again.
-async fn pause(node: &Node, raw: &mut Raw, kind: Kind) {
-    loop {
-        node.signal(Signal::SIGSTOP);
-        if kind != Kind::Sqlite || raw.run("BEGIN IMMEDIATE; ROLLBACK").await.is_ok() {
-            return;
+/// Pauses a node during one of its terms, and returns its lease. On SQLite, the pause must not
+/// interrupt a write, because the node would keep the file's only write lock.
+async fn pause_while_leading(node: &Node, raw: &mut Raw, kind: Kind) -> Lease {
+    until("a paused leader", BOUND, async || {
+        node.pause();
+        let log = node.log();
+        let leads = log.rfind("leading epoch=") > log.rfind("no longer leading");
+        if leads && (kind != Kind::Sqlite || raw.run("BEGIN IMMEDIATE; ROLLBACK").await.is_ok()) {
+            return outside::lease(raw).await;
         }
-        node.signal(Signal::SIGCONT);
-    }
+        node.resume();
+        None
+    })
+    .await
+    .0
 }
 
 async fn an_idle_cluster_appends_nothing(kind: Kind) {
