@@ -10,6 +10,10 @@ use serde_json::{Value, json};
 
 use crate::{start, tasks};
 
+fn has_run(runs: &Value) -> bool {
+    runs["runs"][0].is_object()
+}
+
 fn role(status: &Value) -> &str {
     status["node"]["role"].as_str().unwrap()
 }
@@ -33,8 +37,9 @@ async fn every_response_matches_the_openapi_document() {
     let nodes = client.get("/api/v1/nodes").await;
     assert_eq!(nodes["nodes"][0]["node"], "anna");
 
-    // Local runs are available before the next database poll.
-    let runs = client.get("/api/v1/runs?plugin=cleaner").await;
+    // The queue is empty before the tick has ended.
+    let path = "/api/v1/runs?plugin=cleaner";
+    let runs = client.until("a run", path, has_run).await;
     let run = &runs["runs"][0];
     assert_eq!(
         (&run["outcome"], &run["failed"]),
@@ -427,7 +432,8 @@ async fn a_failed_run_shows_its_error_and_log() {
                 .any(|of| of["name"] == "broken" && of["failures"].as_u64() > Some(0))
         })
         .await;
-    let runs = client.get("/api/v1/runs?failed=true").await;
+    let path = "/api/v1/runs?failed=true";
+    let runs = client.until("a failed run", path, has_run).await;
     let run = &runs["runs"][0];
     assert_eq!(
         (&run["plugin"], &run["outcome"]),

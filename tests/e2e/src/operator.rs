@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use aedile_log::{Log, LogOptions, RunRecord};
+use aedile_log::{Log, LogOptions, RUNS_KEPT, RunRecord};
 use aedile_runtime::control::{
     self, Action, ModuleRef, Record, Revision, StoredModule, Written, run_now,
 };
@@ -277,6 +277,13 @@ impl Operator {
     /// The newest runs.
     pub async fn runs(&self, most: u32) -> Vec<RunRecord> {
         self.log.records().runs(most).await.expect("the runs")
+    }
+
+    /// Waits for a run that satisfies `good`, and returns the oldest such run. A tick's effects
+    /// are visible before its run is recorded.
+    pub async fn run(&self, what: &str, good: impl Fn(&RunRecord) -> bool) -> RunRecord {
+        let oldest = async || self.runs(RUNS_KEPT).await.into_iter().rfind(&good);
+        until(what, BOUND, oldest).await.0
     }
 
     /// Waits until all of `nodes` report a status for the plugin that satisfies `good`.

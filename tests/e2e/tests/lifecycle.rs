@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
+use aedile_log::RunRecord;
 use aedile_runtime::control::{self, Action, WriteOutcome};
 use aedile_runtime::{PluginStatus, Role};
 use aedile_state::Command;
@@ -149,11 +150,8 @@ async fn every_kind_of_failure_ends_a_canary_without_waiting_for_the_schedule() 
     for failure in [TRAP, REJECT, EXCEPTION, RETRY] {
         fixture.assert_rolled_back(failure, "--canary 3");
     }
-    let runs = fixture.operator.runs(100).await;
-    assert!(
-        runs.iter()
-            .any(|run| run.summary.contains("will be retried: no luck"))
-    );
+    let retried = |run: &RunRecord| run.summary.contains("will be retried: no luck");
+    assert_eq!(fixture.operator.run("a retry", retried).await.plugin, "job");
 }
 
 #[tokio::test(flavor = "multi_thread")]

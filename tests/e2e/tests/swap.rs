@@ -388,14 +388,8 @@ async fn adm_controller_531_a_tick_ends_on_the_version_that_it_began_with() {
     let old_key = key("noter", "old");
     operator.key_within(4 * BOUND, &old_key, true).await;
     operator.key(&key("noter", "new"), true).await;
-    let runs = operator.runs(100).await;
-    let first_of = |digest: &str| {
-        runs.iter()
-            .rev()
-            .find(|run| run.digest == digest)
-            .unwrap_or_else(|| panic!("no run of {digest}: {runs:?}"))
-    };
-    let (before, after) = (first_of(&old.digest()), first_of(&new.digest()));
+    let first_of = async |digest: String| operator.run(&digest, |run| run.digest == digest).await;
+    let (before, after) = (first_of(old.digest()).await, first_of(new.digest()).await);
     assert_eq!(
         (before.outcome.as_str(), after.outcome.as_str()),
         ("done", "done")

@@ -102,12 +102,11 @@ async fn a_version_on_trial_changes_nothing(kind: Kind) {
             .unwrap_or_else(|| panic!("no command about {text}"))
     };
     assert!(place(&key("noter", "new")) > place(&format!("noter/rev/{:010}", number + 1)));
-    let runs = three.operator.runs(100).await;
-    assert!(
-        runs.iter()
-            .any(|run| run.outcome == "canary" && run.summary.contains(&key("noter", "new")))
-    );
-    assert!(runs.iter().any(|run| run.outcome == "promoted"));
+    let operator = &three.operator;
+    let canary = operator.run("a canary tick", |run| run.outcome == "canary");
+    assert!(canary.await.summary.contains(&key("noter", "new")));
+    let promotion = operator.run("the promotion", |run| run.outcome == "promoted");
+    assert_eq!(promotion.await.plugin, "noter");
 
     // One that fails on trial never runs.
     let bad = Module::trapping("noter", "0.3.0");
@@ -160,11 +159,8 @@ async fn a_tick_comes_when_asked_for(kind: Kind) {
     let request = three.operator.run_now("noter").await;
     three.operator.key(&request, false).await;
     three.operator.key(&key("noter", "asked"), true).await;
-    let runs = three.operator.runs(10).await;
-    let run = runs
-        .iter()
-        .find(|run| run.plugin == "noter")
-        .expect("a run that was asked for is in the history");
+    let operator = &three.operator;
+    let run = operator.run("the run", |run| run.plugin == "noter").await;
     assert_eq!(run.detail["asked_by"][0], "operator@test");
 
     // A request survives the one who led when it came.
