@@ -43,7 +43,7 @@ async fn nothing_changes_without_the_token() {
     );
 
     // A node without a configured token is read-only.
-    let node = site.node("bert", "2s", &["--admin", "127.0.0.1:0"]);
+    let node = site.node("bert", &["--admin", "127.0.0.1:0"]);
     let open = Client::of(&node).await;
     assert_eq!(open.get("/api/v1/status").await["writes"], false);
     let refused = open.with(TOKEN).post(DISABLE, &json!({})).await;
@@ -237,7 +237,6 @@ async fn listen_addresses_are_validated_and_public_ones_require_the_token() {
     let file = file.display().to_string();
     let node = site.node(
         "anna",
-        "2s",
         &["--admin", "0.0.0.0:0", "--admin-token-file", &file],
     );
     let mut client = Client::of(&node).await;

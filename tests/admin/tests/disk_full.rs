@@ -28,7 +28,7 @@ async fn a_node_reports_a_full_disk_and_recovers() {
         .args([ON_SMALL_DISK, "sh"])
         .arg(&disk)
         .arg(binary::path())
-        .args(["run", "--node", "anna", "--ttl", "2s", "--admin"])
+        .args(["run", "--node", "anna", "--admin"])
         .arg("127.0.0.1:0")
         .arg(format!("--meta-url=sqlite:{}/meta.db", disk.display()))
         .arg(format!("--storage=-2@file://{}", dir.path().display()));

@@ -23,7 +23,7 @@ use aedile_tests_e2e::site::Site;
 /// Starts a node with an admin listener and token. The client sends no token.
 async fn start(site: &Site, name: &str, more: &[&str]) -> (Node, Client) {
     let admin = ["--admin", "127.0.0.1:0", "--admin-token", TOKEN];
-    let node = site.node(name, "2s", &[&admin[..], more].concat());
+    let node = site.node(name, &[&admin[..], more].concat());
     let client = Client::of(&node).await;
     (node, client)
 }

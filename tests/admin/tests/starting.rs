@@ -22,7 +22,6 @@ async fn a_node_waits_for_its_database_and_says_so() {
         let args = [
             ["--meta-url", &url],
             ["--storage", &storage],
-            ["--ttl", "2s"],
             ["--admin", "127.0.0.1:0"],
             ["--admin-token", TOKEN],
         ];
@@ -65,7 +64,7 @@ async fn a_node_waits_for_a_locked_database(kind: Kind) {
     };
     let mut raw = site.raw().await;
     raw.run(lock).await.unwrap();
-    let mut node = site.node("anna", "10s", &["--admin", "off"]);
+    let mut node = site.node("anna", &["--admin", "off"]);
     said(&node, "retrying until it is available").await;
     raw.run(unlock).await.unwrap();
     drained(&mut raw, BOUND).await;

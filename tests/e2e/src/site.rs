@@ -14,11 +14,9 @@ use crate::wait::until;
 /// The timeout for expected events, far above the time that they normally take.
 pub const BOUND: Duration = Duration::from_secs(60);
 
-/// The short lease TTL that most tests use to run quickly.
-pub const TTL: Duration = Duration::from_secs(2);
-
-/// The interval between lease attempts for a node that uses [`TTL`].
-pub const INTERVAL: Duration = Duration::from_millis(500);
+/// A `--ttl` for tests that wait for a lease to expire. A stall of half a second ends such a
+/// term, so a test must allow for that at any point. All other tests use the default TTL.
+pub const SHORT_TTL: &str = "2s";
 
 /// Finds a closed port on 127.0.0.1 by binding a free one and releasing it.
 pub fn closed_port() -> u16 {
@@ -115,9 +113,9 @@ impl Site {
     }
 
     /// Starts a node on this site with additional arguments.
-    pub fn node(&self, name: &str, ttl: &str, more: &[&str]) -> Node {
+    pub fn node(&self, name: &str, more: &[&str]) -> Node {
         let storage = self.storage();
-        let place = ["--meta-url", &self.url, "--storage", &storage, "--ttl", ttl];
+        let place = ["--meta-url", &self.url, "--storage", &storage];
         Node::start(name, self.dir(), &[&place[..], more].concat())
     }
 }

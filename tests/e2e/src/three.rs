@@ -92,7 +92,7 @@ impl Three {
 
 /// Starts a node with a short heartbeat interval.
 pub fn node(site: &Site, name: &str) -> Node {
-    site.node(name, "2s", &["--heartbeat", "1s"])
+    site.node(name, &["--heartbeat", "1s"])
 }
 
 /// A node's progress towards the plugin's desired revision.

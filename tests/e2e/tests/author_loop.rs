@@ -103,7 +103,7 @@ async fn every_command_finds_the_same_settings_file() {
     let directory = shell.0.dir().join("plugins");
     let node = shell
         .0
-        .node("a", "2s", &["--plugin-dir", directory.to_str().unwrap()]);
+        .node("a", &["--plugin-dir", directory.to_str().unwrap()]);
     let operator = Operator::new(&shell.0).await;
     operator.key(&key("night-watch", "1.0.0"), true).await;
     said(&node, "night-watch.toml").await;

@@ -42,11 +42,7 @@ async fn pass(captured: &Captured, code: i32) -> Passed {
         "plan changed something"
     );
 
-    let run = [
-        &["run", "--until-idle", "--json", "--ttl", "2s"],
-        &place[..],
-    ]
-    .concat();
+    let run = [&["run", "--until-idle", "--json"], &place[..]].concat();
     let outcome = binary::json_for(code, &run);
 
     let mut raw = outside::connect(&url).await;

@@ -138,7 +138,8 @@ async fn a_restart_under_a_hold_keeps_the_lease_from_picomq(kind: Kind) {
         assert!(pico.json("hold add 1")["warning"].is_null());
         assert_eq!(node.stop(), Some(0));
         assert_eq!(node.log().contains("TTLs"), dialect == Kafka);
-        assert!(!node.log().contains("does not contend"), "{}", node.log());
+        let warns = |line: &str| line.contains("WARN") && line.contains("verifying the store");
+        assert!(!node.log().lines().any(warns), "{}", node.log());
         assert!(!native.acquire(HOUR).await, "the lease is reserved");
         assert_eq!(pico.json("lease freeze")["stops_picomq"], true);
         pico.aedile(0, "lease unfreeze");

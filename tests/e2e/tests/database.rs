@@ -13,7 +13,7 @@ async fn a_database_that_stops_ends_leadership_in_time_and_comes_back() {
     let mut server = Cluster::start().await.unwrap();
     let site = Site::at(server.url("postgres"), 40, 20).await;
     site.put_all();
-    let mut a = site.node("a", "3s", &["--heartbeat", "1s"]);
+    let mut a = site.node("a", &["--heartbeat", "1s"]);
     let mut raw = site.raw().await;
     drained(&mut raw, BOUND).await;
     // The moment after a renewal, so that the row's end is the true one.
@@ -66,8 +66,6 @@ async fn a_database_that_hangs_ends_leadership_before_another_leads() {
         &url,
         "--storage",
         &storage,
-        "--ttl",
-        "3s",
         "--heartbeat",
         "1s",
     ];
@@ -75,7 +73,7 @@ async fn a_database_that_hangs_ends_leadership_before_another_leads() {
     let mut raw = site.raw().await;
     drained(&mut raw, BOUND).await;
     let (_, first, _) = leader(&mut raw, &[&a], BOUND).await;
-    let b = site.node("b", "3s", &[]);
+    let b = site.node("b", &[]);
     until("b is up", BOUND, async || {
         let nodes = raw.texts("SELECT node FROM aedile_node").await.ok()?;
         nodes.iter().any(|node| node == "b").then_some(())

@@ -173,11 +173,7 @@ async fn a_name_used_in_a_plugin_directory_is_refused() {
     let module = Module::of("night-watch", "1.0.0", &[], "(data (i32.const 0) \"idle\")");
     std::fs::write(folder.join("watch.wasm"), &module.bytes).unwrap();
     let path = folder.display().to_string();
-    let mut node = site.node(
-        "rack-4",
-        "2s",
-        &["--plugin-dir", &path, "--heartbeat", "1s"],
-    );
+    let mut node = site.node("rack-4", &["--plugin-dir", &path, "--heartbeat", "1s"]);
     let mut raw = site.raw().await;
     leader(&mut raw, &[&node], BOUND).await;
     let file = file(&site, &module);

@@ -30,7 +30,7 @@ fn since_restart(node: &Node) -> String {
 async fn a_diverged_node_leads_again_once_it_is_cleared(kind: Kind) {
     let site = Site::new(kind, 8, 5).await;
     let mut raw = site.raw().await;
-    let mut node = site.node("a", "2s", &["--heartbeat", "1s"]);
+    let mut node = site.node("a", &["--heartbeat", "1s"]);
     leader(&mut raw, &[&node], BOUND).await;
     drained(&mut raw, BOUND).await;
 
@@ -73,7 +73,7 @@ async fn a_diverged_node_leads_again_once_it_is_cleared(kind: Kind) {
 
     // A restart changes nothing.
     node.stop();
-    let node = site.node("a", "2s", &["--heartbeat", "1s"]);
+    let node = site.node("a", &["--heartbeat", "1s"]);
     let log = async || Some(since_restart(&node)).filter(|log| log.contains("does not contend"));
     let (log, _) = until("the restarted node says why it does not lead", BOUND, log).await;
     assert!(log.contains("diverged"), "{log}");

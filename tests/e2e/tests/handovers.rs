@@ -41,7 +41,7 @@ async fn no_tick_of_two_terms_overlaps() {
         .zip(["a", "b"])
         .map(|(file, name)| {
             let file = file.display().to_string();
-            site.node(name, "10s", &["--heartbeat", "1s", "--stop-file", &file])
+            site.node(name, &["--heartbeat", "1s", "--stop-file", &file])
         })
         .collect();
     let operator = Operator::new(&site).await;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use aedile_storage::{Contents, Store, StoreOptions, object_key};
 use aedile_tests_e2e::captured::Captured;
-use aedile_tests_e2e::site::{BOUND, Site, drained};
+use aedile_tests_e2e::site::{BOUND, SHORT_TTL, Site, drained};
 use aedile_tests_e2e::wait::{clock, until};
 use aedile_tests_e2e::{binary, cluster, outside};
 use aedile_tests_support::databases::Kind;
@@ -49,7 +49,7 @@ async fn a_held_object_outlives_every_node_until_it_is_released(kind: Kind) {
     assert_eq!(plan["totals"]["refused"], 0);
 
     for node in ["first", "second"] {
-        let mut node = site.node(node, "2s", &["--heartbeat", "1s"]);
+        let mut node = site.node(node, &["--heartbeat", "1s"]);
         until("the others' end", BOUND, async || {
             (marks(&site).await == BTreeSet::from([held])).then_some(())
         })
@@ -140,7 +140,7 @@ async fn of_a_held_stream_everything_stays_that_holds_a_part_of_it() {
         std::fs::write(site.objects().join(object_key(id)), bytes).unwrap();
     }
     hold(&site, 0, &["add", "stream:0", "--until", "1h"]);
-    let mut node = site.node("anna", "2s", &["--heartbeat", "1s"]);
+    let mut node = site.node("anna", &["--heartbeat", "1s"]);
     until("the others' end", BOUND, async || {
         (marks(&site).await == kept).then_some(())
     })
@@ -166,7 +166,7 @@ async fn a_hold_ends_by_itself_when_its_time_is_over() {
     let name = site.made.marked[0].to_string();
     hold(&site, 0, &["add", &name, "--until", "3s"]);
     hold(&site, 2, &["add", &name, "--until", "2001-01-01T00:00:00Z"]);
-    let mut node = site.node("anna", "2s", &[]);
+    let mut node = site.node("anna", &[]);
     let mut raw = site.raw().await;
     drained(&mut raw, BOUND).await;
     assert!(hold(&site, 0, &["list"]).contains("nothing is held"));
@@ -179,7 +179,7 @@ async fn a_young_mark_waits_across_a_handover() {
     let site = Site::new(Kind::Sqlite, 4, 10).await;
     let window = ["--min-age", "8s"];
     let began = clock().boot();
-    let mut first = site.node("first", "2s", &window);
+    let mut first = site.node("first", &[window, ["--ttl", SHORT_TTL]].concat());
     until("marks that are noted", BOUND, async || {
         let mut raw = site.raw().await;
         let state = outside::state(&mut raw).await;
@@ -199,7 +199,7 @@ async fn a_young_mark_waits_across_a_handover() {
         (&json!(0), &json!(10))
     );
 
-    let mut second = site.node("second", "2s", &window);
+    let mut second = site.node("second", &window);
     let mut raw = site.raw().await;
     drained(&mut raw, BOUND).await;
     let ended = clock().boot();

@@ -28,7 +28,7 @@ async fn until_held(site: &Site, by: &str) {
 
 async fn an_operator_stops_all_maintenance_and_lets_it_go_on(kind: Kind) {
     let site = Site::new(kind, 2, 0).await;
-    let mut anna = site.node("anna", "2s", &[]);
+    let mut anna = site.node("anna", &[]);
     until_held(&site, "anna").await;
 
     let frozen = lease(&site, 0, &["freeze", "--who", "ann", "--why", "OPS-7"]);
@@ -36,7 +36,7 @@ async fn an_operator_stops_all_maintenance_and_lets_it_go_on(kind: Kind) {
         (&frozen["outcome"], &frozen["by"], &frozen["until"]),
         (&"frozen".into(), &"ann (OPS-7)".into(), &Value::Null)
     );
-    assert!(frozen["quiet_in_ms"].as_u64() <= Some(2_000), "{frozen}");
+    assert!(frozen["quiet_in_ms"].as_u64() <= Some(10_000), "{frozen}");
     until("the node says so", BOUND, async || {
         anna.log()
             .contains("ALL MAINTENANCE IS FROZEN")
@@ -49,7 +49,7 @@ async fn an_operator_stops_all_maintenance_and_lets_it_go_on(kind: Kind) {
     }
     // It outlives every node.
     assert_eq!(anna.stop(), Some(0));
-    let bert = site.node("bert", "2s", &[]);
+    let bert = site.node("bert", &[]);
     until("the next one says so", BOUND, async || {
         bert.log()
             .contains("ALL MAINTENANCE IS FROZEN")

@@ -321,16 +321,7 @@ async fn both_jobs_finish_after_the_leader_is_killed() {
     bucket.outlast_grace().await;
     let (config, current) = (bucket.config(), bucket.current().await);
     let start = |name, rate| {
-        let args = [
-            "--config",
-            &config,
-            "--ttl",
-            "2s",
-            "--admin",
-            "off",
-            "--delete-rate",
-            rate,
-        ];
+        let args = ["--config", &config, "--admin", "off", "--delete-rate", rate];
         let args: Vec<_> = args.into_iter().chain(BOTH.split(' ')).collect();
         Node::start_with(name, bucket.site.dir(), &args, &KEYS)
     };

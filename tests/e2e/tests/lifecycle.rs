@@ -56,7 +56,7 @@ impl Fixture {
     async fn leader(&self, name: &str, more: &[&str]) -> Node {
         let dir = self.site.dir().join("plugins");
         let args = ["--heartbeat", "1s", "--plugin-dir", dir.to_str().unwrap()];
-        let node = self.site.node(name, "4s", &[&args[..], more].concat());
+        let node = self.site.node(name, &[&args[..], more].concat());
         self.operator
             .any("it leads", |status| {
                 status.node == name && status.role == Role::Holder

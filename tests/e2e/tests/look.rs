@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 async fn runs_and_objects_are_explained(kind: Kind) {
     let site = Site::new(kind, 4, 30).await;
     let mut raw = site.raw().await;
-    let mut node = site.node("anna", "2s", &[]);
+    let mut node = site.node("anna", &[]);
     drained(&mut raw, BOUND).await;
     assert_eq!(node.stop(), Some(0));
     let url = site.url();
@@ -219,7 +219,7 @@ async fn what_breaks_is_told_in_the_log_and_the_status() {
     std::fs::create_dir(&plugins).unwrap();
     let more = ["--admin=127.0.0.1:0", "--heartbeat=1s", "--plugin-dir"];
     let more = [&more[..], &[plugins.to_str().unwrap()]].concat();
-    let mut node = site.node("anna", "2s", &more);
+    let mut node = site.node("anna", &more);
     let tells = async |what: &str| {
         let status = ["status", "--meta-url", site.url()];
         let told = async || {
@@ -250,13 +250,13 @@ async fn what_breaks_is_told_in_the_log_and_the_status() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_second_node_of_the_same_name_says_so() {
     let site = Site::new(Kind::Sqlite, 1, 0).await;
-    let _first = site.node("anna", "2s", &["--heartbeat", "1s"]);
+    let _first = site.node("anna", &["--heartbeat", "1s"]);
     let mut raw = site.raw().await;
     until("its row", BOUND, async || {
         raw.texts("SELECT node FROM aedile_node").await.ok()?.pop()
     })
     .await;
     // Both append to one log file. Which of them notices depends on who writes the row last.
-    let second = site.node("anna", "2s", &["--heartbeat", "1s"]);
+    let second = site.node("anna", &["--heartbeat", "1s"]);
     said(&second, "another process is also running as node anna").await;
 }

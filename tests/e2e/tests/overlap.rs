@@ -177,7 +177,7 @@ async fn two_forced_holders_apply_each_command_once() {
 async fn a_successor_repeats_at_most_what_was_in_flight() {
     let mut pair = Pair::new(50 + BACKLOG, BACKLOG).await;
     let mut raw = pair.site.raw().await;
-    let mut a = pair.node("a", "6s");
+    let mut a = pair.node("a", "10s");
     drained(&mut raw, BOUND).await;
     let confirmed = pair.asked();
     assert_eq!(confirmed.len(), BACKLOG);
@@ -199,7 +199,7 @@ async fn a_successor_repeats_at_most_what_was_in_flight() {
     assert_eq!(Vec::from_iter(marks), unconfirmed);
     let before = pair.asked();
 
-    let _b = pair.node("b", "6s");
+    let _b = pair.node("b", "10s");
     drained(&mut raw, BOUND).await;
     let mut successor = pair.asked();
     successor.retain(|key, times| before.get(key).is_none_or(|before| *times > *before));

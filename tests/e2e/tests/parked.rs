@@ -53,7 +53,7 @@ async fn a_parked_object_outlives_its_holder_and_goes_once_it_is_mended(kind: Ki
     let (site, id, parts) = damaged(kind, left).await;
     let name = id.to_string();
     {
-        let mut first = site.node("first", "2s", &[]);
+        let mut first = site.node("first", &[]);
         until("a parked object", BOUND, async || {
             (parked(&site) == [id]).then_some(())
         })
@@ -78,7 +78,7 @@ async fn a_parked_object_outlives_its_holder_and_goes_once_it_is_mended(kind: Ki
     // A successor leaves it alone, also with its bytes mended.
     write(&site, id, &composite(&parts));
     let mut raw = site.raw().await;
-    let mut second = site.node("second", "2s", &[]);
+    let mut second = site.node("second", &[]);
     let other = site.made.live[4];
     cluster::destroyed(&mut raw, &[other]).await;
     until("another object's end", BOUND, async || {
@@ -94,7 +94,7 @@ async fn a_parked_object_outlives_its_holder_and_goes_once_it_is_mended(kind: Ki
     assert_eq!(second.stop(), Some(0));
     ask(&site, &["retry", &name]);
     assert_eq!(parked(&site), [id]);
-    let mut third = site.node("third", "2s", &[]);
+    let mut third = site.node("third", &[]);
     until("an empty queue", BOUND, async || {
         marks(&site).await.is_empty().then_some(())
     })
@@ -131,7 +131,7 @@ async fn a_parked_object_outlives_its_holder_on_postgres() {
 async fn what_is_forgotten_leaves_its_bytes_and_only_by_an_express_word() {
     let (site, id, parts) = damaged(Kind::Sqlite, |bytes| &bytes[..9]).await;
     let name = id.to_string();
-    let mut node = site.node("one", "2s", &[]);
+    let mut node = site.node("one", &[]);
     until("a parked object", BOUND, async || {
         (parked(&site) == [id]).then_some(())
     })
@@ -179,7 +179,7 @@ async fn a_mark_on_a_live_object_goes_by_an_operators_word_and_the_object_stays(
     binary::run_for(2, &[&slip[..], &["--meta-url", site.url()]].concat());
 
     ask(&site, &["forget", &name, "--leave-bytes"]);
-    let mut node = site.node("one", "2s", &[]);
+    let mut node = site.node("one", &[]);
     until("an empty queue", BOUND, async || {
         marks(&site).await.is_empty().then_some(())
     })

@@ -52,7 +52,7 @@ impl Running {
         let folder = site.dir().join("plugins");
         std::fs::create_dir(&folder).unwrap();
         let path = folder.display().to_string();
-        let node = site.node("a", "2s", &["--plugin-dir", &path, "--heartbeat", "1s"]);
+        let node = site.node("a", &["--plugin-dir", &path, "--heartbeat", "1s"]);
         let mut raw = site.raw().await;
         leader(&mut raw, &[&node], BOUND).await;
         Self {

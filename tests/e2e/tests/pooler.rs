@@ -18,7 +18,7 @@ async fn a_backlog_is_worked_off_by_way_of_a_pooler() {
     let (url, storage) = (pooler.url("postgres"), site.storage());
     let place = ["--meta-url", url.as_str(), "--storage", storage.as_str()];
 
-    let pass = ["run", "--until-idle", "--json", "--ttl", "2s"];
+    let pass = ["run", "--until-idle", "--json"];
     let passed = binary::run(&[&pass[..], &place[..]].concat());
     let log = String::from_utf8_lossy(&passed.stderr);
     assert_eq!(passed.status.code(), Some(0), "{log}");

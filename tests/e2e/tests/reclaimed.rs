@@ -101,7 +101,7 @@ async fn totals_skip_absent_objects_and_count_snapshot_marks_as_unknown() {
 async fn deletes_repeated_after_a_crash_are_counted_once() {
     let (site, server) = on_server(60, 30).await;
     let (uri, before) = (server.uri(), stored(&server.folder()));
-    let args = ["--meta-url", site.url(), "--storage", &uri, "--ttl", "2s"];
+    let args = ["--meta-url", site.url(), "--storage", &uri];
     let start = |name| Node::start_with(name, site.dir(), &args, &server.environment());
     let mut first = start("a");
     said(&first, "reclaimed storage").await;

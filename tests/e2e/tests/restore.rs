@@ -25,7 +25,7 @@ async fn an_older_backup_brings_back_marks_and_loses_what_was_deleted_since() {
     as_written(&site, "pg_dump ");
     let lost: BTreeSet<u64> = site.made.live[..3].iter().copied().collect();
     let mut raw = site.raw().await;
-    let mut node = site.node("before", "2s", &[]);
+    let mut node = site.node("before", &[]);
     cluster::destroyed(&mut raw, &site.made.live[..3]).await;
     drained(&mut raw, BOUND).await;
     assert_eq!(node.stop(), Some(0));

@@ -59,7 +59,7 @@ impl Site {
     }
 
     fn pass(&self, code: i32) -> Value {
-        self.command(code, &["run", "--until-idle", "--ttl", "2s"])
+        self.command(code, &["run", "--until-idle"])
     }
 
     async fn state(&self) -> State {

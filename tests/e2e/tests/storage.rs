@@ -40,7 +40,7 @@ async fn one_object_that_cannot_go_does_not_delay_9999() {
     }
     let clock = clock();
     let start = clock.boot();
-    let args = ["run", "--until-idle", "--json", "--ttl", "2s"];
+    let args = ["run", "--until-idle", "--json"];
     let storage = site.storage();
     let place = ["--meta-url", site.url(), "--storage", &storage];
     let outcome = binary::json_for(5, &[&args[..], &place[..]].concat());
@@ -154,8 +154,6 @@ async fn a_store_that_refuses_is_waited_for() {
         site.url(),
         "--storage",
         &uri,
-        "--ttl",
-        "2s",
         "--heartbeat",
         "1s",
     ];
@@ -237,7 +235,7 @@ async fn a_bucket_whose_bytes_will_not_shrink_is_said_by_check_log_and_status() 
             .any(|item| item["state"] == "warn" && item["text"].as_str().unwrap().contains(part))
     };
     assert!(warned("deletes free no space"), "{found}");
-    let node = [&place[..], &["--ttl", "2s", "--heartbeat", "1s"]].concat();
+    let node = [&place[..], &["--heartbeat", "1s"]].concat();
     let a = Node::start_with("a", site.dir(), &node, &server.environment());
     said(&a, "deletes free no space").await;
     let status = ["status", "--meta-url", site.url()];
@@ -299,11 +297,7 @@ async fn in_the_wrong_bucket_nothing_is_deleted_nor_cleaned() {
     let mut raw = outside::connect(&url).await;
     let before = outside::state(&mut raw).await;
     let bytes = ledger::read(&captured.objects());
-    for command in [
-        &["plan"][..],
-        &["run", "--until-idle", "--ttl", "2s"],
-        &["check"],
-    ] {
+    for command in [&["plan"][..], &["run", "--until-idle"], &["check"]] {
         let output = binary::run(&[command, &place[..]].concat());
         let said = String::from_utf8_lossy(&output.stdout);
         assert_eq!(output.status.code(), Some(5), "{command:?}: {said}");

@@ -201,7 +201,7 @@ async fn balance(place: Place<'_>, expected: Expected) -> (Ledger, Ledger) {
         "the plan changed bytes"
     );
 
-    let run = [&["run", "--until-idle", "--ttl", "2s"], &common[..]].concat();
+    let run = [&["run", "--until-idle"], &common[..]].concat();
     let outcome = binary::json_with(0, &run, place.variables);
     assert_eq!(outcome["outcome"], "idle", "{outcome}");
     let after = ledger::read(&place.root);

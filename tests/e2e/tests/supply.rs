@@ -352,7 +352,7 @@ fn istio_32002_a_node_checks_signatures_again_by_its_own_keys() {
     ];
     binary::run_for(0, &[&deploy[..], &place[..]].concat());
     let run = |more: &[&str]| {
-        let pass = ["run", "--until-idle", "--ttl", "2s"];
+        let pass = ["run", "--until-idle"];
         let output = binary::run(&[&pass[..], &place[..], more].concat());
         String::from_utf8_lossy(&output.stderr).into_owned()
     };

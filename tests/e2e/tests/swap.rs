@@ -310,7 +310,7 @@ async fn a_name_that_is_deployed_is_taken() {
     )
     .expect("written");
     let path = folder.display().to_string();
-    let mut one = site.node("a", "2s", &["--heartbeat", "1s", "--plugin-dir", &path]);
+    let mut one = site.node("a", &["--heartbeat", "1s", "--plugin-dir", &path]);
     let operator = Operator::new(&site).await;
     operator
         .all(&["a"], "noter", "the file runs", |plugin| {
@@ -360,7 +360,7 @@ fn slow(version: &str, key: &str) -> Module {
 async fn adm_controller_531_a_tick_ends_on_the_version_that_it_began_with() {
     let site = Site::new(Kind::Sqlite, 4, 0).await;
     // The tick ends with its term, which a stall of this machine must not end.
-    let mut one = site.node("a", "60s", &["--heartbeat", "1s"]);
+    let mut one = site.node("a", &["--ttl", "60s", "--heartbeat", "1s"]);
     let operator = Operator::new(&site).await;
     let old = slow("0.1.0", "old");
     let patient = |record: &mut aedile_runtime::control::Record| {

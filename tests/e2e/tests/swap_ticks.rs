@@ -290,7 +290,7 @@ async fn a_stop_file_stops_on_this_node_without_the_log() {
     let file = site.dir().join("stop");
     let path = file.display().to_string();
     let more = ["--heartbeat", "1s", "--stop-file", &path];
-    let mut one = site.node("a", "2s", &more);
+    let mut one = site.node("a", &more);
     let operator = Operator::new(&site).await;
     let noter = Module::noter("noter", "0.1.0", "key", "1");
     operator.deploy(&noter, |_| {}).await;

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use aedile_state::Command;
 use aedile_tests_e2e::binary::Node;
 use aedile_tests_e2e::operator::{Module, Operator};
-use aedile_tests_e2e::site::{BOUND, Site, drained, leader};
+use aedile_tests_e2e::site::{BOUND, SHORT_TTL, Site, drained, leader};
 use aedile_tests_e2e::wait::until;
 use aedile_tests_e2e::{cluster, outside};
 use aedile_tests_support::databases::Kind;
@@ -69,10 +69,17 @@ async fn random_swaps(kind: Kind, seed: u64, swaps: usize) {
     let site = Site::new(kind, 10 + EACH * swaps, 0).await;
     let stop = site.dir().join("stop");
     let path = stop.display().to_string();
-    let calm = ["--heartbeat", "1s", "--stop-file", &path];
-    let hasty = |name: &str| site.node(name, "2s", &["--heartbeat", "1s"]);
+    let calm = [
+        "--heartbeat",
+        "1s",
+        "--ttl",
+        SHORT_TTL,
+        "--stop-file",
+        &path,
+    ];
+    let hasty = |name: &str| site.node(name, &["--heartbeat", "1s", "--ttl", SHORT_TTL]);
     // The one that is never killed: its memory is watched.
-    let mut steady = site.node("steady", "2s", &calm);
+    let mut steady = site.node("steady", &calm);
     let mut others = [hasty("a"), hasty("b")];
     let operator = Operator::new(&site).await;
     let mut raw = site.raw().await;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use aedile_storage::object_key;
 use aedile_tests_e2e::binary::{Node, when};
 use aedile_tests_e2e::outside::Lease;
-use aedile_tests_e2e::site::{BOUND, Site, drained, leader, said};
+use aedile_tests_e2e::site::{BOUND, SHORT_TTL, Site, drained, leader, said};
 use aedile_tests_e2e::wait::{clock, until};
 use aedile_tests_e2e::{cluster, outside};
 use aedile_tests_support::databases::{Kind, Raw};
@@ -20,8 +20,6 @@ for_each_database!(
     a_paused_leader_never_acts_again,
     an_idle_cluster_appends_nothing,
 );
-
-const TWO_SECONDS: &str = "2s";
 
 /// Waits for the node's first heartbeat.
 async fn seen(raw: &mut Raw, node: &Node) {
@@ -36,10 +34,10 @@ async fn seen(raw: &mut Raw, node: &Node) {
 async fn killed(kind: Kind, ttl: &str) {
     let site = Site::new(kind, 20, 20).await;
     let mut raw = site.raw().await;
-    let mut a = site.node("a", ttl, &[]);
+    let mut a = site.node("a", &["--ttl", ttl]);
     drained(&mut raw, BOUND).await;
     let (_, before, _) = leader(&mut raw, &[&a], BOUND).await;
-    let b = site.node("b", ttl, &[]);
+    let b = site.node("b", &["--ttl", ttl]);
     seen(&mut raw, &b).await;
     a.crash();
     // The lease's unit tests bound the delay on a controlled clock; `takeover` measures it.
@@ -59,7 +57,7 @@ async fn killed(kind: Kind, ttl: &str) {
 }
 
 async fn a_killed_leader_is_succeeded(kind: Kind) {
-    killed(kind, TWO_SECONDS).await;
+    killed(kind, SHORT_TTL).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -83,7 +81,7 @@ async fn a_stopped_leader_hands_over(kind: Kind) {
     let mut raw = site.raw().await;
     let mut nodes: Vec<Node> = ["a", "b", "c"]
         // Long enough that a lapse cannot be mistaken for a release.
-        .map(|name| site.node(name, "20s", &[]))
+        .map(|name| site.node(name, &["--ttl", "20s"]))
         .into();
     for node in &nodes {
         seen(&mut raw, node).await;
@@ -132,7 +130,7 @@ async fn a_paused_leader_never_acts_again(kind: Kind) {
         Node::start_with(name, site.dir(), &args, &server.environment())
     };
     let mut raw = site.raw().await;
-    let a = start("a", TWO_SECONDS);
+    let a = start("a", SHORT_TTL);
     drained(&mut raw, BOUND).await;
 
     // The leader is paused between a delete and the clean that would follow its response.
@@ -149,8 +147,7 @@ async fn a_paused_leader_never_acts_again(kind: Kind) {
     let logged = a.log().len();
     server.faults().let_deletes_go();
 
-    // A long TTL keeps the successor in one term on a busy machine.
-    let b = start("b", "20s");
+    let b = start("b", "10s");
     let (_, after, _) = leader(&mut raw, &[&b], BOUND).await;
     assert!(after.epoch > before.epoch, "{after:?} follows {before:?}");
     drained(&mut raw, BOUND).await;
@@ -212,8 +209,8 @@ async fn pause_while_leading(node: &Node, raw: &mut Raw, kind: Kind) -> Lease {
 async fn an_idle_cluster_appends_nothing(kind: Kind) {
     let site = Site::new(kind, 20, 20).await;
     let mut raw = site.raw().await;
-    let a = site.node("a", TWO_SECONDS, &["--heartbeat", "1s"]);
-    let b = site.node("b", TWO_SECONDS, &["--heartbeat", "1s"]);
+    let a = site.node("a", &["--heartbeat", "1s"]);
+    let b = site.node("b", &["--heartbeat", "1s"]);
     for node in [&a, &b] {
         seen(&mut raw, node).await;
     }

@@ -90,7 +90,7 @@ async fn a_tick_is_a_span_with_its_host_calls_below_it() {
     let got = collect(listener);
     let site = Site::new(Kind::Sqlite, 4, 20).await;
     let url = format!("http://user:hunter2-otlp==@{address}");
-    let mut node = site.node("a", "2s", &["--otlp", &url]);
+    let mut node = site.node("a", &["--otlp", &url]);
     drained(&mut site.raw().await, BOUND).await;
     // What is not sent yet goes out at the end.
     assert_eq!(node.stop(), Some(0));
@@ -139,7 +139,7 @@ async fn a_collector_that_is_down_is_told_of_once_and_costs_nothing_else() {
     let (listener, address) = free();
     drop(listener);
     let site = Site::new(Kind::Sqlite, 4, 20).await;
-    let mut node = site.node("a", "2s", &["--otlp", &format!("http://{address}")]);
+    let mut node = site.node("a", &["--otlp", &format!("http://{address}")]);
     drained(&mut site.raw().await, BOUND).await;
     said(&node, "cannot send traces").await;
     let listener = TcpListener::bind(address).expect("the port is still free");

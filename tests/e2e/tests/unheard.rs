@@ -18,15 +18,7 @@ fn full() -> Stdio {
 fn run(site: &Site) -> Command {
     let mut command = unconfigured(path());
     command
-        .args([
-            "run",
-            "--node",
-            "a",
-            "--ttl",
-            "2s",
-            "--meta-url",
-            site.url(),
-        ])
+        .args(["run", "--node", "a", "--meta-url", site.url()])
         .args(["--storage", &site.storage()])
         .stdin(Stdio::null())
         .stdout(Stdio::null());

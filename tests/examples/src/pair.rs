@@ -9,7 +9,7 @@ use aedile_runtime::{Parts, Runtime, RuntimeHandle, RuntimeOptions, Services};
 use aedile_storage::{Store, StoreOptions};
 use aedile_tests_e2e::operator::Operator;
 use aedile_tests_e2e::outside;
-use aedile_tests_e2e::site::{BOUND, TTL};
+use aedile_tests_e2e::site::BOUND;
 use aedile_tests_e2e::wait::{clock, until};
 use tokio::runtime::Builder;
 
@@ -106,7 +106,7 @@ async fn start(
     storage: String,
     services: Services,
 ) -> RuntimeHandle {
-    let lease = LeaseOptions::new(&url, &options.node).with_ttl(2 * TTL);
+    let lease = LeaseOptions::new(&url, &options.node);
     let (url, storage) = (url.parse().expect("a URL"), storage.parse().expect("a URI"));
     let log = LogOptions {
         node: options.node.clone(),
