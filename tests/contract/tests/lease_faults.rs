@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use aedile_lease::{Leadership, LeaseOptions};
 use aedile_tests_support::databases::{Cluster, Database, Kind, Raw};
-use aedile_tests_support::leases::{LIMIT, Node, Proxy, clock, options, row, shared_row, wall_ms};
+use aedile_tests_support::leases::{
+    LIMIT, Node, Proxy, TTL, clock, options, row, shared_row, wall_ms,
+};
 
 async fn database() -> (Database, Raw) {
     let database = Database::create(Kind::Postgres).await.expect("a database");
@@ -151,17 +153,7 @@ async fn kubernetes_125530_a_follower_whose_connection_is_dead_takes_over_in_tim
 #[tokio::test(flavor = "multi_thread")]
 async fn greptimedb_7670_an_acquisition_whose_answer_was_lost_is_taken_up() {
     let (database, mut raw) = database().await;
-    raw.make_tables().await.expect("tables");
-    let (proxy, options) = by_proxy(&database, "a").await;
-    let free = wall_ms() + 1_000;
-    raw.run(&format!(
-        "UPDATE meta_lease SET holder = 'x', expires_at_ms = {free} WHERE id = 0"
-    ))
-    .await
-    .expect("an update");
-    let mut node = Node::start(options);
-    node.following().await;
-    hold_back_acquisition(&proxy, &mut raw).await;
+    let (proxy, mut node) = acquire_without_reply(&database, &mut raw).await;
     let held = shared_row(&mut raw).await.expect("a row");
     assert_eq!(held.holder, node.keeper().holder());
     assert!(node.now().holding().is_none(), "nobody was told");
@@ -180,37 +172,37 @@ async fn given_up(proxy: &Proxy) {
     anew.expect("a new connection").expect("a proxy");
 }
 
-/// Wait for an acquisition, let it happen and hold its answer back.
-async fn hold_back_acquisition(proxy: &Proxy, raw: &mut Raw) {
-    // A trigger makes the acquisition slow enough to cut off its answer.
+/// Starts a node whose acquisition commits, while the proxy holds back the reply.
+async fn acquire_without_reply(database: &Database, raw: &mut Raw) -> (Proxy, Node) {
+    raw.make_tables().await.expect("tables");
+    // The trigger blocks the acquisition until the proxy is muted.
     raw.run(
-        "CREATE FUNCTION slow() RETURNS trigger LANGUAGE plpgsql AS \
-         $$ BEGIN PERFORM pg_sleep(0.15); RETURN new; END $$; \
-         CREATE TRIGGER slow BEFORE UPDATE ON meta_lease FOR EACH ROW \
-         WHEN (old.epoch <> new.epoch) EXECUTE FUNCTION slow()",
+        "CREATE FUNCTION gate() RETURNS trigger LANGUAGE plpgsql AS \
+         $$ BEGIN PERFORM pg_advisory_xact_lock(1); RETURN new; END $$; \
+         CREATE TRIGGER gate BEFORE UPDATE ON meta_lease FOR EACH ROW \
+         WHEN (old.epoch <> new.epoch) EXECUTE FUNCTION gate(); \
+         SELECT pg_advisory_lock(1)",
     )
     .await
     .expect("a trigger");
-    let active = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep' \
-                  AND datname = current_database()";
-    until(raw, "acquisition", active, |now| now[0] > 0).await;
+    let (proxy, options) = by_proxy(database, "a").await;
+    // All of the following must happen within one attempt.
+    let node = Node::start(options.with_ttl(4 * TTL));
+    let blocked = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'advisory' \
+                   AND datname = current_database()";
+    until(raw, "acquisition", blocked, |now| now[0] > 0).await;
     proxy.mute();
-    until(raw, "commit", "SELECT epoch FROM meta_lease", |now| {
-        now[0] > 0
-    })
-    .await;
-    raw.run("DROP TRIGGER slow ON meta_lease")
-        .await
-        .expect("dropped");
+    let unlock = raw.run("SELECT pg_advisory_unlock(1)").await;
+    unlock.expect("an unlock");
+    let epoch = "SELECT epoch FROM meta_lease";
+    until(raw, "commit", epoch, |now| now[0] > 0).await;
+    (proxy, node)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn river_286_an_acquisition_under_way_at_the_stop_does_not_stay_held() {
     let (database, mut raw) = database().await;
-    raw.make_tables().await.expect("tables");
-    let (proxy, options) = by_proxy(&database, "a").await;
-    let node = Node::start(options);
-    hold_back_acquisition(&proxy, &mut raw).await;
+    let (proxy, node) = acquire_without_reply(&database, &mut raw).await;
     let stop = tokio::spawn(node.stop());
     given_up(&proxy).await;
     proxy.open();
@@ -330,8 +322,8 @@ async fn fountain_2368_the_sessions_time_zone_changes_nothing() {
         let mut node = Node::start(options(&database.url(), "a"));
         let (term, _) = node.term().await;
         let row = shared_row(&mut raw).await.expect("a row");
-        let left = row.expires_at_ms - wall_ms();
-        assert!((0..=2_000).contains(&left), "{zone}: {left}");
+        assert!(row.expires_at_ms > wall_ms(), "{zone}: {row:?}");
+        row.assert_expires_within_ttl();
         node.hand_over(&term).await;
         node.stop().await;
     }
@@ -420,9 +412,9 @@ async fn a_followers_readings_write_nothing_on_sqlite() {
     let database = Database::create(Kind::Sqlite).await.expect("a database");
     let mut raw = database.raw().await.expect("a connection");
     raw.make_tables().await.expect("tables");
-    let soon = wall_ms() + 8_000;
+    let hour = wall_ms() + 3_600_000;
     raw.run(&format!(
-        "UPDATE meta_lease SET holder = 'long', epoch = 1, expires_at_ms = {soon}"
+        "UPDATE meta_lease SET holder = 'long', epoch = 1, expires_at_ms = {hour}"
     ))
     .await
     .expect("an update");

@@ -12,8 +12,6 @@ use tokio::task::JoinSet;
 /// The tolerance for comparing the boot-time clock with the database clock.
 const TOLERANCE_MS: i64 = 50;
 
-const MARGIN: Duration = Duration::from_millis(200);
-
 /// Leases of each kind that hang at the same time.
 const LEASES: usize = 10;
 
@@ -125,9 +123,7 @@ impl Blocked {
 }
 
 fn options(url: &str, lease: usize) -> LeaseOptions {
-    let mut options = named(url, "n", &format!("job{lease}"));
-    options.margin = MARGIN;
-    options
+    named(url, "n", &format!("job{lease}"))
 }
 
 /// When each lease lapses by its row.
@@ -170,7 +166,7 @@ async fn hangs(hang: Hang) {
             node.lost().await;
         }
         // By the row, which knows nothing of the keeper's clock.
-        let margin = i64::try_from(MARGIN.as_millis()).expect("short");
+        let margin = i64::try_from(options(&url, 0).margin.as_millis()).expect("short");
         for (last, expiry) in last_held.iter().zip(expiries(&mut raw).await) {
             let late = last - (expiry - margin);
             assert!(late <= TOLERANCE_MS, "{hang:?}: held {late} ms too long");

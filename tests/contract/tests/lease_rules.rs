@@ -83,8 +83,8 @@ async fn a_lease_is_acquired_renewed_and_released(kind: Kind) {
         (first.holder.as_str(), first.epoch),
         (term.holder.as_str(), 1)
     );
-    let expiry = first.expires_at_ms - wall_ms();
-    assert!((0..=2_000).contains(&expiry), "Unix milliseconds: {expiry}");
+    assert!(first.expires_at_ms > wall_ms(), "{first:?}");
+    first.assert_expires_within_ttl();
 
     let renewed = until_row(&mut raw, "renewal", |row| {
         row.expires_at_ms > first.expires_at_ms
@@ -165,7 +165,7 @@ async fn oban_1488_whoever_was_overtaken_steps_down_at_the_next_renewal(kind: Ki
     let (_database, url, mut raw) = database(kind).await;
     let mut node = Node::start(options(&url, "a"));
     let (_, authority) = node.term().await;
-    put(&mut raw, "thief", 2, wall_ms() + 1_000).await;
+    put(&mut raw, "thief", 2, wall_ms() + TTL.as_millis() as i64).await;
     node.lost().await;
     assert!(!authority.holds());
     // Once the other's lease has lapsed it leads again: under an epoch of its own.
@@ -253,7 +253,7 @@ async fn client_go_448_a_lease_that_lapsed_long_ago_is_taken_at_once(kind: Kind)
 }
 
 async fn shedlock_231_the_expiry_in_the_row_counts_whatever_the_ttl_is(kind: Kind) {
-    let expiry = wall_ms() + 4_000;
+    let expiry = wall_ms() + 2 * TTL.as_millis() as i64;
     let (database, _raw) = seeded(kind, "longer", 5, expiry).await;
     let mut node = Node::start(options(&database.url(), "a"));
     let (term, _) = node.term().await;

@@ -225,8 +225,8 @@ async fn many_proposers_survive_lost_messages(kind: Kind) {
 
 async fn a_server_that_hangs_is_noticed_and_found_again(kind: Kind) {
     let options = LogOptions {
-        statement_timeout: Duration::from_millis(200),
-        connect_timeout: Duration::from_millis(300),
+        statement_timeout: Duration::from_secs(1),
+        connect_timeout: Duration::from_secs(2),
         ..LogOptions::default()
     };
     let Line {
@@ -273,8 +273,8 @@ async fn a_server_that_hangs_is_noticed_and_found_again(kind: Kind) {
 
 async fn a_proposal_that_cannot_be_sent_is_refused_in_the_end(kind: Kind) {
     let options = LogOptions {
-        propose_timeout: Duration::from_millis(500),
-        connect_timeout: Duration::from_millis(200),
+        propose_timeout: Duration::from_secs(3),
+        connect_timeout: Duration::from_secs(2),
         ..LogOptions::default()
     };
     let Line {

@@ -89,7 +89,7 @@ async fn beside_a_peer_that_truncates_at_the_tip(kind: Kind) {
     let least = clock().boot() + Duration::from_secs(3);
     until("time and snapshots have passed", async || {
         let passed = clock().boot() >= least && stored.load(Ordering::SeqCst) >= 3;
-        passed.then_some(())
+        (passed && log.view().state.counts().streams > 100).then_some(())
     })
     .await;
     stop.store(true, Ordering::SeqCst);

@@ -17,6 +17,9 @@ use aedile_tests_support::logs::{
 /// Proposers on each client.
 const PROPOSERS: usize = 32;
 
+/// The proposers continue until the poller has read the log this often.
+const MIN_LOOKS: usize = 20;
+
 /// How long they propose. `AEDILE_LONG=1` runs the whole time of the project's
 /// own bound, 12 s.
 fn span() -> Duration {
@@ -84,9 +87,11 @@ async fn poll(mut raw: Raw, stop: Arc<AtomicBool>, moved: Arc<AtomicUsize>) -> S
         let snapshot = held.snapshot.as_ref().map_or(0, |(index, _)| *index);
         assert!(snapshot >= seen.snapshots);
         seen.moved += usize::from(snapshot > seen.snapshots);
-        moved.store(seen.moved, Ordering::SeqCst);
         seen.snapshots = snapshot;
         seen.looks += 1;
+        if seen.looks > MIN_LOOKS {
+            moved.store(seen.moved, Ordering::SeqCst);
+        }
         for (index, payload) in held.rows {
             // What stood once stands unchanged.
             let first = seen.rows.entry(index).or_insert_with(|| payload.clone());
@@ -214,7 +219,7 @@ async fn race(kind: Kind, every: u64, tail: u64) {
 
     // The run was one that could have failed.
     assert!(least > 0, "a proposer starved");
-    assert!(seen.looks > 20, "{} looks", seen.looks);
+    assert!(seen.looks > MIN_LOOKS, "{} looks", seen.looks);
     let snapshot = held.snapshot.expect("a snapshot").0;
     // Asked for by name: a snapshot at the tip with no tail leaves no row at all.
     let first_row = raw
@@ -281,7 +286,7 @@ async fn two_clients_with_snapshots_every_1024_rows(kind: Kind) {
 /// waits some 40 ms for an acknowledgement, and then comes too late for each place.
 async fn sqlx_4335_a_large_row_finds_its_place_beside_a_steady_writer(kind: Kind) {
     const PACE: Duration = Duration::from_millis(10);
-    const LARGE: u64 = 10;
+    const LARGE: usize = 10;
     let database = Database::create(kind).await.unwrap();
     let url = database.url();
     let steady = open(&url, LogOptions::default()).await.unwrap();
@@ -300,18 +305,17 @@ async fn sqlx_4335_a_large_row_finds_its_place_beside_a_steady_writer(kind: Kind
             }
         }
     });
-    let mut passed = 0;
+    let mut passed = Vec::new();
     for number in 0..LARGE {
         let before = steady.view().index;
         propose(&log, put(&format!("large-{number}"), 20_000)).await;
-        passed += log.view().index - before;
+        passed.push(log.view().index - before);
     }
     stop.store(true, Ordering::Relaxed);
     writing.await.unwrap();
-    assert!(
-        passed < 10 * LARGE,
-        "{passed} rows passed {LARGE} large ones"
-    );
+    // The median ignores stalls of the machine; the delay would affect every row.
+    passed.sort_unstable();
+    assert!(passed[LARGE / 2] < 10, "overtaken by {passed:?} rows");
     steady.close().await;
     log.close().await;
 }

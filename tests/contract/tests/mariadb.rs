@@ -79,8 +79,8 @@ async fn whatever_the_servers_defaults_are_a_session_has_its_own() {
     let mut raw = Raw::connect(&url).await.unwrap();
     let row = shared_row(&mut raw).await.unwrap();
     assert_eq!(row.holder, term.holder);
-    let left = row.expires_at_ms - wall_ms();
-    assert!((0..=2_000).contains(&left), "Unix milliseconds: {left}");
+    assert!(row.expires_at_ms > wall_ms(), "{row:?}");
+    row.assert_expires_within_ttl();
 
     let log = open(&url, patient()).await.unwrap();
     propose(&log, register()).await;

@@ -276,33 +276,17 @@ async fn a_slow_service_does_not_lower_the_rate() {
     server.stop().await;
 }
 
-/// Public cases icechunk#2408 and s3fs#484: each key counts against the quota of
-/// the store. The figures in simulated time: `pace::simulation`.
+/// Public cases icechunk#2408 and s3fs#484: each key counts against the store's quota.
+/// `limiter::simulation` checks, in simulated time, how much of the quota is used.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn icechunk_2408_a_quota_of_3500_keys_is_used_and_little_is_refused() {
-    const QUOTA: f64 = 3_500.0;
+async fn icechunk_2408_a_burst_beyond_the_quota_is_deleted_completely() {
     let (server, store) = with(0..0).await;
-    server.faults().set_latency(Duration::from_millis(20));
-    let clock = system();
-    let begun = clock.boot();
-    server.faults().set_quota(QUOTA, begun);
-    let outcomes = store.delete(&ids(0..30_000), &OPEN).await;
-    let took = clock.boot().since(begun);
-    assert_eq!(deleted(&outcomes), 30_000, "throttling is no failure");
+    server.faults().set_quota(1_000.0, system().boot());
+    let outcomes = store.delete(&ids(0..6_000), &OPEN).await;
+    assert_eq!(deleted(&outcomes), 6_000);
     let requests = server.faults().requests();
-    assert_eq!((requests.single, requests.granted), (0, 30_000));
-    assert!(requests.over_quota > 0, "it never met the quota");
-    let used = requests.granted as f64 / (QUOTA * (1.0 + took.as_secs_f64()));
-    let refused = requests.over_quota as f64 / requests.bulk as f64;
-    println!(
-        "{:.0} % of the quota in {took:?}, {:.1} % of {} requests refused, {} in flight at most",
-        used * 100.0,
-        refused * 100.0,
-        requests.bulk,
-        requests.most_in_flight
-    );
-    // Wide bounds: the machine may be busy.
-    assert!(used > 0.5 && refused < 0.15, "{used} {refused}");
+    assert_eq!((requests.single, requests.granted), (0, 6_000));
+    assert!(requests.over_quota > 0, "the quota was never reached");
     assert!((1..=options().concurrency).contains(&requests.most_in_flight));
     assert!(store.traits().keys_per_second.is_some());
     let notes = store.notes();

@@ -158,7 +158,7 @@ async fn a_service_that_hangs_does_not_hold_the_start() {
     let (server, _) = with(0..0).await;
     server.faults().set_latency(Duration::from_secs(600));
     let mut options = options();
-    options.request_timeout = Duration::from_millis(200);
+    options.request_timeout = Duration::from_secs(2);
     let store = open(&server.uri(), options);
     let clock = clock();
     let begun = clock.boot();

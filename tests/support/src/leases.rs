@@ -16,8 +16,9 @@ pub use held::Held;
 pub use proxy::Proxy;
 pub use skewed::Skewed;
 
-/// The lease TTL in tests: short, but long enough for a busy machine.
-pub const TTL: Duration = Duration::from_secs(2);
+/// The lease TTL in tests. An attempt gets a fifth of it, which must be enough to connect on a
+/// busy machine.
+pub const TTL: Duration = Duration::from_secs(4);
 /// The timeout for every wait in a test.
 pub const LIMIT: Duration = Duration::from_secs(30);
 

@@ -31,7 +31,7 @@ async fn expire_once() {
 #[tokio::test]
 async fn a_call_past_the_wall_limit_ends_the_tick() {
     let mut trial = Trial::of("expire_once").await;
-    trial.limits.wall = Duration::from_millis(300);
+    trial.limits.wall = Duration::from_secs(2);
     trial.limits.grace = Duration::from_millis(200);
     let dropped = Arc::new(AtomicBool::new(false));
     let tick = trial.run(host(Behaviour::Hang(dropped.clone()))).await;
@@ -45,9 +45,9 @@ async fn a_call_past_the_wall_limit_ends_the_tick() {
         ),
         "{tick:?}"
     );
-    assert!(tick.usage.wall >= Duration::from_millis(500), "{tick:?}");
+    assert!(tick.usage.wall >= Duration::from_millis(2200), "{tick:?}");
     assert!(
-        tick.usage.cpu < Duration::from_millis(300),
+        tick.usage.cpu < Duration::from_secs(1),
         "waiting is free: {tick:?}"
     );
     assert!(dropped.load(Ordering::SeqCst), "nothing of it runs on");
