@@ -7,12 +7,14 @@ mod control;
 mod inspect;
 mod install;
 mod supply;
+mod wait;
 
 use clap::{Arg, ArgAction, Command, builder::ValueParser};
 
 use crate::exit;
 use crate::settings::{self as s, Setting};
 use crate::version;
+pub(crate) use wait::resolve_bare_wait;
 
 const LOGGING: [Setting; 3] = [s::CONFIG, s::LOG_FORMAT, s::LOG_LEVEL];
 

@@ -36,7 +36,8 @@ use crate::output::style::Style;
 
 /// Runs the command given by the process arguments and returns its exit code.
 pub fn main() -> ExitCode {
-    let ended = match args::command().try_get_matches() {
+    let arguments = args::resolve_bare_wait(std::env::args_os().collect());
+    let ended = match args::command().try_get_matches_from(arguments) {
         Ok(matches) => execute(&matches),
         Err(error) => Ok(usage(&error)),
     };

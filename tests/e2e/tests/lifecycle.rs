@@ -79,7 +79,7 @@ impl Fixture {
     fn deploy(&self, code: i32, module: &Module, flags: &str) -> Value {
         let path = self.site.dir().join("job.wasm");
         std::fs::write(&path, &module.bytes).unwrap();
-        self.plugin(code, &format!("deploy {} --wait {flags}", path.display()))["verdict"].take()
+        self.plugin(code, &format!("deploy --wait {} {flags}", path.display()))["verdict"].take()
     }
 
     fn install(&self, module: &Module, schedule: &str) -> std::path::PathBuf {

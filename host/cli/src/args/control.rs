@@ -3,7 +3,7 @@
 use clap::{Arg, ArgAction, Command, builder::ValueParser};
 
 use super::named;
-use crate::commands::control::flags::DEFAULT_WAIT;
+use super::wait::DEFAULT_WAIT;
 use crate::settings::{self as s, Setting};
 
 /// The subcommands of `aedile plugin`.
@@ -279,7 +279,7 @@ fn run() -> Command {
         .help("Wait for the tick, by default for up to 2m, and print its log and result")
         .long_help(None::<&str>);
     named("run", &[s::META_URL, s::WHO, s::JSON])
-        .arg(plugin().required(false).required_unless_present("wait"))
+        .arg(plugin())
         .arg(wait)
         .about("Run a plugin now on the leader")
         .long_about(

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use aedile_log::RunRecord;
+use aedile_ops::format;
 use aedile_ops::runs::{self, POLL_INTERVAL, Requested, RunFeed};
-use aedile_ops::{check_name, format};
 use aedile_runtime::runs::failed;
 use clap::ArgMatches;
 use serde_json::{Value, json};
@@ -20,17 +20,11 @@ use crate::{settings, signals};
 /// `aedile plugin run`.
 pub(crate) async fn run(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Exit> {
     // Scripts set AEDILE_WAIT for rollouts, so only the flag makes this command wait.
-    let waits = matches!(config.source(settings::WAIT), Some(Source::Flag));
-    let (name, timeout) = match config.text(settings::WAIT).filter(|_| waits) {
-        None => (name(leaf)?, Duration::ZERO),
-        Some(_) if leaf.contains_id("name") => (name(leaf)?, flags::wait(config)?),
-        // In `run --wait NAME`, the parser takes the name for the flag's value.
-        Some(text) => (
-            check_name(text)
-                .map_err(|_| refused("name a plugin: aedile plugin run NAME --wait"))?,
-            humantime::parse_duration(flags::DEFAULT_WAIT)?,
-        ),
+    let timeout = match config.source(settings::WAIT) {
+        Some(Source::Flag) => flags::wait(config)?,
+        _ => Duration::ZERO,
     };
+    let name = name(leaf)?;
     let (author, cluster) = (flags::author(config)?, cluster(config, None)?);
     let json = config.switch(settings::JSON)?;
     let request = runs::request(&cluster, name, &author, timeout);

@@ -14,8 +14,6 @@ use crate::config::{Config, ConfigError};
 use crate::settings::{self, Setting};
 
 const MAX_CONFIG_BYTES: u64 = 1 << 20;
-/// The timeout of `--wait` without a value.
-pub(crate) const DEFAULT_WAIT: &str = "2m";
 const TERMINAL_WAIT: Duration = Duration::from_secs(30);
 const MAX_WAIT: Duration = Duration::from_secs(3600);
 
