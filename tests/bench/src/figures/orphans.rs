@@ -14,7 +14,10 @@ every object is live. It lists eight key ranges at a time, while the sweep and t
 one page after another. Its memory is the peak above that of a process that only loads the \
 catalog. The catalogs have no composites and do not change. A simulated S3 service without \
 latency shares the cores. Each run is a new process and includes loading the catalog, which the \
-baseline does not need. That takes about as long per object as a cold start in `catalog`.";
+baseline does not need. With live keys, that takes about a third of the time of `usage`. It \
+uses one core, mostly for page faults, and must end before the listing begins, or an object \
+deleted meanwhile would look orphaned. Looking up each key in the catalog then takes about half \
+as much CPU as listing it.";
 
 /// The time target of the sweep, and that of `usage` relative to a listing.
 const SECONDS: f64 = 60.0;
@@ -25,8 +28,9 @@ const MIB: f64 = 256.0;
 pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
     let some = context.size(1_000_000, 100_000, 2_000);
     let many = context.size(10_000_000, 1_000_000, 3_000);
-    let mut figures = measure(context, some, context.rounds.div_ceil(2)).await?;
-    figures.extend(measure(context, many, 1).await?);
+    let rounds = context.rounds.div_ceil(2);
+    let mut figures = measure(context, some, rounds).await?;
+    figures.extend(measure(context, many, rounds).await?);
     Ok(figures)
 }
 

@@ -37,16 +37,18 @@ const KEPT: usize = 1 << 20;
 /// Keys list objects in scattered order, and a scattered lookup in a large catalog takes
 /// several cache misses. Objects are therefore classified in this many sorted batches.
 const BATCHES: usize = 8;
-/// The most objects in a batch, at 16 bytes each.
-const MAX_BATCH: usize = 1 << 22;
+/// The most objects in a batch, at 16 bytes each. Two batches are in memory at a time.
+const MAX_BATCH: usize = 1 << 21;
 
 /// The counts of a listing.
 pub(super) struct Census {
     audit: Result<StoreAudit, RuntimeError>,
     tallies: BTreeMap<Category, Tally>,
     streams: Streams,
-    /// The ids and sizes of listed objects that are not classified yet.
+    /// The ids and sizes of the objects listed since the last batch was sorted.
     batch: Vec<(ObjectId, u64)>,
+    /// The unclassified rest of the previous batch.
+    sorted: std::vec::IntoIter<(ObjectId, u64)>,
     batch_len: usize,
     /// Objects that are reserved or not yet issued in the first view.
     new: Vec<Object>,
@@ -71,6 +73,7 @@ impl Census {
             tallies: LISTED.map(|category| (category, Tally::default())).into(),
             streams: Streams::default(),
             batch: Vec::new(),
+            sorted: Default::default(),
             batch_len: (state.counts().live_objects() / BATCHES).min(MAX_BATCH),
             new: Vec::new(),
             unexplained: Vec::new(),
@@ -117,18 +120,31 @@ impl Census {
             }
         }
         if self.batch.len() >= self.batch_len {
-            self.flush(rules).await;
+            self.start_next_batch(rules).await;
         }
+        // Classifying a whole batch at once would stall the listing.
+        self.classify(rules, page.objects.len()).await;
     }
 
-    /// Classifies the current batch by the view from before the listing.
+    /// Classifies the remaining objects by the view from before the listing.
     pub(super) async fn flush(&mut self, rules: &Classifier) {
+        self.start_next_batch(rules).await;
+        self.classify(rules, self.sorted.len()).await;
+    }
+
+    async fn start_next_batch(&mut self, rules: &Classifier) {
+        self.classify(rules, self.sorted.len()).await;
         let mut batch = std::mem::take(&mut self.batch);
         batch.sort_unstable_by_key(|&(id, _)| id);
         self.data_objects += batch.len() as u64;
-        for chunk in batch.chunks(PAGE) {
-            let mut decided = Vec::with_capacity(chunk.len());
-            for &(id, size) in chunk {
+        self.sorted = batch.into_iter();
+    }
+
+    /// Classifies up to `count` objects of the sorted batch.
+    async fn classify(&mut self, rules: &Classifier, count: usize) {
+        for done in (0..count).step_by(PAGE) {
+            let mut decided = Vec::with_capacity(PAGE);
+            for (id, size) in self.sorted.by_ref().take(PAGE.min(count - done)) {
                 let class = rules.classify(id);
                 self.live_listed += u64::from(class == Class::Live);
                 let kept = match class {
@@ -143,7 +159,7 @@ impl Census {
                     .push(Object { id, size, class });
             }
             self.add(rules, &mut decided).await;
-            // A batch can take seconds, and other requests share this task.
+            // Other requests share this task.
             tokio::task::yield_now().await;
         }
     }

@@ -33,7 +33,7 @@ pub use saved::{latest, save};
 
 /// Keys per listing request.
 const PAGE: usize = 1000;
-/// Pages that may be listed ahead while a batch is classified.
+/// Pages that may be listed ahead while a batch is sorted.
 const QUEUED_PAGES: usize = 128;
 /// The number of streams in a saved breakdown, and by default in any other.
 const LARGEST_STREAMS: usize = 10;
