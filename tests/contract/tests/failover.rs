@@ -4,7 +4,7 @@
 #![allow(clippy::unwrap_used, reason = "a test ends with what went wrong")]
 
 use aedile_lease::Leadership;
-use aedile_log::LogOptions;
+use aedile_log::{Answer, LogOptions};
 use aedile_tests_support::databases::{Cluster, Kind, Proxy, Raw};
 use aedile_tests_support::for_each_server;
 use aedile_tests_support::leases::{Node, options, shared_row};
@@ -36,7 +36,7 @@ async fn server(kind: Kind) -> (Cluster, Raw) {
     (cluster, raw)
 }
 
-async fn take_no_writes(kind: Kind, raw: &mut Raw) {
+async fn take_no_writes(kind: Kind, server: &Cluster, raw: &mut Raw) {
     let statements: &[&str] = match kind {
         Kind::Mariadb => &["SET GLOBAL read_only = ON"],
         Kind::Postgres | Kind::Sqlite => &[
@@ -46,6 +46,16 @@ async fn take_no_writes(kind: Kind, raw: &mut Raw) {
     };
     for statement in statements {
         raw.run(statement).await.unwrap();
+    }
+    if kind == Kind::Postgres {
+        // The reload is asynchronous. The server signals its existing sessions before it starts
+        // one with the new setting.
+        until("the server reloads its settings", async || {
+            let mut session = Raw::connect(&server.url("meta")).await.unwrap();
+            let setting = "SELECT current_setting('default_transaction_read_only')";
+            (session.texts(setting).await.unwrap() == ["on"]).then_some(())
+        })
+        .await;
     }
 }
 
@@ -82,7 +92,7 @@ async fn taken_over(kind: Kind, cut: bool) {
     let mut node = Node::start(options(&url, "a"));
     node.term().await;
 
-    take_no_writes(kind, &mut old_raw).await;
+    take_no_writes(kind, &old, &mut old_raw).await;
     copy(&mut old_raw, &mut new_raw).await;
     let last = old_raw.last().await.unwrap();
     if cut {
@@ -95,7 +105,8 @@ async fn taken_over(kind: Kind, cut: bool) {
     proxy.lead_to(HOST, new.port());
 
     until("an append lands on the new server", async || {
-        log.propose(vec![put("/late", "x")]).await.ok()
+        let answers = log.propose(vec![put("/late", "x")]).await.ok()?;
+        (answers != [Answer::Unknown]).then_some(())
     })
     .await;
     assert!(new_raw.last().await.unwrap() > last);
