@@ -152,11 +152,7 @@ async fn a_paused_leader_never_acts_again(kind: Kind) {
     assert!(after.epoch > before.epoch, "{after:?} follows {before:?}");
     drained(&mut raw, BOUND).await;
     let last = raw.last().await.unwrap();
-    let deletes = || {
-        let asked = server.faults().asked();
-        Vec::from_iter(destroyed.iter().map(|id| asked[&object_key(*id)]))
-    };
-    let deletes_while_paused = deletes();
+    let requests = server.faults().requests();
 
     a.resume();
     until("a ends its term and follows", BOUND, async || {
@@ -181,7 +177,8 @@ async fn a_paused_leader_never_acts_again(kind: Kind) {
         .await
         .unwrap();
     assert_eq!(records, [0], "a tick of the old term is on record");
-    assert_eq!(deletes(), deletes_while_paused);
+    let now = server.faults().requests();
+    assert_eq!((now.bulk, now.single), (requests.bulk, requests.single));
     let lease = outside::lease(&mut raw).await.unwrap();
     assert!(lease.names("b") && lease.epoch == after.epoch, "{lease:?}");
     for id in live {
