@@ -2,7 +2,7 @@
 
 .PHONY: demo check test test-fast test-integration test-ecosystem test-install \
 	test-binaries real-time-tests background-tests compute-tests guest-tests package-tests \
-	chaos simulation conformance plugins generated fuzz mutants bench bench-quick
+	advisories chaos simulation conformance plugins generated fuzz mutants bench bench-quick
 
 demo:
 	@.ci/setup build
@@ -75,6 +75,13 @@ guest-tests:
 
 test-install:
 	tests/packages/install.sh
+
+# Fetches the RustSec database, so it is not part of `check`.
+advisories: export PATH := $(PATH):$(CURDIR)/target/toolchains/deny/bin
+advisories:
+	@.ci/setup test
+	cargo deny check --config deny.toml advisories
+	cargo deny $(GUESTS) check --config deny.toml advisories
 
 DENY = check --config deny.toml --allow license-not-encountered licenses bans sources
 check: export PATH := $(PATH):$(CURDIR)/target/toolchains/deny/bin
