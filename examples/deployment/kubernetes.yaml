@@ -43,7 +43,7 @@ spec:
               app.kubernetes.io/name: aedile
       containers:
         - name: aedile
-          image: registry.example/aedile:0.1.0
+          image: registry.example/aedile:0.1.1
           # Pre-release PicoMQ also needs --take-over: see docs/compatibility.md.
           args: ["run"]
           # The database URL and password, the admin token and the storage credentials.

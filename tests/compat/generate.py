@@ -19,6 +19,7 @@ REEXPORTS = [
     (r"^(core|alloc)::", "std::"),
     (r"^std::(collections|ops|iter|str|future|net|io|num|panic)::.*::", r"std::\1::"),
     (r"^(serde|sqlx)_core::", r"\1::"),
+    (r"^sqlx_(mysql|postgres|sqlite)::.*::", r"sqlx::\1::"),
     (r"^tokio::runtime::task::.*::", "tokio::task::"),
     (r"^(bytes|getrandom|serde_json)::\w+::", r"\1::"),
     (r"^(object_store::client|tokio_util::sync|tokio::runtime|tokio::net)::.*::", r"\1::"),
@@ -26,8 +27,10 @@ REEXPORTS = [
     (r"^wasmtime::runtime::component::.*::", "wasmtime::component::"),
 ]
 # rustdoc does not say whether an `async fn` is `Send`. All but these are.
-NOT_SEND = {"<aedile_runtime::Runtime>::run_until_idle"}
-UNSTABLE_TRAITS = {"Freeze", "StructuralPartialEq", "TrivialClone", "UnsafeUnpin"}
+NOT_SEND = {"<aedile_runtime::Runtime>::run_until_idle", "<aedile_runtime::Runtime>::run_until_idle_with"}
+# Exported only for fault injection.
+TEST_ONLY = {"aedile_clock::choose"}
+UNSTABLE_TRAITS = {"ComposeSchema", "Freeze", "StructuralPartialEq", "TrivialClone", "UnsafeUnpin"}
 
 
 def tagged(value: Json) -> tuple[str, Json]:
@@ -48,7 +51,7 @@ class Crate:
         self.public = public
         self.self_type = "Self"
         root = self.item(doc["root"])
-        self.exports = list(self.walk(root, root["name"]))
+        self.exports = [export for export in self.walk(root, root["name"]) if export[0] not in TEST_ONLY]
         for path, item in self.exports:
             if item and str(item["id"]) in doc["paths"]:
                 public.setdefault(self.defined_at(item["id"]), path)

@@ -1,4 +1,10 @@
-//! Compiles only while every item of the released SDK keeps its path and signature.
+//! Compiles only while every item of the released SDKs keeps its path and signature.
 #![allow(warnings, clippy::all)]
 
-include!("../../../tests/compat/released/sdk-api.rs.in");
+mod release_4f33a1e {
+    include!("../../../tests/compat/released/4f33a1e/sdk-api.rs.in");
+}
+
+mod release_c876ba0 {
+    include!("../../../tests/compat/released/c876ba0/sdk-api.rs.in");
+}

@@ -1,4 +1,10 @@
 //! Uses every public item of the released host crates. A compile error here is a breaking change.
 #![allow(warnings, clippy::all, reason = "generated code that is never run")]
 
-include!("../released/host-api.rs.in");
+mod release_4f33a1e {
+    include!("../released/4f33a1e/host-api.rs.in");
+}
+
+mod release_c876ba0 {
+    include!("../released/c876ba0/host-api.rs.in");
+}

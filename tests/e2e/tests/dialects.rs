@@ -245,11 +245,7 @@ async fn orphans_reclaims_exactly_the_parts_of_a_trimmed_composite_once_verified
 async fn topics(dialect: Dialect) -> Picomq {
     let mut pico = Picomq::empty(Kind::Sqlite, dialect).await;
     pico.start().await;
-    let value = [&[2][..], &[0; 16], b"\0\0\0\x09/logs/api"].concat();
-    let mut commands = vec![Command::PutKv {
-        key: "topic/logs.api".to_owned(),
-        value,
-    }];
+    let mut commands = vec![aedile_tests_e2e::mock_api::topic("/logs/api")];
     let partition = |index: u8| Some(format!("log/partition/{:032}/{index}", 0));
     for key in [
         partition(0),

@@ -1,21 +1,26 @@
-//! Every command, flag, variable, route, API field and metric of Aedile 4f33a1e still exists.
+//! Every command, flag, variable, route, API field and metric of each release still exists.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use aedile_tests_e2e::binary::run_for;
 use serde_json::Value;
 
 /// One line for each item: `KIND NAME: MEMBER MEMBER ...`.
-const RELEASED: &str = include_str!("../../compat/released/interface.txt");
+const RELEASED: [&str; 2] = [
+    include_str!("../../compat/released/4f33a1e/interface.txt"),
+    include_str!("../../compat/released/c876ba0/interface.txt"),
+];
+const REFERENCE: &str = include_str!("../../../host/cli/reference.toml");
 // Other tests check these two against a running node.
 const OPENAPI: &str = include_str!("../../../host/admin/openapi.json");
 const METRICS: &str = include_str!("../../../docs/metrics.md");
 
 /// Asserts that each released item of this kind still has all its members.
 fn assert_kept(kind: &str, members_now: impl Fn(&str) -> BTreeSet<String>) {
-    let items: BTreeMap<&str, &str> = RELEASED
-        .lines()
+    let items: BTreeSet<(&str, &str)> = RELEASED
+        .iter()
+        .flat_map(|record| record.lines())
         .filter_map(|line| line.strip_prefix(kind)?.trim().split_once(": "))
         .collect();
     assert!(!items.is_empty(), "no released {kind} is listed");
@@ -48,6 +53,11 @@ fn commands_keep_their_flags_and_variables() {
             .flat_map(words)
             .collect()
     });
+}
+
+#[test]
+fn the_configuration_file_keeps_its_keys() {
+    assert_kept("file", |_| REFERENCE.lines().flat_map(words).collect());
 }
 
 #[test]
