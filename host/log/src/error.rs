@@ -196,6 +196,12 @@ pub enum LogError {
         /// The database's error message.
         reason: String,
     },
+    /// The SQLite file or its write-ahead log was deleted, moved or replaced while it was open.
+    #[error("the database file {url} or its write-ahead log was replaced or removed")]
+    Replaced {
+        /// The URL.
+        url: String,
+    },
 }
 
 /// The category of a [`LogError`], which determines how to handle it.
@@ -254,6 +260,7 @@ impl LogError {
             | Self::Snapshot { .. }
             | Self::Index { .. }
             | Self::Diverged(_)
+            | Self::Replaced { .. }
             | Self::Gap { .. } => LogErrorKind::Content,
             Self::Stopped(_) | Self::Closed => LogErrorKind::Ended,
         }

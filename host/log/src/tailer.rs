@@ -206,6 +206,10 @@ impl Tailer {
                         _ => drop(self.health.send_replace(diverged(&record))),
                     },
                 },
+                Err(error @ LogError::Replaced { .. }) => {
+                    self.failed(applier, error);
+                    return false;
+                }
                 Err(error) => tracing::debug!(%error, "failed to access the divergence record"),
             }
             tokio::select! {
@@ -327,11 +331,7 @@ impl Tailer {
                 metrics::snapshot("installed");
                 PollOutcome::More
             }
-            Ok(Progress::Final(health)) => {
-                tracing::error!(%health, "stopped following the log");
-                self.health.send_replace(health);
-                PollOutcome::Final
-            }
+            Ok(Progress::Final(health)) => self.halt(health),
             Ok(Progress::Contradicts(index, section)) => {
                 let what = "is inconsistent with the rows that this node applied";
                 self.diverge(index, section, what)
@@ -347,6 +347,12 @@ impl Tailer {
             | LogError::WrongDialect { index, .. } => Some(*index),
             LogError::Gap { expected, .. } => Some(*expected),
             LogError::Index { .. } => Some(applier.view.index + 1),
+            LogError::Replaced { .. } => {
+                return self.halt(LogHealth::WentBack {
+                    applied: applier.view.index,
+                    found: error.to_string(),
+                });
+            }
             _ => None,
         };
         if let Some(index) = poison {
@@ -373,7 +379,10 @@ impl Tailer {
     }
 
     fn poisoned(&self, index: u64, reason: String) -> PollOutcome {
-        let health = LogHealth::Poisoned { index, reason };
+        self.halt(LogHealth::Poisoned { index, reason })
+    }
+
+    fn halt(&self, health: LogHealth) -> PollOutcome {
         tracing::error!(%health, "stopped following the log");
         self.health.send_replace(health);
         PollOutcome::Final

@@ -129,6 +129,11 @@ pub(super) trait Dialect: Send + Sync {
         Ok(())
     }
 
+    /// Hands over a connection outside the pools, to be closed after them.
+    fn last_connection(&self) -> Option<<Self::Driver as sqlx::Database>::Connection> {
+        None
+    }
+
     /// As [`Store::is_stale`].
     fn is_stale(&self) -> bool {
         false
@@ -522,6 +527,10 @@ where
 
     async fn close(&self) {
         self.history_client().pool.close().await;
-        self.client().pool.close().await;
+        let pool = &self.client().pool;
+        pool.close().await;
+        if let Some(connection) = self.last_connection() {
+            pool.close_connection(connection).await;
+        }
     }
 }

@@ -10,6 +10,7 @@ mod rows;
 #[cfg(feature = "simulation")]
 pub(crate) mod simulated;
 mod sqlite;
+mod sqlite_file;
 mod statement;
 
 use std::sync::Arc;
@@ -241,7 +242,8 @@ pub(crate) trait Store: Send + Sync {
         ))
     }
 
-    /// Whether the store must be reopened because a file opened as immutable has changed.
+    /// Whether the store must be reopened because a SQLite file was replaced, or changed while
+    /// it was open as immutable.
     fn is_stale(&self) -> bool {
         false
     }

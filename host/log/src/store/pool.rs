@@ -37,6 +37,9 @@ type AfterConnect<D> = Box<
     dyn for<'c> Fn(&'c mut <D as Database>::Connection) -> SetupFuture<'c> + Send + Sync + 'static,
 >;
 
+/// A check that must pass before each statement.
+type BeforeCheckout = Box<dyn Fn() -> Result<(), LogError> + Send + Sync>;
+
 /// The future returned by [`AfterConnect`].
 pub(super) type SetupFuture<'c> =
     Pin<Box<dyn Future<Output = Result<Session, sqlx::Error>> + Send + 'c>>;
@@ -74,6 +77,7 @@ pub(super) struct PoolerMode {
 pub(super) struct Pool<D: Database> {
     locator: Locator<D>,
     setup: Option<AfterConnect<D>>,
+    check: Option<BeforeCheckout>,
     pooler_mode: Option<PoolerMode>,
     /// Whether a pooler was detected. Never reset, because pooler mode works on any
     /// session.
@@ -120,6 +124,7 @@ impl<D: Database> Pool<D> {
         Self {
             locator,
             setup: None,
+            check: None,
             pooler_mode: None,
             shared: AtomicBool::new(false),
             idle: Mutex::default(),
@@ -138,6 +143,14 @@ impl<D: Database> Pool<D> {
     ) -> Self {
         self.setup = Some(Box::new(setup));
         self
+    }
+
+    /// Makes each checkout fail with the error of `check`.
+    pub(super) fn before_checkout(
+        &mut self,
+        check: impl Fn() -> Result<(), LogError> + Send + Sync + 'static,
+    ) {
+        self.check = Some(Box::new(check));
     }
 
     /// Allows connecting through a pooler.
@@ -183,6 +196,7 @@ impl<D: Database> Pool<D> {
                 return Err(self.unreachable(&format!("every connection is busy: {elapsed}")));
             }
         };
+        self.check.as_ref().map_or(Ok(()), |check| check())?;
         let since = self.generation.load(Ordering::SeqCst);
         let idle = self.idle().pop();
         let used = idle.is_some();
@@ -279,11 +293,15 @@ impl<D: Database> Pool<D> {
         self.permits.close();
         let idle = std::mem::take(&mut *self.idle());
         for connection in idle {
-            match self.clock.timeout(CLOSE_TIMEOUT, connection.close()).await {
-                Ok(Ok(())) => {}
-                Ok(Err(error)) => tracing::debug!(%error, "failed to close a connection"),
-                Err(elapsed) => tracing::debug!(%elapsed, "timed out closing a connection"),
-            }
+            self.close_connection(connection).await;
+        }
+    }
+
+    pub(super) async fn close_connection(&self, connection: D::Connection) {
+        match self.clock.timeout(CLOSE_TIMEOUT, connection.close()).await {
+            Ok(Ok(())) => {}
+            Ok(Err(error)) => tracing::debug!(%error, "failed to close a connection"),
+            Err(elapsed) => tracing::debug!(%elapsed, "timed out closing a connection"),
         }
     }
 }
@@ -297,6 +315,11 @@ fn timed_out(elapsed: Elapsed) -> sqlx::Error {
 }
 
 impl<D: Database> PooledConnection<'_, D> {
+    /// Removes the connection from the pool for good.
+    pub(super) fn detach(self) -> D::Connection {
+        self.connection
+    }
+
     /// Returns the connection to the pool, unless another one has failed since checkout.
     pub(super) fn release(self) {
         let mut idle = self.pool.idle();

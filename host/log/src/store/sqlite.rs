@@ -1,9 +1,9 @@
 //! The SQLite backend.
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use aedile_clock::SharedClock;
 use aedile_sql::{Syntax, sqlite};
@@ -15,6 +15,7 @@ use sqlx::sqlite::{SqliteArguments, SqliteConnectOptions, SqliteQueryResult, Sql
 use super::common::{APPEND, Client, Dialect};
 use super::pool::{Pool, run_idempotent, run_once};
 use super::position::{ALLOWED, declined, next_index_sql};
+use super::sqlite_file::{ReadFile, WrittenFile, file_id};
 use super::{Access, Append, AppendError, Bounds, Timeouts, rows, to_column};
 use crate::schema::Table;
 use crate::url::Backend;
@@ -29,56 +30,13 @@ pub(super) struct Sqlite {
     /// Commits without syncing, so that failing plugins do not make lease renewals wait for the
     /// write lock. The next renewal or append syncs the WAL, and these commits with it.
     history: Client<sqlx::Sqlite>,
-    immutable_file: Option<ImmutableFile>,
+    file: File,
 }
 
-/// A file opened as immutable because no other process had it open. This stops SQLite from
-/// creating sidecar files, but also from noticing later writes.
-struct ImmutableFile {
-    path: PathBuf,
-    fingerprint: FileFingerprint,
-}
-
-/// File metadata that changes when another process writes.
-#[derive(Debug, PartialEq, Eq)]
-struct FileFingerprint {
-    bytes: u64,
-    modified: Option<SystemTime>,
-    /// Whether sidecar files exist, which means that the database is or was open elsewhere.
-    has_sidecars: bool,
-}
-
-impl FileFingerprint {
-    fn of(path: &Path) -> io::Result<Self> {
-        // SQLite keeps its WAL next to a symlink's target, not next to the link.
-        let path = &std::fs::canonicalize(path)?;
-        let file = std::fs::metadata(path)?;
-        Ok(Self {
-            bytes: file.len(),
-            modified: file.modified().ok(),
-            has_sidecars: ["-wal", "-shm", "-journal"]
-                .iter()
-                .any(|suffix| sidecar(path, suffix).exists()),
-        })
-    }
-}
-
-/// The path of a sidecar file, such as the WAL.
-fn sidecar(path: &Path, suffix: &str) -> PathBuf {
-    let mut name = path.as_os_str().to_owned();
-    name.push(suffix);
-    PathBuf::from(name)
-}
-
-impl ImmutableFile {
-    /// Fingerprints the file. Returns `None` if it has sidecar files.
-    fn find(path: &Path) -> io::Result<Option<Self>> {
-        let fingerprint = FileFingerprint::of(path)?;
-        Ok((!fingerprint.has_sidecars).then(|| Self {
-            path: path.to_owned(),
-            fingerprint,
-        }))
-    }
+/// What is known about the open file, to detect that the path names another.
+enum File {
+    Read(ReadFile),
+    Written(Arc<WrittenFile>),
 }
 
 impl Sqlite {
@@ -107,13 +65,16 @@ impl Sqlite {
                 parent.display()
             )));
         }
-        let mut immutable_file = None;
-        let connect = match access {
-            Access::Write => sqlite::writable(path),
+        let failed = |error: io::Error| unreachable(error.to_string());
+        // A relative path would follow the working directory if that is renamed.
+        let absolute = std::path::absolute(path).map_err(failed)?;
+        let expected = file_id(&absolute).map_err(failed)?;
+        let (connect, read) = match access {
+            Access::Write => (sqlite::writable(path), None),
             Access::Read => {
-                immutable_file =
-                    ImmutableFile::find(path).map_err(|error| unreachable(error.to_string()))?;
-                sqlite::read_only(path).immutable(immutable_file.is_some())
+                let file = ReadFile::find(&absolute).map_err(failed)?;
+                let connect = sqlite::read_only(path).immutable(file.is_immutable());
+                (connect, Some(file))
             }
         };
         let mut timeouts = Timeouts::of(options);
@@ -130,8 +91,8 @@ impl Sqlite {
             timeouts,
             url: shown.clone(),
         };
-        let history = client(connect.clone().synchronous(SqliteSynchronous::Normal));
-        let client = client(connect);
+        let mut history = client(connect.clone().synchronous(SqliteSynchronous::Normal));
+        let mut client = client(connect);
         // Only a query detects a file that is not a database.
         let probe = async {
             run_idempotent!(client, client.timeouts.small, |connection| {
@@ -140,16 +101,31 @@ impl Sqlite {
             .map_err(client.fail("opening the file"))
         };
         match probe.await {
-            Ok(_) => Ok(Self {
-                client,
-                history,
-                immutable_file,
-            }),
+            Ok(_) => {}
             Err(LogError::ReadOnly { reason, .. }) if access == Access::Read => {
-                Err(unreachable(reason))
+                return Err(unreachable(reason));
             }
-            Err(error) => Err(error),
+            Err(error) => return Err(error),
         }
+        let file = match read {
+            Some(file) => File::Read(file),
+            None => {
+                // The pool's only connection is the one that ran the probe.
+                let anchor = client.pool.checkout().await?.detach();
+                let file = WrittenFile::new(absolute, &shown, expected, anchor).map_err(failed)?;
+                let file = Arc::new(file);
+                for pool in [&mut client.pool, &mut history.pool] {
+                    let file = file.clone();
+                    pool.before_checkout(move || file.check());
+                }
+                File::Written(file)
+            }
+        };
+        Ok(Self {
+            client,
+            history,
+            file,
+        })
     }
 }
 
@@ -382,10 +358,14 @@ impl Dialect for Sqlite {
     }
 
     fn is_stale(&self) -> bool {
-        self.immutable_file.as_ref().is_some_and(|immutable_file| {
-            FileFingerprint::of(&immutable_file.path)
-                .is_ok_and(|fingerprint| fingerprint != immutable_file.fingerprint)
-        })
+        matches!(&self.file, File::Read(file) if file.is_stale())
+    }
+
+    fn last_connection(&self) -> Option<sqlx::SqliteConnection> {
+        let File::Written(file) = &self.file else {
+            return None;
+        };
+        file.check().ok().and_then(|()| file.take_anchor())
     }
 }
 
