@@ -1,9 +1,10 @@
 //! Intercepts S3 responses below the client library.
 //!
 //! The library hides the status and code of errors, fails a whole bulk delete on one key's
-//! `SlowDown`, panics on a key it did not send, and rejects a listing that contains a key
-//! it would not write. This module parses and records the real response, and gives the
-//! library a placeholder for bulk deletes and listings.
+//! `SlowDown`, panics on a key it did not send, rejects a listing that contains a key it
+//! would not write, and misses most errors that arrive with status 200. This module parses
+//! and records the real response, and gives the library a placeholder for bulk deletes and
+//! listings.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -13,9 +14,10 @@ use futures_util::StreamExt as _;
 use object_store::client::{
     HttpClient, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpResponseBody, HttpService,
 };
+use reqwest::StatusCode;
 
 use crate::page::Page;
-use crate::response::{BulkResponse, ErrorResponse, line};
+use crate::response::{BulkResponse, ErrorResponse, line, root};
 
 /// Maximum size of an error response, in bytes.
 const ERROR_LIMIT: usize = 64 << 10;
@@ -145,13 +147,15 @@ impl HttpService for RecordingClient {
         let query = request.uri().query().unwrap_or_default();
         let bulk = query == "delete";
         let list = query.split('&').any(|field| field == "list-type=2");
+        let writes = !request.method().is_safe();
+        let copies = request.headers().contains_key("x-amz-copy-source");
         record_failure("no response".into(), false);
         let response = match self.inner.execute(request).await {
             Ok(response) => response,
             Err(error) => return Err(broken(error)),
         };
         let status = response.status();
-        let (parts, body) = response.into_parts();
+        let (mut parts, body) = response.into_parts();
         let header = |name: &str| {
             parts
                 .headers
@@ -164,7 +168,7 @@ impl HttpService for RecordingClient {
             record.date_ms = date_ms;
             record.delete_marker |= delete_marker;
         });
-        if status.is_success() && !bulk && !list {
+        if status.is_success() && !writes && !list {
             record(|record| record.response = Some(Response::Success));
             return Ok(HttpResponse::from_parts(parts, body));
         }
@@ -180,6 +184,17 @@ impl HttpService for RecordingClient {
         if !status.is_success() {
             let refusal = ErrorResponse::read(status.as_u16(), &body);
             record(|record| record.response = Some(Response::Refused(refusal)));
+            return Ok(HttpResponse::from_parts(parts, body.into()));
+        }
+        if !bulk && !list {
+            let response = match write_refusal(status.as_u16(), &body, copies) {
+                Some(refusal) => {
+                    parts.status = StatusCode::INTERNAL_SERVER_ERROR;
+                    Response::Refused(refusal)
+                }
+                None => Response::Success,
+            };
+            record(|record| record.response = Some(response));
             return Ok(HttpResponse::from_parts(parts, body.into()));
         }
         let (answer, shown) = if list {
@@ -199,6 +214,20 @@ impl HttpService for RecordingClient {
             parts,
             Bytes::from_static(shown).into(),
         ))
+    }
+}
+
+/// The error in a write's response that has a success status. S3 sends the status of a slow
+/// write, such as a copy, before it knows the result.
+fn write_refusal(status: u16, body: &[u8], copies: bool) -> Option<ErrorResponse> {
+    match root(body).as_deref() {
+        Some("Error") => Some(ErrorResponse::read(status, body)),
+        Some("CopyObjectResult" | "CopyPartResult") => None,
+        _ => copies.then(|| ErrorResponse {
+            status,
+            code: String::new(),
+            message: "the response does not confirm the copy".to_owned(),
+        }),
     }
 }
 

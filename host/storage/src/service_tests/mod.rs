@@ -3,6 +3,7 @@
 
 mod compatibility;
 mod deletes;
+mod files;
 mod leftovers;
 mod modules;
 mod reads;
