@@ -1,16 +1,17 @@
-//! SIGTERM and SIGINT: the first starts a graceful shutdown, and the second exits
+//! Signal handling. The first stop signal starts a graceful shutdown, and the second exits
 //! immediately.
 
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
-/// Returns a token that the first signal cancels. The second signal exits with 128 plus its
-/// number, following the shell convention.
+/// Returns a token that the first SIGTERM, SIGINT or SIGQUIT cancels. The second signal exits
+/// with 128 plus its number, following the shell convention.
 ///
 /// The task lives as long as the Tokio runtime, so that it still works during shutdown.
 pub(crate) fn stop_token() -> std::io::Result<CancellationToken> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut quit = signal(SignalKind::quit())?;
     let token = CancellationToken::new();
     let stop = token.clone();
     tokio::spawn(async move {
@@ -19,6 +20,7 @@ pub(crate) fn stop_token() -> std::io::Result<CancellationToken> {
             let number = tokio::select! {
                 Some(()) = terminate.recv() => SignalKind::terminate().as_raw_value(),
                 Some(()) = interrupt.recv() => SignalKind::interrupt().as_raw_value(),
+                Some(()) = quit.recv() => SignalKind::quit().as_raw_value(),
                 else => return,
             };
             received += 1;
@@ -31,4 +33,18 @@ pub(crate) fn stop_token() -> std::io::Result<CancellationToken> {
         }
     });
     Ok(token)
+}
+
+/// Ignores the signals that a closed terminal or a log rotation sends. By default they kill the
+/// process, which would leave its lease to PicoMQ's cleaner.
+pub(crate) fn ignore_notifications() -> std::io::Result<()> {
+    for kind in [
+        SignalKind::hangup(),
+        SignalKind::user_defined1(),
+        SignalKind::user_defined2(),
+    ] {
+        // Tokio's handler stays installed after the stream is dropped.
+        drop(signal(kind)?);
+    }
+    Ok(())
 }

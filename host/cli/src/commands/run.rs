@@ -99,6 +99,7 @@ pub(crate) fn runtime_options(config: &Config) -> anyhow::Result<RuntimeOptions>
 /// Run until a signal, or until nothing is left to do.
 pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
     let stop = signals::stop_token()?;
+    signals::ignore_notifications()?;
     version::warn_if_unguarded();
     for (name, meant) in misspelt_variables() {
         tracing::warn!("unknown environment variable {name} is ignored; did you mean {meant}?");

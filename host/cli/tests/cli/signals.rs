@@ -86,8 +86,24 @@ pub(crate) fn lead_then_stop(cluster: &Cluster) {
 }
 
 #[test]
+fn a_hangup_or_user_signal_does_not_kill_the_node() {
+    let cluster = Cluster::unpack("store-b");
+    let mut node = start(&cluster, &[]);
+    until("the node leads", || holder(&cluster).is_some());
+    for signal in [
+        Signal::SIGHUP,
+        Signal::SIGUSR1,
+        Signal::SIGUSR2,
+        Signal::SIGTERM,
+    ] {
+        node.signal(signal);
+    }
+    assert_eq!(node.code(), Some(0));
+}
+
+#[test]
 fn the_first_signal_stops_cleanly_and_releases_the_lease() {
-    for signal in [Signal::SIGTERM, Signal::SIGINT] {
+    for signal in [Signal::SIGTERM, Signal::SIGINT, Signal::SIGQUIT] {
         let cluster = Cluster::unpack("store-b");
         let mut node = start(&cluster, &[]);
         until("the node leads", || {
