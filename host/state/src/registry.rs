@@ -5,13 +5,17 @@
 //! | key | value |
 //! |---|---|
 //! | `/<name>` | version 1, stream id, ... |
-//! | `topic/<canonical name>` | version 1 or 2, 16-byte topic id, name as first spelled, ... |
+//! | `topic/<canonical name>` | version 1 to 3, 16-byte topic id, name as first spelled, ... |
 //! | `log/partition/<topic id>/<index>`, `log/group/<name in hex>` | version 1, stream id, ... |
 //! | `idx/sid/<stream id>` | the key that names the stream |
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{State, StreamId};
+
+/// The newest known versions of a topic record and of a record that names a stream.
+const NEWEST_TOPIC: u8 = 3;
+const NEWEST_STREAM: u8 = 1;
 
 /// The key prefixes that PicoMQ itself uses.
 pub const PICOMQ_PREFIXES: &[&str] = &[
@@ -28,8 +32,9 @@ pub const PICOMQ_PREFIXES: &[&str] = &[
 
 /// The names of a state's streams.
 ///
-/// A stream or topic is named `/like/this`; all partitions of a topic share its name.
-/// Any other registered stream, such as a consumer group's log, is named by its key.
+/// A stream or topic is named `/like/this`, in its [canonical](Self::canonical) form; all
+/// partitions of a topic share its name. PicoMQ's [internal](Self::internal_name) streams,
+/// such as a consumer group's log, are named by their keys and have no leading slash.
 #[derive(Clone, Debug, Default)]
 pub struct Registry {
     names: BTreeMap<StreamId, BTreeSet<String>>,
@@ -45,8 +50,10 @@ impl Registry {
         for (key, value) in state.kv_scan("topic/", None) {
             registry.has_topics = true;
             match topic(value) {
-                Some((id, name)) => drop(topics.insert(format!("log/partition/{id:032x}"), name)),
-                None => registry.unreadable(key),
+                Some((id, name)) => {
+                    topics.insert(format!("log/partition/{id:032x}"), registry.canonical(name));
+                }
+                None => registry.unreadable_record(key, value, NEWEST_TOPIC),
             }
         }
         for (key, value) in state.kv_scan("/", None).chain(state.kv_scan("log/", None)) {
@@ -54,10 +61,15 @@ impl Registry {
             let topic = key
                 .rsplit_once('/')
                 .and_then(|(parent, _)| topics.get(parent));
-            let name = topic.copied().unwrap_or(key).to_owned();
+            let name = match topic {
+                Some(name) => name.clone(),
+                // PicoMQ reserves names that start with an underscore.
+                None if key.starts_with("/_") => key[1..].to_owned(),
+                None => key.to_owned(),
+            };
             match stream(value) {
                 Some(id) => drop(registry.names.entry(id).or_default().insert(name)),
-                None => registry.unreadable(key),
+                None => registry.unreadable_record(key, value, NEWEST_STREAM),
             }
         }
         for (key, _) in state.kv_scan("idx/sid/", None) {
@@ -88,6 +100,18 @@ impl Registry {
         self.problem.get_or_insert_with(|| {
             format!("key {key:?} is not in a known layout of the name registry")
         });
+    }
+
+    fn unreadable_record(&mut self, key: &str, value: &[u8], newest: u8) {
+        match value.first().filter(|&&version| version > newest) {
+            Some(version) if self.problem.is_none() => {
+                self.problem = Some(format!(
+                    "key {key:?} of the name registry has record version {version}, but this \
+                     version of Aedile reads up to {newest}"
+                ));
+            }
+            _ => self.unreadable(key),
+        }
     }
 
     /// Whether the key is under one of [`PICOMQ_PREFIXES`].
@@ -131,6 +155,23 @@ impl Registry {
         self.names.get(&stream)?.first().map(String::as_str)
     }
 
+    /// The name that identifies a stream as one of PicoMQ's own, if it has such a name.
+    pub fn internal_name(&self, stream: StreamId) -> Option<&str> {
+        let mut names = self.names.get(&stream)?.iter().map(String::as_str);
+        names.find(|name| !name.starts_with('/'))
+    }
+
+    /// The form in which names and name prefixes are compared. It has a leading slash. Where
+    /// topics exist, PicoMQ treats dots and slashes as one separator, so dots become slashes.
+    pub fn canonical(&self, name: &str) -> String {
+        let name = name.strip_prefix('/').unwrap_or(name);
+        if self.has_topics {
+            format!("/{}", name.replace('.', "/"))
+        } else {
+            format!("/{name}")
+        }
+    }
+
     /// Every stream with each of its names, in order.
     pub fn iter(&self) -> impl Iterator<Item = (StreamId, &str)> {
         self.names
@@ -138,20 +179,12 @@ impl Registry {
             .flat_map(|(&id, names)| names.iter().map(move |name| (id, name.as_str())))
     }
 
-    /// The streams with this name. The leading slash is optional, and in topic names
-    /// dots and slashes are equivalent, as in PicoMQ.
+    /// The streams with this name, in any spelling that has the same
+    /// [canonical](Self::canonical) form.
     pub fn streams(&self, name: &str) -> BTreeSet<StreamId> {
-        let canonical = |name: &str| {
-            let name = name.strip_prefix('/').unwrap_or(name);
-            if self.has_topics {
-                name.replace('/', ".")
-            } else {
-                name.to_owned()
-            }
-        };
-        let wanted = canonical(name);
+        let wanted = self.canonical(name);
         self.iter()
-            .filter(|(_, name)| canonical(name) == wanted)
+            .filter(|(_, name)| self.canonical(name) == wanted)
             .map(|(id, _)| id)
             .collect()
     }
@@ -163,13 +196,15 @@ fn topic_key(name: &str) -> String {
 }
 
 fn stream(value: &[u8]) -> Option<StreamId> {
-    let [1, rest @ ..] = value else { return None };
+    let [NEWEST_STREAM, rest @ ..] = value else {
+        return None;
+    };
     Some(StreamId(u64::from_be_bytes(*rest.first_chunk()?)))
 }
 
 /// A topic's id and name.
 fn topic(value: &[u8]) -> Option<(u128, &str)> {
-    let [1 | 2, rest @ ..] = value else {
+    let [1..=NEWEST_TOPIC, rest @ ..] = value else {
         return None;
     };
     let (id, rest) = rest.split_first_chunk()?;

@@ -71,15 +71,6 @@ fn max_bytes<'de, D: Deserializer<'de>>(from: D) -> Result<Option<u64>, D::Error
 }
 
 impl Config {
-    /// The index of the rule with the longest prefix that matches `name`.
-    pub(crate) fn rule(&self, name: &str) -> Option<usize> {
-        let rules = self.rules.iter().enumerate();
-        rules
-            .filter(|(_, rule)| name.starts_with(&rule.streams))
-            .max_by_key(|(_, rule)| rule.streams.len())
-            .map(|(at, _)| at)
-    }
-
     /// Validates constraints that deserialization does not enforce.
     ///
     /// # Errors

@@ -55,15 +55,21 @@ impl Plugin for Retention {
         let names = Names::load(host, config);
         let mut work = Work::default();
         let end = work.run(host, config, &names);
-        if names.conflicting > 0 {
+        if let conflicting @ 1.. = names.conflicting() {
             host.warn(&format!(
-                "skipped {} streams whose names match different rules",
-                names.conflicting
+                "skipped {conflicting} streams whose names match different rules"
             ));
         }
-        if let (Some(problem), Some(_)) = (&names.problem, config.delete_unnamed_after) {
+        if work.closed > 0 {
             host.warn(&format!(
-                "some names cannot be read, so no stream is deleted: {problem}"
+                "skipped {} closed streams that are due for a trim; set --picomq-url to trim them",
+                work.closed
+            ));
+        }
+        if let Some(problem) = &names.problem {
+            host.warn(&format!(
+                "some names cannot be read, so no stream is deleted and some may not be trimmed: \
+                 {problem}"
             ));
         }
         for (at, rule) in config.rules.iter().enumerate() {
@@ -109,6 +115,8 @@ struct Work {
     deleted: u64,
     rejected: u64,
     unknown: u64,
+    /// Closed streams that are due for a trim, which this host cannot make.
+    closed: u64,
     first_rejection: Option<String>,
 }
 
@@ -148,18 +156,20 @@ impl Work {
             let Some(stream) = streams.next(host) else {
                 return false;
             };
-            if stream.opened {
-                let rule = names.rule(stream.id).and_then(|at| config.rules.get(at));
-                if let Some(start_offset) =
-                    rule.and_then(|rule| trim_offset(host, now, &stream, rule))
-                {
-                    self.trims.push(Trim {
-                        id: stream.id,
-                        epoch: stream.epoch,
-                        start_offset,
-                    });
+            if let Some(rule) = names.rule(stream.id).and_then(|at| config.rules.get(at)) {
+                match trim_offset(host, now, &stream, rule) {
+                    Some(start_offset) if stream.opened || names.trims_closed => {
+                        self.trims.push(Trim {
+                            id: stream.id,
+                            epoch: stream.epoch,
+                            start_offset,
+                        });
+                    }
+                    Some(_) => self.closed += 1,
+                    None => {}
                 }
             } else if let Some(age) = config.delete_unnamed_after
+                && !stream.opened
                 && names.unnamed(stream.id)
                 && abandoned(host, before(now, age), &stream)
             {

@@ -12,6 +12,12 @@ pub(crate) const STREAMS: &str = "aedile/names/stream/";
 /// `complete`, or the reason why the host may have missed names.
 pub(crate) const STATUS: &str = "aedile/names/status";
 
+/// The characters that the host shows as `/` in a name, because PicoMQ treats them alike.
+pub(crate) const SEPARATORS: &str = "aedile/names/separators";
+
+/// `api` if the host trims through PicoMQ's API, which opens a closed stream.
+pub(crate) const TRIMS: &str = "aedile/names/trims";
+
 /// Maps named streams to retention rules.
 #[derive(Debug, Default)]
 pub(crate) struct Names {
@@ -19,8 +25,8 @@ pub(crate) struct Names {
     rules: BTreeMap<StreamId, RuleMatch>,
     /// Why names may be missing.
     pub(crate) problem: Option<String>,
-    /// Number of streams skipped because their names match different rules.
-    pub(crate) conflicting: u64,
+    /// Whether closed streams can be trimmed.
+    pub(crate) trims_closed: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,8 +44,16 @@ impl Names {
                 Some(reason) => Some(String::from_utf8_lossy(reason).into_owned()),
                 None => Some("this version of Aedile does not list stream names".to_owned()),
             },
+            trims_closed: host.kv_get(TRIMS).as_deref() == Some(b"api"),
             ..Self::default()
         };
+        let separators = host.kv_get(SEPARATORS).unwrap_or_default();
+        let is_separator = |c| u8::try_from(c).is_ok_and(|byte| separators.contains(&byte));
+        let prefixes: Vec<String> = config
+            .rules
+            .iter()
+            .map(|rule| rule.streams.replace(is_separator, "/"))
+            .collect();
         let mut after: Option<String> = None;
         loop {
             let page = host.kv_scan(STREAMS, after.as_deref(), 2000);
@@ -49,20 +63,28 @@ impl Names {
             after = Some(last.key.clone());
             for entry in &page {
                 match parse(&entry.key) {
-                    Some((id, name)) => names.add(id, config.rule(name)),
+                    Some((id, name)) => names.add(id, longest_prefix(&prefixes, name)),
                     None => names.problem = Some(format!("unexpected key {:?}", entry.key)),
                 }
             }
         }
     }
 
-    fn add(&mut self, id: StreamId, rule: Option<usize>) {
-        let matched = RuleMatch::Unique(rule);
-        let known = *self.rules.entry(id).or_insert(matched);
-        if known != matched && known != RuleMatch::Conflicting {
-            self.rules.insert(id, RuleMatch::Conflicting);
-            self.conflicting += 1;
-        }
+    fn add(&mut self, id: StreamId, matched: RuleMatch) {
+        self.rules
+            .entry(id)
+            .and_modify(|known| {
+                if *known != matched {
+                    *known = RuleMatch::Conflicting;
+                }
+            })
+            .or_insert(matched);
+    }
+
+    /// Number of streams skipped because they match different rules equally well.
+    pub(crate) fn conflicting(&self) -> usize {
+        let matches = self.rules.values();
+        matches.filter(|it| **it == RuleMatch::Conflicting).count()
     }
 
     /// The rule of a stream, if it has one name or several under the same rule.
@@ -83,6 +105,17 @@ impl Names {
     /// Whether the stream is known to have no name.
     pub(crate) fn unnamed(&self, id: StreamId) -> bool {
         self.problem.is_none() && !self.rules.contains_key(&id)
+    }
+}
+
+/// The longest prefix of `name`. Two rules that spell the same prefix differently conflict.
+fn longest_prefix(prefixes: &[String], name: &str) -> RuleMatch {
+    let all = prefixes.iter().enumerate();
+    let matching = all.filter(|(_, prefix)| name.starts_with(*prefix));
+    match matching.max_by_key(|(_, prefix)| prefix.len()) {
+        // Of several equal elements, `max_by_key` returns the last.
+        Some((at, prefix)) if prefixes[..at].contains(prefix) => RuleMatch::Conflicting,
+        longest => RuleMatch::Unique(longest.map(|(at, _)| at)),
     }
 }
 

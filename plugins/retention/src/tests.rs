@@ -5,7 +5,7 @@ use aedile_plugin::{
     Answer, Failure, HostError, Report, Stream, StreamId, StreamObject, TimestampMs,
 };
 
-use super::names::{STATUS, STREAMS};
+use super::names::{SEPARATORS, STATUS, STREAMS, TRIMS};
 use super::{Config, Retention};
 
 const HOUR: i64 = 3_600_000;
@@ -370,4 +370,41 @@ fn what_is_rejected_is_counted_and_a_failure_is_a_retry() {
     let failure = host.tick::<Retention>(config).expect_err("a failure");
     assert!(matches!(failure, Failure::Retry(retry) if retry.reason == "down"));
     let _ = Config::validate;
+}
+
+#[test]
+fn prefixes_are_compared_in_canonical_form() {
+    let config = r#"{"rules":[
+        {"streams":"/","max-age":"1h"}, {"streams":"/logs.audit.","max-age":"6h"}
+    ]}"#;
+    for (separators, start) in [("/.", 40), ("/", 90)] {
+        let mut host = Host::new("retention");
+        host.state.put(SEPARATORS, separators.as_bytes());
+        stream(&mut host, 1, "/logs/audit/eu", 10, true);
+        stream(&mut host, 2, "_sys/groups/61", 10, true);
+        assert_eq!(trims(&mut host, config), [(1, start)], "{separators}");
+    }
+}
+
+#[test]
+fn two_spellings_of_one_prefix_trim_nothing() {
+    let mut host = Host::new("retention");
+    host.state.put(SEPARATORS, b"/.");
+    stream(&mut host, 1, "/logs/a", 10, true);
+    let config = r#"{"rules":[
+        {"streams":"/logs/","max-age":"6h"}, {"streams":"/logs.","max-age":"1h"}
+    ]}"#;
+    assert_eq!(trims(&mut host, config), []);
+    assert!(host.lines()[0].message.contains("match different rules"));
+}
+
+#[test]
+fn closed_streams_are_trimmed_only_through_the_api() {
+    let mut host = Host::new("retention");
+    stream(&mut host, 1, "/logs/quiet", 10, false);
+    let config = r#"{"rules":[{"streams":"/logs/","max-age":"6h"}]}"#;
+    assert_eq!(trims(&mut host, config), []);
+    assert!(host.lines()[0].message.contains("set --picomq-url"));
+    host.state.put(TRIMS, b"api");
+    assert_eq!(trims(&mut host, config), [(1, 40)]);
 }

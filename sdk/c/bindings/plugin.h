@@ -368,7 +368,7 @@ typedef struct aedile_maintenance_commands_put_t {
 
 // A request to advance a stream's start offset.
 typedef struct aedile_maintenance_commands_trim_t {
-  // The stream; it must be open.
+  // The stream. It must be open, unless the key `aedile/names/trims` is `api`.
   aedile_maintenance_commands_stream_id_t   id;
   // The stream epoch that the plugin read.
   int64_t   epoch;
@@ -636,7 +636,8 @@ typedef struct aedile_maintenance_streams_stream_usage_t {
   // The stream.
   aedile_maintenance_streams_stream_id_t   id;
   // Its name, such as `/logs/app`, if it has one. The partitions of a topic share a
-  // name. Names of PicoMQ's internal streams do not start with a slash.
+  // name, in which dots are shown as slashes. Names of PicoMQ's internal streams do not
+  // start with a slash.
   plugin_option_string_t   name;
   // Bytes of its own objects plus its shares of multi-stream objects.
   uint64_t   bytes;
@@ -1057,7 +1058,7 @@ extern bool aedile_maintenance_commands_put_kv_if_absent(aedile_maintenance_comm
 // Remove keys. A missing key returns `redundant`. The prefix rules of `put-kv` apply.
 extern bool aedile_maintenance_commands_delete_kv(plugin_list_string_t *keys, aedile_maintenance_commands_list_answer_t *ret, aedile_maintenance_commands_host_error_t *err);
 // Destructive: advance the start offsets of streams. Earlier data can no longer be
-// read.
+// read. The host rejects PicoMQ's internal streams.
 extern bool aedile_maintenance_commands_trim_stream(aedile_maintenance_commands_list_trim_t *trims, aedile_maintenance_commands_list_answer_t *ret, aedile_maintenance_commands_host_error_t *err);
 // Destructive: delete closed streams with all of their stream objects.
 extern bool aedile_maintenance_commands_delete_stream(aedile_maintenance_commands_list_stream_at_t *streams, aedile_maintenance_commands_list_answer_t *ret, aedile_maintenance_commands_host_error_t *err);
@@ -1106,8 +1107,8 @@ extern bool aedile_maintenance_streams_usage(aedile_maintenance_streams_stream_i
 // Every object that holds data of a stream, including multi-stream objects, by object id.
 extern bool aedile_maintenance_streams_extents(aedile_maintenance_streams_stream_id_t id, aedile_maintenance_streams_object_id_t *maybe_after, uint32_t limit, aedile_maintenance_streams_list_extent_t *ret, aedile_maintenance_streams_call_error_t *err);
 // Destructive: delete streams by name through PicoMQ's API. Deleting a topic deletes all
-// of its partitions. The host rejects a name that is held, or whose streams are not
-// those in the tick's view. Returns one answer per name, in input order.
+// of its partitions. The host rejects a name that is held or internal, or that has
+// streams or records that the tick's view lacks. Returns one answer per name, in input order.
 extern bool aedile_maintenance_streams_delete(plugin_list_string_t *names, aedile_maintenance_streams_list_answer_t *ret, aedile_maintenance_streams_call_error_t *err);
 
 // Imported Functions from `aedile:maintenance/bucket@0.1.0`

@@ -165,3 +165,10 @@ pub async fn append(raw: &mut Raw, commands: Vec<Command>) -> i64 {
         .await
         .expect("a row can be appended")
 }
+
+/// A data object whose index has one block of `stream`, which ends at offset `end`.
+pub fn indexed_object(stream: u64, end: u64) -> Vec<u8> {
+    let index = [&stream.to_be_bytes()[..], &end.to_be_bytes(), &[0; 20]].concat();
+    let magic = 0x88E2_41B7_85F4_CFF7_u64.to_be_bytes();
+    [&index[..], &[0; 8], &36_u32.to_be_bytes(), &[0; 28], &magic].concat()
+}

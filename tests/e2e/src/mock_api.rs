@@ -126,6 +126,21 @@ pub fn name(key: &str, stream: u64) -> Command {
     }
 }
 
+/// The record of the topic with id 0, as PicoMQ 0.1.2 writes it. `spelling` starts with a slash.
+pub fn topic(spelling: &str) -> Command {
+    let length = u32::try_from(spelling.len()).expect("a short name");
+    Command::PutKv {
+        key: format!("topic/{}", spelling[1..].replace('/', ".")),
+        value: [
+            &[3][..],
+            &[0; 16],
+            &length.to_be_bytes(),
+            spelling.as_bytes(),
+        ]
+        .concat(),
+    }
+}
+
 /// The origin of a node's admin listener, which must have started.
 pub fn admin_url(node: &Node) -> String {
     let log = node.log();

@@ -133,6 +133,22 @@ impl Picomq {
         stream
     }
 
+    /// Uploads an object that is never committed, lets its reservation expire, and returns its id.
+    pub async fn abandon(&mut self, bytes: &[u8]) -> u64 {
+        let id = self.state().await.next_object_id().0;
+        let reserve = Command::PrepareObject {
+            node: NODE.node,
+            node_epoch: NODE.epoch,
+            count: 1,
+            ttl_ms: 1,
+            now_ms: 0,
+        };
+        self.send(vec![reserve, Command::ExpirePreparedObjects { now_ms: 2 }])
+            .await;
+        self.upload(id, bytes);
+        id
+    }
+
     /// Marks objects of stream 0 for deletion.
     pub async fn destroy(&mut self, ids: &[u64]) {
         self.send(vec![cluster::destroy(ids)]).await;

@@ -5,7 +5,7 @@
 use aedile_state::{Command, Dialect, NodeId, StreamId};
 use aedile_tests_e2e::binary::Node;
 use aedile_tests_e2e::cluster::commit_at;
-use aedile_tests_e2e::mock_api::{Api, assert_counted, name};
+use aedile_tests_e2e::mock_api::{Api, Request, assert_counted, name, topic};
 use aedile_tests_e2e::picomq::{NODE, Picomq, assert_says};
 use aedile_tests_support::databases::Kind;
 
@@ -44,13 +44,9 @@ fn partition(index: u32, stream: u64) -> Command {
 async fn cluster(dialect: Dialect) -> Picomq {
     let mut pico = Picomq::new(Kind::Sqlite, dialect, 1).await;
     pico.stream(1).await;
-    let topic = Command::PutKv {
-        key: "topic/tmp.a".to_owned(),
-        value: [&[2][..], &[0; 16], b"\0\0\0\x06/tmp/a"].concat(),
-    };
     pico.send(match dialect {
         Dialect::Base => vec![name("/tmp/a", 0)],
-        _ => vec![topic, partition(0, 1), partition(1, 0)],
+        _ => vec![topic("/tmp.a"), partition(0, 1), partition(1, 0)],
     })
     .await;
     install(&pico, "/tmp/a");
@@ -69,20 +65,31 @@ fn node(pico: &Picomq, dialect: Dialect, api: &Api, flag: &str) -> Node {
     pico.node("a", &flags)
 }
 
+/// Receives the requests for the offsets of `count` partitions, and sorts them by partition.
+async fn heads(api: &Api, count: usize) -> Vec<Request> {
+    let mut requests = Vec::new();
+    for _ in 0..count {
+        requests.push(api.expect(&["HEAD /tmp/a"]).await);
+    }
+    requests.sort_by(|one, other| one.text.cmp(&other.text));
+    requests
+}
+
+async fn reply_to_all(requests: Vec<Request>, head: &str) {
+    for request in requests {
+        request.reply(head).await;
+    }
+}
+
 fn log(pico: &Picomq) -> String {
     std::fs::read_to_string(pico.dir().join("a.log")).unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_delete_reaches_the_owner_once_and_is_confirmed_by_the_log() {
-    for (dialect, prefix, key, head) in [
-        (Dialect::Base, "/", "/tmp/a", "HEAD /tmp/a "),
-        (
-            Dialect::Retention,
-            "topic/",
-            "topic/tmp.a",
-            "HEAD /tmp/a?partition=0 ",
-        ),
+    for (dialect, prefix, key, partitions) in [
+        (Dialect::Base, "/", "/tmp/a", 1),
+        (Dialect::Retention, "topic/", "topic/tmp.a", 2),
     ] {
         let mut pico = cluster(dialect).await;
         let (entry, owner) = (Api::start().await, Api::start().await);
@@ -103,8 +110,10 @@ async fn a_delete_reaches_the_owner_once_and_is_confirmed_by_the_log() {
         let mut node = node(&pico, dialect, &entry, "--admin=127.0.0.1:0");
         entry.identify(&mut pico, prefix).await;
         let redirect = format!("307 Moved\r\nLocation: {}/tmp/a", owner.url());
-        entry.expect(&[head]).await.reply(&redirect).await;
-        let request = owner.expect(&[head]).await;
+        reply_to_all(heads(&entry, partitions).await, &redirect).await;
+        let requests = heads(&owner, partitions).await;
+        let first = ["HEAD /tmp/a ", "HEAD /tmp/a?partition=0 "][partitions - 1];
+        assert_says(&requests[0].text, first);
         // PicoMQ opens a closed stream to report its offsets.
         pico.send(vec![Command::OpenStream {
             node: NODE.node,
@@ -113,7 +122,7 @@ async fn a_delete_reaches_the_owner_once_and_is_confirmed_by_the_log() {
             epoch: 2,
         }])
         .await;
-        request.reply(OFFSETS).await;
+        reply_to_all(requests, OFFSETS).await;
         let unanswered = owner.expect(&["DELETE /tmp/a "]).await;
         pico.send(vec![Command::DeleteKv { key: key.into() }]).await;
         drop(unanswered);
@@ -151,9 +160,9 @@ async fn a_change_to_any_partition_just_before_the_request_stops_the_delete() {
         let (mut pico, api) = (cluster(Dialect::Retention).await, Api::start().await);
         let pass = node(&pico, Dialect::Retention, &api, "--until-idle");
         api.identify(&mut pico, "topic/").await;
-        let head = api.expect(&["HEAD"]).await;
+        let requests = heads(&api, 2).await;
         pico.send(change).await;
-        head.reply(OFFSETS).await;
+        reply_to_all(requests, OFFSETS).await;
         api.finish(pass).await;
         assert_says(&log(&pico), reason);
     }
@@ -198,19 +207,43 @@ async fn a_plan_makes_the_catalog_checks_and_sends_nothing() {
         "{output}"
     );
 
-    let other = pico.stream(1).await.0;
+    for spelling in ["/tmp.a", "tmp.a"] {
+        install(&pico, spelling);
+        assert_says(&pico.aedile(0, &plan), "/tmp/a (stream 0, stream 1)");
+    }
+
+    let (group, other) = (pico.stream(1).await.0, pico.stream(1).await.0);
     pico.send(vec![
-        name("log/group/61", other),
-        name("/x/../tmp/a", other),
+        name("log/group/61", group),
+        name("/x/%2e%2e/tmp/a", other),
     ])
     .await;
     for (name, reason) in [
         ("log/group/61", "internal streams"),
-        ("/x/../tmp/a", "cannot be sent safely"),
-        ("tmp.a", "no stream is named"),
+        ("/x/%2e%2e/tmp/a", "cannot be sent safely"),
     ] {
         install(&pico, name);
         assert_says(&pico.aedile(0, &plan), reason);
     }
     api.assert_idle();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn uncommitted_records_or_a_silent_owner_in_any_partition_stop_the_delete() {
+    let ahead = OFFSETS.replace("Next-Seq: 1", "Next-Seq: 2");
+    for (partition, response, reason) in [
+        (0, &*ahead, "is in use: stream 1 ends at offset 2"),
+        (1, &*ahead, "is in use: stream 0 ends at offset 2"),
+        (1, "503 Service Unavailable", "answered 503"),
+    ] {
+        let (mut pico, api) = (cluster(Dialect::Retention).await, Api::start().await);
+        let pass = node(&pico, Dialect::Retention, &api, "--until-idle");
+        api.identify(&mut pico, "topic/").await;
+        let mut requests = heads(&api, 2).await;
+        let refusing = requests.remove(partition);
+        reply_to_all(requests, OFFSETS).await;
+        refusing.reply(response).await;
+        api.finish(pass).await;
+        assert_says(&log(&pico), reason);
+    }
 }

@@ -1,6 +1,6 @@
-//! Commands keep the exit codes and JSON fields that they had in Aedile 4f33a1e.
+//! Commands keep the exit codes and JSON fields that they had in each release.
 //!
-//! The transcript is a session on a copy of the format 1 fixture. A line starting with `$` is
+//! A transcript is a session on a copy of that release's fixture. A line starting with `$` is
 //! a command; the next line holds what the released binary returned: its exit code, then every
 //! JSON field as `path:type`. `tests/compat/README.md` explains how to record it.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
@@ -15,8 +15,6 @@ use aedile_tests_e2e::{tools, wait};
 use aedile_tests_support::registry::Registry;
 use aedile_tests_support::signer::Signer;
 use serde_json::Value;
-
-const TRANSCRIPT: &str = "tests/compat/released/commands.txt";
 
 fn collect_fields(path: &str, value: &Value, fields: &mut BTreeSet<String>) {
     let kind = match value {
@@ -52,16 +50,26 @@ fn is_kept(released: &str, fields: &BTreeSet<String>) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn commands_keep_their_exit_codes_and_json_fields() {
+async fn commands_of_4f33a1e_keep_their_exit_codes_and_json_fields() {
+    replay("4f33a1e", 1, "kv_ttl.wasm", "kv-ttl").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn commands_of_c876ba0_keep_their_exit_codes_and_json_fields() {
+    replay("c876ba0", 2, "archive.wasm", "archive").await;
+}
+
+/// Replays a release's transcript on the fixture of this format, which has this plugin.
+async fn replay(release: &str, format: u32, module: &str, plugin: &str) {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
-    crate::upgrade::unpack(dir);
+    crate::upgrade::unpack(format, dir);
     let (registry, signer) = (Registry::start(), Signer::new());
-    signer.sign_file(&dir.join("kv_ttl.wasm"), "kv-ttl");
+    signer.sign_file(&dir.join(module), plugin);
     let busy = TcpListener::bind("127.0.0.1:0").unwrap();
     let command = |line: &str| {
         let line = line
-            .replace("REGISTRY", &registry.reference("kv-ttl:1"))
+            .replace("REGISTRY", &registry.reference(&format!("{plugin}:1")))
             .replace("KEY", &signer.public_key())
             .replace("BUSY", &busy.local_addr().unwrap().to_string());
         let mut command = binary::unconfigured(binary::path());
@@ -76,7 +84,7 @@ async fn commands_keep_their_exit_codes_and_json_fields() {
         command
     };
 
-    let transcript = tools::text(TRANSCRIPT);
+    let transcript = tools::text(&format!("tests/compat/released/{release}/commands.txt"));
     let mut lines = transcript.lines().peekable();
     let (mut recorded, mut lost, mut nodes) = (String::new(), Vec::new(), Vec::new());
     while let Some(line) = lines.next() {

@@ -4,7 +4,7 @@
 
 use aedile_state::{Command, Dialect, NodeId, StreamId};
 use aedile_tests_e2e::binary::Node;
-use aedile_tests_e2e::mock_api::{Api, assert_counted, name};
+use aedile_tests_e2e::mock_api::{Api, assert_counted, name, topic};
 use aedile_tests_e2e::picomq::{NODE, Picomq, assert_says};
 use aedile_tests_support::databases::Kind;
 
@@ -25,12 +25,8 @@ fn trim(new_start_offset: u64) -> Vec<Command> {
 async fn cluster(dialect: Dialect) -> Picomq {
     let mut pico = Picomq::new(Kind::Sqlite, dialect, 5).await;
     let names = if dialect.has_senders() {
-        let value = [&[2][..], &[0; 16], b"\0\0\0\x09/logs/api"].concat();
         vec![
-            Command::PutKv {
-                key: "topic/logs.api".to_owned(),
-                value,
-            },
+            topic("/logs.api"),
             name(&format!("log/partition/{:032}/3", 0), 0),
         ]
     } else {
@@ -185,4 +181,47 @@ async fn trimming_through_the_log_warns() {
         );
     }
     assert_eq!(start_offset(&mut pico).await, 5);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_closed_stream_is_trimmed_after_its_owner_reopens_it() {
+    for (dialect, prefix) in [(Dialect::Kafka, "/"), (Dialect::Retention, "topic/")] {
+        let (mut pico, api) = (cluster(dialect).await, Api::start().await);
+        let (node, node_epoch, stream) = (NODE.node, NODE.epoch, StreamId(0));
+        pico.send(vec![Command::CloseStream {
+            node,
+            node_epoch,
+            stream,
+            epoch: 1,
+        }])
+        .await;
+        let plan = "plan --config DIR/aedile.toml --trust-dialect";
+        assert_says(&pico.aedile(0, plan), "skipped 1 closed streams");
+        let plan = pico.aedile(0, &format!("{plan} --picomq-url {}", api.url()));
+        assert_says(&plan, "stream 0 from offset 5");
+
+        let pass = pass(&pico, &api);
+        api.identify(&mut pico, prefix).await;
+        let head = api.expect(&["HEAD"]).await;
+        let epoch = 2;
+        pico.send(vec![Command::OpenStream {
+            node,
+            node_epoch,
+            stream,
+            epoch,
+        }])
+        .await;
+        head.reply(OFFSETS).await;
+        let request = api.expect(&["POST", "pico-trim-seq: 5\r"]).await;
+        pico.send(vec![Command::TrimStream {
+            node,
+            node_epoch,
+            stream,
+            epoch,
+            new_start_offset: 5,
+        }])
+        .await;
+        request.reply("200 OK\r\nPico-Start-Seq: 5").await;
+        assert_eq!(api.finish(pass).await, Some(0));
+    }
 }

@@ -64,7 +64,7 @@ async fn usage_report() {
     let (partition, _unnamed) = (pico.stream(1).await, pico.stream(1).await);
     let topic = Command::PutKv {
         key: "topic/=1+1".to_owned(),
-        value: [&[2][..], &[0; 16], b"\0\0\0\x04=1+1"].concat(),
+        value: [&[3][..], &[0; 16], b"\0\0\0\x04=1+1"].concat(),
     };
     pico.send(vec![
         topic,

@@ -7,6 +7,8 @@ use aedile_engine::Reply;
 use aedile_engine::wit::{Answer, CallError, ErrorKind};
 use aedile_log::View;
 use aedile_state::{Registry, State, Stream, StreamId};
+use futures_util::future::try_join_all;
+use reqwest::Url;
 
 use super::picomq::{ApiSession, Stop};
 use super::{PluginHost, destructive};
@@ -16,6 +18,11 @@ use crate::control::compat::require_confirmed;
 use crate::guard::{Guards, Item};
 
 const COMMAND: &str = "DeleteNamedStream";
+
+/// How many partitions are asked for their offsets at once.
+const CONCURRENCY: usize = 32;
+
+type Partition = (Route, Stream);
 
 impl<B: Backend> PluginHost<B> {
     pub(super) async fn delete_named(&self, names: Vec<String>) -> Reply<Vec<Answer>> {
@@ -35,17 +42,19 @@ impl<B: Backend> PluginHost<B> {
         }
         let mut streams: BTreeMap<String, Vec<StreamId>> = names
             .iter()
-            .map(|name| (name.clone(), Vec::new()))
+            .map(|name| (registry.canonical(name), Vec::new()))
             .collect();
         for (id, name) in registry.iter() {
-            if let Some(ids) = streams.get_mut(name) {
+            if let Some(ids) = streams.get_mut(&registry.canonical(name)) {
                 ids.push(id);
             }
         }
         let attempt = |name: String| {
+            let name = registry.canonical(&name);
             let attempt = Attempt {
                 guards: self.guards.clone(),
                 seen: self.view.clone(),
+                names: registry.clone(),
                 streams: streams[&name].clone(),
                 name,
             };
@@ -67,6 +76,9 @@ struct Attempt<B> {
     guards: Arc<Guards<B>>,
     /// The view on which the plugin made its decision.
     seen: Arc<View>,
+    /// The names in `seen`.
+    names: Arc<Registry>,
+    /// In its canonical form.
     name: String,
     /// The streams that have the name in `seen`.
     streams: Vec<StreamId>,
@@ -74,8 +86,20 @@ struct Attempt<B> {
 
 impl<B: Backend> Attempt<B> {
     async fn send(&self, session: &ApiSession<B>) -> Result<(), Stop> {
-        let (view, route, stream) = self.recheck().await?;
-        let url = session.locate(&route, &stream, &view.state).await?;
+        let (view, partitions) = self.recheck().await?;
+        session.verify_cluster().await?;
+        // Asking the owners together shortens the time in which an append goes unnoticed.
+        let mut located = Vec::with_capacity(partitions.len());
+        for batch in partitions.chunks(CONCURRENCY) {
+            let asked = batch
+                .iter()
+                .map(|partition| self.locate_committed(session, partition, &view.state));
+            located.extend(try_join_all(asked).await?);
+        }
+        // PicoMQ routes requests for a whole topic to the owner of its first partition.
+        let Some(url) = located.into_iter().next() else {
+            return Err(Stop::Item(Item::Redundant));
+        };
         self.recheck().await?;
         let confirmed = session
             .limited(session.api.delete(url))
@@ -83,13 +107,37 @@ impl<B: Backend> Attempt<B> {
             .transpose()?;
         // PicoMQ removes the name before it answers, but may destroy the streams later.
         let view = self.guards.backend.fresh().await?;
-        if !self.leads_to(&view.state, stream.id) {
+        if !self
+            .streams
+            .iter()
+            .any(|&id| self.leads_to(&view.state, id))
+        {
             return Ok(());
         }
         Err(match confirmed {
             Some(true) => session.api.mark_foreign().into(),
             Some(false) | None => Stop::Item(Item::Unknown),
         })
+    }
+
+    /// Returns a partition's URL at its owner, unless the owner has records that the catalog
+    /// lacks. PicoMQ can keep those in its write-ahead log for days.
+    async fn locate_committed(
+        &self,
+        session: &ApiSession<B>,
+        (route, stream): &Partition,
+        state: &State,
+    ) -> Result<Url, Stop> {
+        let (url, end) = session.locate(route, stream, state).await?;
+        if end > stream.end_offset {
+            return Err(Refusal::Stream(format!(
+                "{:?} is in use: stream {} ends at offset {end} in PicoMQ's write-ahead log, but \
+                 at {} in the catalog",
+                self.name, stream.id, stream.end_offset
+            ))
+            .into());
+        }
+        Ok(url)
     }
 
     async fn simulate(&self, plugin: &str) -> Result<(), Stop> {
@@ -110,25 +158,21 @@ impl<B: Backend> Attempt<B> {
     }
 
     /// Checks the deletion against a view that has caught up.
-    async fn recheck(&self) -> Result<(Arc<View>, Route, Stream), Stop> {
+    async fn recheck(&self) -> Result<(Arc<View>, Vec<Partition>), Stop> {
         let view = self.guards.backend.fresh().await?;
-        if self
-            .streams
-            .iter()
-            .any(|&id| !self.leads_to(&self.seen.state, id))
-        {
-            let reason = format!("{:?} is one of PicoMQ's internal streams", self.name);
-            return Err(Refusal::Stream(reason).into());
+        for &id in &self.streams {
+            destructive::not_internal(&self.seen.state, &self.names, id)
+                .map_err(Refusal::Stream)?;
         }
         if !Registry::contains(&view.state, &self.name) {
             return Err(Stop::Item(Item::Redundant));
         }
-        let (route, stream) = self.check(&view.state).map_err(Refusal::Stream)?;
-        Ok((view, route, stream))
+        let partitions = self.check(&view.state).map_err(Refusal::Stream)?;
+        Ok((view, partitions))
     }
 
-    /// Returns the first partition, to whose owner PicoMQ routes requests for a whole topic.
-    fn check(&self, state: &State) -> Result<(Route, Stream), String> {
+    /// Returns the partitions in order. There is at least one.
+    fn check(&self, state: &State) -> Result<Vec<Partition>, String> {
         require_confirmed(state)?;
         let name = &self.name;
         let mut partitions = Vec::new();
@@ -147,14 +191,15 @@ impl<B: Backend> Attempt<B> {
                 "{name:?} has gained stream {id} since this tick began"
             ));
         }
-        let first = partitions
-            .into_iter()
-            .min_by_key(|(route, _)| route.partition());
-        first.ok_or_else(|| {
-            format!(
-                "no stream is named {name:?} in this tick's view; use a name from streams.usage"
-            )
-        })
+        if partitions.is_empty() {
+            let hint = self.names.problem();
+            let hint = hint.unwrap_or("use a name from streams.usage");
+            return Err(format!(
+                "no stream is named {name:?} in this tick's view; {hint}"
+            ));
+        }
+        partitions.sort_by_key(|(route, _)| route.partition());
+        Ok(partitions)
     }
 
     fn leads_to(&self, state: &State, stream: StreamId) -> bool {

@@ -58,11 +58,35 @@ fn objects_unheld(state: &State, stream: StreamId, offset: u64) -> Result<(), St
         .try_for_each(|object| unheld(state, Target::Object(object.id)))
 }
 
+/// Whether streams may be named in a way that the first PicoMQ versions did not know.
+fn has_released_names(state: &State, registry: &Registry) -> bool {
+    !state.dialect().is_prerelease() || registry.has_topics()
+}
+
+/// Refuse to remove records from a stream that is, or may be, one of PicoMQ's own. Those hold
+/// state such as consumer offsets, which PicoMQ replays from the stream's start.
+pub(super) fn not_internal(
+    state: &State,
+    registry: &Registry,
+    stream: StreamId,
+) -> Result<(), String> {
+    let unnamed = registry.name(stream).is_none() && has_released_names(state, registry);
+    match (registry.internal_name(stream), registry.problem()) {
+        (Some(name), None) => Err(format!(
+            "stream {stream} ({name:?}) is one of PicoMQ's internal streams"
+        )),
+        (name, Some(problem)) if name.is_some() || unnamed => Err(format!(
+            "stream {stream} may be one of PicoMQ's internal streams: {problem}"
+        )),
+        _ => Ok(()),
+    }
+}
+
 /// Refuse to delete a stream that has, or may have, a name. A plugin built for the
 /// pre-release registry would take every topic for an unnamed stream.
 pub(super) fn unnamed(state: &State, registry: &Registry, stream: StreamId) -> Result<(), String> {
-    if state.dialect().is_prerelease() && !registry.has_topics() {
-        return Ok(());
+    if !has_released_names(state, registry) {
+        return not_internal(state, registry, stream);
     }
     match (registry.name(stream), registry.problem()) {
         (Some(name), _) => Err(format!(
@@ -89,18 +113,22 @@ pub(super) fn at_epoch(state: &State, id: u64, epoch: i64) -> Result<Stream, Str
 /// A trim that Aedile appends to the log itself.
 pub(super) fn trim(view: &View, trim: Trim) -> Checked {
     let command = trim_by_owner(view, trim)?;
-    unowned(&view.state, &at_epoch(&view.state, trim.id, trim.epoch)?)?;
+    let stream = at_epoch(&view.state, trim.id, trim.epoch)?;
+    if stream.state != StreamState::Opened {
+        return Err(format!(
+            "stream {} is not open; only a trim through --picomq-url can open it",
+            trim.id
+        ));
+    }
+    unowned(&view.state, &stream)?;
     Ok(command)
 }
 
-/// A trim that the stream's owner is asked to make.
+/// A trim that the stream's owner is asked to make. The owner opens a closed stream itself.
 pub(super) fn trim_by_owner(view: &View, trim: Trim) -> Checked {
     let stream = at_epoch(&view.state, trim.id, trim.epoch)?;
     unheld(&view.state, Target::Stream(stream.id))?;
     objects_unheld(&view.state, stream.id, trim.start_offset)?;
-    if stream.state != StreamState::Opened {
-        return Err(format!("stream {} is not open", trim.id));
-    }
     if trim.start_offset < stream.start_offset || trim.start_offset > stream.end_offset {
         return Err(format!(
             "offset {} is outside stream {}, which has {} to {}",

@@ -76,7 +76,9 @@ pub(crate) struct PluginHost<B> {
 
 impl<B: Backend> PluginHost<B> {
     fn stream_names(&self) -> &StreamNames {
-        self.names.get_or_init(|| StreamNames::of(&self.view.state))
+        let has_api = self.guards.services.picomq.is_some();
+        self.names
+            .get_or_init(|| StreamNames::of(&self.view.state, has_api))
     }
 
     /// The state that answers reads of this key or prefix.

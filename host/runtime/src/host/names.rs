@@ -4,7 +4,9 @@
 //! The keys exist only for reads whose key or prefix begins with [`PREFIX`]:
 //!
 //! - `stream/<id>/<name>`, with an empty value, for each name of each stream;
-//! - `status`: `complete`, or the reason why names may be missing.
+//! - `status`: `complete`, or the reason why names may be missing;
+//! - `separators`: the characters that a name shows as `/`;
+//! - `trims`: `api` if trims go by name through PicoMQ's API, otherwise `log`.
 
 use std::sync::{Arc, OnceLock};
 
@@ -16,34 +18,38 @@ pub(super) const PREFIX: &str = "aedile/names/";
 #[derive(Debug)]
 pub(crate) struct StreamNames {
     pub(super) registry: Arc<Registry>,
+    trims_through_api: bool,
     keys: OnceLock<State>,
 }
 
 impl StreamNames {
-    pub(super) fn of(state: &State) -> Self {
+    pub(super) fn of(state: &State, trims_through_api: bool) -> Self {
         Self {
             registry: Arc::new(Registry::of(state)),
+            trims_through_api,
             keys: OnceLock::new(),
         }
     }
 
     /// The virtual keys, built on first use.
     pub(super) fn keys(&self) -> &State {
-        self.keys.get_or_init(|| virtual_keys(&self.registry))
+        self.keys
+            .get_or_init(|| virtual_keys(&self.registry, self.trims_through_api))
     }
 }
 
 /// A state that holds the virtual keys and nothing else.
-fn virtual_keys(registry: &Registry) -> State {
-    let status = (
-        "status".to_owned(),
-        registry.problem().unwrap_or("complete"),
-    );
+fn virtual_keys(registry: &Registry, trims_through_api: bool) -> State {
+    let facts = [
+        ("status", registry.problem().unwrap_or("complete")),
+        ("separators", if registry.has_topics() { "/." } else { "/" }),
+        ("trims", if trims_through_api { "api" } else { "log" }),
+    ];
     let names = registry
         .iter()
         .map(|(id, name)| (format!("stream/{id}/{name}"), ""));
     let mut keys = State::new();
-    for (key, value) in names.chain([status]) {
+    for (key, value) in names.chain(facts.map(|(key, value)| (key.to_owned(), value))) {
         let _ = keys.apply(&Command::PutKv {
             key: format!("{PREFIX}{key}"),
             value: value.into(),

@@ -116,26 +116,28 @@ pub(super) struct ApiSession<B> {
 }
 
 impl<B: Backend> ApiSession<B> {
-    /// Returns the stream's URL at its owner, after checking the cluster's identity and that
-    /// the owner's offsets agree with the catalog.
+    /// Returns the stream's URL and end offset at its owner, after checking the cluster's
+    /// identity and that the owner's offsets agree with the catalog. That end offset includes
+    /// the write-ahead log, so it can be beyond the catalog's.
     pub(super) async fn locate(
         &self,
         route: &Route,
         stream: &Stream,
         state: &State,
-    ) -> Result<Url, Stop> {
-        if !self.api.is_verified()? {
-            self.verify_cluster().await?;
-        }
+    ) -> Result<(Url, u64), Stop> {
+        self.verify_cluster().await?;
         let inspected = self.limited(self.api.inspect(route, state)).await?;
         let (url, offsets) = inspected.ok_or_else(|| Refusal::Stream(TIMED_OUT.to_owned()))??;
         compare(stream, &offsets)?;
-        Ok(url)
+        Ok((url, offsets.end))
     }
 
     /// Proves that the API writes to this database's log. It does not name its cluster, and
     /// another one, such as the original of a cloned database, can have the same streams.
-    async fn verify_cluster(&self) -> Result<(), Stop> {
+    pub(super) async fn verify_cluster(&self) -> Result<(), Stop> {
+        if self.api.is_verified()? {
+            return Ok(());
+        }
         let mut nonce = [0; 16];
         self.guards.backend.clock().random(&mut nonce);
         let probe = Route::probe(nonce);

@@ -1,11 +1,11 @@
 //! Trims, through the log or through the stream's owner.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use aedile_engine::Call;
 use aedile_engine::wit::{Answer, Trim};
 use aedile_log::View;
-use aedile_state::{Command, Registry, Stream, StreamId};
+use aedile_state::{Command, Registry, Stream, StreamId, StreamState};
 
 use super::picomq::{ApiSession, Stop};
 use super::{PluginHost, destructive};
@@ -13,106 +13,162 @@ use crate::backend::Backend;
 use crate::backend::picomq::{Refusal, Route};
 use crate::backend::services::LOG_TRIM_WARNING;
 use crate::control::compat::require_confirmed;
-use crate::guard::Item;
+use crate::guard::{Guards, Item, item};
 
 const COMMAND: &str = "TrimStream";
 
 impl<B: Backend> PluginHost<B> {
     pub(super) async fn trim(&self, trims: Vec<Trim>) -> Call<Vec<Answer>> {
         if self.guards.services.picomq.is_none() {
-            let answers = self.checked(COMMAND, trims, destructive::trim).await?;
-            if answers
-                .iter()
-                .flatten()
-                .any(|answer| matches!(answer, Answer::Applied))
-            {
-                tracing::warn!(plugin = &*self.plugin, "{LOG_TRIM_WARNING}");
-            }
-            return Ok(answers);
+            return self.trim_through_log(trims).await;
         }
-        let names = &self.stream_names().registry;
-        let Some(session) = self.api_session().map(Arc::new) else {
-            // A dry run makes the same checks of the catalog, and sends no requests.
-            return self
-                .checked(COMMAND, trims, |view, trim| Ok(check(view, names, trim)?.0))
-                .await;
+        let attempt = |trim| {
+            let attempt = Attempt {
+                guards: self.guards.clone(),
+                names: self.stream_names().registry.clone(),
+                trim,
+            };
+            let (session, plugin) = (self.api_session(), self.plugin.clone());
+            async move {
+                match session {
+                    Some(session) => attempt.send(&session).await,
+                    None => attempt.simulate(&plugin).await,
+                }
+            }
         };
-        let attempt = |trim| Attempt {
-            session: session.clone(),
-            names: names.clone(),
-            trim,
-        };
-        self.attempt_each(COMMAND, trims, |trim| attempt(trim).run())
-            .await
+        self.attempt_each(COMMAND, trims, attempt).await
     }
-}
 
-/// Checks a trim against the catalog. Returns the command that the owner would append.
-fn check(view: &View, names: &Registry, trim: Trim) -> Result<(Command, Route), String> {
-    require_confirmed(&view.state)?;
-    let command = destructive::trim_by_owner(view, trim)?;
-    let id = StreamId(trim.id);
-    let name = names
-        .name(id)
-        .ok_or_else(|| format!("stream {id} has no name, and PicoMQ trims by name"))?;
-    Ok((command, Route::of(&view.state, name, id)?))
+    async fn trim_through_log(&self, trims: Vec<Trim>) -> Call<Vec<Answer>> {
+        let (seen, current) = (&*self.stream_names().registry, OnceLock::new());
+        let check = |view: &View, trim: Trim| {
+            let id = StreamId(trim.id);
+            // A stream is created before its name, which the tick's view may therefore lack.
+            let names = match seen.name(id) {
+                Some(_) => seen,
+                None => current.get_or_init(|| Registry::of(&view.state)),
+            };
+            destructive::not_internal(&view.state, names, id)?;
+            destructive::trim(view, trim)
+        };
+        let answers = self.checked(COMMAND, trims, check).await?;
+        if answers
+            .iter()
+            .flatten()
+            .any(|answer| matches!(answer, Answer::Applied))
+        {
+            tracing::warn!(plugin = &*self.plugin, "{LOG_TRIM_WARNING}");
+        }
+        Ok(answers)
+    }
 }
 
 /// One trim through the API.
 struct Attempt<B> {
-    session: Arc<ApiSession<B>>,
+    guards: Arc<Guards<B>>,
     names: Arc<Registry>,
     trim: Trim,
 }
 
+/// A trim that has passed the checks against `view`.
+struct Approved {
+    view: Arc<View>,
+    stream: Stream,
+    route: Route,
+    /// The command that the owner would append.
+    command: Command,
+}
+
 impl<B: Backend> Attempt<B> {
-    async fn run(self) -> Result<(), Stop> {
-        let (view, route, stream) = self.recheck().await?;
-        let target = self.trim.start_offset;
-        if stream.start_offset == target {
-            return Err(Stop::Item(Item::Redundant));
+    async fn send(mut self, session: &ApiSession<B>) -> Result<(), Stop> {
+        let first = self.recheck().await?;
+        let (url, _) = session
+            .locate(&first.route, &first.stream, &first.view.state)
+            .await?;
+        if first.stream.state != StreamState::Opened {
+            // Asking for a closed stream's offsets reopens it at a new epoch.
+            let view = self.guards.backend.fresh().await?;
+            let reopened = view.state.stream(first.stream.id);
+            self.trim.epoch = reopened.map_or(self.trim.epoch, |stream| stream.epoch);
         }
-        let url = self.session.locate(&route, &stream, &view.state).await?;
-        if self.send(&route, &url, target).await? < Some(target) {
+        if self.recheck().await?.route != first.route {
+            return Err(Refusal::Stream("the stream's partition has changed".to_owned()).into());
+        }
+        let target = self.trim.start_offset;
+        let confirmed = session
+            .limited(session.api.trim(url, target))
+            .await?
+            .transpose()?
+            .flatten();
+        let view = self.guards.backend.fresh().await?;
+        let logged = view.state.stream(first.stream.id);
+        let logged = logged.map(|stream| stream.start_offset);
+        // PicoMQ answers only after the trim is in its log.
+        if logged.is_some() && logged < confirmed.min(Some(target)) {
+            return Err(session.api.mark_foreign().into());
+        }
+        if logged < Some(target) {
             return Err(Stop::Item(Item::Unknown));
         }
         Ok(())
     }
 
-    /// Checks name, stream id, epoch and holds against a view that has caught up.
-    async fn recheck(&self) -> Result<(Arc<View>, Route, Stream), Stop> {
-        let view = self.session.guards.backend.fresh().await?;
-        let (_, route) = check(&view, &self.names, self.trim).map_err(Refusal::Stream)?;
-        let stream = destructive::at_epoch(&view.state, self.trim.id, self.trim.epoch)
-            .map_err(Refusal::Stream)?;
-        Ok((view, route, stream))
+    /// Applies the commands that the owner would append to a dry run's state.
+    async fn simulate(self, plugin: &str) -> Result<(), Stop> {
+        let Approved {
+            stream,
+            mut command,
+            ..
+        } = self.recheck().await?;
+        let mut commands = Vec::new();
+        if let Command::TrimStream {
+            node,
+            node_epoch,
+            epoch,
+            ..
+        } = &mut command
+            && stream.state != StreamState::Opened
+        {
+            *epoch = epoch.saturating_add(1);
+            commands.push(Command::OpenStream {
+                node: *node,
+                node_epoch: *node_epoch,
+                stream: stream.id,
+                epoch: *epoch,
+            });
+        }
+        commands.push(command);
+        let answers = self.guards.propose(plugin, commands).await?;
+        match answers.last().map_or(Item::Unknown, item) {
+            Item::Applied => Ok(()),
+            other => Err(Stop::Item(other)),
+        }
     }
 
-    /// Sends one request. Returns the start offset in the log afterwards, if the stream exists.
-    async fn send(
-        &self,
-        route: &Route,
-        url: &reqwest::Url,
-        offset: u64,
-    ) -> Result<Option<u64>, Stop> {
-        if self.recheck().await?.1 != *route {
-            return Err(Refusal::Stream("the stream's partition has changed".to_owned()).into());
+    /// Checks name, stream id, epoch and holds against a view that has caught up.
+    async fn recheck(&self) -> Result<Approved, Stop> {
+        let view = self.guards.backend.fresh().await?;
+        let approved = self.check(view).map_err(Refusal::Stream)?;
+        if approved.stream.start_offset == self.trim.start_offset {
+            return Err(Stop::Item(Item::Redundant));
         }
-        let confirmed = self
-            .session
-            .limited(self.session.api.trim(url.clone(), offset))
-            .await?
-            .transpose()?
-            .flatten();
-        let view = self.session.guards.backend.fresh().await?;
-        let logged = view
-            .state
-            .stream(StreamId(self.trim.id))
-            .map(|stream| stream.start_offset);
-        // PicoMQ answers only after the trim is in its log.
-        if logged.is_some() && logged < confirmed.min(Some(offset)) {
-            return Err(self.session.api.mark_foreign().into());
-        }
-        Ok(logged)
+        Ok(approved)
+    }
+
+    fn check(&self, view: Arc<View>) -> Result<Approved, String> {
+        let (state, id) = (&view.state, StreamId(self.trim.id));
+        require_confirmed(state)?;
+        destructive::not_internal(state, &self.names, id)?;
+        let command = destructive::trim_by_owner(&view, self.trim)?;
+        let name = self
+            .names
+            .name(id)
+            .ok_or_else(|| format!("stream {id} has no name, and PicoMQ trims by name"))?;
+        Ok(Approved {
+            route: Route::of(state, name, id)?,
+            stream: destructive::at_epoch(state, id.0, self.trim.epoch)?,
+            command,
+            view,
+        })
     }
 }

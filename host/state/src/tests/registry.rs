@@ -20,10 +20,15 @@ fn stream(id: u64) -> Vec<u8> {
 }
 
 fn topic(version: u8) -> Vec<u8> {
+    spelled_topic(version, "/logs/api")
+}
+
+fn spelled_topic(version: u8, name: &str) -> Vec<u8> {
     [
         &[version][..],
         &10_u128.to_be_bytes(),
-        b"\0\0\0\x09/logs/api",
+        &u32::try_from(name.len()).expect("short").to_be_bytes(),
+        name.as_bytes(),
         &[0; 20],
     ]
     .concat()
@@ -35,7 +40,7 @@ fn topics_groups_and_indexed_streams_all_have_names() {
     let registry = registry(
         Dialect::Retention,
         &[
-            ("topic/logs.api", topic(2)),
+            ("topic/logs.api", topic(3)),
             (&partition(0), stream(1)),
             (&partition(1), stream(2)),
             ("log/group/61", stream(3)),
@@ -84,7 +89,7 @@ fn anything_unknown_makes_the_names_incomplete() {
         ("/a", b"\x02\0\0\0\0\0\0\0\x01".to_vec()),
         ("/a", b"\x01\0\0".to_vec()),
         ("log/group/61", b"{}".to_vec()),
-        ("topic/a", topic(3)),
+        ("topic/a", topic(4)),
         ("topic/a", topic(2)[..25].to_vec()),
         ("idx/sid/x", Vec::new()),
         ("streams/v3/a", stream(1)),
@@ -103,4 +108,41 @@ fn anything_unknown_makes_the_names_incomplete() {
             "{key}"
         );
     }
+}
+
+#[test]
+fn every_record_version_and_spelling_gives_the_canonical_name() {
+    let partition = format!("log/partition/{:032x}/0", 10);
+    for version in 1..=3 {
+        for spelling in ["/logs/audit/eu", "/logs.audit.eu", "/logs/audit.eu"] {
+            let keys = [
+                ("topic/logs.audit.eu", spelled_topic(version, spelling)),
+                (&partition, stream(1)),
+            ];
+            let registry = registry(Dialect::Retention, &keys);
+            assert_eq!(registry.problem(), None);
+            assert_eq!(registry.name(StreamId(1)), Some("/logs/audit/eu"));
+            assert_eq!(registry.internal_name(StreamId(1)), None);
+        }
+    }
+}
+
+#[test]
+fn an_unknown_record_version_is_named() {
+    let registry = registry(Dialect::Retention, &[("topic/a", topic(4))]);
+    let problem = registry.problem().expect("a problem");
+    assert!(problem.contains("record version 4"), "{problem}");
+}
+
+#[test]
+fn internal_streams_have_no_leading_slash() {
+    let keys = [
+        ("/_sys/groups/61", stream(1)),
+        ("/alias", stream(1)),
+        ("/orders/_internal", stream(2)),
+    ];
+    let registry = registry(Dialect::Kafka, &keys);
+    assert_eq!(registry.internal_name(StreamId(1)), Some("_sys/groups/61"));
+    assert_eq!(registry.internal_name(StreamId(2)), None);
+    assert_eq!(registry.streams("/_sys/groups/61"), [StreamId(1)].into());
 }

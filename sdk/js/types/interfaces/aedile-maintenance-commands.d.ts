@@ -25,7 +25,7 @@ declare module 'aedile:maintenance/commands@0.1.0' {
   export function deleteKv(keys: Array<string>): Array<Answer>;
   /**
    * Destructive: advance the start offsets of streams. Earlier data can no longer be
-   * read.
+   * read. The host rejects PicoMQ's internal streams.
    */
   export function trimStream(trims: Array<Trim>): Array<Answer>;
   /**
@@ -64,7 +64,7 @@ declare module 'aedile:maintenance/commands@0.1.0' {
    */
   export interface Trim {
     /**
-     * The stream; it must be open.
+     * The stream. It must be open, unless the key `aedile/names/trims` is `api`.
      */
     id: StreamId,
     /**

@@ -10,8 +10,8 @@ declare module 'aedile:maintenance/streams@0.1.0' {
   export function extents(id: StreamId, after: ObjectId | undefined, limit: number): Array<Extent>;
   /**
    * Destructive: delete streams by name through PicoMQ's API. Deleting a topic deletes all
-   * of its partitions. The host rejects a name that is held, or whose streams are not
-   * those in the tick's view. Returns one answer per name, in input order.
+   * of its partitions. The host rejects a name that is held or internal, or that has
+   * streams or records that the tick's view lacks. Returns one answer per name, in input order.
    */
   export { _delete as delete };
   function _delete(names: Array<string>): Array<Answer>;
@@ -30,7 +30,8 @@ declare module 'aedile:maintenance/streams@0.1.0' {
     id: StreamId,
     /**
      * Its name, such as `/logs/app`, if it has one. The partitions of a topic share a
-     * name. Names of PicoMQ's internal streams do not start with a slash.
+     * name, in which dots are shown as slashes. Names of PicoMQ's internal streams do not
+     * start with a slash.
      */
     name?: string,
     /**

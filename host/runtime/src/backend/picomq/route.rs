@@ -15,16 +15,17 @@ impl Route {
     pub(crate) fn of(state: &State, name: &str, stream: StreamId) -> Result<Self, String> {
         let partition = Registry::partition(state, name, stream)
             .ok_or_else(|| format!("the name {name:?} does not lead to stream {stream}"))?;
-        let path = name.strip_prefix('/').unwrap_or(name);
-        if !is_unambiguous(path) {
+        let mut path = name.strip_prefix('/').unwrap_or(name).to_owned();
+        if partition.is_some() && !is_unambiguous(&path) {
+            // A topic such as `a..b` has an empty segment only when it is spelled with slashes.
+            path = path.replace('/', ".");
+        }
+        if !is_unambiguous(&path) {
             return Err(format!(
                 "the name {name:?} of stream {stream} cannot be sent safely in a URL"
             ));
         }
-        Ok(Self {
-            path: path.to_owned(),
-            partition,
-        })
+        Ok(Self { path, partition })
     }
 
     /// A name that no cluster has yet, given a random `nonce`.

@@ -101,7 +101,7 @@ def delete_kv(keys: List[str]) -> List[types.Answer]:
 def trim_stream(trims: List[Trim]) -> List[types.Answer]:
     """
     Destructive: advance the start offsets of streams. Earlier data can no longer be
-    read.
+    read. The host rejects PicoMQ's internal streams.
     
     Raises: `componentize_py_types.Err(wit_world.imports.types.HostError)`
     """

@@ -57,8 +57,8 @@ def extents(id: int, after: Optional[int], limit: int) -> List[Extent]:
 def delete(names: List[str]) -> List[types.Answer]:
     """
     Destructive: delete streams by name through PicoMQ's API. Deleting a topic deletes all
-    of its partitions. The host rejects a name that is held, or whose streams are not
-    those in the tick's view. Returns one answer per name, in input order.
+    of its partitions. The host rejects a name that is held or internal, or that has
+    streams or records that the tick's view lacks. Returns one answer per name, in input order.
     
     Raises: `componentize_py_types.Err(wit_world.imports.types.CallError)`
     """
