@@ -12,21 +12,24 @@
 //! 3. An object that is live in the views before and after the request was live when
 //!    storage reported it missing.
 //!
-//! Composites are checked only for existence, because their catalog size is the size of the
-//! linked data.
+//! A composite holds no data, so its links are read and each part is checked for existence. A
+//! part is needed for as long as its composite is live.
 //!
 //! If a lookup fails while storage responds for other objects, the failure is reported and
 //! the scan continues: on a failing disk, checking the rest matters most.
 
+mod composite;
 mod config;
 mod records;
+mod subject;
 #[cfg(test)]
 mod tests;
 
-use aedile_plugin::{Answer, Failure, Host, HostError, Object, ObjectId, Plugin, Put, Report};
+use aedile_plugin::{Answer, Failure, Host, HostError, ObjectId, Plugin, Put, Report};
 
 pub use config::Config;
 use records::{Finding, MAX_FINDINGS, Mismatch, Pass, finding_key, findings, key};
+use subject::Subject;
 
 /// Objects per page.
 const PAGE: u32 = 1000;
@@ -91,10 +94,10 @@ impl Plugin for Scrub {
 }
 
 /// The result of checking one object.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 enum Check {
-    /// The stored object matches the catalog.
-    Intact,
+    /// The stored object matches the catalog, and has these parts.
+    Intact(Vec<ObjectId>),
     Mismatch(Mismatch),
     /// The lookup failed, although storage responds for other objects.
     Failed,
@@ -148,14 +151,15 @@ impl Work {
         let mut end = Ok(());
         for (id, mut finding) in std::mem::take(&mut self.known) {
             let fresh = finding.confirmed && finding.pass == self.pass;
-            let skip = fresh && left.len() >= MAX_LISTED && host.object(id).is_some();
+            let subject = Subject::find(host, id, finding.part_of);
+            let skip = fresh && left.len() >= MAX_LISTED && subject.is_some();
             if skip || end.is_err() || host.should_stop() {
                 left.push((id, finding));
                 continue;
             }
-            let check = match host.object(id) {
-                None => Ok(Check::Intact),
-                Some(object) => self.check(host, &object),
+            let check = match subject {
+                None => Ok(Check::Intact(Vec::new())),
+                Some(subject) => self.check(host, subject),
             };
             match check {
                 Err(error) => {
@@ -169,7 +173,7 @@ impl Work {
                     }
                     left.push((id, finding));
                 }
-                Ok(Check::Intact) => {
+                Ok(Check::Intact(_)) => {
                     self.deletes.push(finding_key(host, id));
                     self.resolved += u64::from(finding.confirmed);
                 }
@@ -208,54 +212,69 @@ impl Work {
                 return Ok(());
             }
             for object in page {
-                // The findings list is full. Let the next tick recheck the suspects first,
-                // because they may all have been deleted legitimately.
-                if host.should_stop() || (self.suspects > 0 && self.known.len() >= MAX_FINDINGS) {
+                if left == 0 || self.must_pause(host) {
                     return Ok(());
                 }
-                let check = self.check(host, &object)?;
-                pass.after = Some(object.id);
-                left -= 1;
-                if check == Check::Failed {
-                    continue;
+                let resumed = pass.within.filter(|&(id, _)| id == object.id);
+                let parts = self.visit(host, pass, Subject::object(&object), resumed.is_none())?;
+                left -= u32::from(resumed.is_none());
+                let done = resumed.map_or(0, |(_, done)| done);
+                for (done, &part) in parts.iter().enumerate().skip(done) {
+                    pass.within = Some((object.id, done));
+                    if left == 0 || self.must_pause(host) {
+                        return Ok(());
+                    }
+                    self.visit(host, pass, Subject::part(part, object.id), true)?;
+                    left -= 1;
                 }
-                if let Check::Mismatch(wrong) = check {
-                    self.suspect(host, &object, wrong);
-                }
-                pass.checked += 1;
-                self.checked += 1;
+                (pass.after, pass.within) = (Some(object.id), None);
             }
         }
         Ok(())
     }
 
-    /// Checks one object. Fails only if storage also fails for other objects.
-    fn check(&mut self, host: &impl Host, object: &Object) -> Result<Check, HostError> {
-        let stored = match host.head(object.id) {
-            Ok(stored) => stored,
-            Err(error) if self.storage_responds(host, object.id) => {
+    /// When the findings list is full, the next tick must recheck the suspects first, because
+    /// they may all have been deleted legitimately.
+    fn must_pause(&self, host: &impl Host) -> bool {
+        host.should_stop() || (self.suspects > 0 && self.known.len() >= MAX_FINDINGS)
+    }
+
+    /// Checks a subject of the pass, and returns its parts.
+    fn visit(
+        &mut self,
+        host: &impl Host,
+        pass: &mut Pass,
+        subject: Subject,
+        is_first_visit: bool,
+    ) -> Result<Vec<ObjectId>, HostError> {
+        let parts = match self.check(host, subject)? {
+            Check::Failed => return Ok(Vec::new()),
+            Check::Intact(parts) => parts,
+            Check::Mismatch(wrong) => {
+                self.suspect(host, subject, wrong);
+                Vec::new()
+            }
+        };
+        pass.checked += u64::from(is_first_visit);
+        self.checked += u64::from(is_first_visit);
+        Ok(parts)
+    }
+
+    /// Checks one subject. Fails only if storage also fails for other objects.
+    fn check(&mut self, host: &impl Host, subject: Subject) -> Result<Check, HostError> {
+        let found = match subject.look_up(host) {
+            Ok(found) => found,
+            Err(error) if self.storage_responds(host, subject.id) => {
                 self.failed += 1;
                 self.first_failure
-                    .get_or_insert_with(|| (object.id, reason(&error).to_owned()));
+                    .get_or_insert_with(|| (subject.id, reason(&error).to_owned()));
                 return Ok(Check::Failed);
             }
             Err(error) => return Err(error),
         };
-        self.answered = Some(object.id);
+        self.answered = Some(subject.id);
         self.lookups += 1;
-        let Some(stored) = stored else {
-            return Ok(Check::Mismatch(Mismatch::Missing));
-        };
-        let same = if object.composite {
-            stored.size > 0
-        } else {
-            stored.size == object.size
-        };
-        Ok(if same {
-            Check::Intact
-        } else {
-            Check::Mismatch(Mismatch::Size(stored.size))
-        })
+        Ok(found.map_or_else(Check::Mismatch, Check::Intact))
     }
 
     /// Whether storage responds for some other object.
@@ -271,7 +290,7 @@ impl Work {
         answered.is_some()
     }
 
-    fn suspect(&mut self, host: &impl Host, object: &Object, wrong: Mismatch) {
+    fn suspect(&mut self, host: &impl Host, object: Subject, wrong: Mismatch) {
         if self.known.iter().any(|(id, _)| *id == object.id) {
             return;
         }
@@ -281,7 +300,8 @@ impl Work {
         }
         let finding = Finding {
             wrong,
-            committed: object.size,
+            committed: object.committed(),
+            part_of: object.part_of(),
             since: self.now,
             confirmed: false,
             pass: self.pass,
@@ -330,7 +350,7 @@ impl Work {
             certain.filter(|(_, finding)| of(&finding.wrong)).count() as u64
         };
         let missing = count(|wrong| *wrong == Mismatch::Missing);
-        let sizes = count(|wrong| matches!(wrong, Mismatch::Size(_)));
+        let sizes = count(|wrong| *wrong != Mismatch::Missing);
         if ended || missing + sizes > 0 || self.resolved > 0 {
             host.gauge("missing", missing as f64);
             host.gauge("wrong_size", sizes as f64);
@@ -411,9 +431,14 @@ fn losses(found: &[(ObjectId, Finding)]) -> String {
     let mut named: Vec<_> = found
         .iter()
         .take(MAX_LISTED)
-        .map(|(id, finding)| match finding.wrong {
-            Mismatch::Missing => format!("{id} ({} bytes) is missing", finding.committed),
-            Mismatch::Size(size) => format!("{id} has {size} bytes, not {}", finding.committed),
+        .map(|(id, finding)| match (finding.wrong, finding.part_of) {
+            (Mismatch::Missing, Some(of)) => format!("{id} (a part of {of}) is missing"),
+            (_, Some(of)) => format!("{id} (a part of {of}) is empty"),
+            (Mismatch::Missing, _) => format!("{id} ({} bytes) is missing", finding.committed),
+            (Mismatch::Size(size), _) => {
+                format!("{id} has {size} bytes, not {}", finding.committed)
+            }
+            (Mismatch::Links, _) => format!("{id} is a composite with damaged links"),
         })
         .collect();
     if found.len() > MAX_LISTED {

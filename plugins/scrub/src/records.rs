@@ -14,6 +14,9 @@ pub(crate) struct Pass {
     pub(crate) began: TimestampMs,
     /// The last object that was looked up.
     pub(crate) after: Option<ObjectId>,
+    /// The composite whose parts are being checked, and how many of them are done.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) within: Option<(ObjectId, usize)>,
     /// Whether the pass is complete.
     pub(crate) ended: bool,
     /// Objects looked up so far.
@@ -25,6 +28,7 @@ impl Pass {
         Self {
             began: now,
             after: None,
+            within: None,
             ended: false,
             checked: 0,
         }
@@ -49,6 +53,8 @@ pub(crate) enum Mismatch {
     Missing,
     /// The stored size, which differs from the committed size.
     Size(u64),
+    /// The object is a composite whose links cannot be parsed.
+    Links,
 }
 
 /// A suspected or confirmed loss.
@@ -57,8 +63,11 @@ pub(crate) enum Mismatch {
 pub(crate) struct Finding {
     /// The observed mismatch.
     pub(crate) wrong: Mismatch,
-    /// The size in the catalog.
+    /// The size in the catalog; 0 for a part.
     pub(crate) committed: u64,
+    /// The live composite that links the object, if it is a part.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) part_of: Option<ObjectId>,
     /// When it was first seen.
     pub(crate) since: TimestampMs,
     /// Whether a later view still had the object, so that it is a loss.

@@ -15,6 +15,20 @@ fn world(count: u64) -> Host {
     host
 }
 
+/// A catalog with only composite 1000, whose parts are the stored objects below `parts`.
+fn composite(parts: u32) -> Host {
+    let mut host = Host::new("scrub");
+    let mut bytes = [&[0x52][..], &parts.to_be_bytes()].concat();
+    for part in 0..u64::from(parts) {
+        host.store(part, &[0; 10]);
+        bytes.extend(part.to_be_bytes().into_iter().chain([0; 6]));
+    }
+    host.state.commit(1000, 1 << 40, 0);
+    host.state.objects.get_mut(&1000).expect("live").composite = true;
+    host.store(1000, &bytes);
+    host
+}
+
 fn tick(host: &mut Host, config: &str) -> Report {
     host.tick::<Scrub>(config).expect("a report")
 }
@@ -128,14 +142,47 @@ fn an_object_that_left_the_catalog_meanwhile_is_no_loss() {
 }
 
 #[test]
-fn of_a_composite_only_the_existence_is_compared() {
-    let mut host = world(25);
-    host.state.objects.get_mut(&5).expect("there").composite = true;
-    host.state.objects.get_mut(&5).expect("there").size = 1 << 40;
-    assert!(!tick(&mut host, "{}").more);
-    host.store(5, &[]);
-    host.advance(Duration::from_secs(8 * 24 * 3600));
-    assert!(tick(&mut host, "{}").more, "an empty one links nothing");
+fn lost_parts_of_a_composite_are_named_until_they_are_restored() {
+    let mut host = composite(600);
+    host.stored.remove(&599);
+    assert!(tick(&mut host, "{}").more);
+    let report = tick(&mut host, "{}");
+    assert_eq!(report.failed, 1);
+    let named = "599 (a part of 1000) is missing";
+    assert!(report.summary.contains(named), "{report:?}");
+    host.store(599, &[0]);
+    assert!(
+        tick(&mut host, "{}")
+            .summary
+            .contains("1 findings resolved")
+    );
+}
+
+#[test]
+fn a_part_that_goes_with_its_composite_is_no_loss() {
+    let mut host = composite(3);
+    host.stored.remove(&1);
+    assert!(tick(&mut host, "{}").more);
+    host.state.objects.remove(&1000);
+    assert_eq!(tick(&mut host, "{}").failed, 0);
+}
+
+#[test]
+fn a_large_composite_is_checked_over_several_ticks() {
+    let mut host = composite(24);
+    let done = [(); 4].map(|()| tick(&mut host, r#"{"objects-per-tick":10}"#).done);
+    assert_eq!(done, [10, 10, 5, 0]);
+}
+
+#[test]
+fn a_composite_without_valid_links_is_damaged() {
+    let link = |part: u64| [&b"\x52\0\0\0\x01"[..], &part.to_be_bytes(), &[0; 6]].concat();
+    for bytes in [&[][..], b"data", &link(1)[..18], &link(1000)] {
+        let mut host = composite(3);
+        host.store(1000, bytes);
+        assert!(tick(&mut host, "{}").more, "{bytes:?}");
+        assert_eq!(tick(&mut host, "{}").failed, 1, "{bytes:?}");
+    }
 }
 
 #[test]
