@@ -357,3 +357,14 @@ async fn both_jobs_finish_after_the_leader_is_killed() {
     .await;
     assert_eq!(bucket.current().await, current);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_hold_on_a_deleted_object_keeps_its_versions() {
+    let bucket = Bucket::new(2).await;
+    bucket.set_versioning("Enabled").await;
+    bucket.aedile(0, "run --until-idle");
+    bucket.aedile(0, "hold add 2");
+    bucket.outlast_grace().await;
+    bucket.aedile(0, &format!("run --until-idle {BOTH}"));
+    assert_eq!(bucket.keys(Version).await, [object_key(2)].into());
+}

@@ -74,6 +74,9 @@ fn note(state: &State, target: Target) -> &'static str {
         Target::Object(id) if state.mark(id).is_some() => {
             ": it is marked as destroyed, but stays in the store"
         }
+        Target::Object(id) if !state.is_live(id) && !state.is_reserved(id) => {
+            ": it is not in the catalog, but any copy or version in the store is kept"
+        }
         Target::Stream(id) if state.stream(id).is_none() => {
             ": the stream is deleted, but its objects still in the destroyed queue are kept"
         }
@@ -164,7 +167,7 @@ fn state_name(state: &State, target: Target) -> &'static str {
         () if state.is_live(id) => "live",
         () if state.mark(id).is_some() => "destroyed",
         () if state.is_reserved(id) => "reserved",
-        () => "gone",
+        () => "uncatalogued",
     };
     match target {
         Target::Object(id) => object(id),

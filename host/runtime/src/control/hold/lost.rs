@@ -8,7 +8,7 @@ use std::time::Duration;
 use aedile_clock::{BootInstant, SharedClock};
 use aedile_log::Log;
 use aedile_state::{ObjectId, State};
-use aedile_storage::Store;
+use aedile_storage::{LeftoverKind, StorageError, Store};
 
 use super::{Target, holds};
 
@@ -30,6 +30,8 @@ struct Tracked {
     oldest: Option<(ObjectId, u64)>,
     /// When the store was last asked, and whether the object was marked then.
     checked: Option<(BootInstant, bool)>,
+    /// Whether the object has been seen in the catalog or the store.
+    seen: bool,
     lost: bool,
 }
 
@@ -56,8 +58,25 @@ impl Tracked {
                 }
             },
         };
-        (!state.is_live(object) && !state.is_reserved(object)).then_some(object)
+        let in_use = state.is_live(object) || state.is_reserved(object);
+        let is_stream = matches!(target, Target::Stream(_));
+        self.seen |= in_use || is_stream || state.mark(object).is_some();
+        (!in_use).then_some(object)
     }
+
+    /// Looks the object up. A hold on one that was never seen may be meant for its versions.
+    async fn look_up(&mut self, store: &Store, object: ObjectId) -> Result<(), StorageError> {
+        let stored = store.head(object.0).await?.is_some();
+        self.seen |= stored;
+        self.lost = !stored && (self.seen || !has_version(store, object).await);
+        Ok(())
+    }
+}
+
+/// Whether the store lists a noncurrent version with data.
+async fn has_version(store: &Store, object: ObjectId) -> bool {
+    let listed = store.leftovers_of(LeftoverKind::Version, object.0).await;
+    listed.is_ok_and(|page| page.entries.iter().any(|entry| entry.size > 0))
 }
 
 impl LostHolds {
@@ -89,8 +108,8 @@ impl LostHolds {
                 if due && requests < REQUESTS {
                     requests += 1;
                     entry.checked = Some((now, marked));
-                    if let Ok(found) = store.head(object.0).await {
-                        entry.lost = found.is_none();
+                    if let Err(error) = entry.look_up(store, object).await {
+                        tracing::debug!(%error, %object, "failed to look up a held object");
                     }
                 }
             }

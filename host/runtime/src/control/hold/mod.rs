@@ -104,24 +104,17 @@ impl Target {
         }
     }
 
-    /// Checks that the target can be held.
+    /// Checks that the target can be held. An object need not be in the catalog: it may be an
+    /// orphan, a composite's part or a noncurrent version.
     ///
     /// # Errors
-    /// Fails if the id has not been allocated or the object no longer exists.
+    /// Fails if the id has not been allocated.
     pub fn check(self, state: &State) -> Result<(), String> {
         match self {
             Self::Object(id) if id >= state.next_object_id() => Err(format!(
                 "no object has had the id {id} yet; the next id is {}",
                 state.next_object_id()
             )),
-            Self::Object(id)
-                if !state.is_live(id) && !state.is_reserved(id) && state.mark(id).is_none() =>
-            {
-                Err(format!(
-                    "object {id} is gone: it is not in the catalog or the destroyed queue; run \
-                     `aedile explain {id}` for its history"
-                ))
-            }
             Self::Stream(id) if id >= state.next_stream_id() => Err(format!(
                 "stream {id} does not exist yet; the next id is {}",
                 state.next_stream_id()
