@@ -169,6 +169,13 @@ groups:
         annotations:
           summary: Orphan deletion is suspended because the sweep found too many orphans
           runbook: docs/runbook.md#aedileorphanbreaker
+      - alert: AedileUncommittedRecords
+        expr: max(aedile_uncommitted_objects) > 0
+        labels:
+          severity: page
+        annotations:
+          summary: The store has records that are missing from PicoMQ's catalog
+          runbook: docs/runbook.md#aedileuncommittedrecords
       - alert: AedileTokenGuessed
         expr: increase(aedile_admin_refused_total{reason="token"}[10m]) > 20
         labels:

@@ -1,15 +1,18 @@
-//! Reads an object's index to find which streams it contains.
+//! Reads an object's index to find which streams and offsets it contains.
 //!
 //! Data objects and composites both end with a big-endian index and a 48-byte footer. The
-//! index has 36 bytes per block, starting with the stream id. The footer starts with the
+//! index has 36 bytes per block, with the stream id, the start offset, the distance to the end
+//! offset, a record count, and the block's position and size. The footer starts with the
 //! index's position and size and ends with a magic number.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::StorageError;
 use crate::composite::{DATA_MAGIC, FOOTER, MAGIC};
 use crate::store::Store;
 
+/// The most that is read of an object's end at first. It holds an index of up to 112 blocks.
+const TAIL: u64 = 4096;
 /// Length of one block's entry, in bytes.
 const ENTRY: u64 = 36;
 /// Maximum index size: 16 MiB, rounded down to whole entries.
@@ -26,9 +29,44 @@ pub enum Contents {
     Unreadable(String),
 }
 
-/// Returns the position and length of the index, given the object's footer and size.
-fn index(tail: &[u8], size: u64) -> Result<(u64, u64), String> {
-    let footer = Some(tail).filter(|tail| tail.len() as u64 == FOOTER);
+/// What an object's index says.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ObjectIndex {
+    /// The block with the highest end offset of each stream in the object.
+    LastBlocks(BTreeMap<u64, Block>),
+    /// The object does not exist.
+    Absent,
+    /// The object does not end with a PicoMQ footer.
+    NoFooter,
+    /// The object has a footer, but its index is invalid, for this reason.
+    Damaged(String),
+}
+
+/// A run of one stream's records within an object.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub struct Block {
+    /// The offset after its last record.
+    pub end_offset: u64,
+    /// Where it starts in the object, in bytes.
+    position: u64,
+}
+
+impl From<ObjectIndex> for Contents {
+    fn from(index: ObjectIndex) -> Self {
+        match index {
+            ObjectIndex::LastBlocks(blocks) => Self::Streams(blocks.into_keys().collect()),
+            ObjectIndex::Absent => Self::Absent,
+            ObjectIndex::NoFooter => Self::Unreadable("the object has no PicoMQ footer".to_owned()),
+            ObjectIndex::Damaged(reason) => Self::Unreadable(reason),
+        }
+    }
+}
+
+/// Returns the position and length of the index, given the object's last bytes and size.
+fn index(tail: &[u8], size: u64) -> Result<(u64, u64), ObjectIndex> {
+    let footer = tail.last_chunk::<{ FOOTER as usize }>();
     let fields = footer.and_then(|footer| {
         let (rest, magic) = footer.split_last_chunk::<8>()?;
         let (position, rest) = rest.split_first_chunk::<8>()?;
@@ -39,51 +77,106 @@ fn index(tail: &[u8], size: u64) -> Result<(u64, u64), String> {
             u64::from(u32::from_be_bytes(*length)),
         ))
     });
-    let Some((position, length)) = fields else {
-        return Err("the object has no PicoMQ footer".to_owned());
-    };
+    let (position, length) = fields.ok_or(ObjectIndex::NoFooter)?;
     let end = position
         .checked_add(length)
         .and_then(|end| end.checked_add(FOOTER));
     if end != Some(size) || !length.is_multiple_of(ENTRY) || length > MAX_INDEX_BYTES {
-        return Err(format!(
+        return Err(ObjectIndex::Damaged(format!(
             "its footer puts {length} bytes of index at {position}, which does not fit its {size} bytes"
-        ));
+        )));
     }
     Ok((position, length))
 }
 
-fn streams(index: &[u8]) -> BTreeSet<u64> {
-    index
-        .chunks_exact(ENTRY as usize)
-        .filter_map(|entry| entry.first_chunk::<8>())
-        .map(|id| u64::from_be_bytes(*id))
-        .collect()
+fn last_blocks(index: &[u8]) -> ObjectIndex {
+    let blocks = index.chunks_exact(ENTRY as usize).filter_map(|entry| {
+        let (stream, rest) = entry.split_first_chunk()?;
+        let (start, rest) = rest.split_first_chunk()?;
+        let (length, rest) = rest.split_first_chunk()?;
+        let (_records, rest) = rest.split_first_chunk::<4>()?;
+        let length = u32::from_be_bytes(*length);
+        let block = Block {
+            end_offset: u64::from_be_bytes(*start).saturating_add(length.into()),
+            position: u64::from_be_bytes(*rest.first_chunk()?),
+        };
+        Some((u64::from_be_bytes(*stream), block))
+    });
+    let mut last = BTreeMap::new();
+    for (stream, block) in blocks {
+        let highest = last.entry(stream).or_default();
+        *highest = block.max(*highest);
+    }
+    ObjectIndex::LastBlocks(last)
 }
 
 impl Store {
+    /// Reads an object's index. That takes two range reads, or one if the object's size is known
+    /// and the index is small. Some servers refuse a range that is longer than the object.
+    async fn index(&self, id: u64, size: Option<u64>) -> Result<ObjectIndex, StorageError> {
+        let length = size.unwrap_or(FOOTER).min(TAIL);
+        if length < FOOTER {
+            return Ok(ObjectIndex::NoFooter);
+        }
+        let Some((tail, size)) = self.tail(id, length).await? else {
+            return Ok(ObjectIndex::Absent);
+        };
+        let (position, length) = match index(&tail, size) {
+            Ok(found) => found,
+            Err(invalid) => return Ok(invalid),
+        };
+        if let Some(start) = (tail.len() as u64).checked_sub(length + FOOTER) {
+            return Ok(last_blocks(&tail[start as usize..][..length as usize]));
+        }
+        let length = u32::try_from(length).unwrap_or(u32::MAX);
+        Ok(match self.read(id, position, length).await? {
+            None => ObjectIndex::Absent,
+            Some(bytes) if bytes.len() as u64 == u64::from(length) => last_blocks(&bytes),
+            Some(_) => {
+                ObjectIndex::Damaged("the object changed while it was being read".to_owned())
+            }
+        })
+    }
+
+    /// Reads the index of each object, `concurrency` at a time. An object is given by its id and,
+    /// if a listing has shown it, its size. Results are in input order.
+    pub async fn indexes(
+        &self,
+        objects: &[(u64, Option<u64>)],
+        concurrency: usize,
+    ) -> Vec<(u64, Result<ObjectIndex, StorageError>)> {
+        let ids: Vec<_> = objects.iter().map(|&(id, _)| id).collect();
+        let sizes: BTreeMap<_, _> = objects.iter().copied().collect();
+        let index = |id| self.index(id, sizes.get(&id).copied().flatten());
+        self.many(&ids, concurrency, index).await
+    }
+
+    /// The stream epoch at which a block's first record was appended. `None` if no record of
+    /// this stream is there, as in a composite.
+    ///
+    /// # Errors
+    /// Fails if the storage request fails.
+    pub async fn block_epoch(
+        &self,
+        id: u64,
+        stream: u64,
+        block: Block,
+    ) -> Result<Option<i64>, StorageError> {
+        // A 10-byte block header, then the record's magic byte, stream id and epoch.
+        let head = self.read(id, block.position, 27).await?.unwrap_or_default();
+        let [0x5A, _, _, _, _, _, _, _, _, _, 0x22, record @ ..] = &head[..] else {
+            return Ok(None);
+        };
+        let epoch = record.strip_prefix(&stream.to_be_bytes());
+        Ok(epoch.and_then(|epoch| Some(i64::from_be_bytes(*epoch.first_chunk()?))))
+    }
+
     /// Returns the streams that an object contains, using two range reads.
     ///
     /// # Errors
     /// Fails if a storage request fails.
     pub async fn contents(&self, id: u64) -> Result<Contents, StorageError> {
-        let Some((tail, size)) = self.tail(id, FOOTER).await? else {
-            return Ok(Contents::Absent);
-        };
-        let (position, length) = match index(&tail, size) {
-            Ok(found) => found,
-            Err(reason) => return Ok(Contents::Unreadable(reason)),
-        };
-        let length = u32::try_from(length).unwrap_or(u32::MAX);
-        Ok(match self.read(id, position, length).await? {
-            None => Contents::Absent,
-            Some(bytes) if bytes.len() as u64 == u64::from(length) => {
-                Contents::Streams(streams(&bytes))
-            }
-            Some(_) => {
-                Contents::Unreadable("the object changed while it was being read".to_owned())
-            }
-        })
+        self.index(id, None).await.map(Contents::from)
     }
 
     /// Runs [`Store::contents`] for each id, `concurrency` at a time. Results are in input
@@ -156,6 +249,23 @@ mod tests {
         let many: Vec<_> = many.into_iter().map(|(id, it)| (id, it.unwrap())).collect();
         let only = Contents::Streams([4].into());
         assert_eq!(many, [(8, Contents::Absent), (2, only)]);
+    }
+
+    #[test]
+    fn the_highest_end_offset_of_each_stream_is_found() {
+        let block = |stream: u64, start: u64, length: u32| {
+            let fields = [stream.to_be_bytes(), start.to_be_bytes()].concat();
+            [&fields[..], &length.to_be_bytes(), &[9; 16]].concat()
+        };
+        let blocks = [block(4, 20, 5), block(4, 0, 20), block(9, u64::MAX, 1)];
+        let ending_at = |end_offset| Block {
+            end_offset,
+            position: 0x0909_0909_0909_0909,
+        };
+        assert_eq!(
+            last_blocks(&blocks.concat()),
+            ObjectIndex::LastBlocks([(4, ending_at(25)), (9, ending_at(u64::MAX))].into())
+        );
     }
 
     #[test]

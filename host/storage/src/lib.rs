@@ -69,7 +69,7 @@ mod wire;
 
 pub use bench_fixture::TRIAL_IDS;
 pub use capabilities::{DeleteAccess, Found, StoreProbe, Versioning};
-pub use contents::Contents;
+pub use contents::{Block, Contents, ObjectIndex};
 pub use delete::DeleteCheck;
 pub use error::StorageError;
 pub use keys::{KeyKind, key_kind, object_key};

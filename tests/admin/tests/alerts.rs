@@ -45,6 +45,7 @@ const UNHELD: &[&str] = &["AedileNamedLeaseUnheld"];
 const LOST: &[&str] = &["AedileHeldDataLost"];
 const JUMPED: &[&str] = &["AedileClockJumped", "AedileClockOff"];
 const BREAKER: &[&str] = &["AedileOrphanBreaker"];
+const UNCOMMITTED: &[&str] = &["AedileUncommittedRecords"];
 const TWO_LEADERS: &[&str] = &["AedileTwoLead"];
 
 /// A running node and its recorded metrics.
@@ -126,6 +127,7 @@ fn every_alert_has_a_test() {
         TWO_LEADERS,
         JUMPED,
         BREAKER,
+        UNCOMMITTED,
     ]
     .concat();
     let caused: BTreeSet<String> = caused.into_iter().map(str::to_owned).collect();
@@ -248,6 +250,23 @@ async fn a_database_clock_far_ahead_raises_alerts() {
     })
     .await;
     node.samples.raises(JUMPED);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_orphan_with_uncommitted_records_raises_an_alert_until_it_is_held() {
+    let mut pico = Picomq::new(Kind::Sqlite, "base".parse().unwrap(), 3).await;
+    let bytes = aedile_tests_e2e::cluster::indexed_object(0, 4);
+    let id = pico.abandon(&bytes).await;
+    let admin = ["--admin=127.0.0.1:0", "--admin-token", TOKEN];
+    let node = pico.node("anna", &[&admin[..], &["--enable=orphans"]].concat());
+    let mut node = Monitored::new(node).await;
+    let count = |samples: &Recording| samples.last("aedile_uncommitted_objects");
+    node.until(|samples| leads(samples) && count(samples) == Some(1.0))
+        .await;
+    node.samples.raises(UNCOMMITTED);
+    node.post(&format!("/api/v1/holds/{id}/add"), &json!({}))
+        .await;
+    node.until(|samples| count(samples) == Some(0.0)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -66,7 +66,8 @@ fn composite(parts: &[u64]) -> Vec<u8> {
         bytes.extend((-2_i16).to_be_bytes());
     }
     let position = bytes.len() as u64;
-    bytes.extend([7; 36]);
+    // An empty block of stream 0.
+    bytes.extend([0; 36]);
     bytes.extend(position.to_be_bytes());
     bytes.extend(36_u32.to_be_bytes());
     bytes.extend([0; 28]);

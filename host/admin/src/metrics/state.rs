@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use aedile_engine::series;
 use aedile_log::LogHealth;
+use aedile_runtime::control::Uncommitted;
 use aedile_runtime::{PluginState, PluginStatus, ReclaimedTotals, Role};
 
 use super::page::Page;
@@ -203,6 +204,10 @@ fn backlog(app: &AppState, status: &aedile_runtime::Status, page: &mut Page) {
         ("aedile_backed_off_objects", backlog.backed_off as f64),
         ("aedile_held_objects", backlog.held as f64),
         ("aedile_holds_lost", app.observer.lost_holds().len() as f64),
+        (
+            "aedile_uncommitted_objects",
+            Uncommitted::read(&view.state).count() as f64,
+        ),
         ("aedile_young_objects", backlog.waiting as f64),
         ("aedile_live_objects", backlog.objects as f64),
         ("aedile_live_bytes", view.state.counts().live_bytes as f64),

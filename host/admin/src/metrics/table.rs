@@ -404,6 +404,12 @@ pub const TABLE: &[Metric] = &[
         "Total size of the orphans found by the last complete sweep.",
     ),
     gauge(
+        "aedile_uncommitted_objects",
+        &[],
+        "Orphans that the last sweep kept because they may be the only copy of acknowledged \
+         records. Excludes held ones.",
+    ),
+    gauge(
         "aedile_orphan_breaker_tripped",
         &[],
         "1 if the last sweep found so many orphans that it deleted none.",

@@ -78,12 +78,12 @@ pub(super) fn runs() -> Command {
 
 /// `aedile explain`.
 pub(super) fn explain() -> Command {
-    named("explain", &[s::META_URL, s::JSON])
+    named("explain", &[s::META_URL, s::STORAGE, s::JSON])
         .about("Show an object's history and why it was or was not deleted")
         .long_about(
             "Show which nodes reserved, committed and marked an object, as far back as the log \
              reaches, the store's response to its deletion, and why it is still kept, if it is. \
-             Reads only the database.",
+             With --storage, also checks an orphan for records that the catalog lacks.",
         )
         .arg(
             Arg::new("object")

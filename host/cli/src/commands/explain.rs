@@ -9,7 +9,7 @@ use aedile_runtime::runs::deletions;
 use aedile_runtime::status::is_gone;
 use aedile_runtime::{Role, Status};
 use aedile_state::{Command, NOOP, ObjectId, Operation, Registry, State, StreamId};
-use aedile_storage::{KeyKind, key_kind, object_key};
+use aedile_storage::{KeyKind, Store, key_kind, object_key};
 
 use crate::commands::{self, node_status, parked::Refused, runs};
 use crate::config::Config;
@@ -45,7 +45,13 @@ pub(crate) async fn run(config: &Config, wanted: &str) -> anyhow::Result<Exit> {
         let reader = commands::reader(config, &clock).await?;
         let found = read(&reader, id).await;
         reader.close().await;
-        found
+        let (mut explained, trace, now) = found?;
+        if config.text(settings::STORAGE).is_some()
+            && let Err(error) = inspect(config, &mut explained, &trace.view.state).await
+        {
+            tracing::warn!("the store was not consulted: {error}");
+        }
+        anyhow::Ok((explained, trace, now))
     };
     let found = progress::during(&clock, "reading the log", reading, || None).await;
     let (explained, trace, now) = found?;
@@ -64,6 +70,12 @@ pub(crate) async fn run(config: &Config, wanted: &str) -> anyhow::Result<Exit> {
         print(&explained, &registry, &steps, trace.since, now);
     }
     Ok(Exit::Ok)
+}
+
+async fn inspect(config: &Config, found: &mut Explained, state: &State) -> anyhow::Result<()> {
+    let store = Store::open(&config.storage()?, config.store(), commands::clock())?;
+    found.inspect(state, &store).await;
+    Ok(())
 }
 
 /// Parses an object id or storage key.

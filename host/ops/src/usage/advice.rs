@@ -8,6 +8,7 @@ use aedile_runtime::{LeaseStatus, control};
 use aedile_state::State;
 
 use super::{Category, Usage};
+use crate::format::duration_argument;
 use crate::{Cluster, rollout};
 
 /// Suggested if none is configured. It is long because a purge cannot be undone.
@@ -97,7 +98,7 @@ impl<'a> Advisor<'a> {
 
     /// A command, and what to know before running it.
     fn remedy(&self, category: Category) -> Option<(String, String)> {
-        let grace = duration(self.cluster.orphans.grace);
+        let grace = duration_argument(self.cluster.orphans.grace);
         let (plugin, note) = match category {
             Category::Live | Category::CompositeParts => {
                 ("trimmed", "objects that are wholly trimmed".to_owned())
@@ -158,7 +159,7 @@ impl<'a> Advisor<'a> {
             .any(|builtin| builtin.name == plugin && !builtin.settings.enabled);
         // Only a node that keeps running can outlast the grace period or verify the dialect.
         let waits = plugin == "orphans" || (optional && !self.state.is_dialect_confirmed());
-        let grace = duration(self.cluster.version_grace.unwrap_or(VERSION_GRACE));
+        let grace = duration_argument(self.cluster.version_grace.unwrap_or(VERSION_GRACE));
         let words = [
             (
                 !enabled.unwrap_or(optional || !configured_off),
@@ -184,14 +185,4 @@ impl<'a> Advisor<'a> {
 fn runs(node: &NodeRecord, plugin: &str) -> bool {
     let mut plugins = node.status["plugins"].as_array().into_iter().flatten();
     plugins.any(|status| status["name"] == plugin && status["state"] != "disabled")
-}
-
-/// A duration as one shell word.
-fn duration(duration: Duration) -> String {
-    match duration.as_secs() / 86_400 {
-        days @ 1.. if duration == Duration::from_hours(days * 24) => format!("{days}d"),
-        _ => humantime::format_duration(duration)
-            .to_string()
-            .replace(' ', ""),
-    }
 }

@@ -1,10 +1,12 @@
 //! Explains the state of one object, for the CLI and the admin API.
 
 use aedile_log::View;
-use aedile_state::{ObjectId, ObjectKind, StreamId, is_composite};
+use aedile_state::{ObjectId, ObjectKind, State, StreamId, is_composite};
+use aedile_storage::Store;
 use serde::Serialize;
 
 use crate::control::hold::{self, Target};
+use crate::control::uncommitted::{self, Uncommitted, Verdict};
 use crate::model::runs::Deletion;
 use crate::model::status::UndeleteWindow;
 
@@ -68,7 +70,7 @@ pub struct Explained {
     /// The object's entry in the destroyed queue.
     #[cfg_attr(feature = "openapi", schema(required, inline))]
     pub mark: Option<Mark>,
-    /// Why deletion of the marked object is deferred.
+    /// Why deletion of the marked or orphaned object is deferred.
     #[cfg_attr(feature = "openapi", schema(required, inline))]
     pub aside: Option<Aside>,
     /// The owner and reason of a hold that protects the object.
@@ -141,7 +143,32 @@ pub fn explain(view: &View, object: ObjectId, history: ObjectHistory) -> Explain
         deletions: history.deletions,
     };
     explained.answer = answer(&explained, object >= state.next_object_id());
+    if let Some(finding) = Uncommitted::read(state).get(object) {
+        explained.set_kept(finding.to_string(), true);
+    }
     explained
+}
+
+impl Explained {
+    /// Reads the index of an object that the catalog does not refer to, and reports it if the
+    /// orphan sweep would keep the object. Without this, only a past sweep's findings are known.
+    pub async fn inspect(&mut self, state: &State, store: &Store) {
+        let id = ObjectId(self.object);
+        let catalogued = state.is_live(id) || state.is_reserved(id) || self.mark.is_some();
+        if catalogued || id >= state.next_object_id() {
+            return;
+        }
+        match uncommitted::inspect(store, state, [(id, None)]).await.pop() {
+            Some((_, Verdict::Uncommitted(finding))) => self.set_kept(finding.to_string(), true),
+            Some((_, Verdict::Unread(reason))) => self.set_kept(reason, false),
+            _ => {}
+        }
+    }
+
+    fn set_kept(&mut self, reason: String, waits: bool) {
+        self.answer = format!("it is not in the catalog, and the orphan sweep keeps it: {reason}");
+        self.aside = Some(Aside { reason, waits });
+    }
 }
 
 /// Summarises the object's state in one sentence.
@@ -175,9 +202,12 @@ fn answer(found: &Explained, unissued: bool) -> String {
         }
         (_, _, Some(_), None) => "it is marked and awaiting deletion",
         _ if unissued => "no object has had this id yet",
+        _ if found.held.is_some() => {
+            "it is not in the catalog or the destroyed queue; a hold protects any stored copy"
+        }
         _ => {
-            "it is gone: it is not in the catalog or the destroyed queue; a composite may \
-             still link its bytes"
+            "it is gone: it is not in the catalog or the destroyed queue; the store may \
+             still have it as a composite's part or an orphan"
         }
     };
     text.to_owned()

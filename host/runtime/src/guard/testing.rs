@@ -235,7 +235,8 @@ pub(crate) fn composite_bytes(links: &[ObjectId]) -> Vec<u8> {
         bytes.extend((-2_i16).to_be_bytes());
     }
     let position = bytes.len() as u64;
-    let index = [7; 36];
+    // An empty block of stream 0.
+    let index = [0; 36];
     bytes.extend(index);
     bytes.extend(position.to_be_bytes());
     bytes.extend((index.len() as u32).to_be_bytes());

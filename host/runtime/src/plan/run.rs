@@ -262,7 +262,10 @@ fn orphans(guards: &Guards<Dry>) -> Option<PlannedOrphans> {
             bytes: orphan.size,
             first_seen: orphan.age.first_seen,
             age_ms: millis(orphan.age.counted),
-            reason: reason(orphan.age.counted),
+            reason: guards
+                .orphans
+                .spared(orphan.id)
+                .unwrap_or_else(|| reason(orphan.age.counted)),
         })
         .collect();
     Some(PlannedOrphans {

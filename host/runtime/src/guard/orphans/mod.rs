@@ -1,10 +1,12 @@
-//! Finds orphans by comparing a full listing with views taken before and after it. Each
-//! orphan is checked once more just before it is deleted.
+//! Finds orphans by comparing a full listing with views taken before and after it. An
+//! orphan is kept if its index shows records that the catalog lacks. Each of the others is
+//! checked once more just before it is deleted.
 //!
 //! A sweep belongs to one term. It runs in steps to keep calls short, and keeps only the
 //! orphans from the listing.
 
 pub(super) mod ages;
+mod inspection;
 pub(super) mod judge;
 #[cfg(test)]
 mod tests;
@@ -19,12 +21,14 @@ use aedile_log::View;
 use aedile_state::{Command, ObjectId, State};
 use aedile_storage::{Composite, DeleteOutcome, Stored};
 
+use self::inspection::{Candidate, Inspection};
 use super::delete::Recheck;
 use super::holds::{check_no_new_stream_hold, held_orphans};
 use super::{CHUNK, Deletion, Guards, OrphanOptions, READ_CONCURRENCY, Refusal, known};
 use crate::backend::{Backend, BackendError};
+use crate::control::uncommitted::Uncommitted;
 use crate::model::lock;
-use crate::model::orphan::Orphan;
+use crate::model::orphan::{Age, Orphan};
 use crate::model::reclaimed::Reclaimed;
 
 /// Limits on a sweep's work and memory.
@@ -38,6 +42,8 @@ pub(super) struct Bounds {
     pub(super) kept: usize,
     /// Maximum marked objects read per call.
     pub(super) marks: usize,
+    /// Maximum indexes of orphans read per call.
+    pub(super) indexes: usize,
 }
 
 impl Default for Bounds {
@@ -47,6 +53,7 @@ impl Default for Bounds {
             pages: 16,
             kept: 100_000,
             marks: 20_000,
+            indexes: 1000,
         }
     }
 }
@@ -92,7 +99,8 @@ struct Listing {
     before: Arc<View>,
     cursor: aedile_storage::Listing,
     found: SweepTotals,
-    kept: Vec<(ObjectId, u64)>,
+    kept: Vec<Candidate>,
+    inspection: Inspection,
     /// Of the objects whose ids `before` has not issued, the highest and the one
     /// written last.
     highest_unissued: Option<ObjectId>,
@@ -110,6 +118,8 @@ struct Ready {
     /// Eligible orphans not yet returned to the plugin.
     waiting: Vec<ObjectId>,
     gone: BTreeSet<ObjectId>,
+    /// Orphans whose index could not be read, with the reasons.
+    unread: BTreeMap<ObjectId, String>,
 }
 
 #[derive(Debug, Default)]
@@ -118,8 +128,8 @@ enum SweepState {
     Idle,
     /// A call has checked out the state.
     Taken,
-    Listing(Listing),
-    Ready(Ready),
+    Listing(Box<Listing>),
+    Ready(Box<Ready>),
 }
 
 /// The orphan sweep of one term.
@@ -136,6 +146,10 @@ pub(crate) struct OrphanSweeper {
     absent: Mutex<HashSet<ObjectId>>,
     /// The totals and remaining orphans of the last complete sweep.
     last: Mutex<Option<(SweepTotals, Vec<Orphan>)>>,
+    /// The orphans of that sweep that need not be read again.
+    expendable: Mutex<Arc<HashSet<Candidate>>>,
+    /// Those that it kept because of their index, with the reasons.
+    spared: Mutex<BTreeMap<ObjectId, String>>,
 }
 
 /// Exclusive access to the sweep state, which is put back on drop.
@@ -204,6 +218,11 @@ impl OrphanSweeper {
             .unwrap_or_default()
     }
 
+    /// Why the last complete sweep kept an orphan regardless of its age, if it did.
+    pub(crate) fn spared(&self, id: ObjectId) -> Option<String> {
+        lock(&self.spared).get(&id).cloned()
+    }
+
     /// Runs the next step of the sweep.
     pub(super) async fn step(
         &self,
@@ -213,11 +232,18 @@ impl OrphanSweeper {
         guards.authority()?;
         let mut work = self.take(guards.boot())?;
         if matches!(work.state, SweepState::Idle) {
-            work.state = SweepState::Listing(self.begin(guards).await?);
+            work.state = SweepState::Listing(Box::new(self.begin(guards).await?));
         }
         if let SweepState::Listing(listing) = &mut work.state {
-            let end = self.list(guards, listing).await?;
-            if !end {
+            let listed = listing.cursor.is_complete() || self.list(guards, listing).await?;
+            if listed {
+                let expendable = lock(&self.expendable).clone();
+                listing
+                    .inspection
+                    .advance(guards, &listing.kept, &expendable, self.bounds.indexes)
+                    .await?;
+            }
+            if !listed || !listing.inspection.is_complete(&listing.kept) {
                 return Ok(SweepStep {
                     found: listing.found.clone(),
                     complete: false,
@@ -240,7 +266,7 @@ impl OrphanSweeper {
                 }
             }
             let ready = self.conclude(guards, plugin, listing).await?;
-            work.state = SweepState::Ready(ready);
+            work.state = SweepState::Ready(Box::new(ready));
         }
         let SweepState::Ready(ready) = &mut work.state else {
             return Err(BackendError::Unavailable(
@@ -279,6 +305,7 @@ impl OrphanSweeper {
             cursor: aedile_storage::Listing::default(),
             found: SweepTotals::default(),
             kept: Vec::new(),
+            inspection: Inspection::default(),
             highest_unissued: None,
             newest_unissued: None,
         })
@@ -361,8 +388,14 @@ impl OrphanSweeper {
             }
         }
         let grace = self.options.grace;
-        let ids: BTreeSet<ObjectId> = sizes.keys().copied().collect();
-        let aged = ages::age(&after.state, &ids, now, grace);
+        let inspection = &mut listing.inspection;
+        inspection.retain(|id| sizes.contains_key(id));
+        // If the catalog catches up with an object, its grace period starts only then.
+        let mut ids: BTreeSet<ObjectId> = sizes.keys().copied().collect();
+        ids.retain(|id| !inspection.uncommitted.contains_key(id));
+        let mut aged = ages::age(&after.state, &ids, now, grace);
+        aged.commands
+            .extend(Uncommitted::record(&after.state, &inspection.uncommitted));
         if !aged.skipped.is_zero() {
             tracing::warn!(
                 skipped = %humantime::format_duration(aged.skipped),
@@ -372,14 +405,18 @@ impl OrphanSweeper {
         }
         let orphans: BTreeMap<ObjectId, Orphan> = sizes
             .into_iter()
-            .filter_map(|(id, size)| {
-                let age = *aged.ages.get(&id)?;
-                Some((id, Orphan { id, size, age }))
+            .map(|(id, size)| {
+                let age = aged.ages.get(&id).copied().unwrap_or(Age {
+                    first_seen: now,
+                    counted: Duration::ZERO,
+                });
+                (id, Orphan { id, size, age })
             })
             .collect();
         let mut waiting: Vec<ObjectId> = orphans
             .values()
             .filter(|orphan| orphan.age.counted >= grace)
+            .filter(|orphan| inspection.is_eligible((orphan.id, orphan.size)))
             .map(|orphan| orphan.id)
             .collect();
         found.ripe = waiting.len() as u64;
@@ -399,12 +436,15 @@ impl OrphanSweeper {
         waiting.reverse();
         let left = orphans.values().copied().collect();
         *lock(&self.last) = Some((found.clone(), left));
+        *lock(&self.expendable) = Arc::new(std::mem::take(&mut inspection.expendable));
+        *lock(&self.spared) = inspection.report();
         Ok(Ready {
             found,
             orphans,
             ripe: waiting.iter().copied().collect(),
             waiting,
             gone: BTreeSet::new(),
+            unread: std::mem::take(&mut inspection.unread),
         })
     }
 
@@ -449,6 +489,9 @@ impl OrphanSweeper {
                     let refusal =
                         "the sweep did not find it, or its grace period has not ended".to_owned();
                     answers.insert(*id, Deletion::Refused(Refusal::Conflict(refusal)));
+                } else if let Some(reason) = ready.unread.get(id) {
+                    answers.insert(*id, Deletion::Outcome(DeleteOutcome::Retry(reason.clone())));
+                    return false;
                 }
                 ripe
             })

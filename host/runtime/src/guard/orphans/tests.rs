@@ -1,5 +1,7 @@
 //! Tests the sweep on a real directory and a scratch state, with interleaved commands.
 
+mod inspection;
+
 use std::sync::Arc;
 use std::time::Duration;
 

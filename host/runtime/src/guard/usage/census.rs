@@ -1,5 +1,6 @@
 //! Counts the pages of a listing, and turns the counts into a report.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use aedile_state::{ObjectId, State};
@@ -10,6 +11,7 @@ use super::Category::{
     NoncurrentVersions, Orphaned, Parked, Reserved, WalAndIndex,
 };
 use super::classify::{Class, Classifier, Object, key_category};
+use super::spared::Spared;
 use super::streams::Streams;
 use super::tally::Tally;
 use super::{PAGE, Usage};
@@ -45,6 +47,7 @@ pub(super) struct Census {
     audit: Result<StoreAudit, RuntimeError>,
     tallies: BTreeMap<Category, Tally>,
     streams: Streams,
+    spared: Spared,
     /// The ids and sizes of the objects listed since the last batch was sorted.
     batch: Vec<(ObjectId, u64)>,
     /// The unclassified rest of the previous batch.
@@ -72,6 +75,7 @@ impl Census {
             audit,
             tallies: LISTED.map(|category| (category, Tally::default())).into(),
             streams: Streams::default(),
+            spared: Spared::default(),
             batch: Vec::new(),
             sorted: Default::default(),
             batch_len: (state.counts().live_objects() / BATCHES).min(MAX_BATCH),
@@ -166,7 +170,10 @@ impl Census {
 
     /// Counts the objects that were kept, by the view from after the listing.
     pub(super) async fn settle(&mut self, rules: &Classifier) {
-        for mut objects in [&mut self.new, &mut self.unexplained].map(std::mem::take) {
+        let mut unexplained = std::mem::take(&mut self.unexplained);
+        // Uncommitted records are most likely in the newest objects.
+        unexplained.sort_unstable_by_key(|object| Reverse(object.id));
+        for mut objects in [std::mem::take(&mut self.new), unexplained] {
             for batch in objects.chunks_mut(PAGE) {
                 for object in &mut *batch {
                     object.class = match (object.class, rules.classify(object.id)) {
@@ -175,6 +182,7 @@ impl Census {
                         (_, class) => class,
                     };
                 }
+                self.spared.inspect(rules, batch).await;
                 self.add(rules, batch).await;
             }
         }
@@ -213,6 +221,9 @@ impl Census {
             foreign.objects += unknown.objects;
         } else if listed.is_ok() {
             usage.notes.extend(self.missing_objects(state));
+        }
+        if refusal.is_none() {
+            usage.notes.extend(self.spared.notes());
         }
         for (&category, tally) in &self.tallies {
             let exact = match category {

@@ -36,6 +36,8 @@ pub(super) enum Class {
     Abandoned,
     /// An orphan, now or as soon as the cleaner has removed the marks that refer to it.
     Orphan,
+    /// An orphan or an overdue upload that the sweep keeps because of its index.
+    Spared,
     Unissued,
 }
 
@@ -48,7 +50,7 @@ impl Class {
             Self::Held => Category::Held,
             Self::Parked => Category::Parked,
             Self::Reserved | Self::Abandoned => Category::Reserved,
-            Self::Orphan => Category::Orphaned,
+            Self::Orphan | Self::Spared => Category::Orphaned,
             Self::Unissued => Category::Foreign,
         }
     }

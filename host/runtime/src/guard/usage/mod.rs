@@ -8,6 +8,7 @@ mod census;
 mod classify;
 mod leftovers;
 mod saved;
+mod spared;
 mod streams;
 mod tally;
 #[cfg(test)]

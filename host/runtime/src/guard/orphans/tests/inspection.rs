@@ -1,0 +1,143 @@
+//! Tests of the orphans that a sweep keeps because of their index.
+
+use aedile_state::StreamId;
+
+use super::*;
+use crate::control::Uncommitted;
+
+/// A data object with one block of `stream`, appended at `epoch`, that ends at offset `end`.
+fn upload(stream: StreamId, epoch: i64, end: u64) -> Vec<u8> {
+    let stream = stream.0.to_be_bytes();
+    let block = [&[0x5A][..], &[0; 9], &[0x22], &stream, &epoch.to_be_bytes()].concat();
+    let index = [
+        &stream[..],
+        &(end - 1).to_be_bytes(),
+        &[0, 0, 0, 1],
+        &[0; 16],
+    ]
+    .concat();
+    let footer = [&27_u64.to_be_bytes()[..], &[0, 0, 0, 36], &[0; 28]].concat();
+    [
+        block,
+        index,
+        footer,
+        0x88E2_41B7_85F4_CFF7_u64.to_be_bytes().to_vec(),
+    ]
+    .concat()
+}
+
+impl Site {
+    fn orphan(&mut self, bytes: &[u8]) -> ObjectId {
+        let id = self.abandoned(1)[0];
+        self.put(&object_key(id.0), bytes);
+        id
+    }
+
+    /// Sweeps as a new leader, keeps what it recorded, and returns the eligible orphans.
+    async fn sweep_once(&mut self) -> Vec<ObjectId> {
+        let guards = self.guards(at_once());
+        let mut eligible = sweep(&guards).await.eligible;
+        self.world.state = guards.backend.latest().state.clone();
+        eligible.sort();
+        eligible
+    }
+
+    fn close(&mut self) {
+        self.world.apply(Command::CloseStream {
+            node: NODE,
+            node_epoch: EPOCH,
+            stream: self.world.stream,
+            epoch: 0,
+        });
+    }
+
+    fn reopen(&mut self) {
+        self.world.apply(Command::OpenStream {
+            node: NODE,
+            node_epoch: EPOCH,
+            stream: self.world.stream,
+            epoch: 1,
+        });
+    }
+
+    /// Commits ten more offsets.
+    fn append(&mut self) {
+        let ids = self.world.objects(1);
+        self.put_all(&ids);
+    }
+}
+
+#[tokio::test]
+async fn only_orphans_whose_records_the_catalog_has_are_eligible() {
+    let mut site = Site::new();
+    let (stream, unissued) = (site.world.stream, site.world.state.next_stream_id());
+    let duplicate = site.orphan(&upload(stream, 0, 30));
+    let truncated = site.orphan(&upload(stream, 0, 31)[..70]);
+    let kept = [
+        site.orphan(&upload(stream, 0, 31)),
+        site.orphan(&upload(unissued, 0, 1)),
+        site.orphan(&upload(stream, 0, 30)[1..]),
+    ];
+    assert_eq!(site.sweep_once().await, [duplicate, truncated]);
+    assert_eq!(Uncommitted::read(&site.world.state).count(), 3);
+
+    let mut guards = site.guards(at_once());
+    guards.orphans.bounds.indexes = 2;
+    assert_eq!(sweep(&guards).await.eligible.len(), 2);
+    for deletion in delete(&guards, &kept).await {
+        conflict(&deletion);
+    }
+}
+
+#[tokio::test]
+async fn an_orphan_whose_records_are_recovered_becomes_eligible() {
+    let mut site = Site::new();
+    let orphan = site.orphan(&upload(site.world.stream, 0, 40));
+    assert_eq!(site.sweep_once().await, []);
+    site.append();
+    assert_eq!(site.sweep_once().await, [orphan]);
+    assert_eq!(Uncommitted::read(&site.world.state).count(), 0);
+}
+
+#[tokio::test]
+async fn an_orphan_whose_offsets_are_reused_stays() {
+    for reopened_first in [false, true] {
+        let mut site = Site::new();
+        site.orphan(&upload(site.world.stream, 0, 40));
+        site.close();
+        if reopened_first {
+            site.reopen();
+        }
+        assert_eq!(site.sweep_once().await, []);
+        site.reopen();
+        site.append();
+        assert_eq!(site.sweep_once().await, [], "{reopened_first}");
+    }
+}
+
+#[tokio::test]
+async fn a_failed_read_keeps_an_orphan() {
+    let mut site = Site::new();
+    let orphan = site.orphan(&upload(site.world.stream, 0, 30));
+    let mut guards = site.guards(at_once());
+    guards.orphans.bounds.indexes = 0;
+    assert!(
+        !guards
+            .find_orphans("orphans")
+            .await
+            .expect("a step")
+            .complete
+    );
+    // The listing is complete. Opening a link to itself fails, even for root.
+    let path = site.dir.path().join(object_key(orphan.0));
+    let folder = path.parent().expect("a folder");
+    std::fs::remove_dir_all(folder).expect("removed");
+    std::os::unix::fs::symlink(folder, folder).expect("a link");
+    guards.orphans.bounds.indexes = 1;
+    let eligible = sweep(&guards).await.eligible;
+    let deletions = delete(&guards, &[orphan]).await;
+    let [Deletion::Outcome(DeleteOutcome::Retry(reason))] = &deletions[..] else {
+        panic!("{eligible:?}: {deletions:?}");
+    };
+    assert!(reason.contains("its index cannot be read"), "{reason}");
+}
