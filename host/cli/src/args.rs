@@ -22,7 +22,7 @@ const LOGGING: [Setting; 3] = [s::CONFIG, s::LOG_FORMAT, s::LOG_LEVEL];
 const DIALECT: [Setting; 3] = [s::DIALECT, s::TRUST_DIALECT, s::SENDER_ID];
 
 /// Node settings, shared by `run` and `check`.
-pub(crate) const NODE_SETTINGS: [Setting; 29] = [
+pub(crate) const NODE_SETTINGS: [Setting; 30] = [
     s::META_URL,
     s::STORAGE,
     s::NODE,
@@ -30,6 +30,7 @@ pub(crate) const NODE_SETTINGS: [Setting; 29] = [
     s::STOP_FILE,
     s::COMPILE_TIMEOUT,
     s::ROLL_BACK_AFTER,
+    s::APPEND_BYTES,
     s::TAKE_OVER,
     s::NO_LEASE,
     s::TTL,
@@ -64,6 +65,7 @@ const HEADINGS: [(&str, &[Setting]); 6] = [
             s::STOP_FILE,
             s::COMPILE_TIMEOUT,
             s::ROLL_BACK_AFTER,
+            s::APPEND_BYTES,
             s::ENABLE,
             s::TRUSTED_KEYS,
             s::REQUIRE_SIGNATURE,
@@ -211,10 +213,11 @@ fn plan() -> Command {
             s::PLUGIN_DIR,
             s::STOP_FILE,
             s::COMPILE_TIMEOUT,
+            s::APPEND_BYTES,
             s::ENABLE,
             s::MIN_AGE,
             s::HTTP_ALLOW,
-s::PICOMQ_URL,
+            s::PICOMQ_URL,
             s::ORPHAN_GRACE,
             s::ORPHAN_BREAKER_COUNT,
             s::ORPHAN_BREAKER_PERCENT,

@@ -158,6 +158,10 @@ settings! {
         "How long a version must be noncurrent before it is purged [default: none is purged]",
         "1s to 10y. Required by the versions plugin. A purge cannot be undone, so this must exceed \
          the age of the oldest database backup that you may restore. Set the same value on all nodes.";
+    APPEND_BYTES = "append-bytes", "AEDILE_APPEND_BYTES", Some("SIZE"), file: true, secret: false,
+        "How much each plugin may append to the log per tick and per 5 minutes [default: 64MiB]",
+        "At least 1MiB. Every PicoMQ node reads these bytes. A tick that exceeds the limit fails. \
+         Cleaning marks and expiring reservations do not count.";
     HEARTBEAT = "heartbeat", "AEDILE_HEARTBEAT", Some("DURATION"), file: true, secret: false,
         "How often this node reports to `aedile status` [default: 30s]",
         "1s to 1h. Updates one row in aedile_node. After three missed heartbeats the node is \

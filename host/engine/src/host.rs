@@ -23,6 +23,10 @@ pub enum Fatal {
     /// [`TickEnd::HostError`](crate::TickEnd::HostError).
     #[error("the host failed: {0}")]
     Failed(String),
+    /// The call exceeds a limit that the host enforces; the tick ends with
+    /// [`TickEnd::Limit`](crate::TickEnd::Limit).
+    #[error("limit `{0}` exceeded: {1}")]
+    Limit(crate::LimitName, String),
 }
 
 /// The result of a host call. The inner result goes to the plugin; [`Fatal`] ends the tick.

@@ -153,6 +153,8 @@ pub enum LimitName {
     Instances,
     /// [`Limits::handles`].
     Handles,
+    /// Bytes appended to the metadata log. The [`Host`](crate::Host) sets and enforces it.
+    AppendBytes,
 }
 
 impl LimitName {
@@ -168,6 +170,7 @@ impl LimitName {
             Self::StorageOperations => "storage-operations",
             Self::Instances => "instances",
             Self::Handles => "handles",
+            Self::AppendBytes => "append-bytes",
         }
     }
 }

@@ -59,6 +59,7 @@ fn testing(name: &'static str) -> Command {
             s::ORPHAN_GRACE,
             s::ORPHAN_BREAKER_COUNT,
             s::ORPHAN_BREAKER_PERCENT,
+            s::APPEND_BYTES,
             s::UPLOAD_GRACE,
             s::VERSION_GRACE,
             s::EVERY,

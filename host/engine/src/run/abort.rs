@@ -25,6 +25,7 @@ impl From<Fatal> for AbortReason {
         match fatal {
             Fatal::LeaseLost => Self::LeaseLost,
             Fatal::Failed(text) => Self::Host(sanitize(&text)),
+            Fatal::Limit(which, detail) => Self::Limit(which, sanitize(&detail)),
         }
     }
 }

@@ -8,6 +8,7 @@ use aedile_log::{Answer, View};
 use aedile_state::{Changes, Command, ObjectId, Operation, State};
 use tokio_util::task::TaskTracker;
 
+use super::append_budget::AppendBudgets;
 use super::delete::DeleteState;
 use super::holds::{HoldFilter, RetentionRules, unread_held_objects};
 use super::ledger::Ledger;
@@ -72,6 +73,7 @@ pub(crate) struct Guards<B> {
     pub(crate) orphans: OrphanSweeper,
     pub(crate) window: Window,
     pub(crate) services: Services,
+    pub(crate) append_budgets: AppendBudgets,
     pub(super) holds: HoldFilter,
     pub(super) links: LinkCache,
     pub(super) deletes: DeleteState,
@@ -101,6 +103,7 @@ impl<B: Backend> Guards<B> {
             orphans: OrphanSweeper::default(),
             window: Window::default(),
             services: Services::default(),
+            append_budgets: AppendBudgets::new(None),
             holds: HoldFilter::default(),
             links: LinkCache::default(),
             deletes: DeleteState::default(),
@@ -115,6 +118,7 @@ impl<B: Backend> Guards<B> {
 
     /// Sets the outside services. The default has none.
     pub(crate) fn with_services(mut self, services: Services) -> Self {
+        self.append_budgets = AppendBudgets::new(services.append_bytes);
         self.services = services;
         self
     }

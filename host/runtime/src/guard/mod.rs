@@ -5,6 +5,7 @@
 //! operator holds, the undelete window and store verification ([`verify_store`]). The lease
 //! is checked before every request.
 
+mod append_budget;
 mod clock;
 mod decision;
 mod delete;

@@ -1,12 +1,13 @@
 //! Implements the `commands` interface. Checks for destructive commands are in
 //! `destructive`.
 
-use aedile_engine::Call;
 use aedile_engine::wit::{Answer, Put};
+use aedile_engine::{Call, Fatal, LimitName};
 use aedile_log::View;
 use aedile_state::{Command, ObjectId, Registry, State};
 
 use super::PluginHost;
+use super::quota::Write;
 use crate::backend::Backend;
 use crate::control::compat::require_confirmed;
 use crate::guard::{Item, item};
@@ -30,44 +31,59 @@ impl<B: Backend> PluginHost<B> {
     }
 
     pub(super) async fn put(&mut self, entries: Vec<Put>, if_absent: bool) -> Call<Vec<Answer>> {
-        let (keys, quota, state) = (&self.keys, &mut self.quota, &self.view.state);
-        let prefixes = keys.prefixes();
-        let mut judge = |key: &str, value: &[u8]| {
-            keys.check(key)?;
-            spare_picomq_key(state, key)?;
-            if if_absent && state.kv_get(key).is_some() {
-                return Ok(());
-            }
-            quota.take(state, &prefixes, key, Some(value))
-        };
         let judged = entries
             .into_iter()
-            .map(|Put { key, value }| match judge(&key, &value) {
-                Err(text) => Err(Item::Rejected(text)),
-                Ok(()) if if_absent => Ok(Command::PutKvIfAbsent { key, value }),
-                Ok(()) => Ok(Command::PutKv { key, value }),
+            .map(|Put { key, value }| {
+                if if_absent {
+                    self.admit(&key, Write::PutIfAbsent(&value))?;
+                    Ok(Command::PutKvIfAbsent { key, value })
+                } else {
+                    self.admit(&key, Write::Put(&value))?;
+                    Ok(Command::PutKv { key, value })
+                }
             })
             .collect();
         let command = if if_absent { "PutKvIfAbsent" } else { "PutKv" };
-        self.propose_judged(command, judged).await
+        self.propose_writes(command, judged).await
     }
 
     pub(super) async fn remove(&mut self, keys: Vec<String>) -> Call<Vec<Answer>> {
-        let (rule, quota, state) = (&self.keys, &mut self.quota, &self.view.state);
-        let prefixes = rule.prefixes();
-        let mut judge = |key: &str| {
-            rule.check(key)?;
-            spare_picomq_key(state, key)?;
-            quota.take(state, &prefixes, key, None)
-        };
         let judged = keys
             .into_iter()
-            .map(|key| match judge(&key) {
-                Err(text) => Err(Item::Rejected(text)),
-                Ok(()) => Ok(Command::DeleteKv { key }),
+            .map(|key| {
+                self.admit(&key, Write::Delete)?;
+                Ok(Command::DeleteKv { key })
             })
             .collect();
-        self.propose_judged("DeleteKv", judged).await
+        self.propose_writes("DeleteKv", judged).await
+    }
+
+    /// Checks a write against the plugin's prefixes and quota. The error is its answer.
+    fn admit(&mut self, key: &str, write: Write<'_>) -> Result<(), Item> {
+        let state = &self.view.state;
+        self.keys.check(key).map_err(Item::Rejected)?;
+        spare_picomq_key(state, key).map_err(Item::Rejected)?;
+        let taken = self.quota.take(state, &self.keys.prefixes(), key, write);
+        taken.map_err(|reason| {
+            let exists = || self.guards.backend.latest().state.kv_get(key).is_some();
+            match write {
+                Write::PutIfAbsent(_) if exists() => Item::Redundant,
+                _ => Item::Rejected(reason),
+            }
+        })
+    }
+
+    async fn propose_writes(
+        &mut self,
+        command: &'static str,
+        judged: Vec<Result<Command, Item>>,
+    ) -> Call<Vec<Answer>> {
+        let answers = self.propose_judged(command, judged).await?;
+        let known = |answer: &Answer| !matches!(answer, Answer::Unknown);
+        let all_known = answers.as_ref().is_ok_and(|all| all.iter().all(known));
+        let latest = self.guards.backend.latest();
+        self.quota.settle(all_known.then_some(&latest.state));
+        Ok(answers)
     }
 
     /// Judge each item by a view that has caught up with the log, and propose
@@ -121,6 +137,10 @@ impl<B: Backend> PluginHost<B> {
         }
         let mut proposed = Vec::new();
         if !commands.is_empty() {
+            self.guards
+                .append_budgets
+                .charge(&self.plugin, &commands)
+                .map_err(|detail| Fatal::Limit(LimitName::AppendBytes, detail))?;
             let (guards, plugin) = (self.guards.clone(), self.plugin.clone());
             let answers = self
                 .tracked(async move { guards.propose_other(&plugin, commands).await })

@@ -242,6 +242,7 @@ pub(crate) async fn tick_seeded<B: Backend + std::fmt::Debug>(
     let advanced = Arc::new(AtomicBool::new(false));
     let notes = Arc::new(TickRecorder::default());
     let name = loaded.name();
+    guards.append_budgets.begin_tick(name, began);
     let input = TickInput {
         now: now.0,
         plugin: name.to_owned(),

@@ -24,9 +24,6 @@ use crate::backend::{Backend, BackendError, Effect, Mode};
 use crate::control::hold::Holds;
 use crate::model::reclaimed::Reclaimed;
 
-/// Far longer than the one hour for which PicoMQ reserves an object id.
-const DEFAULT_UPLOAD_GRACE: Duration = Duration::from_secs(24 * 3600);
-
 /// How long a call keeps starting removals, so that a low delete rate cannot time out a tick.
 const CALL_BUDGET: Duration = Duration::from_secs(4);
 
@@ -136,7 +133,7 @@ impl<'a, B: Backend> Leftovers<'a, B> {
         guards.authority()?;
         let services = &guards.services;
         let grace = match kind {
-            LeftoverKind::Upload => services.upload_grace.unwrap_or(DEFAULT_UPLOAD_GRACE),
+            LeftoverKind::Upload => services.upload_grace(),
             LeftoverKind::Version => {
                 guards
                     .read_store(guards.backend.store().require_versioning())
