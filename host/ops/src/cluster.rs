@@ -12,6 +12,7 @@ use aedile_storage::{StorageUri, Store, StoreOptions};
 use aedile_supply::{Bundle, Trust};
 
 use crate::edit::existing;
+use crate::in_force::Nodes;
 use crate::settings::add_missing;
 use crate::{Author, Change, Editor, Error, Report, Settings, check_name, deploy, review, standby};
 
@@ -96,6 +97,7 @@ impl Cluster {
         };
         let log = self.open_log().await?;
         let result = async {
+            let defaults = self.leader_defaults(&log, &name).await?.or(defaults);
             let editor = Editor::new(&log, &name, author, defaults)?;
             let mut report = match &step {
                 Step::Install(upload) => upload.draft(self, &editor).await?,
@@ -216,6 +218,36 @@ impl Cluster {
             builtin.settings.clone(),
             grants,
         )))
+    }
+
+    /// The leader's settings for a built-in plugin that this cluster's configuration does not
+    /// mention. A revision must start from what runs, not from the defaults.
+    async fn leader_defaults(&self, log: &Log, name: &str) -> Result<Option<Record>, Error> {
+        let own = |builtins: &[Builtin]| {
+            let builtin = builtins.iter().find(|builtin| builtin.name == name);
+            builtin.map(|builtin| builtin.settings.clone())
+        };
+        let plugin = aedile_builtins::find(name);
+        let Some(plugin) =
+            plugin.filter(|_| own(&self.builtins) == own(&aedile_builtins::defaults()))
+        else {
+            return Ok(None);
+        };
+        let now = log.database_now().await?.0;
+        // Changes need no privilege on the heartbeats.
+        let nodes = Nodes::new(&log.records().nodes().await.unwrap_or_default(), now);
+        let reported = nodes
+            .leader()
+            .and_then(|(_, config)| config.plugins.get(name)?.clone());
+        let Some(mut record) = reported.filter(|record| record.enabled || !plugin.needs_config())
+        else {
+            return Ok(None);
+        };
+        add_missing(
+            &mut record.grants,
+            &self.engine()?.inspect(plugin.bytes)?.manifest.grants,
+        );
+        Ok(Some(record))
     }
 
     /// Opens the log for writing, without creating it: with a mistyped URL, a change would

@@ -111,12 +111,29 @@ impl<'a> Editor<'a> {
         modify: impl FnOnce(&mut Record) -> Result<(), Error>,
     ) -> Result<Report, Error> {
         let current = self.current()?;
-        let mut record = self.attribute(existing(&current, self.name)?, action);
+        let before = existing(&current, self.name)?;
+        let mut record = self.attribute(before.clone(), action);
         modify(&mut record)?;
+        let fixes_settings = !matches!(action, Action::Enable | Action::Disable);
+        if fixes_settings && self.defaults.is_none() && record.config == before.config {
+            self.refuse_stale_copy(current.previous)?;
+        }
         Ok(Report {
             destructive: added_destructive(current.record.as_ref(), &record),
             ..Report::draft(self.name, current.previous, current.record, record)
         })
+    }
+
+    /// Fails if the nodes' files may have changed since revision `number` copied its settings.
+    fn refuse_stale_copy(&self, number: u64) -> Result<(), Error> {
+        let name = self.name;
+        if control::uses_local_settings(&self.log.view().state, name, number) {
+            return Err(Error::Invalid(format!(
+                "`{name}` runs with the settings in the nodes' configuration file, which this \
+                 change must copy; pass that file with --config"
+            )));
+        }
+        Ok(())
     }
 
     pub(crate) fn draft_edit(&self, edit: &Edit) -> Result<Report, Error> {

@@ -88,6 +88,16 @@ pub fn span(duration: Duration) -> String {
     }
 }
 
+/// A duration as one shell word, without rounding.
+pub(crate) fn duration_argument(duration: Duration) -> String {
+    match duration.as_secs() / 86_400 {
+        days @ 1.. if duration == Duration::from_hours(days * 24) => format!("{days}d"),
+        _ => humantime::format_duration(duration)
+            .to_string()
+            .replace(' ', ""),
+    }
+}
+
 /// How long ago, or how far ahead, a time is, both in Unix milliseconds.
 pub fn ago(then: i64, now: i64) -> String {
     let distance = span(Duration::from_millis(then.abs_diff(now)));

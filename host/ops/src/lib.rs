@@ -24,6 +24,7 @@ mod edit;
 mod error;
 mod file_settings;
 pub mod format;
+pub mod in_force;
 mod local;
 mod prune;
 mod report;

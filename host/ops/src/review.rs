@@ -2,11 +2,13 @@
 
 use aedile_log::View;
 use aedile_runtime::compat::{DialectStatus, unenforced_holds};
+use aedile_runtime::control::{NodeConfig, Uncommitted};
 use aedile_runtime::{Builtin, LOG_TRIM_WARNING, LeaseStatus, Services, hold};
 use aedile_state::{PICOMQ_PREFIXES, Registry, State};
 
 use crate::Error;
 use crate::check::{Findings, NodeSettings};
+use crate::in_force::{self, Nodes};
 
 /// Logs the warnings for a node that is about to start.
 ///
@@ -42,11 +44,62 @@ pub(crate) fn node(node: &NodeSettings, view: &View, leases: Option<&[LeaseStatu
     for warning in node.services.http_warnings(state) {
         findings.warn("plugins", warning, "");
     }
+    let own = node.services.node_config(&node.runtime);
+    findings.0.extend(contents(state, &own).0);
     match builtins(&node.runtime.builtins, &node.services, state) {
         Ok(warnings) => warnings
             .iter()
             .for_each(|text| findings.warn("plugins", text, "")),
         Err(error) => findings.error("plugins", &error),
+    }
+    findings
+}
+
+/// The warnings about a cluster that need only its database, for a command whose configuration
+/// is `own`.
+pub fn cluster(state: &State, nodes: &Nodes, own: &NodeConfig) -> Vec<String> {
+    let findings = contents(state, own).0.into_iter();
+    let findings = findings.chain(running(state, nodes).0);
+    findings.map(|finding| finding.text).collect()
+}
+
+/// Warns about each plugin setting in `own` that a revision replaces with another value.
+pub fn overrides(state: &State, own: &NodeConfig) -> Vec<String> {
+    in_force::overrides(state, own, "this configuration")
+}
+
+/// The warnings about the replicated state.
+fn contents(state: &State, own: &NodeConfig) -> Findings {
+    let mut findings = Findings::default();
+    if let Some(problem) = Registry::of(state).problem() {
+        let text = format!(
+            "stream names cannot all be read, so rules, holds, trims and deletes by name may not \
+             work: {problem}"
+        );
+        findings.warn("names", text, "upgrade Aedile if PicoMQ wrote this key");
+    }
+    if let Some(warning) = Uncommitted::read(state).warning() {
+        findings.warn(
+            "orphans",
+            warning,
+            "see AedileUncommittedRecords in the runbook",
+        );
+    }
+    for warning in overrides(state, own) {
+        findings.warn("settings", warning, "");
+    }
+    findings
+}
+
+/// The warnings about the running nodes.
+pub(crate) fn running(state: &State, nodes: &Nodes) -> Findings {
+    let mut findings = Findings::default();
+    for warning in nodes
+        .differences()
+        .into_iter()
+        .chain(nodes.overrides(state))
+    {
+        findings.warn("settings", warning, "");
     }
     findings
 }
@@ -63,7 +116,8 @@ pub(crate) fn guess_warning(state: &State) -> Option<&'static str> {
     )
 }
 
-/// Checks the enabled built-in plugins against the cluster, and returns the warnings.
+/// Checks the built-in plugins that would run, after the cluster's revisions, and returns the
+/// warnings.
 ///
 /// # Errors
 /// A `kv-ttl` rule reaches the keys of a released PicoMQ.
@@ -72,7 +126,8 @@ pub fn builtins(
     services: &Services,
     state: &State,
 ) -> Result<Vec<String>, Error> {
-    rules(builtins, services.picomq.is_none(), state)
+    let builtins = in_force::builtins(builtins, &services.standby, state);
+    rules(&builtins, services.picomq.is_none(), state)
 }
 
 /// [`builtins`] for nodes that do or do not trim through the log.
@@ -114,12 +169,16 @@ pub(crate) fn rules(
         warnings.push(LOG_TRIM_WARNING.to_owned());
     }
     for prefix in rules("retention", "streams") {
+        let canonical = registry.canonical(prefix);
         if through_log && dialect.has_senders() {
             warnings.push(format!(
                 "the retention rule for {prefix:?} cannot act in dialect {dialect}, where only a \
                  stream's live owner may trim it; set --picomq-url, or use PicoMQ's own retention"
             ));
-        } else if !registry.iter().any(|(_, name)| name.starts_with(prefix)) {
+        } else if !registry
+            .iter()
+            .any(|(_, name)| name.starts_with(&canonical))
+        {
             warnings.push(format!(
                 "the retention rule for {prefix:?} matches no stream"
             ));

@@ -1,5 +1,6 @@
 //! End-to-end tests, as one binary: their waits overlap.
 
+mod append_limit;
 mod author_loop;
 mod bad_input;
 mod bench;
@@ -26,6 +27,7 @@ mod lease;
 mod leftovers;
 mod lifecycle;
 mod look;
+mod names;
 mod outbound_http;
 mod overlap;
 mod parked;
@@ -34,6 +36,7 @@ mod plugins;
 mod pooler;
 mod reclaimed;
 mod restore;
+mod settings_in_force;
 mod shipped;
 mod storage;
 mod storage_ledger;
@@ -46,6 +49,7 @@ mod takeover;
 mod traces;
 mod transcript;
 mod trim_api;
+mod uncommitted;
 mod unheard;
 mod upgrade;
 mod usage;

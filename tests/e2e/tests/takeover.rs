@@ -169,14 +169,15 @@ async fn a_paused_leader_never_acts_again(kind: Kind) {
     // The old term left no log row, run record or delete.
     assert_eq!(raw.last().await.unwrap(), last);
     let records = raw
-        .integers(&format!(
-            "SELECT count(*) FROM aedile_run WHERE epoch = {} AND ended_ms > {paused_at}
+        .texts(&format!(
+            "SELECT plugin || ': ' || outcome || ': ' || summary FROM aedile_run
+             WHERE epoch = {} AND ended_ms > {paused_at}
              AND outcome <> 'lease-lost' AND plugin NOT LIKE 'lease:%'",
             before.epoch
         ))
         .await
         .unwrap();
-    assert_eq!(records, [0], "a tick of the old term is on record");
+    assert_eq!(records, [""; 0], "a tick of the old term is on record");
     let now = server.faults().requests();
     assert_eq!((now.bulk, now.single), (requests.bulk, requests.single));
     let lease = outside::lease(&mut raw).await.unwrap();

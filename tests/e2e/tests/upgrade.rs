@@ -174,7 +174,7 @@ async fn exports_and_plugins_of_format_2_work_on_the_newest_dialect() {
     let flags = r#"--storage=-2@file://DIR/old/objects --plugin-config {"prefix":"/audit/"}"#;
     pico.aedile(
         0,
-        &format!("plugin test DIR/old/archive.wasm --state DIR/old/state --attacks 0 {config}"),
+        &format!("plugin test DIR/old/archive.wasm --state DIR/old/state --attacks 0 {flags}"),
     );
     pico.aedile(0, "plugin import DIR/old/bundle");
     assert_says(&pico.json("plan")["plugins"].to_string(), "archive");

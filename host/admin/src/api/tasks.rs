@@ -152,6 +152,8 @@ pub(super) struct PassPlan {
     #[schema(inline)]
     plan: aedile_runtime::Plan,
     reclaimed: aedile_runtime::Reclaimed,
+    /// Whose settings the plan used, one sentence each.
+    settings: Vec<String>,
 }
 
 /// Options for a plan.

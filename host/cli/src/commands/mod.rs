@@ -8,6 +8,7 @@ pub(crate) mod control;
 pub(crate) mod dialect;
 pub(crate) mod explain;
 pub(crate) mod hold;
+mod in_force;
 pub(crate) mod install;
 pub(crate) mod lease;
 pub(crate) mod log;

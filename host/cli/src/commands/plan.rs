@@ -9,6 +9,7 @@ use aedile_runtime::plan::{LeftObject, plan_from};
 use aedile_runtime::{Plan, PlanParts, Reclaimed, RuntimeOptions, Services};
 use aedile_storage::Store;
 
+use crate::commands::in_force::InForce;
 use crate::commands::{self, LISTED, run::runtime_options};
 use crate::config::Config;
 use crate::exit::Exit;
@@ -23,13 +24,15 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
     let limit = (!config.switch(settings::EVERY)?).then_some(LISTED);
     let url = config.meta_url()?;
     let storage = config.storage()?;
-    let options = runtime_options(config)?;
-    let services = config.services()?;
+    let own = config.services()?.node_config(&runtime_options(config)?);
     let clock = commands::clock();
     let engine = Arc::new(Engine::new(config.engine()?, clock.clone())?);
     let store = Store::open(&storage, config.store(), clock.clone())?;
     store.check().await?;
     let reader = commands::reader(config, &clock).await?;
+    let in_force = InForce::read(config, &own, &reader).await;
+    let options = runtime_options(&in_force.config)?;
+    let services = in_force.config.services()?;
     let parts = PlanParts {
         clock: clock.clone(),
         engine,
@@ -47,10 +50,13 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
     };
     let plan = progress::during(&clock, "planning", planned, || None).await?;
     if json {
-        output::json(&plan)?;
+        in_force.json(&plan)?;
     } else {
         output::line(&format!("database {url}"));
         output::line(&format!("storage  {storage}"));
+        for note in &in_force.notes {
+            output::line(&format!("settings {note}"));
+        }
         print(&plan.report, &plan.reclaimed, limit);
     }
     Ok(exit_of(&plan.report))
@@ -65,6 +71,8 @@ async fn reviewed_view(
     let view = reader.view().await?;
     let mut warnings = aedile_ops::review::builtins(&options.builtins, services, &view.state)?;
     warnings.extend(DialectStatus::new(&view, None).restriction);
+    let own = services.node_config(options);
+    warnings.extend(aedile_ops::review::overrides(&view.state, &own));
     for warning in warnings {
         tracing::warn!("{warning}");
     }

@@ -1,6 +1,8 @@
 //! `aedile status`: the leader, the backlog, each node's plugins and recent runs.
 
 use aedile_log::{DivergenceRecord, LogError, NodeRecord, Reader, RunRecord};
+use aedile_ops::in_force::Nodes;
+use aedile_ops::review;
 use aedile_runtime::compat::DialectStatus;
 use aedile_runtime::status::is_gone;
 use aedile_runtime::{
@@ -10,7 +12,7 @@ use aedile_runtime::{
 use serde_json::{Value, json};
 
 use crate::commands::lease;
-use crate::commands::{self, LISTED, SHARED_LEASE, watch};
+use crate::commands::{self, LISTED, SHARED_LEASE, in_force, watch};
 use crate::config::Config;
 use crate::exit::Exit;
 use crate::output::style::Style;
@@ -38,6 +40,8 @@ pub(super) struct Report {
     pub(super) nodes: Vec<(NodeRecord, Option<Status>)>,
     pub(super) runs: Vec<RunRecord>,
     pub(super) divergences: Vec<DivergenceRecord>,
+    /// Problems of the cluster as a whole.
+    warnings: Vec<String>,
 }
 
 impl Report {
@@ -76,7 +80,7 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
     let clock = commands::clock();
     let reading = async {
         let reader = commands::reader(config, &clock).await?;
-        let found = read(&reader, limit).await;
+        let found = read(&reader, limit, config).await;
         reader.close().await;
         anyhow::Ok(found?)
     };
@@ -90,15 +94,17 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
 }
 
 /// Reads the status, with at most `limit` recent runs.
-pub(super) async fn read(reader: &Reader, limit: u32) -> Result<Report, LogError> {
+pub(super) async fn read(reader: &Reader, limit: u32, config: &Config) -> Result<Report, LogError> {
     let now = reader.database_now().await?.0;
     let leases = reader.lease_rows().await?;
     let (view, verification) = reader.verified_view().await?;
     let nodes = reader.nodes().await?;
     let runs = reader.runs(limit).await?;
     let divergences = reader.divergences().await?;
+    let (running, own) = (Nodes::new(&nodes, now), in_force::own_plugins(config));
     Ok(Report {
         now,
+        warnings: review::cluster(&view.state, &running, &own),
         leases: leases
             .into_iter()
             .map(|row| LeaseStatus::new(row, now))
@@ -174,6 +180,7 @@ pub(super) fn as_json(found: &Report) -> Value {
         "reclaimed": found.reclaimed,
         "nodes": nodes,
         "runs": runs,
+        "warnings": found.warnings,
     })
 }
 
@@ -242,6 +249,7 @@ pub(super) fn print(found: &Report) {
         );
     }
     nodes(found, style);
+    warning_list("warnings", &found.warnings, style);
     for status in found.running() {
         warnings(status, style);
     }
@@ -478,13 +486,16 @@ fn warnings(status: &Status, style: Style) {
             ));
         }
     }
+    warning_list(&format!("warnings from {}", status.node), &lines, style);
+}
+
+fn warning_list(heading: &str, lines: &[String], style: Style) {
     if lines.is_empty() {
         return;
     }
-    let heading = hanging("", 0, &format!("warnings from {}", status.node));
-    output::heading(&style.warn(&heading));
+    output::heading(&style.warn(&hanging("", 0, heading)));
     for line in lines {
-        output::line(&hanging("  -", INDENT + 2, &line));
+        output::line(&hanging("  -", INDENT + 2, line));
     }
 }
 

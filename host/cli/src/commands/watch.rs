@@ -40,7 +40,7 @@ impl Watch<'_> {
             Some(reader) => reader,
             None => commands::reader(self.config, &self.clock).await?,
         };
-        let report = status::read(&reader, self.limit).await?;
+        let report = status::read(&reader, self.limit, self.config).await?;
         self.reader = Some(reader);
         Ok(report)
     }

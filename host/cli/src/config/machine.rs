@@ -31,7 +31,7 @@ pub(super) struct ServiceFiles {
 }
 
 /// Environment variables. `Debug` shows only their names.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Variables(pub(super) BTreeMap<String, String>);
 
 impl fmt::Debug for Variables {

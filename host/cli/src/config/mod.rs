@@ -51,7 +51,7 @@ pub fn check_file(path: &Path, text: &str) -> anyhow::Result<()> {
 }
 
 /// Unparsed setting values and their sources.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Config {
     values: BTreeMap<&'static str, (String, Source)>,
     plugins: BTreeMap<&'static str, PluginSettings>,
@@ -247,12 +247,25 @@ impl Config {
         self.duration(setting, Duration::from_secs(1), ten_years)
     }
 
+    fn append_bytes(&self) -> Result<Option<u64>, ConfigError> {
+        let parse = |text| match value::size(text)? {
+            ..0x10_0000 => Err(format!("`{text}` is too small: use at least 1MiB")),
+            bytes => Ok(bytes),
+        };
+        let parsed = self.text(settings::APPEND_BYTES).map(parse).transpose();
+        parsed.map_err(|reason| self.invalid(settings::APPEND_BYTES, reason))
+    }
+
     /// The outside services that the runtime uses.
     pub(crate) fn services(&self) -> Result<Services, ConfigError> {
         let mut services = Services::default();
         services.standby = aedile_builtins::standby();
+        for builtin in &mut services.standby {
+            builtin.settings = self.plugin(&builtin.name);
+        }
         services.upload_grace = self.grace(settings::UPLOAD_GRACE)?;
         services.version_grace = self.grace(settings::VERSION_GRACE)?;
+        services.append_bytes = self.append_bytes()?;
         let token = self.text(settings::PICOMQ_TOKEN);
         if let Some(url) = self.text(settings::PICOMQ_URL) {
             let api = PicomqApi::new(url, token);
@@ -410,6 +423,20 @@ impl Config {
                 enabled: builtins::on_by_default(name),
                 ..PluginSettings::default()
             })
+    }
+
+    /// Whether the configuration file has a section for a built-in plugin.
+    pub(crate) fn has_plugin(&self, name: &str) -> bool {
+        self.plugins.contains_key(name)
+    }
+
+    /// Overrides a built-in plugin's settings as if the file had them.
+    pub(crate) fn set_plugin(&mut self, name: &str, settings: PluginSettings) {
+        self.plugins.extend(
+            builtins::names()
+                .find(|known| *known == name)
+                .zip(Some(settings)),
+        );
     }
 
     /// The optional built-in plugins named by `--enable`.

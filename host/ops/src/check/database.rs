@@ -9,6 +9,7 @@ use aedile_runtime::compat::{DialectStatus, LeasePolicy, picomq_lease};
 use aedile_runtime::control::SHARED_LEASE;
 
 use super::{Findings, NodeSettings, privileges};
+use crate::in_force::{self, Nodes};
 use crate::{ErrorKind, format, review};
 
 pub(super) const TOPIC: &str = "database";
@@ -53,6 +54,7 @@ pub(super) async fn check(
             findings.ok("dialect", format::dialect(&status, now));
             coexistence(node, view, &leases, findings);
             findings.0.extend(review::node(node, view, Some(&leases)).0);
+            settings(node, &reader, view, findings).await;
         }
     }
     let Some(view) = view else {
@@ -162,6 +164,28 @@ async fn leases(
         Some(row) => findings.ok(LEASE, format::lease(row, now)),
     }
     Ok((now, leases))
+}
+
+/// Reports the settings in force, and how those of the nodes and of this command differ.
+async fn settings(node: &NodeSettings, reader: &Reader, view: &View, findings: &mut Findings) {
+    const TOPIC: &str = "settings";
+    let (state, own) = (&view.state, node.services.node_config(&node.runtime));
+    match Nodes::read(reader).await {
+        Ok(nodes) => {
+            findings.ok(TOPIC, nodes.describe(&own));
+            if nodes.leader().is_some() {
+                for note in nodes.adopt(&own, |_| true).notes {
+                    findings.ok(TOPIC, format!("checked {note}"));
+                }
+            }
+            findings.0.extend(review::running(state, &nodes).0);
+        }
+        Err(error) => findings.warn(TOPIC, format!("the nodes are unknown: {error}"), ""),
+    }
+    let builtins = in_force::builtins(&node.runtime.builtins, &node.services.standby, state);
+    for builtin in builtins.iter().filter(|builtin| builtin.settings.enabled) {
+        findings.ok(TOPIC, in_force::describe_builtin(builtin, state));
+    }
 }
 
 /// Checks whether the node can write alongside PicoMQ, and what its lease costs PicoMQ.

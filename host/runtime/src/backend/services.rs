@@ -6,7 +6,8 @@ use aedile_state::State;
 
 use crate::backend::http::{HttpAccess, Outbound};
 use crate::backend::picomq::PicomqApi;
-use crate::model::options::Builtin;
+use crate::control::{NodeConfig, builtin_record};
+use crate::model::options::{Builtin, RuntimeOptions};
 
 /// Optional outside services. The default has none.
 #[derive(Clone, Debug, Default)]
@@ -23,11 +24,14 @@ pub struct Services {
     /// How long a version must have been noncurrent before it can be purged. There is no
     /// default: with `None`, nothing is purged.
     pub version_grace: Option<Duration>,
+    /// The bytes that one plugin may append to the log in one tick, and on average in five
+    /// minutes. `None` means 64 MiB.
+    pub append_bytes: Option<u64>,
     /// Set in dry runs that may lack the nodes' settings, where an absent one is no error.
     pub(crate) assume_configured: bool,
     /// Built-in modules that are loaded only for a revision that configures them; their own
-    /// settings are ignored. Such a revision has a `version`. One without it depends on the
-    /// node's configuration, so that a plugin disabled there stays stopped.
+    /// settings are only compared with it. Such a revision has a `version`. One without it
+    /// depends on the node's configuration, so that a plugin disabled there stays stopped.
     pub standby: Vec<Builtin>,
 }
 
@@ -41,6 +45,48 @@ impl Services {
     /// unreadable secret. Reads files, but sends nothing.
     pub fn http_warnings(&self, state: &State) -> Vec<String> {
         self.outbound(state).warnings()
+    }
+
+    /// The configuration of a node that has these services and options.
+    pub fn node_config(&self, options: &RuntimeOptions) -> NodeConfig {
+        let time = |time: Duration| format!("{}ms", time.as_millis());
+        let orphans = options.orphans;
+        let values = [
+            ("min-age", Some(time(options.min_age))),
+            ("orphan-grace", Some(time(orphans.grace))),
+            (
+                "orphan-breaker-count",
+                Some(orphans.breaker_count.to_string()),
+            ),
+            (
+                "orphan-breaker-percent",
+                Some(orphans.breaker_percent.to_string()),
+            ),
+            ("upload-grace", Some(time(self.upload_grace()))),
+            ("version-grace", self.version_grace.map(time)),
+            (
+                "picomq-url",
+                self.picomq.as_ref().map(|api| api.url().to_string()),
+            ),
+        ];
+        let record = |builtin: &Builtin, loaded: bool| {
+            let mut record = builtin_record(builtin.settings.clone(), Vec::new());
+            record.enabled &= loaded;
+            let configured = loaded || !record.config.is_empty();
+            configured.then(|| (builtin.name.clone(), Some(record)))
+        };
+        let standby = self.standby.iter().filter_map(|it| record(it, false));
+        let loaded = options.builtins.iter().filter_map(|it| record(it, true));
+        NodeConfig {
+            contends: options.contends,
+            values: values.map(|(name, value)| (name.to_owned(), value)).into(),
+            plugins: standby.chain(loaded).collect(),
+        }
+    }
+
+    /// The default is far longer than the one hour for which PicoMQ reserves an object id.
+    pub(crate) fn upload_grace(&self) -> Duration {
+        self.upload_grace.unwrap_or(Duration::from_hours(24))
     }
 
     pub(crate) fn outbound(&self, state: &State) -> Outbound<'_> {

@@ -5,7 +5,7 @@ use aedile_state::State;
 
 use super::{
     Action, Damage, Damaged, LimitChanges, ModuleRef, Record, Revision, Schedule, before, latest,
-    revision,
+    revision, uses_local_settings,
 };
 use crate::model::settings::PluginSettings;
 
@@ -42,7 +42,7 @@ pub struct Current {
 }
 
 /// Reads a plugin's current settings. `defaults` supplies those of a built-in plugin, and
-/// is called only if the log has none.
+/// is called only if no revision [overrides](uses_local_settings) them.
 ///
 /// # Errors
 /// [`ChangeError::Unreadable`], or the error from `defaults`.
@@ -62,6 +62,17 @@ pub fn current<E: From<ChangeError>>(
             record: defaults()?,
             removed: Some(revision),
         },
+        Some(Ok(Revision { number, record })) if uses_local_settings(state, name, number) => {
+            let enabled = record.enabled;
+            Current {
+                previous: number,
+                record: Some(Record {
+                    enabled,
+                    ..defaults()?.unwrap_or(record)
+                }),
+                removed: None,
+            }
+        }
         Some(Ok(revision)) => Current {
             previous: revision.number,
             record: Some(revision.record),

@@ -26,6 +26,8 @@ pub mod explain;
 mod freeze;
 pub mod hold;
 pub(crate) mod lease_history;
+mod local;
+mod node_config;
 pub mod parked;
 mod prune;
 mod read;
@@ -35,6 +37,7 @@ mod run_now;
 mod settings;
 mod step_down;
 pub(crate) mod stop_file;
+pub(crate) mod uncommitted;
 mod write;
 
 #[cfg(test)]
@@ -45,6 +48,8 @@ pub use change::{
     prepare_rollback, unreadable,
 };
 pub use freeze::{freeze, freeze_scope, freezer_for, unfreeze};
+pub use local::uses_local_settings;
+pub use node_config::NodeConfig;
 pub use prune::Prune;
 pub use read::{Damage, Damaged, Revision, before, first_number, history, latest, names, revision};
 pub use record::{Action, LimitChanges, ModuleRef, Record, Schedule, StoredModule};
@@ -57,6 +62,7 @@ pub use settings::{
 };
 pub(crate) use step_down::step_downs;
 pub use step_down::{COOL_DOWN, LONGEST_COOL_DOWN, StepDown, ask_to_step_down};
+pub use uncommitted::Uncommitted;
 pub use write::{ControlError, WriteOutcome, write};
 
 pub use crate::model::settings::DEFAULT_GRANTS;

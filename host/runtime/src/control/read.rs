@@ -2,7 +2,8 @@
 
 use aedile_state::State;
 
-use super::{Action, PREFIX, Record, VERSION, is_name, revision_key};
+use super::local::Source;
+use super::{Action, ModuleRef, PREFIX, Record, VERSION, is_name, revision_key};
 
 /// Key prefix of the markers `<name>/NNNNNNNNNN`, below which revisions have been pruned.
 pub(super) const PRUNED_PREFIX: &str = "aedile/plugin-pruned/";
@@ -147,8 +148,25 @@ pub(super) fn read(name: &str, key: &str, value: &[u8]) -> Result<Revision, Dama
         return Err(damaged(Damage::Key));
     };
     match Record::decode(value) {
-        Ok(record) => Ok(Revision { number, record }),
+        Ok(mut record) => {
+            migrate(name, value, &mut record);
+            Ok(Revision { number, record })
+        }
         Err(damage) => Err(damaged(damage)),
+    }
+}
+
+/// The built-in `scrub` reads composites since version 0.1.1. Without that grant, a revision
+/// from before would stop it.
+fn migrate(name: &str, value: &[u8], record: &mut Record) {
+    let has = |grant: &str| record.grants.iter().any(|given| given == grant);
+    if name == "scrub"
+        && record.module == ModuleRef::Embedded
+        && has("storage.head")
+        && !has("storage.read")
+        && Source::stored(value).is_none()
+    {
+        record.grants.push("storage.read".to_owned());
     }
 }
 

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::local::Source;
 use super::{MAX_RECORD_BYTES, VERSION};
 
 /// The action that created a revision.
@@ -378,9 +379,10 @@ impl Record {
     }
 
     /// Serializes the record. Fails with its size if it is too large.
-    pub(super) fn encode(&self) -> Result<Vec<u8>, usize> {
+    pub(super) fn encode(&self, settings: Source) -> Result<Vec<u8>, usize> {
         let bytes = serde_json::to_vec(&StoredRecord {
             v: VERSION,
+            settings,
             record: self.clone(),
         })
         .unwrap_or_default();
@@ -410,6 +412,7 @@ impl Record {
 #[derive(Serialize)]
 struct StoredRecord {
     v: u64,
+    settings: Source,
     #[serde(flatten)]
     record: Record,
 }

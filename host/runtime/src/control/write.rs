@@ -3,10 +3,11 @@
 use aedile_log::{Answer, Log, LogError};
 use aedile_state::{Command, State, Value};
 
+use super::local::Source;
 use super::read::{first_number, read};
 use super::{
     ChangeError, Damaged, MAX_RECORD_BYTES, MAX_REVISION, Record, Revision, is_name, latest,
-    revision, revision_key,
+    revision, revision_key, uses_local_settings,
 };
 
 /// The result of writing a revision.
@@ -104,8 +105,10 @@ pub async fn write(
         Err(damaged) => damaged.number,
     });
     let is_newest = newest.unwrap_or(0) == previous;
+    let source = Source::of_next(state, name, &record);
     if let Some(Ok(before)) = &before
         && is_newest
+        && uses_local_settings(state, name, previous) == (source == Source::Local)
         && before.record.same_setting(&record)
     {
         return Ok(WriteOutcome::Unchanged { number: previous });
@@ -122,7 +125,7 @@ pub async fn write(
     record.at_ms = log.database_now().await?.0;
     let key = revision_key(name, number);
     let value = record
-        .encode()
+        .encode(source)
         .map_err(|found| ControlError::TooLarge { found })?;
     let put = Command::PutKvIfAbsent {
         key: key.clone(),

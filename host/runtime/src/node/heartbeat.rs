@@ -127,13 +127,15 @@ impl Heartbeat {
     async fn beat(&mut self, status: Status) {
         self.last = Some(self.context.deps.clock.boot());
         self.written = Some(summarize(&status));
-        let text = match serde_json::to_value(&status) {
+        let mut text = match serde_json::to_value(&status) {
             Ok(text) => text,
             Err(error) => {
                 tracing::warn!(%error, "failed to serialize the heartbeat");
                 return;
             }
         };
+        let deps = &self.context.deps;
+        deps.services.node_config(&deps.options).report(&mut text);
         let record = NodeRecord {
             node: self.context.deps.options.node.clone(),
             started: self.context.started,

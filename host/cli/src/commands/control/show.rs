@@ -26,6 +26,8 @@ pub(crate) async fn show(config: &Config, leaf: &ArgMatches) -> anyhow::Result<E
     reader.close().await;
     let newest = control::latest(&view.state, name);
     let defaults = cluster(config, None)?.builtin_defaults(name)?;
+    let local = matches!(&newest, Some(Ok(revision))
+        if control::uses_local_settings(&view.state, name, revision.number));
     let on_nodes: Vec<(&NodeRecord, &Value)> = rollout::live(&nodes, now)
         .filter_map(|record| Some((record, rollout::plugin(&record.status, name)?)))
         .collect();
@@ -44,10 +46,11 @@ pub(crate) async fn show(config: &Config, leaf: &ArgMatches) -> anyhow::Result<E
             "now": now,
             "newest": newest.as_ref().map(entry),
             "built_in": defaults.is_some(),
+            "local_settings": local,
             "nodes": on_nodes,
         }))?;
     } else {
-        print(name, newest.as_ref(), defaults.as_ref(), now);
+        print(name, newest.as_ref(), defaults.as_ref(), local, now);
         print_nodes(&on_nodes, now);
     }
     Ok(match newest {
@@ -75,6 +78,7 @@ fn print(
     name: &str,
     newest: Option<&Result<Revision, Damaged>>,
     defaults: Option<&Record>,
+    local: bool,
     now: i64,
 ) {
     let style = Style::stdout();
@@ -96,6 +100,17 @@ fn print(
             }
             if record.removed {
                 output::line(&style.warn("removed   no node runs it, unless it is built in"));
+                return;
+            }
+            if local {
+                let state = if record.enabled {
+                    "enabled"
+                } else {
+                    "disabled"
+                };
+                output::line(&format!(
+                    "settings  {state}, with each node's own configuration"
+                ));
                 return;
             }
             record

@@ -3,8 +3,10 @@
 mod render;
 
 use aedile_ops::usage::{Price, Progress, Scan};
+use aedile_runtime::{RuntimeOptions, Services};
 
-use crate::commands::control;
+use crate::commands::in_force::InForce;
+use crate::commands::{self, control};
 use crate::config::Config;
 use crate::exit::Exit;
 use crate::output::{self, format, progress};
@@ -23,8 +25,9 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
     let price = price.map_err(|reason| config.invalid(settings::PRICE, reason))?;
     let mut cluster = control::cluster(config, None)?;
     cluster.storage = Some(config.storage()?);
-    cluster.orphans = config.orphans()?;
-    cluster.version_grace = config.grace(settings::VERSION_GRACE)?;
+    let in_force = in_force(config).await?;
+    cluster.orphans = in_force.config.orphans()?;
+    cluster.version_grace = in_force.config.grace(settings::VERSION_GRACE)?;
     let mut scan = Scan::default();
     if config.switch(settings::EVERY)? {
         scan.streams = usize::MAX;
@@ -39,9 +42,9 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
         price.apply(&mut usage);
     }
     if json {
-        output::json(&usage)?;
+        in_force.json(&usage)?;
     } else {
-        render::print(&usage, price.as_ref());
+        render::print(&usage, price.as_ref(), &in_force.notes);
     }
     let exit = if usage.complete {
         Exit::Ok
@@ -55,6 +58,22 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
         }
     }
     Ok(exit)
+}
+
+/// The settings that decide what counts as reclaimable.
+async fn in_force(config: &Config) -> anyhow::Result<InForce> {
+    let mut services = Services::default();
+    services.version_grace = config.grace(settings::VERSION_GRACE)?;
+    let mut own = services.node_config(&RuntimeOptions {
+        orphans: config.orphans()?,
+        ..RuntimeOptions::default()
+    });
+    own.values
+        .retain(|name, _| name.starts_with("orphan-") || name == settings::VERSION_GRACE.name);
+    let reader = commands::reader(config, &commands::clock()).await?;
+    let in_force = InForce::read(config, &own, &reader).await;
+    reader.close().await;
+    Ok(in_force)
 }
 
 fn status(progress: Progress) -> String {

@@ -15,13 +15,14 @@ const INDENT: usize = 2;
 /// Longer stream names are shortened to this many characters.
 const NAME_CHARS: usize = 120;
 
-pub(super) fn print(usage: &Usage, price: Option<&Price>) {
+pub(super) fn print(usage: &Usage, price: Option<&Price>, settings: &[String]) {
     summary(usage, price);
     list(&Style::stdout().bad("INCOMPLETE"), &usage.problems);
     categories(usage, price);
     live(&usage.live);
     remedies(usage, price);
     list(&Style::stdout().bold("Notes"), &usage.notes);
+    list(&Style::stdout().bold("Settings"), settings);
 }
 
 /// A category's name and meaning.

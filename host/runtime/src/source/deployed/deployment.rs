@@ -79,6 +79,7 @@ impl Deployment {
                 Some(Entry {
                     number,
                     record,
+                    local: control::uses_local_settings(state, name, number),
                     load_state,
                 })
             })
@@ -129,6 +130,7 @@ impl Deployment {
                     name: name.to_owned(),
                     number: entry.number,
                     record: record.clone(),
+                    local: entry.local,
                     compiled: None,
                 };
                 match &mut entry.load_state {

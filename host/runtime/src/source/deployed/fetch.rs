@@ -13,6 +13,7 @@ use super::select::LoadState;
 use crate::control::{ModuleRef, Record, StoredModule, missing_grants};
 use crate::model::error::chain;
 use crate::model::options::Builtin;
+use crate::model::settings::PluginSettings;
 use crate::source::load::{LoadedPlugin, ready};
 
 /// Loads revisions.
@@ -34,6 +35,8 @@ pub(super) struct Job {
     pub(super) name: String,
     pub(super) number: u64,
     pub(super) record: Record,
+    /// Whether the revision leaves the settings to this node's configuration.
+    pub(super) local: bool,
     /// Its module, if it is compiled already.
     pub(super) compiled: Option<Plugin>,
 }
@@ -69,7 +72,14 @@ impl RevisionLoader {
             record,
             ..
         } = job;
-        let settings = record.settings().map_err(refused)?;
+        let settings = match self.builtins.get(name).filter(|_| job.local) {
+            Some(builtin) => PluginSettings {
+                enabled: record.enabled,
+                grants: record.grants.clone(),
+                ..builtin.settings.clone()
+            },
+            None => record.settings().map_err(refused)?,
+        };
         let (plugin, origin) = match (&record.module, &job.compiled) {
             (ModuleRef::Embedded, _) => {
                 let plugin = self.embedded(job, compiling).await?;
@@ -110,7 +120,9 @@ impl RevisionLoader {
     ) -> Result<Plugin, FetchError> {
         let Job { name, record, .. } = job;
         if let Some(builtin) = self.builtins.get(name) {
-            approve(&builtin.manifest().grants, record)?;
+            if !job.local {
+                approve(&builtin.manifest().grants, record)?;
+            }
             builtin.plugin.prepare().await.map_err(compile_error)?;
             return Ok(builtin.plugin.clone());
         }

@@ -46,6 +46,8 @@ impl LoadState {
 pub(super) struct Entry {
     pub(super) number: u64,
     pub(super) record: Result<Record, String>,
+    /// Whether the revision leaves the settings to this node's configuration.
+    pub(super) local: bool,
     pub(super) load_state: LoadState,
 }
 

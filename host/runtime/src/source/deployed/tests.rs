@@ -48,6 +48,7 @@ impl Rules {
         let entry = Entry {
             number: self.entries.len() as u64 + 1,
             record: Ok(record),
+            local: false,
             load_state,
         };
         self.entries.insert(0, entry);
