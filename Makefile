@@ -20,6 +20,10 @@ LANGUAGES = --test examples
 # The modules of `admin` and `e2e` that need a browser or deployment tools.
 ECOSYSTEM = browser:: monitoring:: containers:: install::
 GUESTS = --manifest-path plugins/Cargo.toml
+PHASE = .ci/timing.sh phase
+TIMED = --config 'target."cfg(all())".runner = ["$(CURDIR)/.ci/timing.sh", "tests"]'
+# .ci/run has earlier phases, and so resets and reports the times itself.
+TIMING_REPORT = .ci/timing.sh
 
 # Most tests wait for servers and clocks more than they compute.
 test test-fast test-integration: export RUST_TEST_THREADS ?= $(shell echo $$((4 * $$(getconf _NPROCESSORS_ONLN))))
@@ -45,8 +49,10 @@ test-ecosystem:
 # other tests wait. ALSO names further targets to run that way.
 test: test-binaries
 	@.ci/setup test
-	$(MAKE) --jobs 2 --keep-going real-time-tests background-tests
-	$(TEST) $(LANGUAGES)
+	@$(TIMING_REPORT) reset
+	$(PHASE) 'real-time and background work' $(MAKE) --jobs 2 --keep-going real-time-tests background-tests
+	$(PHASE) 'guest languages' $(TEST) $(TIMED) $(LANGUAGES)
+	@$(TIMING_REPORT) report
 
 test-binaries:
 	@.ci/setup build
@@ -55,15 +61,16 @@ test-binaries:
 # With the binary named, tests do not wait for cargo's lock. MAKEFLAGS would limit cargo to one job.
 TARGET_DIR = $(abspath $(or $(CARGO_TARGET_DIR),target))
 real-time-tests:
-	AEDILE_TEST_BINARY=$${AEDILE_TEST_BINARY:-$(TARGET_DIR)/debug/aedile} MAKEFLAGS= $(TEST) $(UNIT) $(INTEGRATION)
+	AEDILE_TEST_BINARY=$${AEDILE_TEST_BINARY:-$(TARGET_DIR)/debug/aedile} MAKEFLAGS= \
+		$(PHASE) '  real-time tests' $(TEST) $(TIMED) $(UNIT) $(INTEGRATION)
 
 background-tests:
-	MAKEFLAGS= nice -n 19 make --keep-going compute-tests $(ALSO) guest-tests package-tests \
-		>$(TARGET_DIR)/background.log 2>&1; \
-		status=$$?; cat $(TARGET_DIR)/background.log; exit $$status
+	status=0; for target in compute-tests $(ALSO) guest-tests package-tests; do \
+		MAKEFLAGS= $(PHASE) "  $$target" nice -n 19 make $$target || status=1; \
+	done >$(TARGET_DIR)/background.log 2>&1; cat $(TARGET_DIR)/background.log; exit $$status
 
 compute-tests:
-	$(TEST) $(FAST) $(EXPLORATION)
+	$(TEST) $(TIMED) $(FAST) $(EXPLORATION)
 	$(TEST) --doc
 
 package-tests:

@@ -23,8 +23,9 @@ pub fn path() -> &'static Path {
         }
         let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
         let mut build = Command::new(cargo);
-        // Some build scripts track the variables that Cargo sets for this test. Inheriting them
-        // would rebuild half of the dependencies, both here and in the next build.
+        // Some build scripts track the variables that Cargo and its runner set for this test.
+        // Inheriting them would rebuild half of the dependencies, both here and in the next build.
+        build.env_remove("RUSTC_BOOTSTRAP");
         for (name, _) in std::env::vars_os() {
             let text = name.to_string_lossy();
             if text.starts_with("CARGO_PKG_") || text.starts_with("CARGO_MANIFEST_") {
