@@ -48,6 +48,7 @@ pub enum Rejection {
     ExpiredEpoch { stream_id: u64, epoch: i64 },
     NodeEpochMismatch { node_id: i32 },
     Redundant,
+    NoLiveNode,
     Unexpected,
 }
 
@@ -61,6 +62,7 @@ impl Rejection {
             Self::ExpiredEpoch { .. } => 4,
             Self::NodeEpochMismatch { .. } => 5,
             Self::Redundant => 6,
+            Self::NoLiveNode => 7,
             Self::Unexpected => 99,
         }
     }

@@ -150,7 +150,7 @@ fn from_hex<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<u8>, D::Error> {
 /// Decodes the commands of a log row.
 pub fn decode_row(payload: &[u8]) -> Result<Vec<Command>, Undecodable> {
     let mut bytes = Bytes::after_version(payload)?;
-    let commands = bytes.short_list(command)?;
+    let commands = bytes.short_list(|b| command(b.u8()?, b))?;
     bytes.end()?;
     Ok(commands)
 }
@@ -165,8 +165,8 @@ pub(crate) fn operation(b: &mut Bytes<'_>) -> Result<Operation, Undecodable> {
 }
 
 // Fields are read in the order in which they are written here.
-fn command(b: &mut Bytes<'_>) -> Result<Command, Undecodable> {
-    Ok(match b.u8()? {
+pub(crate) fn command(code: u8, b: &mut Bytes<'_>) -> Result<Command, Undecodable> {
+    Ok(match code {
         1 => Command::CreateStream {
             node_id: b.i32()?,
             node_epoch: b.i64()?,

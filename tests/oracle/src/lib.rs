@@ -20,8 +20,10 @@
 mod answer;
 mod bytes;
 mod command;
+mod dialect;
 #[cfg(feature = "product")]
 pub mod generate;
+mod later_rules;
 mod machine;
 #[cfg(feature = "product")]
 pub mod product;
@@ -32,6 +34,7 @@ mod table;
 pub use answer::{Answer, Outcome, Rejection, StreamState};
 pub use bytes::Undecodable;
 pub use command::{Command, NewStreamObject, Operation, StreamRange, decode_row};
+pub use dialect::{Action, Dialect, Entry, decode_entries};
 pub use machine::Machine;
 
 /// The object id that means "no object".

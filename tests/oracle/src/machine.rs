@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::answer::StreamState;
 use crate::table::Table;
-use crate::{Operation, Outcome, Undecodable, decode_row};
+use crate::{Dialect, Operation, Outcome, Undecodable, decode_entries};
 
-/// The reference state machine. The default state is empty.
+/// The reference state machine. The default state is empty, and in the dialect `base`.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Machine {
+    pub(crate) dialect: Dialect,
     pub(crate) next: Next,
     pub(crate) streams: Table<u64, Stream>,
     pub(crate) nodes: Table<i32, Node>,
@@ -24,6 +25,8 @@ pub struct Machine {
     /// Maps an object id to its position in the destroyed queue and its operation.
     pub(crate) marks: Table<u64, (u64, Operation)>,
     pub(crate) kv: Table<String, Vec<u8>>,
+    /// Maps (stream, epoch) to the offset at which that epoch began.
+    pub(crate) epochs: Table<(u64, i64), u64>,
 }
 
 /// The next ids and sequence numbers to allocate.
@@ -32,6 +35,7 @@ pub(crate) struct Next {
     pub(crate) stream: u64,
     pub(crate) object: u64,
     pub(crate) mark: u64,
+    pub(crate) producer: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -43,11 +47,15 @@ pub(crate) struct Stream {
     pub(crate) node: i32,
 }
 
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Node {
     pub(crate) epoch: i64,
     pub(crate) address: String,
     pub(crate) slots: u32,
+    pub(crate) protocols: BTreeMap<String, String>,
+    pub(crate) wal: String,
+    pub(crate) heartbeats: u64,
+    pub(crate) fenced: bool,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -60,6 +68,10 @@ pub(crate) struct Object {
     pub(crate) data_ms: i64,
     /// The (stream, start, end) ranges. A stream object has exactly one.
     pub(crate) ranges: Vec<(u64, u64, u64)>,
+    /// Only in `retention`: the size of each range of a stream-set object.
+    pub(crate) range_sizes: Vec<u64>,
+    /// Only in `retention`.
+    pub(crate) last_write_ms: i64,
 }
 
 impl Object {
@@ -70,11 +82,24 @@ impl Object {
 }
 
 impl Machine {
+    /// An empty state.
+    pub fn new(dialect: Dialect) -> Self {
+        Self {
+            dialect,
+            ..Self::default()
+        }
+    }
+
+    /// The dialect whose rules apply.
+    pub fn dialect(&self) -> Dialect {
+        self.dialect
+    }
+
     /// Applies the commands of a log row, one by one. A row that cannot be
     /// read changes nothing.
     pub fn apply_row(&mut self, payload: &[u8]) -> Result<Vec<Outcome>, Undecodable> {
-        let commands = decode_row(payload)?;
-        Ok(commands.iter().map(|command| self.apply(command)).collect())
+        let entries = decode_entries(self.dialect, payload)?;
+        Ok(entries.iter().map(|entry| self.apply(entry)).collect())
     }
 
     /// Commits the current command's changes if `it_stands`, or rolls them back otherwise.
@@ -88,6 +113,7 @@ impl Machine {
         self.stream_objects.settle(it_stands);
         self.marks.settle(it_stands);
         self.kv.settle(it_stands);
+        self.epochs.settle(it_stands);
     }
 
     /// Whether the catalog has the object.
@@ -104,6 +130,16 @@ impl Machine {
     /// Whether the object's id is reserved for an upload.
     pub fn is_reserved(&self, object: u64) -> bool {
         self.reserved.contains_key(&object)
+    }
+
+    /// The start and end offsets of a stream, if it exists.
+    pub fn offsets(&self, stream: u64) -> Option<std::ops::Range<u64>> {
+        self.streams.get(&stream).map(|row| row.start..row.end)
+    }
+
+    /// The objects of the catalog that belong to one stream.
+    pub fn stream_objects(&self) -> Vec<u64> {
+        self.stream_objects.keys().copied().collect()
     }
 
     /// All objects of the catalog.

@@ -1,23 +1,25 @@
 //! The semantics of each command. A failed check rolls back all of the command's changes,
 //! so the rules need not validate before they mutate.
 
+use std::collections::BTreeMap;
+
 use crate::answer::StreamState::{Closed, Opened};
 use crate::command::NewStreamObject;
 use crate::machine::{Machine, Node, Object, Stream};
-use crate::{Answer, Command, NOOP, Operation, Outcome, Rejection};
+use crate::{Answer, Command, Dialect, Entry, NOOP, Operation, Outcome, Rejection};
 
-type Check<T = ()> = Result<T, Rejection>;
+pub(crate) type Check<T = ()> = Result<T, Rejection>;
 
-fn require(holds: bool, otherwise: Rejection) -> Check {
+pub(crate) fn require(holds: bool, otherwise: Rejection) -> Check {
     if holds { Ok(()) } else { Err(otherwise) }
 }
 
-fn expect(holds: bool) -> Check {
+pub(crate) fn expect(holds: bool) -> Check {
     require(holds, Rejection::Unexpected)
 }
 
 /// Encodes a node id as a command result.
-fn id(node: i32) -> Answer {
+pub(crate) fn id(node: i32) -> Answer {
     Answer::Id {
         v: i64::from(node) as u64,
     }
@@ -39,13 +41,14 @@ fn shown(stream_id: u64, row: Stream) -> Answer {
 struct Commit {
     now_ms: i64,
     data_ms: i64,
+    last_write_ms: i64,
     compacts: bool,
 }
 
 impl Machine {
-    pub(crate) fn apply(&mut self, command: &Command) -> Outcome {
+    pub(crate) fn apply(&mut self, entry: &Entry) -> Outcome {
         let next = self.next;
-        let outcome = self.run(command);
+        let outcome = self.run_entry(entry);
         if outcome.is_err() {
             self.next = next;
         }
@@ -53,7 +56,7 @@ impl Machine {
         outcome
     }
 
-    fn run(&mut self, command: &Command) -> Outcome {
+    pub(crate) fn run(&mut self, command: &Command) -> Outcome {
         match command {
             &Command::CreateStream {
                 node_id,
@@ -90,11 +93,13 @@ impl Machine {
             } => {
                 self.registered(node_id, node_epoch)?;
                 let row = self.stream(stream_id)?;
-                expect(row.state == Opened)?;
+                expect(row.state == Opened || self.dialect >= Dialect::Retention)?;
                 require(row.epoch == epoch, expired(stream_id, epoch))?;
+                self.owned_by(node_id, stream_id, row)?;
                 expect((row.start..=row.end).contains(&new_start_offset))?;
                 let start = new_start_offset;
                 self.streams.set(stream_id, Stream { start, ..row });
+                self.trimmed(stream_id, start);
                 Ok(Answer::Unit)
             }
             &Command::CloseStream {
@@ -108,6 +113,7 @@ impl Machine {
                 if row.state == Closed && row.epoch == epoch {
                     return Ok(Answer::Unit);
                 }
+                self.owned_by(node_id, stream_id, row)?;
                 expect(row.state == Opened)?;
                 require(row.epoch == epoch, expired(stream_id, epoch))?;
                 let state = Closed;
@@ -121,7 +127,7 @@ impl Machine {
                 epoch,
             } => {
                 self.registered(node_id, node_epoch)?;
-                self.delete(stream_id, epoch)
+                self.delete(node_id, stream_id, epoch)
             }
             &Command::TransferStream {
                 stream_id,
@@ -198,17 +204,24 @@ impl Machine {
         }
     }
 
-    fn registered(&self, node_id: i32, epoch: i64) -> Check {
-        let known = self.nodes.get(&node_id).map(|node| node.epoch);
+    pub(crate) fn registered(&self, node_id: i32, epoch: i64) -> Check {
+        let live = self.nodes.get(&node_id).filter(|node| !node.fenced);
+        let known = live.map(|node| node.epoch);
         require(known == Some(epoch), mismatch(node_id))
     }
 
-    fn stream(&self, stream_id: u64) -> Check<Stream> {
+    pub(crate) fn stream(&self, stream_id: u64) -> Check<Stream> {
         let row = self.streams.get(&stream_id).copied();
         row.ok_or(Rejection::StreamNotExist { stream_id })
     }
 
-    fn register(&mut self, node_id: i32, epoch: i64, address: &str, slots: u32) -> Outcome {
+    pub(crate) fn register(
+        &mut self,
+        node_id: i32,
+        epoch: i64,
+        address: &str,
+        slots: u32,
+    ) -> Outcome {
         let known = self.nodes.get(&node_id);
         require(
             known.is_none_or(|known| known.epoch <= epoch),
@@ -222,6 +235,7 @@ impl Machine {
             epoch,
             address,
             slots,
+            ..known.cloned().unwrap_or_default()
         };
         self.nodes.set(node_id, node);
         Ok(Answer::Unit)
@@ -282,13 +296,17 @@ impl Machine {
         };
         self.streams.set(stream_id, opened);
         self.placed.remove(&(row.node, stream_id));
+        if self.has_senders() {
+            self.epochs.set((stream_id, epoch), row.end);
+        }
         Ok(shown(stream_id, opened))
     }
 
-    fn delete(&mut self, stream_id: u64, epoch: i64) -> Outcome {
+    fn delete(&mut self, sender: i32, stream_id: u64, epoch: i64) -> Outcome {
         let Some(row) = self.streams.remove(&stream_id) else {
             return Ok(Answer::Unit);
         };
+        self.owned_by(sender, stream_id, row)?;
         require(row.state == Closed, not_closed(stream_id))?;
         require(row.epoch == epoch, expired(stream_id, epoch))?;
         let placed = self.placed.keys().copied();
@@ -297,14 +315,10 @@ impl Machine {
             self.placed.remove(&entry);
         }
         self.transfers.remove(&stream_id);
-        let objects = self.stream_objects.iter();
-        let mut objects: Vec<_> = objects.map(|(&id, object)| (object.key(), id)).collect();
-        objects.retain(|((of, _), _)| *of == stream_id);
-        objects.sort_unstable();
-        for (_, object) in objects {
-            self.stream_objects.remove(&object);
-            self.mark_destroyed(object, Operation::Delete);
+        for (epoch, _) in self.epochs_of(stream_id) {
+            self.epochs.remove(&(stream_id, epoch));
         }
+        self.destroy_objects(stream_id, u64::MAX);
         Ok(Answer::Unit)
     }
 
@@ -315,14 +329,14 @@ impl Machine {
             return Ok(Answer::Unit);
         }
         expect(from != to)?;
-        let target = self.nodes.get(&to);
+        let target = self.nodes.get(&to).filter(|node| !node.fenced);
         require(target.is_some_and(|node| node.slots >= 1), mismatch(to))?;
         expect(row.state == Opened && row.node == from)?;
         self.transfers.set(stream_id, (from, to));
         Ok(Answer::Unit)
     }
 
-    fn mark_destroyed(&mut self, object: u64, operation: Operation) {
+    pub(crate) fn mark_destroyed(&mut self, object: u64, operation: Operation) {
         let seq = match self.marks.get(&object) {
             Some(&(seq, _)) => seq,
             None => {
@@ -332,6 +346,22 @@ impl Machine {
             }
         };
         self.marks.set(object, (seq, operation));
+    }
+
+    /// The time of an object's last write: that of its newest source, or else `now_ms`.
+    fn last_write<V>(
+        &self,
+        table: &BTreeMap<u64, V>,
+        sources: &[u64],
+        now_ms: i64,
+        object: impl Fn(&V) -> &Object,
+    ) -> i64 {
+        let sources = sources.iter().filter_map(|id| table.get(id));
+        let newest = sources.map(|source| object(source).last_write_ms).max();
+        match self.dialect {
+            Dialect::Retention => newest.unwrap_or(now_ms),
+            _ => 0,
+        }
     }
 
     fn is_stream_object_of(&self, object: u64, stream: u64) -> bool {
@@ -368,6 +398,8 @@ impl Machine {
             committed_ms: commit.now_ms,
             data_ms: commit.data_ms,
             ranges: vec![(new.stream_id, new.start_offset, new.end_offset)],
+            range_sizes: Vec::new(),
+            last_write_ms: commit.last_write_ms,
         };
         self.stream_objects.set(new.object_id, object);
         Ok(())
@@ -400,6 +432,12 @@ impl Machine {
         let mut commit = Commit {
             now_ms: *now_ms,
             data_ms: *now_ms,
+            last_write_ms: self.last_write(
+                &self.stream_sets,
+                compacted_object_ids,
+                *now_ms,
+                |set| &set.1,
+            ),
             compacts: !compacted_object_ids.is_empty(),
         };
         for compacted in compacted_object_ids {
@@ -427,6 +465,11 @@ impl Machine {
                 committed_ms: commit.now_ms,
                 data_ms: commit.data_ms,
                 ranges,
+                range_sizes: match self.dialect {
+                    Dialect::Retention => stream_ranges.iter().map(|range| range.size).collect(),
+                    _ => Vec::new(),
+                },
+                last_write_ms: commit.last_write_ms,
             };
             self.stream_sets.set(*object_id, (*node_id, object));
         }
@@ -474,6 +517,12 @@ impl Machine {
             let commit = Commit {
                 now_ms,
                 data_ms: now_ms,
+                last_write_ms: self.last_write(
+                    &self.stream_objects,
+                    source_object_ids,
+                    now_ms,
+                    |it| it,
+                ),
                 compacts: true,
             };
             self.insert_stream_object(&new, commit)?;
@@ -493,7 +542,7 @@ impl Machine {
     }
 }
 
-fn mismatch(node_id: i32) -> Rejection {
+pub(crate) fn mismatch(node_id: i32) -> Rejection {
     Rejection::NodeEpochMismatch { node_id }
 }
 

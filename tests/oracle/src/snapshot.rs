@@ -1,5 +1,6 @@
 //! Snapshot encoding and decoding.
 
+use crate::Dialect;
 use crate::answer::StreamState::{Closed, Opened};
 use crate::bytes::{Bytes, Undecodable};
 use crate::command::operation;
@@ -27,7 +28,7 @@ impl Writer {
         self.0.extend(blob);
     }
 
-    fn object(&mut self, id: u64, object: &Object) {
+    fn object(&mut self, dialect: Dialect, id: u64, object: &Object) {
         self.u64(id);
         self.put([object.kind]);
         self.u64(object.size);
@@ -39,6 +40,28 @@ impl Writer {
             self.u64(stream);
             self.u64(start);
             self.u64(end);
+        }
+        if dialect >= Dialect::Retention {
+            object.range_sizes.iter().for_each(|&size| self.u64(size));
+            self.put(object.last_write_ms.to_le_bytes());
+        }
+    }
+
+    fn node(&mut self, dialect: Dialect, node: &Node) {
+        self.put(node.epoch.to_le_bytes());
+        self.blob(node.address.as_bytes());
+        self.put(node.slots.to_le_bytes());
+        if dialect >= Dialect::Kafka {
+            self.put((node.protocols.len() as u32).to_le_bytes());
+            for (protocol, address) in &node.protocols {
+                self.blob(protocol.as_bytes());
+                self.blob(address.as_bytes());
+            }
+        }
+        if dialect >= Dialect::Proposer {
+            self.blob(node.wal.as_bytes());
+            self.u64(node.heartbeats);
+            self.put([u8::from(node.fenced)]);
         }
     }
 }
@@ -52,6 +75,8 @@ fn object(b: &mut Bytes<'_>) -> Result<(u64, Object), Undecodable> {
         committed_ms: b.i64()?,
         data_ms: b.i64()?,
         ranges: b.short_list(|b| Ok((b.u64()?, b.u64()?, b.u64()?)))?,
+        range_sizes: Vec::new(),
+        last_write_ms: 0,
     };
     if object.kind > 1 {
         return Err(Undecodable::Corrupt("no such type of object"));
@@ -93,9 +118,10 @@ impl Machine {
         w.count(self.nodes.len());
         for (id, node) in self.nodes.iter() {
             w.put(id.to_le_bytes());
-            w.put(node.epoch.to_le_bytes());
-            w.blob(node.address.as_bytes());
-            w.put(node.slots.to_le_bytes());
+            w.node(self.dialect, node);
+        }
+        if self.dialect >= Dialect::Kafka {
+            w.u64(self.next.producer);
         }
         w.u64(self.next.object);
         w.count(self.reserved.len());
@@ -106,13 +132,13 @@ impl Machine {
         w.count(self.stream_sets.len());
         for (&id, (node, object)) in self.stream_sets.iter() {
             w.put(node.to_le_bytes());
-            w.object(id, object);
+            w.object(self.dialect, id, object);
         }
         let mut objects: Vec<_> = self.stream_objects.iter().collect();
         objects.sort_by_key(|(id, object)| (object.key(), **id));
         w.count(objects.len());
         for (&id, object) in objects {
-            w.object(id, object);
+            w.object(self.dialect, id, object);
         }
         w.count(self.marks.len());
         for (seq, id, operation) in self.queue() {
@@ -132,6 +158,14 @@ impl Machine {
             w.put(from.to_le_bytes());
             w.put(to.to_le_bytes());
         }
+        if self.has_senders() {
+            w.count(self.epochs.len());
+            for (&(stream, epoch), &offset) in self.epochs.iter() {
+                w.u64(stream);
+                w.put(epoch.to_le_bytes());
+                w.u64(offset);
+            }
+        }
         w.0
     }
 
@@ -149,7 +183,7 @@ impl Machine {
                 .any(|id| self.stream_objects.contains_key(id))
     }
 
-    /// Decodes a canonical snapshot. Rejects any other, even if its only defect is an
+    /// Decodes a canonical snapshot of `base`. Rejects any other, even if its only defect is an
     /// unordered list or a duplicate entry.
     pub fn from_snapshot(payload: &[u8]) -> Result<Self, Undecodable> {
         let mut b = Bytes::after_version(payload)?;
@@ -167,6 +201,7 @@ impl Machine {
                 epoch,
                 address,
                 slots,
+                ..Node::default()
             };
             Ok((id, node))
         })? {

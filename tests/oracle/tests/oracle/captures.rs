@@ -4,7 +4,9 @@ use aedile_tests_conformance::captures::{Form, captures, directory, read};
 use aedile_tests_conformance::database::rebuild;
 use aedile_tests_conformance::sql::{self, Copy, Tables};
 use aedile_tests_conformance::words::sha256;
-use aedile_tests_oracle::{Answer, Command, Machine, Outcome, Rejection, Undecodable, decode_row};
+use aedile_tests_oracle::{
+    Answer, Command, Dialect, Machine, Outcome, Rejection, Undecodable, decode_row,
+};
 use serde_json::{Value, json};
 
 fn payload(line: &Value, keys: &[&str]) -> Vec<u8> {
@@ -37,7 +39,7 @@ fn snapshot(what: &str, machine: &Machine, line: &Value, prefix: &str) -> bool {
             compared = true;
         }
     }
-    if compared {
+    if compared && machine.dialect() == Dialect::Base {
         let restored = Machine::from_snapshot(&bytes).expect("a snapshot decodes");
         assert_eq!(restored.snapshot(), bytes, "{what}");
         let equal = line.get("roundtrip_equal").and_then(Value::as_bool);
@@ -56,14 +58,14 @@ fn lines(text: &str) -> impl Iterator<Item = Value> + '_ {
 }
 
 /// Applies a file of sequences. Returns the numbers of results and snapshots compared.
-fn sequences(name: &str, text: &str) -> (usize, usize) {
+fn sequences(dialect: Dialect, name: &str, text: &str) -> (usize, usize) {
     let (mut answers, mut snapshots) = (0, 0);
-    let mut machine = Machine::default();
+    let mut machine = Machine::new(dialect);
     let mut current = Value::Null;
     for line in lines(text).filter(|line| line.get("format").is_none()) {
         if line["seq"] != current {
             current = line["seq"].clone();
-            machine = Machine::default();
+            machine = Machine::new(dialect);
         }
         let what = format!("{name}, sequence {current}, step {}", line["step"]);
         let ours = machine.apply_row(&payload(&line, &["batch_hex", "hex"]));
@@ -129,7 +131,7 @@ fn the_oracle_answers_as_picomq_did() {
     for capture in captures(&directory().0) {
         match &capture.form {
             Form::ApplySequence | Form::FuzzSequence => {
-                let compared = sequences(&capture.name, &capture.text());
+                let compared = sequences(Dialect::Base, &capture.name, &capture.text());
                 answers += compared.0;
                 snapshots += compared.1;
             }
@@ -158,4 +160,19 @@ fn the_oracle_answers_as_picomq_did() {
         sound >= 18 && corrupt >= 20 && rows > 2000,
         "too few captures"
     );
+}
+
+#[test]
+fn later_dialects_match_their_vectors() {
+    let fixtures = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../fixtures/dialects");
+    for (dialect, name) in [
+        (Dialect::Kafka, "kafka"),
+        (Dialect::Proposer, "proposer"),
+        (Dialect::Retention, "retention"),
+    ] {
+        let vectors = read(&fixtures.join(name).join("apply.jsonl.zst"));
+        let vectors = String::from_utf8(vectors).expect("text");
+        let (answers, snapshots) = sequences(dialect, name, &vectors);
+        assert!(answers > 3000 && snapshots > 100, "too few in {name}");
+    }
 }
