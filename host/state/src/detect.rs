@@ -296,6 +296,25 @@ impl State {
             .count()
     }
 
+    /// A sequence number that no later mark is below, whichever candidate remains. The
+    /// candidates number their marks differently once they have disagreed on one.
+    #[doc(hidden)]
+    pub fn lowest_next_mark_seq(&self) -> u64 {
+        let others = self.detection.alternative.iter();
+        others.fold(self.next_mark_seq(), |lowest, other| {
+            lowest.min(other.next_mark_seq())
+        })
+    }
+
+    /// Like [`State::mark`], with the highest sequence number that any candidate gives it.
+    #[doc(hidden)]
+    pub fn youngest_mark(&self, id: ObjectId) -> Option<(u64, Operation)> {
+        let (seq, operation) = self.mark(id)?;
+        let other = self.detection.alternative.as_ref();
+        let theirs = other.and_then(|other| other.stored_mark(id));
+        Some((theirs.map_or(seq, |theirs| seq.max(theirs.0)), operation))
+    }
+
     /// Whether the object has one of the [disputed marks](Self::disputed_marks).
     pub fn has_disputed_mark(&self, id: ObjectId) -> bool {
         self.stored_mark(id)

@@ -6,6 +6,8 @@
 //!
 //! Ages are never overestimated:
 //! - The sequence number is read before the time, so a checkpoint is true when written.
+//! - While the dialect is ambiguous, a checkpoint has the lowest sequence number of the
+//!   candidates, and a mark the highest.
 //! - The logical clock never runs faster than the database clock, and a jump counts for at
 //!   most a quarter of the window.
 //! - If two leaders overwrite each other, a checkpoint or some logical time is lost. Both
@@ -184,7 +186,7 @@ impl Window {
         let view = backend.fresh().await?;
         let now = backend.now().await?.0;
         self.update(&view.state, now);
-        let next = view.state.next_mark_seq();
+        let next = view.state.lowest_next_mark_seq();
         let seen = Checkpoints::read(&view.state).after(next, now, millis(self.length));
         if let Some(seen) = seen {
             let put = Command::PutKv {

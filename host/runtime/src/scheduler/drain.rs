@@ -122,7 +122,7 @@ pub(crate) fn left_over<B: Backend>(guards: &Guards<B>, state: &State, until: u6
     let held = guards.held(state).into_iter();
     let held: std::collections::HashMap<_, _> = held.map(|(id, _, why)| (id, why)).collect();
     for (seq, id, operation) in state.marks_after(None) {
-        if seq >= ripe {
+        if state.youngest_mark(id).is_some_and(|(seq, _)| seq >= ripe) {
             left_over.waiting += 1;
             continue;
         }
