@@ -53,6 +53,8 @@ pub(super) struct HeldStreamCache {
     streams: BTreeSet<StreamId>,
     /// Objects with no data from those streams.
     free: HashSet<ObjectId>,
+    /// Objects that are not in the store.
+    absent: HashSet<ObjectId>,
     /// Objects with such data, or with an unreadable index.
     held: HashMap<ObjectId, Owner>,
 }
@@ -132,7 +134,7 @@ impl RetentionRules {
         if let Some(reason) = object_hold(&self.holds, state, links, part) {
             return Some(reason);
         }
-        let (place, operation) = state.mark(part)?;
+        let (place, operation) = state.youngest_mark(part)?;
         let young = place >= self.ripe && operation != Operation::KeepData;
         young.then(|| RetainReason::UndeleteWindow.text())
     }
@@ -162,7 +164,7 @@ impl HoldFilter {
         if retention.is_empty() {
             return None;
         }
-        let (place, operation) = state.mark(id)?;
+        let (place, operation) = state.youngest_mark(id)?;
         if place >= retention.ripe {
             return Some(RetainReason::UndeleteWindow);
         }
@@ -170,18 +172,24 @@ impl HoldFilter {
             return None;
         }
         let holds = &retention.holds;
+        let has_parts = matches!(links.known(id), Some(LinkState::Links(_)));
         mark_hold(holds, state, links, id, operation)
-            .or_else(|| self.stream_hold(holds, id))
+            .or_else(|| {
+                self.stream_hold(holds, id, has_parts && operation == Operation::DeepDelete)
+            })
             .map(RetainReason::Held)
     }
 
     /// Why a stream hold protects the object. An object not yet read counts as protected.
-    fn stream_hold(&self, holds: &Holds, id: ObjectId) -> Option<String> {
+    fn stream_hold(&self, holds: &Holds, id: ObjectId, deletes_parts: bool) -> Option<String> {
         let (first, reason) = holds.streams.first_key_value()?;
         let stream_cache = lock(&self.stream_cache);
         let known = stream_cache.streams.iter().eq(holds.streams.keys());
         if known && stream_cache.free.contains(&id) {
-            return None;
+            // PicoMQ's cleaner deletes a composite without its parts.
+            return (deletes_parts && stream_cache.absent.contains(&id)).then(|| {
+                format!("{reason}, and the streams of a missing composite's parts are unknown")
+            });
         }
         Some(match stream_cache.held.get(&id).filter(|_| known) {
             Some(Owner::Stream(stream)) => {
@@ -215,6 +223,7 @@ impl HoldFilter {
                 return Ok(());
             }
             stream_cache.free.retain(|&id| state.mark(id).is_some());
+            stream_cache.absent.retain(|&id| state.mark(id).is_some());
             stream_cache.held.retain(|&id, _| state.mark(id).is_some());
             state
                 .marks_after(None)
@@ -237,7 +246,10 @@ impl HoldFilter {
                 let owner = match found {
                     // The object stays protected and is read again on the next tick.
                     Err(_) => continue,
-                    Ok(Contents::Absent) => None,
+                    Ok(Contents::Absent) => {
+                        stream_cache.absent.insert(ObjectId(id));
+                        None
+                    }
                     Ok(Contents::Unreadable(why)) => Some(Owner::Unknown(why)),
                     Ok(Contents::Streams(of)) => {
                         let mut of = of.into_iter().map(StreamId);
