@@ -120,7 +120,10 @@ impl Backend for Live {
         let checked = self.clock_guard.check(&self.clock, &view.state, query);
         match self.clock.timeout(limit, checked).await {
             Ok(now) => now.map_err(|error| BackendError::Unavailable(chain(&error))),
-            Err(_) => Err(BackendError::LeaseLost),
+            // The lease may have been renewed meanwhile.
+            Err(elapsed) => self.bound().and(Err(BackendError::Unavailable(format!(
+                "cannot read the database's clock: {elapsed}"
+            )))),
         }
     }
 
