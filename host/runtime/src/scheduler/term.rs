@@ -194,20 +194,23 @@ async fn run(term: &Arc<TermContext>, set: &mut watch::Receiver<Arc<PluginSet>>)
             () = term.guards.backend.authority.ended() => break,
             changed = set.changed() => if changed.is_err() { break },
             Some(ended) = tasks.join_next_with_id(), if !tasks.is_empty() => {
-                let id = match ended {
-                    Ok((id, ())) => id,
+                let id = match &ended {
+                    Ok((id, ())) => *id,
                     Err(error) => {
                         tracing::error!(%error, "plugin task failed; restarting it");
-                        tokio::select! {
-                            biased;
-                            () = term.soft.cancelled() => {}
-                            () = term.clock.sleep(RETRY_DELAY) => {}
-                        }
                         error.id()
                     }
                 };
-                if let Some(name) = names.remove(&id) {
-                    running.remove(&name);
+                let stop = names.remove(&id).and_then(|name| running.remove(&name));
+                // A task also ends by itself if the log has stopped. Without a delay, it would be
+                // restarted in a busy loop until the term ends.
+                if ended.is_err() || stop.is_some_and(|stop| !stop.is_cancelled()) {
+                    tokio::select! {
+                        biased;
+                        () = term.soft.cancelled() => {}
+                        () = set.another() => {}
+                        () = term.clock.sleep(RETRY_DELAY) => {}
+                    }
                 }
             }
         }
