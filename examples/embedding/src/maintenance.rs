@@ -1,14 +1,7 @@
 //! Starts the runtime and deploys a plugin, using only the libraries.
 
-use std::sync::Arc;
-
-use aedile_clock::{SharedClock, SystemClock};
-use aedile_engine::{Engine, EngineOptions};
-use aedile_lease::{Keeper, LeaseOptions};
-use aedile_log::{Log, LogOptions, MetaUrl};
-use aedile_ops::{Author, Change, Cluster, Deploy};
-use aedile_runtime::{Parts, Runtime, RuntimeHandle, RuntimeOptions};
-use aedile_storage::{StorageUri, Store, StoreOptions};
+use aedile_ops::{Author, Change, Cluster, Deploy, Node};
+use aedile_runtime::RuntimeHandle;
 
 /// Name of this node in the lease and in `aedile status`.
 const NODE: &str = "embedding";
@@ -16,39 +9,10 @@ const NODE: &str = "embedding";
 /// Starts a node that contends for the lease and runs the plugins while it holds it.
 ///
 /// # Errors
-/// A URL is invalid, or the database or store cannot be opened.
+/// A URL is invalid, or the database or store cannot be opened or is not PicoMQ's.
 pub(crate) async fn start(database: &str, storage: &str) -> anyhow::Result<RuntimeHandle> {
-    let clock: SharedClock = Arc::new(SystemClock);
-    let url: MetaUrl = database.parse()?;
-    let storage: StorageUri = storage.parse()?;
-    let engine = Arc::new(Engine::new(EngineOptions::default(), clock.clone())?);
-    let store = Store::open(&storage, StoreOptions::default(), clock.clone())?;
-    let log = LogOptions {
-        node: NODE.to_owned(),
-        ..LogOptions::default()
-    };
-    let log = Log::open(&url, log, clock.clone()).await?;
-    let lease = LeaseOptions::new(url.expose(), NODE);
-    let keeper = match Keeper::start(lease, clock.clone()) {
-        Ok(keeper) => keeper,
-        Err(error) => {
-            log.close().await;
-            return Err(error.into());
-        }
-    };
-    let parts = Parts {
-        clock,
-        engine,
-        log,
-        keeper,
-        store,
-    };
-    let options = RuntimeOptions {
-        node: NODE.to_owned(),
-        builtins: aedile_builtins::defaults(),
-        ..RuntimeOptions::default()
-    };
-    Ok(Runtime::start(options, parts).await?)
+    let node = Node::new(NODE, database.parse()?, storage.parse()?);
+    Ok(node.start().await?)
 }
 
 /// Deploys the `kv-ttl` plugin to every node, to delete the keys under `prefix` that have not

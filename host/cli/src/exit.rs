@@ -3,11 +3,9 @@
 use std::fmt::Write;
 
 use aedile_admin::AdminError;
-use aedile_lease::LeaseError;
 use aedile_ops::ErrorKind;
 use aedile_runtime::RuntimeError;
 
-use crate::commands::parked::Refused;
 use crate::commands::probe::Unhealthy;
 use crate::config::ConfigError;
 use crate::project::BuildError;
@@ -110,7 +108,7 @@ pub(crate) fn class(error: &anyhow::Error) -> Exit {
 }
 
 fn class_of(error: &(dyn std::error::Error + 'static)) -> Option<Exit> {
-    if error.is::<ConfigError>() || error.is::<Refused>() {
+    if error.is::<ConfigError>() {
         return Some(Exit::Usage);
     }
     if error.is::<Unhealthy>() {
@@ -128,13 +126,6 @@ fn class_of(error: &(dyn std::error::Error + 'static)) -> Option<Exit> {
     if let Some(error) = error.downcast_ref::<AdminError>() {
         return Some(match error {
             AdminError::Listen { .. } => Exit::Address,
-            _ => Exit::Usage,
-        });
-    }
-    if let Some(error) = error.downcast_ref::<LeaseError>() {
-        return Some(match error {
-            LeaseError::Thread(_) | LeaseError::Randomness(_) => Exit::Internal,
-            LeaseError::Unchanged(_) => Exit::Database,
             _ => Exit::Usage,
         });
     }

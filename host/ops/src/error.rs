@@ -4,6 +4,7 @@ use std::error::Error as StdError;
 use std::{fmt, iter};
 
 use aedile_engine::{EngineError, LoadError};
+use aedile_lease::LeaseError;
 use aedile_log::{LogError, LogErrorKind};
 use aedile_runtime::RuntimeError;
 use aedile_runtime::control::{ChangeError, ControlError, Damaged, Revision};
@@ -30,6 +31,20 @@ pub enum Error {
     /// The request cannot be applied to this plugin or cluster.
     #[error("{0}")]
     Invalid(String),
+    /// The request is valid, but the cluster's current state does not allow it.
+    #[error("{0}")]
+    Precondition(String),
+    /// No lease has this name.
+    #[error("there is no lease `{}`", name.escape_debug())]
+    UnknownLease {
+        /// The name in the request.
+        name: String,
+        /// The leases that exist.
+        known: Vec<String>,
+    },
+    /// The log cannot be read, so it is unknown whether a freeze would be safe.
+    #[error("nothing was frozen, because PicoMQ may need its lease for failover: {0}")]
+    NotFrozen(#[source] LogError),
     /// The operation needs [`Cluster::storage`](crate::Cluster::storage).
     #[error("this operation needs the object store, but none is configured")]
     NoStorage,
@@ -75,7 +90,7 @@ macro_rules! from_backend {
     )*};
 }
 from_backend!(EngineError, LoadError, LogError, ModuleError);
-from_backend!(RuntimeError, StorageError, SupplyError);
+from_backend!(LeaseError, RuntimeError, StorageError, SupplyError);
 
 impl From<ChangeError> for Error {
     fn from(error: ChangeError) -> Self {
@@ -88,10 +103,20 @@ impl Error {
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::Setting { .. } | Self::Invalid(_) | Self::NoStorage => ErrorKind::Invalid,
+            Self::Precondition(_) | Self::UnknownLease { .. } => ErrorKind::Invalid,
+            Self::NotFrozen(error) => ErrorKind::of(error).unwrap_or(ErrorKind::Internal),
             Self::Refused { source, .. } => ErrorKind::of(&**source).unwrap_or(ErrorKind::Plugin),
             Self::Stale { .. } | Self::Conflict(_) => ErrorKind::Conflict,
             Self::Control(error) => ErrorKind::of(error).unwrap_or(ErrorKind::Internal),
             Self::Backend(error) => ErrorKind::of(&**error).unwrap_or(ErrorKind::Internal),
+        }
+    }
+
+    /// The error of a lower layer, if it has this type.
+    pub fn backend<T: StdError + 'static>(&self) -> Option<&T> {
+        match self {
+            Self::Backend(error) => error.downcast_ref(),
+            _ => None,
         }
     }
 
@@ -210,6 +235,12 @@ impl ErrorKind {
             match error {
                 StorageError::BadUri { .. } | StorageError::BadOption { .. } => Self::Invalid,
                 _ => Self::Storage,
+            }
+        } else if let Some(error) = error.downcast_ref() {
+            match error {
+                LeaseError::Thread(_) | LeaseError::Randomness(_) => Self::Internal,
+                LeaseError::Unchanged(_) => Self::Database,
+                _ => Self::Invalid,
             }
         } else if let Some(error) = error.downcast_ref::<SupplyError>() {
             match error.kind() {

@@ -19,6 +19,7 @@
 
 pub mod check;
 mod cluster;
+pub mod controls;
 mod deploy;
 mod edit;
 mod error;
@@ -26,6 +27,7 @@ mod file_settings;
 pub mod format;
 pub mod in_force;
 mod local;
+mod node;
 mod prune;
 mod report;
 mod request;
@@ -39,9 +41,11 @@ pub mod task;
 pub mod usage;
 
 pub use cluster::Cluster;
+pub use controls::Controls;
 pub use edit::{Editor, check_name};
 pub use error::{Conflict, Error, ErrorKind, describe};
 pub use file_settings::FileSettings;
+pub use node::Node;
 pub use report::{Outcome, Report};
 pub use request::{Author, Change, Deploy, Edit, Import};
 pub use settings::{Grants, Settings};

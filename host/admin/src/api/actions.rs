@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::name::Name;
-use super::plugins::require_plugin;
+use super::plugins::{near, require_plugin};
 use super::{Json, Problem};
 use crate::state::AppState;
 
@@ -110,6 +110,10 @@ impl From<Error> for Problem {
         let (kind, message) = (error.kind(), error.to_string());
         match error {
             Error::Control(error) => error.into(),
+            Error::Precondition(_) => Self::conflict(message),
+            Error::UnknownLease { name, known } => {
+                Self::new(404, "unknown-lease", message).near(near(&name, &known))
+            }
             _ => Failure { kind, message }.into(),
         }
     }

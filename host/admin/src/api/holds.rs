@@ -2,19 +2,17 @@
 
 use std::sync::Arc;
 
-use aedile_runtime::compat::unenforced_holds;
-use aedile_runtime::control::ControlError;
-use aedile_runtime::hold::{self, Hold, Target};
-use aedile_runtime::status::lease_statuses;
+use aedile_ops::Controls;
+use aedile_runtime::hold::{self, Hold};
 use aedile_state::Registry;
 use axum::extract::State;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::actions::{ApiResult, Done, who};
+use super::Json;
+use super::actions::{ApiResult, Done, author};
 use super::name::Name;
 use super::tasks::Empty;
-use super::{Json, Problem};
 use crate::state::AppState;
 
 /// All holds, ordered by target.
@@ -47,35 +45,19 @@ pub(super) struct AddHold {
     until: Option<i64>,
 }
 
-fn targets(app: &AppState, text: &str) -> Result<Vec<Target>, Problem> {
-    Target::resolve(text, &app.observer.log().view().state).map_err(Problem::bad)
-}
-
 /// `POST /api/v1/holds/{target}/add`.
 pub(super) async fn add(
     State(app): State<Arc<AppState>>,
     Name(name): Name,
     Json(body): Json<AddHold>,
 ) -> ApiResult {
-    let targets = targets(&app, &name)?;
-    let who = who(body.who, &body.why)?;
-    if body.until.is_some_and(|until| until <= app.database_now()) {
-        return Err(Problem::bad("`until` must be in the future".to_owned()));
-    }
-    let log = app.observer.log();
-    let state = log.view().state.clone();
-    let leases = lease_statuses(log).await.map_err(ControlError::Log)?;
-    let registry = Registry::of(&state);
-    let mut notes = Vec::new();
-    for target in targets {
-        target.check(&state).map_err(Problem::conflict)?;
-        hold::add(log, &app.clock, target, (&who, &body.why), body.until).await?;
-        notes.push(format!(
-            "{} will not be deleted by any Aedile node",
-            target.label(&registry)
-        ));
-    }
-    notes.extend(unenforced_holds(state.dialect(), &leases));
+    let author = author(body.who, body.why, None)?;
+    let controls = Controls::through(&app.observer, &author);
+    let held = controls.hold(&name, body.until).await?;
+    let registry = Registry::of(&held.state);
+    let labels = held.targets.iter().map(|target| target.label(&registry));
+    let notes = labels.map(|label| format!("{label} will not be deleted by any Aedile node"));
+    let notes = notes.chain(held.warning).collect();
     Ok(Json(Done {
         outcome: "held",
         revision: None,
@@ -89,13 +71,13 @@ pub(super) async fn remove(
     Name(name): Name,
     Json(_): Json<Empty>,
 ) -> ApiResult {
-    let targets = targets(&app, &name)?;
-    let log = app.observer.log();
-    let held = hold::of_all(&log.view().state, &targets).map_err(Problem::conflict)?;
-    hold::remove(log, &held).await?;
+    let author = author(None, String::new(), None)?;
+    let released = Controls::through(&app.observer, &author)
+        .release(&name)
+        .await?;
     Ok(Json(Done {
         outcome: "released",
         revision: None,
-        notes: held.iter().map(Hold::released).collect(),
+        notes: released.holds.iter().map(Hold::released).collect(),
     }))
 }

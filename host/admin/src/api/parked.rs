@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use aedile_runtime::parked::{self, Asked, ParkedList};
+use aedile_ops::Controls;
+use aedile_runtime::parked::{Asked, ParkedList};
 use axum::extract::State;
 use serde::Deserialize;
 use utoipa::ToSchema;
 
-use super::actions::{ApiResult, Done, who};
+use super::actions::{ApiResult, Done, author};
 use super::{Json, Problem};
 use crate::state::AppState;
 
@@ -82,10 +83,13 @@ pub(super) async fn forget(
 }
 
 async fn ask(app: &AppState, asked: Asked, by: Option<String>) -> ApiResult {
-    let who = who(by, "")?;
-    let log = app.observer.log();
-    asked.check(&log.view().state).map_err(Problem::conflict)?;
-    parked::ask(log, &app.clock, asked, &who).await?;
-    let note = "the request is queued; the current or next leader will process it within seconds";
+    let author = author(by, String::new(), None)?;
+    let note = match Controls::through(&app.observer, &author)
+        .request(asked)
+        .await?
+    {
+        0 => "nothing is parked",
+        _ => "the request is queued; the current or next leader will process it within seconds",
+    };
     Ok(Done::with_note("asked", note.to_owned()))
 }

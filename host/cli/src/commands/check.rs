@@ -174,7 +174,7 @@ fn print(findings: &[Finding]) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::commands::run::Setup;
+    use crate::commands::run;
     use crate::settings::Setting;
 
     /// The findings for one setting, and whether a node would start with it.
@@ -206,7 +206,7 @@ mod tests {
         let (_, leaf) = matches.subcommand().expect("a command");
         let config = Config::load(leaf).expect("it is read");
         let starts =
-            Setup::new(&config).is_ok() && config.admin().is_ok() && config.collector().is_ok();
+            run::node(&config).is_ok() && config.admin().is_ok() && config.collector().is_ok();
         let mut findings = Findings::default();
         configuration(&config, &mut findings);
         (findings, starts)

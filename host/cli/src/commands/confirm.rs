@@ -1,10 +1,11 @@
 //! `aedile store confirm` and `aedile clock accept`.
 
+use aedile_ops::Author;
 use aedile_runtime::guard::{ConfirmStore, accept_clock, confirm_store};
 use aedile_storage::Store;
 use serde_json::json;
 
-use crate::commands::control::{By, Session};
+use crate::commands::control::{Session, author};
 use crate::config::Config;
 use crate::exit::Exit;
 use crate::output::{self, format, progress};
@@ -13,7 +14,7 @@ use crate::{commands, settings};
 /// Record that the configured store belongs to the database.
 pub(crate) async fn store(config: &Config) -> anyhow::Result<Exit> {
     let json = config.switch(settings::JSON)?;
-    let By { who, why } = By::new(config)?;
+    let Author { who, why, .. } = author(config, settings::WHY)?;
     let mut request = ConfirmStore::default();
     (request.who, request.why) = (who, why);
     request.alias = config.switch(settings::ALIAS)?;
@@ -46,7 +47,7 @@ pub(crate) async fn store(config: &Config) -> anyhow::Result<Exit> {
 /// Record that the database clock is right.
 pub(crate) async fn clock(config: &Config) -> anyhow::Result<Exit> {
     let json = config.switch(settings::JSON)?;
-    let By { who, why } = By::new(config)?;
+    let Author { who, why, .. } = author(config, settings::WHY)?;
     let session = Session::open(config).await?;
     let accepted = accept_clock(&session.log, &session.clock, (&who, &why)).await;
     session.log.close().await;

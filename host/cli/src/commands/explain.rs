@@ -11,7 +11,7 @@ use aedile_runtime::{Role, Status};
 use aedile_state::{Command, NOOP, ObjectId, Operation, Registry, State, StreamId};
 use aedile_storage::{KeyKind, Store, key_kind, object_key};
 
-use crate::commands::{self, node_status, parked::Refused, runs};
+use crate::commands::{self, node_status, runs};
 use crate::config::Config;
 use crate::exit::Exit;
 use crate::output::style::Style;
@@ -79,7 +79,7 @@ async fn inspect(config: &Config, found: &mut Explained, state: &State) -> anyho
 }
 
 /// Parses an object id or storage key.
-fn object(wanted: &str) -> Result<ObjectId, Refused> {
+fn object(wanted: &str) -> Result<ObjectId, aedile_ops::Error> {
     if let Ok(id) = wanted.parse() {
         return Ok(ObjectId(id));
     }
@@ -89,7 +89,7 @@ fn object(wanted: &str) -> Result<ObjectId, Refused> {
     }
     let shown = wanted.escape_debug();
     let last = key.rsplit('/').next().and_then(|last| last.parse().ok());
-    Err(Refused(match last {
+    Err(aedile_ops::Error::Invalid(match last {
         Some(id) => format!(
             "`{shown}` is not an object key: the key of object {id} is `{}`",
             object_key(id)

@@ -1,13 +1,13 @@
 //! `aedile hold`: protects objects and streams from deletion.
 
-use aedile_runtime::compat::unenforced_holds;
-use aedile_runtime::hold::{self, Hold, Target, holds};
-use aedile_runtime::status::lease_statuses;
+use aedile_ops::Author;
+use aedile_ops::controls::{Held, Released};
+use aedile_runtime::hold::{Hold, Target, holds};
 use aedile_state::{ObjectId, Registry, State};
-use serde_json::json;
+use serde::Serialize;
 
 use crate::commands;
-use crate::commands::control::{By, Session, refused};
+use crate::commands::control::author;
 use crate::config::Config;
 use crate::exit::Exit;
 use crate::output::style::Style;
@@ -15,31 +15,61 @@ use crate::output::table::{Align, Table};
 use crate::output::{self, format};
 use crate::settings;
 
+/// The JSON output of `hold add` and `hold rm`.
+#[derive(Serialize)]
+#[serde(tag = "outcome", rename_all = "kebab-case")]
+enum Done<'a> {
+    Held {
+        since: i64,
+        until: Option<i64>,
+        who: &'a str,
+        target: Option<&'a Target>,
+        targets: &'a [Target],
+        warning: Option<&'a str>,
+    },
+    Released {
+        holds: &'a [Hold],
+    },
+}
+
+/// The JSON output of `hold list`.
+#[derive(Serialize)]
+struct List<'a> {
+    now: i64,
+    holds: Vec<Named<'a>>,
+}
+
+#[derive(Serialize)]
+struct Named<'a> {
+    #[serde(flatten)]
+    hold: &'a Hold,
+    name: Option<&'a str>,
+}
+
 /// `aedile hold add`.
 pub(crate) async fn add(config: &Config, text: &str) -> anyhow::Result<Exit> {
-    let By { who, why } = By::giving(config, settings::REASON)?;
-    let session = Session::open(config).await?;
-    let (log, clock) = (&session.log, &session.clock);
-    let state = &log.view().state;
-    let held = async {
-        let targets = Target::resolve(text, state).map_err(refused)?;
-        let mut since = log.database_now().await?.0;
-        let until = config.until(settings::UNTIL, since)?;
-        let warning = unenforced_holds(state.dialect(), &lease_statuses(log).await?);
-        for &target in &targets {
-            target.check(state).map_err(refused)?;
-            since = hold::add(log, clock, target, (&who, &why), until).await?;
-        }
-        anyhow::Ok((targets, since, until, warning))
-    }
-    .await;
-    session.log.close().await;
-    let (targets, since, until, warning) = held?;
+    let (author, cluster) = (
+        author(config, settings::REASON)?,
+        commands::database(config)?,
+    );
+    let controls = cluster.controls(&author);
+    let until = config.until(settings::UNTIL, controls.now().await?)?;
+    let Held {
+        targets,
+        since,
+        warning,
+        ref state,
+        ..
+    } = controls.hold(text, until).await?;
     if config.switch(settings::JSON)? {
-        output::json(&json!({
-            "outcome": "held", "since": since, "until": until, "who": who,
-            "target": targets.first(), "targets": targets, "warning": warning,
-        }))?;
+        output::json(&Done::Held {
+            since,
+            until,
+            who: &author.who,
+            target: targets.first(),
+            targets: &targets,
+            warning: warning.as_deref(),
+        })?;
         return Ok(Exit::Ok);
     }
     let registry = Registry::of(state);
@@ -86,19 +116,10 @@ fn note(state: &State, target: Target) -> &'static str {
 
 /// `aedile hold rm`.
 pub(crate) async fn remove(config: &Config, text: &str) -> anyhow::Result<Exit> {
-    let session = Session::open(config).await?;
-    let holds = async {
-        let state = &session.log.view().state;
-        let targets = Target::resolve(text, state).map_err(refused)?;
-        let found = hold::of_all(state, &targets).map_err(refused)?;
-        hold::remove(&session.log, &found).await?;
-        anyhow::Ok(found)
-    }
-    .await;
-    session.log.close().await;
-    let holds = holds?;
+    let (author, cluster) = (Author::new("", ""), commands::database(config)?);
+    let Released { holds, .. } = cluster.controls(&author).release(text).await?;
     if config.switch(settings::JSON)? {
-        output::json(&json!({ "outcome": "released", "holds": holds }))?;
+        output::json(&Done::Released { holds: &holds })?;
     } else {
         for hold in &holds {
             output::line(&format!("released: {}", hold.released()));
@@ -118,13 +139,12 @@ pub(crate) async fn list(config: &Config) -> anyhow::Result<Exit> {
     let found = holds(&state);
     let registry = Registry::of(&state);
     if json {
-        let named = |hold: &Hold| {
-            let mut value = json!(hold);
-            value["name"] = json!(hold.target.name(&registry));
-            value
-        };
-        let found: Vec<_> = found.iter().map(named).collect();
-        output::json(&json!({ "now": now, "holds": found }))?;
+        let holds = found.iter().map(|hold| Named {
+            hold,
+            name: hold.target.name(&registry),
+        });
+        let holds = holds.collect();
+        output::json(&List { now, holds })?;
     } else {
         print(&found, &state, &registry, now);
     }

@@ -31,6 +31,7 @@ use std::sync::Arc;
 
 use aedile_clock::{SharedClock, SystemClock};
 use aedile_log::{Log, NodeRecord, Reader};
+use aedile_ops::Cluster;
 use aedile_state::State;
 
 use crate::config::Config;
@@ -62,10 +63,17 @@ async fn read_state(config: &Config) -> anyhow::Result<State> {
     Ok(view?.state)
 }
 
+/// The configured cluster, for actions that need only its database.
+fn database(config: &Config) -> anyhow::Result<Cluster> {
+    let mut cluster = Cluster::new(config.meta_url()?);
+    cluster.dialect = dialect::options(config)?;
+    Ok(cluster)
+}
+
 /// Opens the log for writing, but never creates it.
 async fn existing_log(config: &Config, clock: &SharedClock) -> anyhow::Result<Log> {
-    let mut cluster = aedile_ops::Cluster::new(config.meta_url()?);
-    (cluster.dialect, cluster.clock) = (dialect::options(config)?, clock.clone());
+    let mut cluster = database(config)?;
+    cluster.clock = clock.clone();
     Ok(cluster.open_log().await?)
 }
 

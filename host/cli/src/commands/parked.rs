@@ -5,11 +5,13 @@
 
 use std::collections::BTreeSet;
 
-use aedile_runtime::parked::{self, Asked, ParkedList, is_conflict};
+use aedile_ops::Author;
+use aedile_runtime::parked::{Asked, ParkedList, is_conflict};
 use aedile_state::{ObjectId, State};
 use clap::ArgMatches;
-use serde_json::json;
+use serde::Serialize;
 
+use crate::commands::control::refused;
 use crate::commands::{self, LISTED};
 use crate::config::Config;
 use crate::exit::Exit;
@@ -18,10 +20,12 @@ use crate::output::table::{Align, Table};
 use crate::output::{self, format};
 use crate::settings;
 
-/// A usage error whose message says what to do.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub(crate) struct Refused(pub(crate) String);
+/// The JSON output of `retry` and `forget`.
+#[derive(Serialize)]
+struct Requested {
+    outcome: &'static str,
+    objects: usize,
+}
 
 /// List the parked objects.
 pub(crate) async fn list(config: &Config) -> anyhow::Result<Exit> {
@@ -117,42 +121,28 @@ pub(crate) async fn retry(config: &Config, leaf: &ArgMatches) -> anyhow::Result<
     let all = config.switch(settings::EVERY)?;
     if all != ids.is_empty() {
         let text = "pass either the ids of the objects to retry, or --all";
-        return Err(Refused(text.to_owned()).into());
+        return Err(refused(text));
     }
-    let state = commands::read_state(config).await?;
-    if all {
-        let count = ParkedList::of(&state).parked.len();
-        if count == 0 {
-            if config.switch(settings::JSON)? {
-                output::json(&json!({ "outcome": "nothing", "objects": 0 }))?;
-            } else {
-                output::line("nothing is parked");
-            }
-            return Ok(Exit::Ok);
-        }
-        return submit(config, Asked::RetryAll, count).await;
-    }
-    let count = ids.len();
-    let asked = Asked::Retry { objects: ids };
-    asked.check(&state).map_err(Refused)?;
-    submit(config, asked, count).await
+    let asked = match all {
+        true => Asked::RetryAll,
+        false => Asked::Retry { objects: ids },
+    };
+    submit(config, asked).await
 }
 
 /// Requests that the objects' marks be removed without deleting their data.
 pub(crate) async fn forget(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Exit> {
     let objects = ids(leaf);
     let state = commands::read_state(config).await?;
-    let count = objects.len();
     let asked = Asked::Forget {
         objects: objects.clone(),
     };
-    asked.check(&state).map_err(Refused)?;
+    asked.check(&state).map_err(refused)?;
     if !config.switch(settings::LEAVE_BYTES)? {
-        return Err(Refused(format!(
+        return Err(refused(format!(
             "{}\nTo confirm, pass --leave-bytes",
             consequences(&state, &objects)
-        ))
-        .into());
+        )));
     }
     if !config.switch(settings::JSON)? {
         output::line(&format!(
@@ -160,7 +150,7 @@ pub(crate) async fn forget(config: &Config, leaf: &ArgMatches) -> anyhow::Result
             keys(&objects)
         ));
     }
-    submit(config, asked, count).await
+    submit(config, asked).await
 }
 
 /// Explains the effect of forgetting these objects, so that the operator can confirm it.
@@ -200,14 +190,18 @@ fn keys(ids: &[u64]) -> String {
 }
 
 /// Stores a request for the leader.
-async fn submit(config: &Config, asked: Asked, count: usize) -> anyhow::Result<Exit> {
-    let (clock, node) = (commands::clock(), config.node()?);
-    let log = commands::existing_log(config, &clock).await?;
-    let left = parked::ask(&log, &clock, asked, &node).await;
-    log.close().await;
-    left?;
+async fn submit(config: &Config, asked: Asked) -> anyhow::Result<Exit> {
+    let (author, cluster) = (Author::new(config.node()?, ""), commands::database(config)?);
+    let count = cluster.controls(&author).request(asked).await?;
     if config.switch(settings::JSON)? {
-        output::json(&json!({ "outcome": "asked", "objects": count }))?;
+        output::json(&Requested {
+            outcome: if count == 0 { "nothing" } else { "asked" },
+            objects: count,
+        })?;
+        return Ok(Exit::Ok);
+    }
+    if count == 0 {
+        output::line("nothing is parked");
         return Ok(Exit::Ok);
     }
     output::line(&format!(

@@ -2,19 +2,14 @@
 
 mod duplicate_name;
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use aedile_admin::Listener;
-use aedile_clock::SharedClock;
-use aedile_engine::{Engine, EngineOptions};
-use aedile_lease::{Keeper, LeaseOptions};
-use aedile_log::{DialectOptions, Log, LogOptions, MetaUrl, Reader};
-use aedile_ops::check::{NodeSettings, log_store_properties};
+use aedile_ops::Node;
 use aedile_runtime::plan::LeftObject;
-use aedile_runtime::{Outcome, Parts, Reclaimed, Runtime, RuntimeOptions, Services};
-use aedile_storage::{StorageUri, Store, StoreOptions};
+use aedile_runtime::{Outcome, Parts, Reclaimed, Runtime, RuntimeOptions};
+use aedile_storage::StoreOptions;
 use tokio_util::sync::CancellationToken;
 
 use crate::commands::{dialect, start};
@@ -23,53 +18,24 @@ use crate::exit::Exit;
 use crate::output::{self, format, progress};
 use crate::{builtins, commands, settings, signals, version};
 
-/// A node's parsed configuration. Building it first reports errors before anything is
-/// opened.
-#[derive(Debug)]
-pub(crate) struct Setup {
-    pub(crate) url: MetaUrl,
-    pub(crate) storage: StorageUri,
-    pub(crate) store: StoreOptions,
-    pub(crate) runtime: RuntimeOptions,
-    pub(crate) engine: EngineOptions,
-    pub(crate) services: Services,
-    pub(crate) log: LogOptions,
-    pub(crate) dialect: DialectOptions,
-    pub(crate) lease: LeaseOptions,
-}
-
-impl Setup {
-    /// Parse the configuration.
-    pub(crate) fn new(config: &Config) -> anyhow::Result<Self> {
-        let url = config.meta_url()?;
-        let storage = config.storage()?;
-        let store = StoreOptions {
-            keys_per_second: config.delete_rate()?,
-            ..config.store()
-        };
-        let runtime = runtime_options(config)?;
-        let lease = LeaseOptions {
-            take_over: config.switch(settings::TAKE_OVER)?,
-            ..LeaseOptions::new(url.expose(), runtime.node.clone()).with_ttl(config.ttl()?)
-        };
-        lease.validate()?;
-        let log = LogOptions {
-            node: runtime.node.clone(),
-            snapshot_every: config.snapshot_every()?,
-            ..LogOptions::default()
-        };
-        Ok(Self {
-            url,
-            storage,
-            store,
-            runtime,
-            engine: config.engine()?,
-            services: config.services()?,
-            log,
-            dialect: dialect::options(config)?,
-            lease,
-        })
-    }
+/// Parses a node's configuration. Doing so first reports errors before anything is opened.
+pub(crate) fn node(config: &Config) -> anyhow::Result<Node> {
+    let (url, storage) = (config.meta_url()?, config.storage()?);
+    let runtime = runtime_options(config)?;
+    let mut node = Node::new(&runtime.node, url, storage);
+    node.runtime = runtime;
+    node.store = StoreOptions {
+        keys_per_second: config.delete_rate()?,
+        ..config.store()
+    };
+    node.lease.take_over = config.switch(settings::TAKE_OVER)?;
+    node.lease = node.lease.with_ttl(config.ttl()?);
+    node.lease.validate()?;
+    node.log.snapshot_every = config.snapshot_every()?;
+    node.engine = config.engine()?;
+    node.services = config.services()?;
+    node.dialect = dialect::options(config)?;
+    Ok(node)
 }
 
 /// The runtime's options as configured.
@@ -107,7 +73,7 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
     let until_idle = config.switch(settings::UNTIL_IDLE)?;
     let wait = config.wait()?;
     let json = config.switch(settings::JSON)?;
-    let mut setup = Setup::new(config)?;
+    let mut setup = node(config)?;
     if until_idle && !setup.runtime.contends {
         let reason =
             "cannot be combined with --until-idle, because a pass needs the lease".to_owned();
@@ -122,7 +88,6 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
         // With port 0, the address is known only after binding.
         setup.services.http.protect_admin(listener.address());
     }
-    let clock = commands::clock();
     tracing::info!(
         version = version::TEXT,
         node = setup.runtime.node,
@@ -133,13 +98,13 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
     );
     if until_idle {
         let opened = tokio::select! {
-            opened = open(&setup, clock) => opened?,
+            opened = setup.open() => opened?,
             () = stop.cancelled() => return Ok(Exit::Stopped),
         };
         return pass(setup, opened, wait, stop, json).await;
     }
     let (opened, listener) = tokio::select! {
-        opened = start::open_with_retry(&setup, clock, listener) => opened?,
+        opened = start::open_with_retry(&setup, listener) => opened?,
         () = stop.cancelled() => return Ok(Exit::Ok),
     };
     let (node, heartbeat) = (setup.runtime.node.clone(), setup.runtime.heartbeat);
@@ -191,59 +156,9 @@ async fn listen(admin: Admin) -> anyhow::Result<Option<Listener>> {
     }
 }
 
-/// Opens the adapters. The store comes first because checking it changes nothing, whereas
-/// opening the log may create tables.
-pub(super) async fn open(setup: &Setup, clock: SharedClock) -> anyhow::Result<Parts> {
-    let engine = Arc::new(Engine::new(setup.engine.clone(), clock.clone())?);
-    let store = Store::open(&setup.storage, setup.store.clone(), clock.clone())?;
-    log_store_properties(&store).await?;
-    check_tables(&setup.url, &clock).await?;
-    let log = Log::open_with(&setup.url, setup.log.clone(), setup.dialect, clock.clone()).await?;
-    let started =
-        review(setup, &log).and_then(|()| Ok(Keeper::start(setup.lease.clone(), clock.clone())?));
-    let keeper = match started {
-        Ok(keeper) => keeper,
-        Err(error) => {
-            log.close().await;
-            return Err(error);
-        }
-    };
-    Ok(Parts {
-        clock,
-        engine,
-        log,
-        keeper,
-        store,
-    })
-}
-
-/// Log what this cluster's dialect means for the settings, and refuse unsafe ones.
-fn review(setup: &Setup, log: &Log) -> anyhow::Result<()> {
-    let mut node = NodeSettings::default();
-    node.runtime = setup.runtime.clone();
-    node.services = setup.services.clone();
-    node.take_over = setup.lease.take_over;
-    node.limits_deletes = setup.store.keys_per_second.is_some();
-    Ok(aedile_ops::review::before_start(&node, &log.view())?)
-}
-
-/// Checks the tables read-only. Opening the log creates tables and switches SQLite to
-/// write-ahead logging, which must not happen to another application's database.
-async fn check_tables(url: &MetaUrl, clock: &SharedClock) -> anyhow::Result<()> {
-    if url.path().is_some_and(|path| !path.exists()) {
-        // The database will be created.
-        return Ok(());
-    }
-    let reader = Reader::open(url, clock).await?;
-    let tables = reader.tables().await;
-    reader.close().await;
-    tables?;
-    Ok(())
-}
-
 /// Runs one pass and reports the remaining work.
 async fn pass(
-    setup: Setup,
+    setup: Node,
     parts: Parts,
     wait: Option<Duration>,
     stop: CancellationToken,

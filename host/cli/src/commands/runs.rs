@@ -8,7 +8,7 @@ use aedile_runtime::Reclaimed;
 use aedile_runtime::runs::{Choice, Run};
 use serde_json::{Value, json};
 
-use crate::commands::{self, LISTED, parked::Refused};
+use crate::commands::{self, LISTED};
 use crate::config::{Config, nearest};
 use crate::exit::Exit;
 use crate::output::style::Style;
@@ -90,14 +90,14 @@ pub(crate) async fn list(config: &Config) -> anyhow::Result<Exit> {
 }
 
 /// Rejects a likely misspelling. Any other name may be a plugin that has not run yet.
-fn check_name(plugin: &str, names: &BTreeSet<String>) -> Result<(), Refused> {
+fn check_name(plugin: &str, names: &BTreeSet<String>) -> Result<(), aedile_ops::Error> {
     let mut known: Vec<&str> = builtins::names().collect();
     known.extend(names.iter().map(String::as_str));
     if known.contains(&plugin) {
         return Ok(());
     }
     match nearest(plugin, known.into_iter()) {
-        Some(meant) => Err(Refused(format!(
+        Some(meant) => Err(aedile_ops::Error::Invalid(format!(
             "no plugin `{}` has run; did you mean `{meant}`?",
             plugin.escape_debug()
         ))),
@@ -159,7 +159,7 @@ pub(crate) async fn show(config: &Config, wanted: &str) -> anyhow::Result<Exit> 
     let now = reader.database_now().await;
     reader.close().await;
     let Some(run) = found? else {
-        return Err(Refused(format!(
+        return Err(aedile_ops::Error::Invalid(format!(
             "there is no run `{}`; `aedile runs` lists the last 1000 runs of each plugin",
             wanted.escape_debug()
         ))

@@ -4,12 +4,11 @@
 use std::time::Duration;
 
 use aedile_admin::{Listener, Part, Waiting};
-use aedile_clock::SharedClock;
 use aedile_log::LogError;
+use aedile_ops::{Error, Node};
 use aedile_runtime::Parts;
 use aedile_storage::StorageError;
 
-use crate::commands::run::{Setup, open};
 use crate::secrets;
 
 /// The initial and maximum retry delays.
@@ -27,15 +26,14 @@ enum StartupListener {
 /// # Errors
 /// Any failure that a retry cannot fix.
 pub(super) async fn open_with_retry(
-    setup: &Setup,
-    clock: SharedClock,
+    node: &Node,
     listener: Option<Listener>,
 ) -> anyhow::Result<(Parts, Option<Listener>)> {
     let mut startup = StartupListener::Idle(listener);
     let mut pause = MIN_DELAY;
     let mut last_reason = String::new();
     loop {
-        let error = match open(setup, clock.clone()).await {
+        let error = match node.open().await {
             Ok(parts) => {
                 let listener = match startup {
                     StartupListener::Idle(listener) => listener,
@@ -45,8 +43,8 @@ pub(super) async fn open_with_retry(
             }
             Err(error) => error,
         };
-        let Some(part) = unavailable(&error, setup.url.path().is_none()) else {
-            return Err(error);
+        let Some(part) = unavailable(&error, node.url.path().is_none()) else {
+            return Err(error.into());
         };
         let reason = secrets::mask(&error.to_string()).into_owned();
         if reason != last_reason {
@@ -55,7 +53,7 @@ pub(super) async fn open_with_retry(
         }
         startup = match startup {
             StartupListener::Idle(Some(listener)) => {
-                StartupListener::Waiting(listener.wait(clock.clone(), part, reason))
+                StartupListener::Waiting(listener.wait(node.clock.clone(), part, reason))
             }
             StartupListener::Waiting(waiting) => {
                 waiting.say(part, reason);
@@ -63,30 +61,24 @@ pub(super) async fn open_with_retry(
             }
             idle => idle,
         };
-        clock.sleep(pause).await;
+        node.clock.sleep(pause).await;
         pause = (pause * 2).min(MAX_DELAY);
     }
 }
 
 /// The dependency that is temporarily unavailable, or `None` for a permanent failure.
 /// Failing to open a SQLite file is permanent, unless the file is locked.
-fn unavailable(error: &anyhow::Error, is_server: bool) -> Option<Part> {
-    error.chain().find_map(|error| {
-        if let Some(error) = error.downcast_ref::<LogError>() {
-            let unavailable = match error {
-                LogError::Locked { .. } => true,
-                LogError::Unreachable { .. } | LogError::Timeout { .. } => is_server,
-                _ => false,
-            };
-            return unavailable.then_some(Part::Database);
+fn unavailable(error: &Error, is_server: bool) -> Option<Part> {
+    match (error.backend(), error.backend()) {
+        (Some(LogError::Locked { .. }), _) => Some(Part::Database),
+        (Some(LogError::Unreachable { .. } | LogError::Timeout { .. }), _) => {
+            is_server.then_some(Part::Database)
         }
-        let error = error.downcast_ref::<StorageError>()?;
-        let unavailable = matches!(
-            error,
-            StorageError::Unreachable { .. } | StorageError::Throttled { .. }
-        );
-        unavailable.then_some(Part::Storage)
-    })
+        (_, Some(StorageError::Unreachable { .. } | StorageError::Throttled { .. })) => {
+            Some(Part::Storage)
+        }
+        _ => None,
+    }
 }
 
 #[cfg(test)]

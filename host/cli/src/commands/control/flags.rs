@@ -9,7 +9,7 @@ use aedile_ops::{Author, Error, Grants, Settings};
 use clap::ArgMatches;
 use serde_json::{Map, Value};
 
-use super::{By, input, refused};
+use super::{input, refused};
 use crate::config::{Config, ConfigError};
 use crate::settings::{self, Setting};
 
@@ -52,8 +52,7 @@ pub(super) fn number<T: FromStr>(config: &Config, flag: Setting) -> Result<Optio
 }
 
 pub(super) fn author(config: &Config) -> anyhow::Result<Author> {
-    let By { who, why } = By::new(config)?;
-    let mut author = Author::new(who, why);
+    let mut author = super::author(config, settings::WHY)?;
     author.if_revision = number(config, settings::IF_REVISION)?;
     Ok(author)
 }

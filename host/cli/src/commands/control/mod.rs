@@ -17,7 +17,7 @@ pub(crate) use write::{change, export};
 
 use aedile_clock::SharedClock;
 use aedile_log::Log;
-use aedile_ops::{Change, Cluster};
+use aedile_ops::{Author, Change, Cluster};
 use aedile_runtime::control;
 use clap::ArgMatches;
 
@@ -53,28 +53,16 @@ pub(crate) fn cluster(config: &Config, change: Option<&Change>) -> anyhow::Resul
     Ok(cluster)
 }
 
-/// The author of an action and their reason.
-pub(crate) struct By {
-    pub(crate) who: String,
-    pub(crate) why: String,
-}
-
-impl By {
-    pub(crate) fn new(config: &Config) -> anyhow::Result<Self> {
-        Self::giving(config, settings::WHY)
-    }
-
-    /// Reads the reason from a setting other than `--why`.
-    pub(crate) fn giving(config: &Config, reason: Setting) -> anyhow::Result<Self> {
-        let who = match config.text(settings::WHO) {
-            Some(who) => who.to_owned(),
-            None => user_at_host(),
-        };
-        control::check_who(&who).map_err(|reason| config.invalid(settings::WHO, reason))?;
-        let why = config.text(reason).unwrap_or_default().to_owned();
-        control::check_why(&why).map_err(|wrong| config.invalid(reason, wrong))?;
-        Ok(Self { who, why })
-    }
+/// The author of an action, whose reason is in the setting `reason`.
+pub(crate) fn author(config: &Config, reason: Setting) -> anyhow::Result<Author> {
+    let who = match config.text(settings::WHO) {
+        Some(who) => who.to_owned(),
+        None => user_at_host(),
+    };
+    control::check_who(&who).map_err(|reason| config.invalid(settings::WHO, reason))?;
+    let why = config.text(reason).unwrap_or_default();
+    control::check_why(why).map_err(|wrong| config.invalid(reason, wrong))?;
+    Ok(Author::new(who, why))
 }
 
 fn user_at_host() -> String {

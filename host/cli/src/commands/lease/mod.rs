@@ -10,6 +10,8 @@ pub(crate) use history::history;
 pub(crate) use step_down::step_down;
 
 use aedile_log::Reader;
+use aedile_ops::Error;
+use aedile_ops::controls::find_lease;
 use aedile_runtime::{LeaseStatus, TermStatus};
 use clap::ArgMatches;
 
@@ -59,19 +61,19 @@ fn name(leaf: &ArgMatches) -> &str {
 
 /// Finds a lease by name, suggesting alternatives if it does not exist.
 fn find<'a>(rows: &'a [LeaseStatus], name: &str) -> anyhow::Result<&'a LeaseStatus> {
-    if let Some(row) = rows.iter().find(|row| row.name == name) {
-        return Ok(row);
-    }
-    if rows.is_empty() {
-        return Err(refused("no lease exists yet; `aedile run` creates it"));
-    }
-    let known = || rows.iter().map(|row| row.name.as_str());
-    let hint = match nearest(name, known()) {
-        Some(near) => format!("did you mean `{near}`?"),
-        None => format!("known leases: {}", known().collect::<Vec<_>>().join(", ")),
+    find_lease(rows, name).map_err(with_hint)
+}
+
+/// Adds the alternatives to an error about an unknown lease.
+fn with_hint(error: Error) -> anyhow::Error {
+    let Error::UnknownLease { name, known } = &error else {
+        return error.into();
     };
-    let name = name.escape_debug();
-    Err(refused(format!("there is no lease `{name}`; {hint}")))
+    refused(match nearest(name, known.iter().map(String::as_str)) {
+        Some(near) => format!("{error}; did you mean `{near}`?"),
+        None if known.is_empty() => "no lease exists yet; `aedile run` creates it".to_owned(),
+        None => format!("{error}; known leases: {}", known.join(", ")),
+    })
 }
 
 /// Prints a prominent notice if the leases are frozen.

@@ -2,58 +2,52 @@
 
 use std::time::Duration;
 
-use aedile_runtime::control::{self, COOL_DOWN, LONGEST_COOL_DOWN};
-use aedile_runtime::status::lease_statuses;
+use aedile_ops::controls::{StepDown, SteppedDown};
+use aedile_runtime::control::{COOL_DOWN, LONGEST_COOL_DOWN};
 use clap::ArgMatches;
+use serde::Serialize;
 
-use super::{find, name};
-use crate::commands::SHARED_LEASE;
-use crate::commands::control::{By, Session, refused};
+use super::{name, with_hint};
+use crate::commands::control::author;
 use crate::config::Config;
 use crate::exit::Exit;
-use crate::{output, settings};
+use crate::{commands, output, settings};
+
+/// The JSON output.
+#[derive(Serialize)]
+#[serde(tag = "outcome", rename = "asked")]
+struct Asked {
+    lease: String,
+    holder: String,
+    epoch: u64,
+    at: i64,
+    cool_down_ms: u64,
+}
 
 /// Asks the holder to release a lease.
 pub(crate) async fn step_down(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Exit> {
-    let lease = name(leaf);
-    let by = By::new(config)?;
+    let (author, cluster) = (author(config, settings::WHY)?, commands::database(config)?);
     let cool_down = config.duration(settings::COOL_DOWN, Duration::ZERO, LONGEST_COOL_DOWN)?;
-    let cool_down = cool_down.unwrap_or(COOL_DOWN);
-    let session = Session::open(config).await?;
-    let asked = async {
-        let rows = lease_statuses(&session.log).await?;
-        let row = find(&rows, lease)?;
-        let Some(holder) = row.holder.clone() else {
-            return Err(refused(match &row.frozen {
-                Some(by) => format!("cannot step down: the lease is frozen by {by}"),
-                None => "cannot step down: no node holds the lease".to_owned(),
-            }));
-        };
-        if row.native {
-            return Err(refused(format!(
-                "the holder {holder} is a PicoMQ node, which ignores step-down requests; up \
-                 to PicoMQ 0.1.1, `aedile run --take-over` takes the lease from it"
-            )));
-        }
-        let (who, why) = (by.who.as_str(), by.why.as_str());
-        let (log, clock) = (&session.log, &session.clock);
-        let term = (Some(lease).filter(|name| *name != SHARED_LEASE), row.epoch);
-        let at = control::ask_to_step_down(log, clock, term, (who, why), cool_down).await?;
-        anyhow::Ok((holder, row.epoch, at))
-    }
-    .await;
-    session.log.close().await;
-    let (holder, epoch, at) = asked?;
+    let mut request = StepDown::default();
+    name(leaf).clone_into(&mut request.lease);
+    request.cool_down = cool_down.unwrap_or(COOL_DOWN);
+    let asked = cluster.controls(&author).step_down(&request).await;
+    let SteppedDown {
+        holder, epoch, at, ..
+    } = asked.map_err(with_hint)?;
     if config.switch(settings::JSON)? {
-        output::json(&serde_json::json!({
-            "outcome": "asked", "lease": lease, "holder": holder, "epoch": epoch, "at": at,
-            "cool_down_ms": u64::try_from(cool_down.as_millis())?,
-        }))?;
+        output::json(&Asked {
+            lease: request.lease,
+            holder,
+            epoch,
+            at,
+            cool_down_ms: u64::try_from(request.cool_down.as_millis())?,
+        })?;
     } else {
         output::line(&format!(
             "asked {holder} to step down: it stops its ticks, releases the lease and does not \
              contend for {}",
-            humantime::format_duration(cool_down)
+            humantime::format_duration(request.cool_down)
         ));
     }
     Ok(Exit::Ok)

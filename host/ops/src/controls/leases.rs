@@ -1,0 +1,224 @@
+//! Asking a leader to step down, and freezing the leases.
+
+use std::time::Duration;
+
+use aedile_lease::Freezer;
+use aedile_log::{LogError, PICOMQ_LEASE, RunRecord, add_record};
+use aedile_runtime::LeaseStatus;
+use aedile_runtime::compat::picomq_lease;
+use aedile_runtime::control::{self, COOL_DOWN, SHARED_LEASE};
+use aedile_runtime::status::lease_statuses;
+use aedile_state::State;
+
+use super::{Access, Controls, log_error};
+use crate::Error;
+
+/// A request for the holder of a lease to release it.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct StepDown {
+    /// The lease. By default the one that elects the leader.
+    pub lease: String,
+    /// Fail unless the lease is at this epoch.
+    pub if_epoch: Option<u64>,
+    /// How long the node then waits before it contends again: at most an hour.
+    pub cool_down: Duration,
+}
+
+impl Default for StepDown {
+    fn default() -> Self {
+        Self {
+            lease: SHARED_LEASE.to_owned(),
+            if_epoch: None,
+            cool_down: COOL_DOWN,
+        }
+    }
+}
+
+/// A stored request to step down.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct SteppedDown {
+    /// Who is asked.
+    pub holder: String,
+    /// The epoch that is to end.
+    pub epoch: u64,
+    /// The time of the request, in Unix milliseconds.
+    pub at: i64,
+}
+
+/// A freeze that is in effect.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Frozen {
+    /// Its author, epoch and end.
+    pub freeze: aedile_lease::Frozen,
+    /// Whether PicoMQ's own maintenance stops too; `None` if that could not be read afterwards.
+    pub stops_picomq: Option<bool>,
+    /// The same as a sentence.
+    pub scope: &'static str,
+    /// The leases whose holders stop at their next renewal.
+    pub ending: Vec<LeaseStatus>,
+}
+
+/// The result of lifting a freeze.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Unfrozen {
+    /// Who had frozen the leases; `None` if they were not frozen.
+    pub was_frozen_by: Option<String>,
+}
+
+/// Finds a lease by name.
+///
+/// # Errors
+/// [`Error::UnknownLease`].
+pub fn find_lease<'a>(leases: &'a [LeaseStatus], name: &str) -> Result<&'a LeaseStatus, Error> {
+    let found = leases.iter().find(|lease| lease.name == name);
+    found.ok_or_else(|| Error::UnknownLease {
+        name: name.to_owned(),
+        known: leases.iter().map(|lease| lease.name.clone()).collect(),
+    })
+}
+
+/// The holder of a lease, if it can be asked to step down.
+fn holder(lease: &LeaseStatus, if_epoch: Option<u64>) -> Result<String, String> {
+    let epoch = lease.epoch;
+    match (&lease.holder, &lease.frozen, if_epoch) {
+        (None, Some(by), _) => Err(format!("cannot step down: the lease is frozen by {by}")),
+        (None, None, _) => Err("cannot step down: no node holds the lease".to_owned()),
+        (Some(holder), ..) if lease.native => Err(format!(
+            "the holder {holder} is a PicoMQ node, which ignores step-down requests; up to \
+             PicoMQ 0.1.1, `aedile run --take-over` takes the lease from it"
+        )),
+        (_, _, Some(seen)) if seen != epoch => Err(format!(
+            "the lease is at epoch {epoch}, not {seen}; check the current holder and retry"
+        )),
+        (Some(holder), ..) => Ok(holder.clone()),
+    }
+}
+
+impl Controls<'_> {
+    /// Asks the holder of a lease to finish its ticks and release it.
+    ///
+    /// # Errors
+    /// No Aedile node holds the lease at the expected epoch, or the database fails.
+    pub async fn step_down(&self, request: &StepDown) -> Result<SteppedDown, Error> {
+        let log = self.open().await?;
+        let result = async {
+            let leases = lease_statuses(&log).await.map_err(log_error)?;
+            let lease = find_lease(&leases, &request.lease)?;
+            let holder = holder(lease, request.if_epoch).map_err(Error::Precondition)?;
+            let (name, epoch) = (
+                Some(&*lease.name).filter(|it| *it != SHARED_LEASE),
+                lease.epoch,
+            );
+            let (clock, cool_down) = (self.clock(), request.cool_down);
+            let at = control::ask_to_step_down(&log, clock, (name, epoch), self.by(), cool_down);
+            let at = at.await?;
+            Ok(SteppedDown { holder, epoch, at })
+        };
+        self.close(&log, result.await).await
+    }
+
+    /// Stops all maintenance for `length`, or until [`Controls::unfreeze`].
+    ///
+    /// # Errors
+    /// No lease exists, the freeze could stop PicoMQ's failover, or the database fails.
+    pub async fn freeze(&self, length: Option<Duration>) -> Result<Frozen, Error> {
+        let mut ending = self.leases().await.map_err(log_error)?;
+        let exists = |name| find_lease(&ending, name).is_ok();
+        if !exists(SHARED_LEASE) {
+            let text =
+                "no lease exists yet, so there is nothing to freeze; `aedile run` creates it";
+            return Err(Error::Precondition(text.to_owned()));
+        }
+        let freezer = match self.state().await {
+            Ok(state) => control::freezer_for(&self.freezer(), &state),
+            // Aedile's own row can be frozen whatever the log holds.
+            Err(_) if exists(PICOMQ_LEASE) => self.freezer(),
+            Err(error) => return Err(Error::NotFrozen(error)),
+        };
+        let (freeze, record) = control::freeze(&freezer, self.clock(), self.by(), length).await?;
+        self.record(&record).await;
+        let after = self.leases().await.ok();
+        let after = after.as_deref();
+        let stops_picomq = after.map(|all| picomq_lease(all).is_some_and(|it| it.frozen.is_some()));
+        ending.retain(|it| it.holder.is_some() && (stops_picomq == Some(true) || !it.native));
+        let unknown = "`aedile lease ls` shows whether PicoMQ is stopped too";
+        Ok(Frozen {
+            freeze,
+            stops_picomq,
+            scope: after.map_or(unknown, control::freeze_scope),
+            ending,
+        })
+    }
+
+    /// Lets the nodes contend again. This works even if the log is unreadable.
+    ///
+    /// # Errors
+    /// The database fails.
+    pub async fn unfreeze(&self) -> Result<Unfrozen, Error> {
+        // Fails on a missing SQLite file, which the freezer would create.
+        self.leases().await.map_err(log_error)?;
+        let freezer = match self.state().await {
+            Ok(state) => control::freezer_for(&self.freezer(), &state),
+            Err(_) => self.freezer(),
+        };
+        let lifted = control::unfreeze(&freezer, self.clock(), self.by()).await?;
+        if let Some((_, record)) = &lifted {
+            self.record(record).await;
+        }
+        let was_frozen_by = lifted.map(|(freeze, _)| freeze.by);
+        Ok(Unfrozen { was_frozen_by })
+    }
+
+    fn freezer(&self) -> Freezer {
+        match self.access {
+            Access::Database(cluster) => Freezer::new(cluster.url.expose(), cluster.clock.clone()),
+            Access::Node(node) => node.freezer().clone(),
+        }
+    }
+
+    /// Reads the lease rows without opening the log.
+    async fn leases(&self) -> Result<Vec<LeaseStatus>, LogError> {
+        let reader = match self.access {
+            Access::Database(cluster) => cluster.reader().await?,
+            Access::Node(node) => return lease_statuses(node.log()).await,
+        };
+        let (now, rows) = (reader.database_now().await, reader.lease_rows().await);
+        reader.close().await;
+        let now = now?.0;
+        Ok(rows?
+            .into_iter()
+            .map(|row| LeaseStatus::new(row, now))
+            .collect())
+    }
+
+    async fn state(&self) -> Result<State, LogError> {
+        match self.access {
+            Access::Database(cluster) => {
+                let reader = cluster.reader().await?;
+                let view = reader.view().await;
+                reader.close().await;
+                Ok(view?.state)
+            }
+            // The last view of a stopped log may be in a dialect that the cluster has left.
+            Access::Node(node) if node.log().health().borrow().is_final() => {
+                Ok(node.log().trace(|_| ()).await?.view.state)
+            }
+            Access::Node(node) => Ok(node.log().view().state.clone()),
+        }
+    }
+
+    /// Adds an action to the lease history. It has already taken effect, so a failure only warns.
+    async fn record(&self, record: &RunRecord) {
+        let added = match self.access {
+            Access::Database(cluster) => add_record(&cluster.url, record, &cluster.clock).await,
+            Access::Node(node) => node.log().records().run(record).await,
+        };
+        if let Err(error) = added {
+            tracing::warn!(%error, "the change took effect but was not recorded in the lease history");
+        }
+    }
+}

@@ -1,0 +1,127 @@
+//! Starts a node, after the checks that keep it from damaging the wrong database or store.
+
+use std::sync::Arc;
+
+use aedile_clock::{SharedClock, SystemClock};
+use aedile_engine::{Engine, EngineOptions};
+use aedile_lease::{Keeper, LeaseOptions};
+use aedile_log::{DialectOptions, Log, LogOptions, MetaUrl, Reader};
+use aedile_runtime::{Parts, Runtime, RuntimeHandle, RuntimeOptions, Services};
+use aedile_storage::{StorageUri, Store, StoreOptions};
+
+use crate::check::{NodeSettings, log_store_properties};
+use crate::{Error, review};
+
+/// A node's configuration.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Node {
+    /// The metadata database.
+    pub url: MetaUrl,
+    /// The object store.
+    pub storage: StorageUri,
+    /// The options of the store's client.
+    pub store: StoreOptions,
+    /// The runtime's options, including its plugins.
+    pub runtime: RuntimeOptions,
+    /// The limits on validating and compiling a module.
+    pub engine: EngineOptions,
+    /// The external services that the runtime uses.
+    pub services: Services,
+    /// The options of the log's client.
+    pub log: LogOptions,
+    /// How the log's dialect is chosen.
+    pub dialect: DialectOptions,
+    /// The options of the lease.
+    pub lease: LeaseOptions,
+    /// The source of time.
+    pub clock: SharedClock,
+}
+
+impl Node {
+    /// A node with the defaults of `aedile run`. `name` identifies it in leases and in the status.
+    pub fn new(name: &str, url: MetaUrl, storage: StorageUri) -> Self {
+        let mut services = Services::default();
+        services.standby = aedile_builtins::standby();
+        Self {
+            lease: LeaseOptions::new(url.expose(), name),
+            url,
+            storage,
+            store: StoreOptions::default(),
+            runtime: RuntimeOptions {
+                node: name.to_owned(),
+                builtins: aedile_builtins::defaults(),
+                ..RuntimeOptions::default()
+            },
+            engine: EngineOptions::default(),
+            services,
+            log: LogOptions {
+                node: name.to_owned(),
+                ..LogOptions::default()
+            },
+            dialect: DialectOptions::default(),
+            clock: Arc::new(SystemClock),
+        }
+    }
+
+    /// Opens the node and starts it.
+    ///
+    /// # Errors
+    /// As for [`Node::open`] and [`Runtime::start`].
+    pub async fn start(self) -> Result<RuntimeHandle, Error> {
+        let parts = self.open().await?;
+        Ok(Runtime::start_with(self.runtime, parts, self.services).await?)
+    }
+
+    /// Checks the store, the database and the settings, logs any warnings, and opens the adapters.
+    ///
+    /// # Errors
+    /// The store or the database fails or is not PicoMQ's, or the settings are unsafe for it.
+    pub async fn open(&self) -> Result<Parts, Error> {
+        let clock = self.clock.clone();
+        let engine = Arc::new(Engine::new(self.engine.clone(), clock.clone())?);
+        // The store comes first: checking it changes nothing, but opening the log creates tables.
+        let store = Store::open(&self.storage, self.store.clone(), clock.clone())?;
+        log_store_properties(&store).await?;
+        self.check_tables().await?;
+        let log = Log::open_with(&self.url, self.log.clone(), self.dialect, clock.clone()).await?;
+        let keeper = review::before_start(&self.settings(), &log.view())
+            .and_then(|()| Ok(Keeper::start(self.lease.clone(), clock.clone())?));
+        match keeper {
+            Ok(keeper) => Ok(Parts {
+                clock,
+                engine,
+                log,
+                keeper,
+                store,
+            }),
+            Err(error) => {
+                log.close().await;
+                Err(error)
+            }
+        }
+    }
+
+    fn settings(&self) -> NodeSettings {
+        NodeSettings {
+            runtime: self.runtime.clone(),
+            services: self.services.clone(),
+            take_over: self.lease.take_over,
+            limits_deletes: self.store.keys_per_second.is_some(),
+            ..NodeSettings::default()
+        }
+    }
+
+    /// Checks the tables read-only. Opening the log creates tables and switches SQLite to
+    /// write-ahead logging, which must not happen to another application's database.
+    async fn check_tables(&self) -> Result<(), Error> {
+        if self.url.path().is_some_and(|path| !path.exists()) {
+            // The database will be created.
+            return Ok(());
+        }
+        let reader = Reader::open(&self.url, &self.clock).await?;
+        let tables = reader.tables().await;
+        reader.close().await;
+        Ok(tables.map(drop)?)
+    }
+}
