@@ -132,6 +132,7 @@ fn to_answer(item: Item) -> Answer {
 }
 
 #[async_trait]
+#[deny(clippy::missing_trait_methods)]
 impl<B: Backend + std::fmt::Debug> Host for PluginHost<B> {
     fn log(&mut self, level: Level, line: &str) {
         let plugin = &*self.plugin;

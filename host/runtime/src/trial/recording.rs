@@ -243,6 +243,7 @@ macro_rules! send_bare {
 }
 
 #[async_trait]
+#[deny(clippy::missing_trait_methods)]
 impl<H: Host> Host for RecordingHost<H> {
     fn log(&mut self, level: Level, line: &str) {
         let mut journal = lock(&self.journal);
