@@ -21,7 +21,7 @@ impl Session {
     /// The outer error reports invalid options, and the inner one a failed connection.
     pub async fn connect(options: &LeaseOptions) -> Result<Result<Self, String>, LeaseError> {
         options.validate()?;
-        let holder = holder::unique(&options.node)?;
+        let holder = holder::unique(&options.node, &aedile_clock::SystemClock)?;
         let connector = store::connector(options, &holder)?;
         Ok(connector.connect().await.map(Self).map_err(describe))
     }

@@ -1,5 +1,7 @@
 //! Holder names of Aedile and PicoMQ nodes.
 
+use aedile_clock::{Clock, Workers};
+
 use crate::LeaseError;
 
 /// The alphabet of the random suffix. It has no digits, so a holder name can never look
@@ -22,12 +24,20 @@ pub fn frozen_by(holder: &str) -> Option<&str> {
     holder.strip_prefix(FROZEN)
 }
 
+/// Random bytes from the operating system, or from the clock of a simulation.
+pub(crate) fn random(clock: &dyn Clock) -> Result<[u8; 8], LeaseError> {
+    let mut bytes = [0; 8];
+    match clock.workers() {
+        Workers::Threads => getrandom::fill(&mut bytes).map_err(LeaseError::Randomness)?,
+        Workers::Tasks => clock.random(&mut bytes),
+    }
+    Ok(bytes)
+}
+
 /// Generates a holder name that is unique across processes and restarts.
-pub(crate) fn unique(node: &str) -> Result<String, LeaseError> {
-    let mut random = [0_u8; 8];
-    getrandom::fill(&mut random).map_err(LeaseError::Randomness)?;
-    let letters = random
-        .iter()
+pub(crate) fn unique(node: &str, clock: &dyn Clock) -> Result<String, LeaseError> {
+    let letters = random(clock)?
+        .into_iter()
         .flat_map(|byte| [byte >> 4, byte & 15])
         .map(|nibble| char::from(LETTERS[usize::from(nibble)]));
     let mut holder = format!("{node}-");
@@ -80,7 +90,8 @@ mod tests {
     #[test]
     fn oban_py_32_one_node_name_gives_different_holders_and_never_a_native_one() {
         for node in ["node-1", "node-1-2", "node", "a"] {
-            let (one, two) = (unique(node).expect("random"), unique(node).expect("random"));
+            let [one, two] =
+                [(); 2].map(|()| unique(node, &aedile_clock::SystemClock).expect("random"));
             assert_ne!(one, two);
             assert!(one.starts_with(node));
             assert!(!is_native(&one), "{one}");

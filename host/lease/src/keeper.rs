@@ -9,14 +9,13 @@ mod tests;
 
 use std::fmt;
 use std::future::Future;
-use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use aedile_clock::{SharedClock, watch};
-use tokio::runtime::{self, Runtime};
+use aedile_clock::{SharedClock, Workers, watch};
+use tokio::runtime;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
@@ -82,7 +81,7 @@ impl Keeper {
     /// The options are invalid, or a thread cannot be spawned.
     pub fn start(options: LeaseOptions, clock: SharedClock) -> Result<Self, LeaseError> {
         options.validate()?;
-        let holder = holder::unique(&options.node)?;
+        let holder = holder::unique(&options.node, &*clock)?;
         let reserves = Arc::new(AtomicBool::new(false));
         let connector = store::reserving::connector(&options, &holder, reserves.clone())?;
         let mut keeper = Self::start_on(options, clock, holder, connector)?;
@@ -106,19 +105,13 @@ impl Keeper {
         publisher: LeadershipPublisher,
         connector: Box<dyn Connector>,
     ) -> Result<Self, LeaseError> {
-        let seed = seed()?;
+        let (seed, workers) = (seed(&clock)?, clock.workers());
         let (mut keeper, driver_task, watchdog_task) =
             Self::build(options, clock, publisher, connector, seed);
-        let driver_thread = spawn("lease-keeper", move |runtime| {
-            runtime.block_on(driver_task);
-            // Do not wait for a hung statement or DNS lookup.
-            runtime.shutdown_background();
-        })?;
+        let driver = spawn(workers, "lease-keeper", driver_task)?;
         // The keeper must not run without its watchdog, so a failure here drops it.
-        let watched = spawn("lease-guard", move |runtime| {
-            runtime.block_on(watchdog_task)
-        })?;
-        keeper.threads = vec![driver_thread, watched];
+        let watchdog = spawn(workers, "lease-guard", watchdog_task)?;
+        keeper.threads = driver.into_iter().chain(watchdog).collect();
         Ok(keeper)
     }
 
@@ -336,22 +329,28 @@ impl Drop for ExitGuard {
 }
 
 /// A random jitter seed.
-fn seed() -> Result<u64, LeaseError> {
-    let mut seed = [0_u8; 8];
-    getrandom::fill(&mut seed).map_err(LeaseError::Randomness)?;
-    Ok(u64::from_le_bytes(seed))
+fn seed(clock: &SharedClock) -> Result<u64, LeaseError> {
+    holder::random(&**clock).map(u64::from_le_bytes)
 }
 
+/// Runs `task` on a thread of its own. A simulation runs it on the current runtime instead.
 fn spawn(
+    workers: Workers,
     name: &str,
-    work: impl FnOnce(Runtime) + Send + 'static,
-) -> Result<JoinHandle<()>, LeaseError> {
+    task: impl Future<Output = ()> + Send + 'static,
+) -> Result<Option<JoinHandle<()>>, LeaseError> {
+    if workers == Workers::Tasks {
+        tokio::spawn(task);
+        return Ok(None);
+    }
     let runtime = runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .map_err(LeaseError::Thread)?;
-    let started: io::Result<JoinHandle<()>> = thread::Builder::new()
-        .name(name.to_owned())
-        .spawn(move || work(runtime));
-    started.map_err(LeaseError::Thread)
+    let started = thread::Builder::new().name(name.to_owned()).spawn(move || {
+        runtime.block_on(task);
+        // Do not wait for a hung statement or DNS lookup.
+        runtime.shutdown_background();
+    });
+    started.map(Some).map_err(LeaseError::Thread)
 }

@@ -70,6 +70,8 @@ mod url;
 pub mod simulation {
     pub use crate::keeper::simulated::start;
     pub use crate::store::simulated::{Database, Failure};
+    #[doc(hidden)]
+    pub use crate::store::simulated_server as internal;
 }
 
 pub use authority::Authority;

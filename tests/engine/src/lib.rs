@@ -9,6 +9,7 @@ mod build;
 pub mod catalog;
 mod double;
 mod memory;
+pub mod modules;
 mod trial;
 
 pub use build::{Import, component, embed, guest, guests, imports, module, section};

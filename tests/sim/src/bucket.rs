@@ -16,12 +16,8 @@ use object_store::client::{
     HttpService,
 };
 
+use crate::objects::Content;
 use crate::world::{Lost, Port, Server, World};
-
-/// The magic number at the end of a data object.
-const DATA_MAGIC: u64 = 0x88E2_41B7_85F4_CFF7;
-/// The magic number at the end of a composite.
-const LINK_MAGIC: u64 = 0x88E2_41B7_85F4_CFF8;
 
 /// The bucket of another cluster.
 pub(crate) const FOREIGN: &str = "foreign";
@@ -37,6 +33,8 @@ pub(crate) struct Bucket {
     data: BTreeSet<u64>,
     /// How many data objects anyone has deleted.
     pub(crate) deleted: u64,
+    /// How many delete requests Aedile nodes have sent.
+    pub(crate) delete_requests: u64,
     /// Throttled requests per thousand.
     pub(crate) throttles: u64,
     /// Per-key delete errors per thousand keys.
@@ -45,32 +43,6 @@ pub(crate) struct Bucket {
     pub(crate) down: bool,
     /// Whether the nodes are configured with [`FOREIGN`] instead of this bucket.
     pub(crate) misconfigured: bool,
-}
-
-/// Builds a data object.
-pub(crate) fn plain() -> Bytes {
-    let mut bytes = vec![7; 56];
-    bytes.extend(DATA_MAGIC.to_be_bytes());
-    bytes.into()
-}
-
-/// Builds a composite that links the given objects.
-pub(crate) fn composite(links: &[u64]) -> Bytes {
-    let mut bytes = vec![0x52];
-    bytes.extend((links.len() as u32).to_be_bytes());
-    for link in links {
-        bytes.extend(link.to_be_bytes());
-        bytes.extend([0; 6]);
-    }
-    let position = bytes.len() as u64;
-    // An empty block of stream 0.
-    let index = [0; 36];
-    bytes.extend(index);
-    bytes.extend(position.to_be_bytes());
-    bytes.extend((index.len() as u32).to_be_bytes());
-    bytes.resize(bytes.len() + 28, 0);
-    bytes.extend(LINK_MAGIC.to_be_bytes());
-    bytes.into()
 }
 
 impl Bucket {
@@ -129,6 +101,21 @@ fn ok(body: impl Into<Bytes>) -> Answered {
 }
 
 impl World {
+    /// Stores a data object or a composite.
+    pub(crate) fn upload(&mut self, id: u64, content: Content) {
+        self.bucket.put(object_key(id), content.encode());
+        self.truth.uploaded(id, content);
+    }
+
+    /// Deletes an object for PicoMQ's cleaner, and returns whether that succeeded.
+    pub(crate) fn native_delete(&mut self, id: u64) -> bool {
+        let deleted = !self.bucket.down && self.delete_key(&object_key(id)).is_none();
+        if deleted {
+            self.truth.undone(id);
+        }
+        deleted
+    }
+
     /// Serve a request.
     fn serve(&mut self, asked: &Asked) -> Answered {
         if self.bucket.down {
@@ -157,12 +144,13 @@ impl World {
     /// Serve a request for the other cluster's bucket, whose objects are all live.
     fn serve_foreign(&mut self, asked: &Asked) -> Answered {
         self.fired("a node used a foreign bucket");
+        self.truth.protections.saw_foreign_bucket = true;
         if matches!(asked.method, Method::POST | Method::DELETE) {
             self.truth
                 .fail(|| "a delete was sent to another cluster's bucket".to_owned());
         }
         let own = std::mem::take(&mut self.bucket);
-        let bytes = Bytes::from(plain().repeat(2));
+        let bytes = Bytes::from(Content::of(0, 0..1).encode().repeat(2));
         for id in 0..FOREIGN_OBJECTS {
             self.bucket.put(object_key(id), bytes.clone());
         }
@@ -189,8 +177,7 @@ impl World {
     fn delete_many(&mut self, body: &[u8]) -> Answered {
         let body = String::from_utf8_lossy(body);
         let mut answer = String::from("<DeleteResult>");
-        for part in body.split("<Key>").skip(1) {
-            let key = part.split('<').next().unwrap_or_default();
+        for key in keys(&body) {
             // Writing to a string does not fail.
             let _ = match self.delete_key(key) {
                 None => write!(answer, "<Deleted><Key>{key}</Key></Deleted>"),
@@ -263,6 +250,12 @@ impl World {
     }
 }
 
+/// The keys in the body of a bulk delete.
+fn keys(body: &str) -> impl Iterator<Item = &str> {
+    let parts = body.split("<Key>").skip(1);
+    parts.filter_map(|part| part.split('<').next())
+}
+
 fn tagged() -> Vec<(&'static str, String)> {
     vec![
         ("etag", "\"1\"".to_owned()),
@@ -301,7 +294,15 @@ impl HttpService for Wire {
         };
         asked.body = body(request.into_body()).await;
         if matches!(asked.method, Method::POST | Method::DELETE) {
-            self.0.shared.lock().sends_delete(self.0.machine);
+            let mut world = self.0.shared.lock();
+            world.sends_delete(self.0.machine);
+            world.bucket.delete_requests += 1;
+            let body = String::from_utf8_lossy(&asked.body);
+            for key in keys(&body).chain([&*asked.key]) {
+                if let KeyKind::Data(id) = key_kind(key) {
+                    world.check_protections(self.0.machine, id);
+                }
+            }
         }
         let answered = self
             .0
@@ -332,23 +333,20 @@ async fn body(mut body: HttpRequestBody) -> Bytes {
 }
 
 impl Port {
-    /// Records the parts that an uploaded composite links.
-    pub(crate) fn links(&self, composite: u64, links: Vec<u64>) {
-        let mut world = self.shared.lock();
-        world.truth.composites.insert(composite, links);
-    }
-
     /// Uploads an object, retrying until it succeeds, as a PicoMQ node does.
-    pub(crate) async fn upload(&self, clock: &aedile_clock::SharedClock, id: u64, bytes: Bytes) {
+    pub(crate) async fn upload(
+        &self,
+        clock: &aedile_clock::SharedClock,
+        id: u64,
+        content: &Content,
+    ) {
         loop {
-            let bytes = bytes.clone();
+            let content = content.clone();
             let put = self.ask(Server::Bucket, move |world| {
                 if world.bucket.down {
                     return false;
                 }
-                world.bucket.put(object_key(id), bytes);
-                // After a failover, the same id can be allocated again.
-                world.truth.composites.remove(&id);
+                world.upload(id, content);
                 true
             });
             let put = clock.timeout(std::time::Duration::from_secs(3), put).await;
@@ -361,13 +359,7 @@ impl Port {
 
     /// Deletes an object without retrying, as PicoMQ's cleaner does.
     pub(crate) async fn remove(&self, clock: &aedile_clock::SharedClock, id: u64) -> bool {
-        let delete = self.ask(Server::Bucket, move |world| {
-            if world.bucket.down || world.delete_key(&object_key(id)).is_some() {
-                return false;
-            }
-            world.truth.undone(id);
-            true
-        });
+        let delete = self.ask(Server::Bucket, move |world| world.native_delete(id));
         let limit = std::time::Duration::from_secs(3);
         matches!(clock.timeout(limit, delete).await, Ok(Ok(true)))
     }

@@ -18,10 +18,21 @@ use crate::run::{Outcome, run};
 
 /// Events that must occur in a long campaign, so that no invariant holds merely because it
 /// was never exercised.
-pub const KINDS: [&str; 30] = [
+pub const KINDS: [&str; 41] = [
     "PicoMQ's cleaner ran alongside Aedile's",
     "a PicoMQ node took a lease that stood",
+    "PicoMQ's lease was reserved",
     "a PicoMQ node took the lease",
+    "a PicoMQ node was fenced",
+    "a command's sender had been fenced",
+    "a held object was destroyed",
+    "a named lease was taken",
+    "a released dialect was verified",
+    "a stream was held",
+    "a trimmed object was destroyed",
+    "an object was held",
+    "an orphan was deleted",
+    "retention trimmed a stream",
     "a broken plugin was deployed",
     "a broken plugin was taken back",
     "a holder was replaced while it stood still",
@@ -94,7 +105,7 @@ fn again(plan: &Plan) -> String {
         format!(" {KEEP}={}", kept.join(","))
     });
     format!(
-        "AEDILE_SIM_SEED={}{} cargo test --workspace --test simulation -- --nocapture whatever",
+        "AEDILE_SIM_SEED={}{} cargo test --workspace --test simulation -- --nocapture random_faults",
         plan.seed,
         kept.unwrap_or_default()
     )

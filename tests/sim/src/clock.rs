@@ -40,7 +40,7 @@ pub(crate) struct Reading {
 }
 
 /// The limit on clock reads at one instant. Exceeding it indicates a busy loop.
-const READINGS: u64 = 3_000_000;
+const READINGS: u64 = 300_000;
 
 impl Reading {
     pub(crate) fn new(boot: Duration, seed: u64) -> Self {
@@ -109,7 +109,7 @@ impl fmt::Debug for MachineClock {
 
 impl Clock for MachineClock {
     fn boot(&self) -> BootInstant {
-        if self.reading.reads.fetch_add(1, Relaxed) > READINGS {
+        if self.reading.reads.fetch_add(1, Relaxed) % READINGS == READINGS - 1 {
             let machine = self.machine;
             let mut world = self.shared.lock();
             world

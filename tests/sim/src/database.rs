@@ -5,9 +5,11 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use aedile_clock::UnixMillis;
+use aedile_lease::LeaseName;
 use aedile_lease::protocol::{Claim, Request, Row};
+use aedile_lease::simulation::internal::Call;
 use aedile_log::simulation::{Failure, Reply, Statement, Term};
-use aedile_log::{DivergenceRecord, LeaseRecord};
+use aedile_log::{DivergenceRecord, LeaseRecord, PICOMQ_LEASE, RunRecord, Verification};
 use imbl::OrdMap;
 
 /// The maximum number of commits by which a standby can lag.
@@ -26,11 +28,43 @@ pub(crate) struct Lease {
 pub(crate) struct Tables {
     pub(crate) rows: OrdMap<u64, Arc<[u8]>>,
     pub(crate) snapshot: Option<(u64, Arc<[u8]>)>,
-    pub(crate) lease: Lease,
+    leases: OrdMap<LeaseName, Lease>,
+    pub(crate) verification: Option<Verification>,
     divergences: BTreeMap<String, DivergenceRecord>,
 }
 
 impl Tables {
+    /// A lease row, which is empty if it does not exist.
+    pub(crate) fn lease(&self, name: &LeaseName) -> Lease {
+        self.leases.get(name).cloned().unwrap_or_default()
+    }
+
+    fn lease_records(&self) -> Vec<LeaseRecord> {
+        let has_own_row = self.leases.contains_key(&LeaseName::own_row());
+        let named = self
+            .leases
+            .keys()
+            .filter(|name| **name != LeaseName::Shared);
+        let record = |name: &LeaseName| {
+            let lease = self.lease(name);
+            LeaseRecord {
+                name: match name {
+                    LeaseName::Shared if has_own_row => PICOMQ_LEASE.to_owned(),
+                    LeaseName::Shared => "shared".to_owned(),
+                    LeaseName::Named(name) => name.clone(),
+                },
+                holder: lease.holder,
+                epoch: lease.epoch,
+                expires: UnixMillis(lease.expires_ms),
+            }
+        };
+        [&LeaseName::Shared]
+            .into_iter()
+            .chain(named)
+            .map(record)
+            .collect()
+    }
+
     pub(crate) fn snapshot_index(&self) -> Option<u64> {
         self.snapshot.as_ref().map(|(index, _)| *index)
     }
@@ -55,10 +89,12 @@ pub(crate) struct Database {
     pub(crate) off_ms: i64,
     /// The number of heartbeats that nodes have written.
     pub(crate) heartbeats: u64,
+    /// The run history, oldest first.
+    pub(crate) runs: Vec<RunRecord>,
 }
 
 impl Database {
-    fn change(&mut self) -> &mut Tables {
+    pub(crate) fn change(&mut self) -> &mut Tables {
         self.past.push_back(self.tables.clone());
         if self.past.len() > BEHIND {
             self.past.pop_front();
@@ -121,12 +157,16 @@ impl Database {
             || (first == 1 && snapshot.is_none());
         let taken = (first..first + rows.len() as u64).any(|at| tables.rows.contains_key(&at));
         let stands = fence.is_none_or(|term| {
-            tables.lease.holder == term.holder
-                && tables.lease.epoch == term.epoch
-                && tables.lease.expires_ms >= now
+            let lease = tables.lease(
+                &term
+                    .name
+                    .clone()
+                    .map_or(LeaseName::Shared, LeaseName::Named),
+            );
+            lease.holder == term.holder && lease.epoch == term.epoch && lease.expires_ms >= now
         });
         if !stands && !taken {
-            return Reply::FencedOut(format!("{:?}", tables.lease));
+            return Reply::FencedOut(format!("{:?}", tables.leases));
         }
         if taken || !follows || snapshot.is_some_and(|index| index >= first) {
             return Reply::Conflict;
@@ -189,17 +229,15 @@ impl Database {
                 Reply::Told(true)
             }
             Statement::Now => Reply::Time(now),
-            Statement::Leases => Reply::Leases(vec![LeaseRecord {
-                name: "shared".to_owned(),
-                holder: self.tables.lease.holder.clone(),
-                epoch: self.tables.lease.epoch,
-                expires: UnixMillis(self.tables.lease.expires_ms),
-            }]),
+            Statement::Leases => Reply::Leases(self.tables.lease_records()),
             Statement::Heartbeat(_) => {
                 self.heartbeats += 1;
                 Reply::Done
             }
-            Statement::Run(_) => Reply::Done,
+            Statement::Run(run) => {
+                self.runs.push(run.clone());
+                Reply::Done
+            }
             Statement::NoteDivergence(record) => {
                 let noted = &mut self.change().divergences;
                 noted.insert(record.node.clone(), record.clone());
@@ -217,16 +255,22 @@ impl Database {
     /// Executes a lease request with the semantics of the production SQL statements.
     pub(crate) fn lease(
         &mut self,
-        holder: &str,
-        ttl_ms: i64,
-        request: &Request,
+        call: &Call,
         now: i64,
     ) -> Result<Option<Row>, aedile_lease::simulation::Failure> {
-        let lease = &self.tables.lease;
+        let (name, holder, ttl_ms) = (&call.lease, call.holder.as_str(), call.ttl_ms);
+        let exists = *name == LeaseName::Shared || self.tables.leases.contains_key(name);
+        let lease = &self.tables.lease(name);
         let own = |epoch: &u64| lease.holder == holder && lease.epoch == *epoch;
-        let changed = match request {
-            Request::Read | Request::Seed { .. } => Some(lease.clone()),
+        let changed = match &call.request {
+            Request::Read => exists.then(|| lease.clone()),
+            Request::Seed { .. } if exists => Some(lease.clone()),
             _ if self.read_only => return Err(aedile_lease::simulation::Failure::WrongRole),
+            &Request::Seed { epoch } => Some(Lease {
+                epoch,
+                ..Lease::default()
+            }),
+            _ if !exists => None,
             Request::Acquire {
                 seen,
                 claim,
@@ -255,8 +299,8 @@ impl Database {
         let Some(changed) = changed else {
             return Ok(None);
         };
-        if changed != self.tables.lease {
-            self.change().lease = changed.clone();
+        if changed != *lease || !exists {
+            self.change().leases.insert(name.clone(), changed.clone());
         }
         Ok(Some(Row {
             holder: changed.holder,
@@ -275,7 +319,7 @@ impl Database {
         now: i64,
     ) -> Option<u64> {
         const TTL_MS: i64 = 10_000;
-        let lease = &self.tables.lease;
+        let lease = self.tables.lease(&LeaseName::Shared);
         let epoch = match held {
             Some(epoch) => {
                 let stands =
@@ -287,11 +331,12 @@ impl Database {
                 free.then_some(lease.epoch + 1)
             }
         }?;
-        self.change().lease = Lease {
+        let lease = Lease {
             holder: holder.to_owned(),
             epoch,
             expires_ms: now + TTL_MS,
         };
+        self.change().leases.insert(LeaseName::Shared, lease);
         Some(epoch)
     }
 }

@@ -1,18 +1,33 @@
-//! A simulated PicoMQ node, modelled on PicoMQ's source (workspace 0.1.0). It appends to
-//! and tails the log, stores snapshots, contends for the lease using its own wall clock,
+//! A simulated PicoMQ node of any dialect, modelled on PicoMQ's source. It appends to and tails
+//! the log, stores snapshots, contends for the lease using its own wall clock, fences silent nodes
 //! and cleans objects one at a time. The client workload is in `work`.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 use std::time::Duration;
 
 use aedile_clock::SharedClock;
-use aedile_state::{Command, NodeId, Operation, Outcome, State, codec};
+use aedile_state::{
+    Action, Command, Entry, NodeId, Operation, Outcome, Sender, State, Value, codec,
+};
 use tokio::sync::Mutex;
+use tokio_util::sync::CancellationToken;
 
 use crate::clock::EPOCH_MS;
+use crate::cluster::Order;
+use crate::plan::Plan;
 use crate::random::Random;
-use crate::run::Order;
-use crate::world::{Lost, Port, Server, World, nanos};
+use crate::world::{Lost, Port, Server, World};
+
+/// The simulated node.
+pub(crate) const NODE: NodeId = NodeId(1);
+/// A node that registers with it and never sends a heartbeat. Aedile prefers the lowest id as
+/// its sender, and so has to switch when this one is fenced.
+const SILENT: NodeId = NodeId(0);
+/// The interval between heartbeats.
+const HEARTBEAT: Duration = Duration::from_secs(5);
+/// The maintenance passes after which the lease holder fences a silent node. PicoMQ waits 30 s.
+const SILENT_PASSES: u32 = 12;
 
 /// The number of rows between snapshots. PicoMQ uses 1024.
 const SNAPSHOT_EVERY: u64 = 48;
@@ -24,21 +39,6 @@ const PATIENCE: Duration = Duration::from_secs(5);
 const ATTEMPT: Duration = Duration::from_millis(2500);
 /// The interval between maintenance passes.
 const TICK: Duration = Duration::from_secs(1);
-
-/// The configuration of a simulated PicoMQ node.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Habits {
-    /// Whether the node contends for the lease, runs maintenance and stores snapshots at
-    /// its latest index. If false, it only appends, under the same conditions as an Aedile
-    /// node.
-    pub(crate) stock: bool,
-    /// Whether its lease is uncontended, so that it runs maintenance alongside Aedile's
-    /// leader.
-    pub(crate) coexists: bool,
-    /// Its cleaner deletes but never finishes a pass, so only Aedile can drain the queue.
-    pub(crate) stuck: bool,
-    pub(crate) seed: u64,
-}
 
 /// A fatal error: the process must be restarted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,9 +57,8 @@ struct Sink {
 pub(crate) struct Native {
     pub(crate) port: Port,
     pub(crate) clock: SharedClock,
-    pub(crate) node: NodeId,
-    pub(crate) epoch: i64,
-    habits: Habits,
+    pub(crate) plan: Plan,
+    epoch: AtomicI64,
     sink: Mutex<Sink>,
 }
 
@@ -85,13 +84,22 @@ impl World {
             self.fired("PicoMQ appended below a snapshot");
             return Inserted::Landed;
         }
-        self.truth.landed(index, &[row], &self.bucket, false);
+        self.landed(index, &[row], false);
         self.note("native append", &index);
         Inserted::Landed
     }
 }
 
 impl Native {
+    pub(crate) fn epoch(&self) -> i64 {
+        self.epoch.load(Relaxed)
+    }
+
+    fn sender(&self) -> Option<Sender> {
+        let epoch = self.epoch();
+        Some(Sender { node: NODE, epoch })
+    }
+
     async fn ask<R: Send + 'static>(
         &self,
         act: impl FnOnce(&mut World) -> R + Send + 'static,
@@ -107,10 +115,22 @@ impl Native {
         &self,
         commands: &[Command],
     ) -> Result<Option<Vec<Outcome>>, Broken> {
-        let row: Arc<[u8]> = codec::encode_batch(commands).into();
+        let entry = |command: &Command| Entry::new(command.clone(), self.sender());
+        self.append(&Vec::from_iter(commands.iter().map(entry)))
+            .await
+    }
+
+    async fn act(&self, action: Action) -> Result<(), Broken> {
+        let sender = self.sender();
+        self.append(&[Entry { sender, action }]).await.map(drop)
+    }
+
+    async fn append(&self, entries: &[Entry]) -> Result<Option<Vec<Outcome>>, Broken> {
+        let row = codec::encode_row(self.plan.dialect, entries);
+        let row: Arc<[u8]> = row.expect("the dialect has these commands").into();
         let mut sink = self.sink.lock().await;
         let index = loop {
-            let (index, payload, stock) = (sink.last_seen + 1, row.clone(), self.habits.stock);
+            let (index, payload, stock) = (sink.last_seen + 1, row.clone(), self.plan.stock);
             let insert = self.ask(move |world| world.native_insert(index, payload, stock));
             match insert.await {
                 Ok(Inserted::Landed) => break index,
@@ -149,16 +169,14 @@ impl Native {
             if index != sink.applied + 1 {
                 return self.reinstall(sink).await.map(|()| None);
             }
-            let commands = codec::decode_batch(&row).map_err(|_| Broken)?;
-            let outcomes = commands.iter().map(|command| sink.state.apply(command));
-            let outcomes: Vec<Outcome> = outcomes.collect();
+            let outcomes = sink.state.apply_row(&row).map_err(|_| Broken)?;
             sink.applied = index;
             if index == mine {
                 answers = Some(outcomes);
             }
         }
         sink.last_seen = sink.last_seen.max(sink.applied);
-        if self.habits.stock && sink.applied >= sink.snapshot + SNAPSHOT_EVERY {
+        if self.plan.stock && sink.applied >= sink.snapshot + SNAPSHOT_EVERY {
             let (index, payload) = (sink.applied, sink.state.encode_snapshot());
             let stored = self.ask(move |world| {
                 if world.database.read_only {
@@ -196,7 +214,7 @@ impl Native {
         let (index, payload) = snapshot
             .filter(|(index, _)| *index > sink.applied)
             .ok_or(Broken)?;
-        sink.state = State::decode_snapshot(&payload).map_err(|_| Broken)?;
+        sink.state = sink.state.restore(&payload).map_err(|_| Broken)?;
         sink.applied = index;
         sink.snapshot = index;
         sink.last_seen = sink.last_seen.max(index);
@@ -219,14 +237,13 @@ impl Native {
 
     /// Contends for the lease and runs maintenance while leading.
     async fn lead(&self) -> Result<(), Broken> {
-        let holder = format!("node-{}-{}", self.node.0, self.epoch);
+        let holder = format!("node-{}-{}", NODE.0, self.epoch());
         let (mut held, mut success) = (None, self.clock.boot());
-        let mut next = self.clock.boot();
+        let (mut next, mut passes) = (self.clock.boot(), 0);
         loop {
-            if !self.habits.coexists && self.clock.boot() >= next {
+            if self.clock.boot() >= next {
                 let (name, now, began) = (holder.clone(), self.clock.unix().0, self.clock.boot());
-                let machine = self.port.machine;
-                let attempt = self.ask(move |world| world.native_lease(machine, &name, held, now));
+                let attempt = self.ask(move |world| world.native_lease(&name, held, now));
                 match attempt.await {
                     Ok(epoch) => {
                         held = epoch;
@@ -238,7 +255,11 @@ impl Native {
                 next = self.clock.boot() + ATTEMPT;
             }
             self.clock.sleep(TICK).await;
-            if self.habits.coexists || held.is_some() {
+            passes = if held.is_some() { passes + 1 } else { 0 };
+            if passes >= SILENT_PASSES {
+                self.fence(SILENT).await?;
+            }
+            if held.is_some() {
                 let now_ms = self.clock.unix().0;
                 let expire = Command::ExpirePreparedObjects { now_ms };
                 self.propose(&[expire]).await?;
@@ -259,13 +280,13 @@ impl Native {
             }
             objects.push(id);
         }
-        if self.habits.coexists && !objects.is_empty() {
-            self.port
-                .shared
-                .lock()
-                .fired("PicoMQ's cleaner ran alongside Aedile's");
+        if !objects.is_empty() {
+            let mut world = self.port.shared.lock();
+            if world.leader().is_some() {
+                world.fired("PicoMQ's cleaner ran alongside Aedile's");
+            }
         }
-        if !objects.is_empty() && !self.habits.stuck {
+        if !objects.is_empty() && !self.plan.stuck {
             let clean = Command::CleanDestroyedObjects { objects };
             self.propose(&[clean]).await?;
         }
@@ -273,62 +294,45 @@ impl Native {
     }
 }
 
-impl World {
-    fn native_lease(
-        &mut self,
-        machine: usize,
-        holder: &str,
-        held: Option<u64>,
-        now: i64,
-    ) -> Option<u64> {
-        if self.database.read_only {
-            return None;
-        }
-        let before = self.database.tables.lease.clone();
-        let epoch = self.database.native_lease(holder, held, now);
-        if self.database.tables.lease.epoch != before.epoch {
-            self.fired("a PicoMQ node took the lease");
-            if before.expires_ms >= self.database_ms() {
-                // This node's wall clock is ahead. The previous holder still believes that
-                // its lease is valid, so suspend the authority checks.
-                self.fired("a PicoMQ node took a lease that stood");
-                self.unjudged = self.now + nanos(Duration::from_secs(12));
-            }
-            self.took(machine, &before);
-        }
-        epoch
-    }
-}
-
-/// Runs a node until a fatal error occurs or its machine goes down.
-pub(crate) async fn run(port: Port, clock: SharedClock, habits: Habits) {
-    let mut random = Random::new(habits.seed);
+/// Runs a node until a fatal error occurs, it is stopped or its machine goes down.
+pub(crate) async fn run(
+    port: Port,
+    clock: SharedClock,
+    plan: Plan,
+    seed: u64,
+    stop: CancellationToken,
+) {
+    let mut random = Random::new(seed);
     let epoch = EPOCH_MS + (port.shared.lock().now / 1_000_000) as i64;
     let node = Native {
         port,
         clock,
-        node: NodeId(1),
-        epoch,
-        habits,
-        sink: Mutex::default(),
+        epoch: AtomicI64::new(epoch),
+        sink: Mutex::new(Sink {
+            state: State::in_dialect(plan.dialect),
+            ..Sink::default()
+        }),
+        plan,
     };
     let started = node.start().await;
     if started.is_err() {
         return node.broke();
     }
     let lead = async {
-        match habits.stock {
+        match node.plan.stock {
             true => node.lead().await,
             false => std::future::pending().await,
         }
     };
     let ended = tokio::select! {
         biased;
+        () = stop.cancelled() => Ok(()),
         ended = node.tail() => ended,
+        ended = node.send_heartbeats() => ended,
         ended = lead => ended,
         ended = node.work(&mut random) => ended,
     };
-    if ended.is_err() {
+    if ended.is_err() || node.fence(NODE).await.is_err() {
         node.broke();
     }
 }
@@ -340,20 +344,57 @@ impl Native {
         let _ = self.reinstall(&mut sink).await;
         self.follow(&mut sink, 0).await?;
         drop(sink);
-        let register = Command::RegisterNode {
-            node: self.node,
-            node_epoch: self.epoch,
+        let ids = match self.plan.dialect.has_senders() {
+            true => &[NODE, SILENT][..],
+            false => &[NODE],
+        };
+        let register = |&node: &NodeId| Command::RegisterNode {
+            node,
+            node_epoch: self.epoch(),
             http_address: String::new(),
             slots: 1,
         };
-        while self
-            .propose(std::slice::from_ref(&register))
-            .await?
-            .is_none()
-        {
-            self.clock.sleep(TICK).await;
+        let commands: Vec<_> = ids.iter().map(register).collect();
+        loop {
+            let Some(outcomes) = self.propose(&commands).await? else {
+                self.clock.sleep(TICK).await;
+                continue;
+            };
+            // From `proposer` on, the log chooses the epoch.
+            if let Some(Ok(applied)) = outcomes.first()
+                && let Value::Id(epoch) = applied.value
+            {
+                self.epoch.store(epoch as i64, Relaxed);
+            }
+            return Ok(());
         }
-        Ok(())
+    }
+
+    async fn send_heartbeats(&self) -> Result<(), Broken> {
+        while self.plan.dialect.has_senders() {
+            self.clock.sleep(HEARTBEAT).await;
+            self.act(Action::Heartbeat).await?;
+        }
+        std::future::pending().await
+    }
+
+    /// Fences a node that is live, in the dialects that can.
+    async fn fence(&self, node: NodeId) -> Result<(), Broken> {
+        let state = self.state().await;
+        let live = state.live_nodes().find(|(id, _)| *id == node);
+        let Some((_, row)) = live.filter(|_| self.plan.dialect.has_senders()) else {
+            return Ok(());
+        };
+        let target = Sender {
+            node,
+            epoch: row.epoch,
+        };
+        self.port.shared.lock().fired("a PicoMQ node was fenced");
+        self.act(Action::FenceNode {
+            target,
+            heartbeats: 0,
+        })
+        .await
     }
 
     fn broke(&self) {

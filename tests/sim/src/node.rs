@@ -1,40 +1,80 @@
 //! A simulated Aedile node. It runs the production log, lease, storage, engine, runtime and
 //! built-in plugins.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use aedile_clock::{ManualClock, SharedClock, UnixMillis};
 use aedile_engine::{Engine, EngineOptions};
-use aedile_lease::LeaseOptions;
-use aedile_lease::protocol::{Request, Row};
+use aedile_lease::simulation::internal::route;
+use aedile_lease::{Keeper, LeaseOptions};
 use aedile_log::simulation::{Failure, FollowUp, Reply, Statement};
-use aedile_log::{Log, LogOptions};
-use aedile_runtime::{Builtin, Observer, Parts, PluginSettings, Retries, Runtime, RuntimeOptions};
+use aedile_log::{Log, LogOptions, Verification};
+use aedile_runtime::{Builtin, Observer, OrphanOptions, Parts, Retries, Runtime, RuntimeOptions};
 use aedile_storage::{Credentials, HttpClient, StorageUri, Store, StoreOptions};
 use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
 use crate::bucket::{FOREIGN, Wire};
+use crate::leases::LeaseLink;
 use crate::operator::deployable;
-use crate::plan::Module;
-use crate::world::{Lost, Port, Server, World};
+use crate::plan::{Module, ORPHAN_GRACE, Plan};
+use crate::topics;
+use crate::world::{Port, Server, World};
 
-pub(crate) const CLEANER: &[u8] = include_bytes!("../../../host/builtins/modules/cleaner.wasm");
-const EXPIRY: &[u8] = include_bytes!("../../../host/builtins/modules/expiry.wasm");
+/// The optional plugins that [`Plan::jobs`] enables.
+const JOBS: [&str; 4] = ["orphans", "retention", "scrub", "trimmed"];
 
 /// A node's configuration.
 #[derive(Clone, Debug)]
 pub(crate) struct Config {
     pub(crate) name: String,
-    pub(crate) ttl: Duration,
-    pub(crate) take_over: bool,
-    pub(crate) snapshot_every: Option<u64>,
-    pub(crate) fenced: bool,
+    pub(crate) plan: Plan,
+    pub(crate) engine: Arc<Engine>,
     pub(crate) seed: u64,
     /// The number of times the node has been started.
     pub(crate) start: u64,
     pub(crate) confirm_empty_store: bool,
+}
+
+/// The name of a machine's node.
+pub(crate) fn name(machine: usize) -> String {
+    format!("aedile-{machine}")
+}
+
+/// The URL under which a machine reaches the lease tables.
+pub(crate) fn url(machine: usize) -> String {
+    format!("sqlite:simulated-{machine}")
+}
+
+/// Maps the built-in plugins that have a lease of their own to its name.
+pub(crate) fn leases(plan: &Plan) -> BTreeMap<String, String> {
+    let named = ["scrub", "trimmed"]
+        .into_iter()
+        .filter(|_| plan.named_leases);
+    named
+        .map(|name| (name.to_owned(), name.to_owned()))
+        .collect()
+}
+
+fn builtins(plan: &Plan) -> Vec<Builtin> {
+    let mut builtins = aedile_builtins::configured(|name, settings| {
+        settings.fenced = plan.fenced;
+        if plan.jobs && JOBS.contains(&name) {
+            settings.enabled = true;
+            settings.lease = leases(plan).remove(name);
+            settings.schedule.interval = Some(Duration::from_secs(5));
+            settings.schedule.jitter = Some(Duration::from_secs(1));
+        }
+        match name {
+            "retention" => settings.config = topics::retention_rules(),
+            "scrub" => settings.config = serde_json::json!({"objects-per-tick": 5}),
+            _ => {}
+        }
+    });
+    builtins.retain(|builtin| builtin.settings.enabled);
+    builtins
 }
 
 /// A handle through which the simulation inspects a running node.
@@ -70,14 +110,18 @@ impl Window {
     }
 }
 
-/// Returns the engine shared by all nodes and seeds in this process. Every module is
-/// compiled before the first seed, because a compilation during a run would wait for those
-/// on other threads.
-pub(crate) fn engine() -> &'static Engine {
-    static ENGINE: OnceLock<Engine> = OnceLock::new();
+/// Creates an engine. Threads must not share one that still has modules to compile, because a
+/// compilation would wait for those on other threads.
+pub(crate) fn engine() -> Arc<Engine> {
+    let clock = Arc::new(ManualClock::new(UnixMillis(0)));
+    Arc::new(Engine::uninterrupted(EngineOptions::default(), clock).expect("an engine"))
+}
+
+/// Returns the engine for all seeds in this process, which has compiled all of their modules.
+pub(crate) fn shared_engine() -> &'static Arc<Engine> {
+    static ENGINE: OnceLock<Arc<Engine>> = OnceLock::new();
     ENGINE.get_or_init(|| {
-        let clock = Arc::new(ManualClock::new(UnixMillis(0)));
-        let engine = Engine::uninterrupted(EngineOptions::default(), clock).expect("an engine");
+        let engine = engine();
         let runtime = tokio::runtime::Builder::new_current_thread()
             .build()
             .expect("a runtime");
@@ -88,7 +132,9 @@ pub(crate) fn engine() -> &'static Engine {
             Module::Flood,
         ];
         let deployed = deployed.map(|module| &deployable(module).bytes[..]);
-        for module in deployed.into_iter().chain([CLEANER, EXPIRY]) {
+        let builtins = JOBS.iter().chain(&["cleaner", "expiry"]);
+        let builtins = builtins.filter_map(|name| Some(aedile_builtins::find(name)?.bytes));
+        for module in deployed.into_iter().chain(builtins) {
             let manifest = engine.inspect(module).expect("a plugin").manifest;
             let grants = manifest.grants.into_iter().collect();
             let loaded = runtime.block_on(engine.load(module, &grants));
@@ -128,38 +174,24 @@ impl aedile_log::simulation::Database for LogLink {
             .await
             .unwrap_or(Err(Failure::Lost))
     }
-}
 
-/// The lease keeper's connection to the simulated database.
-struct LeaseLink {
-    port: Port,
-    holder: String,
-    ttl: Duration,
-}
-
-#[async_trait]
-impl aedile_lease::simulation::Database for LeaseLink {
-    async fn connect(&self) -> Result<(), aedile_lease::simulation::Failure> {
-        let connected = self.port.ask(Server::Lease, |_| ()).await;
-        connected.map_err(|Lost| aedile_lease::simulation::Failure::Lost)
+    async fn verification(&self) -> Result<Option<Verification>, Failure> {
+        let read = self
+            .0
+            .ask(Server::Database, |world| world.database.tables.verification);
+        read.await.map_err(|_| Failure::Lost)
     }
 
-    async fn perform(
-        &self,
-        request: &Request,
-    ) -> Result<Option<Row>, aedile_lease::simulation::Failure> {
-        let (holder, request) = (self.holder.clone(), request.clone());
-        let (ttl, machine) = (self.ttl.as_millis() as i64, self.port.machine);
-        self.port
-            .ask(Server::Lease, move |world| {
-                world.lease(machine, &holder, ttl, &request)
-            })
-            .await
-            .unwrap_or(Err(aedile_lease::simulation::Failure::Lost))
-    }
-
-    async fn announced(&self) -> Result<(), aedile_lease::simulation::Failure> {
-        std::future::pending().await
+    async fn set_verification(&self, verification: Option<Verification>) -> Result<(), Failure> {
+        let write = move |world: &mut World| {
+            if world.database.read_only {
+                return Err(Failure::ReadOnly);
+            }
+            world.database.change().verification = verification;
+            Ok(())
+        };
+        let written = self.0.ask(Server::Database, write).await;
+        written.unwrap_or(Err(Failure::Lost))
     }
 }
 
@@ -174,7 +206,7 @@ impl World {
         match (statement, &reply) {
             (Statement::Append { first, rows, .. }, Ok(Reply::Landed(..))) => {
                 let node = machine < self.native;
-                self.truth.landed(*first, rows, &self.bucket, node);
+                self.landed(*first, rows, node);
                 if node && rows.iter().any(|row| takes_back(row)) {
                     self.fired("a broken plugin was taken back");
                 }
@@ -192,29 +224,6 @@ impl World {
             _ => {}
         }
         reply
-    }
-
-    fn lease(
-        &mut self,
-        machine: usize,
-        holder: &str,
-        ttl_ms: i64,
-        request: &Request,
-    ) -> Result<Option<Row>, aedile_lease::simulation::Failure> {
-        let now = self.database_ms();
-        let before = self.database.tables.lease.clone();
-        let row = self.database.lease(holder, ttl_ms, request, now);
-        if self.database.tables.lease.epoch != before.epoch {
-            self.took(machine, &before);
-        }
-        match (request, &row) {
-            (Request::Release { .. }, Ok(Some(_))) => self.released(machine),
-            (Request::Acquire { .. } | Request::Renew { .. }, Ok(Some(_))) => {
-                self.renewed = self.now;
-            }
-            _ => {}
-        }
-        row
     }
 }
 
@@ -248,43 +257,37 @@ async fn start(
     config: &Config,
     window: &Window,
 ) -> Option<aedile_runtime::RuntimeHandle> {
+    let plan = &config.plan;
     let options = LogOptions {
         node: config.name.clone(),
-        snapshot_every: config.snapshot_every,
+        snapshot_every: (!plan.stock).then_some(40),
         snapshot_tail: 16,
         ..LogOptions::default()
     };
     let log = log(port, clock, options).await?;
-    let holder = format!("{}-start-{}", config.name, config.start);
-    let lease = LeaseOptions {
-        take_over: config.take_over,
-        ..LeaseOptions::new("sqlite:simulated", &config.name).with_ttl(config.ttl)
-    };
-    let link = Arc::new(LeaseLink {
+    let link = LeaseLink {
         port: port.clone(),
-        holder: holder.clone(),
-        ttl: config.ttl,
-    });
-    port.shared.lock().holds(&holder, port.machine);
-    let keeper =
-        aedile_lease::simulation::start(lease, clock.clone(), holder, config.seed, link).ok()?;
+        start: config.start,
+    };
+    route(&url(port.machine), Some(Arc::new(link)));
+    let lease = LeaseOptions {
+        take_over: plan.take_over,
+        ..LeaseOptions::new(url(port.machine), &config.name).with_ttl(plan.ttl)
+    };
+    let keeper = Keeper::start(lease, clock.clone()).ok()?;
     let store = store(port, clock)?;
     if config.confirm_empty_store && port.shared.lock().failovers > 0 {
         let confirmed = aedile_runtime::guard::confirm_store(&log, &store, Default::default());
         confirmed.await.ok()?;
     }
-    let settings = PluginSettings {
-        fenced: config.fenced,
-        ..PluginSettings::default()
-    };
-    let builtin = |name: &str, bytes: &[u8]| Builtin {
-        name: name.to_owned(),
-        bytes: bytes.into(),
-        settings: settings.clone(),
-    };
     let options = RuntimeOptions {
         node: config.name.clone(),
-        builtins: vec![builtin("cleaner", CLEANER), builtin("expiry", EXPIRY)],
+        builtins: builtins(plan),
+        min_age: plan.min_age,
+        orphans: OrphanOptions {
+            grace: ORPHAN_GRACE,
+            ..OrphanOptions::default()
+        },
         seed: Some(config.seed),
         confirm_empty_store: config.confirm_empty_store,
         // Must be shorter than the settling time at the end of a run.
@@ -297,7 +300,7 @@ async fn start(
     };
     let parts = Parts {
         clock: clock.clone(),
-        engine: Arc::new(engine().with_clock(clock.clone())),
+        engine: Arc::new(config.engine.with_clock(clock.clone())),
         log: log.clone(),
         keeper,
         store,

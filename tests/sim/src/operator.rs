@@ -1,17 +1,18 @@
-//! An operator's machine: it deploys modules as the command line does, through the
-//! log and the store.
+//! An operator's machine: it deploys modules and adds holds as the command line does, through
+//! the log and the store.
 
 use std::sync::OnceLock;
 use std::time::Duration;
 
 use aedile_clock::SharedClock;
-use aedile_log::LogOptions;
+use aedile_log::{Log, LogOptions};
 use aedile_runtime::control::{self, Action, ModuleRef, Record, StoredModule};
+use aedile_runtime::hold::{self, Target};
 use aedile_tests_engine::section;
 use bytes::Bytes;
 
 use crate::node;
-use crate::plan::Module;
+use crate::plan::{Fault, Module};
 use crate::world::Port;
 
 /// The delay before retrying a failed deployment.
@@ -61,7 +62,7 @@ pub(crate) struct Deployable {
 pub(crate) fn deployable(module: Module) -> &'static Deployable {
     static MADE: OnceLock<[Deployable; 4]> = OnceLock::new();
     let made = MADE.get_or_init(|| {
-        let mut newer = node::CLEANER.to_vec();
+        let mut newer = aedile_builtins::CLEANER.to_vec();
         // A custom section changes the digest but not the behaviour.
         section(&mut newer, 0, b"\x05build2");
         let text = |name, text| Deployable {
@@ -81,19 +82,17 @@ pub(crate) fn deployable(module: Module) -> &'static Deployable {
     &made[module as usize]
 }
 
-/// Deploys each module at its scheduled time, making up to [`TRIES`] attempts.
-pub(crate) async fn run(port: Port, clock: SharedClock, wanted: Vec<(Duration, Module)>) {
+/// Carries out each deployment and hold at its scheduled time, in up to [`TRIES`] attempts.
+pub(crate) async fn run(port: Port, clock: SharedClock, faults: Vec<(Duration, Fault)>) {
     let began = clock.boot();
-    for (at, module) in wanted {
+    for (at, fault) in faults {
+        if !matches!(fault, Fault::Deploy(_) | Fault::Hold(..)) {
+            continue;
+        }
         clock.sleep_until(began + at).await;
         for _ in 0..TRIES {
-            if deploy(&port, &clock, module).await.is_some() {
-                port.shared.lock().fired(match module {
-                    Module::Cleaner => "a plugin was swapped",
-                    Module::BrokenCleaner => "a broken plugin was deployed",
-                    Module::Liar => "a plugin lies",
-                    Module::Flood => "a plugin floods",
-                });
+            if let Some(done) = carry_out(&port, &clock, fault).await {
+                port.shared.lock().fired(done);
                 break;
             }
             clock.sleep(AGAIN).await;
@@ -101,15 +100,57 @@ pub(crate) async fn run(port: Port, clock: SharedClock, wanted: Vec<(Duration, M
     }
 }
 
-async fn deploy(port: &Port, clock: &SharedClock, module: Module) -> Option<()> {
-    let Deployable { name, bytes } = deployable(module);
-    let put = node::store(port, clock)?.put_module(bytes.clone()).await;
-    let digest = put.ok()?.digest;
+async fn carry_out(port: &Port, clock: &SharedClock, fault: Fault) -> Option<&'static str> {
+    let log = log(port, clock).await?;
+    let done = match fault {
+        Fault::Deploy(module) => deploy(port, clock, &log, module)
+            .await
+            .map(|()| match module {
+                Module::Cleaner => "a plugin was swapped",
+                Module::BrokenCleaner => "a broken plugin was deployed",
+                Module::Liar => "a plugin lies",
+                Module::Flood => "a plugin floods",
+            }),
+        Fault::Hold(stream, long) => add_hold(clock, &log, stream, long).await,
+        _ => None,
+    };
+    log.close().await;
+    done
+}
+
+/// Opens the log, as each command of an operator does.
+pub(crate) async fn log(port: &Port, clock: &SharedClock) -> Option<Log> {
     let options = LogOptions {
         node: "operator".to_owned(),
         ..LogOptions::default()
     };
-    let log = node::log(port, clock, options).await?;
+    node::log(port, clock, options).await
+}
+
+/// Holds the newest live object, or a stream that has data in it.
+async fn add_hold(
+    clock: &SharedClock,
+    log: &Log,
+    stream: bool,
+    long: Duration,
+) -> Option<&'static str> {
+    let object = log.view().state.objects_after(None).last()?;
+    let (target, done) = match stream {
+        true => (
+            Target::Stream(object.ranges.first()?.stream),
+            "a stream was held",
+        ),
+        false => (Target::Object(object.id), "an object was held"),
+    };
+    let until = log.database_now().await.ok()?.0 + long.as_millis() as i64;
+    let added = hold::add(log, clock, target, ("operator", ""), Some(until));
+    added.await.ok().map(|_| done)
+}
+
+async fn deploy(port: &Port, clock: &SharedClock, log: &Log, module: Module) -> Option<()> {
+    let Deployable { name, bytes } = deployable(module);
+    let put = node::store(port, clock)?.put_module(bytes.clone()).await;
+    let digest = put.ok()?.digest;
     let newest = control::latest(&log.view().state, name);
     let previous = newest
         .and_then(Result::ok)
@@ -125,10 +166,9 @@ async fn deploy(port: &Port, clock: &SharedClock, module: Module) -> Option<()> 
         ModuleRef::Stored(stored),
         "0.1.0".to_owned(),
     );
-    let manifest = node::engine().inspect(bytes).ok()?.manifest;
+    let manifest = node::shared_engine().inspect(bytes).ok()?.manifest;
     record.grants = manifest.grants.iter().map(ToString::to_string).collect();
     record.limits.commands = Some(20);
-    let written = control::write(&log, name, previous, record).await;
-    log.close().await;
+    let written = control::write(log, name, previous, record).await;
     written.ok().map(drop)
 }

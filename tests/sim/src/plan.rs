@@ -2,8 +2,13 @@
 
 use std::time::Duration;
 
+use aedile_state::Dialect;
+
 use crate::random::Random;
 use crate::world::Server;
+
+/// The grace period of orphans.
+pub(crate) const ORPHAN_GRACE: Duration = aedile_runtime::OrphanOptions::SHORTEST_GRACE;
 
 /// A fault injected into a machine or a server.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -40,6 +45,8 @@ pub enum Fault {
     ClockJump(Duration),
     /// An operator deploys this module.
     Deploy(Module),
+    /// An operator holds a live object or, if the flag is set, a stream, for this long.
+    Hold(bool, Duration),
 }
 
 /// A module that the operator can deploy.
@@ -67,9 +74,17 @@ pub struct Plan {
     /// Whether the PicoMQ node contends for the lease, runs maintenance and stores
     /// snapshots, as unmodified PicoMQ does.
     pub stock: bool,
-    /// Whether Aedile uses a separate lease row, as on released PicoMQ, so both cleaners
-    /// run.
-    pub coexists: bool,
+    /// The version of PicoMQ.
+    pub dialect: Dialect,
+    /// Whether PicoMQ's cleaner deletes but never finishes a pass, so that only Aedile can drain
+    /// the queue.
+    pub stuck: bool,
+    /// Whether `orphans`, `trimmed`, `scrub` and `retention` are enabled.
+    pub jobs: bool,
+    /// Whether `trimmed` and `scrub` run under leases of their own.
+    pub named_leases: bool,
+    /// The undelete window.
+    pub min_age: Duration,
     /// Whether Aedile nodes take the lease from the PicoMQ node.
     pub take_over: bool,
     /// Whether an Aedile node's commands commit only while its term is current.
@@ -92,15 +107,35 @@ impl Plan {
     pub fn of(seed: u64) -> Self {
         let mut random = Random::new(seed);
         let nodes = 2 + random.below(2) as usize + usize::from(random.in_thousand(100));
-        let stock = random.in_thousand(600);
+        let dialects = [
+            Dialect::Base,
+            Dialect::Kafka,
+            Dialect::Proposer,
+            Dialect::Retention,
+        ];
+        let dialect = *random.pick(&dialects).unwrap_or(&Dialect::Base);
+        let stock = random.in_thousand(500) || !dialect.is_prerelease();
+        let jobs = random.in_thousand(300);
         let ttl = Duration::from_secs(*random.pick(&[3, 5, 10]).unwrap_or(&10));
-        let trouble = random.between(Duration::from_secs(10), Duration::from_secs(40));
+        let mut trouble = random.between(Duration::from_secs(10), Duration::from_secs(40));
+        if jobs {
+            // Orphans must also become due while faults are injected.
+            trouble += ORPHAN_GRACE;
+        }
         let mut plan = Self {
             seed,
             nodes,
             stock,
-            coexists: stock && seed.is_multiple_of(3),
-            take_over: random.in_thousand(850),
+            dialect,
+            stuck: !dialect.is_prerelease() && random.in_thousand(600),
+            jobs,
+            named_leases: jobs && random.in_thousand(500),
+            min_age: Duration::from_secs(if random.in_thousand(250) { 5 } else { 0 }),
+            take_over: random.in_thousand(match dialect {
+                Dialect::Base => 850,
+                Dialect::Kafka => 400,
+                _ => 0,
+            }),
             fenced: random.in_thousand(600),
             ttl,
             restarts: random.in_thousand(300),
@@ -116,6 +151,32 @@ impl Plan {
             at += random.between(Duration::from_millis(200), Duration::from_secs(5));
         }
         plan
+    }
+
+    /// Three nodes with default settings that have replaced PicoMQ's cleaner, and no faults.
+    pub fn quiet(dialect: Dialect) -> Self {
+        Self {
+            seed: 1,
+            nodes: 3,
+            stock: !dialect.is_prerelease(),
+            dialect,
+            stuck: false,
+            jobs: false,
+            named_leases: false,
+            min_age: Duration::ZERO,
+            take_over: !dialect.has_senders(),
+            fenced: false,
+            ttl: Duration::from_secs(10),
+            restarts: false,
+            trouble: Duration::ZERO,
+            faults: Vec::new(),
+            kept: None,
+        }
+    }
+
+    /// Whether an Aedile node must lead once the faults have ended.
+    pub(crate) fn needs_leader(&self) -> bool {
+        self.take_over || !self.stock || !self.dialect.is_prerelease()
     }
 
     /// Adds a fault that starts at `at`.
@@ -143,7 +204,7 @@ impl Plan {
         };
         let short = random.between(Duration::from_millis(50), Duration::from_secs(3));
         let long = random.between(Duration::from_secs(1), self.ttl * 2);
-        match random.below(23) {
+        match random.below(25) {
             0 | 1 => Fault::Crash(machine, long),
             2 => Fault::Stop(machine, short),
             3 => Fault::Freeze(machine, short),
@@ -158,6 +219,7 @@ impl Plan {
             15 | 16 => Fault::Refuse(long),
             17 | 18 => Fault::Throttle(long),
             19 => Fault::Down(short),
+            20 | 21 => Fault::Hold(random.in_thousand(500), long * 2),
             _ => Fault::Deploy(match random.below(5) {
                 0 => Module::Cleaner,
                 1 => Module::BrokenCleaner,

@@ -5,10 +5,12 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::fmt::Debug;
 use std::sync::Once;
 
 use aedile_engine::TRACES;
 use tracing::Subscriber;
+use tracing::field::Field;
 use tracing::span::{Attributes, Id};
 use tracing_subscriber::Layer;
 use tracing_subscriber::filter::filter_fn;
@@ -17,18 +19,24 @@ use tracing_subscriber::layer::{Context, SubscriberExt as _};
 thread_local! {
     /// The machine that is currently running.
     static MACHINE: Cell<usize> = const { Cell::new(usize::MAX) };
-    /// The machine of each tick that has begun and not ended.
-    static RUNNING: RefCell<BTreeMap<u64, usize>> = const { RefCell::new(BTreeMap::new()) };
-    /// The number of ticks started during the current call to `begun`.
-    static BEGUN: Cell<u64> = const { Cell::new(0) };
+    /// The machine and plugin of each tick that has begun and not ended.
+    static RUNNING: RefCell<BTreeMap<u64, (usize, String)>> = RefCell::default();
+    /// The plugins whose ticks started during the current call to `begun`.
+    static BEGUN: RefCell<Vec<String>> = RefCell::default();
 }
 
 struct Ticks;
 
 impl<S: Subscriber> Layer<S> for Ticks {
-    fn on_new_span(&self, _: &Attributes<'_>, id: &Id, _: Context<'_, S>) {
-        RUNNING.with_borrow_mut(|running| running.insert(id.into_u64(), MACHINE.get()));
-        BEGUN.set(BEGUN.get() + 1);
+    fn on_new_span(&self, span: &Attributes<'_>, id: &Id, _: Context<'_, S>) {
+        let mut plugin = String::new();
+        span.record(&mut |field: &Field, value: &dyn Debug| {
+            if field.name() == "plugin" {
+                plugin = format!("{value:?}").replace('"', "");
+            }
+        });
+        BEGUN.with_borrow_mut(|begun| begun.push(plugin.clone()));
+        RUNNING.with_borrow_mut(|running| running.insert(id.into_u64(), (MACHINE.get(), plugin)));
     }
 
     fn on_close(&self, id: Id, _: Context<'_, S>) {
@@ -46,15 +54,17 @@ pub(crate) fn listen() {
     });
 }
 
-/// Runs `act` on behalf of `machine` and returns the number of ticks that it started.
-pub(crate) fn begun(machine: usize, act: impl FnOnce()) -> u64 {
+/// Runs `act` on behalf of `machine` and returns the plugins whose ticks it started.
+pub(crate) fn begun(machine: usize, act: impl FnOnce()) -> Vec<String> {
     MACHINE.set(machine);
-    BEGUN.set(0);
     act();
-    BEGUN.get()
+    BEGUN.take()
 }
 
-/// How many ticks run on a machine.
-pub(crate) fn running(machine: usize) -> usize {
-    RUNNING.with_borrow(|running| running.values().filter(|on| **on == machine).count())
+/// The plugins whose ticks run on a machine.
+pub(crate) fn running(machine: usize) -> Vec<String> {
+    RUNNING.with_borrow(|running| {
+        let ticks = running.values().filter(|(on, _)| *on == machine);
+        ticks.map(|(_, plugin)| plugin.clone()).collect()
+    })
 }

@@ -2,13 +2,22 @@
 //! oracle state machine and checks invariants against it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use aedile_log::View;
-use aedile_tests_oracle::{Command, Machine, Operation, decode_row};
+use aedile_tests_oracle::{Action, Command, Dialect, Machine, Operation, decode_entries};
 
 use crate::bucket::Bucket;
 use crate::clock::{EPOCH_MS, YEAR_MS};
+use crate::objects::Content;
+use crate::plan::Plan;
+use crate::protections::Protections;
+use crate::world::{Nanos, World, nanos};
+
+/// How far apart the rows of two concurrent decisions can land without faults.
+const RACE: Duration = Duration::from_millis(20);
 
 /// The committed log and a ledger of the store's contents.
 #[derive(Default)]
@@ -22,6 +31,11 @@ pub(crate) struct Truth {
     below: (usize, Machine),
     /// Which parts each composite links, as it was uploaded.
     pub(crate) composites: BTreeMap<u64, Vec<u64>>,
+    /// Which offsets each object has, as it was uploaded.
+    pub(crate) ranges: BTreeMap<u64, Vec<(u64, Range<u64>)>>,
+    /// Uploads of new records that have not been committed.
+    pub(crate) unconfirmed: BTreeSet<u64>,
+    pub(crate) protections: Protections,
     /// The log as it was before each failover that lost commits.
     past: Vec<Vec<Arc<[u8]>>>,
     /// Objects that a failover may have revived. They are allowed to be missing from the
@@ -34,11 +48,57 @@ pub(crate) struct Truth {
     pub(crate) idle: bool,
     /// The index of the last row that changed the state.
     changed: u64,
+    /// When an Aedile node last changed it.
+    changed_by_us: Nanos,
     /// The first invariant violation.
     pub(crate) failure: Option<String>,
 }
 
+impl World {
+    /// Checks and applies newly committed rows. They are `ours` if an Aedile node wrote them.
+    pub(crate) fn landed(&mut self, first: u64, rows: &[Arc<[u8]>], ours: bool) {
+        let truth = &mut self.truth;
+        let events = truth.landed(first, rows, &self.bucket, ours, self.now);
+        truth.protections.update(&truth.machine, self.now);
+        truth.unconfirmed.retain(|id| !truth.machine.is_live(*id));
+        self.note_protections();
+        events.into_iter().for_each(|event| self.fired(event));
+    }
+}
+
 impl Truth {
+    pub(crate) fn new(plan: &Plan) -> Self {
+        let machine = Machine::new(match plan.dialect {
+            aedile_state::Dialect::Base => Dialect::Base,
+            aedile_state::Dialect::Kafka => Dialect::Kafka,
+            aedile_state::Dialect::Proposer => Dialect::Proposer,
+            aedile_state::Dialect::Retention => Dialect::Retention,
+            other => panic!("the oracle does not know the dialect {other}"),
+        });
+        let mut truth = Self {
+            below: (0, machine.clone()),
+            machine,
+            ..Self::default()
+        };
+        truth.protections.min_age = plan.min_age;
+        truth
+    }
+
+    /// Records an upload. After a failover, the same id can be allocated again.
+    pub(crate) fn uploaded(&mut self, id: u64, content: Content) {
+        self.ranges.insert(id, content.ranges);
+        self.note_if_ahead(id);
+        match content.links.is_empty() {
+            true => self.composites.remove(&id),
+            false => self.composites.insert(id, content.links),
+        };
+    }
+
+    /// All committed rows, oldest first.
+    pub(crate) fn rows(&self) -> &[Arc<[u8]>] {
+        &self.rows
+    }
+
     /// Records an invariant violation, unless one is already recorded.
     pub(crate) fn fail(&mut self, what: impl FnOnce() -> String) {
         if self.failure.is_none() {
@@ -56,41 +116,86 @@ impl Truth {
         &self.machine
     }
 
-    /// Checks and applies newly committed rows.
-    pub(crate) fn landed(&mut self, first: u64, rows: &[Arc<[u8]>], bucket: &Bucket, ours: bool) {
+    /// Checks and applies rows, and returns the notable events in them.
+    fn landed(
+        &mut self,
+        first: u64,
+        rows: &[Arc<[u8]>],
+        bucket: &Bucket,
+        ours: bool,
+        now: Nanos,
+    ) -> Vec<&'static str> {
+        let mut events = Vec::new();
         for (row, index) in rows.iter().zip(first..) {
             if index != self.index() + 1 {
                 let last = self.index();
                 self.fail(|| format!("row {index} was committed behind row {last}"));
-                return;
+                break;
             }
             if ours && !self.sent.insert(row.clone()) {
                 self.fail(|| format!("row {index} stands in the log twice"));
             }
             self.judge(index, row, bucket, ours);
+            if ours {
+                events.extend(self.judge_ours(index, row));
+            }
             let before = self.idle.then(|| self.machine.clone());
             // `judge` has already reported any decoding error.
             let _ = self.machine.apply_row(row);
             let idle = before.is_some_and(|before| before == self.machine);
-            // Two plugins may see the same reservation expire.
-            if ours && idle && self.changed + 1 != index {
-                self.fail(|| format!("row {index} changes nothing, and there was nothing to do"));
+            // Two plugins or terms may see the same reservation or hold expire.
+            let raced = self.changed + 1 == index || now < self.changed_by_us + nanos(RACE);
+            if ours && idle && !raced {
+                let entries = decode_entries(self.machine.dialect(), row);
+                self.fail(|| {
+                    format!("row {index} changes nothing in an idle cluster: {entries:?}")
+                });
             }
             if !idle {
                 self.changed = index;
+                self.changed_by_us = if ours { now } else { self.changed_by_us };
             }
             self.rows.push(row.clone());
         }
+        events
+    }
+
+    /// Checks that an Aedile node sends only the commands that it may.
+    fn judge_ours(&mut self, index: u64, row: &[u8]) -> Vec<&'static str> {
+        let mut events = Vec::new();
+        for entry in decode_entries(self.machine.dialect(), row).unwrap_or_default() {
+            let Action::Common(command) = &entry.action else {
+                self.fail(|| format!("row {index} acts as a PicoMQ node: {entry:?}"));
+                continue;
+            };
+            // After lost commits, a node can act on a stream whose id has been issued again.
+            if let Some(why) = self.forbids(command).filter(|_| self.past.is_empty()) {
+                self.fail(|| format!("row {index} {why}"));
+            }
+            let fenced = entry
+                .sender
+                .is_some_and(|(node, _)| !self.machine.is_live_node(node));
+            events.extend(fenced.then_some("a command's sender had been fenced"));
+            events.extend(match command {
+                Command::TrimStream { .. } => Some("retention trimmed a stream"),
+                Command::CompactStreamObject { .. } => Some("a trimmed object was destroyed"),
+                _ => None,
+            });
+        }
+        events
     }
 
     /// Checks that objects are deleted before their marks are cleaned or they are counted
     /// as reclaimed, and that Aedile nodes write only Aedile's keys.
     fn judge(&mut self, index: u64, row: &[u8], bucket: &Bucket, ours: bool) {
-        let Ok(commands) = decode_row(row) else {
+        let Ok(entries) = decode_entries(self.machine.dialect(), row) else {
             self.fail(|| format!("row {index} cannot be read"));
             return;
         };
-        for command in &commands {
+        for entry in &entries {
+            let Action::Common(command) = &entry.action else {
+                continue;
+            };
             let object_ids = match command {
                 Command::CleanDestroyedObjects { object_ids } => object_ids,
                 Command::ExpirePreparedObjects { now_ms } if *now_ms >= EPOCH_MS + YEAR_MS => {
@@ -214,14 +319,14 @@ impl Truth {
         self.past.push(self.rows.clone());
         self.rows
             .truncate(usize::try_from(last).unwrap_or(usize::MAX));
-        let mut machine = Machine::default();
+        let mut machine = Machine::new(self.machine.dialect());
+        self.below = (0, machine.clone());
         for row in &self.rows {
             // `judge` has already reported any decoding error.
             let _ = machine.apply_row(row);
         }
         self.sent.clear();
         self.machine = machine;
-        self.below = Default::default();
         // Objects whose mark or commit was lost have reverted to their earlier state.
         for id in self.machine.live_objects() {
             if !bucket.has(id) || !before.contains(&id) {
@@ -242,22 +347,23 @@ impl Truth {
 
     /// Whether a view is at the last index but differs from the log's state.
     pub(crate) fn differs(&self, view: &View) -> bool {
-        view.index == self.index() && view.state.encode_snapshot() != self.machine.snapshot()
+        // A node cannot know the dialect of an empty log.
+        let comparable = view.index == self.index() && view.index > 0;
+        comparable && !fits(view, &self.machine)
     }
 
     fn is_past(&self, view: &View) -> bool {
-        let snapshot = view.state.encode_snapshot();
         let up_to = usize::try_from(view.index).unwrap_or(usize::MAX);
         self.past
             .iter()
             .filter_map(|rows| rows.get(..up_to))
             .any(|rows| {
-                let mut machine = Machine::default();
+                let mut machine = Machine::new(self.machine.dialect());
                 for row in rows {
                     // `judge` has already reported any decoding error.
                     let _ = machine.apply_row(row);
                 }
-                machine.snapshot() == snapshot
+                fits(view, &machine)
             })
     }
 
@@ -284,4 +390,9 @@ impl Truth {
         live.filter(|id| !bucket.has(*id) && !self.excused.contains(id))
             .collect()
     }
+}
+
+/// Whether the view has this state under one of the dialects that it still considers.
+fn fits(view: &View, machine: &Machine) -> bool {
+    !view.state.matching_dialects(&machine.snapshot()).is_empty()
 }

@@ -9,12 +9,15 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
+use aedile_lease::LeaseName;
+use aedile_runtime::compat::LeasePolicy;
+
 use crate::bucket::Bucket;
 use crate::clock::Reading;
-use crate::database::{Database, Lease};
+use crate::cluster::Order;
+use crate::database::Database;
+use crate::plan::Plan;
 use crate::random::Random;
-use crate::run::Order;
-use crate::ticks;
 use crate::truth::Truth;
 
 /// Time since the simulation began, in nanoseconds.
@@ -27,7 +30,7 @@ pub const fn nanos(duration: Duration) -> Nanos {
 
 /// The longest that a lost message can delay a node: the five-second connection timeout
 /// plus time to recover from it.
-const LOST: Duration = Duration::from_secs(6);
+pub(crate) const LOST: Duration = Duration::from_secs(6);
 
 /// An entry in the event queue.
 pub(crate) enum Event {
@@ -68,8 +71,12 @@ pub(crate) struct Machine {
     pub(crate) bucket: Link,
     /// Whether the machine is paused.
     pub(crate) frozen: bool,
-    /// The lease holder name of the machine's current process.
-    pub(crate) holder: String,
+    /// Until then, a fault may delay the machine's replies by seconds.
+    pub(crate) disturbed_until: Nanos,
+    /// The number of its current process.
+    pub(crate) starts: u64,
+    /// Whether that process has moved its election from PicoMQ's lease row to Aedile's own.
+    pub(crate) relocated: bool,
 }
 
 /// The error returned when a request or its reply is lost.
@@ -104,8 +111,12 @@ pub struct World {
     pub(crate) native: usize,
     /// Pending machine lifecycle commands.
     pub(crate) orders: Vec<Order>,
-    /// Maps lease holder names to machines.
-    holders: BTreeMap<String, usize>,
+    /// The row that elects Aedile's leader.
+    pub(crate) row: LeaseName,
+    /// Maps lease holder names to their machine and the number of its process.
+    pub(crate) holders: BTreeMap<String, (usize, u64)>,
+    /// Maps plugins to their named leases.
+    pub(crate) plugin_leases: BTreeMap<String, String>,
     /// When an Aedile node last acquired or renewed the lease.
     pub(crate) renewed: Nanos,
     /// When the fault phase ended.
@@ -138,14 +149,14 @@ impl Hasher for Fnv {
 }
 
 impl World {
-    pub(crate) fn new(mut random: Random) -> Self {
+    pub(crate) fn new(plan: &Plan, mut random: Random) -> Self {
         Self {
             now: 0,
             queue: BTreeMap::new(),
             sequence: 0,
             database: Database::default(),
             bucket: Bucket::default(),
-            truth: Truth::default(),
+            truth: Truth::new(plan),
             random: random.fork(),
             machines: Vec::new(),
             fired: BTreeMap::new(),
@@ -155,90 +166,23 @@ impl World {
             resting: false,
             failovers: 0,
             unjudged: 0,
-            native: 0,
+            native: plan.nodes,
             orders: Vec::new(),
+            row: LeasePolicy::of(plan.dialect).row(),
             holders: BTreeMap::new(),
+            plugin_leases: crate::node::leases(plan),
             renewed: 0,
             healed: 0,
             taken: None,
         }
     }
 
-    /// Registers the lease holder name that a machine uses.
-    pub(crate) fn holds(&mut self, holder: &str, machine: usize) {
-        self.holders.insert(holder.to_owned(), machine);
-        self.machines[machine].holder = holder.to_owned();
-    }
-
-    /// Returns the Aedile machine whose current process holds an unexpired lease.
-    pub(crate) fn leader(&self) -> Option<usize> {
-        let lease = &self.database.tables.lease.holder;
-        let holder = self.holder();
-        holder.filter(|machine| self.machines[*machine].holder == *lease)
-    }
-
-    /// Returns the Aedile machine named by an unexpired lease, even if it has restarted.
-    pub(crate) fn holder(&self) -> Option<usize> {
-        let lease = &self.database.tables.lease;
-        let stands = lease.expires_ms >= self.database_ms();
-        let holder = self.holders.get(&lease.holder).copied();
-        holder.filter(|_| stands)
-    }
-
-    /// Records and checks a lease acquisition, which starts a new epoch.
-    pub(crate) fn took(&mut self, machine: usize, before: &Lease) {
-        self.taken = Some((self.now, machine));
-        let replaced = self.holders.get(&before.holder).copied();
-        if replaced.is_some_and(|holder| self.machines[holder].frozen) {
-            self.fired("a holder was replaced while it stood still");
-        }
-        // A takeover is unjustified if the previous holder is still running and could reach
-        // the database. Allow time for requests lost during the fault phase.
-        let reached = self.renewed > self.healed && self.now > self.healed + nanos(LOST);
-        let held = |holder: usize| reached && self.machines[holder].holder == before.holder;
-        if self.truth.idle && machine < self.native && replaced.is_some_and(held) {
-            let lease = before.clone();
-            self.truth
-                .fail(|| format!("nothing was wrong, and machine {machine} took {lease:?}"));
-        }
-        if before.expires_ms == 0 && replaced.is_some_and(|holder| holder != machine) {
-            self.fired("a lease was handed over");
-        }
-        let epoch = self.database.tables.lease.epoch;
-        self.note("lease", &(machine, epoch, before.epoch));
-        if before.epoch > epoch {
-            self.truth
-                .fail(|| format!("the lease went from epoch {} to {epoch}", before.epoch));
-        }
-    }
-
-    /// Checks that an Aedile machine holds the lease when it sends a delete.
-    pub(crate) fn sends_delete(&mut self, machine: usize) {
-        self.needs_lease(machine, "deletes");
-    }
-
-    /// Checks that an Aedile machine holds the lease when it starts ticks.
-    pub(crate) fn begins_ticks(&mut self, machine: usize) {
-        self.needs_lease(machine, "begins a tick");
-    }
-
-    /// Checks that an Aedile machine has no running ticks when it releases the lease.
-    pub(crate) fn released(&mut self, machine: usize) {
-        let running = ticks::running(machine);
-        if running > 0 {
-            self.truth
-                .fail(|| format!("machine {machine} released its lease while {running} ticks ran"));
-        }
-    }
-
-    fn needs_lease(&mut self, machine: usize, what: &str) {
-        if self.now < self.unjudged || self.holder() == Some(machine) {
-            return;
-        }
-        let (lease, now) = (self.database.tables.lease.clone(), self.database_ms());
-        self.truth.fail(|| {
-            format!("past its authority machine {machine} {what}: {lease:?}, and it is {now}")
-        });
+    /// Records that a new process starts on a machine, and returns how many have.
+    pub(crate) fn boots(&mut self, machine: usize) -> u64 {
+        let machine = &mut self.machines[machine];
+        machine.relocated = false;
+        machine.starts += 1;
+        machine.starts
     }
 
     pub(crate) fn schedule(&mut self, when: Nanos, event: Event) -> (Nanos, u64) {

@@ -61,22 +61,18 @@ impl LeaseGroup {
         let members = GroupDriver::new(&options, clock.clone(), connector, received, watched);
         let ended = CancellationToken::new();
         let over = ended.clone().drop_guard();
-        let driver_thread = spawn("lease-bundle", move |runtime| {
-            runtime.block_on(members.run());
-            // Do not wait for a hung statement.
-            runtime.shutdown_background();
+        let driver = spawn(clock.workers(), "lease-bundle", async move {
+            members.run().await;
             drop(over);
         })?;
-        let watchdog = spawn("lease-guards", move |runtime| {
-            runtime.block_on(watchdog(watchdogs));
-        })?;
+        let watchdog = spawn(clock.workers(), "lease-guards", watchdog(watchdogs))?;
         Ok(Self {
             mailbox,
             options,
             clock,
             next: AtomicU64::new(0),
             ended,
-            threads: vec![driver_thread, watchdog],
+            threads: driver.into_iter().chain(watchdog).collect(),
         })
     }
 
@@ -91,8 +87,8 @@ impl LeaseGroup {
             ..self.options.clone()
         };
         options.validate()?;
-        let holder = holder::unique(&options.node)?;
-        let rules = rules(&options, &holder, seed()?);
+        let holder = holder::unique(&options.node, &*self.clock)?;
+        let rules = rules(&options, &holder, seed(&self.clock)?);
         let reply_timeout = reply_timeout(&rules);
         let (name, clock) = (options.name.clone(), self.clock.clone());
         let publisher = Arc::new(LeadershipPublisher::new(clock, name, holder.clone()));

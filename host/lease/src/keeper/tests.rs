@@ -117,7 +117,7 @@ impl Fixture {
         let mut options = LeaseOptions::new(url, "n").with_ttl(Duration::from_secs(1));
         options.margin = Duration::from_millis(100);
         let clock: SharedClock = Arc::new(SystemClock);
-        let holder = holder::unique("n").expect("random");
+        let holder = holder::unique("n", &aedile_clock::SystemClock).expect("random");
         let inner = store::connector(&options, &holder).expect("a connector");
         let switch = Arc::<Switch>::default();
         let faulty = Box::new(Faulty {

@@ -40,6 +40,10 @@ pub(crate) async fn perform(
     requests: &[NamedRequest],
     ttl_ms: i64,
 ) -> Result<Vec<(String, Row)>, StoreError> {
+    #[cfg(feature = "simulation")]
+    if let Some(server) = session.simulated() {
+        return super::simulated_server::batch(&*server, requests, ttl_ms).await;
+    }
     let Some(batch_builder) = session.batch_builder() else {
         return Err(StoreError::Lost(
             "this backend does not support named leases".to_owned(),

@@ -7,6 +7,8 @@ mod postgres;
 pub(crate) mod reserving;
 #[cfg(feature = "simulation")]
 pub(crate) mod simulated;
+#[cfg(feature = "simulation")]
+pub mod simulated_server;
 mod sqlite;
 mod statements;
 
@@ -35,6 +37,12 @@ pub(crate) trait Session: Send {
 
     /// The statement builder for named leases, if the backend supports them.
     fn batch_builder(&self) -> Option<batch::BatchBuilder> {
+        None
+    }
+
+    /// The simulated server, which executes batches without SQL.
+    #[cfg(feature = "simulation")]
+    fn simulated(&self) -> Option<std::sync::Arc<dyn simulated_server::Server>> {
         None
     }
 
@@ -82,6 +90,10 @@ pub(crate) fn connector(
         ttl_ms: i64::try_from(options.ttl.as_millis()).unwrap_or(i64::MAX),
         timeout: options.attempt_limit(),
     };
+    #[cfg(feature = "simulation")]
+    if let Some(connector) = simulated_server::connector(&options.url, &lease) {
+        return Ok(connector);
+    }
     match url::parse(&options.url)? {
         DatabaseUrl::Sqlite(path) => Ok(Box::new(sqlite::Sqlite::new(path, lease))),
         DatabaseUrl::Postgres(url) => Ok(Box::new(postgres::Postgres::new(url, lease))),

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::records::{DivergenceRecord, LeaseRecord, NodeRecord, RunRecord};
 use crate::schema::Table;
-use crate::{Fence, Log, LogError, LogOptions, MetaUrl};
+use crate::{Fence, Log, LogError, LogOptions, MetaUrl, Verification};
 
 /// A placeholder URL for error messages.
 const URL: &str = "sqlite:simulated";
@@ -142,6 +142,16 @@ pub trait Database: Send + Sync + 'static {
         };
         Ok((first, second))
     }
+
+    /// Reads the stored verification of the dialect. By default there is none.
+    async fn verification(&self) -> Result<Option<Verification>, Failure> {
+        Ok(None)
+    }
+
+    /// Replaces or removes the stored verification. By default it is not kept.
+    async fn set_verification(&self, _: Option<Verification>) -> Result<(), Failure> {
+        Ok(())
+    }
 }
 
 /// Opens a log on a simulated database.
@@ -267,7 +277,15 @@ impl Simulated {
     }
 
     async fn within(&self, limit: Duration, statement: Statement) -> Result<Reply, LogError> {
-        let request = self.database.carry_out(statement);
+        self.bounded(limit, self.database.carry_out(statement))
+            .await
+    }
+
+    async fn bounded<T>(
+        &self,
+        limit: Duration,
+        request: impl Future<Output = Result<T, Failure>>,
+    ) -> Result<T, LogError> {
         match self.clock.timeout(limit, request).await {
             Ok(reply) => reply.map_err(error),
             Err(_) => Err(error(Failure::Lost)),
@@ -419,6 +437,16 @@ impl Store for Simulated {
     async fn clear_divergence(&self, node: &str) -> Result<bool, LogError> {
         let statement = Statement::ClearDivergence(node.to_owned());
         self.update(self.timeouts.small, statement).await
+    }
+
+    async fn verification(&self) -> Result<Option<Verification>, LogError> {
+        self.bounded(self.timeouts.small, self.database.verification())
+            .await
+    }
+
+    async fn set_verification(&self, verification: Option<Verification>) -> Result<(), LogError> {
+        let request = self.database.set_verification(verification);
+        self.bounded(self.timeouts.small, request).await
     }
 
     async fn close(&self) {}

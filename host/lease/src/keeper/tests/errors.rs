@@ -149,7 +149,7 @@ impl Fixture {
         let mut options = LeaseOptions::new(url, "n").with_ttl(Duration::from_secs(1));
         options.margin = Duration::from_millis(100);
         let clock: SharedClock = Arc::new(SystemClock);
-        let holder = holder::unique("n").expect("random");
+        let holder = holder::unique("n", &aedile_clock::SystemClock).expect("random");
         let plan = Arc::new(Plan {
             place,
             injected,

@@ -15,7 +15,7 @@ const SEEDS: u64 = 60;
 const LONG: u64 = 10_000;
 
 #[test]
-fn whatever_befalls_a_cluster_what_must_hold_holds() {
+fn random_faults_violate_no_invariant() {
     let campaign = Campaign::from_environment(SEEDS);
     let ended = campaign.run(Path::new(env!("CARGO_BIN_EXE_aedile-tests-sim")));
     println!("{ended}");

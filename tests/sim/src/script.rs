@@ -1,0 +1,490 @@
+//! Scripted scenarios in virtual time. PicoMQ has no workload of its own here, and the invariants
+//! are checked throughout.
+
+use std::future::Future;
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+
+use aedile_clock::{SharedClock, UnixMillis};
+use aedile_engine::Engine;
+use aedile_log::{Log, RunRecord};
+use aedile_runtime::control::{self, Action, ModuleRef, Record, Revision, StoredModule};
+use aedile_runtime::{PluginStatus, Role, Status, WantedState};
+use aedile_state::{
+    Command, CommitRequest, CommitStreamObject, CompactRequest, Entry, NOOP, ObjectId, Operation,
+    Sender, State, StreamId, codec,
+};
+use aedile_storage::MODULE_PREFIX;
+use aedile_tests_engine::modules::Module;
+
+use crate::cluster::{Cluster, Order};
+use crate::machine::Up;
+use crate::native::NODE;
+use crate::objects::Content;
+use crate::plan::{Fault, Plan};
+use crate::world::nanos;
+use crate::{node, operator, work};
+
+/// The operator's identity in revisions and requests.
+pub const OPERATOR: &str = "operator@test";
+/// How often a condition is checked.
+const POLL: Duration = Duration::from_millis(50);
+/// How long a condition may take.
+const TIMEOUT: Duration = Duration::from_secs(180);
+
+thread_local! {
+    static ENGINE: Arc<Engine> = node::engine();
+}
+
+/// A cluster that a test drives step by step. Every method panics if an invariant is violated.
+pub struct Sim(Cluster);
+
+impl std::fmt::Debug for Sim {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("Sim").field(&self.0.plan).finish()
+    }
+}
+
+/// Time and machines. Nodes are numbered from 0, and PicoMQ's machine follows them.
+impl Sim {
+    /// Starts the cluster, and waits until a node leads.
+    pub fn start(plan: Plan) -> Self {
+        let told = std::env::var_os("AEDILE_SIM_TOLD").is_some();
+        let mut sim = Self(Cluster::new(plan, ENGINE.with(Arc::clone), told));
+        sim.0.shared.lock().resting = true;
+        // PicoMQ notices a take-over only at its next renewal.
+        sim.advance(Duration::from_secs(8));
+        sim.leader();
+        sim
+    }
+
+    /// Lets time pass.
+    #[track_caller]
+    pub fn advance(&mut self, time: Duration) {
+        let end = self.0.shared.lock().now + nanos(time);
+        if let Err(violation) = self.0.until(end) {
+            panic!("{violation}");
+        }
+    }
+
+    /// Lets time pass until the condition holds, and returns how long that took.
+    #[track_caller]
+    pub fn wait_until(&mut self, what: &str, condition: impl Fn(&Self) -> bool) -> Duration {
+        let mut waited = Duration::ZERO;
+        while !condition(self) {
+            assert!(waited < TIMEOUT, "timed out waiting until {what}");
+            self.advance(POLL);
+            waited += POLL;
+        }
+        waited
+    }
+
+    /// The database's time.
+    pub fn now(&self) -> UnixMillis {
+        UnixMillis(self.0.shared.lock().database_ms())
+    }
+
+    /// Starts a fault.
+    pub fn inject(&mut self, fault: Fault) {
+        self.0.shared.lock().befall(fault);
+    }
+
+    /// Kills a machine's process.
+    pub fn crash(&mut self, machine: usize) {
+        self.0.obey(Order::Crash(machine));
+    }
+
+    /// Asks a machine's process to stop.
+    pub fn stop(&mut self, machine: usize) {
+        self.0.obey(Order::Stop(machine));
+    }
+
+    /// Starts or restarts a machine's process.
+    pub fn boot(&mut self, machine: usize) {
+        self.0.obey(Order::Boot(machine));
+    }
+
+    /// Waits until a node leads, and returns its number.
+    #[track_caller]
+    pub fn leader(&mut self) -> usize {
+        let leader = |sim: &Self| {
+            let node = sim.0.shared.lock().leader()?;
+            (sim.status(node)?.role == Role::Holder).then_some(node)
+        };
+        self.wait_until("a node leads", |sim| leader(sim).is_some());
+        leader(self).expect("a leader")
+    }
+}
+
+/// Observations, which take no time.
+impl Sim {
+    /// A node's status, if it is running.
+    pub fn status(&self, node: usize) -> Option<Status> {
+        Some(self.0.hosts[node].window.look()?.runtime.status())
+    }
+
+    /// Whether a running node still considers two dialects with different rules.
+    pub fn is_ambiguous(&self, node: usize) -> bool {
+        let seen = self.0.hosts[node].window.look();
+        seen.is_some_and(|seen| seen.log.view().state.is_ambiguous())
+    }
+
+    /// A plugin's status on each node that has it.
+    pub fn plugin(&self, name: &str) -> Vec<PluginStatus> {
+        let nodes = (0..self.0.plan.nodes).filter_map(|node| self.status(node));
+        let plugins = nodes.flat_map(|status| status.plugins.clone());
+        plugins.filter(|plugin| plugin.name == name).collect()
+    }
+
+    /// The state after the last row.
+    pub fn state(&self) -> State {
+        let snapshot = self.0.shared.lock().truth.state().snapshot();
+        let state = State::in_dialect(self.0.plan.dialect).restore(&snapshot);
+        state.expect("the oracle's snapshot decodes")
+    }
+
+    /// Whether the key exists.
+    pub fn has_key(&self, key: &str) -> bool {
+        self.0.shared.lock().truth.state().kv().contains_key(key)
+    }
+
+    /// All rows of the log.
+    pub fn rows(&self) -> Vec<Arc<[u8]>> {
+        self.0.shared.lock().truth.rows().to_vec()
+    }
+
+    /// The run history, oldest first.
+    pub fn runs(&self) -> Vec<RunRecord> {
+        self.0.shared.lock().database.runs.clone()
+    }
+
+    /// Those of the objects that are in the store.
+    pub fn stored(&self, ids: &[ObjectId]) -> Vec<ObjectId> {
+        let world = self.0.shared.lock();
+        let stored = ids.iter().filter(|id| world.bucket.has(id.0));
+        stored.copied().collect()
+    }
+
+    /// How many delete requests the nodes have sent.
+    pub fn delete_requests(&self) -> u64 {
+        self.0.shared.lock().bucket.delete_requests
+    }
+}
+
+/// Waits for common conditions.
+impl Sim {
+    /// Waits until the key exists.
+    #[track_caller]
+    pub fn wait_for_key(&mut self, key: &str) {
+        self.wait_until(key, |sim| sim.has_key(key));
+    }
+
+    /// Waits until the destroyed queue is empty, and returns how long that took.
+    #[track_caller]
+    pub fn drain(&mut self) -> Duration {
+        self.wait_until("no mark is left", |sim| sim.state().counts().marks == 0)
+    }
+
+    /// Waits until the plugin's status on every node satisfies the condition, and returns those.
+    #[track_caller]
+    pub fn wait_for_plugin(
+        &mut self,
+        name: &str,
+        condition: impl Fn(&PluginStatus) -> bool,
+    ) -> Vec<PluginStatus> {
+        self.wait_until(&format!("{name} has the expected status"), |sim| {
+            let all = sim.plugin(name);
+            all.len() == sim.0.plan.nodes && all.iter().all(&condition)
+        });
+        self.plugin(name)
+    }
+
+    /// Waits until every node runs this module as its newest revision.
+    #[track_caller]
+    pub fn wait_for_module(&mut self, module: &Module) -> Vec<PluginStatus> {
+        let digest = module.digest();
+        self.wait_for_plugin(&module.name, |plugin| {
+            let state = plugin.wanted.as_ref().map(|wanted| &wanted.state);
+            plugin.digest == digest && state == Some(&WantedState::Running)
+        })
+    }
+}
+
+/// What an operator does.
+impl Sim {
+    /// Runs a task on the operator's machine, with a log client of its own.
+    #[track_caller]
+    pub fn operate<T: Send + 'static, F: Future<Output = T> + Send>(
+        &mut self,
+        task: impl FnOnce(Log, SharedClock) -> F + Send + 'static,
+    ) -> T {
+        let machine = self.0.plan.nodes + 1;
+        let (port, (result, received)) = (self.0.port(machine), mpsc::channel());
+        let host = &mut self.0.hosts[machine];
+        let clock = host.clock.clone();
+        host.ready = true;
+        host.up = Some(Up::boot(async move {
+            let log = operator::log(&port, &clock).await.expect("the log opens");
+            let value = task(log.clone(), clock).await;
+            log.close().await;
+            result.send(value).expect("the script waits");
+        }));
+        loop {
+            self.advance(Duration::from_millis(1));
+            match received.try_recv() {
+                Ok(value) => return value,
+                Err(mpsc::TryRecvError::Empty) => {}
+                Err(mpsc::TryRecvError::Disconnected) => panic!("the operator's task panicked"),
+            }
+        }
+    }
+
+    /// Stores a module without deploying it.
+    pub fn upload(&mut self, module: &Module) {
+        let key = format!("{MODULE_PREFIX}{}", module.digest());
+        self.0
+            .shared
+            .lock()
+            .bucket
+            .put(key, module.bytes.to_vec().into());
+    }
+
+    /// Uploads and deploys a module with the grants that it requests, after applying `change` to
+    /// the record. Returns the number of the revision.
+    #[track_caller]
+    pub fn deploy(&mut self, module: &Module, change: impl FnOnce(&mut Record)) -> u64 {
+        self.upload(module);
+        self.deploy_stored(module, change)
+    }
+
+    /// [`Sim::deploy`] without the upload.
+    #[track_caller]
+    pub fn deploy_stored(&mut self, module: &Module, change: impl FnOnce(&mut Record)) -> u64 {
+        let stored = ModuleRef::Stored(StoredModule {
+            digest: module.digest(),
+            size: module.bytes.len() as u64,
+            signature: None,
+            source: None,
+        });
+        let mut record = Record::new(Action::Deploy, stored, module.version.clone());
+        record.grants.extend(module.grants.iter().cloned());
+        record.grants.sort();
+        record.grants.dedup();
+        change(&mut record);
+        self.write(&module.name, record.by(Action::Deploy, OPERATOR, "a test"))
+    }
+
+    /// Writes a changed copy of a plugin's newest revision.
+    #[track_caller]
+    pub fn revise(&mut self, name: &str, action: Action, change: impl FnOnce(&mut Record)) -> u64 {
+        let newest = self.newest(name).expect("a revision");
+        let mut record = newest.record.by(action, OPERATOR, "a test");
+        change(&mut record);
+        self.write(name, record)
+    }
+
+    /// A plugin's newest revision.
+    pub fn newest(&self, name: &str) -> Option<Revision> {
+        control::latest(&self.state(), name).map(|newest| newest.expect("a readable revision"))
+    }
+
+    #[track_caller]
+    fn write(&mut self, name: &str, record: Record) -> u64 {
+        let (name, previous) = (name.to_owned(), self.newest(name).map_or(0, |it| it.number));
+        if let Some(lease) = record.lease.clone() {
+            self.0
+                .shared
+                .lock()
+                .plugin_leases
+                .insert(name.clone(), lease);
+        }
+        let write = async move |log: Log, _| control::write(&log, &name, previous, record).await;
+        match self.operate(write) {
+            Ok(control::WriteOutcome::Written { number }) => number,
+            other => panic!("the revision was not written: {other:?}"),
+        }
+    }
+}
+
+/// What PicoMQ does. Each step takes no time.
+impl Sim {
+    /// Appends the commands that `build` makes for PicoMQ's current epoch. They must be accepted.
+    #[track_caller]
+    fn append(&mut self, build: impl FnOnce(i64) -> Vec<Command>) {
+        let mut state = self.state();
+        let epoch = state.node(NODE).expect("PicoMQ has registered").epoch;
+        let entry = |command| Entry::new(command, Some(Sender { node: NODE, epoch }));
+        let entries: Vec<_> = build(epoch).into_iter().map(entry).collect();
+        let row = codec::encode_row(state.dialect(), &entries).expect("a valid row");
+        let outcomes = state.apply_row(&row).expect("a valid row");
+        assert!(outcomes.iter().all(Result::is_ok), "{outcomes:?}");
+        let (mut world, row) = (self.0.shared.lock(), Arc::<[u8]>::from(row));
+        let index = world.truth.index() + 1;
+        assert!(world.database.insert(index, row.clone()));
+        world.landed(index, &[row], false);
+    }
+
+    /// Opens a stream, and commits objects of one offset each.
+    #[track_caller]
+    pub fn commit(&mut self, count: u32) -> (StreamId, Vec<ObjectId>) {
+        let (state, now_ms) = (self.state(), self.now().0);
+        let (stream, first) = (state.next_stream_id(), state.next_object_id().0);
+        let upload = |offset: u64| {
+            let content = Content::of(stream.0, offset..offset + 1);
+            let object_size = content.size();
+            self.0.shared.lock().upload(first + offset, content);
+            CommitStreamObject {
+                object: ObjectId(first + offset),
+                object_size,
+                stream,
+                start_offset: offset,
+                end_offset: offset + 1,
+                attributes: 0,
+            }
+        };
+        let stream_objects: Vec<_> = (0..count.into()).map(upload).collect();
+        let ids = stream_objects.iter().map(|it| it.object).collect();
+        let node = NODE;
+        self.append(|node_epoch| {
+            let request = CommitRequest {
+                stream_objects,
+                ..work::nothing()
+            };
+            vec![
+                Command::CreateStream { node, node_epoch },
+                Command::OpenStream {
+                    node,
+                    node_epoch,
+                    stream,
+                    epoch: 0,
+                },
+                Command::PrepareObject {
+                    node,
+                    node_epoch,
+                    count,
+                    ttl_ms: 1000,
+                    now_ms,
+                },
+                Command::CommitStreamSetObject {
+                    node,
+                    node_epoch,
+                    now_ms,
+                    request,
+                },
+            ]
+        });
+        (stream, ids)
+    }
+
+    /// Moves a stream's start offset.
+    #[track_caller]
+    pub fn trim(&mut self, stream: StreamId, new_start_offset: u64) {
+        self.append(|node_epoch| {
+            vec![Command::TrimStream {
+                node: NODE,
+                node_epoch,
+                stream,
+                epoch: 0,
+                new_start_offset,
+            }]
+        });
+    }
+
+    /// Closes and deletes a stream.
+    #[track_caller]
+    pub fn delete(&mut self, stream: StreamId) {
+        let (node, epoch) = (NODE, 0);
+        self.append(|node_epoch| {
+            vec![
+                Command::CloseStream {
+                    node,
+                    node_epoch,
+                    stream,
+                    epoch,
+                },
+                Command::DeleteStream {
+                    node,
+                    node_epoch,
+                    stream,
+                    epoch,
+                },
+            ]
+        });
+    }
+
+    /// Marks objects of an untrimmed stream for deletion, with their parts.
+    #[track_caller]
+    pub fn destroy(&mut self, stream: StreamId, ids: &[ObjectId]) {
+        let is_composite =
+            |id: &ObjectId| self.0.shared.lock().truth.composites.contains_key(&id.0);
+        let operations = ids.iter().map(|id| match is_composite(id) {
+            true => Operation::DeepDelete,
+            false => Operation::Delete,
+        });
+        let mut request = replacement(stream, ids);
+        request.operations = operations.collect();
+        self.compact(request);
+    }
+
+    /// Replaces all objects of a stream with a composite that links them.
+    #[track_caller]
+    pub fn link(&mut self, stream: StreamId, ids: &[ObjectId]) -> ObjectId {
+        let (object, now_ms) = (self.state().next_object_id(), self.now().0);
+        self.append(|node_epoch| {
+            vec![Command::PrepareObject {
+                node: NODE,
+                node_epoch,
+                count: 1,
+                ttl_ms: 1000,
+                now_ms,
+            }]
+        });
+        let content = Content {
+            links: ids.iter().map(|id| id.0).collect(),
+            ..Content::of(stream.0, 0..ids.len() as u64)
+        };
+        let request = CompactRequest {
+            object,
+            object_size: content.size(),
+            end_offset: ids.len() as u64,
+            attributes: work::COMPOSITE,
+            ..replacement(stream, ids)
+        };
+        self.0.shared.lock().upload(object.0, content);
+        self.compact(request);
+        object
+    }
+
+    /// Deletes a marked object as PicoMQ's cleaner does, without its parts, and leaves its mark.
+    pub fn remove(&mut self, id: ObjectId) {
+        assert!(self.0.shared.lock().native_delete(id.0));
+    }
+
+    #[track_caller]
+    fn compact(&mut self, request: CompactRequest) {
+        let now_ms = self.now().0;
+        self.append(|node_epoch| {
+            vec![Command::CompactStreamObject {
+                node: NODE,
+                node_epoch,
+                now_ms,
+                request,
+            }]
+        });
+    }
+}
+
+/// A compaction that replaces objects with nothing and keeps their data.
+fn replacement(stream: StreamId, sources: &[ObjectId]) -> CompactRequest {
+    CompactRequest {
+        object: NOOP,
+        object_size: 0,
+        stream,
+        stream_epoch: 0,
+        start_offset: 0,
+        end_offset: 0,
+        attributes: 0,
+        sources: sources.to_vec(),
+        operations: vec![Operation::KeepData; sources.len()],
+    }
+}
