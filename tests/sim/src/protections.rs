@@ -62,6 +62,10 @@ impl World {
         if self.failovers > 0 || !self.bucket.has(id) {
             return;
         }
+        // The store itself reports the deletion of these.
+        if self.truth.state().is_live(id) || self.truth.state().is_reserved(id) {
+            return;
+        }
         let delay = match self.now < self.machines[machine].disturbed_until {
             true => CHECK_TO_SEND_DISTURBED,
             false => CHECK_TO_SEND,
