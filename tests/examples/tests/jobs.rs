@@ -90,7 +90,8 @@ async fn usage_report() {
     let header = "\"prefix\",\"streams\",\"bytes\",\"estimated\"\r\n";
     let row = |cell: &str, streams, bytes| format!("\"{cell}\",{streams},{bytes},False\r\n");
     let quoted = row("/a,\"\"ß\"\"\n=1", 1, sizes[2]);
-    let formula = row("'=1+1", 1, sizes[3]);
+    // The slash of the canonical name keeps a spreadsheet from evaluating it.
+    let formula = row("/=1+1", 1, sizes[3]);
 
     let mut pair = Pair::start(&pico.url(), pico.dir(), Services::default).await;
     pair.wait_for_run("wrote 4 prefixes").await;
@@ -98,14 +99,14 @@ async fn usage_report() {
     let logs = row("/logs", 2, sizes[0] + sizes[1]);
     assert_eq!(
         report(),
-        format!("{header}{unnamed}{quoted}{logs}{formula}")
+        format!("{header}{unnamed}{formula}{quoted}{logs}")
     );
 
     pair.kill_leader().await;
     pico.send(vec![name("/logs/c", 4)]).await;
     pair.wait_for_run("wrote 3 prefixes").await;
     let logs = row("/logs", 3, sizes[0] + sizes[1] + sizes[4]);
-    assert_eq!(report(), format!("{header}{quoted}{logs}{formula}"));
+    assert_eq!(report(), format!("{header}{formula}{quoted}{logs}"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
