@@ -8,16 +8,15 @@ use crate::numbers::Numbers;
 use crate::{Bar, Context, Figure, Samples, Unit, database, world};
 
 pub(super) const ABOUT: &str = "In a sweep, a new leader lists every key, checks it against two \
-views and records the result, through the host functions that the plugin calls. All but 16 \
-objects are orphans, which is its worst case. `usage` runs on that catalog, and on one in which \
-every object is live. It lists eight key ranges at a time, while the sweep and the baseline list \
-one page after another. Its memory is the peak above that of a process that only loads the \
-catalog. The catalogs have no composites and do not change. A simulated S3 service without \
-latency shares the cores. Each run is a new process and includes loading the catalog, which the \
-baseline does not need. With live keys, that takes about a third of the time of `usage`. It \
-uses one core, mostly for page faults, and must end before the listing begins, or an object \
-deleted meanwhile would look orphaned. Looking up each key in the catalog then takes about half \
-as much CPU as listing it.";
+views, reads the indexes of the 100,000 orphans that it keeps track of and records the result, \
+through the host functions that the plugin calls. All but 16 objects are orphans, which is its \
+worst case. `usage` runs on that catalog, where it reads 2000 indexes, and on one in which every \
+object is live. It lists eight key ranges at a time, while the sweep and the baseline list one \
+page after another. Its memory is the peak above that of a process that only loads the catalog. \
+The catalogs have no composites and do not change. A simulated S3 service without latency shares \
+the cores. Each run is a new process and includes loading the catalog, which the baseline does \
+not need. That must end before the listing begins, or an object deleted meanwhile would look \
+orphaned.";
 
 /// The time target of the sweep, and that of `usage` relative to a listing.
 const SECONDS: f64 = 60.0;
