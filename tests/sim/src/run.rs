@@ -264,6 +264,10 @@ impl Run {
         if !self.cluster.plan.jobs || world.failovers > 0 || !verified {
             return None;
         }
+        // Without a live object, the sweep needs an operator to confirm the store.
+        if world.truth.state().live_objects().is_empty() {
+            return None;
+        }
         let (trimmed, orphans) = (world.truth.trimmed(), world.truth.orphans(&world.bucket));
         (!trimmed.is_empty() || !orphans.is_empty())
             .then(|| format!("the trimmed objects {trimmed:?} and the orphans {orphans:?} remain"))
