@@ -4,112 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
 
-/// The interfaces of the world and their functions, as in `wit/`. A test
-/// compares them.
-pub(crate) const INTERFACES: [(&str, &[&str]); 12] = [
-    (
-        "job",
-        &[
-            "now",
-            "plugin",
-            "node",
-            "epoch",
-            "config",
-            "cpu-left-ms",
-            "wall-left-ms",
-            "should-stop",
-            "seed",
-        ],
-    ),
-    ("logging", &["log"]),
-    (
-        "state",
-        &[
-            "applied-index",
-            "sizes",
-            "lapsed-reservations",
-            "lapsed-count",
-            "destroyed",
-            "objects",
-            "object-ids",
-            "get-object",
-            "stream-objects",
-            "streams",
-            "get-stream",
-            "nodes",
-            "kv-get",
-            "kv-scan",
-            "kv-keys",
-        ],
-    ),
-    ("metrics", &["count", "gauge"]),
-    (
-        "commands",
-        &[
-            "expire-reservations",
-            "clean-destroyed",
-            "put-kv",
-            "put-kv-if-absent",
-            "delete-kv",
-            "trim-stream",
-            "delete-stream",
-            "compact-away",
-            "transfer-stream",
-        ],
-    ),
-    (
-        "storage",
-        &[
-            "delete",
-            "list",
-            "head",
-            "read",
-            "find-orphans",
-            "delete-orphan",
-        ],
-    ),
-    ("labeled-metrics", &["count", "gauge"]),
-    ("streams", &["usage", "extents", "delete"]),
-    (
-        "bucket",
-        &["put", "get", "entries", "delete", "copy", "copy-object"],
-    ),
-    ("http", &["send"]),
-    ("uploads", &["scan", "abort"]),
-    ("versions", &["scan", "purge"]),
-];
-
-/// The grants for interfaces that have no variant of their own. [`Grant`] is exhaustive, so
-/// they carry the interface in their name.
-const QUALIFIED: [Grant; 16] = [
-    Grant::Commands("labeled-metrics.count"),
-    Grant::Commands("labeled-metrics.gauge"),
-    Grant::Commands("streams.usage"),
-    Grant::Commands("streams.extents"),
-    Grant::Commands("streams.delete"),
-    Grant::Storage("bucket.put"),
-    Grant::Storage("bucket.get"),
-    Grant::Storage("bucket.entries"),
-    Grant::Storage("bucket.delete"),
-    Grant::Storage("bucket.copy"),
-    Grant::Storage("bucket.copy-object"),
-    Grant::Commands("http.send"),
-    Grant::Storage("uploads.scan"),
-    Grant::Storage("uploads.abort"),
-    Grant::Storage("versions.scan"),
-    Grant::Storage("versions.purge"),
-];
-
-const DESTRUCTIVE: [Grant; 8] = [
-    Grant::Commands("trim-stream"),
-    Grant::Commands("delete-stream"),
-    Grant::Commands("compact-away"),
-    Grant::Commands("transfer-stream"),
-    Grant::Storage("delete-orphan"),
-    Grant::Commands("streams.delete"),
-    Grant::Storage("uploads.abort"),
-    Grant::Storage("versions.purge"),
-];
+use crate::functions::{self, Access, FUNCTIONS};
 
 /// Permission to import all of `state` or `metrics`, or one function of another interface.
 /// `job` and `logging` need no grant.
@@ -146,37 +41,35 @@ fn all_grants() -> String {
 impl Grant {
     /// Iterates over all grants.
     pub fn all() -> impl Iterator<Item = Self> {
-        INTERFACES.into_iter().flat_map(|(interface, functions)| {
-            let whole = matches!(interface, "state" | "metrics");
-            functions
-                .iter()
-                .take(if whole { 1 } else { functions.len() })
-                .filter_map(move |function| Self::of(interface, function))
-        })
+        let mut previous = None;
+        let grants = FUNCTIONS.iter().copied().filter_map(Self::of_row);
+        // The functions of an interface are adjacent, and some share a grant.
+        grants.filter(move |grant| previous.replace(*grant) != Some(*grant))
     }
 
     /// The grant that a function requires. `None` if it needs none or does not exist.
     pub(crate) fn of(interface: &str, function: &str) -> Option<Self> {
-        let (_, functions) = INTERFACES
-            .into_iter()
-            .find(|(name, _)| *name == interface)?;
-        let function = functions.iter().copied().find(|name| *name == function)?;
-        match interface {
-            "state" => Some(Self::State),
-            "metrics" => Some(Self::Metrics),
-            "commands" => Some(Self::Commands(function)),
-            "storage" => Some(Self::Storage(function)),
-            _ => QUALIFIED.into_iter().find(|grant| {
-                matches!(grant, Self::Commands(name) | Self::Storage(name)
-                    if name.split_once('.') == Some((interface, function)))
-            }),
-        }
+        Self::of_row(functions::find(interface, function)?)
+    }
+
+    fn of_row((name, access): (&'static str, Access)) -> Option<Self> {
+        Some(match (access, name.split_once('.')?) {
+            (Access::Free, _) => return None,
+            (_, ("state", _)) => Self::State,
+            (_, ("metrics", _)) => Self::Metrics,
+            (_, ("commands", function)) => Self::Commands(function),
+            (_, ("storage", function)) => Self::Storage(function),
+            // This enum is exhaustive, so later interfaces are part of the name.
+            (_, ("bucket" | "uploads" | "versions", _)) => Self::Storage(name),
+            _ => Self::Commands(name),
+        })
     }
 
     /// Whether the grant can remove live data from the catalog, move it, or delete unmarked
     /// objects. Operators should give such grants explicitly.
     pub fn destructive(&self) -> bool {
-        DESTRUCTIVE.contains(self)
+        let mut rows = FUNCTIONS.iter().copied();
+        rows.any(|row| row.1 == Access::Destructive && Self::of_row(row) == Some(*self))
     }
 }
 
@@ -247,7 +140,7 @@ mod tests {
         let world = resolve
             .select_world(&[package], Some("plugin"))
             .expect("the world `plugin`");
-        let mut found: Vec<(String, Vec<String>)> = resolve.worlds[world]
+        let found: Vec<(String, Vec<String>)> = resolve.worlds[world]
             .imports
             .values()
             .filter_map(|item| match item {
@@ -260,15 +153,14 @@ mod tests {
             })
             .filter(|(name, _): &(String, Vec<String>)| name != "types")
             .collect();
-        found.sort();
-        let mut known: Vec<(String, Vec<String>)> = INTERFACES
-            .iter()
-            .map(|(name, functions)| {
-                let functions = functions.iter().map(|&function| function.to_owned());
-                ((*name).to_owned(), functions.collect())
-            })
-            .collect();
-        known.sort();
+
+        let qualified = |(interface, functions): (String, Vec<String>)| {
+            functions
+                .into_iter()
+                .map(move |function| format!("{interface}.{function}"))
+        };
+        let found: BTreeSet<String> = found.into_iter().flat_map(qualified).collect();
+        let known: BTreeSet<String> = FUNCTIONS.iter().map(|row| row.0.to_owned()).collect();
         assert_eq!(found, known);
         let package = &resolve.packages[package].name;
         assert_eq!(package.to_string(), crate::SERVED);
@@ -277,7 +169,7 @@ mod tests {
     #[test]
     fn every_grant_reads_back_from_its_text() {
         let all: Vec<Grant> = Grant::all().collect();
-        assert_eq!(all.len(), 2 + 9 + 6 + 16);
+        assert_eq!(all.len(), Grants::all().iter().count());
         for grant in all {
             assert_eq!(grant.to_string().parse(), Ok(grant));
         }

@@ -7,7 +7,7 @@
 //!
 //! # Guarantees
 //!
-//! Each is tested in `tests/engine`.
+//! Each is tested in `tests/integration/engine`.
 //!
 //! 1. A plugin can import only what its [`Grants`] allow. Imports are checked by name
 //!    before compilation.
@@ -55,6 +55,7 @@ mod bindings;
 mod cache;
 mod engine;
 mod error;
+mod functions;
 mod grant;
 mod host;
 mod limits;

@@ -9,7 +9,8 @@ use wasmparser::types::Types;
 use super::scan::Scan;
 use crate::SERVED;
 use crate::error::LoadError;
-use crate::grant::{Grant, INTERFACES};
+use crate::functions;
+use crate::grant::Grant;
 use crate::text::{NAME_BYTES, sanitize_to};
 
 /// The package of the world.
@@ -155,9 +156,7 @@ fn instance_functions(types: &Types, item: Option<ComponentEntityType>) -> Optio
 }
 
 fn is_host_function(interface: &str, function: &str) -> bool {
-    INTERFACES
-        .iter()
-        .any(|(name, functions)| *name == interface && functions.contains(&function))
+    functions::find(interface, function).is_some()
 }
 
 fn format_names(names: &[String]) -> String {

@@ -54,7 +54,7 @@ pub(crate) fn classify(
         return reason.clone().into();
     }
     let root = error.root_cause().to_string();
-    // Wasmtime has no types for these errors. `tests/engine` checks their wording.
+    // Wasmtime has no types for these errors. `tests/integration/engine` checks their wording.
     if root.starts_with("too much data is being copied") {
         return TickEnd::Limit {
             which: LimitName::HostCallBytes,
