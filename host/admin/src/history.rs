@@ -2,17 +2,13 @@
 //! leader.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_clock::BootInstant;
 use aedile_lease::{Leadership, Seen};
-use aedile_runtime::{LeaseStatus, ReclaimedTotals};
+use aedile_runtime::LeaseStatus;
 use serde::Serialize;
 use utoipa::ToSchema;
-
-use crate::metrics;
-use crate::state::AppState;
 
 /// Number of samples in the one-hour series.
 const HOUR_SAMPLES: usize = 360;
@@ -61,7 +57,7 @@ struct ObservedLease {
 }
 
 impl History {
-    fn add(&mut self, point: Point) {
+    pub(crate) fn add(&mut self, point: Point) {
         push(&mut self.fine, point, HOUR_SAMPLES);
         if self.count.is_multiple_of(DAY_STRIDE) {
             push(&mut self.coarse, point, DAY_SAMPLES);
@@ -133,7 +129,12 @@ impl History {
         self.leaderless.map(|since| now.since(since))
     }
 
-    fn observe(&mut self, leadership: &Leadership, now: BootInstant) {
+    /// See [`QueuePositions::sample`].
+    pub(crate) fn sample_queue(&mut self, now: BootInstant, next: u64, oldest: Option<u64>) {
+        self.positions.sample(now, next, oldest);
+    }
+
+    pub(crate) fn observe(&mut self, leadership: &Leadership, now: BootInstant) {
         if let Leadership::Follower { seen: Some(seen) } = leadership {
             self.holder = Some(ObservedLease {
                 seen: seen.clone(),
@@ -195,56 +196,6 @@ impl QueuePositions {
     fn age(&self, now: BootInstant, oldest: u64) -> Option<Duration> {
         let first = self.0.iter().find(|(_, next)| *next > oldest);
         Some(first.map_or(Duration::ZERO, |(at, _)| now.since(*at)))
-    }
-}
-
-/// Samples the backlog and the leadership state.
-pub(crate) fn sample(app: &AppState) {
-    let status = app.observer.status();
-    let view = app.observer.log().view();
-    let oldest = view.state.marks_after(None).next().map(|(place, ..)| place);
-    let backlog = status.backlog;
-    let leadership = app.observer.leadership().borrow().clone();
-    let now = app.clock.boot();
-    let mut history = app.history();
-    history.observe(&leadership, now);
-    history
-        .positions
-        .sample(now, view.state.next_mark_seq(), oldest);
-    history.add(Point {
-        at: app.clock.unix().0,
-        destroyed: backlog.destroyed,
-        reservations: backlog.reservations,
-        parked: backlog.parked,
-        conflicts: backlog.conflicts,
-        backed_off: backlog.backed_off,
-        objects: backlog.objects,
-        reclaimed_bytes: ReclaimedTotals::new(&view.state).total.bytes,
-    });
-}
-
-/// Samples the backlog periodically and tracks leadership changes until shutdown.
-pub(crate) async fn follow(app: Arc<AppState>) {
-    let mut leadership = app.observer.leadership();
-    let mut next = app.clock.boot() + app.options.note;
-    loop {
-        tokio::select! {
-            biased;
-            () = app.stop.cancelled() => return,
-            changed = leadership.changed() => {
-                let now = leadership.borrow_and_update().clone();
-                app.history().observe(&now, app.clock.boot());
-                if changed.is_err() {
-                    // The node has stopped.
-                    return;
-                }
-            }
-            () = app.clock.sleep_until(next) => {
-                next = app.clock.boot() + app.options.note;
-                sample(&app);
-                metrics::upkeep();
-            }
-        }
     }
 }
 

@@ -19,38 +19,39 @@
 //!
 //! # Modules
 //!
-//! | Module | Purpose |
+//! Each module imports only those listed before it. A lint in `xtask` enforces this.
+//!
+//! | Modules | Purpose |
 //! |---|---|
-//! | `server`, `connection_limit`, `write_timeout` | Connections |
-//! | `middleware` | Authentication and request limits |
-//! | `state`, `cluster_cache`, `history` | Data behind the responses |
-//! | `api`, `openapi` | Routes, handlers and their generated description |
-//! | `program` | Child processes for expensive requests |
-//! | [`metrics`], `ready`, `events`, `assets` | Metrics, probes and the dashboard |
-//! | `waiting` | Probes before the node has started |
+//! | `connection_limit`, `write_timeout`, `assets` | Connection limits and the dashboard's files |
+//! | `response`, `program`, `options` | Bodies, child processes and options |
+//! | `cluster_cache`, `history`, `state` | Data behind the responses |
+//! | `ready`, [`metrics`], `monitor` | Probes, metrics and the tasks that collect their data |
+//! | `middleware`, `openapi`, `api` | Authentication, request limits, and the routes with their description |
+//! | `server`, `waiting` | Connections, and probes before the node has started |
 
 mod api;
 mod assets;
 mod cluster_cache;
 mod connection_limit;
-mod events;
+
 mod history;
 pub mod metrics;
 mod middleware;
+mod monitor;
 mod openapi;
 mod options;
 mod program;
 mod ready;
+mod response;
 mod server;
 mod state;
 mod waiting;
 mod write_timeout;
 
-pub use openapi::generate_openapi;
+pub use api::generate_openapi;
+pub use openapi::OPENAPI;
 pub use options::{AdminError, AdminOptions, Token};
 pub use program::Program;
 pub use server::{Admin, Listener};
 pub use waiting::{Part, Waiting};
-
-/// The OpenAPI document served at `/api/v1/openapi.json`; the output of [`generate_openapi`].
-pub const OPENAPI: &str = include_str!("../openapi.json");

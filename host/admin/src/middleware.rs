@@ -9,16 +9,12 @@ use axum::http::{HeaderMap, HeaderValue, Method, Uri, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
-use crate::AdminOptions;
-use crate::api::Problem;
 use crate::metrics;
+use crate::options::AdminOptions;
 use crate::program;
+use crate::response::{MAX_BODY, MAX_MODULE_BODY, Problem};
 use crate::state::AppState;
 
-/// Maximum request body size in bytes.
-pub(crate) const MAX_BODY: usize = 16 << 10;
-/// Maximum size in bytes of a body that contains a module. Base64 adds a third.
-pub(crate) const MAX_MODULE_BODY: usize = 48 << 20;
 /// Time limit for requests that are handled in this process.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 

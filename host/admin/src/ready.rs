@@ -7,7 +7,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 use utoipa::openapi::ObjectBuilder;
 
-use crate::openapi::{always_true, string_enum};
+use crate::response::{always_true, string_enum};
 use crate::state::AppState;
 
 /// The response to a successful liveness probe.

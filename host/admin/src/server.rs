@@ -20,9 +20,10 @@ use tower_service::Service as _;
 
 use crate::connection_limit::{ConnectionLimit, Permit};
 use crate::state::AppState;
-use crate::waiting::{Part, Waiting};
+
+use crate::options::{AdminError, AdminOptions};
 use crate::write_timeout::WriteTimeout;
-use crate::{AdminError, AdminOptions, api, cluster_cache, events, history, metrics};
+use crate::{api, metrics, monitor};
 
 /// Maximum number of open connections. One peer can use at most half.
 const MAX_CONNECTIONS: usize = 512;
@@ -65,11 +66,6 @@ impl Listener {
         })
     }
 
-    /// Serves probes that report why the node cannot start yet, until [`Waiting::end`].
-    pub fn wait(self, clock: SharedClock, part: Part, reason: String) -> Waiting {
-        Waiting::new(self, clock, part, reason)
-    }
-
     /// The bound address.
     pub fn address(&self) -> SocketAddr {
         self.address
@@ -82,9 +78,9 @@ impl Listener {
         let tasks = TaskTracker::new();
         let app = Arc::new(AppState::new(observer, self.options.clone(), stop.clone()));
         // Sample now so that the first response already has backlog data.
-        history::sample(&app);
-        tasks.spawn(history::follow(app.clone()));
-        tasks.spawn(cluster_cache::follow(app.clone()));
+        monitor::sample(&app);
+        tasks.spawn(monitor::follow_node(app.clone()));
+        tasks.spawn(monitor::follow_database(app.clone()));
         tasks.spawn({
             let app = app.clone();
             async move {
@@ -92,7 +88,7 @@ impl Listener {
                 app.stop.run_until_cancelled(probes).await;
             }
         });
-        tasks.spawn(events::follow(app.clone()));
+        tasks.spawn(api::events::follow(app.clone()));
         tasks.spawn(api::run_scans(app.clone()));
         self.spawn(api::router(app), clock, stop, tasks)
     }

@@ -11,9 +11,9 @@ use governor::{DefaultDirectRateLimiter, Quota, RateLimiter};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
-use crate::AdminOptions;
 use crate::cluster_cache::ClusterCache;
 use crate::history::History;
+use crate::options::AdminOptions;
 
 /// Maximum number of concurrent requests.
 const REQUESTS: usize = 64;

@@ -10,10 +10,11 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 
-use crate::api::{Json, Problem};
+use crate::options::AdminOptions;
 use crate::ready::{ALIVE, Check, Ready};
+use crate::response::{Json, Problem};
 use crate::server::{Admin, Listener};
-use crate::{AdminOptions, assets, middleware};
+use crate::{assets, middleware};
 
 /// A dependency that a node needs in order to start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,6 +49,13 @@ pub struct Waiting {
     state: Arc<StartupState>,
     admin: Admin,
     listener: Listener,
+}
+
+impl Listener {
+    /// Serves probes that report why the node cannot start yet, until [`Waiting::end`].
+    pub fn wait(self, clock: SharedClock, part: Part, reason: String) -> Waiting {
+        Waiting::new(self, clock, part, reason)
+    }
 }
 
 impl Waiting {

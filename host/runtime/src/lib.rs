@@ -31,8 +31,9 @@
 //! | `scheduler` | Ticks, backoff, canaries and automatic rollback |
 //! | `node`, [`mod@plan`], [`trial`] | A running node, dry runs and plugin tests |
 //!
+//! `capability` has one folder for each optional capability, across `backend`, `guard` and `host`.
+//!
 //! # Example
-//! together.
 //!
 //! ```no_run
 //! # async fn example(parts: aedile_runtime::Parts) -> Result<(), aedile_runtime::RuntimeError> {
@@ -51,6 +52,7 @@
 //! ```
 
 mod backend;
+mod capability;
 pub mod control;
 pub mod guard;
 mod host;
@@ -63,9 +65,9 @@ pub mod source;
 mod tests;
 pub mod trial;
 
-pub use backend::http::HttpAccess;
-pub use backend::picomq::PicomqApi;
 pub use backend::services::{LOG_TRIM_WARNING, Services};
+pub use capability::http::HttpAccess;
+pub use capability::streams::PicomqApi;
 pub use control::lease_history::{TermStatus, terms};
 #[doc(inline)]
 pub use control::{compat, explain, hold, parked};

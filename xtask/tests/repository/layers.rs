@@ -1,4 +1,4 @@
-//! Enforces the layering of the crate's top-level modules.
+//! Enforces the layering of the top-level modules of `aedile-runtime` and `aedile-admin`.
 //!
 //! A module may import only from strictly lower layers, which also rules out cycles.
 //! Test code is exempt, because it shares fixtures across layers.
@@ -6,7 +6,9 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-const LAYERS: &[&[&str]] = &[
+type Layers = &'static [&'static [&'static str]];
+
+const RUNTIME: Layers = &[
     &["model"],
     &["control"],
     &["backend"],
@@ -16,8 +18,34 @@ const LAYERS: &[&[&str]] = &[
     &["node", "plan", "trial"],
 ];
 
-fn layer(module: &str) -> Option<usize> {
-    LAYERS.iter().position(|layer| layer.contains(&module))
+const ADMIN: Layers = &[
+    &[
+        "assets",
+        "connection_limit",
+        "write_timeout",
+        "response",
+        "program",
+    ],
+    &["options", "cluster_cache", "history"],
+    &["state"],
+    &["ready"],
+    &["metrics"],
+    &["middleware", "monitor"],
+    &["openapi"],
+    &["api"],
+    &["server"],
+    &["waiting"],
+];
+
+/// The top-level module whose rules apply to a path. A capability's folder spans several.
+fn owner<'a>(path: &[&'a str]) -> &'a str {
+    match path {
+        ["capability", _, "calls", ..] => "host",
+        ["capability", "http" | "streams", ..] => "backend",
+        ["capability", ..] => "guard",
+        [name, ..] => name,
+        [] => "crate",
+    }
 }
 
 /// The length of the comment, string or character literal that `text` starts with.
@@ -91,14 +119,16 @@ fn resolve<'a>(tokens: &mut &[&'a str], base: &[&'a str], roots: &mut Vec<&'a st
         *tokens = &tokens[1..];
         resolve(tokens, &path, roots);
     } else {
-        roots.push(path.first().copied().unwrap_or("crate"));
+        roots.push(owner(&path));
     }
 }
 
 /// The names in the crate root that `source`, the code of `module`, uses but must not.
 /// Root re-exports are never allowed, because they hide the layer of an item.
-fn violations<'a>(module: &[&'a str], source: &'a str) -> Vec<&'a str> {
-    let own = layer(module[0]).unwrap_or_else(|| panic!("add `{}` to LAYERS", module[0]));
+fn violations<'a>(layers: Layers, module: &[&'a str], source: &'a str) -> Vec<&'a str> {
+    let layer = |name: &str| layers.iter().position(|layer| layer.contains(&name));
+    let name = owner(module);
+    let own = layer(name).unwrap_or_else(|| panic!("add `{name}` to a layer"));
     let tokens = tokenize(source);
     let mut rest = tokens.as_slice();
     // One entry per open brace, with a name if it opens an inline module.
@@ -132,7 +162,7 @@ fn violations<'a>(module: &[&'a str], source: &'a str) -> Vec<&'a str> {
         module.len(),
         "unbalanced braces in {module:?}"
     );
-    roots.retain(|root| *root != module[0] && layer(root).is_none_or(|other| other >= own));
+    roots.retain(|root| *root != name && layer(root).is_none_or(|other| other >= own));
     roots
 }
 
@@ -148,8 +178,13 @@ fn files(path: &Path) -> Vec<PathBuf> {
 
 #[test]
 fn modules_import_only_lower_layers() {
-    let root = xtask::root().join("host/runtime/src");
-    let mut unvisited = LAYERS.concat();
+    check("host/runtime/src", RUNTIME);
+    check("host/admin/src", ADMIN);
+}
+
+fn check(folder: &str, layers: Layers) {
+    let root = xtask::root().join(folder);
+    let mut unvisited = layers.concat();
     let mut found = Vec::new();
     for file in files(&root) {
         let relative = file
@@ -165,7 +200,7 @@ fn modules_import_only_lower_layers() {
         }
         unvisited.retain(|name| *name != module[0]);
         let source = fs::read_to_string(&file).expect("readable source");
-        for name in violations(&module, &source) {
+        for name in violations(layers, &module, &source) {
             found.push(format!("{relative} uses crate::{name}"));
         }
     }
@@ -191,7 +226,11 @@ fn every_form_of_violation_is_detected() {
         ("use crate::*;", "*"),
         ("use crate as root;", "crate"),
     ] {
-        assert_eq!(violations(&["host", "view"], source), [name], "{source}");
+        assert_eq!(
+            violations(RUNTIME, &["host", "view"], source),
+            [name],
+            "{source}"
+        );
     }
 }
 
@@ -204,5 +243,5 @@ fn lower_layers_comments_strings_and_tests_are_allowed() {
         pub(crate) const TEXT: [&str; 2] = ["\" crate::node", r#"" crate::node"#];
         mod tests { use crate::node; }
     "##;
-    assert_eq!(violations(&["host", "view"], source), [""; 0]);
+    assert_eq!(violations(RUNTIME, &["host", "view"], source), [""; 0]);
 }

@@ -11,7 +11,7 @@ use utoipa::ToSchema;
 
 use super::name::Name;
 use super::plugins::{near, require_plugin};
-use super::{Json, Problem};
+use crate::response::{Json, Problem};
 use crate::state::AppState;
 
 const DEFAULT_AUTHOR: &str = "admin API";
@@ -61,7 +61,7 @@ pub(super) struct Done {
 }
 
 fn outcomes() -> utoipa::openapi::ObjectBuilder {
-    crate::openapi::string_enum(&[
+    crate::response::string_enum(&[
         "written",
         "unchanged",
         "asked",

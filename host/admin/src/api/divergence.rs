@@ -7,7 +7,7 @@ use axum::extract::State;
 use super::actions::{ApiResult, Done};
 use super::name::Name;
 use super::tasks::Empty;
-use super::{Json, Problem};
+use crate::response::{Json, Problem};
 use crate::state::AppState;
 
 /// `POST /api/v1/nodes/{node}/clear-divergence`.

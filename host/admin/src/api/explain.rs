@@ -8,7 +8,8 @@ use aedile_state::ObjectId;
 use axum::extract::State;
 
 use super::name::Name;
-use super::{Json, Problem, runs};
+use super::runs;
+use crate::response::{Json, Problem};
 use crate::state::AppState;
 
 /// `GET /api/v1/objects/{object}`.

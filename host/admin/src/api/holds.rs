@@ -9,10 +9,10 @@ use axum::extract::State;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::Json;
 use super::actions::{ApiResult, Done, author};
 use super::name::Name;
 use super::tasks::Empty;
+use crate::response::Json;
 use crate::state::AppState;
 
 /// All holds, ordered by target.

@@ -12,7 +12,7 @@ use utoipa::ToSchema;
 
 use super::actions::{ApiResult, Done, author};
 use super::read::{Freshness, freshness};
-use super::{Json, Problem};
+use crate::response::{Json, Problem};
 use crate::state::AppState;
 
 /// Lease terms, newest first.

@@ -2,14 +2,15 @@
 
 mod actions;
 mod divergence;
+pub(crate) mod events;
 mod explain;
 mod holds;
-mod json;
+
 mod lease;
 mod name;
 mod parked;
 mod plugins;
-mod problem;
+
 mod read;
 mod routes;
 mod run_detail;
@@ -25,15 +26,14 @@ use axum::http::{HeaderMap, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 
-pub(crate) use json::Json;
-pub(crate) use problem::Problem;
-pub(crate) use read::overview;
-pub(crate) use routes::routes;
+use routes::routes;
 pub(crate) use usage::run_scans;
 
+use crate::openapi::OPENAPI;
 use crate::ready::{ALIVE, Check, ready};
+use crate::response::{Json, MAX_BODY, Problem};
 use crate::state::AppState;
-use crate::{OPENAPI, assets, metrics, middleware};
+use crate::{assets, metrics, middleware};
 
 /// Builds the router for the API and the dashboard.
 pub(crate) fn router(app: Arc<AppState>) -> Router {
@@ -47,12 +47,17 @@ pub(crate) fn router(app: Arc<AppState>) -> Router {
     router
         .fallback(not_found)
         .method_not_allowed_fallback(method_not_allowed)
-        .layer(DefaultBodyLimit::max(middleware::MAX_BODY))
+        .layer(DefaultBodyLimit::max(MAX_BODY))
         .layer(axum::middleware::from_fn_with_state(
             app.clone(),
             middleware::handle,
         ))
         .with_state(app)
+}
+
+/// Generates the OpenAPI 3.1 document. [`OPENAPI`] holds the same text.
+pub fn generate_openapi() -> String {
+    crate::openapi::document(routes().map(|route| (route.path, route.operation)))
 }
 
 async fn alive(State(app): State<Arc<AppState>>) -> Response {

@@ -3,7 +3,7 @@
 use axum::extract::{FromRequestParts, Path};
 use axum::http::request::Parts;
 
-use super::Problem;
+use crate::response::Problem;
 
 /// A route's single path parameter, such as a plugin name or an object ID.
 #[derive(Debug)]

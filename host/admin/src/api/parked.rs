@@ -9,7 +9,7 @@ use serde::Deserialize;
 use utoipa::ToSchema;
 
 use super::actions::{ApiResult, Done, author};
-use super::{Json, Problem};
+use crate::response::{Json, Problem};
 use crate::state::AppState;
 
 /// `GET /api/v1/parked`.
@@ -62,7 +62,7 @@ pub(super) struct Forget {
     objects: Vec<u64>,
     /// Must be true, to confirm that the data stays in storage.
     #[serde(default)]
-    #[schema(required, schema_with = crate::openapi::always_true)]
+    #[schema(required, schema_with = crate::response::always_true)]
     leave_bytes: bool,
 }
 

@@ -10,7 +10,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::name::Name;
-use super::{Json, Problem};
+use crate::response::{Json, Problem};
 use crate::state::AppState;
 
 /// Maximum number of suggestions for an unknown name.

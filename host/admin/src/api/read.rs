@@ -9,9 +9,9 @@ use axum::extract::{Query, State};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::{Json, Problem};
 use crate::history::Point;
 use crate::ready::{Ready, ready};
+use crate::response::{Json, Problem};
 use crate::state::AppState;
 
 /// Freshness of the cached database data, which is polled at a fixed interval.

@@ -12,14 +12,15 @@ use axum::handler::Handler;
 use axum::routing::{MethodRouter, get, post};
 
 use super::actions::Done;
+use super::events;
 use super::tasks::{ChangeRequest, Empty};
 use super::{
     actions, divergence, explain, holds, lease, parked, plugins, read, runs, tasks, usage,
 };
 use crate::openapi::Operation as Op;
 use crate::ready::{Alive, Ready};
+use crate::response::MAX_MODULE_BODY;
 use crate::state::AppState;
-use crate::{events, middleware};
 
 /// An endpoint with its handler and documentation.
 pub(crate) struct Route {
@@ -206,7 +207,7 @@ fn objects() -> Vec<Route> {
 }
 
 fn plugins() -> Vec<Route> {
-    let module_limit = DefaultBodyLimit::max(middleware::MAX_MODULE_BODY);
+    let module_limit = DefaultBodyLimit::max(MAX_MODULE_BODY);
     vec![
         route(
             "/api/v1/plugins",

@@ -9,7 +9,7 @@ use aedile_runtime::Reclaimed;
 use utoipa::ToSchema;
 use utoipa::openapi::ObjectBuilder;
 
-use crate::openapi::string_enum;
+use crate::response::string_enum;
 
 /// Details of a run. All fields are optional, and older versions record fewer.
 #[derive(Default, serde::Serialize, ToSchema)]

@@ -15,7 +15,7 @@ use utoipa::{IntoParams, ToSchema};
 use super::name::Name;
 use super::read::{Freshness, freshness};
 use super::run_detail::Detail;
-use super::{Json, Problem};
+use crate::response::{Json, Problem};
 use crate::state::AppState;
 
 /// Default number of runs in a response.

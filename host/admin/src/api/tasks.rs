@@ -16,8 +16,8 @@ use utoipa::ToSchema;
 use super::actions::author;
 use super::name::Name;
 use super::plugins::require_plugin;
-use super::{Json, Problem};
-use crate::Program;
+use crate::program::Program;
+use crate::response::{Json, Problem};
 use crate::state::AppState;
 
 const SIGNATURE_START: &str = "untrusted comment:";

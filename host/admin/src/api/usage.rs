@@ -10,7 +10,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::tasks::{self, Empty};
-use super::{Json, Problem};
+use crate::response::{Json, Problem};
 use crate::state::{AppState, UsageRefresh};
 
 /// The time limit for a scan. It runs outside the queue of other tasks, which it would block.

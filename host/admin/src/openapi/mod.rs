@@ -10,9 +10,13 @@ use utoipa::openapi::path::{Parameter, ParameterIn};
 use utoipa::{IntoParams, PartialSchema as _, ToSchema};
 
 use schemas::Schemas;
-pub(crate) use schemas::{always_true, string_enum};
 
-use crate::api::{Problem, routes};
+use crate::options::AdminOptions;
+use crate::response::Problem;
+
+/// The OpenAPI document served at `/api/v1/openapi.json`; the output of
+/// [`generate_openapi`](crate::generate_openapi).
+pub const OPENAPI: &str = include_str!("../../openapi.json");
 
 const JSON: &str = "application/json";
 
@@ -177,8 +181,8 @@ fn path_parameter(segment: &str) -> Option<Value> {
     )
 }
 
-/// Generates the OpenAPI 3.1 document. [`OPENAPI`](crate::OPENAPI) holds the same text.
-pub fn generate_openapi() -> String {
+/// Generates the document for these paths.
+pub(crate) fn document(routes: impl Iterator<Item = (&'static str, Operation)>) -> String {
     let mut document = json!({
         "openapi": "3.1.0",
         "info": {
@@ -189,7 +193,7 @@ pub fn generate_openapi() -> String {
                             served from memory and do not query the database.",
             "license": {"name": "Apache-2.0", "identifier": "Apache-2.0"},
         },
-        "servers": [{"url": format!("http://{}", crate::AdminOptions::default().listen)}],
+        "servers": [{"url": format!("http://{}", AdminOptions::default().listen)}],
         "security": [{}, {"token": []}],
         "components": {"securitySchemes": {"token": {
             "type": "http",
@@ -199,13 +203,9 @@ pub fn generate_openapi() -> String {
         }}},
     });
     let mut schemas = Schemas::default();
-    for route in routes() {
-        let method = if route.operation.is_post() {
-            "post"
-        } else {
-            "get"
-        };
-        document["paths"][route.path][method] = route.operation.describe(route.path, &mut schemas);
+    for (path, operation) in routes {
+        let method = if operation.is_post() { "post" } else { "get" };
+        document["paths"][path][method] = operation.describe(path, &mut schemas);
     }
     let problem = json!({JSON: {"schema": schemas.add::<Problem>()}});
     for (name, _, description) in ERRORS {
@@ -236,7 +236,7 @@ fn format_json(value: &Value, newline: &str) -> String {
 mod tests {
     #[test]
     fn the_checked_in_document_is_current() {
-        let generated = super::generate_openapi();
+        let generated = crate::generate_openapi();
         assert!(
             generated == crate::OPENAPI,
             "host/admin/openapi.json is out of date: run `make generated`"

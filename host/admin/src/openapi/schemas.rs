@@ -2,7 +2,6 @@
 
 use serde_json::{Map, Value, json};
 use utoipa::ToSchema;
-use utoipa::openapi::{ObjectBuilder, Type};
 
 /// The document's named schemas.
 #[derive(Default)]
@@ -25,20 +24,6 @@ impl Schemas {
     pub(super) fn into_json(self) -> Value {
         self.0.into()
     }
-}
-
-/// The schema of a string with a fixed set of values.
-pub(crate) fn string_enum(values: &[&str]) -> ObjectBuilder {
-    ObjectBuilder::new()
-        .schema_type(Type::String)
-        .enum_values(Some(values.iter().copied()))
-}
-
-/// The schema of a boolean that must be true.
-pub(crate) fn always_true() -> ObjectBuilder {
-    ObjectBuilder::new()
-        .schema_type(Type::Boolean)
-        .enum_values(Some([true]))
 }
 
 /// Rewrites a derived schema so that every struct is one object that rejects unknown fields.

@@ -75,7 +75,7 @@ pub(crate) struct Guards<B> {
     pub(crate) services: Services,
     pub(crate) append_budgets: AppendBudgets,
     pub(super) holds: HoldFilter,
-    pub(super) links: LinkCache,
+    pub(crate) links: LinkCache,
     pub(super) deletes: DeleteState,
 }
 
@@ -129,7 +129,7 @@ impl<B: Backend> Guards<B> {
         self
     }
 
-    pub(super) fn boot(&self) -> BootInstant {
+    pub(crate) fn boot(&self) -> BootInstant {
         self.backend.clock().boot()
     }
 

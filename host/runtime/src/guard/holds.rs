@@ -346,7 +346,7 @@ pub(super) fn unread_held_objects(
 }
 
 /// Returns the orphans that a stream hold protects or may protect, with the reasons.
-pub(super) async fn held_orphans(
+pub(crate) async fn held_orphans(
     backend: &impl Backend,
     state: &State,
     ids: &[ObjectId],
@@ -382,7 +382,7 @@ pub(super) async fn held_by_streams(
 }
 
 /// Fails if `now` has a stream hold that a check against `checked` did not cover.
-pub(super) fn check_no_new_stream_hold(checked: &State, now: &State) -> Result<(), BackendError> {
+pub(crate) fn check_no_new_stream_hold(checked: &State, now: &State) -> Result<(), BackendError> {
     let checked = Holds::of(checked).streams;
     let mut held = Holds::of(now).streams.into_keys();
     match held.find(|stream| !checked.contains_key(stream)) {

@@ -215,7 +215,7 @@ impl<B: Backend> Guards<B> {
     }
 
     /// Counts removals that have no mark, and stores the plugin's new total.
-    pub(super) async fn account_unmarked(&self, plugin: &str, more: Reclaimed) {
+    pub(crate) async fn account_unmarked(&self, plugin: &str, more: Reclaimed) {
         if more.is_empty() {
             return;
         }

@@ -22,10 +22,10 @@ const MAX_LINKS: usize = 2_000_000;
 
 /// A term's [`LinkIndex`], filled from the store on demand.
 #[derive(Debug, Default)]
-pub(super) struct LinkCache(Mutex<LinkIndex>);
+pub(crate) struct LinkCache(Mutex<LinkIndex>);
 
 impl LinkCache {
-    pub(super) fn lock(&self) -> MutexGuard<'_, LinkIndex> {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, LinkIndex> {
         lock(&self.0)
     }
 

@@ -229,14 +229,14 @@ impl LinkIndex {
 
     /// A live, marked or held composite that links the object, or an unreadable held object
     /// that may.
-    pub(super) fn held_by(&self, state: &State, id: ObjectId) -> Option<ObjectId> {
+    pub(crate) fn held_by(&self, state: &State, id: ObjectId) -> Option<ObjectId> {
         self.linking(id)
             .find(|&composite| protects_parts(state, composite))
             .or_else(|| self.may_link(state, id).find(|&id| is_held(state, id)))
     }
 
     /// Whether the object is known to link others.
-    pub(super) fn is_composite(&self, id: ObjectId) -> bool {
+    pub(crate) fn is_composite(&self, id: ObjectId) -> bool {
         self.read.get(&id).is_some_and(|links| !links.is_empty())
     }
 

@@ -8,20 +8,20 @@
 mod append_budget;
 mod clock;
 mod decision;
-mod delete;
+pub(crate) mod delete;
 mod guards;
-mod holds;
+pub(crate) mod holds;
 mod judge;
 #[cfg(test)]
 mod judge_tests;
 mod keys;
 mod ledger;
-pub(crate) mod leftovers;
+
 mod link_cache;
 mod links;
 #[cfg(test)]
 mod links_tests;
-mod orphans;
+
 mod parking;
 mod store;
 mod term;
@@ -35,23 +35,23 @@ use std::collections::{HashMap, HashSet};
 use aedile_state::ObjectId;
 use foldhash::fast::RandomState;
 
+pub use crate::capability::orphans::judge::{NotOrphan, known};
 pub use clock::{accept_clock, check_clock};
 pub(crate) use judge::{CleanVerdict, judge_clean};
 pub use judge::{Conflict, PartVerdict, Verdict, WITHOUT_GUARD, judge, judge_part};
 pub use links::{LinkIndex, LinkState};
-pub use orphans::judge::{NotOrphan, known};
 pub use store::{
     ConfirmStore, StoreConfirmation, StoreVerdict, confirm_store, verify_store,
     verify_store_with_reader,
 };
 
+#[cfg(test)]
+pub(crate) use crate::capability::orphans::ages::age as notes_age;
+pub(crate) use crate::capability::orphans::{OrphanSweeper, SweepStep};
 pub(crate) use delete::deferred::{DeferReason, DeferredDeletes, RetryPolicy};
 pub(crate) use delete::{CallLimit, Deletion, NOT_SENT, Refusal};
 pub(crate) use guards::{Guards, Item, item};
 pub(crate) use keys::KeyRule;
-#[cfg(test)]
-pub(crate) use orphans::ages::age as notes_age;
-pub(crate) use orphans::{OrphanSweeper, SweepStep};
 pub(crate) use parking::update_parked;
 pub(crate) use store::StoreTrust;
 pub(crate) use window::{Window, ripe};
@@ -64,9 +64,9 @@ type IdMap<V> = HashMap<ObjectId, V, RandomState>;
 type IdSet = HashSet<ObjectId, RandomState>;
 
 /// Maximum objects per delete chunk or clean command.
-const CHUNK: usize = 1000;
+pub(crate) const CHUNK: usize = 1000;
 /// Maximum concurrent reads from the store.
-const READ_CONCURRENCY: usize = 32;
+pub(crate) const READ_CONCURRENCY: usize = 32;
 
 // Released names.
 #[doc(no_inline)]

@@ -88,7 +88,7 @@ impl<B: Backend> PluginHost<B> {
 
     /// Judge each item by a view that has caught up with the log, and propose
     /// those that pass.
-    pub(super) async fn checked<T>(
+    pub(crate) async fn checked<T>(
         &self,
         command: &'static str,
         items: Vec<T>,

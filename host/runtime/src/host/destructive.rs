@@ -65,7 +65,7 @@ fn has_released_names(state: &State, registry: &Registry) -> bool {
 
 /// Refuse to remove records from a stream that is, or may be, one of PicoMQ's own. Those hold
 /// state such as consumer offsets, which PicoMQ replays from the stream's start.
-pub(super) fn not_internal(
+pub(crate) fn not_internal(
     state: &State,
     registry: &Registry,
     stream: StreamId,
@@ -97,7 +97,7 @@ pub(super) fn unnamed(state: &State, registry: &Registry, stream: StreamId) -> R
     }
 }
 
-pub(super) fn at_epoch(state: &State, id: u64, epoch: i64) -> Result<Stream, String> {
+pub(crate) fn at_epoch(state: &State, id: u64, epoch: i64) -> Result<Stream, String> {
     let stream = state
         .stream(StreamId(id))
         .ok_or_else(|| format!("stream {id} does not exist"))?;
@@ -111,7 +111,7 @@ pub(super) fn at_epoch(state: &State, id: u64, epoch: i64) -> Result<Stream, Str
 }
 
 /// A trim that Aedile appends to the log itself.
-pub(super) fn trim(view: &View, trim: Trim) -> Checked {
+pub(crate) fn trim(view: &View, trim: Trim) -> Checked {
     let command = trim_by_owner(view, trim)?;
     let stream = at_epoch(&view.state, trim.id, trim.epoch)?;
     if stream.state != StreamState::Opened {
@@ -125,7 +125,7 @@ pub(super) fn trim(view: &View, trim: Trim) -> Checked {
 }
 
 /// A trim that the stream's owner is asked to make. The owner opens a closed stream itself.
-pub(super) fn trim_by_owner(view: &View, trim: Trim) -> Checked {
+pub(crate) fn trim_by_owner(view: &View, trim: Trim) -> Checked {
     let stream = at_epoch(&view.state, trim.id, trim.epoch)?;
     unheld(&view.state, Target::Stream(stream.id))?;
     objects_unheld(&view.state, stream.id, trim.start_offset)?;
@@ -178,7 +178,7 @@ pub(super) fn delete(view: &View, at: StreamAt, shared: &BTreeMap<StreamId, Obje
 
 /// Checks a deletion that the stream's owner is asked to make. The owner closes the stream
 /// itself, and drops its part of multi-stream objects when it next compacts them.
-pub(super) fn delete_by_owner(state: &State, id: StreamId) -> Result<Stream, String> {
+pub(crate) fn delete_by_owner(state: &State, id: StreamId) -> Result<Stream, String> {
     unheld(state, Target::Stream(id))?;
     objects_unheld(state, id, u64::MAX)?;
     state

@@ -38,7 +38,7 @@ impl From<StorageError> for CapabilityError {
 
 impl<B: Backend> PluginHost<B> {
     /// Runs a call as a task of the term.
-    pub(super) async fn capability<T: Send + 'static>(
+    pub(crate) async fn capability<T: Send + 'static>(
         &self,
         call: impl Future<Output = Result<T, CapabilityError>> + Send + 'static,
     ) -> Reply<T> {

@@ -4,21 +4,16 @@
 //! that do I/O run as tasks of the term, so they are joined before the lease is released
 //! even if the tick is cancelled.
 
-mod bucket;
 mod commands;
-mod delete_named;
-mod destructive;
-mod effects;
-mod http;
-mod leftovers;
-mod names;
+
+pub(crate) mod destructive;
+pub(crate) mod effects;
+
 pub(crate) mod notes;
-mod orphans;
-mod picomq;
+
 mod quota;
 mod storage;
-mod trim;
-mod usage;
+
 mod view;
 
 use std::future::Future;
@@ -39,9 +34,10 @@ use aedile_state::{Registry, State, StreamId};
 use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
-use self::names::StreamNames;
 pub(crate) use self::quota::KvQuota;
 use crate::backend::{Backend, BackendError};
+use crate::capability::streams::calls::names::{self, StreamNames};
+use crate::capability::streams::calls::usage;
 use crate::guard::{Guards, Item, KeyRule};
 use crate::host::notes::TickRecorder;
 
@@ -75,7 +71,7 @@ pub(crate) struct PluginHost<B> {
 }
 
 impl<B: Backend> PluginHost<B> {
-    fn stream_names(&self) -> &StreamNames {
+    pub(crate) fn stream_names(&self) -> &StreamNames {
         let has_api = self.guards.services.picomq.is_some();
         self.names
             .get_or_init(|| StreamNames::of(&self.view.state, has_api))
@@ -91,7 +87,7 @@ impl<B: Backend> PluginHost<B> {
     }
 
     /// Run a call as a task of the term.
-    async fn tracked<T: Send + 'static>(
+    pub(crate) async fn tracked<T: Send + 'static>(
         &self,
         call: impl Future<Output = Result<T, BackendError>> + Send + 'static,
     ) -> Call<T> {
@@ -104,12 +100,12 @@ impl<B: Backend> PluginHost<B> {
     }
 
     /// Records a command's results and converts them for the plugin, preserving order.
-    fn answers(&self, command: &'static str, items: Vec<Item>) -> Vec<Answer> {
+    pub(crate) fn answers(&self, command: &'static str, items: Vec<Item>) -> Vec<Answer> {
         self.record_answers(command, &items);
         items.into_iter().map(to_answer).collect()
     }
 
-    fn answer(&self, command: &'static str, item: Item) -> Answer {
+    pub(crate) fn answer(&self, command: &'static str, item: Item) -> Answer {
         self.record_answers(command, std::slice::from_ref(&item));
         to_answer(item)
     }

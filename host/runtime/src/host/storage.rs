@@ -25,7 +25,7 @@ impl<B: Backend> PluginHost<B> {
     }
 
     /// Records delete results and converts them for the plugin, preserving order.
-    pub(super) fn outcomes(
+    pub(crate) fn outcomes(
         &self,
         ids: &[u64],
         deletions: Vec<guard::Deletion>,

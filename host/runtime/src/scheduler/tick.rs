@@ -11,8 +11,8 @@ use aedile_log::View;
 use tracing::field::Empty;
 use tracing::{Instrument as _, Span};
 
-use crate::backend::http::HTTP_REQUEST;
 use crate::backend::{Backend, BackendError};
+use crate::capability::http::HTTP_REQUEST;
 use crate::guard::{Guards, KeyRule};
 use crate::host::notes::{TickRecord, TickRecorder};
 use crate::host::{KvQuota, PluginHost};

@@ -20,7 +20,7 @@ use aedile_state::{ObjectId, Operation, State};
 use aedile_storage::DeleteOutcome;
 
 pub(crate) use self::limit::CallLimit;
-pub(super) use self::recheck::Recheck;
+pub(crate) use self::recheck::Recheck;
 use super::{CHUNK, Conflict, DeferReason, Guards, IdMap, IdSet, Verdict, judge};
 use crate::backend::{Backend, BackendError, DeleteCandidate};
 use crate::model::lock;

@@ -179,7 +179,7 @@ impl StoreTrust {
     /// Verify the store for the orphan sweep, which deletes what the catalog does
     /// not mention. It never reuses a verdict, needs every sampled live object,
     /// and without one needs the operator's confirmation.
-    pub(in crate::guard) async fn verify_for_sweep(
+    pub(crate) async fn verify_for_sweep(
         &self,
         backend: &impl Backend,
         state: &State,
@@ -195,11 +195,7 @@ impl StoreTrust {
 
     /// The command that records the verified store, if none is recorded yet. It
     /// is sent along with other work, so an idle node appends nothing.
-    pub(in crate::guard) fn store_record(
-        &self,
-        backend: &impl Backend,
-        state: &State,
-    ) -> Option<Command> {
+    pub(crate) fn store_record(&self, backend: &impl Backend, state: &State) -> Option<Command> {
         if backend.is_dry_run() || Record::read(state).is_some() {
             return None;
         }

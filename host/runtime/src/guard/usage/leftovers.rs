@@ -10,8 +10,8 @@ use futures_util::future::join_all;
 use super::classify::Classifier;
 use super::tally::Tally;
 use super::{Category, PAGE, Scan, Usage};
+use crate::capability::leftovers::judge::Rules;
 use crate::guard::READ_CONCURRENCY;
-use crate::guard::leftovers::judge::Rules;
 
 /// The delay before each retry. The store does not retry these requests itself.
 const RETRY_DELAYS: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(1)];

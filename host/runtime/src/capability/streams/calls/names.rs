@@ -12,18 +12,18 @@ use std::sync::{Arc, OnceLock};
 
 use aedile_state::{Command, Registry, State};
 
-pub(super) const PREFIX: &str = "aedile/names/";
+pub(crate) const PREFIX: &str = "aedile/names/";
 
 /// The stream names in one view, parsed once and shared by a tick's calls.
 #[derive(Debug)]
 pub(crate) struct StreamNames {
-    pub(super) registry: Arc<Registry>,
+    pub(crate) registry: Arc<Registry>,
     trims_through_api: bool,
     keys: OnceLock<State>,
 }
 
 impl StreamNames {
-    pub(super) fn of(state: &State, trims_through_api: bool) -> Self {
+    pub(crate) fn of(state: &State, trims_through_api: bool) -> Self {
         Self {
             registry: Arc::new(Registry::of(state)),
             trims_through_api,
@@ -32,7 +32,7 @@ impl StreamNames {
     }
 
     /// The virtual keys, built on first use.
-    pub(super) fn keys(&self) -> &State {
+    pub(crate) fn keys(&self) -> &State {
         self.keys
             .get_or_init(|| virtual_keys(&self.registry, self.trims_through_api))
     }

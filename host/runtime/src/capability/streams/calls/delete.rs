@@ -10,12 +10,12 @@ use aedile_state::{Registry, State, Stream, StreamId};
 use futures_util::future::try_join_all;
 use reqwest::Url;
 
-use super::picomq::{ApiSession, Stop};
-use super::{PluginHost, destructive};
-use crate::backend::picomq::{Refusal, Route};
 use crate::backend::{Backend, Effect};
+use crate::capability::streams::calls::api::{ApiSession, Stop};
+use crate::capability::streams::{Refusal, Route};
 use crate::control::compat::require_confirmed;
 use crate::guard::{Guards, Item};
+use crate::host::{PluginHost, destructive};
 
 const COMMAND: &str = "DeleteNamedStream";
 
@@ -25,7 +25,7 @@ const CONCURRENCY: usize = 32;
 type Partition = (Route, Stream);
 
 impl<B: Backend> PluginHost<B> {
-    pub(super) async fn delete_named(&self, names: Vec<String>) -> Reply<Vec<Answer>> {
+    pub(crate) async fn delete_named(&self, names: Vec<String>) -> Reply<Vec<Answer>> {
         let services = &self.guards.services;
         if services.picomq.is_none() && !services.assume_configured {
             return Ok(Err(CallError::new(

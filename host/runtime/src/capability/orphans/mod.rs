@@ -5,9 +5,10 @@
 //! A sweep belongs to one term. It runs in steps to keep calls short, and keeps only the
 //! orphans from the listing.
 
-pub(super) mod ages;
+pub(crate) mod ages;
+mod calls;
 mod inspection;
-pub(super) mod judge;
+pub(crate) mod judge;
 #[cfg(test)]
 mod tests;
 
@@ -22,28 +23,28 @@ use aedile_state::{Command, ObjectId, State};
 use aedile_storage::{Composite, DeleteOutcome, Stored};
 
 use self::inspection::{Candidate, Inspection};
-use super::delete::Recheck;
-use super::holds::{check_no_new_stream_hold, held_orphans};
-use super::{CHUNK, Deletion, Guards, OrphanOptions, READ_CONCURRENCY, Refusal, known};
 use crate::backend::{Backend, BackendError};
 use crate::control::uncommitted::Uncommitted;
+use crate::guard::delete::Recheck;
+use crate::guard::holds::{check_no_new_stream_hold, held_orphans};
+use crate::guard::{CHUNK, Deletion, Guards, OrphanOptions, READ_CONCURRENCY, Refusal, known};
 use crate::model::lock;
 use crate::model::orphan::{Age, Orphan};
 use crate::model::reclaimed::Reclaimed;
 
 /// Limits on a sweep's work and memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Bounds {
+pub(crate) struct Bounds {
     /// Keys per listing request.
-    pub(super) page: usize,
+    pub(crate) page: usize,
     /// Pages per step.
-    pub(super) pages: usize,
+    pub(crate) pages: usize,
     /// Maximum orphans kept. Others are counted and left for the next sweep.
-    pub(super) kept: usize,
+    pub(crate) kept: usize,
     /// Maximum marked objects read per call.
-    pub(super) marks: usize,
+    pub(crate) marks: usize,
     /// Maximum indexes of orphans read per call.
-    pub(super) indexes: usize,
+    pub(crate) indexes: usize,
 }
 
 impl Default for Bounds {
@@ -136,7 +137,7 @@ enum SweepState {
 #[derive(Debug, Default)]
 pub(crate) struct OrphanSweeper {
     options: OrphanOptions,
-    pub(super) bounds: Bounds,
+    pub(crate) bounds: Bounds,
     state: Mutex<SweepState>,
     /// When a call last checked out the state.
     taken: Mutex<Option<BootInstant>>,
@@ -186,7 +187,7 @@ impl OrphanSweeper {
     }
 
     /// Whether a sweep is in progress. Abandons one that has been idle for too long.
-    pub(super) fn sweeping(&self, now: BootInstant) -> bool {
+    pub(crate) fn sweeping(&self, now: BootInstant) -> bool {
         let left = lock(&self.taken).is_some_and(|taken| now.since(taken) >= IDLE_TIMEOUT);
         let mut state = lock(&self.state);
         if left && !matches!(*state, SweepState::Taken) {
@@ -224,7 +225,7 @@ impl OrphanSweeper {
     }
 
     /// Runs the next step of the sweep.
-    pub(super) async fn step(
+    pub(crate) async fn step(
         &self,
         guards: &Guards<impl Backend>,
         plugin: &str,
@@ -462,7 +463,7 @@ impl OrphanSweeper {
     }
 
     /// Deletes orphans that the sweep found eligible. Results are in input order.
-    pub(super) async fn delete(
+    pub(crate) async fn delete(
         &self,
         guards: &Guards<impl Backend>,
         plugin: &str,
@@ -586,7 +587,7 @@ impl OrphanSweeper {
     }
 
     /// Returns a fresh view after reading the links of all its live and marked composites.
-    pub(super) async fn known_composites(
+    pub(crate) async fn known_composites(
         &self,
         guards: &Guards<impl Backend>,
     ) -> Result<Arc<View>, BackendError> {

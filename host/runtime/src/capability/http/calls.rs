@@ -5,13 +5,13 @@ use std::time::Duration;
 use aedile_engine::Reply;
 use aedile_engine::wit::{Request, Response};
 
-use super::PluginHost;
-use crate::backend::http::{CheckedRequest, HTTP_REQUEST};
 use crate::backend::{Backend, BackendError, Mode};
+use crate::capability::http::{CheckedRequest, HTTP_REQUEST};
 use crate::guard::Item;
+use crate::host::PluginHost;
 
 impl<B: Backend> PluginHost<B> {
-    pub(super) async fn send_http(&self, request: Request, max_bytes: usize) -> Reply<Response> {
+    pub(crate) async fn send_http(&self, request: Request, max_bytes: usize) -> Reply<Response> {
         let timeout = Duration::from_millis(request.timeout_ms.into());
         let services = &self.guards.services;
         let checked = CheckedRequest::new(request).and_then(|request| {

@@ -3,7 +3,8 @@
 //! A plugin only names candidates. Each is listed again and judged against a caught-up view
 //! immediately before its request, so no state is carried from a scan to a removal.
 
-pub(super) mod judge;
+mod calls;
+pub(crate) mod judge;
 mod scan;
 #[cfg(test)]
 mod tests;
@@ -19,9 +20,9 @@ use futures_util::future::{join_all, try_join_all};
 
 use self::judge::{Observed, Retained, Rules, data_object};
 use self::scan::Cursor;
-use super::{Guards, Item, READ_CONCURRENCY};
 use crate::backend::{Backend, BackendError, Effect, Mode};
 use crate::control::hold::Holds;
+use crate::guard::{Guards, Item, READ_CONCURRENCY};
 use crate::model::reclaimed::Reclaimed;
 
 /// How long a call keeps starting removals, so that a low delete rate cannot time out a tick.

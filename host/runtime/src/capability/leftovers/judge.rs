@@ -89,13 +89,13 @@ pub(super) fn observe(history: &[Leftover], store_time: UnixMillis) -> Vec<Obser
 }
 
 /// The inputs that all decisions on one view share.
-pub(in crate::guard) struct Rules<'a> {
-    pub(in crate::guard) state: &'a State,
+pub(crate) struct Rules<'a> {
+    pub(crate) state: &'a State,
     /// Must cover the live composites of `state`.
-    pub(in crate::guard) links: &'a LinkIndex,
-    pub(in crate::guard) holds: Holds,
-    pub(in crate::guard) database_time: UnixMillis,
-    pub(in crate::guard) grace: Duration,
+    pub(crate) links: &'a LinkIndex,
+    pub(crate) holds: Holds,
+    pub(crate) database_time: UnixMillis,
+    pub(crate) grace: Duration,
 }
 
 impl Rules<'_> {
@@ -122,7 +122,7 @@ impl Rules<'_> {
     }
 
     /// Whether the catalog and the holds allow removing the entry, whatever its age.
-    pub(in crate::guard) fn is_unreferenced(&self, entry: &Leftover) -> bool {
+    pub(crate) fn is_unreferenced(&self, entry: &Leftover) -> bool {
         data_object(&entry.key).is_some_and(|id| match entry.kind {
             LeftoverKind::Upload => self.judge_upload(id).is_ok(),
             LeftoverKind::Version => self.judge_version(id).is_ok(),

@@ -6,13 +6,13 @@ use aedile_engine::Call;
 use aedile_engine::wit::{DeleteOutcome, HostError, Sweep};
 use aedile_state::ObjectId;
 
-use super::PluginHost;
 use crate::backend::Backend;
 use crate::control::compat::require_confirmed;
 use crate::guard::SweepStep;
+use crate::host::PluginHost;
 
 impl<B: Backend> PluginHost<B> {
-    pub(super) async fn sweep(&self) -> Call<Sweep> {
+    pub(crate) async fn sweep(&self) -> Call<Sweep> {
         if let Err(reason) = require_confirmed(&self.view.state) {
             return Ok(Ok(Sweep {
                 listed: 0,
@@ -46,7 +46,7 @@ impl<B: Backend> PluginHost<B> {
         }))
     }
 
-    pub(super) async fn delete_orphans(&self, ids: Vec<u64>) -> Call<Vec<DeleteOutcome>> {
+    pub(crate) async fn delete_orphans(&self, ids: Vec<u64>) -> Call<Vec<DeleteOutcome>> {
         if let Err(reason) = require_confirmed(&self.view.state) {
             return Ok(Err(HostError::Unavailable(reason)));
         }

@@ -1,4 +1,4 @@
-//! The eligibility rules. `tests/e2e` covers listing and removal against an S3 server.
+//! The eligibility rules. `tests/integration/e2e` covers listing and removal against an S3 server.
 
 use std::time::Duration;
 

@@ -1,15 +1,60 @@
-//! Error responses.
+//! JSON bodies and error responses.
 
 use aedile_log::{LogError, LogErrorKind};
 use aedile_runtime::control::{ChangeError, ControlError};
+use axum::body::Bytes;
 use axum::extract::rejection::QueryRejection;
+use axum::extract::{FromRequest, Request};
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 use utoipa::ToSchema;
+use utoipa::openapi::{ObjectBuilder, Type};
 
-use super::Json;
-use crate::middleware;
+/// Maximum request body size in bytes.
+pub(crate) const MAX_BODY: usize = 16 << 10;
+/// Maximum size in bytes of a body that contains a module. Base64 adds a third.
+pub(crate) const MAX_MODULE_BODY: usize = 48 << 20;
+
+/// A JSON body. Invalid requests are rejected with a [`Problem`].
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Json<T>(pub(crate) T);
+
+impl<T: Serialize> IntoResponse for Json<T> {
+    fn into_response(self) -> Response {
+        match serde_json::to_vec(&self.0) {
+            Ok(text) => ([(header::CONTENT_TYPE, "application/json")], text).into_response(),
+            Err(error) => {
+                tracing::error!(%error, "failed to serialize the response as JSON");
+                axum::http::StatusCode::INTERNAL_SERVER_ERROR.into_response()
+            }
+        }
+    }
+}
+
+impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for Json<T> {
+    type Rejection = Problem;
+
+    async fn from_request(request: Request, app: &S) -> Result<Self, Problem> {
+        let kind = request.headers().get(header::CONTENT_TYPE);
+        let kind = kind.and_then(|kind| kind.to_str().ok()).unwrap_or_default();
+        // CSRF protection: an HTML form cannot send this content type.
+        if !kind.to_lowercase().starts_with("application/json") {
+            let text = "unsupported content type; send `Content-Type: application/json`";
+            return Err(Problem::new(415, "content-type", text.to_owned()));
+        }
+        let body = Bytes::from_request(request, app).await;
+        let body = body.map_err(|rejection| match rejection.status().as_u16() {
+            413 => Problem::too_large(),
+            _ => Problem::bad(rejection.body_text()),
+        })?;
+        let value = serde_json::from_slice(&body);
+        value
+            .map(Self)
+            .map_err(|error| Problem::bad(format!("invalid request body: {error}")))
+    }
+}
 
 /// An error response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
@@ -19,7 +64,7 @@ pub(crate) struct Problem {
     /// A machine-readable error code.
     error: &'static str,
     /// A human-readable description.
-    pub(super) message: String,
+    pub(crate) message: String,
     /// Suggestions for a misspelled name.
     near: Vec<String>,
 }
@@ -52,8 +97,8 @@ impl Problem {
     pub(crate) fn too_large() -> Self {
         let text = format!(
             "request body too large: the limit is {} bytes, or {} MiB for deploy, import and set",
-            middleware::MAX_BODY,
-            middleware::MAX_MODULE_BODY >> 20
+            MAX_BODY,
+            MAX_MODULE_BODY >> 20
         );
         Self::new(413, "size", text)
     }
@@ -126,4 +171,18 @@ impl From<ControlError> for Problem {
             other => Self::conflict(other.to_string()),
         }
     }
+}
+
+/// The schema of a string with a fixed set of values.
+pub(crate) fn string_enum(values: &[&str]) -> ObjectBuilder {
+    ObjectBuilder::new()
+        .schema_type(Type::String)
+        .enum_values(Some(values.iter().copied()))
+}
+
+/// The schema of a boolean that must be true.
+pub(crate) fn always_true() -> ObjectBuilder {
+    ObjectBuilder::new()
+        .schema_type(Type::Boolean)
+        .enum_values(Some([true]))
 }

@@ -7,18 +7,18 @@ use aedile_engine::wit::{Answer, Trim};
 use aedile_log::View;
 use aedile_state::{Command, Registry, Stream, StreamId, StreamState};
 
-use super::picomq::{ApiSession, Stop};
-use super::{PluginHost, destructive};
 use crate::backend::Backend;
-use crate::backend::picomq::{Refusal, Route};
 use crate::backend::services::LOG_TRIM_WARNING;
+use crate::capability::streams::calls::api::{ApiSession, Stop};
+use crate::capability::streams::{Refusal, Route};
 use crate::control::compat::require_confirmed;
 use crate::guard::{Guards, Item, item};
+use crate::host::{PluginHost, destructive};
 
 const COMMAND: &str = "TrimStream";
 
 impl<B: Backend> PluginHost<B> {
-    pub(super) async fn trim(&self, trims: Vec<Trim>) -> Call<Vec<Answer>> {
+    pub(crate) async fn trim(&self, trims: Vec<Trim>) -> Call<Vec<Answer>> {
         if self.guards.services.picomq.is_none() {
             return self.trim_through_log(trims).await;
         }

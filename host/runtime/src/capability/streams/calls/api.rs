@@ -13,10 +13,10 @@ use aedile_engine::wit::{Answer, HostError};
 use aedile_state::{Registry, State, Stream};
 use reqwest::Url;
 
-use super::PluginHost;
-use crate::backend::picomq::{PicomqApi, Refusal, Route};
 use crate::backend::{Backend, BackendError};
+use crate::capability::streams::{PicomqApi, Refusal, Route};
 use crate::guard::{Guards, Item};
+use crate::host::PluginHost;
 
 const TIMED_OUT: &str = "timed out waiting for PicoMQ";
 const POSTPONED: &str = "this tick's time for PicoMQ's API is used up; the next one continues";
@@ -29,7 +29,7 @@ const PER_TICK: Duration = Duration::from_secs(30);
 
 impl<B: Backend> PluginHost<B> {
     /// Makes one attempt per item, in order, each as a task of the term.
-    pub(super) async fn attempt_each<T, F>(
+    pub(crate) async fn attempt_each<T, F>(
         &self,
         command: &'static str,
         items: Vec<T>,
@@ -81,7 +81,7 @@ impl<B: Backend> PluginHost<B> {
     }
 
     /// Access to the API. `None` in a dry run, or if no API is configured.
-    pub(super) fn api_session(&self) -> Option<ApiSession<B>> {
+    pub(crate) fn api_session(&self) -> Option<ApiSession<B>> {
         let api = self.guards.services.picomq.clone()?;
         let guards = self.guards.clone();
         (!guards.backend.is_dry_run()).then_some(ApiSession { guards, api })
@@ -89,7 +89,7 @@ impl<B: Backend> PluginHost<B> {
 }
 
 /// Why an attempt ends early.
-pub(super) enum Stop {
+pub(crate) enum Stop {
     Item(Item),
     Call(BackendError),
 }
@@ -110,16 +110,16 @@ impl From<Refusal> for Stop {
 }
 
 /// PicoMQ's API within one term.
-pub(super) struct ApiSession<B> {
-    pub(super) guards: Arc<Guards<B>>,
-    pub(super) api: PicomqApi,
+pub(crate) struct ApiSession<B> {
+    pub(crate) guards: Arc<Guards<B>>,
+    pub(crate) api: PicomqApi,
 }
 
 impl<B: Backend> ApiSession<B> {
     /// Returns the stream's URL and end offset at its owner, after checking the cluster's
     /// identity and that the owner's offsets agree with the catalog. That end offset includes
     /// the write-ahead log, so it can be beyond the catalog's.
-    pub(super) async fn locate(
+    pub(crate) async fn locate(
         &self,
         route: &Route,
         stream: &Stream,
@@ -134,7 +134,7 @@ impl<B: Backend> ApiSession<B> {
 
     /// Proves that the API writes to this database's log. It does not name its cluster, and
     /// another one, such as the original of a cloned database, can have the same streams.
-    pub(super) async fn verify_cluster(&self) -> Result<(), Stop> {
+    pub(crate) async fn verify_cluster(&self) -> Result<(), Stop> {
         if self.api.is_verified()? {
             return Ok(());
         }
@@ -160,7 +160,7 @@ impl<B: Backend> ApiSession<B> {
     }
 
     /// Runs a request within the term's authority. `None` if it timed out.
-    pub(super) async fn limited<T>(
+    pub(crate) async fn limited<T>(
         &self,
         request: impl Future<Output = T>,
     ) -> Result<Option<T>, BackendError> {

@@ -12,11 +12,11 @@ use aedile_storage::{Composite, CopySource, FileError, FileKey, object_key};
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 
-use super::PluginHost;
-use super::effects::CapabilityError;
-use super::notes::TickRecorder;
 use crate::backend::{Backend, BackendError, Effect, Mode, Simulated};
 use crate::guard::Guards;
+use crate::host::PluginHost;
+use crate::host::effects::CapabilityError;
+use crate::host::notes::TickRecorder;
 
 /// How many copies of a composite's parts are looked up at once.
 const LOOKUPS: usize = 32;
@@ -41,7 +41,7 @@ fn fail<T>(kind: ErrorKind, message: String) -> Result<T> {
 }
 
 /// One plugin's files, for the duration of a call.
-pub(super) struct Bucket<B> {
+pub(crate) struct Bucket<B> {
     guards: Arc<Guards<B>>,
     plugin: Arc<str>,
     view: Arc<View>,
@@ -51,7 +51,7 @@ pub(super) struct Bucket<B> {
 }
 
 impl<B: Backend> PluginHost<B> {
-    pub(super) fn bucket(&self) -> Bucket<B> {
+    pub(crate) fn bucket(&self) -> Bucket<B> {
         Bucket {
             guards: self.guards.clone(),
             plugin: self.plugin.clone(),
@@ -64,7 +64,7 @@ impl<B: Backend> PluginHost<B> {
 }
 
 impl<B: Backend> Bucket<B> {
-    pub(super) async fn put(self, key: String, contents: Vec<u8>) -> Result<()> {
+    pub(crate) async fn put(self, key: String, contents: Vec<u8>) -> Result<()> {
         self.write(
             "PutFile",
             &self.key(&key)?,
@@ -73,7 +73,7 @@ impl<B: Backend> Bucket<B> {
         .await
     }
 
-    pub(super) async fn get(
+    pub(crate) async fn get(
         self,
         key: String,
         offset: u64,
@@ -104,7 +104,7 @@ impl<B: Backend> Bucket<B> {
         Ok(bytes.map(Vec::from))
     }
 
-    pub(super) async fn entries(
+    pub(crate) async fn entries(
         self,
         prefix: String,
         after: Option<String>,
@@ -141,7 +141,7 @@ impl<B: Backend> Bucket<B> {
         Ok(entries.take(limit).collect())
     }
 
-    pub(super) async fn delete(self, key: String) -> Result<()> {
+    pub(crate) async fn delete(self, key: String) -> Result<()> {
         let key = self.key(&key)?;
         // In a versioned bucket, deleting a missing key would add a delete marker.
         if self.size(&key).await?.is_none() {
@@ -150,7 +150,7 @@ impl<B: Backend> Bucket<B> {
         self.write("DeleteFile", &key, Simulated::Removed).await
     }
 
-    pub(super) async fn copy(self, source: String, target: String) -> Result<()> {
+    pub(crate) async fn copy(self, source: String, target: String) -> Result<()> {
         let (source, target) = (self.key(&source)?, self.key(&target)?);
         let size = self.size(&source).await?;
         let size = size.ok_or_else(|| FileError::NotFound(source.as_str().to_owned()))?;
@@ -168,7 +168,7 @@ impl<B: Backend> Bucket<B> {
         .await
     }
 
-    pub(super) async fn copy_object(
+    pub(crate) async fn copy_object(
         self,
         id: u64,
         folder: String,

@@ -11,7 +11,8 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures_util::stream;
 
-use crate::api::{Problem, overview};
+use super::read::overview;
+use crate::response::Problem;
 use crate::state::AppState;
 
 /// Minimum interval between events.

@@ -4,6 +4,7 @@
 //! plugin therefore cannot open a destination, or name a file to read as a secret.
 
 mod access;
+mod calls;
 mod exchange;
 mod protected;
 mod request;
@@ -19,7 +20,7 @@ pub(crate) use self::request::CheckedRequest;
 pub(crate) const HTTP_REQUEST: &str = "HttpRequest";
 
 /// A client that sends each request once, and only to the host in its URL.
-pub(super) fn direct_client() -> reqwest::ClientBuilder {
+pub(crate) fn direct_client() -> reqwest::ClientBuilder {
     // This fails only if the process has a provider already.
     let _ = rustls::crypto::ring::default_provider().install_default();
     reqwest::Client::builder()

@@ -2,6 +2,7 @@
 //!
 //! It never retries and never follows a redirect by itself. The caller limits its time.
 
+pub(crate) mod calls;
 mod route;
 
 use std::ops::Range;
@@ -68,7 +69,7 @@ impl PicomqApi {
             value.set_sensitive(true);
             headers.insert(AUTHORIZATION, value);
         }
-        let client = super::http::direct_client()
+        let client = crate::capability::http::direct_client()
             .default_headers(headers)
             .build()
             .map_err(|error| invalid("picomq-url", &chain(&error)))?;
@@ -81,7 +82,7 @@ impl PicomqApi {
     }
 
     /// The configured listener.
-    pub(super) fn url(&self) -> &Url {
+    pub(crate) fn url(&self) -> &Url {
         &self.0.base
     }
 

@@ -6,8 +6,8 @@ use aedile_engine::Host as _;
 use aedile_engine::wit::{Extent, Level, StreamUsage};
 use aedile_state::{ObjectKind, ObjectRef, Range, State, StreamId};
 
-use super::PluginHost;
 use crate::backend::Backend;
+use crate::host::PluginHost;
 use crate::model::ranges::range_sizes;
 
 /// An extent and the commit time of its object.
@@ -62,7 +62,7 @@ fn whole(object: &ObjectRef, range: &Range) -> Extent {
 }
 
 impl<B: Backend + std::fmt::Debug> PluginHost<B> {
-    pub(super) fn usage(&mut self, after: Option<u64>, limit: usize) -> Vec<StreamUsage> {
+    pub(crate) fn usage(&mut self, after: Option<u64>, limit: usize) -> Vec<StreamUsage> {
         let page: Vec<_> = self
             .view
             .state
@@ -87,7 +87,7 @@ impl<B: Backend + std::fmt::Debug> PluginHost<B> {
         page
     }
 
-    pub(super) fn extents(&self, id: u64, after: Option<u64>, limit: usize) -> Vec<Extent> {
+    pub(crate) fn extents(&self, id: u64, after: Option<u64>, limit: usize) -> Vec<Extent> {
         let all = self.extents_of(StreamId(id)).map(|(extent, _)| extent);
         let mut page: Vec<_> = all.filter(|extent| Some(extent.id) > after).collect();
         page.sort_by_key(|extent| extent.id);

@@ -4,10 +4,10 @@ use aedile_engine::Reply;
 use aedile_engine::wit::{Answer, CallError, ErrorKind, Upload, UploadPage, Version, VersionPage};
 use aedile_storage::{LeftoverKind, StorageError};
 
-use super::PluginHost;
-use super::effects::CapabilityError;
 use crate::backend::Backend;
-use crate::guard::leftovers::{Candidate, LeftoverError, Leftovers, Scanned, command_name};
+use crate::capability::leftovers::{Candidate, LeftoverError, Leftovers, Scanned, command_name};
+use crate::host::PluginHost;
+use crate::host::effects::CapabilityError;
 
 /// Maximum bytes of the reason for keeping an entry, so that a full page fits one call.
 const REASON_BYTES: usize = 400;
@@ -37,7 +37,7 @@ impl From<LeftoverError> for CapabilityError {
 }
 
 impl<B: Backend> PluginHost<B> {
-    pub(super) async fn upload_page(
+    pub(crate) async fn upload_page(
         &self,
         cursor: Option<String>,
         limit: usize,
@@ -57,7 +57,7 @@ impl<B: Backend> PluginHost<B> {
         }))
     }
 
-    pub(super) async fn version_page(
+    pub(crate) async fn version_page(
         &self,
         cursor: Option<String>,
         limit: usize,
@@ -79,13 +79,13 @@ impl<B: Backend> PluginHost<B> {
         }))
     }
 
-    pub(super) async fn remove_uploads(&self, items: Vec<Upload>) -> Reply<Vec<Answer>> {
+    pub(crate) async fn remove_uploads(&self, items: Vec<Upload>) -> Reply<Vec<Answer>> {
         let candidates = items.into_iter().map(|item| (item.key, item.id)).collect();
         self.remove_leftovers(LeftoverKind::Upload, candidates)
             .await
     }
 
-    pub(super) async fn remove_versions(&self, items: Vec<Version>) -> Reply<Vec<Answer>> {
+    pub(crate) async fn remove_versions(&self, items: Vec<Version>) -> Reply<Vec<Answer>> {
         let candidates = items.into_iter().map(|item| (item.key, item.id)).collect();
         self.remove_leftovers(LeftoverKind::Version, candidates)
             .await

@@ -1,0 +1,128 @@
+//! The background tasks that sample the node and poll the database.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use aedile_log::{Log, LogError};
+use aedile_runtime::{LeaseStatus, ReclaimedTotals};
+
+use crate::cluster_cache::ClusterCache;
+use crate::history::Point;
+use crate::metrics;
+use crate::state::AppState;
+
+/// Maximum number of runs, and of terms, read per poll.
+const MAX_RUNS: u32 = 200;
+/// The lease that PicoMQ nodes contend for too.
+const SHARED: &str = "shared";
+/// Time limit for one poll.
+const POLL_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Samples the backlog and the leadership state.
+pub(crate) fn sample(app: &AppState) {
+    let status = app.observer.status();
+    let view = app.observer.log().view();
+    let oldest = view.state.marks_after(None).next().map(|(place, ..)| place);
+    let backlog = status.backlog;
+    let leadership = app.observer.leadership().borrow().clone();
+    let now = app.clock.boot();
+    let mut history = app.history();
+    history.observe(&leadership, now);
+    history.sample_queue(now, view.state.next_mark_seq(), oldest);
+    history.add(Point {
+        at: app.clock.unix().0,
+        destroyed: backlog.destroyed,
+        reservations: backlog.reservations,
+        parked: backlog.parked,
+        conflicts: backlog.conflicts,
+        backed_off: backlog.backed_off,
+        objects: backlog.objects,
+        reclaimed_bytes: ReclaimedTotals::new(&view.state).total.bytes,
+    });
+}
+
+/// Samples the backlog periodically and tracks leadership changes until shutdown.
+pub(crate) async fn follow_node(app: Arc<AppState>) {
+    let mut leadership = app.observer.leadership();
+    let mut next = app.clock.boot() + app.options.note;
+    loop {
+        tokio::select! {
+            biased;
+            () = app.stop.cancelled() => return,
+            changed = leadership.changed() => {
+                let now = leadership.borrow_and_update().clone();
+                app.history().observe(&now, app.clock.boot());
+                if changed.is_err() {
+                    // The node has stopped.
+                    return;
+                }
+            }
+            () = app.clock.sleep_until(next) => {
+                next = app.clock.boot() + app.options.note;
+                sample(&app);
+                metrics::upkeep();
+            }
+        }
+    }
+}
+
+/// Polls the database until shutdown.
+pub(crate) async fn follow_database(app: Arc<AppState>) {
+    let log = app.observer.log().clone();
+    let work = async {
+        loop {
+            let result = app.clock.timeout(POLL_TIMEOUT, poll(&app, &log)).await;
+            let error = match result {
+                Ok(Ok(cache)) => {
+                    if let Some(row) = cache.leases.iter().find(|row| row.name == SHARED) {
+                        let next = app.options.ask * 2 + POLL_TIMEOUT;
+                        let own = app.observer.status().holder;
+                        app.history().record_poll(row, &own, app.clock.boot(), next);
+                    }
+                    let cache = cache.after(&app.cache());
+                    app.cache.send_replace(Arc::new(cache));
+                    None
+                }
+                Ok(Err(error)) => Some(error.to_string()),
+                Err(elapsed) => Some(elapsed.to_string()),
+            };
+            if let Some(error) = error {
+                app.cache
+                    .send_modify(|cache| Arc::make_mut(cache).failed(error));
+            }
+            app.clock.sleep(app.options.ask).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        () = app.stop.cancelled() => {}
+        () = work => {}
+    }
+}
+
+async fn poll(app: &AppState, log: &Log) -> Result<ClusterCache, LogError> {
+    let before = app.clock.unix().0;
+    let now = log.database_now().await?.0;
+    let after = app.clock.unix().0;
+    let records = log.records();
+    let leases = records.leases().await?;
+    let nodes = records.nodes().await?;
+    let runs = records.runs(MAX_RUNS).await?;
+    let terms = records.terms(MAX_RUNS).await?;
+    let tip = log.tip().await?;
+    Ok(ClusterCache {
+        at: Some(app.clock.boot()),
+        error: None,
+        now,
+        offset_ms: Some(now - (before + (after - before) / 2)),
+        nodes,
+        terms,
+        runs: runs.into_iter().map(Arc::new).collect(),
+        leases: leases
+            .into_iter()
+            .map(|row| LeaseStatus::new(row, now))
+            .collect(),
+        tip,
+        due: 0,
+    })
+}

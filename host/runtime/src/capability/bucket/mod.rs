@@ -1,0 +1,3 @@
+//! A plugin's own files in the store.
+
+mod calls;
