@@ -21,94 +21,6 @@ const LOGGING: [Setting; 3] = [s::CONFIG, s::LOG_FORMAT, s::LOG_LEVEL];
 /// Taken by every command that reads a log.
 const DIALECT: [Setting; 3] = [s::DIALECT, s::TRUST_DIALECT, s::SENDER_ID];
 
-/// Node settings, shared by `run` and `check`.
-pub(crate) const NODE_SETTINGS: [Setting; 30] = [
-    s::META_URL,
-    s::STORAGE,
-    s::NODE,
-    s::PLUGIN_DIR,
-    s::STOP_FILE,
-    s::COMPILE_TIMEOUT,
-    s::ROLL_BACK_AFTER,
-    s::APPEND_BYTES,
-    s::TAKE_OVER,
-    s::NO_LEASE,
-    s::TTL,
-    s::SNAPSHOT_EVERY,
-    s::DELETE_RATE,
-    s::HEARTBEAT,
-    s::ENABLE,
-    s::MIN_AGE,
-    s::HTTP_ALLOW,
-    s::PICOMQ_URL,
-    s::PICOMQ_TOKEN,
-    s::ORPHAN_GRACE,
-    s::ORPHAN_BREAKER_COUNT,
-    s::ORPHAN_BREAKER_PERCENT,
-    s::UPLOAD_GRACE,
-    s::VERSION_GRACE,
-    s::TRUSTED_KEYS,
-    s::REQUIRE_SIGNATURE,
-    s::ADMIN,
-    s::ADMIN_TOKEN_FILE,
-    s::ADMIN_TOKEN,
-    s::OTLP,
-];
-
-/// The sections of `--help`. Other flags appear under "Options".
-const HEADINGS: [(&str, &[Setting]); 6] = [
-    ("Leader election", &[s::TAKE_OVER, s::NO_LEASE, s::TTL]),
-    (
-        "Plugins",
-        &[
-            s::PLUGIN_DIR,
-            s::STOP_FILE,
-            s::COMPILE_TIMEOUT,
-            s::ROLL_BACK_AFTER,
-            s::APPEND_BYTES,
-            s::ENABLE,
-            s::TRUSTED_KEYS,
-            s::REQUIRE_SIGNATURE,
-        ],
-    ),
-    (
-        "Deletion",
-        &[
-            s::DELETE_RATE,
-            s::MIN_AGE,
-            s::ORPHAN_GRACE,
-            s::ORPHAN_BREAKER_COUNT,
-            s::ORPHAN_BREAKER_PERCENT,
-            s::UPLOAD_GRACE,
-            s::VERSION_GRACE,
-            s::CONFIRM_EMPTY_STORE,
-        ],
-    ),
-    (
-        "PicoMQ",
-        &[
-            s::DIALECT,
-            s::TRUST_DIALECT,
-            s::SENDER_ID,
-            s::SNAPSHOT_EVERY,
-            s::HTTP_ALLOW,
-            s::PICOMQ_URL,
-            s::PICOMQ_TOKEN,
-        ],
-    ),
-    (
-        "Monitoring",
-        &[
-            s::HEARTBEAT,
-            s::ADMIN,
-            s::ADMIN_TOKEN_FILE,
-            s::ADMIN_TOKEN,
-            s::OTLP,
-        ],
-    ),
-    ("Logging", &[s::LOG_FORMAT, s::LOG_LEVEL]),
-];
-
 /// The documented commands.
 pub(crate) fn public() -> Command {
     Command::new("aedile")
@@ -117,8 +29,7 @@ pub(crate) fn public() -> Command {
         .long_about(
             "Aedile runs the maintenance of a PicoMQ cluster: it expires abandoned reservations \
              and deletes destroyed objects. A lease in the metadata database elects the node that \
-             does the work. The jobs are WebAssembly plugins: two are enabled by default, and seven \
-             more are built in.\n\n\
+             does the work. The jobs are WebAssembly plugins, built in or your own.\n\n\
              New here:              aedile demo\n\
              Before production:     aedile usage, aedile check, aedile plan (none writes anything)\n\
              In production:         aedile run, on two or more machines",
@@ -150,7 +61,7 @@ pub(crate) fn public() -> Command {
 
 /// All commands, including the hidden subprocesses.
 pub(crate) fn command() -> Command {
-    let task = named(aedile_ops::task::COMMAND, &NODE_SETTINGS)
+    let task = named(aedile_ops::task::COMMAND, &s::of_node(&[]))
         .arg(s::arg(&s::CONFIRM_EMPTY_STORE))
         .about("Run one admin API task; reads it as JSON from standard input");
     public()
@@ -172,22 +83,14 @@ pub(crate) fn command() -> Command {
 fn named(name: &'static str, settings: &[Setting]) -> Command {
     let opens_log = settings.contains(&s::META_URL) || settings.contains(&s::STATE);
     let dialect = DIALECT.iter().filter(|_| opens_log);
-    let flags = settings
-        .iter()
-        .chain(dialect)
-        .chain(&LOGGING)
-        .map(|setting| {
-            let section = HEADINGS
-                .iter()
-                .find(|(_, members)| members.contains(setting));
-            s::arg(setting).help_heading(section.map(|(heading, _)| *heading))
-        });
+    let flags = settings.iter().chain(dialect).chain(&LOGGING);
+    let flags = flags.map(|setting| s::arg(setting).help_heading(s::heading(setting)));
     Command::new(name).args(flags)
 }
 
 fn run() -> Command {
     let run_only = [s::CONFIRM_EMPTY_STORE, s::UNTIL_IDLE, s::WAIT, s::JSON];
-    named("run", &[&NODE_SETTINGS[..], &run_only].concat())
+    named("run", &s::of_node(&run_only))
         .about("Start a node that runs maintenance while it holds the lease")
         .long_about(
             "Start a node that runs maintenance while it holds the lease. Run it on two or more \
@@ -207,29 +110,7 @@ fn run() -> Command {
 }
 
 fn plan() -> Command {
-    named("plan", &[
-            s::META_URL,
-            s::STORAGE,
-            s::PLUGIN_DIR,
-            s::STOP_FILE,
-            s::COMPILE_TIMEOUT,
-            s::APPEND_BYTES,
-            s::ENABLE,
-            s::MIN_AGE,
-            s::HTTP_ALLOW,
-            s::PICOMQ_URL,
-            s::ORPHAN_GRACE,
-            s::ORPHAN_BREAKER_COUNT,
-            s::ORPHAN_BREAKER_PERCENT,
-            s::UPLOAD_GRACE,
-            s::VERSION_GRACE,
-            s::CONFIRM_EMPTY_STORE,
-            s::TRUSTED_KEYS,
-            s::REQUIRE_SIGNATURE,
-            s::EVERY,
-            s::JSON,
-        ])
-        .about("Show what a pass would delete and propose now; writes nothing")
+    named("plan", &s::of_pass(&[s::CONFIRM_EMPTY_STORE, s::EVERY, s::JSON])).about("Show what a pass would delete and propose now; writes nothing")
         .long_about(
             "Show what a pass would delete and propose now, with reasons and sizes, and what it \
              would keep and why. Does not modify the database or the store. Run this first \
@@ -244,7 +125,7 @@ fn plan() -> Command {
 }
 
 fn check() -> Command {
-    named("check", &[&NODE_SETTINGS[..], &[s::JSON]].concat())
+    named("check", &s::of_node(&[s::JSON]))
         .about("Check the configuration, database, lease, store and plugins")
         .long_about(
             "Check the configuration, the database (access, permissions, tables, log format), the \

@@ -6,7 +6,6 @@ use aedile_admin::AdminError;
 use aedile_ops::ErrorKind;
 use aedile_runtime::RuntimeError;
 
-use crate::commands::probe::Unhealthy;
 use crate::config::ConfigError;
 use crate::project::BuildError;
 
@@ -91,6 +90,21 @@ impl Exit {
     }
 }
 
+/// A plugin failed to load.
+#[derive(Debug, thiserror::Error)]
+#[error("{what} is refused: {reason}")]
+pub(crate) struct Refused {
+    /// The module's path.
+    pub(crate) what: String,
+    /// The cause and a suggested fix.
+    pub(crate) reason: String,
+}
+
+/// The node is unreachable or unhealthy.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct Unhealthy(pub(crate) String);
+
 /// The table of codes for `--help`.
 pub(crate) fn help() -> String {
     let mut text = "Exit codes:\n".to_owned();
@@ -114,7 +128,7 @@ fn class_of(error: &(dyn std::error::Error + 'static)) -> Option<Exit> {
     if error.is::<Unhealthy>() {
         return Some(Exit::Unhealthy);
     }
-    if error.is::<crate::commands::author::Refused>() {
+    if error.is::<Refused>() {
         return Some(Exit::Plugin);
     }
     if let Some(error) = error.downcast_ref() {

@@ -29,60 +29,106 @@ impl Setting {
     }
 }
 
+/// The commands that take a setting without listing it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Scope {
+    /// `run` and `check`.
+    Node,
+    /// Those and `plan`, because the setting decides what a pass does.
+    Pass,
+}
+
+/// The settings of a node, followed by `more`.
+pub(crate) fn of_node(more: &[Setting]) -> Vec<Setting> {
+    let settings = SCOPES.iter().map(|(setting, _)| setting);
+    settings.chain(more).copied().collect()
+}
+
+/// The settings that decide what a pass does, followed by `more`.
+pub(crate) fn of_pass(more: &[Setting]) -> Vec<Setting> {
+    let rows = SCOPES.iter().filter(|(_, scope)| *scope == Scope::Pass);
+    rows.map(|(setting, _)| setting)
+        .chain(more)
+        .copied()
+        .collect()
+}
+
+/// A setting's section of `--help`. `None` stands for "Options".
+pub(crate) fn heading(setting: &Setting) -> Option<&'static str> {
+    let row = HEADINGS.iter().find(|(of, _)| of == setting);
+    row.map(|(_, heading)| *heading)
+}
+
 macro_rules! settings {
-    ($($id:ident = $name:literal, $env:literal, $value:expr, file: $file:literal, secret: $secret:literal, $help:literal, $more:literal;)*) => {
+    ($($id:ident = $name:literal, $env:literal, $value:expr, file: $file:literal, secret: $secret:literal,
+        $(scope: $scope:ident,)? $(heading: $heading:literal,)?
+        $help:literal, $more:literal;)*) => {
         $(pub(crate) const $id: Setting = Setting {
             name: $name, env: $env, value: $value, in_file: $file, secret: $secret, help: $help, more: $more,
         };)*
         /// All settings.
         pub const ALL: &[Setting] = &[$($id),*];
+
+        const SCOPES: &[(Setting, Scope)] = &[$($(($id, Scope::$scope),)?)*];
+        const HEADINGS: &[(Setting, &str)] = &[$($(($id, $heading),)?)*];
     };
 }
 
 settings! {
     META_URL = "meta-url", "AEDILE_META_URL", Some("URL"), file: true, secret: true,
+        scope: Pass,
         "The metadata database; the same value as PicoMQ's --meta-url",
         "sqlite:PATH, sqlite://PATH, postgres://USER:PASSWORD@HOST:PORT/DATABASE, the same with \
          mariadb:// or mysql://, or a libpq key=value string. Falls back to PICO_META_URL. Pass \
          a password in the environment, not on the command line. It is masked in all output.";
     STORAGE = "storage", "AEDILE_STORAGE", Some("BUCKET-ID@URI"), file: true, secret: true,
+        scope: Pass,
         "The object store; the same value as PicoMQ's --storage",
         "-2@file://./objects or -2@s3://bucket?region=…&endpoint=…. The bucket id is optional, \
          and its leading dash needs no escaping. Falls back to PICO_STORAGE. S3 credentials \
          come from the AWS_* variables, an AWS profile or the machine's role.";
     DIALECT = "dialect", "AEDILE_DIALECT", Some("NAME"), file: true, secret: false,
+        heading: "PicoMQ",
         "PicoMQ's metadata format: base, auth, kafka, proposer or retention [default: detected]",
         "PicoMQ 0.1.0 and 0.1.1 use kafka; 0.1.2 and 0.1.3 use retention. Set it to write to a log \
          before PicoMQ's first start. A value that the data contradicts is refused.";
     TRUST_DIALECT = "trust-dialect", "AEDILE_TRUST_DIALECT", None, file: true, secret: false,
+        heading: "PicoMQ",
         "Do not wait for the dialect to be verified against a PicoMQ snapshot",
         "Allows orphan deletion, destructive commands and snapshot writing at once. With --dialect \
          it also decides between proposer and retention; a wrong choice can delete live data.";
     SENDER_ID = "sender-id", "AEDILE_SENDER_ID", Some("NODE-ID"), file: true, secret: false,
+        heading: "PicoMQ",
         "Node id under which to write while no PicoMQ node is live [default: wait for one]",
         "For the dialects proposer and retention. Choose an id that no PicoMQ node will ever use: \
          it stays in PicoMQ's node list, fenced and with 0 slots.";
     NODE = "node", "AEDILE_NODE", Some("NAME"), file: true, secret: false,
+        scope: Node,
         "Name of this node in status and history [default: the host name]",
         "1 to 128 characters. The lease holder id adds a random suffix, so each process is \
          distinct.";
     PLUGIN_DIR = "plugin-dir", "AEDILE_PLUGIN_DIR", Some("DIR"), file: true, secret: false,
+        scope: Pass, heading: "Plugins",
         "Directory of plugins, watched while running [default: only the built-in ones]",
         "Runs each NAME.wasm with the grants, schedule and configuration in NAME.toml. A \
          changed file is loaded between two ticks.";
     STOP_FILE = "stop-file", "AEDILE_STOP_FILE", Some("FILE"), file: true, secret: false,
+        scope: Pass, heading: "Plugins",
         "File that lists plugins to stop on this node [default: none]",
         "One plugin name per line, or * for all. While the file exists, these plugins do not \
          run on this node, and a running tick is asked to stop. Works without the database. The \
          file must be owned by Aedile's user or root, and be writable only by its owner.";
     ROLL_BACK_AFTER = "roll-back-after", "AEDILE_ROLL_BACK_AFTER", Some("FAILURES"), file: true, secret: false,
+        scope: Node, heading: "Plugins",
         "Roll back a new revision after this many failed ticks [default: 3]",
         "0 to 1000; 0 disables automatic rollback. A revision that has had a successful tick is \
          never rolled back automatically.";
     COMPILE_TIMEOUT = "compile-timeout", "AEDILE_COMPILE_TIMEOUT", Some("DURATION"), file: true, secret: false,
+        scope: Pass, heading: "Plugins",
         "How long to wait for a module to compile [default: 1m]",
         "1s to 10m. JavaScript and Python modules can need more on a slow machine.";
     TAKE_OVER = "take-over", "AEDILE_TAKE_OVER", None, file: true, secret: false,
+        scope: Node, heading: "Leader election",
         "Take the lease from a PicoMQ node that holds it",
         "A PicoMQ leader renews its lease indefinitely. With this flag, a healthy Aedile node \
          that has caught up takes it. PicoMQ keeps serving, and leads again after Aedile stops. \
@@ -90,16 +136,20 @@ settings! {
          PicoMQ's token and TTL sweeps. In later dialects it is refused, because it would stop \
          node failover.";
     NO_LEASE = "no-lease", "AEDILE_NO_LEASE", None, file: true, secret: false,
+        scope: Node, heading: "Leader election",
         "Never become leader; only follow the log and serve status and metrics",
         "The node runs no plugins and deletes nothing, even if it is the only node.";
     TTL = "ttl", "AEDILE_TTL", Some("DURATION"), file: true, secret: false,
+        scope: Node, heading: "Leader election",
         "How long the lease lasts without renewal [default: 10s]",
         "2s to 5m. Nodes try to acquire or renew the lease four times per TTL, so a crashed \
          leader is replaced within 1.25 times this duration.";
     SNAPSHOT_EVERY = "snapshot-every", "AEDILE_SNAPSHOT_EVERY", Some("ROWS"), file: true, secret: false,
+        scope: Node, heading: "PicoMQ",
         "Number of log rows between metadata snapshots [default: never]",
         "Leave this unset when PicoMQ nodes are running, because they write the snapshots.";
     DELETE_RATE = "delete-rate", "AEDILE_DELETE_RATE", Some("KEYS"), file: true, secret: false,
+        scope: Node, heading: "Deletion",
         "Maximum number of objects to delete per second [default: unlimited]",
         "1 to 1000000. Each object in a bulk delete counts. Even without a limit, deletion \
          slows down when the store throttles requests. PicoMQ's cleaner ignores this limit.";
@@ -107,28 +157,34 @@ settings! {
         "Record another address of the same store, and keep the known ones",
         "Use it when nodes reach one store through different paths or endpoints.";
     CONFIRM_EMPTY_STORE = "confirm-empty-store", "AEDILE_CONFIRM_EMPTY_STORE", None, file: false, secret: false,
+        heading: "Deletion",
         "Confirm that the store is correct although it holds no object from the catalog",
         "Applies only when no live object identifies the store, and never overrides contrary \
          evidence. Valid for one start, so it cannot be set in the configuration file.";
     ENABLE = "enable", "AEDILE_ENABLE", Some("NAMES"), file: false, secret: false,
-        "Enable optional built-in plugins: multipart, orphans, scrub, trimmed, versions",
+        scope: Pass, heading: "Plugins",
+        "Enable optional built-in plugins, which `aedile plugin list` shows",
         "A comma-separated list. In the configuration file, set `enabled = true` under \
          [plugins.NAME]; kv-ttl and retention also need rules there. Read docs/builtin-plugins.md first, \
          and preview the effect with `aedile plan --enable orphans,trimmed`.";
     MIN_AGE = "min-age", "AEDILE_MIN_AGE", Some("DURATION"), file: true, secret: false,
+        scope: Pass, heading: "Deletion",
         "How long to keep a destroyed object before deleting it [default: 0s]",
         "The undelete window: 1s to 365d, or 0s to disable it. It starts when a node first sees \
          the mark, applies to every plugin and survives restarts. The leader uses its own \
          value, so set the same one on all nodes. PicoMQ's cleaner ignores it.";
     PICOMQ_URL = "picomq-url", "AEDILE_PICOMQ_URL", Some("URL"), file: true, secret: true,
+        scope: Pass, heading: "PicoMQ",
         "Send trims to this PicoMQ stream listener [default: append them to the log]",
         "Any node of this database's cluster, as in http://pico:4437. A node does not notice a \
          trim that reaches only the log. Plugins also need it to delete streams by name. See \
          docs/connections.md.";
     PICOMQ_TOKEN = "picomq-token", "AEDILE_PICOMQ_TOKEN", Some("TOKEN"), file: false, secret: true,
+        scope: Node, heading: "PicoMQ",
         "Bearer token for --picomq-url; docs/connections.md lists its permissions",
         "Pass it in the environment, not on the command line. It is never printed.";
     HTTP_ALLOW = "http-allow", "AEDILE_HTTP_ALLOW", Some("PLUGIN=ORIGIN"), file: true, secret: true,
+        scope: Pass, heading: "Plugins",
         "Let a plugin send HTTP requests to this origin; repeatable [default: none]",
         "A comma-separated list, such as alerts=https://hooks.example.com. To add a secret \
          header, follow the origin with a space and HEADER=file:PATH or HEADER=env:VARIABLE. The \
@@ -141,43 +197,54 @@ settings! {
         "A duration from now (90d), a timestamp (2026-12-31T23:59:59Z) or Unix milliseconds. \
          Uses the database clock.";
     ORPHAN_GRACE = "orphan-grace", "AEDILE_ORPHAN_GRACE", Some("DURATION"), file: true, secret: false,
+        scope: Pass, heading: "Deletion",
         "How long an object must be orphaned before it is deleted [default: 24h]",
         "1m to 365d. Must exceed the longest time a node can take to commit an upload after its \
          reservation expires. Use 0s only in tests: an upload that commits late loses its data.";
     ORPHAN_BREAKER_COUNT = "orphan-breaker-count", "AEDILE_ORPHAN_BREAKER_COUNT", Some("COUNT"), file: true, secret: false,
+        scope: Pass, heading: "Deletion",
         "Number of orphans above which the circuit breaker can trip [default: 1000]",
         "If a sweep exceeds both this count and --orphan-breaker-percent of the stored data \
          objects, it deletes nothing until you raise one of the limits.";
     ORPHAN_BREAKER_PERCENT = "orphan-breaker-percent", "AEDILE_ORPHAN_BREAKER_PERCENT", Some("PERCENT"), file: true, secret: false,
+        scope: Pass, heading: "Deletion",
         "Percentage of orphans above which the circuit breaker can trip [default: 10]",
         "0 to 100. See --orphan-breaker-count.";
     UPLOAD_GRACE = "upload-grace", "AEDILE_UPLOAD_GRACE", Some("DURATION"), file: true, secret: false,
+        scope: Pass, heading: "Deletion",
         "How old an incomplete multipart upload must be before it is aborted [default: 24h]",
         "1s to 10y. Must exceed the longest upload. Uploads of reserved objects are never aborted.";
     VERSION_GRACE = "version-grace", "AEDILE_VERSION_GRACE", Some("DURATION"), file: true, secret: false,
+        scope: Pass, heading: "Deletion",
         "How long a version must be noncurrent before it is purged [default: none is purged]",
         "1s to 10y. Required by the versions plugin. A purge cannot be undone, so this must exceed \
          the age of the oldest database backup that you may restore. Set the same value on all nodes.";
     APPEND_BYTES = "append-bytes", "AEDILE_APPEND_BYTES", Some("SIZE"), file: true, secret: false,
+        scope: Pass, heading: "Plugins",
         "How much each plugin may append to the log per tick and per 5 minutes [default: 64MiB]",
         "At least 1MiB. Every PicoMQ node reads these bytes. A tick that exceeds the limit fails. \
          Cleaning marks and expiring reservations do not count.";
     HEARTBEAT = "heartbeat", "AEDILE_HEARTBEAT", Some("DURATION"), file: true, secret: false,
+        scope: Node, heading: "Monitoring",
         "How often this node reports to `aedile status` [default: 30s]",
         "1s to 1h. Updates one row in aedile_node. After three missed heartbeats the node is \
          shown as gone.";
     ADMIN = "admin", "AEDILE_ADMIN", Some("ADDRESS|off"), file: true, secret: false,
+        scope: Node, heading: "Monitoring",
         "Listen address for the dashboard, API, metrics and probes [default: 127.0.0.1:7460]",
         "An address and port, or off. If the default port is in use, the node runs without a \
          listener; an explicit address must be free. A non-loopback address requires a token.";
     ADMIN_TOKEN_FILE = "admin-token-file", "AEDILE_ADMIN_TOKEN_FILE", Some("FILE"), file: true, secret: false,
+        scope: Node, heading: "Monitoring",
         "File containing the admin API token [default: none; the API is read-only]",
         "The first line, at least 16 characters. Generate one with `openssl rand -hex 16`. The \
          token allows every change that the API offers, including deploying plugins.";
     ADMIN_TOKEN = "admin-token", "AEDILE_ADMIN_TOKEN", Some("TOKEN"), file: false, secret: true,
+        scope: Node, heading: "Monitoring",
         "The admin API token, as an alternative to --admin-token-file",
         "Pass it in the environment, not on the command line. It is never printed.";
     OTLP = "otlp", "AEDILE_OTLP", Some("URL"), file: true, secret: true,
+        scope: Node, heading: "Monitoring",
         "Send traces of the ticks to this OpenTelemetry collector [default: none]",
         "An OTLP/HTTP endpoint, such as http://127.0.0.1:4318; the path defaults to /v1/traces. \
          Each tick is a span, with a child span for each host call it waits for. To send a \
@@ -187,10 +254,12 @@ settings! {
         "How long the node waits before contending again [default: 1m]",
         "At most 1h.";
     TRUSTED_KEYS = "trusted-keys", "AEDILE_TRUSTED_KEYS", Some("KEYS"), file: true, secret: false,
+        scope: Pass, heading: "Plugins",
         "Minisign public keys trusted to sign modules [default: signatures are not checked]",
         "A comma-separated list of keys (RW…) or key files. An invalid signature is refused at \
          deployment, and again when a node loads the module.";
     REQUIRE_SIGNATURE = "require-signature", "AEDILE_REQUIRE_SIGNATURE", None, file: true, secret: false,
+        scope: Pass, heading: "Plugins",
         "Refuse modules that are not signed with one of the trusted keys",
         "Requires --trusted-keys. Built-in modules are exempt. In --plugin-dir, the signature \
          of NAME.wasm is NAME.wasm.minisig.";
@@ -224,9 +293,11 @@ settings! {
          overrides the file. Without this flag or ./aedile.toml, the variables in \
          /etc/aedile/credentials also apply, as they do for the service.";
     LOG_FORMAT = "log-format", "AEDILE_LOG_FORMAT", Some("text|json"), file: true, secret: false,
+        heading: "Logging",
         "Format of log lines [default: text]",
         "Logs go to standard error; json writes one object per line.";
     LOG_LEVEL = "log-level", "AEDILE_LOG_LEVEL", Some("LEVEL"), file: true, secret: false,
+        heading: "Logging",
         "Log level: error, warn, info, debug or trace [default: info for run, else warn]",
         "Accepts per-module levels, such as info,aedile_lease=debug.";
     JSON = "json", "AEDILE_JSON", None, file: false, secret: false,

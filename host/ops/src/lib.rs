@@ -23,6 +23,7 @@ pub mod controls;
 mod deploy;
 mod edit;
 mod error;
+pub mod explain;
 mod file_settings;
 pub mod format;
 pub mod in_force;
@@ -37,6 +38,7 @@ pub mod runs;
 pub mod schema;
 mod settings;
 mod standby;
+pub mod status;
 pub mod task;
 pub mod usage;
 

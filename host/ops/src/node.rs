@@ -5,8 +5,12 @@ use std::sync::Arc;
 use aedile_clock::{SharedClock, SystemClock};
 use aedile_engine::{Engine, EngineOptions};
 use aedile_lease::{Keeper, LeaseOptions};
+use aedile_log::View;
 use aedile_log::{DialectOptions, Log, LogOptions, MetaUrl, Reader};
+use aedile_runtime::compat::DialectStatus;
+use aedile_runtime::plan::plan_from;
 use aedile_runtime::{Parts, Runtime, RuntimeHandle, RuntimeOptions, Services};
+use aedile_runtime::{Plan, PlanParts, WithReclaimed};
 use aedile_storage::{StorageUri, Store, StoreOptions};
 
 use crate::check::{NodeSettings, log_store_properties};
@@ -100,6 +104,47 @@ impl Node {
                 Err(error)
             }
         }
+    }
+
+    /// Shows what a pass of this node would do now, after the checks of [`Node::open`] on its
+    /// settings. Writes nothing.
+    ///
+    /// # Errors
+    /// The store or the database fails, or the settings are unsafe for it.
+    pub async fn plan(self) -> Result<WithReclaimed<Plan>, Error> {
+        let clock = self.clock.clone();
+        let engine = Arc::new(Engine::new(self.engine.clone(), clock.clone())?);
+        let store = Store::open(&self.storage, self.store.clone(), clock.clone())?;
+        store.check().await?;
+        let reader = Reader::open(&self.url, &clock)
+            .await?
+            .with_dialect(self.dialect);
+        let view = match self.reviewed_view(&reader).await {
+            Ok(view) => view,
+            Err(error) => {
+                reader.close().await;
+                return Err(error);
+            }
+        };
+        let parts = PlanParts {
+            clock,
+            engine,
+            reader,
+            store,
+        };
+        Ok(plan_from(view, self.runtime, parts, &self.services).await?)
+    }
+
+    async fn reviewed_view(&self, reader: &Reader) -> Result<View, Error> {
+        let view = reader.view().await?;
+        let mut warnings = review::builtins(&self.runtime.builtins, &self.services, &view.state)?;
+        warnings.extend(DialectStatus::new(&view, None).restriction);
+        let own = self.services.node_config(&self.runtime);
+        warnings.extend(review::overrides(&view.state, &own));
+        for warning in warnings {
+            tracing::warn!("{warning}");
+        }
+        Ok(view)
     }
 
     fn settings(&self) -> NodeSettings {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aedile_log::{Log, Reader, RunRecord};
+use aedile_log::{Log, LogError, Reader, RunRecord};
 use aedile_runtime::control;
 
 use crate::{Author, Cluster, Editor, Error, check_name, rollout};
@@ -149,5 +149,32 @@ async fn served(
             }
         }
         cluster.clock.sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Number of runs per query.
+const SEARCH_PAGE: u32 = 500;
+
+/// Visits the runs, newest first, until `visit` returns `true`.
+///
+/// # Errors
+/// The database fails.
+pub async fn each(
+    reader: &Reader,
+    mut visit: impl FnMut(RunRecord) -> bool,
+) -> Result<(), LogError> {
+    let mut before = i64::MAX;
+    loop {
+        let page = reader.runs_before(before, SEARCH_PAGE).await?;
+        let last = page.len() < SEARCH_PAGE as usize;
+        for run in page {
+            before = run.id;
+            if visit(run) {
+                return Ok(());
+            }
+        }
+        if last {
+            return Ok(());
+        }
     }
 }

@@ -216,8 +216,8 @@ mod tests {
     fn settings_that_prevent_startup_are_failures() {
         // The database has its own checks, and a stop file need not exist.
         let others = [settings::META_URL, settings::STOP_FILE];
-        let all = crate::args::NODE_SETTINGS.iter();
-        for setting in all.filter(|setting| !others.contains(setting)) {
+        let all = settings::of_node(&[]);
+        for setting in all.iter().filter(|setting| !others.contains(setting)) {
             let (findings, starts) = check_setting(*setting, "no such thing");
             assert!(!starts, "{}", setting.name);
             assert_eq!(

@@ -1,11 +1,6 @@
 //! `aedile store confirm` and `aedile clock accept`.
 
-use aedile_ops::Author;
-use aedile_runtime::guard::{ConfirmStore, accept_clock, confirm_store};
-use aedile_storage::Store;
-use serde_json::json;
-
-use crate::commands::control::{Session, author};
+use crate::commands::control::author;
 use crate::config::Config;
 use crate::exit::Exit;
 use crate::output::{self, format, progress};
@@ -14,16 +9,15 @@ use crate::{commands, settings};
 /// Record that the configured store belongs to the database.
 pub(crate) async fn store(config: &Config) -> anyhow::Result<Exit> {
     let json = config.switch(settings::JSON)?;
-    let Author { who, why, .. } = author(config, settings::WHY)?;
-    let mut request = ConfirmStore::default();
-    (request.who, request.why) = (who, why);
-    request.alias = config.switch(settings::ALIAS)?;
-    let store = Store::open(&config.storage()?, config.store(), commands::clock())?;
-    let session = Session::open(config).await?;
-    let confirming = confirm_store(&session.log, &store, request);
-    let confirmed = progress::during(&session.clock, "listing", confirming, || None).await;
-    session.log.close().await;
-    let confirmed = confirmed?;
+    let (author, alias) = (
+        author(config, settings::WHY)?,
+        config.switch(settings::ALIAS)?,
+    );
+    let mut cluster = commands::database(config)?;
+    cluster.storage = Some(config.storage()?);
+    let controls = cluster.controls(&author);
+    let confirming = controls.confirm_store(alias);
+    let confirmed = progress::during(&cluster.clock, "listing", confirming, || None).await?;
     if json {
         output::json(&confirmed)?;
         return Ok(Exit::Ok);
@@ -44,16 +38,27 @@ pub(crate) async fn store(config: &Config) -> anyhow::Result<Exit> {
     Ok(Exit::Ok)
 }
 
+#[derive(serde::Serialize)]
+struct Accepted<'a> {
+    outcome: &'a str,
+    now: i64,
+    who: &'a str,
+}
+
 /// Record that the database clock is right.
 pub(crate) async fn clock(config: &Config) -> anyhow::Result<Exit> {
     let json = config.switch(settings::JSON)?;
-    let Author { who, why, .. } = author(config, settings::WHY)?;
-    let session = Session::open(config).await?;
-    let accepted = accept_clock(&session.log, &session.clock, (&who, &why)).await;
-    session.log.close().await;
-    let now = accepted?.0;
+    let author = author(config, settings::WHY)?;
+    let now = commands::database(config)?
+        .controls(&author)
+        .accept_clock()
+        .await?;
     if json {
-        output::json(&json!({ "outcome": "accepted", "now": now, "who": who }))?;
+        output::json(&Accepted {
+            outcome: "accepted",
+            now,
+            who: &author.who,
+        })?;
     } else {
         output::line(&format!(
             "accepted the database's time, {}",

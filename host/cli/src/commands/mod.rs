@@ -30,7 +30,7 @@ mod watch;
 use std::sync::Arc;
 
 use aedile_clock::{SharedClock, SystemClock};
-use aedile_log::{Log, NodeRecord, Reader};
+use aedile_log::{NodeRecord, Reader};
 use aedile_ops::Cluster;
 use aedile_state::State;
 
@@ -68,13 +68,6 @@ fn database(config: &Config) -> anyhow::Result<Cluster> {
     let mut cluster = Cluster::new(config.meta_url()?);
     cluster.dialect = dialect::options(config)?;
     Ok(cluster)
-}
-
-/// Opens the log for writing, but never creates it.
-async fn existing_log(config: &Config, clock: &SharedClock) -> anyhow::Result<Log> {
-    let mut cluster = database(config)?;
-    cluster.clock = clock.clone();
-    Ok(cluster.open_log().await?)
 }
 
 /// Parses the status in a node's heartbeat row. Returns `None` if another version wrote it

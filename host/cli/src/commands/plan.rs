@@ -1,13 +1,8 @@
 //! `aedile plan`: what a pass would do now. Writes nothing.
 
-use std::sync::Arc;
-
-use aedile_engine::Engine;
-use aedile_log::{Reader, View};
-use aedile_runtime::compat::DialectStatus;
-use aedile_runtime::plan::{LeftObject, plan_from};
-use aedile_runtime::{Plan, PlanParts, Reclaimed, RuntimeOptions, Services};
-use aedile_storage::Store;
+use aedile_ops::Node;
+use aedile_runtime::plan::LeftObject;
+use aedile_runtime::{Plan, Reclaimed};
 
 use crate::commands::in_force::InForce;
 use crate::commands::{self, LISTED, run::runtime_options};
@@ -26,28 +21,15 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
     let storage = config.storage()?;
     let own = config.services()?.node_config(&runtime_options(config)?);
     let clock = commands::clock();
-    let engine = Arc::new(Engine::new(config.engine()?, clock.clone())?);
-    let store = Store::open(&storage, config.store(), clock.clone())?;
-    store.check().await?;
     let reader = commands::reader(config, &clock).await?;
     let in_force = InForce::read(config, &own, &reader).await;
-    let options = runtime_options(&in_force.config)?;
-    let services = in_force.config.services()?;
-    let parts = PlanParts {
-        clock: clock.clone(),
-        engine,
-        reader,
-        store,
-    };
-    let planned = async {
-        match reviewed_view(&parts.reader, &options, &services).await {
-            Ok(view) => Ok(plan_from(view, options, parts, &services).await?),
-            Err(error) => {
-                parts.reader.close().await;
-                Err(error)
-            }
-        }
-    };
+    reader.close().await;
+    let mut node = Node::new("plan", url.clone(), storage.clone());
+    node.runtime = runtime_options(&in_force.config)?;
+    node.services = in_force.config.services()?;
+    node.engine = config.engine()?;
+    node.dialect = commands::dialect::options(config)?;
+    let planned = Box::pin(node.plan());
     let plan = progress::during(&clock, "planning", planned, || None).await?;
     if json {
         in_force.json(&plan)?;
@@ -60,23 +42,6 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
         print(&plan.report, &plan.reclaimed, limit);
     }
     Ok(exit_of(&plan.report))
-}
-
-/// Read the view, and warn about or refuse the settings as `run` would.
-async fn reviewed_view(
-    reader: &Reader,
-    options: &RuntimeOptions,
-    services: &Services,
-) -> anyhow::Result<View> {
-    let view = reader.view().await?;
-    let mut warnings = aedile_ops::review::builtins(&options.builtins, services, &view.state)?;
-    warnings.extend(DialectStatus::new(&view, None).restriction);
-    let own = services.node_config(options);
-    warnings.extend(aedile_ops::review::overrides(&view.state, &own));
-    for warning in warnings {
-        tracing::warn!("{warning}");
-    }
-    Ok(view)
 }
 
 /// A complete plan is a success, whatever it contains. It is a failure if a plugin or the

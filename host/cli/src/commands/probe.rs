@@ -11,18 +11,13 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 use crate::config::Config;
-use crate::exit::Exit;
+use crate::exit::{Exit, Unhealthy};
 use crate::{commands, output, settings};
 
 /// Timeout of one request.
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum response size, in bytes.
 const MAX_RESPONSE: u64 = 64 << 10;
-
-/// The node is unreachable or unhealthy.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub(crate) struct Unhealthy(String);
 
 /// Probes the node and prints the result.
 pub(crate) async fn run(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Exit> {

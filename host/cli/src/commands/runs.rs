@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use aedile_log::{LogError, Reader, RunRecord};
+use aedile_ops::runs::each;
 use aedile_runtime::Reclaimed;
 use aedile_runtime::runs::{Choice, Run};
 use serde_json::{Value, json};
@@ -15,30 +16,6 @@ use crate::output::style::Style;
 use crate::output::table::{Align, Table};
 use crate::output::{self, format};
 use crate::{builtins, settings};
-
-/// Number of runs per query.
-const PAGE: u32 = 500;
-
-/// Visits the runs, newest first, until `visit` returns `true`.
-pub(super) async fn each(
-    reader: &Reader,
-    mut visit: impl FnMut(RunRecord) -> bool,
-) -> Result<(), LogError> {
-    let mut before = i64::MAX;
-    loop {
-        let page = reader.runs_before(before, PAGE).await?;
-        let last = page.len() < PAGE as usize;
-        for run in page {
-            before = run.id;
-            if visit(run) {
-                return Ok(());
-            }
-        }
-        if last {
-            return Ok(());
-        }
-    }
-}
 
 /// A run as JSON, including its record id.
 pub(super) fn as_json(run: &RunRecord) -> Value {

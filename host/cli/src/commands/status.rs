@@ -1,15 +1,7 @@
 //! `aedile status`: the leader, the backlog, each node's plugins and recent runs.
 
-use aedile_log::{DivergenceRecord, LogError, NodeRecord, Reader, RunRecord};
-use aedile_ops::in_force::Nodes;
-use aedile_ops::review;
-use aedile_runtime::compat::DialectStatus;
-use aedile_runtime::status::is_gone;
-use aedile_runtime::{
-    Counted, LeaseStatus, PluginState, PluginStatus, Reclaimed, ReclaimedTotals, Role, Status,
-    Wanted, WantedState,
-};
-use serde_json::{Value, json};
+use aedile_ops::status::ClusterStatus;
+use aedile_runtime::{PluginState, PluginStatus, Role, Status, Wanted, WantedState};
 
 use crate::commands::lease;
 use crate::commands::{self, LISTED, SHARED_LEASE, in_force, watch};
@@ -30,42 +22,6 @@ const INDENT: usize = 2;
 /// Maximum number of runs listed by `--all`.
 const MAX_RUNS: u32 = 1000;
 
-/// The cluster's status, as read from the database.
-pub(super) struct Report {
-    pub(super) now: i64,
-    pub(super) leases: Vec<LeaseStatus>,
-    counted: Counted,
-    reclaimed: ReclaimedTotals,
-    dialect: DialectStatus,
-    pub(super) nodes: Vec<(NodeRecord, Option<Status>)>,
-    pub(super) runs: Vec<RunRecord>,
-    pub(super) divergences: Vec<DivergenceRecord>,
-    /// Problems of the cluster as a whole.
-    warnings: Vec<String>,
-}
-
-impl Report {
-    /// The statuses of running nodes. A dead node's row is stale and may still claim
-    /// leadership.
-    fn running(&self) -> impl Iterator<Item = &Status> {
-        let running = self
-            .nodes
-            .iter()
-            .filter(|(record, _)| !is_gone(record, self.now));
-        running.filter_map(|(_, status)| status.as_ref())
-    }
-
-    /// A short description of the backlog.
-    pub(super) fn waits(&self) -> String {
-        let (marks, reservations) = self.counted.waits();
-        format!(
-            "{}, {}",
-            format::count(marks, "mark"),
-            format::count(reservations, "reservation")
-        )
-    }
-}
-
 /// Show the status.
 pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
     let json = config.switch(settings::JSON)?;
@@ -80,108 +36,17 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
     let clock = commands::clock();
     let reading = async {
         let reader = commands::reader(config, &clock).await?;
-        let found = read(&reader, limit, config).await;
+        let found = ClusterStatus::read(&reader, limit, &in_force::own_plugins(config)).await;
         reader.close().await;
         anyhow::Ok(found?)
     };
     let found = progress::during(&clock, "reading the database", reading, || None).await?;
     if json {
-        output::json(&as_json(&found))?;
+        output::json(&found)?;
     } else {
         print(&found);
     }
     Ok(Exit::Ok)
-}
-
-/// Reads the status, with at most `limit` recent runs.
-pub(super) async fn read(reader: &Reader, limit: u32, config: &Config) -> Result<Report, LogError> {
-    let now = reader.database_now().await?.0;
-    let leases = reader.lease_rows().await?;
-    let (view, verification) = reader.verified_view().await?;
-    let nodes = reader.nodes().await?;
-    let runs = reader.runs(limit).await?;
-    let divergences = reader.divergences().await?;
-    let (running, own) = (Nodes::new(&nodes, now), in_force::own_plugins(config));
-    Ok(Report {
-        now,
-        warnings: review::cluster(&view.state, &running, &own),
-        leases: leases
-            .into_iter()
-            .map(|row| LeaseStatus::new(row, now))
-            .collect(),
-        dialect: DialectStatus::new(&view, verification),
-        counted: Counted::new(&view, now),
-        reclaimed: ReclaimedTotals::new(&view.state),
-        nodes: nodes
-            .into_iter()
-            .map(|record| {
-                let status = commands::node_status(&record);
-                (record, status)
-            })
-            .collect(),
-        runs,
-        divergences,
-    })
-}
-
-pub(super) fn as_json(found: &Report) -> Value {
-    let nodes: Vec<Value> = found
-        .nodes
-        .iter()
-        .map(|(record, status)| {
-            json!({
-                "node": record.node,
-                "version": record.version,
-                "started": record.started.0,
-                "seen": record.seen.0,
-                "gone": is_gone(record, found.now),
-                "applied_index": record.applied_index,
-                "status": status,
-            })
-        })
-        .collect();
-    let runs: Vec<Value> = found
-        .runs
-        .iter()
-        .map(|run| {
-            json!({
-                "id": run.id,
-                "plugin": run.plugin,
-                "version": run.version,
-                "digest": run.digest,
-                "node": run.node,
-                "epoch": run.epoch,
-                "started": run.started.0,
-                "ended": run.ended.0,
-                "outcome": run.outcome,
-                "summary": run.summary,
-                "reclaimed": Reclaimed::of_run(run),
-            })
-        })
-        .collect();
-    let divergences: Vec<Value> = found
-        .divergences
-        .iter()
-        .map(|record| {
-            json!({
-                "node": record.node,
-                "index": record.index,
-                "section": record.section,
-                "found": record.found.0,
-            })
-        })
-        .collect();
-    json!({
-        "divergences": divergences,
-        "now": found.now,
-        "leases": found.leases,
-        "dialect": found.dialect,
-        "state": found.counted,
-        "reclaimed": found.reclaimed,
-        "nodes": nodes,
-        "runs": runs,
-        "warnings": found.warnings,
-    })
 }
 
 /// Wraps `text` with a hanging indent, and puts `label` in the first line's margin.
@@ -203,7 +68,7 @@ fn alert(label: &str, text: &str) {
     }
 }
 
-pub(super) fn print(found: &Report) {
+pub(super) fn print(found: &ClusterStatus) {
     let style = Style::stdout();
     match found.leases.iter().find(|row| row.name == SHARED_LEASE) {
         Some(row) if row.frozen.is_some() => alert("lease", &lease::line(row, found.now)),
@@ -216,7 +81,7 @@ pub(super) fn print(found: &Report) {
             &format!("{}: {}", row.name, lease::line(row, found.now)),
         );
     }
-    let counts = &found.counted;
+    let counts = &found.state;
     field("log", &format!("index {}", format::grouped(counts.index)));
     field("dialect", &format::dialect(&found.dialect, found.now));
     if found.dialect.restriction.is_some() {
@@ -242,7 +107,7 @@ pub(super) fn print(found: &Report) {
     let reclaimed = format::reclaimed(&totals.total);
     field("storage", &format!("reclaimed {reclaimed}"));
     for record in &found.divergences {
-        let ago = format::ago(record.found.0, found.now);
+        let ago = format::ago(record.found, found.now);
         alert(
             "diverged",
             &format!("{}, detected {ago}: {}", record.node, record.reason),
@@ -254,7 +119,7 @@ pub(super) fn print(found: &Report) {
         warnings(status, style);
     }
     // Show the latest sweep, even if its node has since stopped.
-    let statuses = found.nodes.iter().filter_map(|(_, status)| status.as_ref());
+    let statuses = found.nodes.iter().filter_map(|node| node.status.as_ref());
     let sweeps = statuses.filter_map(|status| Some((status, status.orphans.as_ref()?)));
     if let Some((status, sweep)) = sweeps.max_by_key(|(_, sweep)| sweep.at) {
         output::line("");
@@ -273,7 +138,7 @@ pub(super) fn print(found: &Report) {
 }
 
 /// Prints the marks that the leader retains because of holds or the undelete window.
-fn retained(found: &Report) {
+fn retained(found: &ClusterStatus) {
     let Some(leader) = found.running().find(|status| status.role == Role::Holder) else {
         return;
     };
@@ -292,7 +157,7 @@ fn retained(found: &Report) {
     }
 }
 
-fn nodes(found: &Report, style: Style) {
+fn nodes(found: &ClusterStatus, style: Style) {
     output::heading(&style.bold("nodes"));
     if found.nodes.is_empty() {
         output::line("  no node has reported yet; start one with `aedile run`");
@@ -307,14 +172,15 @@ fn nodes(found: &Report, style: Style) {
         ("plugins", Align::Left),
     ])
     .max_width(WIDTH - INDENT);
-    for (record, status) in &found.nodes {
+    for record in &found.nodes {
+        let status = &record.status;
         let role = status.as_ref().map_or("?".to_owned(), role);
-        let gone = is_gone(record, found.now) && role != "stopped";
+        let gone = record.gone && role != "stopped";
         let mut plugins = status.iter().flat_map(|status| &status.plugins).map(plugin);
         table.row([
             record.node.clone(),
             if gone { "gone".to_owned() } else { role },
-            format::ago(record.seen.0, found.now),
+            format::ago(record.seen, found.now),
             record.version.clone(),
             record.applied_index.to_string(),
             plugins.next().unwrap_or_default(),
@@ -499,7 +365,7 @@ fn warning_list(heading: &str, lines: &[String], style: Style) {
     }
 }
 
-fn runs(found: &Report, style: Style) {
+fn runs(found: &ClusterStatus, style: Style) {
     output::heading(&style.bold("recent runs (idle ticks are not recorded)"));
     if found.runs.is_empty() {
         output::line("  none");
@@ -517,12 +383,12 @@ fn runs(found: &Report, style: Style) {
     .max_width(WIDTH - INDENT);
     for run in &found.runs {
         table.row([
-            format::ago(run.started.0, found.now),
+            format::ago(run.started, found.now),
             format!("{} {}", run.plugin, run.version),
             run.node.clone(),
             run.epoch.to_string(),
             run.outcome.clone(),
-            format::reclaimed_cell(Reclaimed::of_run(run)),
+            format::reclaimed_cell(run.reclaimed),
             run.summary.clone(),
         ]);
     }

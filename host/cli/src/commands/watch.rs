@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use aedile_clock::{BootInstant, SharedClock};
 use aedile_log::{LogError, LogErrorKind, Reader};
-use aedile_runtime::status::is_gone;
+use aedile_ops::status::ClusterStatus;
 use serde_json::{Value, json};
 
-use crate::commands::status::{self, Report, as_json};
 use crate::commands::{self, SHARED_LEASE};
+use crate::commands::{in_force, status};
 use crate::config::Config;
 use crate::exit::Exit;
 use crate::output::screen::Screen;
@@ -35,12 +35,13 @@ struct Watch<'a> {
 }
 
 impl Watch<'_> {
-    async fn read(&mut self) -> anyhow::Result<Report> {
+    async fn read(&mut self) -> anyhow::Result<ClusterStatus> {
         let reader = match self.reader.take() {
             Some(reader) => reader,
             None => commands::reader(self.config, &self.clock).await?,
         };
-        let report = status::read(&reader, self.limit, self.config).await?;
+        let report =
+            ClusterStatus::read(&reader, self.limit, &in_force::own_plugins(self.config)).await?;
         self.reader = Some(reader);
         Ok(report)
     }
@@ -49,7 +50,7 @@ impl Watch<'_> {
     ///
     /// # Errors
     /// Any failure that a retry cannot fix.
-    async fn poll(&mut self) -> anyhow::Result<Result<Report, String>> {
+    async fn poll(&mut self) -> anyhow::Result<Result<ClusterStatus, String>> {
         let clock = self.clock.clone();
         match clock.timeout(TIMEOUT, self.read()).await {
             Ok(Ok(report)) => Ok(Ok(report)),
@@ -117,14 +118,14 @@ struct View {
     screen: Option<Screen>,
     json: bool,
     /// The last status read, and when.
-    last: Option<(Report, BootInstant)>,
+    last: Option<(ClusterStatus, BootInstant)>,
     /// The last summary printed.
     last_summary: String,
 }
 
 impl View {
     /// Shows a poll's result. Returns `false` once the output is closed.
-    fn show(&mut self, result: Result<Report, String>, now: BootInstant, unix: i64) -> bool {
+    fn show(&mut self, result: Result<ClusterStatus, String>, now: BootInstant, unix: i64) -> bool {
         let error = match result {
             Ok(report) => {
                 self.last = Some((report, now));
@@ -149,7 +150,7 @@ impl View {
             return output::follow(&format!("{}  {}", format::time(unix), self.last_summary));
         }
         let value: Value = match (&error, &self.last) {
-            (None, Some((report, _))) => as_json(report),
+            (None, Some((report, _))) => json!(report),
             _ => json!({ "at": unix, "unreachable": error }),
         };
         output::follow(&value.to_string())
@@ -177,16 +178,21 @@ impl View {
 }
 
 /// A one-line summary, printed whenever it changes.
-fn summary(report: &Report) -> String {
+fn summary(report: &ClusterStatus) -> String {
     let lease = report.leases.iter().find(|row| row.name == SHARED_LEASE);
     let lease = match lease.and_then(|row| Some((row.holder.as_ref()?, row.epoch))) {
         Some((holder, epoch)) => format!("{holder} leads, epoch {epoch}"),
         None => "no leader".to_owned(),
     };
-    let mut parts = vec![lease, report.waits()];
-    let nodes = report.nodes.iter().map(|(record, status)| {
-        let role = status.as_ref().map_or("?".to_owned(), status::role);
-        let gone = is_gone(record, report.now) && role != "stopped";
+    let (marks, reservations) = report.state.waits();
+    let backlog = [
+        format::count(marks, "mark"),
+        format::count(reservations, "reservation"),
+    ];
+    let mut parts = vec![lease, backlog.join(", ")];
+    let nodes = report.nodes.iter().map(|record| {
+        let role = record.status.as_ref().map_or("?".to_owned(), status::role);
+        let gone = record.gone && role != "stopped";
         format!("{} {}", record.node, if gone { "gone" } else { &role })
     });
     let nodes: Vec<String> = nodes.collect();

@@ -1,5 +1,6 @@
 //! Holds, leases and parked objects.
 
+mod confirm;
 mod holds;
 mod leases;
 

@@ -15,8 +15,6 @@ pub(crate) use prune::prune;
 pub(crate) use show::{deployed, history, show};
 pub(crate) use write::{change, export};
 
-use aedile_clock::SharedClock;
-use aedile_log::Log;
 use aedile_ops::{Author, Change, Cluster};
 use aedile_runtime::control;
 use clap::ArgMatches;
@@ -76,18 +74,4 @@ fn user_at_host() -> String {
         .and_then(|name| name.into_string().ok())
         .unwrap_or_else(|| "?".to_owned());
     format!("{user}@{host}")
-}
-
-/// An existing log, opened for writing.
-pub(crate) struct Session {
-    pub(crate) log: Log,
-    pub(crate) clock: SharedClock,
-}
-
-impl Session {
-    pub(crate) async fn open(config: &Config) -> anyhow::Result<Self> {
-        let clock = commands::clock();
-        let log = commands::existing_log(config, &clock).await?;
-        Ok(Self { log, clock })
-    }
 }

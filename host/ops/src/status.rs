@@ -1,0 +1,179 @@
+//! A cluster's leases, backlog, nodes and recent runs, as read from its database.
+
+use aedile_log::{DivergenceRecord, LogError, NodeRecord, Reader, RunRecord};
+use aedile_runtime::compat::DialectStatus;
+use aedile_runtime::control::NodeConfig;
+use aedile_runtime::status::is_gone;
+use aedile_runtime::{Counted, LeaseStatus, Reclaimed, ReclaimedTotals, Status};
+use serde::Serialize;
+
+use crate::in_force::Nodes;
+use crate::review;
+
+/// The status of a cluster. It serializes as `aedile status --json`. Times are Unix milliseconds.
+#[derive(Debug, Serialize)]
+#[non_exhaustive]
+pub struct ClusterStatus {
+    /// The database's time.
+    pub now: i64,
+    /// All leases.
+    pub leases: Vec<LeaseStatus>,
+    /// The log's dialect and its verification.
+    pub dialect: DialectStatus,
+    /// The size of the metadata.
+    pub state: Counted,
+    /// The storage that was reclaimed, or is about to be.
+    pub reclaimed: ReclaimedTotals,
+    /// The nodes that have reported.
+    pub nodes: Vec<NodeReport>,
+    /// Recent runs, newest first.
+    pub runs: Vec<RunSummary>,
+    /// The nodes whose state a snapshot contradicts.
+    pub divergences: Vec<Divergence>,
+    /// Problems of the cluster as a whole.
+    pub warnings: Vec<String>,
+}
+
+/// A node's last heartbeat.
+#[derive(Debug, Serialize)]
+#[non_exhaustive]
+pub struct NodeReport {
+    /// The node's name.
+    pub node: String,
+    /// Its version of Aedile.
+    pub version: String,
+    /// When it started.
+    pub started: i64,
+    /// When it last reported.
+    pub seen: i64,
+    /// Whether it has stopped reporting.
+    pub gone: bool,
+    /// The last log row that it has applied.
+    pub applied_index: u64,
+    /// What it reported; `None` if another version wrote an unknown format.
+    pub status: Option<Status>,
+}
+
+/// A tick that did work or failed.
+#[derive(Debug, Serialize)]
+#[non_exhaustive]
+pub struct RunSummary {
+    /// The id for `aedile runs show`.
+    pub id: i64,
+    /// The plugin's name.
+    pub plugin: String,
+    /// The plugin's version.
+    pub version: String,
+    /// The module's digest.
+    pub digest: String,
+    /// The node that ran it.
+    pub node: String,
+    /// The epoch of that node's term.
+    pub epoch: u64,
+    /// When the tick started.
+    pub started: i64,
+    /// When it ended.
+    pub ended: i64,
+    /// How it ended.
+    pub outcome: String,
+    /// What it did.
+    pub summary: String,
+    /// The storage that it reclaimed, if recorded.
+    pub reclaimed: Option<Reclaimed>,
+}
+
+/// A snapshot that contradicts a node's state.
+#[derive(Debug, Serialize)]
+#[non_exhaustive]
+pub struct Divergence {
+    /// The node's name.
+    pub node: String,
+    /// The snapshot's index.
+    pub index: u64,
+    /// The first section that differs.
+    pub section: String,
+    /// When the node noticed.
+    pub found: i64,
+    /// The same as a sentence.
+    pub reason: String,
+}
+
+impl ClusterStatus {
+    /// Reads the status, with at most `runs` runs. Revisions that override the plugin settings
+    /// in `own` cause a warning.
+    ///
+    /// # Errors
+    /// The database fails or its log is unreadable.
+    pub async fn read(reader: &Reader, runs: u32, own: &NodeConfig) -> Result<Self, LogError> {
+        let now = reader.database_now().await?.0;
+        let leases = reader.lease_rows().await?.into_iter();
+        let (view, verification) = reader.verified_view().await?;
+        let nodes = reader.nodes().await?;
+        let runs = reader.runs(runs).await?.into_iter();
+        let divergences = reader.divergences().await?.into_iter();
+        Ok(Self {
+            now,
+            warnings: review::cluster(&view.state, &Nodes::new(&nodes, now), own),
+            leases: leases.map(|row| LeaseStatus::new(row, now)).collect(),
+            dialect: DialectStatus::new(&view, verification),
+            state: Counted::new(&view, now),
+            reclaimed: ReclaimedTotals::new(&view.state),
+            nodes: nodes
+                .into_iter()
+                .map(|it| NodeReport::new(it, now))
+                .collect(),
+            runs: runs.map(RunSummary::new).collect(),
+            divergences: divergences.map(Divergence::new).collect(),
+        })
+    }
+
+    /// The statuses of running nodes. A dead node's row is stale and may still claim leadership.
+    pub fn running(&self) -> impl Iterator<Item = &Status> {
+        let running = self.nodes.iter().filter(|node| !node.gone);
+        running.filter_map(|node| node.status.as_ref())
+    }
+}
+
+impl NodeReport {
+    pub(crate) fn new(record: NodeRecord, now: i64) -> Self {
+        Self {
+            gone: is_gone(&record, now),
+            node: record.node,
+            version: record.version,
+            started: record.started.0,
+            seen: record.seen.0,
+            applied_index: record.applied_index,
+            status: serde_json::from_value(record.status).ok(),
+        }
+    }
+}
+
+impl RunSummary {
+    fn new(run: RunRecord) -> Self {
+        Self {
+            reclaimed: Reclaimed::of_run(&run),
+            id: run.id,
+            plugin: run.plugin,
+            version: run.version,
+            digest: run.digest,
+            node: run.node,
+            epoch: run.epoch,
+            started: run.started.0,
+            ended: run.ended.0,
+            outcome: run.outcome,
+            summary: run.summary,
+        }
+    }
+}
+
+impl Divergence {
+    fn new(record: DivergenceRecord) -> Self {
+        Self {
+            node: record.node,
+            index: record.index,
+            section: record.section,
+            found: record.found.0,
+            reason: record.reason,
+        }
+    }
+}
