@@ -1,7 +1,7 @@
 # docs/testing.md describes each target.
 
 .PHONY: demo check test test-fast test-integration test-ecosystem test-install \
-	test-binaries real-time-tests background-tests compute-tests guest-tests package-tests \
+	test-binaries contract-tests process-tests background-tests compute-tests guest-tests \
 	advisories chaos simulation conformance plugins generated fuzz mutants bench bench-quick
 
 demo:
@@ -12,69 +12,68 @@ demo:
 # is compiled twice. A lint in xtask checks that each test binary is in one of these lists.
 TEST = cargo test --workspace --no-fail-fast
 UNIT = --lib --exclude 'aedile-bench-*'
-FAST = --test conformance --test oracle --test bounded --test memory --test repository
+FAST = --test conformance --test bounded --test memory --test repository
 EXPLORATION = --test model --test simulation
-INTEGRATION = --test contract --test corpus --test beside --test compile --test admin \
-	--test e2e --test cli --test service --test runs
-LANGUAGES = --test examples
+CONTRACT = --test contract
+INTEGRATION = --test engine --test isolation --test compile --test admin \
+	--test e2e --test cli --test service
+SLOW = --test examples --test runs
 # The modules of `admin` and `e2e` that need a browser or deployment tools.
-ECOSYSTEM = browser:: monitoring:: containers:: install::
+ECOSYSTEM = browser:: monitoring:: containers:: install:: schema::generated
 GUESTS = --manifest-path plugins/Cargo.toml
+TARGET_DIR = $(abspath $(or $(CARGO_TARGET_DIR),target))
 PHASE = .ci/timing.sh phase
 TIMED = --config 'target."cfg(all())".runner = ["$(CURDIR)/.ci/timing.sh", "tests"]'
-# .ci/run has earlier phases, and so resets and reports the times itself.
+# .ci/run has other phases, and so resets and reports the times itself.
 TIMING_REPORT = .ci/timing.sh
+# With the binary named, tests do not wait for cargo's lock. MAKEFLAGS would limit cargo to one job.
+REAL_TIME = AEDILE_TEST_BINARY=$${AEDILE_TEST_BINARY:-$(TARGET_DIR)/debug/aedile} MAKEFLAGS= \
+	$(TARGET_DIR)/debug/xtask servers
 
 # Most tests wait for servers and clocks more than they compute.
-test test-fast test-integration: export RUST_TEST_THREADS ?= $(shell echo $$((4 * $$(getconf _NPROCESSORS_ONLN))))
+test test-fast test-integration test-ecosystem: export RUST_TEST_THREADS ?= $(shell echo $$((4 * $$(getconf _NPROCESSORS_ONLN))))
 
 test-fast: export AEDILE_SIM_SEEDS ?= 12
 test-fast:
 	$(TEST) $(UNIT) $(FAST) --test simulation
 	$(TEST) --test contract -- ::sqlite::
-	$(TEST) --test e2e -- dialect coexistence:: interface:: upgrade:: --skip postgres --skip mariadb
 
-test-integration:
+test-integration: test-binaries
 	@.ci/setup test
-	$(TEST) $(INTEGRATION) $(EXPLORATION) -- $(addprefix --skip ,$(ECOSYSTEM))
-	$(TEST) --doc
+	$(REAL_TIME) $(MAKE) --jobs 2 --keep-going --output-sync contract-tests process-tests
 
-test-ecosystem:
+contract-tests:
+	MAKEFLAGS= $(PHASE) '  contracts' $(TEST) $(TIMED) $(CONTRACT)
+
+process-tests:
+	MAKEFLAGS= $(PHASE) '  unit, API and end-to-end tests' $(TEST) $(TIMED) $(UNIT) $(INTEGRATION) -- $(addprefix --skip ,$(ECOSYSTEM))
+
+test-ecosystem: test-binaries
 	@.ci/setup test
-	$(TEST) --test admin --test e2e -- $(ECOSYSTEM)
-	$(TEST) $(LANGUAGES)
-	$(MAKE) guest-tests package-tests
+	$(PHASE) 'browser and deployment files' env $(REAL_TIME) $(TEST) $(TIMED) --test admin --test e2e -- $(ECOSYSTEM)
+	$(PHASE) 'guest languages and benchmarks' env $(REAL_TIME) $(TEST) $(TIMED) $(SLOW)
+	$(PHASE) packaging tests/packages/build.sh
 
-# All three tiers, each test once. Work that only computes runs at the lowest priority while the
-# other tests wait. ALSO names further targets to run that way.
+# Work that only computes runs at the lowest priority while the other tests wait. ALSO names
+# further targets to run that way.
 test: test-binaries
 	@.ci/setup test
 	@$(TIMING_REPORT) reset
-	$(PHASE) 'real-time and background work' $(MAKE) --jobs 2 --keep-going real-time-tests background-tests
-	$(PHASE) 'guest languages' $(TEST) $(TIMED) $(LANGUAGES)
+	$(PHASE) 'real-time and background work' $(MAKE) --jobs 2 --keep-going -o test-binaries test-integration background-tests
 	@$(TIMING_REPORT) report
 
 test-binaries:
 	@.ci/setup build
-	$(TEST) --no-run $(UNIT) $(FAST) $(EXPLORATION) $(INTEGRATION) $(LANGUAGES)
-
-# With the binary named, tests do not wait for cargo's lock. MAKEFLAGS would limit cargo to one job.
-TARGET_DIR = $(abspath $(or $(CARGO_TARGET_DIR),target))
-real-time-tests:
-	AEDILE_TEST_BINARY=$${AEDILE_TEST_BINARY:-$(TARGET_DIR)/debug/aedile} MAKEFLAGS= \
-		$(PHASE) '  real-time tests' $(TEST) $(TIMED) $(UNIT) $(INTEGRATION)
+	$(TEST) --no-run $(UNIT) $(FAST) $(EXPLORATION) $(CONTRACT) $(INTEGRATION) $(SLOW)
 
 background-tests:
-	status=0; for target in compute-tests $(ALSO) guest-tests package-tests; do \
+	status=0; for target in compute-tests $(ALSO) guest-tests; do \
 		MAKEFLAGS= $(PHASE) "  $$target" nice -n 19 make $$target || status=1; \
 	done >$(TARGET_DIR)/background.log 2>&1; cat $(TARGET_DIR)/background.log; exit $$status
 
 compute-tests:
 	$(TEST) $(TIMED) $(FAST) $(EXPLORATION)
 	$(TEST) --doc
-
-package-tests:
-	tests/packages/build.sh
 
 guest-tests:
 	cargo test $(GUESTS) --features kv-ttl/next
@@ -119,7 +118,7 @@ simulation:
 		cargo test --target-dir target/fault-injection --release -p aedile-tests-sim --features mutants --test mutants
 
 conformance:
-	cargo test -p aedile-tests-conformance -- --nocapture
+	$(TEST) --test conformance -- --nocapture
 
 plugins:
 	plugins/build.sh

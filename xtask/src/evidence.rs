@@ -27,7 +27,7 @@ pub fn page() -> String {
         .split_once(HEADING)
         .unwrap_or_else(|| panic!("{PAGE} has no heading `{}`", HEADING.trim()));
     let mut page = format!("{manual}{HEADING}{INTRODUCTION}");
-    let runs = aedile_tests_evidence::read().expect("valid result files");
+    let runs = aedile_tests_support::evidence::read().expect("valid result files");
     for run in runs.values().flatten() {
         let _ = writeln!(
             page,

@@ -6,11 +6,12 @@ use std::{env, fs, io};
 use xtask::{generated, mutants, root};
 
 const USAGE: &str = "\
-Usage: xtask COMMAND
+Usage: xtask COMMAND [ARGUMENTS]
 
 Commands:
   generate  Write the reference pages, OpenAPI document, long-run results and C bindings
-  mutants   Record the results of `make mutants`, then generate";
+  mutants   Record the results of `make mutants`, then generate
+  servers   Run the arguments as a command, with PostgreSQL and MariaDB started once for all tests";
 
 fn generate() -> io::Result<()> {
     for (path, bytes) in generated() {
@@ -25,6 +26,11 @@ fn main() -> ExitCode {
     let result = match arguments.as_slice() {
         [command] if command == "generate" => generate(),
         [command] if command == "mutants" => mutants::record().and_then(|()| generate()),
+        [command, program, rest @ ..] if command == "servers" => {
+            aedile_tests_support::databases::with_servers(
+                std::process::Command::new(program).args(rest),
+            )
+        }
         _ => {
             eprintln!("{USAGE}");
             return ExitCode::from(2);

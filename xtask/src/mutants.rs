@@ -3,7 +3,7 @@
 use std::fs;
 use std::io;
 
-use aedile_tests_evidence::Found;
+use aedile_tests_support::evidence::Found;
 use serde_json::{Map, Value, json};
 
 use crate::root;
@@ -82,7 +82,7 @@ pub fn record() -> io::Result<()> {
                 noticed as f64 * 100.0 / viable.max(1) as f64,
             ),
         );
-        aedile_tests_evidence::write(&format!("mutation-testing-{part}"), &[score])?;
+        aedile_tests_support::evidence::write(&format!("mutation-testing-{part}"), &[score])?;
         summary.insert(format!("aedile-{part}"), figures);
     }
     let text = serde_json::to_string_pretty(&summary)? + "\n";

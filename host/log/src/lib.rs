@@ -26,7 +26,7 @@
 //!
 //! # Guarantees
 //!
-//! These hold while PicoMQ nodes write to the same log. The suites in `tests/contract` test
+//! These hold while PicoMQ nodes write to the same log. The suites in `tests/integration/contract` test
 //! them on SQLite, PostgreSQL and MariaDB.
 //!
 //! 1. **No gaps.** A row commits only directly after another row or the snapshot.

@@ -13,7 +13,7 @@
 //! Each is followed by the tests that check it.
 //!
 //! 1. Commands produce the same results and snapshot bytes as in PicoMQ:
-//!    `all_captures_conform` in `tests/conformance`.
+//!    `all_captures_conform` in `tests/integration/conformance`.
 //! 2. A rejected command leaves the state unchanged: `a_rejected_command_changes_nothing`.
 //! 3. Equal states have equal snapshots, and snapshots round-trip:
 //!    `a_snapshot_survives_a_decode`.

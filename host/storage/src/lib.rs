@@ -17,7 +17,7 @@
 //! 5. A key identifies a data object only if it equals the key derived from its id
 //!    (`keys::tests::key_kind_inverts_object_key`).
 //! 6. A module is returned only if it has the requested size and digest
-//!    (`storage_modules::a_changed_byte_is_found_and_mended`), and module keys never
+//!    (`storage_modules::damaged_module_is_detected_and_replaced`), and module keys never
 //!    collide with data keys (`modules::tests::no_modules_key_is_a_data_objects`).
 //!
 //! # Reading order

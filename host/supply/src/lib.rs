@@ -14,7 +14,7 @@
 //! Each is followed by the tests that check it.
 //!
 //! 1. A module is identified by its SHA-256, whatever its source:
-//!    `what_is_pulled_is_what_was_pushed`, `a_changed_byte_is_found`.
+//!    `pull_returns_the_pushed_module`, `a_changed_byte_is_found`.
 //! 2. If any key is trusted, an invalid signature is an error, even when signatures are
 //!    optional: `a_wrong_signature_is_never_taken_for_none`.
 //! 3. A pull resolves its tag once and returns a reference pinned by digest:

@@ -3,9 +3,9 @@
 use std::fmt::Write as _;
 use std::net::SocketAddr;
 
-use aedile_tests_e2e::binary::Node;
-use aedile_tests_e2e::site::BOUND;
-use aedile_tests_e2e::wait::{clock, until};
+use aedile_tests_support::binary::Node;
+use aedile_tests_support::environment::BOUND;
+use aedile_tests_support::wait::{clock, until};
 use serde_json::Value;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;

@@ -5,13 +5,15 @@
 
 mod client;
 mod contract;
+mod embedded;
 mod recording;
 
 use aedile_admin::metrics::{Kind, TABLE};
 
-pub use aedile_tests_e2e::tools::root;
+pub use aedile_tests_support::tools::root;
 pub use client::{Client, Reply, TOKEN};
 pub use contract::Contract;
+pub use embedded::Embedded;
 pub use recording::Recording;
 
 /// The metric that a series belongs to; `None` if it is not in the table.

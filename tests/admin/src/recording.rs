@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use aedile_tests_e2e::site::BOUND;
-use aedile_tests_e2e::tools::{passes, program, root, text};
-use aedile_tests_e2e::wait::clock;
+use aedile_tests_support::environment::BOUND;
+use aedile_tests_support::tools::{passes, program, root, text};
+use aedile_tests_support::wait::clock;
 use serde_json::{Value, json};
 
 use crate::Client;

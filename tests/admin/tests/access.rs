@@ -1,23 +1,22 @@
 //! Authentication, origin checks and request limits.
 
+use aedile_tests_admin::Embedded;
 use std::io::ErrorKind;
 
 use aedile_tests_admin::{Client, Contract, TOKEN};
-use aedile_tests_e2e::binary;
-use aedile_tests_e2e::site::{BOUND, Site};
-use aedile_tests_e2e::wait::until;
+use aedile_tests_support::binary;
 use aedile_tests_support::databases::Kind;
+use aedile_tests_support::environment::{BOUND, Environment};
+use aedile_tests_support::wait::until;
 use serde_json::{Value, json};
 use tokio::net::TcpStream;
-
-use crate::start;
 
 const DISABLE: &str = "/api/v1/plugins/cleaner/disable";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_changes_without_the_token() {
-    let site = Site::new(Kind::Sqlite, 1, 0).await;
-    let (_node, client) = start(&site, "anna", &[]).await;
+    let env = Environment::new(Kind::Sqlite, 1, 0).await;
+    let (_node, client) = crate::start(&env, "anna", &[]).await;
     let refused = client.post(DISABLE, &json!({})).await;
     assert_eq!(
         (refused.status, refused.header("www-authenticate")),
@@ -43,7 +42,7 @@ async fn nothing_changes_without_the_token() {
     );
 
     // A node without a configured token is read-only.
-    let node = site.node("bert", &["--admin", "127.0.0.1:0"]);
+    let node = env.node("bert", &["--admin", "127.0.0.1:0"]);
     let open = Client::of(&node).await;
     assert_eq!(open.get("/api/v1/status").await["writes"], false);
     let refused = open.with(TOKEN).post(DISABLE, &json!({})).await;
@@ -56,8 +55,8 @@ async fn nothing_changes_without_the_token() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cross_origin_requests_are_rejected() {
-    let site = Site::new(Kind::Sqlite, 1, 0).await;
-    let (_node, client) = start(&site, "anna", &[]).await;
+    let env = Environment::new(Kind::Sqlite, 1, 0).await;
+    let (_node, client) = Embedded::start(&env, "anna").await;
     let status = "/api/v1/status";
     let port = client.address.port();
     // DNS rebinding.
@@ -98,8 +97,8 @@ async fn cross_origin_requests_are_rejected() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn oversized_and_malformed_requests_are_rejected() {
-    let site = Site::new(Kind::Sqlite, 1, 0).await;
-    let (_node, client) = start(&site, "anna", &[]).await;
+    let env = Environment::new(Kind::Sqlite, 1, 0).await;
+    let (_node, client) = Embedded::start(&env, "anna").await;
     let writer = client.with(TOKEN);
     let large = json!({"why": "x".repeat(20_000)});
     assert_eq!(writer.post(DISABLE, &large).await.status, 413);
@@ -144,8 +143,8 @@ async fn oversized_and_malformed_requests_are_rejected() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rate_limiting_spares_probes_and_authenticated_clients() {
-    let site = Site::new(Kind::Sqlite, 1, 0).await;
-    let (_node, client) = start(&site, "anna", &[]).await;
+    let env = Environment::new(Kind::Sqlite, 1, 0).await;
+    let (_node, client) = Embedded::start(&env, "anna").await;
     let ask = |path, more| {
         format!(
             "GET {path} HTTP/1.1\r\nHost: {}\r\n{more}\r\n",
@@ -181,8 +180,8 @@ async fn rate_limiting_spares_probes_and_authenticated_clients() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_that_stops_reading_is_disconnected() {
-    let site = Site::new(Kind::Sqlite, 1, 0).await;
-    let (_node, client) = start(&site, "anna", &[]).await;
+    let env = Environment::new(Kind::Sqlite, 1, 0).await;
+    let (_node, client) = Embedded::start(&env, "anna").await;
     let request = format!(
         "GET /api/v1/openapi.json HTTP/1.1\r\nHost: {}\r\n\r\n",
         client.address
@@ -202,9 +201,9 @@ async fn a_client_that_stops_reading_is_disconnected() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn listen_addresses_are_validated_and_public_ones_require_the_token() {
-    let site = Site::new(Kind::Sqlite, 1, 0).await;
-    let storage = site.storage();
-    let place = ["run", "--meta-url", site.url(), "--storage", &storage];
+    let env = Environment::new(Kind::Sqlite, 1, 0).await;
+    let storage = env.storage();
+    let place = ["run", "--meta-url", env.url(), "--storage", &storage];
     let ended = |code: i32, more: &[&str], parts: &[&str]| {
         let output = binary::run(&[&place[..], more].concat());
         let text = String::from_utf8_lossy(&output.stderr).into_owned();
@@ -232,10 +231,10 @@ async fn listen_addresses_are_validated_and_public_ones_require_the_token() {
     assert!(unit.contains("\nRestart=always\n") && unit.contains("\nRestartPreventExitStatus=2\n"));
 
     // On a non-loopback address, read requests also require the token.
-    let file = site.dir().join("token");
+    let file = env.dir().join("token");
     std::fs::write(&file, format!("{TOKEN}\n")).unwrap();
     let file = file.display().to_string();
-    let node = site.node(
+    let node = env.node(
         "anna",
         &["--admin", "0.0.0.0:0", "--admin-token-file", &file],
     );

@@ -4,15 +4,16 @@
 use std::collections::BTreeSet;
 
 use aedile_tests_admin::{Client, Recording, TOKEN};
-use aedile_tests_e2e::binary::Node;
-use aedile_tests_e2e::chaos::nodes::offset_by;
-use aedile_tests_e2e::picomq::Picomq;
-use aedile_tests_e2e::site::{BOUND, Site, closed_port};
-use aedile_tests_e2e::tools::{passes, program, text};
-use aedile_tests_e2e::troubles;
-use aedile_tests_e2e::wait::until;
-use aedile_tests_support::databases::{Database, Kind, Proxy};
+use aedile_tests_support::binary::Node;
+use aedile_tests_support::catalog::faults;
+use aedile_tests_support::chaos::nodes::offset_by;
+use aedile_tests_support::databases::{Database, Kind};
+use aedile_tests_support::environment::{BOUND, Environment, closed_port};
 use aedile_tests_support::leases::Native;
+use aedile_tests_support::picomq::Picomq;
+use aedile_tests_support::proxy::Proxy;
+use aedile_tests_support::tools::{passes, program, text};
+use aedile_tests_support::wait::until;
 use serde_json::json;
 
 use crate::start;
@@ -64,24 +65,24 @@ impl Monitored {
         }
     }
 
-    async fn start(site: &Site, args: &[&str]) -> Self {
-        Self::new(start(site, "anna", args).await.0).await
+    async fn start(env: &Environment, args: &[&str]) -> Self {
+        Self::new(start(env, "anna", args).await.0).await
     }
 
     /// Starts a node whose wall clock is shifted by `seconds`.
-    async fn with_clock_offset(site: &Site, seconds: &str, args: &[&str]) -> Self {
-        let storage = site.storage();
+    async fn with_clock_offset(env: &Environment, seconds: &str, args: &[&str]) -> Self {
+        let storage = env.storage();
         let common = [
-            ["--meta-url", site.url()],
+            ["--meta-url", env.url()],
             ["--storage", &storage],
             ["--admin", "127.0.0.1:0"],
         ];
         let args = [common.as_flattened(), args].concat();
-        let env = offset_by(seconds);
-        let env = env
+        let variables = offset_by(seconds);
+        let variables = variables
             .each_ref()
             .map(|(name, value)| (name.as_str(), value.as_str()));
-        Self::new(Node::start_with("anna", site.dir(), &args, &env)).await
+        Self::new(Node::start_with("anna", env.dir(), &args, &variables)).await
     }
 
     async fn until(&mut self, done: impl Fn(&Recording) -> bool) {
@@ -140,8 +141,8 @@ fn every_alert_has_a_test() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_healthy_node_raises_no_alert_until_it_goes_down() {
-    let site = Site::new(Kind::Sqlite, 5, 5).await;
-    let mut node = Monitored::start(&site, &[]).await;
+    let env = Environment::new(Kind::Sqlite, 5, 5).await;
+    let mut node = Monitored::start(&env, &[]).await;
     node.until(leads).await;
     node.samples.raises(&[]);
     node.samples.raises_when_down(GONE);
@@ -170,12 +171,12 @@ async fn held_data_that_picomq_deletes_raises_an_alert() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn failing_plugins_blocked_deletes_and_invalid_tokens_raise_alerts() {
-    let site = Site::new(Kind::Sqlite, 8, 0).await;
-    troubles::unreadable(&site, |bytes| &bytes[1..]).await;
-    troubles::conflict(&site, site.made.live[5]).await;
-    let plugins = site.dir().join("plugins");
+    let env = Environment::new(Kind::Sqlite, 8, 0).await;
+    faults::unreadable(&env, |bytes| &bytes[1..]).await;
+    faults::conflict(&env, env.catalog.live[5]).await;
+    let plugins = env.dir().join("plugins");
     std::fs::create_dir(&plugins).unwrap();
-    let module = aedile_tests_engine::module;
+    let module = aedile_tests_support::guests::module;
     let traps =
         r#"(func (export "aedile:maintenance/maintenance@0.1.0#tick") (result i32) (unreachable))"#;
     std::fs::write(plugins.join("broken.wasm"), module("broken", traps)).unwrap();
@@ -188,7 +189,7 @@ async fn failing_plugins_blocked_deletes_and_invalid_tokens_raise_alerts() {
     let half = module("half", traps);
     std::fs::write(plugins.join("half.wasm"), &half[..half.len() / 2]).unwrap();
     let plugins = plugins.display().to_string();
-    let mut node = Monitored::start(&site, &["--plugin-dir", &plugins]).await;
+    let mut node = Monitored::start(&env, &["--plugin-dir", &plugins]).await;
     node.samples.scrape(&node.client).await;
     send_invalid_tokens(&node.client).await;
     node.until(|samples| {
@@ -207,10 +208,10 @@ async fn failing_plugins_blocked_deletes_and_invalid_tokens_raise_alerts() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_picomq_node_that_leads_and_deletes_nothing_raises_an_alert() {
-    let site = Site::new(Kind::Sqlite, 5, 5).await;
-    let mut native = Native::new(site.raw().await, "node-1-1796191747112");
+    let env = Environment::new(Kind::Sqlite, 5, 5).await;
+    let mut native = Native::new(env.raw().await, "node-1-1796191747112");
     assert!(native.acquire(BOUND).await);
-    let mut node = Monitored::start(&site, &[]).await;
+    let mut node = Monitored::start(&env, &[]).await;
     node.until(|samples| {
         samples.ready()
             && samples.last("aedile_lease_native_holder") == Some(1.0)
@@ -222,13 +223,13 @@ async fn a_picomq_node_that_leads_and_deletes_nothing_raises_an_alert() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stopped_plugins_and_a_wrong_clock_raise_alerts() {
-    let site = Site::new(Kind::Postgres, 5, 5).await;
-    troubles::lapsed(&site).await;
-    let stop = site.dir().join("stop");
+    let env = Environment::new(Kind::Postgres, 5, 5).await;
+    faults::lapsed(&env).await;
+    let stop = env.dir().join("stop");
     // The node still leads because scrub remains enabled.
     std::fs::write(&stop, "cleaner\nexpiry\n").unwrap();
     let args = ["--stop-file", stop.to_str().unwrap(), "--enable", "scrub"];
-    let mut node = Monitored::with_clock_offset(&site, "+60", &args).await;
+    let mut node = Monitored::with_clock_offset(&env, "+60", &args).await;
     node.until(|samples| {
         samples.ready()
             && samples.last("aedile_lease_held") == Some(1.0)
@@ -241,8 +242,8 @@ async fn stopped_plugins_and_a_wrong_clock_raise_alerts() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_database_clock_far_ahead_raises_alerts() {
-    let site = Site::new(Kind::Postgres, 5, 5).await;
-    let mut node = Monitored::with_clock_offset(&site, "-3600", &[]).await;
+    let env = Environment::new(Kind::Postgres, 5, 5).await;
+    let mut node = Monitored::with_clock_offset(&env, "-3600", &[]).await;
     node.until(|samples| {
         leads(samples)
             && samples.last("aedile_database_clock_jumped") == Some(1.0)
@@ -255,7 +256,7 @@ async fn a_database_clock_far_ahead_raises_alerts() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_orphan_with_uncommitted_records_raises_an_alert_until_it_is_held() {
     let mut pico = Picomq::new(Kind::Sqlite, "base".parse().unwrap(), 3).await;
-    let bytes = aedile_tests_e2e::cluster::indexed_object(0, 4);
+    let bytes = aedile_tests_support::catalog::indexed_object(0, 4);
     let id = pico.abandon(&bytes).await;
     let admin = ["--admin=127.0.0.1:0", "--admin-token", TOKEN];
     let node = pico.node("anna", &[&admin[..], &["--enable=orphans"]].concat());
@@ -271,21 +272,21 @@ async fn an_orphan_with_uncommitted_records_raises_an_alert_until_it_is_held() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_tripped_orphan_breaker_raises_an_alert() {
-    let site = Site::new(Kind::Sqlite, 5, 5).await;
-    let storage = site.storage();
+    let env = Environment::new(Kind::Sqlite, 5, 5).await;
+    let storage = env.storage();
     let pass = [
         "run",
         "--until-idle",
         "--meta-url",
-        site.url(),
+        env.url(),
         "--storage",
         &storage,
     ];
-    aedile_tests_e2e::binary::run_for(0, &pass);
+    aedile_tests_support::binary::run_for(0, &pass);
     // The deleted objects come back, as orphans.
-    site.put_all();
+    env.put_all();
     let args = ["--enable", "orphans", "--orphan-breaker-count", "1"];
-    let mut node = Monitored::start(&site, &args).await;
+    let mut node = Monitored::start(&env, &args).await;
     node.until(|samples| {
         leads(samples) && samples.last("aedile_orphan_breaker_tripped") == Some(1.0)
     })
@@ -298,16 +299,16 @@ async fn a_flaky_then_unreachable_database_raises_alerts() {
     let database = Database::create(Kind::Postgres).await.unwrap();
     let (host, port) = database.address().unwrap();
     let proxy = Proxy::start(host, port).await.unwrap();
-    let site = Site::at(database.url(), 5, 0).await;
+    let env = Environment::at(database.url(), 5, 0).await;
     let url = database.url_by("127.0.0.1", proxy.port()).unwrap();
-    let storage = site.storage();
+    let storage = env.storage();
     let args = [
         ["--meta-url", &url],
         ["--storage", &storage],
         ["--ttl", "6s"],
         ["--admin", "127.0.0.1:0"],
     ];
-    let node = Node::start("anna", site.dir(), args.as_flattened());
+    let node = Node::start("anna", env.dir(), args.as_flattened());
     let mut node = Monitored::new(node).await;
     node.until(leads).await;
     // Fail renewals one at a time, reconnecting before the lease expires.
@@ -334,10 +335,10 @@ async fn a_flaky_then_unreachable_database_raises_alerts() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_row_that_cannot_be_read_raises_alerts() {
-    let site = Site::new(Kind::Sqlite, 5, 5).await;
-    let mut node = Monitored::start(&site, &[]).await;
+    let env = Environment::new(Kind::Sqlite, 5, 5).await;
+    let mut node = Monitored::start(&env, &[]).await;
     node.until(leads).await;
-    let mut raw = site.raw().await;
+    let mut raw = env.raw().await;
     let next = raw.last().await.unwrap() + 1;
     assert!(
         raw.append(next, b"nothing that PicoMQ writes")
@@ -354,11 +355,11 @@ async fn a_row_that_cannot_be_read_raises_alerts() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_restarts_again_and_again_raises_an_alert() {
-    let site = Site::new(Kind::Sqlite, 5, 0).await;
+    let env = Environment::new(Kind::Sqlite, 5, 0).await;
     // A minute from one start to the next.
     let mut samples = Recording::every(60);
     for turn in 0..9 {
-        let (mut node, client) = start(&site, &format!("anna-{turn}"), &[]).await;
+        let (mut node, client) = start(&env, &format!("anna-{turn}"), &[]).await;
         client.until_leader().await;
         samples.scrape(&client).await;
         assert_eq!(node.stop(), Some(0));
@@ -368,8 +369,8 @@ async fn a_node_that_restarts_again_and_again_raises_an_alert() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn maintenance_that_stays_frozen_raises_its_own_alert_only() {
-    let site = Site::new(Kind::Sqlite, 5, 0).await;
-    let mut node = Monitored::start(&site, &[]).await;
+    let env = Environment::new(Kind::Sqlite, 5, 0).await;
+    let mut node = Monitored::start(&env, &[]).await;
     node.until(leads).await;
     let by = json!({"who": "ann", "why": "OPS-7"});
     node.post("/api/v1/lease/freeze", &by).await;
@@ -384,11 +385,11 @@ async fn maintenance_that_stays_frozen_raises_its_own_alert_only() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_named_lease_that_nobody_holds_raises_an_alert() {
-    let site = Site::new(Kind::Sqlite, 5, 0).await;
-    let config = site.dir().join("aedile.toml");
+    let env = Environment::new(Kind::Sqlite, 5, 0).await;
+    let config = env.dir().join("aedile.toml");
     let orphans = "[plugins.orphans]\nenabled = true\nlease = \"sweeps\"\n";
     std::fs::write(&config, orphans).unwrap();
-    let mut node = Monitored::start(&site, &["--config", config.to_str().unwrap()]).await;
+    let mut node = Monitored::start(&env, &["--config", config.to_str().unwrap()]).await;
     let held = r#"aedile_named_lease_held{instance="anna",lease="sweeps""#;
     node.until(|samples| leads(samples) && samples.last(held) == Some(1.0))
         .await;
@@ -402,8 +403,8 @@ async fn a_named_lease_that_nobody_holds_raises_an_alert() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_of_two_databases_both_lead_and_raise_an_alert() {
-    let one = Site::new(Kind::Sqlite, 5, 5).await;
-    let two = Site::new(Kind::Sqlite, 5, 5).await;
+    let one = Environment::new(Kind::Sqlite, 5, 5).await;
+    let two = Environment::new(Kind::Sqlite, 5, 5).await;
     let mut first = Monitored::start(&one, &[]).await;
     let mut second = Monitored::new(start(&two, "bert", &[]).await.0).await;
     first.until(leads).await;
@@ -415,9 +416,9 @@ async fn nodes_of_two_databases_both_lead_and_raise_an_alert() {
 /// End to end: a real Prometheus server with the example configuration.
 #[tokio::test(flavor = "multi_thread")]
 async fn prometheus_scrapes_a_node_as_configured_and_raises_an_alert() {
-    let site = Site::new(Kind::Sqlite, 5, 5).await;
-    let (_node, client) = start(&site, "anna", &[]).await;
-    let dir = site.dir().join("prometheus");
+    let env = Environment::new(Kind::Sqlite, 5, 5).await;
+    let (_node, client) = start(&env, "anna", &[]).await;
+    let dir = env.dir().join("prometheus");
     std::fs::create_dir(&dir).unwrap();
     let token = dir.join("token");
     std::fs::write(&token, TOKEN).unwrap();

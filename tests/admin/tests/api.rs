@@ -1,11 +1,12 @@
 //! Exercises every API operation.
 
+use aedile_tests_admin::Embedded;
 use aedile_tests_admin::{Contract, TOKEN};
-use aedile_tests_e2e::operator::{Module, Operator};
-use aedile_tests_e2e::site::{BOUND, Site};
-use aedile_tests_e2e::troubles;
-use aedile_tests_e2e::wait::until;
+use aedile_tests_support::catalog::faults;
 use aedile_tests_support::databases::Kind;
+use aedile_tests_support::environment::{BOUND, Environment};
+use aedile_tests_support::operator::{Module, Operator};
+use aedile_tests_support::wait::until;
 use serde_json::{Value, json};
 
 use crate::{start, tasks};
@@ -20,8 +21,8 @@ fn role(status: &Value) -> &str {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_response_matches_the_openapi_document() {
-    let site = Site::new(Kind::Sqlite, 20, 30).await;
-    let (mut node, client) = start(&site, "anna", &[]).await;
+    let env = Environment::new(Kind::Sqlite, 20, 30).await;
+    let (node, client) = Embedded::start(&env, "anna").await;
     let status = client
         .until("a clean queue", "/api/v1/status", |status| {
             role(status) == "holder"
@@ -59,11 +60,11 @@ async fn every_response_matches_the_openapi_document() {
     );
 
     let live = client
-        .get(&format!("/api/v1/objects/{}", site.made.live[0]))
+        .get(&format!("/api/v1/objects/{}", env.catalog.live[0]))
         .await;
     assert!(live["live"].is_object(), "{live}");
     let gone = client
-        .get(&format!("/api/v1/objects/{}", site.made.marked[0]))
+        .get(&format!("/api/v1/objects/{}", env.catalog.marked[0]))
         .await;
     assert!(gone["live"].is_null() && gone["mark"].is_null(), "{gone}");
     assert_eq!(gone["deletions"][0]["run"]["plugin"], "cleaner", "{gone}");
@@ -91,12 +92,12 @@ async fn every_response_matches_the_openapi_document() {
     );
 
     changes(&client.with(TOKEN)).await;
-    tasks::looks(&client.with(TOKEN), &site).await;
+    tasks::looks(&client.with(TOKEN), &env).await;
     tasks::a_plugin(&client.with(TOKEN)).await;
     tasks::mistakes(&client.with(TOKEN)).await;
-    holds(&client.with(TOKEN), site.made.live[0]).await;
-    conflicts(&client.with(TOKEN), &site, site.made.live[1]).await;
-    divergence(&client.with(TOKEN), &site).await;
+    holds(&client.with(TOKEN), env.catalog.live[0]).await;
+    conflicts(&client.with(TOKEN), &env, env.catalog.live[1]).await;
+    divergence(&client.with(TOKEN), &env).await;
     // Checked last, so that the steps above overlap with the 15 s poll interval.
     polled_data(&client).await;
 
@@ -120,7 +121,7 @@ async fn every_response_matches_the_openapi_document() {
         client.get("/api/v1/openapi.json").await,
         *Contract::get().document()
     );
-    assert_eq!(node.stop(), Some(0));
+    node.stop().await;
 
     // Every documented JSON operation must have succeeded at least once.
     let seen = Contract::get().seen();
@@ -325,8 +326,8 @@ async fn holds(client: &aedile_tests_admin::Client, object: u64) {
 }
 
 /// Forgetting a conflicting mark drops the mark and keeps the object.
-async fn conflicts(client: &aedile_tests_admin::Client, site: &Site, object: u64) {
-    troubles::conflict(site, object).await;
+async fn conflicts(client: &aedile_tests_admin::Client, env: &Environment, object: u64) {
+    faults::conflict(env, object).await;
     client
         .until("a conflict", "/api/v1/status", |status| {
             status["node"]["backlog"]["conflicts"] == 1
@@ -368,8 +369,8 @@ async fn conflicts(client: &aedile_tests_admin::Client, site: &Site, object: u64
 }
 
 /// Clears a node's divergence record.
-async fn divergence(client: &aedile_tests_admin::Client, site: &Site) {
-    let mut raw = site.raw().await;
+async fn divergence(client: &aedile_tests_admin::Client, env: &Environment) {
+    let mut raw = env.raw().await;
     raw.run(
         "INSERT INTO aedile_divergence (node, idx, section, reason, found_ms) \
          VALUES ('zoe', 7, 'streams', 'a test', 1)",
@@ -417,9 +418,9 @@ async fn frozen(client: &aedile_tests_admin::Client) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failed_run_shows_its_error_and_log() {
-    let site = Site::new(Kind::Sqlite, 1, 0).await;
-    let (_node, client) = start(&site, "anna", &["--roll-back-after", "0"]).await;
-    let operator = Operator::new(&site).await;
+    let env = Environment::new(Kind::Sqlite, 1, 0).await;
+    let (_node, client) = start(&env, "anna", &["--roll-back-after", "0"]).await;
+    let operator = Operator::new(&env).await;
     let words = "the tape has ended";
     operator
         .deploy(&Module::dying("broken", "1.0.0", words), |_| {})

@@ -4,10 +4,10 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use aedile_tests_admin::{Client, TOKEN, root};
-use aedile_tests_e2e::cluster;
-use aedile_tests_e2e::operator::{Module, Operator};
-use aedile_tests_e2e::site::Site;
+use aedile_tests_support::catalog;
 use aedile_tests_support::databases::Kind;
+use aedile_tests_support::environment::Environment;
+use aedile_tests_support::operator::{Module, Operator};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 
 use crate::start;
@@ -43,27 +43,27 @@ fn playwright() -> PathBuf {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_dashboard_shows_what_happens_and_acts_with_the_token() {
-    let site = Site::new(Kind::Sqlite, 40, 60).await;
-    let marked: Vec<_> = site
-        .made
+    let env = Environment::new(Kind::Sqlite, 40, 60).await;
+    let marked: Vec<_> = env
+        .catalog
         .keys()
         .skip(40)
-        .map(|key| site.objects().join(key))
+        .map(|key| env.objects().join(key))
         .collect();
     let reclaimed: u64 = marked
         .iter()
         .map(|path| path.metadata().unwrap().len())
         .sum();
-    let mut live = site.made.live.chunks(1);
-    let config = site.dir().join("aedile.toml");
+    let mut live = env.catalog.live.chunks(1);
+    let config = env.dir().join("aedile.toml");
     let orphans = "[plugins.orphans]\nenabled = true\nlease = \"sweeps\"\n";
     std::fs::write(&config, orphans).unwrap();
     let config = config.to_str().unwrap();
     let args = ["--roll-back-after", "0", "--config", config];
-    let (mut anna, first) = start(&site, "anna", &args).await;
+    let (mut anna, first) = start(&env, "anna", &args).await;
     first.until_leader().await;
-    let (bert, second) = start(&site, "bert", &args).await;
-    let operator = Operator::new(&site).await;
+    let (bert, second) = start(&env, "bert", &args).await;
+    let operator = Operator::new(&env).await;
 
     let shots = std::env::var_os(SCREENSHOTS)
         .map_or_else(|| root().join("target/screenshots"), PathBuf::from);
@@ -94,7 +94,7 @@ async fn the_dashboard_shows_what_happens_and_acts_with_the_token() {
                 operator.deploy(&broken, |_| {}).await;
             }
             "destroy an object" => {
-                cluster::destroyed(&mut site.raw().await, live.next().unwrap()).await;
+                catalog::destroyed(&mut env.raw().await, live.next().unwrap()).await;
             }
             "leave an orphan" => {
                 std::fs::create_dir_all(marked[0].parent().unwrap()).unwrap();

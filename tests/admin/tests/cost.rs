@@ -1,9 +1,9 @@
 //! Read requests must not load the database or depend on it.
 
 use aedile_tests_admin::Client;
-use aedile_tests_e2e::site::{BOUND, Site};
-use aedile_tests_e2e::wait::{clock, until};
 use aedile_tests_support::databases::{Cluster, Kind};
+use aedile_tests_support::environment::{BOUND, Environment};
+use aedile_tests_support::wait::{clock, until};
 
 use crate::start;
 
@@ -40,8 +40,8 @@ async fn dashboards(client: &Client) {
 #[tokio::test(flavor = "multi_thread")]
 async fn dashboards_cause_no_database_queries() {
     let server = Cluster::start().await.unwrap();
-    let site = Site::at(server.maintenance_url(), 5, 5).await;
-    let (_node, client) = start(&site, "anna", &[]).await;
+    let env = Environment::at(server.maintenance_url(), 5, 5).await;
+    let (_node, client) = start(&env, "anna", &[]).await;
     client
         .until("a leader", "/api/v1/status", |status| {
             status["leader"]["here"] == true
@@ -67,8 +67,8 @@ async fn dashboards_cause_no_database_queries() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hundred_dashboards_get_answers_while_the_database_is_locked() {
-    let site = Site::new(Kind::Postgres, 5, 5).await;
-    let (_node, client) = start(&site, "anna", &[]).await;
+    let env = Environment::new(Kind::Postgres, 5, 5).await;
+    let (_node, client) = start(&env, "anna", &[]).await;
     client
         .until("a leader", "/api/v1/status", |status| {
             status["leader"]["here"] == true
@@ -80,7 +80,7 @@ async fn a_hundred_dashboards_get_answers_while_the_database_is_locked() {
         })
         .await;
     // Block every query on these tables.
-    let mut raw = site.raw().await;
+    let mut raw = env.raw().await;
     raw.run("BEGIN").await.unwrap();
     raw.run(
         "LOCK TABLE meta_log, meta_snapshot, meta_lease, aedile_lease, aedile_run, aedile_node, \

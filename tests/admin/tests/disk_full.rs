@@ -5,7 +5,7 @@ use std::io::Write as _;
 use std::path::Path;
 
 use aedile_tests_admin::Client;
-use aedile_tests_e2e::binary::{self, Node, unconfigured};
+use aedile_tests_support::binary::{self, Node, unconfigured};
 
 /// Mounts the tmpfs, then executes the node.
 const ON_SMALL_DISK: &str = r#"mount -t tmpfs -o size=3m small "$1" && shift && exec "$@""#;

@@ -1,12 +1,11 @@
 //! Sends boundary and malformed values for every documented parameter and field. Each
 //! response must match the document, and the node must stay up.
 
+use aedile_tests_admin::Embedded;
 use aedile_tests_admin::{Client, Contract, TOKEN};
-use aedile_tests_e2e::site::Site;
 use aedile_tests_support::databases::Kind;
+use aedile_tests_support::environment::Environment;
 use serde_json::{Value, json};
-
-use crate::start;
 
 /// Percent-encoded values for path and query parameters.
 const WORDS: [&str; 16] = [
@@ -59,8 +58,8 @@ async fn ask(client: &Client, method: &str, path: &str, body: Option<&str>) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn malformed_values_cause_no_server_errors() {
-    let site = Site::new(Kind::Sqlite, 3, 3).await;
-    let (mut node, client) = start(&site, "anna", &[]).await;
+    let env = Environment::new(Kind::Sqlite, 3, 3).await;
+    let (node, client) = Embedded::start(&env, "anna").await;
     client.until_leader().await;
     let client = client.with(TOKEN);
     let contract = Contract::get();
@@ -105,7 +104,6 @@ async fn malformed_values_cause_no_server_errors() {
     }
     println!("{asked} requests");
     assert!(asked > 300);
-    assert_eq!(node.ended(), None);
     assert_eq!(client.get("/livez").await["alive"], true);
-    assert_eq!(node.stop(), Some(0));
+    node.stop().await;
 }

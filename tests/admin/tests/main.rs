@@ -1,6 +1,6 @@
 //! Admin listener tests, in one binary so that their waits overlap.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on ends there")]
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 mod access;
 mod alerts;
@@ -17,13 +17,13 @@ mod tasks;
 mod usage;
 
 use aedile_tests_admin::{Client, TOKEN};
-use aedile_tests_e2e::binary::Node;
-use aedile_tests_e2e::site::Site;
+use aedile_tests_support::binary::Node;
+use aedile_tests_support::environment::Environment;
 
 /// Starts a node with an admin listener and token. The client sends no token.
-async fn start(site: &Site, name: &str, more: &[&str]) -> (Node, Client) {
+async fn start(env: &Environment, name: &str, more: &[&str]) -> (Node, Client) {
     let admin = ["--admin", "127.0.0.1:0", "--admin-token", TOKEN];
-    let node = site.node(name, &[&admin[..], more].concat());
+    let node = env.node(name, &[&admin[..], more].concat());
     let client = Client::of(&node).await;
     (node, client)
 }

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use aedile_admin::metrics::TABLE;
 use aedile_tests_admin::{metric_of, root};
-use aedile_tests_e2e::site::Site;
 use aedile_tests_support::databases::Kind;
+use aedile_tests_support::environment::Environment;
 use serde_json::Value;
 
 use crate::start;
@@ -88,14 +88,14 @@ fn ticked(status: &Value, name: &str) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn exported_metrics_match_the_metric_table() {
-    let site = Site::new(Kind::Sqlite, 5, 5).await;
-    let size = |key| site.objects().join(key).metadata().unwrap().len();
-    let marked: u64 = site.made.keys().skip(5).map(size).sum();
-    let config = site.dir().join("aedile.toml");
+    let env = Environment::new(Kind::Sqlite, 5, 5).await;
+    let size = |key| env.objects().join(key).metadata().unwrap().len();
+    let marked: u64 = env.catalog.keys().skip(5).map(size).sum();
+    let config = env.dir().join("aedile.toml");
     let plugins = "[plugins.orphans]\nenabled = true\nlease = \"sweeps\"\n\
                    [plugins.scrub]\nenabled = true\n";
     std::fs::write(&config, plugins).unwrap();
-    let (_node, client) = start(&site, "anna", &["--config", config.to_str().unwrap()]).await;
+    let (_node, client) = start(&env, "anna", &["--config", config.to_str().unwrap()]).await;
     client
         .until("a clean queue", "/api/v1/status", |status| {
             status["leader"]["here"] == true

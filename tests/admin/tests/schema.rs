@@ -1,11 +1,10 @@
 //! Property-based API testing with schemathesis, driven by the OpenAPI document.
 
+use aedile_tests_admin::Embedded;
 use aedile_tests_admin::TOKEN;
-use aedile_tests_e2e::site::Site;
-use aedile_tests_e2e::tools::{packaged, passes};
 use aedile_tests_support::databases::Kind;
-
-use crate::start;
+use aedile_tests_support::environment::Environment;
+use aedile_tests_support::tools::{packaged, passes};
 
 /// Maximum number of requests per operation.
 const EACH: &str = "40";
@@ -15,11 +14,11 @@ const CHECKS: &str = "not_a_server_error,status_code_conformance,content_type_co
 
 #[tokio::test(flavor = "multi_thread")]
 async fn generated_requests_cause_no_server_errors() {
-    let site = Site::new(Kind::Sqlite, 3, 3).await;
-    let (mut node, client) = start(&site, "anna", &[]).await;
+    let env = Environment::new(Kind::Sqlite, 3, 3).await;
+    let (node, client) = Embedded::start(&env, "anna").await;
     client.until_leader().await;
     let mut tool = packaged("admin", "schemathesis");
-    tool.current_dir(site.dir())
+    tool.current_dir(env.dir())
         .arg("run")
         .arg(format!("http://{}/api/v1/openapi.json", client.address))
         .args(["--header", &format!("Authorization:Bearer {TOKEN}")])
@@ -31,7 +30,6 @@ async fn generated_requests_cause_no_server_errors() {
         .args(["--request-timeout", "20", "--warnings", "off", "--no-color"]);
     let said = tokio::task::spawn_blocking(move || passes(&mut tool)).await;
     println!("{}", said.unwrap());
-    assert_eq!(node.ended(), None);
     assert_eq!(client.get("/livez").await["alive"], true);
-    assert_eq!(node.stop(), Some(0));
+    node.stop().await;
 }

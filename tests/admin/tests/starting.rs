@@ -1,11 +1,11 @@
 //! A node whose database is unreachable or locked at startup.
 
 use aedile_tests_admin::{Client, TOKEN};
-use aedile_tests_e2e::binary::{self, Node};
-use aedile_tests_e2e::site::{BOUND, Site, closed_port, drained, said};
+use aedile_tests_support::binary::{self, Node};
 use aedile_tests_support::databases::{Database, Kind};
+use aedile_tests_support::environment::{BOUND, Environment, closed_port, drained, logged};
 use aedile_tests_support::for_each_database;
-use aedile_tests_support::leases::Proxy;
+use aedile_tests_support::proxy::Proxy;
 use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -14,18 +14,18 @@ async fn a_node_waits_for_its_database_and_says_so() {
         let database = Database::create(kind).await.unwrap();
         let (host, port) = database.address().unwrap();
         let mut proxy = Proxy::start(&host, port).await.unwrap();
-        let site = Site::at(database.url(), 5, 5).await;
-        site.put_all();
+        let env = Environment::at(database.url(), 5, 5).await;
+        env.put_all();
         let url = database.url_by("127.0.0.1", proxy.port()).unwrap();
         proxy.refuse().await;
-        let storage = site.storage();
+        let storage = env.storage();
         let args = [
             ["--meta-url", &url],
             ["--storage", &storage],
             ["--admin", "127.0.0.1:0"],
             ["--admin-token", TOKEN],
         ];
-        let mut node = Node::start("anna", site.dir(), args.as_flattened());
+        let mut node = Node::start("anna", env.dir(), args.as_flattened());
         let client = Client::of(&node).await;
         let ready = client.ask("GET", "/readyz", &[], None).await;
         let check = &ready.json()["checks"][0];
@@ -56,16 +56,16 @@ for_each_database!(a_node_waits_for_a_locked_database);
 
 /// A backup or a `VACUUM` can hold a lock for longer than the lock timeout.
 async fn a_node_waits_for_a_locked_database(kind: Kind) {
-    let site = Site::new(kind, 5, 5).await;
+    let env = Environment::new(kind, 5, 5).await;
     let (lock, unlock) = match kind {
         Kind::Sqlite => ("BEGIN IMMEDIATE", "ROLLBACK"),
         Kind::Postgres => ("BEGIN; LOCK TABLE meta_log", "ROLLBACK"),
         Kind::Mariadb => ("LOCK TABLES meta_log WRITE", "UNLOCK TABLES"),
     };
-    let mut raw = site.raw().await;
+    let mut raw = env.raw().await;
     raw.run(lock).await.unwrap();
-    let mut node = site.node("anna", &["--admin", "off"]);
-    said(&node, "retrying until it is available").await;
+    let mut node = env.node("anna", &["--admin", "off"]);
+    logged(&node, "retrying until it is available").await;
     raw.run(unlock).await.unwrap();
     drained(&mut raw, BOUND).await;
     assert_eq!(node.stop(), Some(0), "{}", node.log());
@@ -73,10 +73,10 @@ async fn a_node_waits_for_a_locked_database(kind: Kind) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_waiting_node_shuts_down_cleanly() {
-    let site = Site::new(Kind::Sqlite, 1, 0).await;
+    let env = Environment::new(Kind::Sqlite, 1, 0).await;
     let port = closed_port();
     let url = format!("postgres://pico:secret@127.0.0.1:{port}/pico");
-    let storage = site.storage();
+    let storage = env.storage();
     let args = [
         "--meta-url",
         &url,
@@ -85,7 +85,7 @@ async fn a_waiting_node_shuts_down_cleanly() {
         "--admin",
         "127.0.0.1:0",
     ];
-    let mut node = Node::start("anna", site.dir(), &args);
+    let mut node = Node::start("anna", env.dir(), &args);
     let client = Client::of(&node).await;
     let ready = client.ask("GET", "/readyz", &[], None).await;
     assert_eq!(ready.status, 503);
@@ -95,13 +95,13 @@ async fn a_waiting_node_shuts_down_cleanly() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_waiting_node_enforces_access_checks() {
-    let site = Site::new(Kind::Sqlite, 1, 0).await;
+    let env = Environment::new(Kind::Sqlite, 1, 0).await;
     let url = format!("postgres://pico@127.0.0.1:{}/pico", closed_port());
-    let storage = site.storage();
+    let storage = env.storage();
     let wait = |name: &str, listen: &str| {
         let place = ["--meta-url", &url, "--storage", &storage];
         let admin = ["--admin", listen, "--admin-token", TOKEN];
-        Node::start(name, site.dir(), &[place, admin].concat())
+        Node::start(name, env.dir(), &[place, admin].concat())
     };
     // Host and origin checks apply.
     let anna = wait("anna", "127.0.0.1:0");
@@ -139,8 +139,8 @@ async fn a_nonexistent_database_fails_startup() {
         let database = Database::create(kind).await.unwrap();
         let url = database.url();
         let (place, _) = url.rsplit_once('/').unwrap();
-        let site = Site::new(Kind::Sqlite, 1, 0).await;
-        let (url, storage) = (format!("{place}/there_is_none"), site.storage());
+        let env = Environment::new(Kind::Sqlite, 1, 0).await;
+        let (url, storage) = (format!("{place}/there_is_none"), env.storage());
         let args = [
             "run",
             "--admin",
@@ -150,7 +150,7 @@ async fn a_nonexistent_database_fails_startup() {
             "--storage",
             &storage,
         ];
-        let output = aedile_tests_e2e::binary::run(&args);
+        let output = aedile_tests_support::binary::run(&args);
         let said = String::from_utf8_lossy(&output.stderr).into_owned();
         assert_eq!(output.status.code(), Some(3), "{said}");
         assert!(said.contains("refuses the login"), "{said}");

@@ -1,19 +1,18 @@
 //! The leader releases the lease on request.
 
+use aedile_tests_admin::Embedded;
 use aedile_tests_admin::TOKEN;
-use aedile_tests_e2e::binary;
-use aedile_tests_e2e::site::Site;
+use aedile_tests_support::binary;
 use aedile_tests_support::databases::Kind;
+use aedile_tests_support::environment::Environment;
 use serde_json::json;
 
-use crate::start;
-
 async fn a_leader_steps_down_and_another_leads(kind: Kind) {
-    let site = Site::new(kind, 5, 5).await;
-    let (_anna, anna) = start(&site, "anna", &[]).await;
+    let env = Environment::new(kind, 5, 5).await;
+    let (_anna, anna) = Embedded::start(&env, "anna").await;
     let leads = |status: &serde_json::Value| status["leader"]["here"] == true;
     anna.until("anna leads", "/api/v1/status", leads).await;
-    let (_bert, bert) = start(&site, "bert", &[]).await;
+    let (_bert, bert) = Embedded::start(&env, "bert").await;
     bert.until("bert follows", "/api/v1/status", |status| {
         let holder = status["leader"]["holder"].as_str();
         holder.is_some_and(|holder| holder.starts_with("anna"))
@@ -43,7 +42,7 @@ async fn a_leader_steps_down_and_another_leads(kind: Kind) {
         "lease",
         "step-down",
         "--meta-url",
-        site.url(),
+        env.url(),
         "--json",
         "--cool-down",
         "0s",
@@ -60,8 +59,8 @@ async fn a_leader_steps_down_and_another_leads(kind: Kind) {
         })
         .await;
     // The request is removed, so it cannot affect the next leader.
-    let mut raw = site.raw().await;
-    let state = aedile_tests_e2e::outside::state(&mut raw).await;
+    let mut raw = env.raw().await;
+    let state = aedile_tests_support::inspect::state(&mut raw).await;
     assert_eq!(state.kv_scan("aedile/lease/", None).count(), 0);
     raw.close().await.unwrap();
     assert_eq!(status["node"]["role"], "holder");

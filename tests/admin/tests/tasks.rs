@@ -1,8 +1,8 @@
 //! The routes that run in a child process behave like their commands.
 
 use aedile_tests_admin::{Client, Reply};
-use aedile_tests_e2e::operator::Module;
-use aedile_tests_e2e::site::Site;
+use aedile_tests_support::environment::Environment;
+use aedile_tests_support::operator::Module;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
@@ -114,13 +114,13 @@ pub(crate) async fn mistakes(client: &Client) {
 }
 
 /// The read-only tasks.
-pub(crate) async fn looks(client: &Client, site: &Site) {
+pub(crate) async fn looks(client: &Client, env: &Environment) {
     let plan = done(client, "/api/v1/plan", &json!({"enable": ["orphans"]})).await;
     let plugins = plan["plugins"].as_array().expect("a list");
     assert!(plugins.iter().any(|of| of["plugin"] == "orphans"), "{plan}");
     let check = done(client, "/api/v1/check", &json!({})).await;
     assert!(check["items"].as_array().map(Vec::len) > Some(5), "{check}");
-    let marked = site.made.marked[0];
+    let marked = env.catalog.marked[0];
     let path = format!("/api/v1/objects/{marked}/explain");
     let steps = done(client, &path, &json!({})).await["history"]["steps"].clone();
     let steps = steps.as_array().expect("a list");
@@ -130,7 +130,7 @@ pub(crate) async fn looks(client: &Client, site: &Site) {
     });
     assert!(marked, "{steps:?}");
     let state = client.get("/api/v1/state").await;
-    assert_eq!(state["objects"], site.made.live.len());
+    assert_eq!(state["objects"], env.catalog.live.len());
     let usage = crate::usage::refresh(client).await["usage"].take();
     assert_eq!(usage["categories"]["live"]["objects"], state["objects"]);
 }

@@ -1,11 +1,10 @@
 //! The latest breakdown of the store.
 
+use aedile_tests_admin::Embedded;
 use aedile_tests_admin::{Client, TOKEN};
-use aedile_tests_e2e::site::Site;
 use aedile_tests_support::databases::Kind;
+use aedile_tests_support::environment::Environment;
 use serde_json::{Value, json};
-
-use crate::start;
 
 const LATEST: &str = "/api/v1/usage";
 const REFRESH: &str = "/api/v1/usage/refresh";
@@ -22,8 +21,8 @@ pub(crate) async fn refresh(client: &Client) -> Value {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_breakdown_outlasts_its_node_and_a_failed_refresh() {
-    let site = Site::new(Kind::Sqlite, 3, 0).await;
-    let (mut node, client) = start(&site, "a", &[]).await;
+    let env = Environment::new(Kind::Sqlite, 3, 0).await;
+    let (node, client) = Embedded::start(&env, "a").await;
     assert_eq!(client.post(REFRESH, &json!({})).await.status, 401);
     let nothing = json!({"usage": null, "age_ms": null, "refreshing": false, "error": null});
     assert_eq!(client.get(LATEST).await, nothing);
@@ -32,11 +31,11 @@ async fn a_breakdown_outlasts_its_node_and_a_failed_refresh() {
         first["usage"]["categories"]["live"]["objects"], 3,
         "{first}"
     );
-    node.crash();
+    node.stop().await;
 
-    let (_node, client) = start(&site, "b", &[]).await;
+    let (_node, client) = Embedded::start(&env, "b").await;
     client.until_leader().await;
-    std::fs::remove_dir_all(site.objects()).unwrap();
+    std::fs::remove_dir_all(env.objects()).unwrap();
     let second = refresh(&client.with(TOKEN)).await;
     assert!(
         second["error"].to_string().contains("does not exist"),

@@ -9,7 +9,7 @@ use aedile_clock::{SharedClock, SystemClock};
 use aedile_engine::{Engine, EngineOptions, Grants, Limits, Plugin, TickEnd};
 use aedile_log::{Log, LogOptions, MetaUrl, Reader};
 use aedile_state::State;
-use aedile_tests_engine::Double;
+use aedile_tests_support::guests::Double;
 use anyhow::Context as _;
 use serde::{Deserialize, Serialize};
 

@@ -12,7 +12,7 @@ use aedile_runtime::{
     Builtin, Parts, PluginSettings, Role, Runtime, RuntimeHandle, RuntimeOptions, Status,
 };
 use aedile_storage::{Store, StoreOptions};
-use aedile_tests_engine::guest;
+use aedile_tests_support::guests::guest;
 use anyhow::Context as _;
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;

@@ -7,10 +7,10 @@ use aedile_lease::{Keeper, LeaseOptions};
 use aedile_log::{Log, LogOptions};
 use aedile_runtime::{Parts, Runtime, RuntimeHandle, RuntimeOptions, Services};
 use aedile_storage::{Store, StoreOptions};
-use aedile_tests_e2e::operator::Operator;
-use aedile_tests_e2e::outside;
-use aedile_tests_e2e::site::BOUND;
-use aedile_tests_e2e::wait::{clock, until};
+use aedile_tests_support::environment::BOUND;
+use aedile_tests_support::inspect;
+use aedile_tests_support::operator::Operator;
+use aedile_tests_support::wait::{clock, until};
 use tokio::runtime::Builder;
 
 use crate::engine;
@@ -73,11 +73,11 @@ impl Pair {
 
     /// Kills the node that holds the lease.
     pub async fn kill_leader(&mut self) {
-        let mut raw = outside::connect(&self.url).await;
-        let lease = outside::lease(&mut raw).await.expect("a lease");
+        let mut raw = inspect::connect(&self.url).await;
+        let lease = inspect::lease(&mut raw).await.expect("a lease");
         self.nodes.retain(|name, _| !lease.names(name));
         assert_eq!(self.nodes.len(), 1);
-        let lease = outside::lease(&mut raw).await.expect("a lease");
+        let lease = inspect::lease(&mut raw).await.expect("a lease");
         assert!(
             lease.expires > 0,
             "a killed node must not release its lease"

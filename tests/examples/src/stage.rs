@@ -10,8 +10,8 @@ use aedile_log::{Log, LogOptions, MetaUrl, Reader, RunRecord};
 use aedile_runtime::{Builtin, Outcome, Parts, PluginSettings, Runtime, RuntimeOptions};
 use aedile_state::{Command, State};
 use aedile_storage::{StorageUri, Store, StoreOptions};
-use aedile_tests_e2e::captured::Captured;
-use aedile_tests_e2e::outside;
+use aedile_tests_support::captured::Captured;
+use aedile_tests_support::inspect;
 use serde_json::Value;
 use tokio_util::sync::CancellationToken;
 
@@ -46,8 +46,8 @@ impl Stage {
 
     /// The state obtained by replaying the log.
     pub async fn state(&self) -> State {
-        let mut raw = outside::connect(&self.captured.meta_url()).await;
-        let state = outside::state(&mut raw).await;
+        let mut raw = inspect::connect(&self.captured.meta_url()).await;
+        let state = inspect::state(&mut raw).await;
         raw.close().await.expect("a connection closes");
         state
     }

@@ -4,10 +4,10 @@ use std::fs::create_dir_all;
 use std::os::unix::fs::symlink;
 use std::path::Path;
 
-use aedile_tests_e2e::binary;
-use aedile_tests_e2e::three::{NAMES, Three, key};
 use aedile_tests_examples::{guests, run};
+use aedile_tests_support::binary;
 use aedile_tests_support::databases::Kind;
+use aedile_tests_support::nodes::{NAMES, ThreeNodes, key};
 
 const NAME: &str = "night-count";
 
@@ -15,7 +15,7 @@ const NAME: &str = "night-count";
 const COMMANDS: usize = 5;
 
 /// Runs a shell command with `aedile` on the path and the cluster in the environment.
-fn shell(line: &str, project: &Path, three: &Three) {
+fn shell(line: &str, project: &Path, three: &ThreeNodes) {
     let folder = binary::path().parent().expect("a file lies in a folder");
     let path = std::env::var_os("PATH").unwrap_or_default();
     let mut path: Vec<_> = std::env::split_paths(&path).collect();
@@ -33,13 +33,13 @@ fn shell(line: &str, project: &Path, three: &Three) {
         .args(["-c", line])
         .current_dir(project)
         .env("PATH", std::env::join_paths(path).expect("a path"))
-        .env("AEDILE_META_URL", three.site.url())
-        .env("AEDILE_STORAGE", three.site.storage()));
+        .env("AEDILE_META_URL", three.env.url())
+        .env("AEDILE_STORAGE", three.env.storage()));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rust_plugin_runs_on_three_nodes_after_five_commands() {
-    let three = Three::start(Kind::Postgres).await;
+    let three = ThreeNodes::start(Kind::Postgres).await;
     let folder = tempfile::tempdir().expect("a folder can be made");
     let workspace = "[workspace]\nresolver = '3'\n";
     std::fs::write(folder.path().join("Cargo.toml"), workspace).expect("an enclosing workspace");
@@ -61,7 +61,7 @@ async fn a_rust_plugin_runs_on_three_nodes_after_five_commands() {
     for line in &next {
         state_tests += usize::from(line.contains("DATABASE-URL"));
         shell(
-            &line.replace("DATABASE-URL", three.site.url()),
+            &line.replace("DATABASE-URL", three.env.url()),
             &project,
             &three,
         );

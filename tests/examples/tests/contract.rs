@@ -12,13 +12,13 @@ use aedile_engine::wit::{HostError, Level};
 use aedile_engine::{Grants, LimitName, Limits, Plugin, Tick, TickEnd, TickInput};
 use aedile_runtime::Services;
 use aedile_state::Dialect;
-use aedile_tests_e2e::operator::Module;
-use aedile_tests_e2e::picomq::{Picomq, assert_says};
-use aedile_tests_e2e::site::BOUND;
-use aedile_tests_e2e::wait::{clock, until};
-use aedile_tests_engine::{Behaviour, Double, Trial, first};
 use aedile_tests_examples::{Language, Pair, build, engine, root};
 use aedile_tests_support::databases::Kind;
+use aedile_tests_support::environment::BOUND;
+use aedile_tests_support::guests::{Behaviour, Double, Trial, first};
+use aedile_tests_support::operator::Module;
+use aedile_tests_support::picomq::{Picomq, assert_says};
+use aedile_tests_support::wait::{clock, until};
 use serde_json::json;
 
 const GUESTS: &str = "tests/examples/guests";

@@ -9,15 +9,15 @@ use aedile_engine::{Grants, Limits};
 use aedile_runtime::{PicomqApi, Services};
 use aedile_state::{Command, Dialect, ObjectId};
 use aedile_storage::object_key;
-use aedile_tests_e2e::captured::Captured;
-use aedile_tests_e2e::cluster::commit_at;
-use aedile_tests_e2e::mock_api::{Api, name};
-use aedile_tests_e2e::outside;
-use aedile_tests_e2e::picomq::{NODE, Picomq};
-use aedile_tests_e2e::site::BOUND;
-use aedile_tests_e2e::wait::{clock, until};
 use aedile_tests_examples::{Language, Pair, build, engine, root};
+use aedile_tests_support::captured::Captured;
+use aedile_tests_support::catalog::commit_at;
 use aedile_tests_support::databases::Kind;
+use aedile_tests_support::environment::BOUND;
+use aedile_tests_support::inspect;
+use aedile_tests_support::mock_api::{Api, name};
+use aedile_tests_support::picomq::{NODE, Picomq};
+use aedile_tests_support::wait::{clock, until};
 
 /// Builds an example into `dir`, with a short interval and `edits` applied to its settings.
 /// Also checks that it rejects the configuration `invalid`.
@@ -84,7 +84,7 @@ async fn usage_report() {
         .collect();
     let folder = pico.dir().join("objects/aedile/data/usage-report");
     let report = || {
-        let (newest, _) = outside::files(&folder).pop_last().unwrap();
+        let (newest, _) = inspect::files(&folder).pop_last().unwrap();
         fs::read_to_string(folder.join(newest)).unwrap()
     };
     let header = "\"prefix\",\"streams\",\"bytes\",\"estimated\"\r\n";
@@ -244,10 +244,10 @@ async fn archive() {
         let originals = objects.iter().map(|&id| {
             (
                 object_key(id),
-                outside::hash(&captured.objects().join(object_key(id))),
+                inspect::hash(&captured.objects().join(object_key(id))),
             )
         });
-        assert_eq!(outside::files(&folder.join("objects")), originals.collect());
+        assert_eq!(inspect::files(&folder.join("objects")), originals.collect());
     };
 
     let mut pair = Pair::start(&captured.meta_url(), captured.dir(), Services::default).await;

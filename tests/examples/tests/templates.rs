@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use aedile_runtime::Outcome;
-use aedile_tests_e2e::binary::{self, Node};
-use aedile_tests_e2e::{site::BOUND, wait::until};
 use aedile_tests_examples::{Stage, Toolchain, engine, root, run};
+use aedile_tests_support::binary::{self, Node};
+use aedile_tests_support::{environment::BOUND, wait::until};
 use serde_json::{Value, json};
 
 const NAME: &str = "night-count";

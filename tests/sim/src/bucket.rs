@@ -17,7 +17,7 @@ use object_store::client::{
 };
 
 use crate::objects::Content;
-use crate::world::{Lost, Port, Server, World};
+use crate::world::{Lost, Nanos, Port, Server, World};
 
 /// The bucket of another cluster.
 pub(crate) const FOREIGN: &str = "foreign";
@@ -35,6 +35,10 @@ pub(crate) struct Bucket {
     pub(crate) deleted: u64,
     /// How many delete requests Aedile nodes have sent.
     pub(crate) delete_requests: u64,
+    /// How often each data object's delete has reached the store.
+    pub(crate) delete_attempts: BTreeMap<u64, u32>,
+    /// Limits the rate of deletes.
+    pub(crate) quota: Option<Quota>,
     /// Throttled requests per thousand.
     pub(crate) throttles: u64,
     /// Per-key delete errors per thousand keys.
@@ -45,6 +49,29 @@ pub(crate) struct Bucket {
     pub(crate) misconfigured: bool,
 }
 
+/// A token bucket that holds one second's deletes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Quota {
+    pub(crate) keys_per_second: u64,
+    /// When the bucket is full again.
+    pub(crate) full_at: Nanos,
+    /// The number of requests that it has refused.
+    pub(crate) refused: u64,
+}
+
+impl Quota {
+    fn admits(&mut self, keys: u64, now: Nanos) -> bool {
+        const SECOND: Nanos = 1_000_000_000;
+        let full_at = self.full_at.max(now) + keys * SECOND / self.keys_per_second;
+        let admitted = full_at <= now + SECOND;
+        match admitted {
+            true => self.full_at = full_at,
+            false => self.refused += 1,
+        }
+        admitted
+    }
+}
+
 impl Bucket {
     pub(crate) fn has(&self, id: u64) -> bool {
         self.data.contains(&id)
@@ -53,6 +80,10 @@ impl Bucket {
     /// The ids of the stored data objects.
     pub(crate) fn ids(&self) -> impl Iterator<Item = u64> + '_ {
         self.data.iter().copied()
+    }
+
+    pub(crate) fn get(&self, key: &str) -> Option<&Bytes> {
+        self.objects.get(key)
     }
 
     pub(crate) fn put(&mut self, key: String, bytes: Bytes) {
@@ -167,6 +198,7 @@ impl World {
             return self.random.pick(&codes).copied();
         }
         if let KeyKind::Data(id) = key_kind(key) {
+            *self.bucket.delete_attempts.entry(id).or_default() += 1;
             self.truth.deleted(id);
             self.note("deleted", &id);
         }
@@ -176,6 +208,15 @@ impl World {
 
     fn delete_many(&mut self, body: &[u8]) -> Answered {
         let body = String::from_utf8_lossy(body);
+        let (count, now) = (keys(&body).count() as u64, self.now);
+        if self
+            .bucket
+            .quota
+            .as_mut()
+            .is_some_and(|quota| !quota.admits(count, now))
+        {
+            return refused(503, "SlowDown");
+        }
         let mut answer = String::from("<DeleteResult>");
         for key in keys(&body) {
             // Writing to a string does not fail.

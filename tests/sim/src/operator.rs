@@ -8,7 +8,7 @@ use aedile_clock::SharedClock;
 use aedile_log::{Log, LogOptions};
 use aedile_runtime::control::{self, Action, ModuleRef, Record, StoredModule};
 use aedile_runtime::hold::{self, Target};
-use aedile_tests_engine::section;
+use aedile_tests_support::guests::section;
 use bytes::Bytes;
 
 use crate::node;
@@ -67,7 +67,7 @@ pub(crate) fn deployable(module: Module) -> &'static Deployable {
         section(&mut newer, 0, b"\x05build2");
         let text = |name, text| Deployable {
             name,
-            bytes: aedile_tests_engine::module(name, text).into(),
+            bytes: aedile_tests_support::guests::module(name, text).into(),
         };
         [
             Deployable {

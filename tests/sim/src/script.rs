@@ -15,8 +15,9 @@ use aedile_state::{
     Sender, State, StreamId, codec,
 };
 use aedile_storage::MODULE_PREFIX;
-use aedile_tests_engine::modules::Module;
+use aedile_tests_support::guests::modules::Module;
 
+use crate::bucket::Quota;
 use crate::cluster::{Cluster, Order};
 use crate::machine::Up;
 use crate::native::NODE;
@@ -87,6 +88,24 @@ impl Sim {
     /// Starts a fault.
     pub fn inject(&mut self, fault: Fault) {
         self.0.shared.lock().befall(fault);
+    }
+
+    /// Makes the store throttle bulk deletes beyond this rate.
+    pub fn limit_deletes(&mut self, keys_per_second: u64) {
+        self.0.shared.lock().bucket.quota = Some(Quota {
+            keys_per_second,
+            full_at: 0,
+            refused: 0,
+        });
+    }
+
+    /// Changes the bytes under a key in the store.
+    #[track_caller]
+    pub fn alter(&mut self, key: &str, change: impl FnOnce(&mut Vec<u8>)) {
+        let bucket = &mut self.0.shared.lock().bucket;
+        let mut bytes = bucket.get(key).expect("a stored key").to_vec();
+        change(&mut bytes);
+        bucket.put(key.to_owned(), bytes.into());
     }
 
     /// Kills a machine's process.
@@ -165,6 +184,27 @@ impl Sim {
         stored.copied().collect()
     }
 
+    /// How often an object's delete has reached the store.
+    pub fn delete_attempts(&self, id: ObjectId) -> u32 {
+        let world = self.0.shared.lock();
+        world
+            .bucket
+            .delete_attempts
+            .get(&id.0)
+            .copied()
+            .unwrap_or(0)
+    }
+
+    /// How many requests the store has refused because of [`Sim::limit_deletes`].
+    pub fn throttled_requests(&self) -> u64 {
+        self.0
+            .shared
+            .lock()
+            .bucket
+            .quota
+            .map_or(0, |quota| quota.refused)
+    }
+
     /// How many delete requests the nodes have sent.
     pub fn delete_requests(&self) -> u64 {
         self.0.shared.lock().bucket.delete_requests
@@ -237,6 +277,13 @@ impl Sim {
                 Err(mpsc::TryRecvError::Disconnected) => panic!("the operator's task panicked"),
             }
         }
+    }
+
+    /// Appends commands as an operator.
+    #[track_caller]
+    pub fn propose(&mut self, commands: Vec<Command>) {
+        let proposed = self.operate(async move |log: Log, _| log.propose(commands).await);
+        proposed.expect("the commands are appended");
     }
 
     /// Stores a module without deploying it.

@@ -6,9 +6,9 @@
 
 mod binaries;
 mod cluster;
-mod delay;
+
 mod pooler;
-mod proxy;
+
 mod raw;
 mod server;
 
@@ -21,11 +21,11 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use tempfile::TempDir;
 
 pub use cluster::Cluster;
-pub use delay::Delay;
+
 pub use pooler::Pooler;
-pub use proxy::{Lose, Proxy};
+
 pub use raw::{Answers, Raw, Replay};
-pub use server::Server;
+pub use server::{Server, with_servers};
 
 /// A failure to set up a test database.
 #[derive(Debug, thiserror::Error)]

@@ -1,7 +1,7 @@
 //! Lease contenders for tests, and direct access to the lease row.
 
 mod held;
-mod proxy;
+
 mod skewed;
 
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use aedile_lease::{Authority, Keeper, Leadership, LeaseName, LeaseOptions, Term}
 use crate::databases::Raw;
 
 pub use held::Held;
-pub use proxy::Proxy;
+
 pub use skewed::Skewed;
 
 /// The lease TTL in tests. An attempt gets a fifth of it, which must be enough to connect on a
@@ -290,6 +290,16 @@ pub async fn row(raw: &mut Raw, from: &str) -> Option<LeaseRow> {
         epoch: numbers[0],
         expires_at_ms: numbers[1],
     })
+}
+
+/// Makes the leases selected by `rows`, a table name with an optional `WHERE` clause, expire now.
+///
+/// # Panics
+/// The update fails.
+pub async fn expire(raw: &mut Raw, rows: &str) {
+    let (table, condition) = rows.split_once(' ').unwrap_or((rows, ""));
+    let sql = format!("UPDATE {table} SET expires_at_ms = 1 {condition}");
+    raw.run(&sql).await.expect("an update");
 }
 
 /// The wall clock, as PicoMQ reads it.

@@ -1,17 +1,40 @@
-//! Servers, proxies and fixtures shared by the test suites.
+//! The test kit that all suites share.
 //!
-//! Tests run against real services on loopback: SQLite, PostgreSQL and MariaDB
-//! ([`databases`]), two S3 servers ([`s3`], [`moto`]), an OCI registry ([`registry`]) and
-//! minisign ([`signer`]).
+//! | Modules | Purpose |
+//! |---|---|
+//! | [`databases`], [`s3`], [`moto`], [`registry`], [`signer`], [`mock_api`], [`proxy`] | Servers on loopback |
+//! | [`catalog`], [`picomq`], [`captured`], [`environment`] | Clusters to test on |
+//! | [`guests`] | Plugins, most of them hostile |
+//! | [`binary`], [`nodes`], [`operator`], [`plugin_cli`], [`chaos`] | Processes |
+//! | [`inspect`], [`checksums`], [`runs`], [`conformance`], [`wait`] | Checking the result |
 
+pub mod binary;
+pub mod captured;
+pub mod catalog;
 pub mod certificates;
+pub mod chaos;
+pub mod checksums;
+pub mod conformance;
 pub mod cut;
 pub mod databases;
+pub mod environment;
+pub mod evidence;
+pub mod guests;
+pub mod inspect;
 pub mod leases;
 pub mod logs;
+pub mod mock_api;
 pub mod moto;
+pub mod nodes;
+pub mod operator;
+pub mod picomq;
+pub mod plugin_cli;
 pub mod privilege;
+pub mod proxy;
 pub mod registry;
+pub mod runs;
 pub mod s3;
 pub mod signer;
 pub mod stores;
+pub mod tools;
+pub mod wait;

@@ -36,7 +36,7 @@ fn every_claim_names_existing_tests() {
 
 #[test]
 fn long_run_results_are_well_formed() {
-    for (name, found) in aedile_tests_evidence::read().expect("valid result files") {
+    for (name, found) in aedile_tests_support::evidence::read().expect("valid result files") {
         assert!(!found.is_empty(), "{name}");
         for found in found {
             let texts = [&found.claim, &found.command, &found.figure, &found.date];

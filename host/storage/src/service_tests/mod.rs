@@ -1,4 +1,4 @@
-//! Tests against an in-memory S3 service on a manual clock. The suites in `tests/contract`
+//! Tests against an in-memory S3 service on a manual clock. The suites in `tests/integration/contract`
 //! use real connections.
 
 mod compatibility;

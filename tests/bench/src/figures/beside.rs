@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use aedile_tests_engine::guests;
 use aedile_tests_support::databases::{Database, Kind};
+use aedile_tests_support::guests::guests;
 
 use crate::child::Task;
 use crate::hostile::{Input, Latencies, Request};
@@ -12,7 +12,7 @@ use crate::{Bar, Context, Figure, Samples, Unit};
 
 pub(super) const ABOUT: &str = "Two nodes run at the same time, each with its own process and \
 database. Each ticks two built-in plugins 10 times per second and renews its lease 20 times per \
-second. One also runs all hostile plugins from `tests/engine/guests`. The other is the control: it \
+second. One also runs all hostile plugins from `tests/support/guests`. The other is the control: it \
 shares only the CPU, disk and database server with that load. The idle baseline is the first node \
 before the plugins are added. A sample is the 99th percentile over 15 s. Limits are the defaults, \
 except that a tick gets 1 s of CPU time and a failed plugin is retried within 15 s, so that \

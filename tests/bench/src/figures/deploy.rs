@@ -153,23 +153,9 @@ fn module(version: &str, functions: usize) -> Vec<u8> {
     let manifest = format!(
         r#"{{"name":"{NAME}","version":"0.1.0","grants":["commands.put-kv"],"schedule":{{"interval":"1h"}}}}"#
     );
-    let mut text = format!(
-        r#";; manifest: {manifest}
-(import "aedile:maintenance/commands@0.1.0" "put-kv" (func $put (param i32 i32 i32)))
-(memory (export "memory") 4)
-(data (i32.const 0) "{KEY}")
-(data (i32.const 512) "{version}")
-(func (export "aedile:maintenance/maintenance@0.1.0#tick") (result i32)
-    (i32.store (i32.const 768) (i32.const 0))
-    (i32.store (i32.const 772) (i32.const {}))
-    (i32.store (i32.const 776) (i32.const 512))
-    (i32.store (i32.const 780) (i32.const {}))
-    (call $put (i32.const 768) (i32.const 1) (i32.const 2048))
-    (i32.const 1024))
-"#,
-        KEY.len(),
-        version.len()
-    );
+    let key = KEY.rsplit('/').next().unwrap_or(KEY);
+    let tick = aedile_tests_support::guests::modules::noter(NAME, key, version);
+    let mut text = format!(";; manifest: {manifest}\n{tick}\n");
     for function in 0..functions {
         // Writing to a `String` cannot fail.
         let _ = write!(text, "(func (param i32) (result i32) local.get 0 ");
@@ -179,5 +165,5 @@ fn module(version: &str, functions: usize) -> Vec<u8> {
         }
         text.push_str(")\n");
     }
-    aedile_tests_engine::module(NAME, &text)
+    aedile_tests_support::guests::module(NAME, &text)
 }

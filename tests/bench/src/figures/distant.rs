@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use aedile_log::{Answer, Log, LogOptions};
 use aedile_state::{Command, ObjectId};
-use aedile_tests_support::databases::{Database, Delay, Kind, Raw};
+use aedile_tests_support::databases::{Database, Kind, Raw};
 use aedile_tests_support::logs::busy::BusyWriter;
 use aedile_tests_support::logs::put;
+use aedile_tests_support::proxy::Proxy;
 
 use crate::measure::rate;
 use crate::{Bar, Context, Figure, Samples, Unit};
@@ -30,14 +31,14 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
 
 async fn measure(context: &Context, name: &str, kind: Kind) -> anyhow::Result<Vec<Figure>> {
     let database = Database::create(kind).await?;
-    let relay = Delay::start(&database, ROUND_TRIP).await?;
+    let (_proxy, distant) = Proxy::distant(&database, ROUND_TRIP).await?;
     let log = Log::open(
-        &relay.url.parse()?,
+        &distant.parse()?,
         LogOptions::default(),
         context.clock.clone(),
     )
     .await?;
-    let mut bare = Raw::connect(&relay.url).await?;
+    let mut bare = Raw::connect(&distant).await?;
     let writer = BusyWriter::start(database.raw().await?, PACE, None);
     let started = context.now();
     log.propose(vec![put("/bench/distant", "first")]).await?;

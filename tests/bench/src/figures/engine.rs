@@ -5,7 +5,7 @@ use std::sync::Arc;
 use aedile_clock::SystemClock;
 use aedile_engine::wit::{Mark, Operation};
 use aedile_engine::{Control, Engine, EngineOptions, Grants, Limits, TickEnd, TickInput};
-use aedile_tests_engine::{Double, module};
+use aedile_tests_support::guests::{Double, module};
 
 use crate::bare::{Bare, bare_error};
 use crate::child::{self, Task};

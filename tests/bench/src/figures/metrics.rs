@@ -35,7 +35,8 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
         let manifest = format!(
             r#"{{"name":"{name}","version":"1.0.0","grants":["state"],"schedule":{{"interval":"1s"}}}}"#
         );
-        let module = aedile_tests_engine::module(&name, &format!(";; manifest: {manifest}\n"));
+        let module =
+            aedile_tests_support::guests::module(&name, &format!(";; manifest: {manifest}\n"));
         std::fs::write(files.join(format!("{name}.wasm")), module)?;
     }
     let options = RuntimeOptions {

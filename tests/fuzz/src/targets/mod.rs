@@ -19,7 +19,7 @@ fn texts(texts: &[&str]) -> Vec<Vec<u8>> {
 /// Parses the JSON lines of a capture in `tests/fixtures`.
 fn capture(name: &str) -> Vec<serde_json::Value> {
     let folder = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../fixtures");
-    let bytes = aedile_tests_conformance::captures::read(&folder.join(name));
+    let bytes = aedile_tests_support::conformance::captures::read(&folder.join(name));
     let lines = bytes.split(|&byte| byte == b'\n');
     let lines = lines.filter(|line| !line.is_empty());
     lines

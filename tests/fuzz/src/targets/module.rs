@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use aedile_clock::SystemClock;
 use aedile_engine::{Engine, EngineOptions, Grants, LoadError};
-use aedile_tests_engine::{guest, guests};
+use aedile_tests_support::guests::{guest, guests};
 use tokio::runtime::Runtime;
 
 /// The maximum size of a guest module used as a seed, in bytes.

@@ -3,9 +3,9 @@
 
 use aedile_state::codec::{decode_batch, decode_command, encode_batch, encode_command};
 use aedile_state::{Command, DecodeError};
-use aedile_tests_conformance::words;
 use aedile_tests_oracle::generate::{Pair, prelude};
 use aedile_tests_oracle::{Undecodable, decode_row};
+use aedile_tests_support::conformance::words;
 
 /// Limits the reservations applied, since a valid command can allocate up to 2^32 ids.
 const MOST_RESERVED: u32 = 1000;

@@ -1,5 +1,7 @@
 //! Simulated clusters: random seeds, and scripted scenarios.
 
+mod deletes;
+mod parking;
 mod protections;
 mod rollout;
 mod schedules;

@@ -139,3 +139,33 @@ fn undelete_window_survives_the_detection_of_the_dialect() {
     assert!(sim.drain() >= plan.min_age);
     assert_eq!(sim.stored(&ids), ids[2..]);
 }
+
+#[test]
+fn object_hold_survives_every_node_until_it_is_released() {
+    let mut sim = Sim::start(sole_cleaner());
+    let (stream, ids) = sim.commit(6);
+    let target = Target::Object(ids[2]);
+    let add = async move |log: aedile_log::Log, clock| {
+        hold::add(&log, &clock, target, (OPERATOR, "OPS-7"), None).await
+    };
+    sim.operate(add).expect("a hold");
+    sim.destroy(stream, &ids[..5]);
+    for _ in 0..3 {
+        sim.advance(secs(30));
+        let leader = sim.leader();
+        assert_eq!(sim.stored(&ids), [ids[2], ids[5]]);
+        let backlog = sim.status(leader).expect("a node").backlog;
+        assert_eq!(
+            (backlog.held, backlog.parked, backlog.backed_off),
+            (1, 0, 0)
+        );
+        sim.boot(leader);
+    }
+    assert!(sim.runs().iter().all(|run| !run.summary.contains("left")));
+
+    let holds = hold::holds(&sim.state());
+    let release = async move |log: aedile_log::Log, _| hold::remove(&log, &holds).await;
+    sim.operate(release).expect("a release");
+    sim.drain();
+    assert_eq!(sim.stored(&ids), ids[5..]);
+}

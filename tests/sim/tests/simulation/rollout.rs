@@ -2,8 +2,8 @@
 
 use aedile_runtime::control::{Action, ModuleRef, revision_key};
 use aedile_runtime::{PluginState, PluginStatus, WantedState};
-use aedile_tests_engine::modules::{Module, noter};
 use aedile_tests_sim::script::Sim;
+use aedile_tests_support::guests::modules::{Module, noter};
 
 use crate::{cluster, key, secs, sole_cleaner};
 
@@ -193,15 +193,15 @@ fn invalid_module_is_refused_and_the_old_one_keeps_running() {
     let guest = |text: &str| Module::of("noter", "2.0.0", &[], text).bytes;
     for (bytes, reason) in [
         (
-            guest(include_str!("../../../engine/guests/wasi_http.wat")),
+            guest(include_str!("../../../support/guests/wasi_http.wat")),
             "wasi:http",
         ),
         (
-            guest(include_str!("../../../engine/guests/wrong_version.wat")),
+            guest(include_str!("../../../support/guests/wrong_version.wat")),
             "this host supports",
         ),
         (
-            guest(include_str!("../../../engine/guests/preview1.wat")),
+            guest(include_str!("../../../support/guests/preview1.wat")),
             "preview 1",
         ),
         (
@@ -259,4 +259,51 @@ fn node_leads_without_a_missing_module_and_loads_it_later() {
     sim.advance(secs(5));
     sim.upload(&module);
     sim.wait_for_key(&key("noter", "key"));
+}
+
+#[test]
+fn wapc_rs_50_deploy_replaces_the_running_version() {
+    let mut sim = cluster();
+    run_version(&mut sim, "0.1.0", "first");
+    assert!(sim.plugin("noter").iter().all(|it| it.revision == Some(1)));
+    sim.deploy(&Module::noter("noter", "0.2.0", "second", "1"), |_| {});
+    run_version(&mut sim, "0.3.0", "third");
+
+    let (fourth, leader) = (Module::noter("noter", "0.4.0", "fourth", "1"), sim.leader());
+    sim.deploy(&fourth, |_| {});
+    sim.boot(leader);
+    sim.wait_for_key(&key("noter", "fourth"));
+    sim.wait_for_module(&fourth);
+
+    sim.revise("noter", Action::Disable, |record| record.enabled = false);
+    sim.wait_for_plugin("noter", |plugin| plugin.state == PluginState::Disabled);
+    sim.revise("noter", Action::Enable, |record| record.enabled = true);
+    sim.wait_for_plugin("noter", |plugin| plugin.state != PluginState::Disabled);
+    sim.revise("noter", Action::Remove, |record| record.removed = true);
+    sim.wait_until("no node has it", |sim| sim.plugin("noter").is_empty());
+    assert!(sim.has_key(&key("noter", "fourth")));
+}
+
+#[test]
+fn istio_32002_damaged_module_is_refused_until_it_is_uploaded_again() {
+    let mut sim = cluster();
+    let good = run_version(&mut sim, "0.1.0", "good");
+    let next = Module::noter("noter", "0.2.0", "next", "1");
+    sim.upload(&next);
+    let stored = format!("{}{}", aedile_storage::MODULE_PREFIX, next.digest());
+    sim.alter(&stored, |bytes| bytes[100] ^= 1);
+    sim.deploy_stored(&next, |_| {});
+    for plugin in sim.wait_for_plugin("noter", |plugin| refusal(plugin).is_some()) {
+        assert_eq!(plugin.digest, good.digest());
+        let reason = refusal(&plugin).expect("a reason");
+        assert!(reason.contains("was damaged or replaced"), "{reason}");
+        assert!(reason.contains("deploy the same file again"), "{reason}");
+    }
+    let other = Module::noter("other", "0.1.0", "other", "1");
+    sim.deploy(&other, |_| {});
+    sim.wait_for_module(&other);
+
+    sim.upload(&next);
+    sim.wait_for_key(&key("noter", "next"));
+    sim.wait_for_module(&next);
 }

@@ -1,8 +1,8 @@
 //! When plugins tick.
 
 use aedile_runtime::control::{Action, run_now, run_requests};
-use aedile_tests_engine::modules::Module;
 use aedile_tests_sim::script::{OPERATOR, Sim};
+use aedile_tests_support::guests::modules::Module;
 
 use crate::{cluster, key, secs, sole_cleaner};
 
@@ -24,8 +24,7 @@ fn on_demand() -> Sim {
 
 fn request_tick(sim: &mut Sim) {
     let command = run_now("noter", OPERATOR, sim.now().0, 0);
-    let request = async move |log: aedile_log::Log, _| log.propose(vec![command]).await;
-    sim.operate(request).expect("a request");
+    sim.propose(vec![command]);
 }
 
 fn assert_ticked_once(sim: &mut Sim) {
@@ -79,4 +78,37 @@ fn idle_cluster_writes_no_rows_and_no_runs() {
     assert!(before.1.iter().any(|run| run.plugin == "cleaner"));
     sim.advance(secs(120));
     assert_eq!((sim.rows().len(), sim.runs()), before);
+}
+
+fn put(sim: &mut Sim, key: &str, value: String) {
+    let (key, value) = (key.to_owned(), value.into_bytes());
+    sim.propose(vec![aedile_state::Command::PutKv { key, value }]);
+}
+
+#[test]
+fn long_intervals_survive_a_leader_crash() {
+    const DAY_MS: i64 = 86_400_000;
+    let record = |name| format!("aedile/plugin-interval/{name}");
+    let mut sim = cluster();
+    for name in ["daily", "overdue", "future"] {
+        let module = Module::noter(name, "1.0.0", "ran", "1");
+        sim.deploy(&module, |it| it.schedule.interval_ms = Some(DAY_MS as u64));
+        sim.wait_for_key(&record(name));
+    }
+    let (leader, now) = (sim.leader(), sim.now().0);
+    sim.crash(leader);
+    for (name, time) in [("overdue", now - DAY_MS), ("future", now + 365 * DAY_MS)] {
+        let value = sim
+            .state()
+            .kv_get(&record(name))
+            .expect("a record")
+            .to_vec();
+        let value = String::from_utf8(value).expect("text");
+        let (_, version) = value.split_once(' ').expect("two fields");
+        put(&mut sim, &record(name), format!("{time} {version}"));
+    }
+    sim.advance(secs(60));
+    let ticks = |name| sim.plugin(name).iter().map(|it| it.ticks).sum::<u64>();
+    assert_eq!(["daily", "overdue", "future"].map(ticks), [0, 1, 1]);
+    assert!(ticks("cleaner") > 0 && !sim.has_key(&record("cleaner")));
 }

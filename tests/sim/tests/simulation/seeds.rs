@@ -3,10 +3,10 @@
 use std::path::Path;
 use std::time::Duration;
 
-use aedile_tests_evidence::Found;
 use aedile_tests_sim::campaign::{Campaign, number};
 use aedile_tests_sim::plan::{Fault, Plan};
 use aedile_tests_sim::run::run;
+use aedile_tests_support::evidence::Found;
 
 /// The default number of seeds, chosen to finish in a minute or two.
 const SEEDS: u64 = 60;
@@ -42,7 +42,7 @@ fn random_faults_violate_no_invariant() {
             found.command.clone(),
             format!("{} clean handovers, 0 overlaps", handed.unwrap_or(&0)),
         );
-        aedile_tests_evidence::write("simulation", &[found, handovers]).expect("written");
+        aedile_tests_support::evidence::write("simulation", &[found, handovers]).expect("written");
     }
 }
 

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use aedile_runtime::Role;
-use aedile_tests_engine::modules::Module;
 use aedile_tests_sim::plan::{Fault, Plan};
 use aedile_tests_sim::script::Sim;
 use aedile_tests_sim::world::Server;
+use aedile_tests_support::guests::modules::Module;
 
 use crate::{DIALECTS, cluster, key, secs, sole_cleaner};
 

@@ -160,6 +160,30 @@ impl Server {
     }
 }
 
+/// Runs a command whose tests all share one server of each kind.
+///
+/// # Errors
+/// A server cannot be started, or the command fails.
+pub fn with_servers(command: &mut std::process::Command) -> std::io::Result<()> {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?;
+    let mut servers = Vec::new();
+    for (kind, variable) in [(Kind::Postgres, POSTGRES), (Kind::Mariadb, MARIADB)] {
+        let server = runtime
+            .block_on(Server::shared(kind))
+            .map_err(std::io::Error::other)?;
+        command.env(variable, server.base.as_str());
+        servers.push(server);
+    }
+    match command.status()? {
+        status if status.success() => Ok(()),
+        status => Err(std::io::Error::other(format!(
+            "the command failed: {status}"
+        ))),
+    }
+}
+
 /// Checks that the server at `url` accepts connections.
 async fn answers(url: &str) -> Result<(), sqlx::Error> {
     connect(url).await?.close().await

@@ -1,0 +1,6 @@
+//! Conformance with PicoMQ, and tests of the harness itself.
+
+mod captures;
+mod harness;
+mod oracle_captures;
+mod oracle_differential;

@@ -1,0 +1,220 @@
+//! What an installation has beside the binary: the unit of systemd, man pages,
+//! completions.
+
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
+
+use aedile_tests_support::binary::{self, Node, unconfigured};
+use aedile_tests_support::databases::Kind;
+use aedile_tests_support::environment::{BOUND, Environment, drained};
+use aedile_tests_support::tools::{passes, program, text};
+
+const UNIT: &str = "examples/deployment/aedile.service";
+/// Where the unit has the binary.
+const PLACE: &str = "/usr/local/bin/aedile";
+
+/// The values of a key of the unit, in order.
+fn values(key: &str) -> Vec<String> {
+    let key = format!("{key}=");
+    let unit = text(UNIT);
+    let lines = unit.lines().filter_map(|line| line.strip_prefix(&key));
+    lines.map(str::to_owned).collect()
+}
+
+#[test]
+fn systemd_takes_the_unit_and_finds_it_well_confined() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("aedile.service");
+    let here = binary::path().to_str().unwrap();
+    std::fs::write(&path, text(UNIT).replace(PLACE, here)).unwrap();
+    let mut verify = program("systemd-analyze");
+    let said = passes(verify.args(["verify", "--man=no"]).arg(&path));
+    assert_eq!(said, "", "systemd has remarks");
+    // In tenths of its exposure level, from 0 to 100.
+    let bound = ["security", "--offline=yes", "--no-pager", "--threshold=15"];
+    passes(program("systemd-analyze").args(bound).arg(&path));
+}
+
+/// The system calls of a group that systemd names.
+fn calls(groups: &BTreeMap<String, Vec<String>>, name: &str, found: &mut BTreeSet<String>) {
+    if !name.starts_with('@') {
+        found.insert(name.to_owned());
+        return;
+    }
+    for part in &groups[name] {
+        calls(groups, part, found);
+    }
+}
+
+/// The groups as `systemd-analyze syscall-filter` lists them.
+fn groups() -> BTreeMap<String, Vec<String>> {
+    let listed = passes(program("systemd-analyze").args(["syscall-filter", "--no-pager"]));
+    let mut groups: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    let mut group = String::new();
+    for line in listed.lines() {
+        match line.strip_prefix("    ") {
+            Some(name) if !name.starts_with('#') => {
+                groups.get_mut(&group).unwrap().push(name.to_owned());
+            }
+            None if line.starts_with('@') => {
+                line.clone_into(&mut group);
+                groups.insert(group.clone(), Vec::new());
+            }
+            _ => {}
+        }
+    }
+    groups
+}
+
+/// The variables that the unit takes from its file of credentials, with a token made
+/// as the documentation says.
+fn credentials(env: &Environment) -> BTreeMap<String, String> {
+    // systemd reads it: the unit's own user may not.
+    assert_eq!(values("EnvironmentFile"), ["-/etc/aedile/credentials"]);
+    let file = env.dir().join("credentials");
+    std::fs::write(&file, format!("AEDILE_META_URL={}\n", env.url())).unwrap();
+    let page = text("docs/http-api.md");
+    let mut lines = page.lines();
+    let line = lines
+        .find(|line| line.contains("AEDILE_ADMIN_TOKEN=$("))
+        .unwrap();
+    let line = line.replace("/etc/aedile/credentials", file.to_str().unwrap());
+    passes(program("sh").args(["-ec", &line]));
+    let text = std::fs::read_to_string(&file).unwrap();
+    let pairs = text.lines().map(|line| line.split_once('=').unwrap());
+    pairs
+        .map(|(name, value)| (name.to_owned(), value.to_owned()))
+        .collect()
+}
+
+/// Ask a node for a change; the first line of its answer.
+fn post(node: &Node, path: &str, token: &str) -> String {
+    let log = node.log();
+    let (_, address) = log.split_once("API at http://").unwrap();
+    let address = address.split_whitespace().next().unwrap();
+    let body = r#"{"who": "ann", "why": "OPS-7"}"#;
+    let mut stream = TcpStream::connect(address).unwrap();
+    write!(
+        stream,
+        "POST {path} HTTP/1.1\r\nHost: {address}\r\nAuthorization: Bearer {token}\r\n\
+         Content-Type: application/json\r\nContent-Length: {}\r\nConnection: close\r\n\r\n{body}",
+        body.len()
+    )
+    .unwrap();
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer).unwrap();
+    answer.lines().next().unwrap_or_default().to_owned()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_unit_starts_a_node_and_allows_every_system_call_that_it_makes() {
+    let env = Environment::new(Kind::Postgres, 10, 50).await;
+    let config = env.dir().join("aedile.toml");
+    let settings = format!("storage = \"{}\"\nadmin = \"127.0.0.1:0\"\n", env.storage());
+    std::fs::write(&config, settings).unwrap();
+    let start = values("ExecStart").remove(0);
+    let start = start
+        .replace(PLACE, binary::path().to_str().unwrap())
+        .replace("/etc/aedile/aedile.toml", config.to_str().unwrap());
+    let credentials = credentials(&env);
+    let calls_made = env.dir().join("calls");
+    let mut command = unconfigured(program("strace").get_program());
+    // As a grandchild, so that the signal goes to the node itself.
+    command
+        .args(["-D", "-f", "-qq", "--signal=none", "-o"])
+        .arg(&calls_made)
+        .args(start.split(' '))
+        .envs(credentials.iter());
+    let mut node = Node::of(command, "unit", env.dir());
+    drained(&mut env.raw().await, BOUND).await;
+    let disable = |token: &str| post(&node, "/api/v1/plugins/cleaner/disable", token);
+    assert_eq!(disable("wrong-wrong-wrong"), "HTTP/1.1 401 Unauthorized");
+    assert_eq!(
+        disable(&credentials["AEDILE_ADMIN_TOKEN"]),
+        "HTTP/1.1 200 OK"
+    );
+    assert_eq!(node.stop(), Some(0));
+
+    let groups = groups();
+    let mut allowed = BTreeSet::new();
+    for filter in values("SystemCallFilter") {
+        let mut named = BTreeSet::new();
+        let names = filter.trim_start_matches('~').split(' ');
+        names.for_each(|name| calls(&groups, name, &mut named));
+        if filter.starts_with('~') {
+            allowed = &allowed - &named;
+        } else {
+            allowed.extend(named);
+        }
+    }
+    let made = std::fs::read_to_string(&calls_made).unwrap();
+    let made: BTreeSet<String> = made
+        .lines()
+        .filter_map(|line| line.split_whitespace().nth(1)?.split_once('('))
+        .map(|(name, _)| name.to_owned())
+        .collect();
+    assert!(made.contains("connect") && made.len() > 30, "{made:?}");
+    let refused = &made - &allowed;
+    assert!(refused.is_empty(), "the unit refuses {refused:?}");
+}
+
+#[test]
+fn every_command_has_a_man_page_that_is_well_formed() {
+    let dir = tempfile::tempdir().unwrap();
+    let pages = dir.path().join("share/man/man1");
+    binary::run_for(0, &["man", pages.to_str().unwrap()]);
+    let mut names = BTreeSet::new();
+    for entry in std::fs::read_dir(&pages).unwrap() {
+        let path = entry.unwrap().path();
+        passes(
+            program("mandoc")
+                .args(["-T", "lint", "-W", "warning"])
+                .arg(&path),
+        );
+        names.insert(path.file_name().unwrap().to_str().unwrap().to_owned());
+    }
+    for name in ["aedile.1", "aedile-run.1", "aedile-plugin-deploy.1"] {
+        assert!(names.contains(name), "{names:?}");
+    }
+    assert!(
+        !names.iter().any(|name| name.contains("demo-")),
+        "{names:?}"
+    );
+    let run = pages.join("aedile-run.1");
+    let run = passes(program("mandoc").args(["-T", "html"]).arg(run));
+    assert!(run.contains("AEDILE_META_URL"), "{run}");
+}
+
+#[test]
+fn bash_completes_commands_and_flags() {
+    let dir = tempfile::tempdir().unwrap();
+    let script = dir.path().join("aedile");
+    std::fs::write(&script, binary::run_for(0, &["completions", "bash"])).unwrap();
+    passes(program("bash").arg("-n").arg(&script));
+    for (typed, expected) in [
+        ("aedile pl", "plan plugin"),
+        ("aedile plugin dep", "deploy"),
+        ("aedile run --take", "--take-over"),
+        ("aedile demo-w", ""),
+    ] {
+        let complete = r#"source "$0"; COMP_WORDS=($1); COMP_CWORD=$((${#COMP_WORDS[@]} - 1))
+            _aedile aedile "${COMP_WORDS[-1]}" "${COMP_WORDS[-2]}"; echo "${COMPREPLY[*]}""#;
+        let found = passes(
+            program("bash")
+                .args(["-c", complete])
+                .arg(&script)
+                .arg(typed),
+        );
+        assert_eq!(found.trim(), expected, "{typed}");
+    }
+    for shell in ["zsh", "fish", "elvish", "powershell"] {
+        let script = binary::run_for(0, &["completions", shell]);
+        assert!(
+            script.contains("plugin") && !script.contains("demo-writer"),
+            "{shell}"
+        );
+    }
+}

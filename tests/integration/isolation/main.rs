@@ -1,0 +1,113 @@
+//! Hostile plugins in a real node on a real database. The built-in plugins and the lease
+//! must survive each of them, and all of them at once.
+
+mod guests;
+mod site;
+
+use std::time::Duration;
+
+use aedile_clock::{Clock as _, SystemClock};
+use aedile_tests_support::databases::Kind;
+use aedile_tests_support::evidence::Found;
+use aedile_tests_support::guests::{Peak, resident};
+
+use guests::{Expected, GUESTS};
+use site::{Site, ended};
+
+/// The plugin's memory limit plus an allowance for the host.
+const MEMORY: usize = (16 << 20) + (8 << 20);
+
+/// For how many seconds rounds are repeated; unset: one round.
+const LONGER: &str = "AEDILE_BESIDE_SECONDS";
+
+/// Runs of at least this length are recorded as evidence.
+const LONG: Duration = Duration::from_secs(300);
+
+#[test]
+fn no_guest_is_left_out() {
+    let named: Vec<&str> = GUESTS.iter().map(|(name, _)| *name).collect();
+    assert_eq!(named, aedile_tests_support::guests::guests());
+}
+
+async fn one(site: &Site, name: &str, expected: Expected) {
+    let before = site.status();
+    site.put(name, expected);
+    site.until(name, |status| ended(status, name, expected).is_some())
+        .await;
+    site.goes_on(name, &before).await;
+    site.remove(name).await;
+}
+
+/// Runs one guest at a time, so that memory use can be attributed.
+async fn in_turn(longer: Duration) {
+    let site = Site::start(Kind::Sqlite).await;
+    // Warm up, to exclude one-time allocations from the measurement.
+    one(&site, "well_behaved", Expected::Ends("done", "")).await;
+    let until = SystemClock.boot() + longer;
+    let (base, peak) = (resident(), Peak::start());
+    let mut rounds = 0;
+    while rounds == 0 || SystemClock.boot() < until {
+        for (name, expected) in GUESTS {
+            one(&site, name, expected).await;
+        }
+        rounds += 1;
+        // The peak spans all rounds, so a leak would accumulate.
+        let more = peak.more();
+        println!(
+            "round {rounds}: {} MiB at first, at most {} MiB more",
+            base >> 20,
+            more >> 20
+        );
+        assert!(more <= MEMORY, "{more} bytes more in {rounds} rounds");
+    }
+    site.end().await;
+    if longer >= LONG {
+        note(longer, rounds, peak.more());
+    }
+}
+
+fn note(longer: Duration, rounds: usize, more: usize) {
+    let found = Found::today(
+        "Built-in plugins, the lease and live data survive every hostile plugin; memory grows \
+         by at most a plugin's limit plus 8 MiB",
+        format!(
+            "{LONGER}={} cargo test --workspace --test isolation",
+            longer.as_secs()
+        ),
+        format!(
+            "{} plugins in {rounds} rounds, one term, at most {} MiB of growth against a limit of {}",
+            GUESTS.len(),
+            more >> 20,
+            MEMORY >> 20
+        ),
+    );
+    aedile_tests_support::evidence::write("hostile-plugins", &[found]).expect("written");
+}
+
+/// All of them in one directory.
+async fn at_once() {
+    let site = Site::start(Kind::Postgres).await;
+    let before = site.status();
+    for (name, expected) in GUESTS {
+        site.put(name, expected);
+    }
+    site.until("each has ended", |status| {
+        let ended = |(name, expected)| ended(status, name, expected).is_some();
+        GUESTS.into_iter().all(ended)
+    })
+    .await;
+    site.goes_on("all", &before).await;
+    site.goes_on("what is left of them", &site.status()).await;
+    site.end().await;
+}
+
+/// A single sequential test, because it measures process memory.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_built_in_plugins_and_the_lease_go_on_beside_every_hostile_one() {
+    let longer = match std::env::var(LONGER) {
+        Ok(seconds) => Duration::from_secs(seconds.parse().expect("a number of seconds")),
+        Err(_) => Duration::ZERO,
+    };
+    in_turn(longer).await;
+    at_once().await;
+}

@@ -1,4 +1,0 @@
-//! Tests the oracle against PicoMQ's captures, and `aedile-state` against the oracle.
-
-mod captures;
-mod differential;
