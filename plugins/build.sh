@@ -105,6 +105,7 @@ build aedile-scrub scrub.wasm
 build aedile-retention retention.wasm
 build aedile-multipart multipart.wasm
 build aedile-versions versions.wasm
+build aedile-backup backup.wasm
 build kv-ttl kv_ttl_next.wasm next
 build kv-ttl kv_ttl.wasm
 

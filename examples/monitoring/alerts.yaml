@@ -169,6 +169,14 @@ groups:
         annotations:
           summary: Orphan deletion is suspended because the sweep found too many orphans
           runbook: docs/runbook.md#aedileorphanbreaker
+      - alert: AedileBackupStale
+        expr: max(aedile_backup_age_seconds) > 300 or max(aedile_backup_failing) == 1
+        for: 5m
+        labels:
+          severity: warn
+        annotations:
+          summary: The metadata is not being backed up
+          runbook: docs/runbook.md#aedilebackupstale
       - alert: AedileUncommittedRecords
         expr: max(aedile_uncommitted_objects) > 0
         labels:

@@ -282,7 +282,7 @@ impl Page<'_> {
 }
 
 /// The order of the interfaces on the page.
-const ORDER: [&str; 14] = [
+const ORDER: [&str; 15] = [
     "maintenance",
     "job",
     "logging",
@@ -296,6 +296,7 @@ const ORDER: [&str; 14] = [
     "http",
     "uploads",
     "versions",
+    "backup",
     "types",
 ];
 

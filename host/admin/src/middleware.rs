@@ -149,7 +149,7 @@ fn is_task(request: &Request) -> bool {
     };
     let last = path.rsplit('/').next().unwrap_or_default();
     match path.split('/').next() {
-        Some("deploy" | "import" | "plan" | "check") => true,
+        Some("deploy" | "import" | "plan" | "check" | "backups" | "undelete") => true,
         Some("objects") => last == "explain",
         Some("plugins") => ["set", "grant", "revoke", "reset", "remove", "export"].contains(&last),
         _ => false,

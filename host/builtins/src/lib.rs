@@ -17,6 +17,9 @@ mod runtime;
 #[cfg(feature = "runtime")]
 pub use runtime::{configured, defaults, standby};
 
+/// `backup`: archives the metadata in the object store.
+pub const BACKUP: &[u8] = include_bytes!("../modules/backup.wasm");
+
 /// `cleaner`: deletes destroyed objects from storage and removes their marks.
 pub const CLEANER: &[u8] = include_bytes!("../modules/cleaner.wasm");
 
@@ -49,6 +52,7 @@ pub const VERSIONS: &[u8] = include_bytes!("../modules/versions.wasm");
 
 /// All built-in plugins, sorted by name.
 pub static PLUGINS: &[Plugin] = &[
+    Plugin::new("backup", BACKUP, Activation::Default),
     Plugin::new("cleaner", CLEANER, Activation::Default),
     Plugin::new("expiry", EXPIRY, Activation::Default),
     Plugin::new("kv-ttl", KV_TTL, Activation::NeedsConfig),

@@ -4,7 +4,8 @@ use aedile_runtime::{Builtin, PluginSettings};
 
 use crate::PLUGINS;
 
-/// Returns the built-in plugins with default settings: only `cleaner` and `expiry` are enabled.
+/// Returns the built-in plugins with default settings: only `backup`, `cleaner` and `expiry`
+/// are enabled.
 pub fn defaults() -> Vec<Builtin> {
     configured(|_, _| {})
 }
@@ -56,8 +57,8 @@ mod tests {
     }
 
     #[test]
-    fn only_cleaner_and_expiry_are_enabled_by_default() {
-        assert_eq!(names(&defaults(), true), ["cleaner", "expiry"]);
+    fn only_backup_cleaner_and_expiry_are_enabled_by_default() {
+        assert_eq!(names(&defaults(), true), ["backup", "cleaner", "expiry"]);
         assert_eq!(
             names(&defaults(), false),
             ["multipart", "orphans", "scrub", "trimmed", "versions"]

@@ -6,6 +6,7 @@ mod confirm;
 mod control;
 mod inspect;
 mod install;
+mod recovery;
 mod supply;
 mod wait;
 
@@ -51,6 +52,7 @@ pub(crate) fn public() -> Command {
         .subcommand(log())
         .subcommand(parked())
         .subcommand(inspect::hold())
+.subcommands(recovery::commands())
         .subcommands(confirm::commands())
         .subcommand(plugin())
         .subcommand(state())

@@ -147,6 +147,12 @@ async fn run(path: &[&str], leaf: &ArgMatches, config: &Config) -> anyhow::Resul
         ["hold", "add"] => commands::hold::add(config, text(leaf, "target")).await,
         ["hold", "rm"] => commands::hold::remove(config, text(leaf, "target")).await,
         ["store", "confirm"] => commands::confirm::store(config).await,
+        ["backup", action] => commands::recovery::backup::run(config, *action == "verify").await,
+        ["restore"] => commands::recovery::restore::run(config).await,
+        ["undelete"] => match leaf.get_one::<String>("name") {
+            Some(name) => commands::recovery::undelete::run(config, name).await,
+            None => commands::recovery::undelete::list(config).await,
+        },
         ["clock", "accept"] => commands::confirm::clock(config).await,
         ["plugin", "list"] => commands::plugin::list(config).await,
         ["plugin", "inspect"] => {

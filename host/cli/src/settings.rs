@@ -355,8 +355,17 @@ settings! {
         "Number of ticks to measure [default: 100]",
         "1 to 1000000. Each tick starts from the captured state.";
     YES = "yes", "AEDILE_YES", None, file: false, secret: false,
-        "Run the benchmark; otherwise only show what it would write, and where",
+        "Go ahead; otherwise only show what would be written",
         "";
+    WAL = "wal", "AEDILE_WAL", Some("BUCKET-ID@URI"), file: false, secret: true,
+        "The store of the write-ahead log, if PicoMQ has --wal [default: --storage]",
+        "Falls back to PICO_WAL.";
+    AS = "as", "AEDILE_AS", Some("NAME"), file: false, secret: false,
+        "Restore the stream under this name",
+        "Use it when the original name has been taken again.";
+    ACCEPT_LOSS = "accept-loss", "AEDILE_ACCEPT_LOSS", None, file: false, secret: false,
+        "Restore the stream although some of its records are gone",
+        "The remaining records keep their offsets.";
     WHO = "who", "AEDILE_WHO", Some("NAME"), file: false, secret: false,
         "Operator name to record in the history [default: USER@HOST]",
         "1 to 128 characters.";

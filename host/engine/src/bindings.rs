@@ -14,6 +14,7 @@ pub(crate) mod generated {
             "aedile:maintenance/http": async | trappable,
             "aedile:maintenance/uploads": async | trappable,
             "aedile:maintenance/versions": async | trappable,
+            "aedile:maintenance/backup": async | trappable,
             default: trappable,
         },
         exports: { default: async },
@@ -23,6 +24,7 @@ pub(crate) mod generated {
 
 /// The types of the package `aedile:maintenance`, named as in `wit/`.
 pub mod wit {
+    pub use super::generated::aedile::maintenance::backup::Archive;
     pub use super::generated::aedile::maintenance::bucket::{BucketEntry, Copied};
     pub use super::generated::aedile::maintenance::commands::{
         Compaction, Put, StreamAt, Transfer, Trim,

@@ -73,6 +73,8 @@ pub(crate) const FUNCTIONS: &[(&str, Access)] = &[
     ("uploads.abort", Access::Destructive),
     ("versions.scan", Access::Function),
     ("versions.purge", Access::Destructive),
+    ("backup.write", Access::Function),
+    ("backup.prune", Access::Function),
 ];
 
 /// The row of a function, if the host has it.

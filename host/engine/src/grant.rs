@@ -17,8 +17,8 @@ pub enum Grant {
     /// One function of `commands`, by its name in `wit/`; or one of `streams`, `http` or
     /// `labeled-metrics`, by its qualified name, such as `http.send`.
     Commands(&'static str),
-    /// One function of `storage`, by its name in `wit/`; or one of `bucket`, `uploads` or
-    /// `versions`, by its qualified name, such as `bucket.put`.
+    /// One function of `storage`, by its name in `wit/`; or one of `bucket`, `uploads`,
+    /// `versions` or `backup`, by its qualified name, such as `bucket.put`.
     Storage(&'static str),
 }
 
@@ -60,7 +60,7 @@ impl Grant {
             (_, ("commands", function)) => Self::Commands(function),
             (_, ("storage", function)) => Self::Storage(function),
             // This enum is exhaustive, so later interfaces are part of the name.
-            (_, ("bucket" | "uploads" | "versions", _)) => Self::Storage(name),
+            (_, ("bucket" | "uploads" | "versions" | "backup", _)) => Self::Storage(name),
             _ => Self::Commands(name),
         })
     }

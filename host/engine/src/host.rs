@@ -6,10 +6,10 @@ use std::time::Duration;
 use async_trait::async_trait;
 
 use crate::wit::{
-    Answer, BucketEntry, CallError, Compaction, Copied, Counts, DeleteOutcome, ErrorKind, Extent,
-    HostError, KvEntry, Level, Mark, Node, Object, Put, Request, Reservation, Response, Stored,
-    Stream, StreamAt, StreamCursor, StreamObject, StreamUsage, Sweep, Transfer, Trim, Upload,
-    UploadPage, Version, VersionPage,
+    Answer, Archive, BucketEntry, CallError, Compaction, Copied, Counts, DeleteOutcome, ErrorKind,
+    Extent, HostError, KvEntry, Level, Mark, Node, Object, Put, Request, Reservation, Response,
+    Stored, Stream, StreamAt, StreamCursor, StreamObject, StreamUsage, Sweep, Transfer, Trim,
+    Upload, UploadPage, Version, VersionPage,
 };
 
 /// A host call failure that ends the tick instead of being returned to the plugin.
@@ -276,5 +276,17 @@ pub trait Host: Any + Send {
     async fn purge_versions(&mut self, items: Vec<Version>) -> Reply<Vec<Answer>> {
         let _ = items;
         Ok(unsupported("versions.purge"))
+    }
+
+    /// `backup.write`.
+    async fn write_backup(&mut self, snapshot: bool) -> Reply<Archive> {
+        let _ = snapshot;
+        Ok(unsupported("backup.write"))
+    }
+
+    /// `backup.prune`.
+    async fn prune_backups(&mut self, keep: Duration) -> Reply<u32> {
+        let _ = keep;
+        Ok(unsupported("backup.prune"))
     }
 }

@@ -41,6 +41,8 @@ pub(crate) struct Applier {
     recent: RecentViews,
     /// Precomputed results of this client's in-flight rows.
     speculative: SpeculativeApply,
+    /// The last rows, for backups.
+    pub(crate) journal: crate::journal::Journal,
     /// The pool that decodes snapshots.
     workers: Workers,
 }
@@ -225,6 +227,7 @@ impl Applier {
         let mut answers = outcomes.into_iter().map(Answer::from);
         pending.applied(index, &payload, &mut answers, delivery);
         self.view.index = index;
+        self.journal.push(index, &payload);
         self.last = Some(payload);
         Ok(count)
     }
@@ -254,6 +257,7 @@ impl Applier {
         self.seen = index;
         self.compared = index;
         self.history_unconfirmed = false;
+        self.journal.clear();
         self.recent = RecentViews::default();
         self.speculative.clear();
         if let Some(stored) = verification::load(store, &self.view).await {

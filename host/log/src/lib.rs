@@ -59,6 +59,9 @@ mod convert;
 mod error;
 mod fence;
 mod forecast;
+#[doc(hidden)]
+pub mod internal;
+mod journal;
 mod log;
 #[cfg(test)]
 mod lossy_tests;
@@ -82,7 +85,9 @@ mod view;
 /// Runs a log client against a simulated database.
 #[cfg(feature = "simulation")]
 pub mod simulation {
-    pub use crate::store::simulated::{Database, Failure, FollowUp, Reply, Statement, Term, open};
+    pub use crate::store::simulated::{
+        Database, Failure, FollowUp, Reply, Statement, Term, open, open_with,
+    };
 }
 
 pub use convert::convert;

@@ -14,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::appender::{Appender, History};
 use crate::applier::Applier;
+use crate::journal::Journal;
 use crate::pending::{Pending, Waiter};
 use crate::proposer::{Proposal, Proposer, first_row};
 use crate::records::Records;
@@ -47,6 +48,7 @@ struct Inner {
     queue: mpsc::Sender<Proposal>,
     wake_tailer: Arc<Notify>,
     catch_ups: Arc<CatchUps>,
+    journal: Journal,
     views: watch::Receiver<Arc<View>>,
     health: watch::Receiver<LogHealth>,
     cancel: CancellationToken,
@@ -191,6 +193,7 @@ impl Log {
             reloads,
             cancel: cancel.clone(),
         };
+        let journal = applier.journal.clone();
         let tasks = vec![
             tokio::spawn(proposer.run(queued)),
             tokio::spawn(tailer.run(applier, recorded)),
@@ -206,12 +209,21 @@ impl Log {
                 queue,
                 wake_tailer,
                 catch_ups,
+                journal,
                 views,
                 health,
                 cancel,
                 tasks: Mutex::new(tasks),
             }),
         })
+    }
+
+    pub(crate) fn store(&self) -> &dyn Store {
+        self.inner.store.as_ref()
+    }
+
+    pub(crate) fn journal(&self) -> &Journal {
+        &self.inner.journal
     }
 
     /// The newest view.

@@ -55,7 +55,10 @@ impl Reader {
     }
 
     /// Runs a query, retrying if the SQLite file changed during it.
-    async fn read<T, F>(&self, query: impl Fn(Arc<dyn Store>) -> F) -> Result<T, LogError>
+    pub(crate) async fn read<T, F>(
+        &self,
+        query: impl Fn(Arc<dyn Store>) -> F,
+    ) -> Result<T, LogError>
     where
         F: Future<Output = Result<T, LogError>>,
     {

@@ -224,6 +224,8 @@ impl Tailer {
     /// Discards the applied state and loads the log again.
     async fn reload(&mut self, applier: &mut Applier) -> Result<(), LogError> {
         let mut fresh = Applier::new(self.clock.workers(), self.dialect);
+        fresh.journal = applier.journal.clone();
+        fresh.journal.clear();
         fresh.load(self.store.as_ref(), &self.options).await?;
         *applier = fresh;
         self.pending.reopen(applier.view.index);

@@ -26,6 +26,8 @@ pub struct Cluster {
     pub dialect: DialectOptions,
     /// The object store. Only [`Cluster::usage`] and operations on a deployed module need it.
     pub storage: Option<StorageUri>,
+    /// The store of PicoMQ's write-ahead log if it is another one, for [`Cluster::restore`].
+    pub wal: Option<StorageUri>,
     /// The nodes' built-in plugins with their configured settings.
     pub builtins: Vec<Builtin>,
     /// The signature policy for new modules.
@@ -47,6 +49,7 @@ impl Cluster {
             url,
             dialect: DialectOptions::default(),
             storage: None,
+            wal: None,
             builtins: aedile_builtins::defaults(),
             trust: Trust::default(),
             orphans: OrphanOptions::default(),

@@ -34,6 +34,9 @@ pub enum Error {
     /// The request is valid, but the cluster's current state does not allow it.
     #[error("{0}")]
     Precondition(String),
+    /// The database and the store do not belong together, so acting on them could destroy data.
+    #[error("{0}")]
+    Unsafe(String),
     /// No lease has this name.
     #[error("there is no lease `{}`", name.escape_debug())]
     UnknownLease {
@@ -104,6 +107,7 @@ impl Error {
         match self {
             Self::Setting { .. } | Self::Invalid(_) | Self::NoStorage => ErrorKind::Invalid,
             Self::Precondition(_) | Self::UnknownLease { .. } => ErrorKind::Invalid,
+            Self::Unsafe(_) => ErrorKind::Storage,
             Self::NotFrozen(error) => ErrorKind::of(error).unwrap_or(ErrorKind::Internal),
             Self::Refused { source, .. } => ErrorKind::of(&**source).unwrap_or(ErrorKind::Plugin),
             Self::Stale { .. } | Self::Conflict(_) => ErrorKind::Conflict,

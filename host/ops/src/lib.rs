@@ -30,6 +30,7 @@ pub mod in_force;
 mod local;
 mod node;
 mod prune;
+pub mod recovery;
 mod report;
 mod request;
 pub mod review;

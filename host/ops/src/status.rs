@@ -8,6 +8,7 @@ use aedile_runtime::{Counted, LeaseStatus, Reclaimed, ReclaimedTotals, Status};
 use serde::Serialize;
 
 use crate::in_force::Nodes;
+use crate::recovery::BackupStatus;
 use crate::review;
 
 /// The status of a cluster. It serializes as `aedile status --json`. Times are Unix milliseconds.
@@ -24,6 +25,8 @@ pub struct ClusterStatus {
     pub state: Counted,
     /// The storage that was reclaimed, or is about to be.
     pub reclaimed: ReclaimedTotals,
+    /// The archive of the metadata; `None` if no node has reported on it.
+    pub backup: Option<BackupStatus>,
     /// The nodes that have reported.
     pub nodes: Vec<NodeReport>,
     /// Recent runs, newest first.
@@ -111,17 +114,20 @@ impl ClusterStatus {
         let nodes = reader.nodes().await?;
         let runs = reader.runs(runs).await?.into_iter();
         let divergences = reader.divergences().await?.into_iter();
+        let warnings = review::cluster(&view.state, &Nodes::new(&nodes, now), own);
+        let nodes: Vec<_> = nodes
+            .into_iter()
+            .map(|it| NodeReport::new(it, now))
+            .collect();
         Ok(Self {
             now,
-            warnings: review::cluster(&view.state, &Nodes::new(&nodes, now), own),
+            warnings,
+            backup: BackupStatus::latest(nodes.iter().filter_map(|node| node.status.as_ref())),
             leases: leases.map(|row| LeaseStatus::new(row, now)).collect(),
             dialect: DialectStatus::new(&view, verification),
             state: Counted::new(&view, now),
             reclaimed: ReclaimedTotals::new(&view.state),
-            nodes: nodes
-                .into_iter()
-                .map(|it| NodeReport::new(it, now))
-                .collect(),
+            nodes,
             runs: runs.map(RunSummary::new).collect(),
             divergences: divergences.map(Divergence::new).collect(),
         })

@@ -32,6 +32,12 @@ pub enum Task {
     Explain(String),
     /// Measure the store and save the breakdown; yields [`Usage`](crate::usage::Usage).
     SaveUsage,
+    /// List the archive, and verify it if true; yields [`Backups`](crate::recovery::Backups).
+    Backups(bool),
+    /// List this many deletions; yields [`DeletedStreams`](crate::recovery::DeletedStreams).
+    DeletedStreams(usize),
+    /// Undelete a stream; yields an [`UndeleteReport`](crate::recovery::UndeleteReport).
+    Undelete(crate::recovery::Undelete),
 }
 
 /// Why a task failed.

@@ -92,6 +92,16 @@ pub use node::runtime::{Parts, Runtime, RuntimeHandle};
 pub use plan::{Candidate, Plan, PlanParts, PreflightError, plan, plan_with, preflight};
 pub use source::{PluginSettings, Problem, ScheduleSettings};
 
+/// Shared between Aedile's crates. Not a stable interface.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::capability::backup::chain::{Chain, File, group, list, nonce, outdated};
+    pub use crate::capability::backup::file::{
+        GENERATION_KEY, Header, counters, decode, encode_snapshot, generation,
+    };
+    pub use crate::guard::store::record::KEY as STORE_KEY;
+}
+
 // Released names.
 #[doc(no_inline)]
 pub use plan::{TrialError, try_out};

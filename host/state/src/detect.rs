@@ -110,7 +110,9 @@ impl State {
 
     /// This state as one candidate alone has it. Candidates without an alternative
     /// state differ only in their snapshot layout.
-    pub(crate) fn under(&self, dialect: Dialect) -> Self {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn under(&self, dialect: Dialect) -> Self {
         let alternative = self.detection.alternative.as_deref();
         let source = alternative
             .filter(|other| other.dialect == dialect)

@@ -92,3 +92,9 @@ pub use registry::{PICOMQ_PREFIXES, Registry};
 pub use sizes::{MarkSize, MarkedBytes};
 pub(crate) use state::NEVER_OPENED;
 pub use state::State;
+
+/// Shared between Aedile's crates. Not a stable interface.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::apply::repair::Repair;
+}

@@ -12,9 +12,9 @@ use crate::composite::{DATA_MAGIC, FOOTER, MAGIC};
 use crate::store::Store;
 
 /// The most that is read of an object's end at first. It holds an index of up to 112 blocks.
-const TAIL: u64 = 4096;
+pub(crate) const TAIL: u64 = 4096;
 /// Length of one block's entry, in bytes.
-const ENTRY: u64 = 36;
+pub(crate) const ENTRY: u64 = 36;
 /// Maximum index size: 16 MiB, rounded down to whole entries.
 const MAX_INDEX_BYTES: u64 = (16 << 20) / ENTRY * ENTRY;
 
@@ -65,7 +65,7 @@ impl From<ObjectIndex> for Contents {
 }
 
 /// Returns the position and length of the index, given the object's last bytes and size.
-fn index(tail: &[u8], size: u64) -> Result<(u64, u64), ObjectIndex> {
+pub(crate) fn index(tail: &[u8], size: u64) -> Result<(u64, u64), ObjectIndex> {
     let footer = tail.last_chunk::<{ FOOTER as usize }>();
     let fields = footer.and_then(|footer| {
         let (rest, magic) = footer.split_last_chunk::<8>()?;

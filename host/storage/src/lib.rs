@@ -47,6 +47,8 @@ mod environment;
 mod error;
 mod file;
 mod identity;
+#[doc(hidden)]
+pub mod internal;
 mod keys;
 mod leftovers;
 mod limiter;

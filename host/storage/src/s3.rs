@@ -319,10 +319,23 @@ impl S3Store {
         range: GetRange,
         length: u64,
     ) -> Result<Option<(Bytes, u64)>, StorageError> {
+        self.read_version(key, None, range, length).await
+    }
+
+    /// Like [`Self::read_key`], from the given version instead of the current one.
+    pub(crate) async fn read_version(
+        &self,
+        key: &str,
+        version: Option<String>,
+        range: GetRange,
+        length: u64,
+    ) -> Result<Option<(Bytes, u64)>, StorageError> {
         let clients = self.clients().await?;
         let path = exact_path(key);
         let request = async {
-            let options = GetOptions::new().with_range(Some(range));
+            let options = GetOptions::new()
+                .with_range(Some(range))
+                .with_version(version);
             let found = clients.reader.get_opts(&path, options).await?;
             let size = found.meta.size;
             let mut stream = found.into_stream();

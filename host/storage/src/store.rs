@@ -14,7 +14,7 @@ use crate::delete::{DeleteCheck, DeleteContext, Unchecked};
 use crate::dir_cleanup::{self, Pause};
 use crate::file::FileStore;
 use crate::limiter::AdaptiveLimiter;
-use crate::plugin_files::FILES_PREFIX;
+use crate::plugin_files::{ARCHIVE_PREFIX, FILES_PREFIX};
 use crate::s3::S3Store;
 use crate::uri::Target;
 use crate::{
@@ -395,13 +395,17 @@ impl Store {
     }
 
     /// Up to `limit` keys in the store's own order. Unlike [`Store::list`], this never scans
-    /// a whole S3 Express bucket. Plugins' files are omitted: a plugin can write them to the
-    /// wrong store too, so they say nothing about its identity.
+    /// a whole S3 Express bucket. Plugins' files and the archive are omitted: they can be written to
+    /// the wrong store too, so they say nothing about its identity.
     ///
     /// # Errors
     /// Fails if a storage request fails.
     pub async fn sample(&self, limit: usize) -> Result<Vec<Stored>, StorageError> {
-        let is_file = |stored: &Stored| stored.key.starts_with(FILES_PREFIX);
+        let is_file = |stored: &Stored| {
+            [ARCHIVE_PREFIX, FILES_PREFIX]
+                .iter()
+                .any(|it| stored.key.starts_with(it))
+        };
         let mut found = Vec::new();
         let ordered = match self.backend() {
             Backend::File(_) => {
@@ -418,7 +422,7 @@ impl Store {
         let cut_short = ordered && found.last().is_some_and(is_file);
         found.retain(|stored| !is_file(stored));
         if cut_short {
-            // `~` sorts after every plugin name.
+            // This sorts after the archive and after every plugin name.
             let after = format!("{FILES_PREFIX}~");
             found.extend(self.list("", Some(&after), limit - found.len()).await?);
         }

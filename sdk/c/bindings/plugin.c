@@ -201,6 +201,14 @@ extern void __wasm_import_aedile_maintenance_versions_scan(int32_t, uint8_t *, s
 __attribute__((__import_module__("aedile:maintenance/versions@0.1.0"), __import_name__("purge")))
 extern void __wasm_import_aedile_maintenance_versions_purge(uint8_t *, size_t, uint8_t *);
 
+// Imported Functions from `aedile:maintenance/backup@0.1.0`
+
+__attribute__((__import_module__("aedile:maintenance/backup@0.1.0"), __import_name__("write")))
+extern void __wasm_import_aedile_maintenance_backup_write(int32_t, uint8_t *);
+
+__attribute__((__import_module__("aedile:maintenance/backup@0.1.0"), __import_name__("prune")))
+extern void __wasm_import_aedile_maintenance_backup_prune(int64_t, uint8_t *);
+
 // Exported Functions from `aedile:maintenance/maintenance@0.1.0`
 
 __attribute__((__weak__, __export_name__("cabi_post_aedile:maintenance/maintenance@0.1.0#validate-config")))
@@ -985,6 +993,36 @@ void aedile_maintenance_versions_result_list_answer_call_error_free(aedile_maint
     aedile_maintenance_versions_list_answer_free(&ptr->val.ok);
   } else {
     aedile_maintenance_versions_call_error_free(&ptr->val.err);
+  }
+}
+
+void aedile_maintenance_backup_call_error_free(aedile_maintenance_backup_call_error_t *ptr) {
+  aedile_maintenance_types_call_error_free(ptr);
+}
+
+void aedile_maintenance_backup_option_timestamp_ms_free(aedile_maintenance_backup_option_timestamp_ms_t *ptr) {
+  if (ptr->is_some) {
+  }
+}
+
+void aedile_maintenance_backup_archive_free(aedile_maintenance_backup_archive_t *ptr) {
+  aedile_maintenance_backup_option_timestamp_ms_free(&ptr->current_at);
+  aedile_maintenance_backup_option_timestamp_ms_free(&ptr->snapshot_at);
+  plugin_option_string_free(&ptr->problem);
+}
+
+void aedile_maintenance_backup_result_archive_call_error_free(aedile_maintenance_backup_result_archive_call_error_t *ptr) {
+  if (!ptr->is_err) {
+    aedile_maintenance_backup_archive_free(&ptr->val.ok);
+  } else {
+    aedile_maintenance_backup_call_error_free(&ptr->val.err);
+  }
+}
+
+void aedile_maintenance_backup_result_u32_call_error_free(aedile_maintenance_backup_result_u32_call_error_t *ptr) {
+  if (!ptr->is_err) {
+  } else {
+    aedile_maintenance_backup_call_error_free(&ptr->val.err);
   }
 }
 
@@ -2644,6 +2682,111 @@ bool aedile_maintenance_versions_purge(aedile_maintenance_versions_list_version_
     case 0: {
       result.is_err = false;
       result.val.ok = (aedile_maintenance_versions_list_answer_t) { (aedile_maintenance_versions_answer_t*)(*((uint8_t **) (ptr + sizeof(void*)))), (*((size_t*) (ptr + (2*sizeof(void*))))) };
+      break;
+    }
+    case 1: {
+      result.is_err = true;
+      result.val.err = (aedile_maintenance_types_call_error_t) {
+        (aedile_maintenance_types_error_kind_t) (int32_t) *((uint8_t*) (ptr + sizeof(void*))),
+        (plugin_string_t) (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (2*sizeof(void*))))), (*((size_t*) (ptr + (3*sizeof(void*))))) },
+      };
+      break;
+    }
+  }
+  if (!result.is_err) {
+    *ret = result.val.ok;
+    return 1;
+  } else {
+    *err = result.val.err;
+    return 0;
+  }
+}
+
+bool aedile_maintenance_backup_write(bool snapshot, aedile_maintenance_backup_archive_t *ret, aedile_maintenance_backup_call_error_t *err) {
+  __attribute__((__aligned__(8)))
+  uint8_t ret_area[(64+4*sizeof(void*))];
+  uint8_t *ptr = (uint8_t *) &ret_area;
+  __wasm_import_aedile_maintenance_backup_write(snapshot, ptr);
+  aedile_maintenance_backup_result_archive_call_error_t result;
+  switch ((int32_t) *((uint8_t*) (ptr + 0))) {
+    case 0: {
+      result.is_err = false;
+      aedile_maintenance_backup_option_timestamp_ms_t option;
+      switch ((int32_t) *((uint8_t*) (ptr + 8))) {
+        case 0: {
+          option.is_some = false;
+          break;
+        }
+        case 1: {
+          option.is_some = true;
+          option.val = *((int64_t*) (ptr + 16));
+          break;
+        }
+      }
+      aedile_maintenance_backup_option_timestamp_ms_t option0;
+      switch ((int32_t) *((uint8_t*) (ptr + 24))) {
+        case 0: {
+          option0.is_some = false;
+          break;
+        }
+        case 1: {
+          option0.is_some = true;
+          option0.val = *((int64_t*) (ptr + 32));
+          break;
+        }
+      }
+      plugin_option_string_t option1;
+      switch ((int32_t) *((uint8_t*) (ptr + (64+1*sizeof(void*))))) {
+        case 0: {
+          option1.is_some = false;
+          break;
+        }
+        case 1: {
+          option1.is_some = true;
+          option1.val = (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (64+2*sizeof(void*))))), (*((size_t*) (ptr + (64+3*sizeof(void*))))) };
+          break;
+        }
+      }
+
+      result.val.ok = (aedile_maintenance_backup_archive_t) {
+        (aedile_maintenance_backup_option_timestamp_ms_t) option,
+        (aedile_maintenance_backup_option_timestamp_ms_t) option0,
+        (uint64_t) (uint64_t) (*((int64_t*) (ptr + 40))),
+        (uint64_t) (uint64_t) (*((int64_t*) (ptr + 48))),
+        (uint64_t) (uint64_t) (*((int64_t*) (ptr + 56))),
+        (bool) (int32_t) *((uint8_t*) (ptr + 64)),
+        (plugin_option_string_t) option1,
+      };
+      break;
+    }
+    case 1: {
+      result.is_err = true;
+      result.val.err = (aedile_maintenance_types_call_error_t) {
+        (aedile_maintenance_types_error_kind_t) (int32_t) *((uint8_t*) (ptr + 8)),
+        (plugin_string_t) (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (8+1*sizeof(void*))))), (*((size_t*) (ptr + (8+2*sizeof(void*))))) },
+      };
+      break;
+    }
+  }
+  if (!result.is_err) {
+    *ret = result.val.ok;
+    return 1;
+  } else {
+    *err = result.val.err;
+    return 0;
+  }
+}
+
+bool aedile_maintenance_backup_prune(uint64_t keep_ms, uint32_t *ret, aedile_maintenance_backup_call_error_t *err) {
+  __attribute__((__aligned__(sizeof(void*))))
+  uint8_t ret_area[(4*sizeof(void*))];
+  uint8_t *ptr = (uint8_t *) &ret_area;
+  __wasm_import_aedile_maintenance_backup_prune((int64_t) (keep_ms), ptr);
+  aedile_maintenance_backup_result_u32_call_error_t result;
+  switch ((int32_t) *((uint8_t*) (ptr + 0))) {
+    case 0: {
+      result.is_err = false;
+      result.val.ok = (uint32_t) (*((int32_t*) (ptr + sizeof(void*))));
       break;
     }
     case 1: {

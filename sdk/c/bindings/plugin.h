@@ -932,6 +932,49 @@ typedef struct {
   } val;
 } aedile_maintenance_versions_result_list_answer_call_error_t;
 
+typedef aedile_maintenance_types_timestamp_ms_t aedile_maintenance_backup_timestamp_ms_t;
+
+typedef aedile_maintenance_types_call_error_t aedile_maintenance_backup_call_error_t;
+
+typedef struct {
+  bool is_some;
+  aedile_maintenance_backup_timestamp_ms_t val;
+} aedile_maintenance_backup_option_timestamp_ms_t;
+
+// The state of the archive. A chain is a snapshot and the log segments that follow it.
+typedef struct aedile_maintenance_backup_archive_t {
+  // When the archive was last known to lack nothing that matters; none if it is empty.
+  aedile_maintenance_backup_option_timestamp_ms_t   current_at;
+  // When the newest chain began; none if the archive is empty.
+  aedile_maintenance_backup_option_timestamp_ms_t   snapshot_at;
+  // Size of that chain's snapshot.
+  uint64_t   snapshot_bytes;
+  // Total size of that chain's segments.
+  uint64_t   segment_bytes;
+  // Total size of the archive.
+  uint64_t   bytes;
+  // Whether this call wrote a snapshot.
+  bool   wrote_snapshot;
+  // Why the archive could not be brought up to date. The host logs it.
+  plugin_option_string_t   problem;
+} aedile_maintenance_backup_archive_t;
+
+typedef struct {
+  bool is_err;
+  union {
+    aedile_maintenance_backup_archive_t ok;
+    aedile_maintenance_backup_call_error_t err;
+  } val;
+} aedile_maintenance_backup_result_archive_call_error_t;
+
+typedef struct {
+  bool is_err;
+  union {
+    uint32_t ok;
+    aedile_maintenance_backup_call_error_t err;
+  } val;
+} aedile_maintenance_backup_result_u32_call_error_t;
+
 // The result of a successful tick.
 typedef struct exports_aedile_maintenance_maintenance_report_t {
   // One line for the run history; empty for a tick that did nothing.
@@ -1148,6 +1191,14 @@ extern bool aedile_maintenance_versions_scan(plugin_string_t *maybe_cursor, uint
 // rechecks that each version is eligible. Returns one answer per version, in input order.
 extern bool aedile_maintenance_versions_purge(aedile_maintenance_versions_list_version_t *items, aedile_maintenance_versions_list_answer_t *ret, aedile_maintenance_versions_call_error_t *err);
 
+// Imported Functions from `aedile:maintenance/backup@0.1.0`
+// Archive the log's new rows. The host starts a new chain if `snapshot` is set, or if it
+// cannot continue the newest one. Heartbeats and expiries wait for a row that matters.
+extern bool aedile_maintenance_backup_write(bool snapshot, aedile_maintenance_backup_archive_t *ret, aedile_maintenance_backup_call_error_t *err);
+// Delete the chains that were superseded more than `keep-ms` ago, and return their number.
+// The host keeps at least an hour, and always the newest chain with a valid snapshot.
+extern bool aedile_maintenance_backup_prune(uint64_t keep_ms, uint32_t *ret, aedile_maintenance_backup_call_error_t *err);
+
 // Exported Functions from `aedile:maintenance/maintenance@0.1.0`
 bool exports_aedile_maintenance_maintenance_validate_config(plugin_string_t *config, plugin_string_t *err);
 bool exports_aedile_maintenance_maintenance_tick(exports_aedile_maintenance_maintenance_report_t *ret, exports_aedile_maintenance_maintenance_failure_t *err);
@@ -1343,6 +1394,16 @@ void aedile_maintenance_versions_result_version_page_call_error_free(aedile_main
 void aedile_maintenance_versions_list_answer_free(aedile_maintenance_versions_list_answer_t *ptr);
 
 void aedile_maintenance_versions_result_list_answer_call_error_free(aedile_maintenance_versions_result_list_answer_call_error_t *ptr);
+
+void aedile_maintenance_backup_call_error_free(aedile_maintenance_backup_call_error_t *ptr);
+
+void aedile_maintenance_backup_option_timestamp_ms_free(aedile_maintenance_backup_option_timestamp_ms_t *ptr);
+
+void aedile_maintenance_backup_archive_free(aedile_maintenance_backup_archive_t *ptr);
+
+void aedile_maintenance_backup_result_archive_call_error_free(aedile_maintenance_backup_result_archive_call_error_t *ptr);
+
+void aedile_maintenance_backup_result_u32_call_error_free(aedile_maintenance_backup_result_u32_call_error_t *ptr);
 
 void exports_aedile_maintenance_maintenance_report_free(exports_aedile_maintenance_maintenance_report_t *ptr);
 

@@ -1,3 +1,4 @@
+/// <reference path="./interfaces/aedile-maintenance-backup.d.ts" />
 /// <reference path="./interfaces/aedile-maintenance-bucket.d.ts" />
 /// <reference path="./interfaces/aedile-maintenance-commands.d.ts" />
 /// <reference path="./interfaces/aedile-maintenance-http.d.ts" />
@@ -13,6 +14,7 @@
 /// <reference path="./interfaces/aedile-maintenance-uploads.d.ts" />
 /// <reference path="./interfaces/aedile-maintenance-versions.d.ts" />
 declare module 'aedile:maintenance/plugin@0.1.0' {
+  export type * as AedileMaintenanceBackup010 from 'aedile:maintenance/backup@0.1.0'; // import aedile:maintenance/backup@0.1.0
   export type * as AedileMaintenanceBucket010 from 'aedile:maintenance/bucket@0.1.0'; // import aedile:maintenance/bucket@0.1.0
   export type * as AedileMaintenanceCommands010 from 'aedile:maintenance/commands@0.1.0'; // import aedile:maintenance/commands@0.1.0
   export type * as AedileMaintenanceHttp010 from 'aedile:maintenance/http@0.1.0'; // import aedile:maintenance/http@0.1.0

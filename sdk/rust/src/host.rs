@@ -10,9 +10,9 @@
 use std::time::Duration;
 
 use crate::{
-    Answer, BucketEntry, CallError, Compaction, Copied, Counts, DeleteOutcome, ErrorKind, Extent,
-    HostError, KvEntry, Level, LogIndex, Mark, Node, NodeId, Object, ObjectId, Put, Request,
-    Reservation, Response, Stored, Stream, StreamAt, StreamCursor, StreamId, StreamObject,
+    Answer, Archive, BucketEntry, CallError, Compaction, Copied, Counts, DeleteOutcome, ErrorKind,
+    Extent, HostError, KvEntry, Level, LogIndex, Mark, Node, NodeId, Object, ObjectId, Put,
+    Request, Reservation, Response, Stored, Stream, StreamAt, StreamCursor, StreamId, StreamObject,
     StreamUsage, Sweep, TimestampMs, Transfer, Trim, Upload, UploadPage, Version, VersionPage,
 };
 
@@ -263,6 +263,20 @@ pub trait Storage {
     fn purge_versions(&mut self, items: &[Version]) -> Result<Vec<Answer>, CallError> {
         let _ = items;
         unsupported("versions.purge")
+    }
+
+    /// Archives the log's new rows, or with `snapshot` the whole metadata.
+    /// Needs the grant `backup.write`.
+    fn write_backup(&mut self, snapshot: bool) -> Result<Archive, CallError> {
+        let _ = snapshot;
+        unsupported("backup.write")
+    }
+
+    /// Deletes the chains that were superseded more than `keep_ms` ago, and returns their number.
+    /// Needs the grant `backup.prune`.
+    fn prune_backups(&mut self, keep_ms: u64) -> Result<u32, CallError> {
+        let _ = keep_ms;
+        unsupported("backup.prune")
     }
 }
 

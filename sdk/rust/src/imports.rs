@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use crate::bindings::aedile::maintenance::{
-    bucket, commands, http, job, labeled_metrics, logging, metrics, state, storage, streams,
-    uploads, versions,
+    backup, bucket, commands, http, job, labeled_metrics, logging, metrics, state, storage,
+    streams, uploads, versions,
 };
 use crate::host::{Commands, Job, Logging, Metrics, State, Storage};
 use crate::{
-    Answer, BucketEntry, CallError, Compaction, Copied, Counts, DeleteOutcome, Extent, HostError,
-    KvEntry, Level, LogIndex, Mark, Node, NodeId, Object, ObjectId, Put, Request, Reservation,
-    Response, Stored, Stream, StreamAt, StreamCursor, StreamId, StreamObject, StreamUsage, Sweep,
-    TimestampMs, Transfer, Trim, Upload, UploadPage, Version, VersionPage,
+    Answer, Archive, BucketEntry, CallError, Compaction, Copied, Counts, DeleteOutcome, Extent,
+    HostError, KvEntry, Level, LogIndex, Mark, Node, NodeId, Object, ObjectId, Put, Request,
+    Reservation, Response, Stored, Stream, StreamAt, StreamCursor, StreamId, StreamObject,
+    StreamUsage, Sweep, TimestampMs, Transfer, Trim, Upload, UploadPage, Version, VersionPage,
 };
 
 /// Calls the real host through the component's imports. Works only in Wasm.
@@ -224,6 +224,14 @@ impl Storage for Imports {
     }
     fn purge_versions(&mut self, items: &[Version]) -> Result<Vec<Answer>, CallError> {
         versions::purge(items)
+    }
+
+    fn write_backup(&mut self, snapshot: bool) -> Result<Archive, CallError> {
+        backup::write(snapshot)
+    }
+
+    fn prune_backups(&mut self, keep_ms: u64) -> Result<u32, CallError> {
+        backup::prune(keep_ms)
     }
 }
 

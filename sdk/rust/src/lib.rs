@@ -61,6 +61,7 @@ pub use crate::host::{Commands, Host, Job, Logging, Metrics, State, Storage};
 pub use crate::plugin::Plugin;
 pub use crate::streams::Streams;
 
+pub use bindings::aedile::maintenance::backup::Archive;
 pub use bindings::aedile::maintenance::bucket::{BucketEntry, Copied};
 pub use bindings::aedile::maintenance::commands::{Compaction, Put, StreamAt, Transfer, Trim};
 pub use bindings::aedile::maintenance::http::{Header, Request, Response};

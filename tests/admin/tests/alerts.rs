@@ -46,6 +46,7 @@ const UNHELD: &[&str] = &["AedileNamedLeaseUnheld"];
 const LOST: &[&str] = &["AedileHeldDataLost"];
 const JUMPED: &[&str] = &["AedileClockJumped", "AedileClockOff"];
 const BREAKER: &[&str] = &["AedileOrphanBreaker"];
+const BACKUP: &[&str] = &["AedileBackupStale"];
 const UNCOMMITTED: &[&str] = &["AedileUncommittedRecords"];
 const TWO_LEADERS: &[&str] = &["AedileTwoLead"];
 
@@ -128,6 +129,7 @@ fn every_alert_has_a_test() {
         TWO_LEADERS,
         JUMPED,
         BREAKER,
+        BACKUP,
         UNCOMMITTED,
     ]
     .concat();
@@ -464,4 +466,14 @@ async fn prometheus_scrapes_a_node_as_configured_and_raises_an_alert() {
     let alert = r#"ALERTS{alertname="AedileTokenGuessed",alertstate="firing"}"#;
     until("the alert", BOUND, async || found(alert).await).await;
     server.kill().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unwritable_archive_raises_an_alert() {
+    let env = Environment::new(Kind::Sqlite, 5, 5).await;
+    std::fs::write(env.objects().join("aedile"), "not a folder").unwrap();
+    let mut node = Monitored::start(&env, &[]).await;
+    node.until(|samples| leads(samples) && samples.last("aedile_backup_failing") == Some(1.0))
+        .await;
+    node.samples.raises(BACKUP);
 }

@@ -97,6 +97,7 @@ async fn every_response_matches_the_openapi_document() {
     tasks::mistakes(&client.with(TOKEN)).await;
     holds(&client.with(TOKEN), env.catalog.live[0]).await;
     conflicts(&client.with(TOKEN), &env, env.catalog.live[1]).await;
+    tasks::recovery(&client.with(TOKEN), &env).await;
     divergence(&client.with(TOKEN), &env).await;
     // Checked last, so that the steps above overlap with the 15 s poll interval.
     polled_data(&client).await;

@@ -1,8 +1,10 @@
 //! The routes that run in a child process behave like their commands.
 
+use aedile_state::Command;
 use aedile_tests_admin::{Client, Reply};
 use aedile_tests_support::environment::Environment;
 use aedile_tests_support::operator::Module;
+use aedile_tests_support::{inspect, picomq::NODE};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
@@ -26,6 +28,58 @@ async fn refused(client: &Client, path: &str, body: &Value, status: u16, part: &
 
 fn written(answer: &Value) -> (&Value, &Value) {
     (&answer["outcome"], &answer["revision"])
+}
+
+/// Verifies the backups, and undeletes an empty stream.
+pub(crate) async fn recovery(client: &Client, env: &Environment) {
+    let runs = "/api/v1/runs?plugin=backup";
+    client
+        .until("a backup", runs, |runs| runs["runs"][0].is_object())
+        .await;
+    for (action, verified) in [("list", false), ("verify", true)] {
+        let backups = done(client, &format!("/api/v1/backups/{action}"), &json!({})).await;
+        let chain = &backups["chains"][0];
+        assert!(
+            backups["verified"] == verified && chain["rows"].is_array(),
+            "{backups}"
+        );
+    }
+    let mut raw = env.raw().await;
+    let stream = inspect::state(&mut raw).await.next_stream_id();
+    let (node, node_epoch, key) = (NODE.node, NODE.epoch, "/lost".to_owned());
+    let value = [&[1][..], &stream.0.to_be_bytes(), &[0; 40]].concat();
+    let row = aedile_state::codec::encode_batch(&[
+        Command::CreateStream { node, node_epoch },
+        Command::PutKv {
+            key: key.clone(),
+            value,
+        },
+        Command::DeleteKv { key },
+        Command::DeleteStream {
+            node,
+            node_epoch,
+            stream,
+            epoch: -1,
+        },
+    ]);
+    loop {
+        let next = raw.last().await.expect("the last index") + 1;
+        if raw.append(next, &row).await.expect("an append") {
+            break;
+        }
+    }
+    let deleted = done(client, "/api/v1/undelete/list", &json!({"limit": 5})).await;
+    assert_eq!(deleted["streams"][0]["name"], "/lost");
+    let path = "/api/v1/undelete";
+    refused(client, path, &json!({"name": "/never"}), 400, "/never").await;
+    for (write, outcome) in [(false, "preview"), (true, "restored")] {
+        let request = json!({"name": "lost", "as": "/found", "write": write});
+        assert_eq!(done(client, path, &request).await["outcome"], outcome);
+        assert_eq!(
+            inspect::state(&mut raw).await.kv_get("/found").is_some(),
+            write
+        );
+    }
 }
 
 /// Takes a plugin from its first deploy to its removal.

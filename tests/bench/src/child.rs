@@ -36,6 +36,10 @@ pub enum Task {
     Usage,
     /// List a store's keys without processing them.
     List,
+    /// Archive a snapshot.
+    Archive,
+    /// Restore a database from the archive.
+    Restore,
     /// Drain the destroyed queue.
     Drain,
     /// Run the cleaner until standard input closes.
@@ -65,6 +69,8 @@ pub struct Report {
     pub objects: usize,
     /// The CPU time in seconds, for tasks that measure it.
     pub cpu: f64,
+    /// The longest time between two renewals of the lease, in seconds, for tasks that measure it.
+    pub renewal: f64,
 }
 
 /// Runs a task in this process and prints its report.
@@ -79,7 +85,7 @@ pub async fn run(task: Task, input: &str) -> anyhow::Result<()> {
         Task::Hostile => return hostile::run(&clock, &serde_json::from_str(input)?).await,
         _ => Vec::new(),
     };
-    let mut cpu = 0.0;
+    let (mut cpu, mut renewal) = (0.0, 0.0);
     let before = resident("VmRSS")?;
     let start = clock.boot();
     let (seconds, objects, resident) = match task {
@@ -120,6 +126,15 @@ pub async fn run(task: Task, input: &str) -> anyhow::Result<()> {
             let listed = node::list(&clock, serde_json::from_str(input)?).await?;
             (clock.boot().since(start).as_secs_f64(), listed, 0)
         }
+        Task::Archive => {
+            let (seconds, longest) = node::archive(&clock, serde_json::from_str(input)?).await?;
+            renewal = longest;
+            (seconds, 0, 0)
+        }
+        Task::Restore => {
+            let streams = node::restore(serde_json::from_str(input)?).await?;
+            (clock.boot().since(start).as_secs_f64(), streams, 0)
+        }
         Task::Drain => {
             let drained = node::drain(&clock, serde_json::from_str(input)?).await?;
             cpu = drained.cpu;
@@ -133,6 +148,7 @@ pub async fn run(task: Task, input: &str) -> anyhow::Result<()> {
         peak: self::resident("VmHWM")?,
         objects,
         cpu,
+        renewal,
     };
     println!("{}", serde_json::to_string(&report)?);
     Ok(())

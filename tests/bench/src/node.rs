@@ -2,12 +2,13 @@
 //! prepared.
 
 use std::num::NonZeroU32;
+use std::time::Duration;
 
 use aedile_clock::SharedClock;
 use aedile_log::{MetaUrl, Reader};
 use aedile_runtime::OrphanOptions;
 use aedile_runtime::usage::Scan;
-use aedile_storage::{Credentials, Store, StoreOptions};
+use aedile_storage::{Credentials, StorageUri, Store, StoreOptions};
 use aedile_tests_support::s3::{ACCESS_KEY_ID, SECRET_ACCESS_KEY};
 use anyhow::Context as _;
 use serde::{Deserialize, Serialize};
@@ -82,6 +83,64 @@ pub(crate) async fn usage(clock: &SharedClock, place: Place) -> anyhow::Result<u
     let bytes = usage.total_objects * crate::stores::BYTES.len() as u64;
     anyhow::ensure!(usage.complete && usage.total_bytes == bytes, "{usage:?}");
     Ok(usize::try_from(usage.total_objects)?)
+}
+
+/// Archives a snapshot as the leader. Returns the seconds that it took, and the longest time for
+/// which the lease went without a renewal meanwhile.
+pub(crate) async fn archive(clock: &SharedClock, place: Place) -> anyhow::Result<(f64, f64)> {
+    let module = Module::load(clock).await?;
+    let ticks = module
+        .begin(&place.url()?, place.store(clock)?, clock)
+        .await?;
+    let (reader, done) = (
+        Reader::open(&place.url()?, clock).await?,
+        CancellationToken::new(),
+    );
+    let write = async {
+        let _done = done.drop_guard_ref();
+        let ((mut host, _), began) = (ticks.host("backup").await?, clock.boot());
+        let written = host.write_backup(true).await;
+        anyhow::ensure!(
+            matches!(&written, Ok(Ok(archive)) if archive.wrote_snapshot),
+            "{written:?}"
+        );
+        Ok(clock.boot().since(began).as_secs_f64())
+    };
+    let watch = async {
+        let (mut last, mut longest) = (reader.lease_rows().await?, 0);
+        loop {
+            clock.sleep(Duration::from_millis(50)).await;
+            let rows = reader.lease_rows().await?;
+            let renewals = rows
+                .iter()
+                .zip(&last)
+                .map(|(new, old)| new.expires.0 - old.expires.0);
+            let gap = renewals.max().unwrap_or(0);
+            (last, longest) = (rows, longest.max(gap));
+            if gap > 0 && done.is_cancelled() {
+                return anyhow::Ok(longest as f64 / 1000.0);
+            }
+        }
+    };
+    let figures = tokio::try_join!(write, watch)?;
+    reader.close().await;
+    ticks.end().await;
+    Ok(figures)
+}
+
+/// Restores into a new database, and returns the number of streams.
+pub(crate) async fn restore(place: Place) -> anyhow::Result<usize> {
+    let keys = [
+        ("AWS_ACCESS_KEY_ID", ACCESS_KEY_ID),
+        ("AWS_SECRET_ACCESS_KEY", SECRET_ACCESS_KEY),
+    ];
+    let keys = keys.map(|(name, value)| (name.to_owned(), value.to_owned()));
+    let mut cluster = aedile_ops::Cluster::new(place.url()?);
+    cluster.storage = Some(place.storage.parse::<StorageUri>()?.with_variables(keys));
+    let report = cluster.restore(true, &Default::default()).await?;
+    let is_whole = report.streams.iter().all(|stream| stream.gaps.is_empty());
+    anyhow::ensure!(is_whole, "the restore has gaps");
+    Ok(report.streams.len())
 }
 
 /// Lists every key, page by page, and returns the count.

@@ -1,6 +1,7 @@
-//! A simulated S3 service that stores nothing. It computes responses from object ids, so that
+//! A simulated S3 service that stores only uploads. It computes responses from object ids, so that
 //! benchmarks measure the client.
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::fmt::Write as _;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -43,6 +44,9 @@ struct Inner {
     clock: SharedClock,
     deletes: AtomicU64,
     rejected: AtomicU64,
+    /// Requests for the contents of data objects.
+    reads: AtomicU64,
+    uploads: Mutex<BTreeMap<String, Vec<u8>>>,
 }
 
 impl Numbers {
@@ -62,6 +66,8 @@ impl Numbers {
             clock: clock.clone(),
             deletes: AtomicU64::new(0),
             rejected: AtomicU64::new(0),
+            reads: AtomicU64::new(0),
+            uploads: Mutex::default(),
         });
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(2)
@@ -89,6 +95,11 @@ impl Numbers {
             "-2@s3://numbers?region={REGION}&endpoint=http://{}&pathStyle=true",
             self.address
         )
+    }
+
+    /// Returns how many data objects were read since the last call.
+    pub(crate) fn reads(&self) -> u64 {
+        self.inner.reads.swap(0, Ordering::Relaxed)
     }
 
     /// Returns the number of delete requests since the last call, and how many exceeded the
@@ -131,7 +142,11 @@ async fn answer(
     }
     let uri = request.uri().clone();
     let query = uri.query().unwrap_or_default();
-    let method = request.method().clone();
+    let (method, key) = (
+        request.method().clone(),
+        uri.path().trim_start_matches("/numbers/"),
+    );
+    let upload = inner.uploads().get(key).cloned();
     Ok(match method {
         Method::GET if query.contains("list-type=2") => text(200, inner.page(query)),
         Method::GET if query.contains("versioning") => {
@@ -140,21 +155,28 @@ async fn answer(
         Method::GET if query.contains("uploads") => {
             text(200, "<ListMultipartUploadsResult/>".to_owned())
         }
-        Method::POST => {
-            let mut sent = Vec::new();
-            let mut body = Body::from(request.into_body());
-            while let Some(Ok(part)) = body.next().await {
-                sent.extend_from_slice(&part);
-            }
-            inner.delete(&String::from_utf8_lossy(&sent))
+        Method::POST => inner.delete(&String::from_utf8_lossy(&body(request).await)),
+        Method::PUT => {
+            let bytes = body(request).await;
+            inner.uploads().insert(key.to_owned(), bytes);
+            let mut response = text(200, String::new());
+            response
+                .headers_mut()
+                .insert(ETAG, hyper::header::HeaderValue::from_static("\"1\""));
+            response
         }
-        Method::GET | Method::HEAD if inner.has(uri.path()) => {
+        Method::GET | Method::HEAD if upload.is_some() || inner.has(uri.path()) => {
+            inner.reads.fetch_add(
+                u64::from(upload.is_none() && method == Method::GET),
+                Ordering::Relaxed,
+            );
+            let bytes = upload.unwrap_or_else(|| BYTES.into());
+            let size = bytes.len();
             let ranged = request.headers().contains_key("range");
             let mut response = Response::new(match method {
                 Method::HEAD => Body::empty(),
-                _ => Body::from(BYTES.to_owned()),
+                _ => Body::from(bytes),
             });
-            let size = BYTES.len();
             let headers = response.headers_mut();
             headers.insert(CONTENT_LENGTH, size.into());
             headers.insert(ETAG, hyper::header::HeaderValue::from_static("\"1\""));
@@ -168,6 +190,14 @@ async fn answer(
         }
         _ => text(404, "<Error><Code>NoSuchKey</Code></Error>".to_owned()),
     })
+}
+
+async fn body(request: Request<Incoming>) -> Vec<u8> {
+    let (mut whole, mut body) = (Vec::new(), Body::from(request.into_body()));
+    while let Some(Ok(part)) = body.next().await {
+        whole.extend_from_slice(&part);
+    }
+    whole
 }
 
 fn text(status: u16, body: String) -> Response<Body> {
@@ -185,21 +215,41 @@ impl Inner {
         matches!(id, Some(Ok(id)) if id < self.objects)
     }
 
-    /// The keys after the one that the query names.
+    fn uploads(&self) -> std::sync::MutexGuard<'_, BTreeMap<String, Vec<u8>>> {
+        self.uploads.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The keys after the one that the query names. Only uploads can be listed by prefix.
     fn page(&self, query: &str) -> String {
-        let after = query
-            .split('&')
-            .find_map(|pair| pair.strip_prefix("start-after="))
-            .and_then(|key| u32::from_str_radix(key.get(..DIGITS as usize)?, 16).ok());
+        let field = |name| {
+            let value = query.split('&').find_map(|pair| pair.strip_prefix(name));
+            value.unwrap_or_default().replace("%2F", "/")
+        };
+        let (prefix, after) = (field("prefix="), field("start-after="));
+        // Uploads begin with `aedile/`, which follows the keys that begin with `aedf`.
+        let digits = after.replace("aedile", "aedfffff");
+        let digits = digits
+            .get(..DIGITS as usize)
+            .and_then(|digits| u32::from_str_radix(digits, 16).ok());
+        let ids = ids(self.objects, digits).take(if prefix.is_empty() { PAGE } else { 0 });
+        let mut keys: Vec<_> = ids.map(|id| (object_key(id), BYTES.len())).collect();
+        for (key, bytes) in self
+            .uploads()
+            .iter()
+            .filter(|(key, _)| **key > after && key.starts_with(&prefix))
+        {
+            keys.insert(
+                keys.partition_point(|(other, _)| other < key),
+                (key.clone(), bytes.len()),
+            );
+        }
         let mut xml = String::with_capacity(PAGE * 160);
         xml.push_str("<ListBucketResult xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\">");
-        for id in ids(self.objects, after).take(PAGE) {
+        for (key, size) in keys.iter().take(PAGE) {
             let _ = write!(
                 xml,
-                "<Contents><Key>{}</Key><LastModified>2027-01-15T08:00:00.000Z</LastModified>\
-                 <ETag>&quot;1&quot;</ETag><Size>{}</Size></Contents>",
-                object_key(id),
-                BYTES.len()
+                "<Contents><Key>{key}</Key><LastModified>2027-01-15T08:00:00.000Z</LastModified>\
+                 <ETag>&quot;1&quot;</ETag><Size>{size}</Size></Contents>"
             );
         }
         xml.push_str("</ListBucketResult>");

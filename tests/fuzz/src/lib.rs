@@ -48,6 +48,7 @@ targets! {
     schedule, 3_000, 256;
     uri, 20_000, 512;
     composite, 2_000, 1024;
+    archive, 2_000, 1024;
     module, 1_000, 65_536;
 }
 

@@ -53,4 +53,4 @@ macro_rules! each {
     };
 }
 
-each!(row snapshot dialect apply control config schedule uri composite module);
+each!(row snapshot dialect apply control config schedule uri composite archive module);

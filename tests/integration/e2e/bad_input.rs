@@ -238,8 +238,15 @@ async fn change_to_an_uninitialized_database_is_refused() {
             );
         }
         // Whoever sets up a new system is told that it is one.
-        let check = ["check", "--meta-url", &url, "--storage", &storage];
-        refused(0, &check, &["warn  database", "`aedile run` initializes"]);
+        let new = tempfile::tempdir().unwrap();
+        let new = format!("-2@file://{}", new.path().display());
+        let check = |storage| ["check", "--meta-url", &url, "--storage", storage];
+        refused(
+            0,
+            &check(&new),
+            &["warn  database", "`aedile run` initializes"],
+        );
+        refused(5, &check(&storage), &["do not start PicoMQ"]);
         assert!(raw.tables().await.unwrap().is_empty(), "{kind:?}: check");
     }
     let dir = tempfile::tempdir().unwrap();

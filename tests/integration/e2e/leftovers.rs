@@ -56,7 +56,10 @@ impl Bucket {
     }
 
     async fn list(&self, kind: LeftoverKind) -> LeftoverPage {
-        self.store.leftovers(kind, None, 1000).await.unwrap()
+        let mut page = self.store.leftovers(kind, None, 1000).await.unwrap();
+        page.entries
+            .retain(|entry| !entry.key.starts_with("aedile/backup/"));
+        page
     }
 
     /// The keys that have uploads, or noncurrent versions.

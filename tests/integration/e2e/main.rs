@@ -38,6 +38,7 @@ mod plugins;
 mod pooler;
 mod random_swaps;
 mod reclaimed;
+mod recovery;
 mod restore;
 mod settings_in_force;
 mod stop_file;

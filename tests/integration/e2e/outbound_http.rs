@@ -136,7 +136,14 @@ async fn finish(pico: &Picomq, server: Api, pass: Node) -> String {
     let code = server.finish(pass).await;
     let log = std::fs::read_to_string(pico.dir().join("a.log")).unwrap();
     assert_eq!(code, Some(0), "{log}");
-    let runs = pico.aedile(0, "runs show 1 --json");
+    let listed = pico.json("runs");
+    let show = |run: &serde_json::Value| pico.aedile(0, &format!("runs show {} --json", run["id"]));
+    let runs: String = listed["runs"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(show)
+        .collect();
     assert_says(&runs, "HttpRequest");
     assert!(
         !log.contains(SECRET) && !runs.contains(SECRET),

@@ -92,6 +92,7 @@ async fn totals_skip_absent_objects_and_count_snapshot_marks_as_unknown() {
         .as_array()
         .unwrap()
         .iter()
+        .filter(|run| run["plugin"] != "backup")
         .map(reclaimed)
         .collect();
     assert_eq!(runs, [[0, 4], [bytes, 19]]);

@@ -176,7 +176,8 @@ impl Native {
             }
         }
         sink.last_seen = sink.last_seen.max(sink.applied);
-        if self.plan.stock && sink.applied >= sink.snapshot + SNAPSHOT_EVERY {
+        let stalled = self.port.shared.lock().stalled;
+        if self.plan.stock && !stalled && sink.applied >= sink.snapshot + SNAPSHOT_EVERY {
             let (index, payload) = (sink.applied, sink.state.encode_snapshot());
             let stored = self.ask(move |world| {
                 if world.database.read_only {
@@ -270,6 +271,9 @@ impl Native {
 
     /// Runs one pass of PicoMQ's cleaner, which does not delete a composite's parts.
     async fn clean(&self) -> Result<(), Broken> {
+        if self.port.shared.lock().stalled {
+            return Ok(());
+        }
         let state = self.state().await;
         let marks: Vec<_> = state.marks_after(None).take(50).collect();
         let mut objects = Vec::new();

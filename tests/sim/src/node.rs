@@ -132,7 +132,7 @@ pub(crate) fn shared_engine() -> &'static Arc<Engine> {
             Module::Flood,
         ];
         let deployed = deployed.map(|module| &deployable(module).bytes[..]);
-        let builtins = JOBS.iter().chain(&["cleaner", "expiry"]);
+        let builtins = JOBS.iter().chain(&["backup", "cleaner", "expiry"]);
         let builtins = builtins.filter_map(|name| Some(aedile_builtins::find(name)?.bytes));
         for module in deployed.into_iter().chain(builtins) {
             let manifest = engine.inspect(module).expect("a plugin").manifest;
@@ -145,7 +145,7 @@ pub(crate) fn shared_engine() -> &'static Arc<Engine> {
 }
 
 /// The log client's connection to the simulated database.
-struct LogLink(Port);
+pub(crate) struct LogLink(pub(crate) Port);
 
 #[async_trait]
 impl aedile_log::simulation::Database for LogLink {

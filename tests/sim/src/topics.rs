@@ -17,14 +17,14 @@ pub(crate) enum Purpose {
 /// Trims everything to about two objects, except audit records.
 pub(crate) fn retention_rules() -> Value {
     json!({"rules": [
-        {"streams": "/", "max-bytes": 200},
+        {"streams": "/", "max-bytes": 250},
         {"streams": "/logs/audit/", "max-age": "365d"},
     ]})
 }
 
 /// The keys and values that register a stream.
 fn entries(dialect: Dialect, StreamId(id): StreamId, purpose: Purpose) -> Vec<(String, Vec<u8>)> {
-    let pointer = [&[1][..], &id.to_be_bytes()].concat();
+    let mut pointer = [&[1][..], &id.to_be_bytes()].concat();
     let name = match purpose {
         Purpose::Logs => format!("logs/{id}"),
         Purpose::Audit => format!("logs/audit/{id}"),
@@ -32,6 +32,8 @@ fn entries(dialect: Dialect, StreamId(id): StreamId, purpose: Purpose) -> Vec<(S
     };
     let mut entries = Vec::new();
     let key = if !dialect.has_senders() {
+        // No content type, expiry, deadline or producers.
+        pointer.extend([0; 4 + 9 + 9 + 1 + 8 + 4 + 1 + 4]);
         format!("/{name}")
     } else if purpose == Purpose::Group {
         format!("log/group/{id:02x}")
@@ -44,6 +46,9 @@ fn entries(dialect: Dialect, StreamId(id): StreamId, purpose: Purpose) -> Vec<(S
             &(dotted.len() as u32 + 1).to_be_bytes(),
             b"/",
             dotted.as_bytes(),
+            // One partition, no content type, no expiry, not sealed, and no schema or retention.
+            &1_u32.to_be_bytes(),
+            &vec![0; 4 + 9 + 9 + 8 + 2 + if dialect.has_retention() { 18 } else { 2 }],
         ];
         entries.push((format!("topic/{dotted}"), record.concat()));
         format!("log/partition/{id:032x}/0")

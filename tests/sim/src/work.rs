@@ -272,7 +272,14 @@ impl Native {
         let readable = |object: &ObjectRef| object.ranges[0].end_offset > stream.start_offset;
         let objects: Vec<ObjectRef> = objects.filter(readable).collect();
         let skip = random.below(objects.len().max(1) as u64) as usize;
-        objects.into_iter().skip(skip).take(4).collect()
+        let adjacent = |one: &ObjectRef, next: &ObjectRef| {
+            one.ranges[0].end_offset == next.ranges[0].start_offset
+        };
+        let run = objects[skip..]
+            .chunk_by(adjacent)
+            .next()
+            .unwrap_or_default();
+        run.iter().take(4).cloned().collect()
     }
 
     /// Rewrites several objects of a stream as one.

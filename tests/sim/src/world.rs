@@ -102,6 +102,8 @@ pub struct World {
     pub(crate) told: bool,
     /// Whether the client workload has stopped.
     pub(crate) resting: bool,
+    /// Whether PicoMQ has stopped cleaning and taking snapshots.
+    pub(crate) stalled: bool,
     /// The number of failovers. Each one drops the requests in flight to the old database.
     pub(crate) failovers: u64,
     /// Authority is not checked before this time, because a holder may not know that it has
@@ -164,6 +166,7 @@ impl World {
             trace: Fnv(0xcbf2_9ce4_8422_2325),
             told: false,
             resting: false,
+            stalled: false,
             failovers: 0,
             unjudged: 0,
             native: plan.nodes,

@@ -8,8 +8,15 @@ use sha2::{Digest, Sha256};
 /// Maps each key to the hash of its contents.
 pub type Checksums = BTreeMap<String, [u8; 32]>;
 
-/// Hashes every file in an object directory.
+/// Hashes every file in an object directory, except the backups that any leader writes.
 pub fn read(root: &Path) -> Checksums {
+    let mut files = all(root);
+    files.retain(|key, _| !key.starts_with("aedile/backup/"));
+    files
+}
+
+/// Hashes every file in a directory.
+pub fn all(root: &Path) -> Checksums {
     let mut ledger = Checksums::new();
     let mut folders = vec![root.to_owned()];
     while let Some(folder) = folders.pop() {

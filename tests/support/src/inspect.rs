@@ -98,7 +98,7 @@ pub fn live(state: &State) -> BTreeSet<u64> {
 
 /// Hashes every file under `root`, by path, except SQLite's `-wal` and `-shm` files.
 pub fn files(root: &Path) -> BTreeMap<String, [u8; 32]> {
-    let mut files = crate::checksums::read(root);
+    let mut files = crate::checksums::all(root);
     files.retain(|name, _| !name.ends_with("-wal") && !name.ends_with("-shm"));
     files
 }

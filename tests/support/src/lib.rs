@@ -31,6 +31,7 @@ pub mod picomq;
 pub mod plugin_cli;
 pub mod privilege;
 pub mod proxy;
+pub mod records;
 pub mod registry;
 pub mod runs;
 pub mod s3;

@@ -93,6 +93,15 @@ impl Moto {
         self.exchange(method, key, body).await;
     }
 
+    /// Reads an object.
+    ///
+    /// # Panics
+    /// The request fails.
+    pub async fn get(&self, key: &str) -> Vec<u8> {
+        let response = self.exchange("GET", key, b"").await;
+        response.bytes().await.expect("a response body").to_vec()
+    }
+
     /// Starts a multipart upload and returns its id.
     ///
     /// # Panics

@@ -12,6 +12,7 @@ mod parked;
 mod plugins;
 
 mod read;
+mod recovery;
 mod routes;
 mod run_detail;
 mod runs;

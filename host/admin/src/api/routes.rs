@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use aedile_ops::Report;
+use aedile_ops::recovery::{Backups, DeletedStreams, Undelete, UndeleteReport};
 use aedile_ops::task::{Checked, Explanation, Exported};
 use aedile_runtime::Counted;
 use aedile_runtime::explain::Explained;
@@ -15,7 +16,7 @@ use super::actions::Done;
 use super::events;
 use super::tasks::{ChangeRequest, Empty};
 use super::{
-    actions, divergence, explain, holds, lease, parked, plugins, read, runs, tasks, usage,
+    actions, divergence, explain, holds, lease, parked, plugins, read, recovery, runs, tasks, usage,
 };
 use crate::openapi::Operation as Op;
 use crate::ready::{Alive, Ready};
@@ -47,7 +48,7 @@ fn route<T: 'static>(
 
 /// All endpoints except the dashboard's files.
 pub(crate) fn routes() -> impl Iterator<Item = Route> {
-    [cluster(), objects(), plugins(), leases()]
+    [cluster(), objects(), plugins(), leases(), recovery()]
         .into_iter()
         .flatten()
 }
@@ -135,6 +136,44 @@ fn cluster() -> Vec<Route> {
             Op::post::<Empty, Checked>(
                 "check",
                 "Check configuration, database, lease, storage and plugins without writing",
+            )
+            .errors(&[409, 422]),
+        ),
+    ]
+}
+
+fn recovery() -> Vec<Route> {
+    vec![
+        route(
+            "/api/v1/backups/list",
+            recovery::list,
+            Op::post::<Empty, Backups>("list-backups", "List the backups of the metadata")
+                .errors(&[409, 422]),
+        ),
+        route(
+            "/api/v1/backups/verify",
+            recovery::verify,
+            Op::post::<Empty, Backups>(
+                "verify-backups",
+                "Read and replay every backup without writing",
+            )
+            .errors(&[409, 422]),
+        ),
+        route(
+            "/api/v1/undelete/list",
+            recovery::deleted,
+            Op::post::<recovery::DeletedRequest, DeletedStreams>(
+                "list-deleted",
+                "List deleted streams and how much of each can be recovered",
+            )
+            .errors(&[409, 422]),
+        ),
+        route(
+            "/api/v1/undelete",
+            recovery::undelete,
+            Op::post::<Undelete, UndeleteReport>(
+                "undelete",
+                "Restore a deleted stream, or preview that",
             )
             .errors(&[409, 422]),
         ),

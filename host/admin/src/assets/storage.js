@@ -47,17 +47,21 @@ import { ago, bytes, count, moment, number } from './text.js';
  * @property {string | null} error Why this node's last measurement failed.
  */
 
+/** @typedef {{name: string, state: string, metrics: Record<string, number>, last: {started: number} | null}} Plugin */
+
 /**
  * @typedef {object} Props
  * @property {Totals} totals
  * @property {Latest | null} latest Null until it has loaded.
  * @property {string | null} loadError
  * @property {number} now Database time, in Unix milliseconds.
+  * @property {Plugin[]} plugins The plugins of all nodes.
  * @property {unknown} chart
  * @property {(() => void) | null} measure Null if the node accepts no changes.
  */
 
 const STALE_AFTER_MS = 24 * 3600 * 1000;
+const BACKUP_STALE_AFTER_MS = 300 * 1000;
 
 const LABELS = new Map([
   ['live', 'Live'],
@@ -123,6 +127,22 @@ function reclaimable({ totals, latest, now }) {
         h('p', { class: 'sub' }, `Measured ${ago(usage.measured_at, now)}`)]
       : h('p', { class: 'figure missing' }, 'Not measured'),
     h('p', { class: 'sub' }, `Marked for deletion now: ${pending}`));
+}
+
+/** @param {Props} props */
+function backup({ plugins, now }) {
+  const [latest] = plugins.filter((plugin) => plugin.name === 'backup')
+    .sort((a, b) => (b.last?.started ?? 0) - (a.last?.started ?? 0));
+  const figures = latest?.state === 'disabled' ? {} : latest?.metrics ?? {};
+  const at = figures.current_at_seconds === undefined ? null : figures.current_at_seconds * 1000;
+  const stale = at !== null && now - at > BACKUP_STALE_AFTER_MS;
+  return h('article', { class: 'panel tile', id: 'backup' },
+    h('h3', null, 'Backup'),
+    at === null
+      ? h('p', { class: 'figure missing' }, latest?.state === 'disabled' ? 'Disabled' : 'None yet')
+      : [h('p', { class: 'figure' }, bytes(figures.bytes ?? 0)),
+        h('p', { class: stale ? 'sub warn' : 'sub', title: moment(at) }, `Current ${ago(at, now)}`)],
+    figures.failing === 1 && h('p', { class: 'sub warn' }, 'Failing; the leader’s log says why'));
 }
 
 /** @param {Usage} usage */
@@ -207,4 +227,4 @@ function breakdown(props) {
 export const storage = (props) =>
   h('section', { class: 'storage', key: 'storage', 'aria-labelledby': 'storage' },
     h('h2', { id: 'storage', class: 'hidden' }, 'Storage'),
-    reclaimed(props), reclaimable(props), breakdown(props));
+    reclaimed(props), reclaimable(props), backup(props), breakdown(props));

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use aedile_engine::series;
 use aedile_log::LogHealth;
+use aedile_ops::recovery::{BACKUP_PLUGIN, BackupStatus};
 use aedile_runtime::control::Uncommitted;
 use aedile_runtime::{PluginState, PluginStatus, ReclaimedTotals, Role};
 
@@ -33,6 +34,7 @@ pub(super) fn render(app: &AppState, counted: String) -> String {
     page.one("aedile_plugins_refused", status.problems.len() as f64);
     backlog(app, &status, &mut page);
     reclaimed(app, &mut page);
+    backup(app, &status, &mut page);
     process::write(&mut page, status.started);
     page.text()
 }
@@ -158,6 +160,27 @@ fn plugins(plugins: &[PluginStatus], page: &mut Page) {
             values.value(&labels, *value);
         }
     }
+}
+
+fn backup(app: &AppState, status: &aedile_runtime::Status, page: &mut Page) {
+    // A former leader still has the figures of its last tick.
+    let plugin = status.plugins.iter().find(|it| it.name == BACKUP_PLUGIN);
+    let leads = match plugin.and_then(|plugin| plugin.lease.as_ref()) {
+        Some(name) => status
+            .named_leases
+            .iter()
+            .any(|it| it.name == *name && it.role == Role::Holder),
+        None => status.role == Role::Holder,
+    };
+    let Some(backup) = BackupStatus::of(status).filter(|_| leads) else {
+        return;
+    };
+    if let Some(at) = backup.current_at {
+        let age = app.database_now().saturating_sub(at).max(0);
+        page.one("aedile_backup_age_seconds", age as f64 / 1000.0);
+    }
+    page.one("aedile_backup_bytes", backup.bytes as f64);
+    page.one("aedile_backup_failing", flag(backup.failing));
 }
 
 fn reclaimed(app: &AppState, page: &mut Page) {

@@ -414,6 +414,21 @@ pub const TABLE: &[Metric] = &[
         &[],
         "1 if the last sweep found so many orphans that it deleted none.",
     ),
+    gauge(
+        "aedile_backup_age_seconds",
+        &[],
+        "Time since the archive last had every change. Only on the node that writes it.",
+    ),
+    gauge(
+        "aedile_backup_bytes",
+        &[],
+        "Size of the archive of the metadata.",
+    ),
+    gauge(
+        "aedile_backup_failing",
+        &[],
+        "1 if the last attempt to extend the archive failed.",
+    ),
     counter(
         "aedile_admin_requests_total",
         &["status"],

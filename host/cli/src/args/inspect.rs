@@ -131,7 +131,11 @@ pub(super) fn hold() -> Command {
             named("rm", &[s::META_URL, s::JSON])
                 .about("Release a hold, allowing destroyed objects to be deleted")
                 .arg(target())
-                .after_long_help("Example:\n  aedile hold rm 46"),
+                .after_long_help(
+                    "Examples:\n  \
+                     aedile hold rm 46\n  \
+                     aedile hold rm restore    every hold that `aedile restore` has placed",
+                ),
         )
         .subcommand(
             named("list", &[s::META_URL, s::JSON])

@@ -82,7 +82,7 @@ fn configuration(config: &Config, findings: &mut Findings) {
             "meta-url" => config.meta_url().map(|url| url.to_string()),
             "storage" => config.storage().map(|storage| storage.to_string()),
             // An entry of `http-allow` can contain a secret by mistake.
-            "admin-token" | "picomq-token" | "http-allow" => Ok("***".to_owned()),
+            "wal" | "admin-token" | "picomq-token" | "http-allow" => Ok("***".to_owned()),
             _ => Ok(config.text(*setting).unwrap_or_default().to_owned()),
         };
         if let Ok(value) = value {

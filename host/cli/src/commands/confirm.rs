@@ -13,8 +13,7 @@ pub(crate) async fn store(config: &Config) -> anyhow::Result<Exit> {
         author(config, settings::WHY)?,
         config.switch(settings::ALIAS)?,
     );
-    let mut cluster = commands::database(config)?;
-    cluster.storage = Some(config.storage()?);
+    let cluster = commands::recovery::cluster(config)?;
     let controls = cluster.controls(&author);
     let confirming = controls.confirm_store(alias);
     let confirmed = progress::during(&cluster.clock, "listing", confirming, || None).await?;

@@ -16,6 +16,7 @@ pub(crate) mod parked;
 pub(crate) mod plan;
 pub(crate) mod plugin;
 pub(crate) mod probe;
+pub(crate) mod recovery;
 pub(crate) mod run;
 pub(crate) mod runs;
 mod settings_file;

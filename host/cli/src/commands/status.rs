@@ -106,6 +106,7 @@ pub(super) fn print(found: &ClusterStatus) {
     retained(found);
     let reclaimed = format::reclaimed(&totals.total);
     field("storage", &format!("reclaimed {reclaimed}"));
+    backup(found);
     for record in &found.divergences {
         let ago = format::ago(record.found, found.now);
         alert(
@@ -135,6 +136,24 @@ pub(super) fn print(found: &ClusterStatus) {
         field("", &format!("swept {ago} by {}", status.node));
     }
     runs(found, style);
+}
+
+fn backup(found: &ClusterStatus) {
+    let Some(backup) = found.backup else {
+        return field("backup", "no node has reported one");
+    };
+    let text = backup.current_at.map_or("none yet".to_owned(), |at| {
+        format!(
+            "current {}, {}",
+            format::ago(at, found.now),
+            format::bytes(backup.bytes)
+        )
+    });
+    if backup.failing {
+        alert("backup", &format!("{text}; failing, see the leader's log"));
+    } else {
+        field("backup", &text);
+    }
 }
 
 /// Prints the marks that the leader retains because of holds or the undelete window.

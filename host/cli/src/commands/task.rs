@@ -2,11 +2,12 @@
 
 use std::io;
 
+use aedile_ops::recovery::Progress;
 use aedile_ops::task::{Exported, Failure, Task};
 use aedile_ops::{ErrorKind, describe};
 use clap::ArgMatches;
 
-use crate::commands::{check, control::cluster, explain, plan, usage};
+use crate::commands::{check, control::cluster, explain, plan, recovery, usage};
 use crate::config::Config;
 use crate::exit::{self, Exit};
 use crate::{output, secrets, settings};
@@ -29,6 +30,7 @@ async fn execute(leaf: &ArgMatches) -> anyhow::Result<()> {
     let task = serde_json::from_str(&io::read_to_string(io::stdin())?)?;
     let mut config = Config::load(leaf)?;
     config.set(settings::JSON, "true".to_owned());
+    let progress = Progress::default();
     match task {
         Task::Apply(change, author) => {
             let cluster = cluster(&config, Some(&change))?;
@@ -44,6 +46,21 @@ async fn execute(leaf: &ArgMatches) -> anyhow::Result<()> {
             exported.encode(&mut bundle)?;
             output::json(&Exported { plugin, bundle })
         }
+        Task::Backups(verify) => output::json(
+            &recovery::cluster(&config)?
+                .backups(verify, &progress)
+                .await?,
+        ),
+        Task::DeletedStreams(limit) => output::json(
+            &recovery::cluster(&config)?
+                .deleted_streams(limit, &progress)
+                .await?,
+        ),
+        Task::Undelete(request) => output::json(
+            &recovery::cluster(&config)?
+                .undelete(&request, &progress)
+                .await?,
+        ),
         // The exit codes of these commands only summarize their reports.
         Task::Plan(enable) => {
             if !enable.is_empty() {

@@ -128,6 +128,7 @@ impl Config {
         for (setting, name) in [
             (settings::META_URL, "PICO_META_URL"),
             (settings::STORAGE, "PICO_STORAGE"),
+            (settings::WAL, "PICO_WAL"),
         ] {
             let value = std::env::var(name).ok().filter(|value| !value.is_empty());
             if let Some(value) = value.or_else(|| self.variables.0.get(name).cloned()) {
@@ -229,10 +230,22 @@ impl Config {
 
     /// The object storage.
     pub(crate) fn storage(&self) -> Result<StorageUri, ConfigError> {
-        let text = self.required(settings::STORAGE)?;
+        self.storage_uri(settings::STORAGE, self.required(settings::STORAGE)?)
+    }
+
+    /// The store of the write-ahead log. One in PicoMQ's database is not a store.
+    pub(crate) fn wal(&self) -> Result<Option<StorageUri>, ConfigError> {
+        let text = self
+            .text(settings::WAL)
+            .filter(|text| !text.starts_with("postgres"));
+        text.map(|text| self.storage_uri(settings::WAL, text))
+            .transpose()
+    }
+
+    fn storage_uri(&self, setting: Setting, text: &str) -> Result<StorageUri, ConfigError> {
         let uri = text
             .parse::<StorageUri>()
-            .map_err(|error| self.invalid(settings::STORAGE, error.to_string()))?;
+            .map_err(|error| self.invalid(setting, error.to_string()))?;
         Ok(uri.with_variables(self.variables.0.clone()))
     }
 

@@ -163,20 +163,26 @@ pub async fn open(
     options: LogOptions,
     clock: SharedClock,
 ) -> Result<Log, LogError> {
+    open_with(database, options, crate::DialectOptions::default(), clock).await
+}
+
+/// Like [`open`], with options for the dialect.
+///
+/// # Errors
+/// As [`Log::open_with`].
+pub async fn open_with(
+    database: Arc<dyn Database>,
+    options: LogOptions,
+    dialect: crate::DialectOptions,
+    clock: SharedClock,
+) -> Result<Log, LogError> {
     let url: MetaUrl = URL.parse()?;
     let store = Simulated {
         database,
         timeouts: Timeouts::of(&options),
         clock: clock.clone(),
     };
-    Log::start(
-        &url,
-        Arc::new(store),
-        options,
-        crate::DialectOptions::default(),
-        clock,
-    )
-    .await
+    Log::start(&url, Arc::new(store), options, dialect, clock).await
 }
 
 struct Simulated {

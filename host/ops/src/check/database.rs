@@ -18,23 +18,33 @@ const MAX_CLOCK_OFFSET_MS: u64 = 1_000;
 const UNINITIALIZED: &str =
     "for a new cluster, `aedile run` initializes the database; for an existing one, check the URL";
 
-/// Returns the open reader and its view if the log is readable.
+/// What the check found at the database's URL.
+pub(super) enum Database {
+    /// No file, or no tables.
+    Uninitialized,
+    /// The findings say why.
+    Unreadable,
+    Open(Box<(Reader, View)>),
+}
+
 pub(super) async fn check(
     node: &NodeSettings,
     clock: &SharedClock,
     findings: &mut Findings,
-) -> Option<(Reader, View)> {
-    let url = node.url.as_ref()?;
+) -> Database {
+    let Some(url) = &node.url else {
+        return Database::Unreadable;
+    };
     let reader = match Reader::open(url, clock).await {
         Ok(reader) => reader.with_dialect(node.dialect),
         Err(_) if url.path().is_some_and(can_be_created) => {
             findings.warn(TOPIC, format!("{url} does not exist yet"), UNINITIALIZED);
             privileges::check(node, url, &[], None, clock, findings).await;
-            return None;
+            return Database::Uninitialized;
         }
         Err(error) => {
             unreadable(&error, findings);
-            return None;
+            return Database::Unreadable;
         }
     };
     findings.ok(TOPIC, format!("{url} is reachable"));
@@ -42,7 +52,11 @@ pub(super) async fn check(
     // The dialect decides which lease row a node contends for.
     let dialect = view.as_ref().map(|view| view.state.dialect());
     let policy = dialect.map(LeasePolicy::of);
+    let mut otherwise = Database::Unreadable;
     if let Ok(tables) = reader.tables().await {
+        if !tables.iter().any(|table| table.present) {
+            otherwise = Database::Uninitialized;
+        }
         privileges::check(node, url, &tables, policy, clock, findings).await;
     }
     divergences(&reader, findings).await;
@@ -59,9 +73,9 @@ pub(super) async fn check(
     }
     let Some(view) = view else {
         reader.close().await;
-        return None;
+        return otherwise;
     };
-    Some((reader, view))
+    Database::Open(Box::new((reader, view)))
 }
 
 fn can_be_created(file: &Path) -> bool {

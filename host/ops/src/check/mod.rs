@@ -3,6 +3,7 @@
 mod database;
 mod plugins;
 mod privileges;
+mod recovery;
 mod storage;
 
 use std::error::Error as StdError;
@@ -45,12 +46,12 @@ pub struct NodeSettings {
 /// Runs all checks. A failure is a finding, so one run reports every problem.
 pub async fn run(node: &NodeSettings, clock: &SharedClock) -> Findings {
     let mut findings = Findings::default();
-    let log = database::check(node, clock, &mut findings).await;
-    if let Err(error) = storage::check(node, clock, log.as_ref(), &mut findings).await {
+    let database = database::check(node, clock, &mut findings).await;
+    if let Err(error) = storage::check(node, clock, &database, &mut findings).await {
         findings.error("storage", &error);
     }
-    if let Some((reader, _)) = log {
-        reader.close().await;
+    if let database::Database::Open(open) = database {
+        open.0.close().await;
     }
     plugins::check(&node.runtime, &node.engine, clock, &mut findings).await;
     findings

@@ -1,14 +1,15 @@
 //! Checks the object store: access, bucket settings, and whether it belongs to the database.
 
 use aedile_clock::SharedClock;
-use aedile_log::{Reader, View};
+
 use aedile_runtime::guard::{StoreVerdict, check_clock, verify_store_with_reader};
 use aedile_storage::{
     DeleteAccess, Found, Location, StorageError, Store, StoreOptions, StoreProbe, StoreReport,
     Versioning,
 };
 
-use super::{Finding, Findings, NodeSettings};
+use super::database::Database;
+use super::{Finding, Findings, NodeSettings, recovery};
 use crate::ErrorKind;
 
 const TOPIC: &str = "storage";
@@ -17,7 +18,7 @@ const MAX_CLOCK_OFFSET_MS: u64 = 60_000;
 pub(super) async fn check(
     node: &NodeSettings,
     clock: &SharedClock,
-    log: Option<&(Reader, View)>,
+    database: &Database,
     findings: &mut Findings,
 ) -> Result<(), StorageError> {
     let Some(uri) = &node.storage else {
@@ -47,9 +48,17 @@ pub(super) async fn check(
             findings.warn(TOPIC, text, fix);
         }
     }
+    let versioned = probe
+        .as_ref()
+        .map_or(Some(false), |probe| match probe.versioning {
+            Versioning::Unknown(_) => None,
+            ref known => Some(*known == Versioning::On),
+        });
     properties(probe, &report, findings);
-    let Some((reader, view)) = log else {
-        return Ok(());
+    let (reader, view) = match database {
+        Database::Open(open) => &**open,
+        Database::Uninitialized => return recovery::empty_database(&store, findings).await,
+        Database::Unreadable => return Ok(()),
     };
     match verify_store_with_reader(reader, view, &store, &node.runtime).await {
         Ok(verdict) => ownership(verdict, findings),
@@ -60,7 +69,7 @@ pub(super) async fn check(
         Ok(Some(jump)) => findings.fail("database", ErrorKind::Database, jump, ""),
         Err(error) => findings.error("database", &error),
     }
-    Ok(())
+    recovery::check(node, (reader, view), (&store, versioned), findings).await
 }
 
 /// Reports the verdict that a node would reach before it deletes.
@@ -77,7 +86,8 @@ fn ownership(verdict: StoreVerdict, findings: &mut Findings) {
         }
         verdict => {
             let text = verdict.refusal().unwrap_or_default();
-            let fix = "nothing is deleted from this store until that is resolved";
+            let fix = "nothing is deleted from this store until that is resolved. If the database \
+                       was lost or restored, do not start PicoMQ: run `aedile restore` first";
             findings.fail(TOPIC, ErrorKind::Storage, text, fix);
         }
     }

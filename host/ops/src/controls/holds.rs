@@ -7,6 +7,7 @@ use aedile_state::State;
 
 use super::{Controls, log_error};
 use crate::Error;
+use crate::recovery::RESTORE_HOLDER;
 
 /// Holds that the log has confirmed.
 #[derive(Debug)]
@@ -62,7 +63,7 @@ impl Controls<'_> {
         self.close(&log, result.await).await
     }
 
-    /// Releases every hold on a target.
+    /// Releases every hold on a target. [`RESTORE_HOLDER`] stands for all that restores have placed.
     ///
     /// # Errors
     /// The target is unknown or not held, or the database fails.
@@ -70,9 +71,17 @@ impl Controls<'_> {
         let log = self.open().await?;
         let result = async {
             let state = &log.view().state;
-            let targets = Target::resolve(target, state).map_err(Error::Invalid)?;
-            let holds = hold::of_all(state, &targets).map_err(Error::Precondition)?;
-            hold::remove(&log, &holds).await?;
+            let holds = if target == RESTORE_HOLDER {
+                let mut holds = hold::holds(state);
+                holds.retain(|hold| hold.who == RESTORE_HOLDER);
+                holds
+            } else {
+                let targets = Target::resolve(target, state).map_err(Error::Invalid)?;
+                hold::of_all(state, &targets).map_err(Error::Precondition)?
+            };
+            for some in holds.chunks(10_000) {
+                hold::remove(&log, some).await?;
+            }
             Ok(Released { holds })
         };
         self.close(&log, result.await).await

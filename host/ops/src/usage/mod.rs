@@ -14,7 +14,7 @@ mod price;
 use aedile_runtime::RuntimeError;
 use aedile_runtime::usage::save;
 pub use aedile_runtime::usage::{
-    Category, CategoryUsage, LiveUsage, Progress, RangeUsage, Scan, StreamUsage, Usage,
+    BackupUsage, Category, CategoryUsage, LiveUsage, Progress, RangeUsage, Scan, StreamUsage, Usage,
 };
 pub use price::Price;
 

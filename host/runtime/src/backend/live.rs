@@ -110,6 +110,10 @@ impl Backend for Live {
             .map_err(|error| BackendError::Unavailable(chain(&error)))
     }
 
+    fn recent_rows(&self, first: u64, last: u64) -> Option<Vec<Arc<[u8]>>> {
+        aedile_log::internal::recent_rows(&self.log, first, last)
+    }
+
     fn catalog(&self) -> Option<Arc<dyn Catalog>> {
         Some(Arc::new(Tailed(self.log.clone(), self.catch_up)))
     }

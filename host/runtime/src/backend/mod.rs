@@ -78,6 +78,11 @@ pub(crate) trait Backend: Send + Sync + 'static {
     /// A view that has caught up with the log's tail.
     async fn fresh(&self) -> Result<Arc<View>, BackendError>;
 
+    /// The log's rows from `first` to `last` inclusive, if they are still in memory.
+    fn recent_rows(&self, _first: u64, _last: u64) -> Option<Vec<Arc<[u8]>>> {
+        None
+    }
+
     /// The real database; `None` for a dry run on a captured state.
     fn catalog(&self) -> Option<Arc<dyn Catalog>>;
 

@@ -4,6 +4,7 @@
 //! and belongs to the `host` layer. The rest belongs to `guard` or, for a client of another
 //! service, to `backend`.
 
+pub(crate) mod backup;
 pub(crate) mod bucket;
 pub(crate) mod http;
 pub(crate) mod leftovers;

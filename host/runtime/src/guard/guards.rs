@@ -19,6 +19,7 @@ use super::{
 };
 use crate::backend::services::Services;
 use crate::backend::{Backend, BackendError};
+use crate::capability::backup::writer::ArchiveWriter;
 use crate::control::parked::ParkedIndex;
 use crate::model::entropy::Entropy;
 
@@ -71,6 +72,7 @@ pub(crate) struct Guards<B> {
     /// Calls in progress. They are joined before the lease is released.
     pub(crate) in_flight: TaskTracker,
     pub(crate) orphans: OrphanSweeper,
+    pub(crate) archive: ArchiveWriter,
     pub(crate) window: Window,
     pub(crate) services: Services,
     pub(crate) append_budgets: AppendBudgets,
@@ -101,6 +103,7 @@ impl<B: Backend> Guards<B> {
             ledger: Ledger::default(),
             in_flight: TaskTracker::new(),
             orphans: OrphanSweeper::default(),
+            archive: ArchiveWriter::default(),
             window: Window::default(),
             services: Services::default(),
             append_budgets: AppendBudgets::new(None),

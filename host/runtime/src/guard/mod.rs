@@ -23,7 +23,7 @@ mod links;
 mod links_tests;
 
 mod parking;
-mod store;
+pub(crate) mod store;
 mod term;
 #[cfg(test)]
 pub(crate) mod testing;
@@ -54,6 +54,7 @@ pub(crate) use guards::{Guards, Item, item};
 pub(crate) use keys::KeyRule;
 pub(crate) use parking::update_parked;
 pub(crate) use store::StoreTrust;
+pub(crate) use store::record::confirmed_at;
 pub(crate) use window::{Window, ripe};
 
 pub use crate::backend::ClockJump;

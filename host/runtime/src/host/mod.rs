@@ -23,10 +23,10 @@ use std::time::Duration;
 
 use aedile_clock::BootInstant;
 use aedile_engine::wit::{
-    Answer, BucketEntry, CallError, Compaction, Copied, Counts, DeleteOutcome, Extent, HostError,
-    KvEntry, Level, Mark, Node, Object, Put, Request, Reservation, Response, Stored, Stream,
-    StreamAt, StreamCursor, StreamObject, StreamUsage, Sweep, Transfer, Trim, Upload, UploadPage,
-    Version, VersionPage,
+    Answer, Archive, BucketEntry, CallError, Compaction, Copied, Counts, DeleteOutcome, Extent,
+    HostError, KvEntry, Level, Mark, Node, Object, Put, Request, Reservation, Response, Stored,
+    Stream, StreamAt, StreamCursor, StreamObject, StreamUsage, Sweep, Transfer, Trim, Upload,
+    UploadPage, Version, VersionPage,
 };
 use aedile_engine::{Call, Fatal, Host, Reply};
 use aedile_log::View;
@@ -333,6 +333,14 @@ impl<B: Backend + std::fmt::Debug> Host for PluginHost<B> {
 
     async fn purge_versions(&mut self, items: Vec<Version>) -> Reply<Vec<Answer>> {
         self.remove_versions(items).await
+    }
+
+    async fn write_backup(&mut self, snapshot: bool) -> Reply<Archive> {
+        self.write_archive(snapshot).await
+    }
+
+    async fn prune_backups(&mut self, keep: Duration) -> Reply<u32> {
+        self.prune_archive(keep).await
     }
 
     fn stream_usage(

@@ -64,6 +64,20 @@ pub struct Usage {
     pub categories: BTreeMap<Category, CategoryUsage>,
     /// The contents of `live` and `composite_parts`.
     pub live: LiveUsage,
+    /// The part of `aedile` that is the archive of the metadata; unset if there is none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<BackupUsage>,
+}
+
+/// The size and age of the archive.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct BackupUsage {
+    /// The stored bytes.
+    pub bytes: u64,
+    /// When its newest file was written, in Unix milliseconds by the store's clock.
+    pub written_at: i64,
 }
 
 /// The size of one category, and how to reclaim it.

@@ -4,10 +4,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use aedile_engine::wit::{
-    Answer, BucketEntry, CallError, Compaction, Copied, Counts, DeleteOutcome, ErrorKind, Extent,
-    KvEntry, Level, Mark, Node, Object, Put, Request, Reservation, Response, Stored, Stream,
-    StreamAt, StreamCursor, StreamObject, StreamUsage, Sweep, Transfer, Trim, Upload, UploadPage,
-    Version, VersionPage,
+    Answer, Archive, BucketEntry, CallError, Compaction, Copied, Counts, DeleteOutcome, ErrorKind,
+    Extent, KvEntry, Level, Mark, Node, Object, Put, Request, Reservation, Response, Stored,
+    Stream, StreamAt, StreamCursor, StreamObject, StreamUsage, Sweep, Transfer, Trim, Upload,
+    UploadPage, Version, VersionPage,
 };
 use aedile_engine::{Call, Fatal, Host, Reply};
 use async_trait::async_trait;
@@ -517,5 +517,17 @@ impl<H: Host> Host for RecordingHost<H> {
 
     async fn purge_versions(&mut self, items: Vec<Version>) -> Reply<Vec<Answer>> {
         send!(self, "versions.purge", purge_versions, items)
+    }
+
+    async fn write_backup(&mut self, snapshot: bool) -> Reply<Archive> {
+        let reply = self.host.write_backup(snapshot).await;
+        self.note("backup.write", 0, &reply);
+        reply
+    }
+
+    async fn prune_backups(&mut self, keep: Duration) -> Reply<u32> {
+        let reply = self.host.prune_backups(keep).await;
+        self.note("backup.prune", 0, &reply);
+        reply
     }
 }

@@ -3,9 +3,9 @@
 
 use aedile_engine::Fatal;
 use aedile_engine::wit::{
-    Answer, BucketEntry, CallError, Compaction, Copied, Counts, DeleteOutcome, Extent, Header,
-    HostError, KvEntry, Mark, Node, Object, Put, Refusal, Request, Reservation, Response, Stored,
-    Stream, StreamAt, StreamObject, StreamUsage, Sweep, Transfer, Trim, Upload, UploadPage,
+    Answer, Archive, BucketEntry, CallError, Compaction, Copied, Counts, DeleteOutcome, Extent,
+    Header, HostError, KvEntry, Mark, Node, Object, Put, Refusal, Request, Reservation, Response,
+    Stored, Stream, StreamAt, StreamObject, StreamUsage, Sweep, Transfer, Trim, Upload, UploadPage,
     Version, VersionPage,
 };
 
@@ -75,6 +75,7 @@ macro_rules! records {
 }
 
 records! {
+    Archive: problem;
     BucketEntry: key;
     CallError: message;
     Compaction: objects;

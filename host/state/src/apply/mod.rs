@@ -7,6 +7,7 @@ mod compact;
 mod kv;
 mod nodes;
 mod queue;
+pub(crate) mod repair;
 mod reservations;
 mod streams;
 mod transfers;

@@ -5,6 +5,8 @@ use super::FileError;
 /// The prefix of all plugins' files. No data object has such a key.
 pub(crate) const FILES_PREFIX: &str = "aedile/data/";
 
+/// The prefix of the metadata archive.
+pub const ARCHIVE_PREFIX: &str = "aedile/backup/";
 /// The folder below a plugin's prefix where a directory store prepares writes.
 pub(crate) const STAGING: &str = ".aedile-staging";
 
@@ -27,7 +29,18 @@ impl FileKey {
     /// # Errors
     /// Fails if the key is too long, or if a store could resolve it outside the prefix.
     pub fn new(plugin: &str, key: &str) -> Result<Self, FileError> {
-        let prefix = Self::prefix_of(plugin)?;
+        Self::below(Self::prefix_of(plugin)?, key)
+    }
+
+    /// A key that comes from a listing or from an object id.
+    pub(crate) fn unchecked(full: String) -> Self {
+        Self {
+            full,
+            prefix_len: 0,
+        }
+    }
+
+    pub(crate) fn below(prefix: String, key: &str) -> Result<Self, FileError> {
         if key.len() > KEY_BYTES || key.split('/').any(|segment| segment.len() > SEGMENT_BYTES) {
             return Err(FileError::InvalidKey {
                 key: key.chars().take(64).chain(['…']).collect(),

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use object_store::GetRange;
 
-pub use self::key::FileKey;
+pub use self::key::{ARCHIVE_PREFIX, FileKey};
 pub(crate) use self::key::{FILES_PREFIX, STAGING};
 use crate::file::FileStore;
 use crate::s3::FileWrite;
@@ -214,7 +214,7 @@ impl Store {
 }
 
 /// Runs a filesystem operation for `key` on a blocking worker.
-async fn on_key<T: Send + 'static>(
+pub(crate) async fn on_key<T: Send + 'static>(
     store: &Arc<FileStore>,
     key: &FileKey,
     work: impl FnOnce(&FileStore, &FileKey) -> Result<T, FileError> + Send + 'static,

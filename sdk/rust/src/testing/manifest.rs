@@ -70,7 +70,7 @@ pub fn check_manifest<P: Plugin>(version: &str) -> Result<(), String> {
 }
 
 /// Functions that each need their own grant.
-pub(super) const FUNCTIONS: [&str; 31] = [
+pub(super) const FUNCTIONS: [&str; 33] = [
     "commands.expire-reservations",
     "commands.clean-destroyed",
     "commands.put-kv",
@@ -102,4 +102,6 @@ pub(super) const FUNCTIONS: [&str; 31] = [
     "uploads.abort",
     "versions.scan",
     "versions.purge",
+    "backup.write",
+    "backup.prune",
 ];

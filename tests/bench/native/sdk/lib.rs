@@ -11,10 +11,10 @@ pub use crate::host::{Commands, Host, Job, Logging, Metrics, State, Storage};
 pub use crate::plugin::Plugin;
 
 pub use aedile_engine::wit::{
-    Answer, BucketEntry, Compaction, Copied, Counts, DeleteOutcome, ErrorKind, Extent, HostError,
-    KvEntry, Level, Mark, Node, Object, ObjectKind, Operation, Put, Refusal, Request, Reservation,
-    Response, Stored, Stream, StreamAt, StreamCursor, StreamObject, StreamUsage, Sweep, Transfer,
-    Trim, Upload, UploadPage, Version, VersionPage,
+    Answer, Archive, BucketEntry, Compaction, Copied, Counts, DeleteOutcome, ErrorKind, Extent,
+    HostError, KvEntry, Level, Mark, Node, Object, ObjectKind, Operation, Put, Refusal, Request,
+    Reservation, Response, Stored, Stream, StreamAt, StreamCursor, StreamObject, StreamUsage,
+    Sweep, Transfer, Trim, Upload, UploadPage, Version, VersionPage,
 };
 
 /// An index of the log.

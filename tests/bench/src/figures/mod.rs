@@ -12,6 +12,7 @@ mod growth;
 mod metrics;
 mod orphans;
 mod quota;
+mod recovery;
 mod renewal;
 mod replay;
 mod takeover;
@@ -57,6 +58,11 @@ pub const ALL: &[Bench] = &[
         name: "orphans",
         about: orphans::ABOUT,
         run: |context| Box::pin(orphans::run(context)),
+    },
+    Bench {
+        name: "recovery",
+        about: recovery::ABOUT,
+        run: |context| Box::pin(recovery::run(context)),
     },
     Bench {
         name: "foreground",

@@ -1,6 +1,7 @@
 //! The fuzz targets, with one module per decoder.
 
 pub(crate) mod apply;
+pub(crate) mod archive;
 pub(crate) mod composite;
 pub(crate) mod config;
 pub(crate) mod control;

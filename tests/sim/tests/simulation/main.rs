@@ -3,6 +3,7 @@
 mod deletes;
 mod parking;
 mod protections;
+mod recovery;
 mod rollout;
 mod schedules;
 mod seeds;

@@ -36,7 +36,7 @@ fn label(category: Category) -> (&'static str, &'static str) {
         Category::Reserved => ("reserved", "uploaded, not committed"),
         Category::Orphaned => ("orphaned", "leaked; nothing needs them"),
         Category::WalAndIndex => ("WAL and index", "PicoMQ's, in this store only"),
-        Category::Aedile => ("Aedile's own", "plugin modules and files"),
+        Category::Aedile => ("Aedile's own", "backups, plugin modules and files"),
         Category::Foreign => ("foreign", "unknown to this cluster"),
         Category::NoncurrentVersions => ("noncurrent versions", "deleted or overwritten"),
         Category::IncompleteUploads => ("incomplete uploads", "unfinished multipart uploads"),
@@ -79,6 +79,13 @@ fn summary(usage: &Usage, price: Option<&Price>) {
     }
     paragraph("Stored       ", &stored);
     paragraph("Reclaimable  ", &reclaimable);
+    if let Some(backup) = usage.backup {
+        let age = format::ago(backup.written_at, usage.measured_at);
+        paragraph(
+            "Backups      ",
+            &format!("{}, last written {age}", format::bytes(backup.bytes)),
+        );
+    }
 }
 
 fn categories(usage: &Usage, price: Option<&Price>) {

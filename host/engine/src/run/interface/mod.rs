@@ -1,5 +1,6 @@
 //! The interfaces of `wit/`, one file each.
 
+mod backup;
 mod bucket;
 mod commands;
 mod http;

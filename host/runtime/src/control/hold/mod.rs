@@ -330,6 +330,20 @@ pub async fn add(
     until: Option<i64>,
 ) -> Result<i64, ControlError> {
     let at = log.database_now().await?.0;
+    let (key, value) = entry(target, (who, why), (at, until), nonce(clock));
+    let put = Command::PutKvIfAbsent { key, value };
+    write_keys(log, vec![put]).await?;
+    Ok(at)
+}
+
+/// The key and value of a hold that lasts from `at` to `until`.
+#[doc(hidden)]
+pub fn entry(
+    target: Target,
+    (who, why): (&str, &str),
+    (at, until): (i64, Option<i64>),
+    nonce: u64,
+) -> (String, Vec<u8>) {
     let form = StoredHold {
         v: VERSION,
         who: who.to_owned(),
@@ -337,12 +351,8 @@ pub async fn add(
         at_ms: at,
         until_ms: until,
     };
-    let put = Command::PutKvIfAbsent {
-        key: format!("{}{:020}-{:016x}", target.prefix(), at.max(0), nonce(clock)),
-        value: serde_json::to_vec(&form).unwrap_or_default(),
-    };
-    write_keys(log, vec![put]).await?;
-    Ok(at)
+    let key = format!("{}{:020}-{nonce:016x}", target.prefix(), at.max(0));
+    (key, serde_json::to_vec(&form).unwrap_or_default())
 }
 
 /// Releases these holds.

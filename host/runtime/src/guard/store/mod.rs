@@ -12,7 +12,7 @@
 mod audit;
 mod confirm;
 mod evidence;
-mod record;
+pub(crate) mod record;
 mod trust;
 mod verdict;
 #[cfg(test)]

@@ -7,7 +7,12 @@ use serde::{Deserialize, Serialize};
 use super::verdict::Recorded;
 
 /// In the control range, which no plugin can write.
-const KEY: &str = "aedile/store";
+pub const KEY: &str = "aedile/store";
+
+/// When an operator last confirmed the store, in Unix milliseconds.
+pub(crate) fn confirmed_at(state: &State) -> Option<i64> {
+    Some(Record::read(state)?.confirmation?.at_ms)
+}
 
 /// The store last verified or confirmed for this database.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -117,6 +117,20 @@ impl StoreTrust {
         evidence.map_err(|error| BackendError::Unavailable(chain(&error)))
     }
 
+    /// Why Aedile's own files may not be written to the store, if they may not. This leaves the
+    /// verdict for deletes unchanged.
+    pub(crate) async fn refusal_of_writes(
+        &self,
+        backend: &impl Backend,
+        state: &State,
+    ) -> Result<Option<String>, BackendError> {
+        if let Some(verdict) = self.current(backend.clock().boot()) {
+            return Ok(verdict.err());
+        }
+        let evidence = self.inspect_store(backend, state, &[]).await?;
+        Ok(StoreVerdict::of(&evidence).refusal().map(str::to_owned))
+    }
+
     /// Verify the store at the start of a pass; `true` if it is refused.
     pub(crate) async fn is_refused(&self, backend: &impl Backend) -> Result<bool, BackendError> {
         let view = backend.fresh().await?;

@@ -14,7 +14,7 @@ use super::classify::{Class, Classifier, Object, key_category};
 use super::spared::Spared;
 use super::streams::Streams;
 use super::tally::Tally;
-use super::{PAGE, Usage};
+use super::{BackupUsage, PAGE, Usage};
 use crate::control::compat::require_confirmed;
 use crate::guard::store::StoreAudit;
 use crate::guard::{OrphanOptions, StoreVerdict};
@@ -67,6 +67,7 @@ pub(super) struct Census {
     disputed: u64,
     skipped_links: u64,
     skipped_directories: u64,
+    backup: Option<BackupUsage>,
 }
 
 impl Census {
@@ -78,6 +79,7 @@ impl Census {
             spared: Spared::default(),
             batch: Vec::new(),
             sorted: Default::default(),
+            backup: None,
             batch_len: (state.counts().live_objects() / BATCHES).min(MAX_BATCH),
             new: Vec::new(),
             unexplained: Vec::new(),
@@ -105,6 +107,14 @@ impl Census {
         let unissued = rules.state.next_object_id();
         for stored in &page.objects {
             let Some(id) = stored.id.map(ObjectId) else {
+                if stored
+                    .key
+                    .starts_with(aedile_storage::internal::ARCHIVE_PREFIX)
+                {
+                    let backup = self.backup.get_or_insert_default();
+                    backup.bytes = backup.bytes.saturating_add(stored.size);
+                    backup.written_at = backup.written_at.max(stored.modified.0);
+                }
                 self.tally(key_category(&stored.key))
                     .add(stored.size, false);
                 continue;
@@ -212,6 +222,7 @@ impl Census {
         streams: usize,
     ) -> Usage {
         let state = &rules.state;
+        usage.backup = self.backup;
         let (refusal, sweep_obstacle) = self.verify(state, &mut usage.notes);
         if refusal.is_some() {
             // In another cluster's store, these objects are live data.

@@ -29,7 +29,9 @@ use super::store::{StoreAudit, storage_error};
 use super::{LinkIndex, OrphanOptions};
 use crate::model::error::RuntimeError;
 use crate::model::lock;
-pub use crate::model::usage::{Category, CategoryUsage, LiveUsage, RangeUsage, StreamUsage, Usage};
+pub use crate::model::usage::{
+    BackupUsage, Category, CategoryUsage, LiveUsage, RangeUsage, StreamUsage, Usage,
+};
 pub use saved::{latest, save};
 
 /// Keys per listing request.

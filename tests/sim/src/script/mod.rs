@@ -1,5 +1,7 @@
-//! Scripted scenarios in virtual time. PicoMQ has no workload of its own here, and the invariants
-//! are checked throughout.
+//! Scripted scenarios in virtual time. PicoMQ has no workload unless it is asked to, and the
+//! invariants are checked throughout.
+
+mod recovery;
 
 use std::future::Future;
 use std::sync::{Arc, mpsc};
@@ -23,7 +25,7 @@ use crate::machine::Up;
 use crate::native::NODE;
 use crate::objects::Content;
 use crate::plan::{Fault, Plan};
-use crate::world::nanos;
+use crate::world::{Port, nanos};
 use crate::{node, operator, work};
 
 /// The operator's identity in revisions and requests.
@@ -258,25 +260,42 @@ impl Sim {
         &mut self,
         task: impl FnOnce(Log, SharedClock) -> F + Send + 'static,
     ) -> T {
+        let task = async move |port, clock| {
+            let log = operator::log(&port, &clock).await.expect("the log opens");
+            let value = task(log.clone(), clock).await;
+            log.close().await;
+            value
+        };
+        self.on_operator(TIMEOUT, task).expect("the task ends")
+    }
+
+    /// Runs a task on the operator's machine, and kills it if it outlasts `limit`.
+    #[track_caller]
+    fn on_operator<T: Send + 'static, F: Future<Output = T> + Send>(
+        &mut self,
+        limit: Duration,
+        task: impl FnOnce(Port, SharedClock) -> F + Send + 'static,
+    ) -> Option<T> {
         let machine = self.0.plan.nodes + 1;
         let (port, (result, received)) = (self.0.port(machine), mpsc::channel());
         let host = &mut self.0.hosts[machine];
         let clock = host.clock.clone();
         host.ready = true;
         host.up = Some(Up::boot(async move {
-            let log = operator::log(&port, &clock).await.expect("the log opens");
-            let value = task(log.clone(), clock).await;
-            log.close().await;
-            result.send(value).expect("the script waits");
+            result
+                .send(task(port, clock).await)
+                .expect("the script waits");
         }));
-        loop {
+        for _ in 0..limit.as_millis() {
             self.advance(Duration::from_millis(1));
             match received.try_recv() {
-                Ok(value) => return value,
+                Ok(value) => return Some(value),
                 Err(mpsc::TryRecvError::Empty) => {}
                 Err(mpsc::TryRecvError::Disconnected) => panic!("the operator's task panicked"),
             }
         }
+        self.crash(machine);
+        None
     }
 
     /// Appends commands as an operator.

@@ -1,0 +1,132 @@
+//! `aedile restore`.
+
+use aedile_ops::recovery::{Base, RESTORE_HOLDER, RestoreOutcome, RestoreReport};
+
+use super::{cluster, limit, print_warnings, ranges, reporting};
+use crate::config::Config;
+use crate::exit::Exit;
+use crate::output::style::Style;
+use crate::output::table::Align::{Left, Right};
+use crate::output::table::Table;
+use crate::output::{self, format};
+use crate::settings;
+
+/// Restores the database, or previews that.
+pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
+    let (json, write) = (
+        config.switch(settings::JSON)?,
+        config.switch(settings::YES)?,
+    );
+    let (mut cluster, limit) = (cluster(config)?, limit(config)?);
+    cluster.wal = config.wal()?;
+    let report = reporting(async |progress| cluster.restore(write, progress).await).await?;
+    if json {
+        output::json(&report)?;
+    } else {
+        summary(&report);
+        streams(&report, limit);
+        left_out(&report, limit);
+        output::line("");
+        print_warnings(&report.warnings);
+        conclusion(&report);
+    }
+    Ok(Exit::Ok)
+}
+
+fn summary(report: &RestoreReport) {
+    let base = match &report.base {
+        Base::Archive {
+            chain, index, time, ..
+        } => format!(
+            "backup {}, row {index} of {}",
+            chain.escape_debug(),
+            format::time(*time)
+        ),
+        Base::Database { index, .. } => format!("the database at row {index}"),
+        _ => "none: names, trims and deletions are unknown".to_owned(),
+    };
+    output::line(&format!("base      {base}"));
+    output::line(&format!("dialect   {}", report.dialect));
+    output::line(&format!(
+        "objects   {} added, {} gone or replaced",
+        format::grouped(report.objects_added),
+        format::grouped(report.objects_removed)
+    ));
+    output::line(&format!(
+        "next ids  object {}, stream {}",
+        report.next_object_id, report.next_stream_id
+    ));
+}
+
+/// Streams with gaps come first, and are never cut off.
+fn streams(report: &RestoreReport, limit: Option<usize>) {
+    let mut streams = Vec::from_iter(&report.streams);
+    streams.sort_by_key(|stream| stream.gaps.is_empty());
+    let with_gaps = streams.partition_point(|stream| !stream.gaps.is_empty());
+    let (shown, more) = output::cut(&streams, limit.map(|limit| limit.max(with_gaps)));
+    let mut table = Table::new(&[
+        ("stream", Right),
+        ("name", Left),
+        ("readable", Left),
+        ("in the write-ahead log", Left),
+        ("gaps", Left),
+    ]);
+    for stream in shown {
+        let in_wal = stream
+            .wal_node
+            .map(|node| format!("{} on node {node}", format::grouped(stream.in_wal)));
+        table.row([
+            stream.id.to_string(),
+            stream
+                .name
+                .as_deref()
+                .unwrap_or_default()
+                .escape_debug()
+                .to_string(),
+            stream.readable.to_string(),
+            in_wal.unwrap_or_default(),
+            ranges(&stream.gaps),
+        ]);
+    }
+    output::line("");
+    table.print(2);
+    more.inspect(|more| output::line(&format!("  {more}")));
+}
+
+fn left_out(report: &RestoreReport, limit: Option<usize>) {
+    if report.left_out.is_empty() {
+        return;
+    }
+    output::heading(&format!(
+        "left out, and held until `aedile hold rm {RESTORE_HOLDER}`"
+    ));
+    let (shown, more) = output::cut(&report.left_out, limit);
+    for object in shown {
+        output::line(&format!("  object {}: {}", object.id, object.reason));
+    }
+    more.inspect(|more| output::line(&format!("  {more}")));
+}
+
+fn conclusion(report: &RestoreReport) {
+    let style = Style::stdout();
+    let with_gaps = report
+        .streams
+        .iter()
+        .filter(|stream| !stream.gaps.is_empty());
+    if let count @ 1.. = with_gaps.count() {
+        let count = format::count(count as u64, "stream");
+        output::line(&style.bad(&format!("the store lacks records of {count}")));
+    }
+    if let Some(key) = &report.saved {
+        output::line(&format!("the replaced state is saved as {key}"));
+    }
+    output::line(&match report.outcome {
+        RestoreOutcome::Restored => {
+            style.good("restored; start PicoMQ with the same node ids, then Aedile")
+        }
+        RestoreOutcome::Unchanged => {
+            style.good("the database already matches the store; nothing was written")
+        }
+        _ => "nothing was written; pass --yes to restore".to_owned(),
+    });
+}

@@ -1,0 +1,129 @@
+//! Raw access for backup and restore. Shared between Aedile's crates; not a stable interface.
+
+use std::sync::Arc;
+
+use aedile_clock::SharedClock;
+use aedile_state::{Action, Command, Entry};
+
+use crate::store::{self, Access, Store};
+use crate::{Log, LogError, LogOptions, MetaUrl, Reader, schema};
+
+/// How often a read starts again because a snapshot has replaced its rows.
+const ATTEMPTS: usize = 10;
+
+/// The snapshot and the rows after it, as the database has them.
+#[derive(Clone, Debug, Default)]
+pub struct StoredLog {
+    /// The snapshot's index; 0 without one.
+    pub index: u64,
+    /// The snapshot.
+    pub snapshot: Option<Vec<u8>>,
+    /// The rows from `index + 1`.
+    pub rows: Vec<Vec<u8>>,
+}
+
+impl StoredLog {
+    /// Reads through a log client.
+    ///
+    /// # Errors
+    /// The database fails, or rows are missing.
+    pub async fn of_log(log: &Log) -> Result<Self, LogError> {
+        Self::read(log.store()).await
+    }
+
+    /// Reads through a read-only connection.
+    ///
+    /// # Errors
+    /// As [`StoredLog::of_log`].
+    pub async fn of_reader(reader: &Reader) -> Result<Self, LogError> {
+        reader
+            .read(|store| async move { Self::read(store.as_ref()).await })
+            .await
+    }
+
+    async fn read(store: &dyn Store) -> Result<Self, LogError> {
+        for _ in 1..ATTEMPTS {
+            match Self::read_once(store).await {
+                Err(LogError::Gap { .. }) => {}
+                result => return result,
+            }
+        }
+        Self::read_once(store).await
+    }
+
+    async fn read_once(store: &dyn Store) -> Result<Self, LogError> {
+        let (index, snapshot) = store.snapshot().await?.unzip();
+        let mut log = Self {
+            index: index.unwrap_or(0),
+            snapshot,
+            rows: Vec::new(),
+        };
+        loop {
+            let next = |log: &Self| log.index + log.rows.len() as u64 + 1;
+            let fetch = store.fetch(next(&log), LogOptions::default().fetch).await?;
+            if fetch.rows.is_empty() {
+                return match fetch.snapshot.filter(|found| *found >= next(&log)) {
+                    Some(found) => Err(LogError::Gap {
+                        expected: next(&log),
+                        found,
+                    }),
+                    None => Ok(log),
+                };
+            }
+            for (found, payload) in fetch.rows {
+                if found != next(&log) {
+                    return Err(LogError::Gap {
+                        expected: next(&log),
+                        found,
+                    });
+                }
+                log.rows.push(payload);
+            }
+        }
+    }
+}
+
+/// The applied rows from `first` to `last` inclusive, if the client still has them in memory.
+pub fn recent_rows(log: &Log, first: u64, last: u64) -> Option<Vec<Arc<[u8]>>> {
+    log.journal().get(first, last)
+}
+
+/// Whether a restore that lacks this entry loses nothing.
+pub fn is_routine(entry: &Entry) -> bool {
+    let expiry = matches!(
+        entry.action,
+        Action::Common(Command::ExpirePreparedObjects { .. })
+    );
+    expiry || entry.action == Action::Heartbeat || crate::proposer::is_nonce(entry)
+}
+
+/// Replaces a log that ends at `last` with a snapshot at a higher `index`, creating missing tables.
+/// Returns `false`, with the log unchanged, if it ends elsewhere.
+///
+/// # Errors
+/// The database fails or is not PicoMQ's.
+pub async fn replace_log(
+    url: &MetaUrl,
+    last: u64,
+    (index, snapshot): (u64, Vec<u8>),
+    clock: &SharedClock,
+) -> Result<bool, LogError> {
+    let store = store::connect(url, Access::Write, &LogOptions::default(), clock).await?;
+    let replaced = async {
+        let tables = schema::inspect(store.as_ref(), url.backend()).await?;
+        schema::ensure(store.as_ref(), url.backend(), &tables).await?;
+        let server = store.fetch(last + 1, 1).await?.server.unwrap_or_default();
+        if store.tip().await?.last() != last {
+            return Ok(false);
+        }
+        // Neither says anything about the new history.
+        store.set_verification(None).await?;
+        for record in store.divergences().await? {
+            store.clear_divergence(&record.node).await?;
+        }
+        store.store_snapshot(server, index, snapshot, index).await
+    };
+    let replaced = replaced.await;
+    store.close().await;
+    replaced
+}

@@ -1,0 +1,181 @@
+//! Checks that the database is not behind the store, and says what could be recovered.
+
+use std::time::Duration;
+
+use aedile_log::{Reader, View};
+use aedile_runtime::compat::LeasePolicy;
+use aedile_runtime::internal::{self as archive, Chain};
+use aedile_storage::internal::ARCHIVE_PREFIX;
+use aedile_storage::{KeyKind, Listing, StorageError, Store, key_kind};
+
+use super::{Findings, NodeSettings};
+use crate::in_force::{self, Nodes};
+use crate::recovery::BACKUP_PLUGIN;
+use crate::{ErrorKind, format};
+
+const BACKUP: &str = "backup";
+const UNDELETE: &str = "undelete";
+const RESTORE_FIRST: &str = "do not start PicoMQ: it would discard its write-ahead log and \
+    overwrite objects. Correct --meta-url, or run `aedile restore`";
+
+const PAGE: usize = 1000;
+/// The search for PicoMQ's keys ends after this many pages of other keys.
+const PAGES: usize = 100;
+
+/// Fails if a cluster has used the store, although the database has nothing of PicoMQ's.
+pub(super) async fn empty_database(
+    store: &Store,
+    findings: &mut Findings,
+) -> Result<(), StorageError> {
+    let mut listing = Listing::default();
+    for _ in 0..PAGES {
+        let page = listing.next(store, PAGE).await?;
+        let is_used = |key: &&str| {
+            matches!(key_kind(key), KeyKind::Data(_) | KeyKind::Wal)
+                || key.starts_with(ARCHIVE_PREFIX)
+        };
+        if let Some(key) = page
+            .objects
+            .iter()
+            .map(|stored| stored.key.as_str())
+            .find(is_used)
+        {
+            let text = format!(
+                "the database is empty, but the store holds a cluster's data, such as {}",
+                key.escape_debug()
+            );
+            findings.fail("storage", ErrorKind::Storage, text, RESTORE_FIRST);
+            break;
+        }
+        if listing.is_complete() {
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// `versioned` is `None` if the bucket's setting cannot be read.
+pub(super) async fn check(
+    node: &NodeSettings,
+    (reader, view): (&Reader, &View),
+    (store, versioned): (&Store, Option<bool>),
+    findings: &mut Findings,
+) -> Result<(), StorageError> {
+    let state = &view.state;
+    if state.counts().nodes == 0 {
+        // A node registers before it writes to the store, so it may have started just now.
+        let mut empty = Findings::default();
+        empty_database(store, &mut empty).await?;
+        let still_empty = reader
+            .view()
+            .await
+            .is_ok_and(|view| view.state.counts().nodes == 0);
+        findings
+            .0
+            .extend(empty.0.into_iter().filter(|_| still_empty));
+        return Ok(());
+    }
+    let builtins = in_force::builtins(&node.runtime.builtins, &node.services.standby, state);
+    let archives = builtins
+        .iter()
+        .any(|it| it.name == BACKUP_PLUGIN && it.settings.enabled);
+    match archive::list(store).await {
+        Ok(chains) => backups(&chains, reader, view, archives, findings).await,
+        Err(error) => {
+            let fix = "allow listing, reading and writing the keys below aedile/backup/";
+            findings.warn(BACKUP, format!("the backups are unknown: {error}"), fix);
+        }
+    }
+    let nodes = Nodes::read(reader).await.unwrap_or_default();
+    let window = nodes.leader().map_or(node.runtime.min_age, |(leader, _)| {
+        Duration::from_millis(
+            leader.status["undelete_window"]["min_age_ms"]
+                .as_u64()
+                .unwrap_or(0),
+        )
+    });
+    let (reach, fix) = reach(
+        LeasePolicy::of(state.dialect()),
+        node.take_over,
+        window,
+        versioned,
+    );
+    match fix {
+        _ if !archives => findings.warn(
+            UNDELETE,
+            "without backups, a deletion is forgotten at PicoMQ's next snapshot",
+            "run `aedile plugin enable backup`",
+        ),
+        Some(fix) => findings.ok(UNDELETE, format!("{reach}; {fix}")),
+        None => findings.ok(UNDELETE, reach),
+    }
+    Ok(())
+}
+
+async fn backups(
+    chains: &[Chain],
+    reader: &Reader,
+    view: &View,
+    archives: bool,
+    findings: &mut Findings,
+) {
+    // A leader may have archived newer rows since the view was read.
+    if archive::outdated(chains, &view.state, view.index).is_some()
+        && let Ok(view) = reader.view().await
+        && let Some(reason) = archive::outdated(chains, &view.state, view.index)
+    {
+        let text = format!("the database is outdated: {reason}");
+        return findings.fail(BACKUP, ErrorKind::Storage, text, RESTORE_FIRST);
+    }
+    let size = format::bytes(chains.iter().map(Chain::bytes).sum());
+    match chains.iter().rev().find_map(Chain::tip) {
+        Some(tip) => findings.ok(
+            BACKUP,
+            format!(
+                "the archive ({size}) reaches row {} of {}",
+                format::grouped(tip.last),
+                format::time(tip.time)
+            ),
+        ),
+        None if archives => findings.ok(BACKUP, "there is none yet; `aedile run` writes the first"),
+        None => findings.warn(BACKUP, "there is none", "run `aedile plugin enable backup`"),
+    }
+}
+
+/// What undelete can read, and what would let it read more.
+fn reach(
+    policy: LeasePolicy,
+    take_over: bool,
+    window: Duration,
+    versioned: Option<bool>,
+) -> (String, Option<&'static str>) {
+    let only_aedile_deletes = match policy {
+        LeasePolicy::Shared => true,
+        LeasePolicy::OnRequest => take_over,
+        _ => false,
+    };
+    let fix = match policy {
+        LeasePolicy::Shared => "set --min-age, or enable bucket versioning",
+        LeasePolicy::OnRequest => "set --min-age with --take-over, or enable bucket versioning",
+        _ => "enable bucket versioning, because PicoMQ's own cleaner deletes the rest at once",
+    };
+    let shared = "reaches only records in objects that a live stream shares";
+    match versioned {
+        Some(true) => (
+            "reaches every record until its noncurrent version expires".to_owned(),
+            None,
+        ),
+        _ if only_aedile_deletes && !window.is_zero() => (
+            format!(
+                "reaches every record for {}, while PicoMQ's own cleaner is kept off",
+                format::span(window)
+            ),
+            None,
+        ),
+        Some(false) => (shared.to_owned(), Some(fix)),
+        None => (
+            format!("{shared}, unless the bucket is versioned"),
+            Some(fix),
+        ),
+    }
+}

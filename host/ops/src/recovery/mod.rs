@@ -1,0 +1,58 @@
+//! Gets data back: inspects the archive, restores a database, and undeletes streams.
+//!
+//! ```no_run
+//! # async fn example(cluster: aedile_ops::Cluster) -> Result<(), aedile_ops::Error> {
+//! let mut request = aedile_ops::recovery::Undelete::new("/orders");
+//! request.write = true;
+//! let report = cluster.undelete(&request, &Default::default()).await?;
+//! println!("{}: {:?}", report.name, report.outcome);
+//! # Ok(())
+//! # }
+//! ```
+
+mod archive;
+mod names;
+mod offsets;
+mod restore;
+mod status;
+mod undelete;
+
+use std::sync::{Mutex, PoisonError};
+
+pub use self::archive::{BackupChain, Backups};
+pub use self::offsets::Offsets;
+pub use self::restore::{
+    Base, LeftOut, RESTORE_HOLDER, RestoreOutcome, RestoreReport, RestoredStream,
+};
+pub use self::status::{BACKUP_PLUGIN, BackupStatus};
+pub use self::undelete::{
+    DeletedPartition, DeletedStream, DeletedStreams, Undelete, UndeleteOutcome, UndeleteReport,
+};
+
+/// The same operations on connections that the caller has. Not a stable interface.
+#[doc(hidden)]
+pub mod internal {
+    pub use super::restore::rebuild_snapshot;
+    pub use super::undelete::undelete;
+}
+
+/// The most requests to the store at a time.
+const CONCURRENCY: usize = 32;
+
+/// What a long operation is doing. Another task can read it meanwhile.
+#[derive(Debug, Default)]
+pub struct Progress(Mutex<String>);
+
+impl Progress {
+    /// A short description, such as `listed 12,000 objects`.
+    pub fn get(&self) -> String {
+        self.0
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
+    }
+
+    fn set(&self, text: impl Into<String>) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = text.into();
+    }
+}

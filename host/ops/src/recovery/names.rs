@@ -1,0 +1,276 @@
+//! Writes the records with which PicoMQ names its streams. All numbers are big-endian.
+//!
+//! Up to `kafka`, the key is the name. Later, a topic record leads to one record per partition.
+//! Both kinds have the same expiry fields after their content type.
+
+use aedile_state::{Dialect, State, StreamId};
+
+/// Keys with their values.
+pub(super) type Records = Vec<(String, Vec<u8>)>;
+
+const STREAM_VERSION: u8 = 1;
+const NEWEST_TOPIC_VERSION: u8 = 3;
+const CONTENT_TYPE: &str = "application/octet-stream";
+/// Before topics, the Pico protocol appends only to streams of this type.
+const PICO_TYPE: &str = "application/x-picomq";
+/// The optional TTL and expiry: a flag and eight bytes each.
+const EXPIRY_BYTES: usize = 18;
+
+pub(super) const PARTITION_PREFIX: &str = "log/partition/";
+
+fn text(text: &str) -> Vec<u8> {
+    [&(text.len() as u32).to_be_bytes(), text.as_bytes()].concat()
+}
+
+/// The text at `at`, and the position after it.
+fn text_at(record: &[u8], at: usize) -> Option<(&str, usize)> {
+    let (length, rest) = record.get(at..)?.split_first_chunk()?;
+    let text = rest.get(..u32::from_be_bytes(*length) as usize)?;
+    Some((str::from_utf8(text).ok()?, at + 4 + text.len()))
+}
+
+/// The stream in a name or partition record of any version.
+pub(super) fn stream_of(record: &[u8]) -> Option<StreamId> {
+    Some(StreamId(u64::from_be_bytes(
+        *record.get(1..)?.first_chunk()?,
+    )))
+}
+
+/// The id and the name in a topic record of any version.
+pub(super) fn topic_of(record: &[u8]) -> Option<(u128, &str)> {
+    Some((
+        u128::from_be_bytes(*record.get(1..)?.first_chunk()?),
+        text_at(record, 17)?.0,
+    ))
+}
+
+/// The topic and the partition in a partition's key.
+pub(super) fn partition_of(key: &str) -> Option<(u128, u32)> {
+    let (topic, index) = key.strip_prefix(PARTITION_PREFIX)?.split_once('/')?;
+    Some((u128::from_str_radix(topic, 16).ok()?, index.parse().ok()?))
+}
+
+/// A topic's name as keys spell it.
+pub(super) fn canonical(name: &str) -> String {
+    name.strip_prefix('/').unwrap_or(name).replace('/', ".")
+}
+
+/// The key that leads from a stream to its name or partition.
+pub(super) fn index_key(stream: StreamId) -> String {
+    format!("idx/sid/{stream}")
+}
+
+/// The records that lead to a topic; the one that makes it visible is last.
+pub(super) fn topic_records(id: u128, name: &str, record: Vec<u8>) -> Records {
+    let name = canonical(name);
+    vec![
+        (format!("topic-id/{id:032x}"), name.clone().into_bytes()),
+        (format!("topic/{name}"), record),
+    ]
+}
+
+fn unknown(record: &[u8]) -> String {
+    let version = record.first().copied().unwrap_or_default();
+    format!(
+        "its name record has version {version} or a layout that this version of Aedile does not know"
+    )
+}
+
+/// A name or partition record that leads to another stream.
+pub(super) fn with_stream(record: &[u8], stream: StreamId) -> Result<Vec<u8>, String> {
+    match record {
+        [STREAM_VERSION, _, _, _, _, _, _, _, _, rest @ ..] => {
+            Ok([&[STREAM_VERSION][..], &stream.0.to_be_bytes(), rest].concat())
+        }
+        _ => Err(unknown(record)),
+    }
+}
+
+/// A name record whose deadline is after `now`. Also says whether an expiry was removed.
+pub(super) fn revived_name(record: &[u8], now: i64) -> Result<(Vec<u8>, bool), String> {
+    let known = text_at(record, 9).filter(|_| record[0] == STREAM_VERSION);
+    // A flag for sealed streams precedes the deadline.
+    let revived = known.and_then(|(_, at)| revive(record.to_vec(), at, at + EXPIRY_BYTES + 1, now));
+    revived.ok_or_else(|| unknown(record))
+}
+
+/// The same for a topic record, which also gets this name.
+pub(super) fn revived_topic(
+    record: &[u8],
+    name: &str,
+    now: i64,
+) -> Result<(Vec<u8>, bool), String> {
+    let revived = || {
+        let (_, rest) =
+            text_at(record, 17).filter(|_| (1..=NEWEST_TOPIC_VERSION).contains(&record[0]))?;
+        let renamed = [&record[..17], &text(name), &record[rest..]].concat();
+        // The number of partitions precedes the content type.
+        let (_, at) = text_at(&renamed, 17 + 4 + name.len() + 4)?;
+        revive(renamed, at, at + EXPIRY_BYTES, now)
+    };
+    revived().ok_or_else(|| unknown(record))
+}
+
+/// Restarts a TTL, and removes a fixed expiry that has passed.
+fn revive(mut record: Vec<u8>, at: usize, deadline_at: usize, now: i64) -> Option<(Vec<u8>, bool)> {
+    let optional = |at: usize| {
+        let (flag, value) = record.get(at..)?.split_first()?;
+        Some(Some(i64::from_be_bytes(*value.first_chunk()?)).filter(|_| *flag == 1))
+    };
+    let (ttl, expiry) = (optional(at)?, optional(at + 9)?);
+    let expired = expiry.is_some_and(|expiry| expiry <= now);
+    let restarted = ttl.map(|seconds| now.saturating_add(seconds.saturating_mul(1000)));
+    let deadline = expiry.filter(|_| !expired).or(restarted).unwrap_or(0);
+    record
+        .get_mut(deadline_at..deadline_at + 8)?
+        .copy_from_slice(&deadline.to_be_bytes());
+    if expired {
+        record[at + 9..at + EXPIRY_BYTES].fill(0);
+    }
+    Some((record, expired))
+}
+
+/// The records that give a stream a new name, in the layout that the cluster uses.
+pub(super) fn new_name(
+    state: &State,
+    name: &str,
+    stream: StreamId,
+    topic: u128,
+) -> Result<Records, String> {
+    let dialect = state.dialect();
+    let head = [&[STREAM_VERSION][..], &stream.0.to_be_bytes()].concat();
+    let existing = state
+        .kv_scan("topic/", None)
+        .find_map(|(_, record)| record.first().copied());
+    let has_plain_names = state.kv_scan("/", None).next().is_some();
+    let released = match dialect {
+        _ if has_plain_names || !dialect.has_senders() => None,
+        Dialect::Proposer => Some(1),
+        _ => Some(NEWEST_TOPIC_VERSION),
+    };
+    let Some(version) = existing.or(released) else {
+        let mut types = state
+            .kv_scan("/", None)
+            .filter_map(|(_, record)| text_at(record, 9));
+        let content_type = match !has_plain_names || types.any(|(it, _)| it.starts_with(PICO_TYPE))
+        {
+            true => format!("{PICO_TYPE}; ct={CONTENT_TYPE}"),
+            false => CONTENT_TYPE.to_owned(),
+        };
+        // Not sealed, and without a deadline, a last sequence or producers.
+        let mut record = [
+            head,
+            text(&content_type),
+            vec![0; EXPIRY_BYTES + 1 + 8 + 4 + 1 + 4],
+        ]
+        .concat();
+        if dialect.is_prerelease() {
+            return Ok(vec![(name.to_owned(), record)]);
+        }
+        // No external id, and no Kafka producers.
+        record.extend([0; 16 + 4 + 8]);
+        return Ok(vec![
+            (index_key(stream), name.into()),
+            (name.to_owned(), record),
+        ]);
+    };
+    let (schema, retention) = match version {
+        1 => (2, 0),
+        2 => (2, 18),
+        3 => (0, 18),
+        _ => return Err(unknown(&[version])),
+    };
+    // No expiry or deadline, not sealed, and no schema or retention.
+    let defaults = vec![0; EXPIRY_BYTES + 8 + 2 + schema + retention];
+    let record = [
+        &[version][..],
+        &topic.to_be_bytes(),
+        &text(name),
+        &1_u32.to_be_bytes(),
+        &text(CONTENT_TYPE),
+        &defaults,
+    ]
+    .concat();
+    let partition = format!("{PARTITION_PREFIX}{topic:032x}/0");
+    let mut records = vec![
+        (index_key(stream), partition.clone().into_bytes()),
+        (partition, head),
+    ];
+    records.extend(topic_records(topic, name, record));
+    Ok(records)
+}
+
+#[cfg(test)]
+mod tests {
+    use aedile_state::{Command, Registry};
+
+    use super::*;
+
+    fn record(dialect: Dialect) -> Vec<u8> {
+        let records = new_name(&State::in_dialect(dialect), "/a/b", StreamId(7), 9).unwrap();
+        records.last().unwrap().1.clone()
+    }
+
+    #[test]
+    fn new_name_is_found_in_every_dialect() {
+        for &dialect in Dialect::ALL {
+            let mut state = State::in_dialect(dialect);
+            for (key, value) in new_name(&state, "/recovered/7", StreamId(7), 9).unwrap() {
+                state.apply(&Command::PutKv { key, value }).unwrap();
+            }
+            let registry = Registry::of(&state);
+            assert_eq!(
+                (registry.name(StreamId(7)), registry.problem()),
+                (Some("/recovered/7"), None)
+            );
+            assert_eq!(registry.has_topics(), dialect.has_senders());
+        }
+    }
+
+    #[test]
+    fn ttl_restarts_and_a_past_expiry_is_removed() {
+        let optional = |value: i64| [&[u8::from(value > 0)][..], &value.to_be_bytes()].concat();
+        let (name, topic) = (record(Dialect::Kafka), record(Dialect::Retention));
+        let (name_at, topic_at) = (13 + CONTENT_TYPE.len(), 33 + CONTENT_TYPE.len());
+        for (record, at, sealed_flag) in [(name, name_at, 1), (topic, topic_at, 0)] {
+            let with = |ttl, expiry, deadline: i64| {
+                let fields = [
+                    optional(ttl),
+                    optional(expiry),
+                    vec![0; sealed_flag],
+                    deadline.to_be_bytes().into(),
+                ]
+                .concat();
+                [&record[..at], &fields, &record[at + fields.len()..]].concat()
+            };
+            let revived = |record: Vec<u8>| match sealed_flag {
+                1 => revived_name(&record, 1000),
+                _ => revived_topic(&record, "/a/b", 1000),
+            };
+            assert_eq!(revived(with(60, 0, 5)), Ok((with(60, 0, 61_000), false)));
+            assert_eq!(revived(with(0, 900, 900)), Ok((with(0, 0, 0), true)));
+            assert_eq!(
+                revived(with(0, 2000, 2000)),
+                Ok((with(0, 2000, 2000), false))
+            );
+        }
+    }
+
+    #[test]
+    fn unknown_and_truncated_records_are_refused() {
+        let (mut name, mut topic) = (record(Dialect::Kafka), record(Dialect::Retention));
+        for length in 0..40 {
+            assert!(
+                revived_name(&name[..length], 0).is_err()
+                    && revived_topic(&topic[..length], "/x", 0).is_err()
+            );
+        }
+        (name[0], topic[0]) = (2, 4);
+        assert!(with_stream(&name, StreamId(1)).is_err() && revived_name(&name, 0).is_err());
+        assert!(
+            revived_topic(&topic, "/x", 0)
+                .unwrap_err()
+                .contains("version 4")
+        );
+    }
+}

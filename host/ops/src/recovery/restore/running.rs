@@ -1,0 +1,90 @@
+//! Evidence that a cluster is still running: a renewed lease, new rows, or new objects.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use aedile_clock::SharedClock;
+use aedile_log::Reader;
+use aedile_runtime::LeaseStatus;
+use aedile_storage::Store;
+
+use super::survey::Survey;
+use crate::Error;
+
+const POLL: Duration = Duration::from_millis(250);
+/// Longer than any lease lasts.
+const LONGEST_LEASE: Duration = Duration::from_secs(310);
+/// How long a write-ahead log must have been unchanged.
+const QUIET: Duration = Duration::from_secs(5);
+const PAGE: usize = 1000;
+
+pub(super) fn refusal(evidence: &str) -> Error {
+    Error::Precondition(format!(
+        "the cluster is still running: {evidence}. Stop every PicoMQ and Aedile node first"
+    ))
+}
+
+/// Waits until the leases of stopped nodes have expired.
+pub(super) async fn await_leases(reader: &Reader, clock: &SharedClock) -> Result<(), Error> {
+    let (first, began) = (reader.lease_rows().await?, clock.boot());
+    loop {
+        let (now, rows) = (reader.database_now().await?.0, reader.lease_rows().await?);
+        let mut held = rows
+            .into_iter()
+            .filter_map(|row| Some((LeaseStatus::new(row.clone(), now).holder?, row)))
+            .peekable();
+        if held.peek().is_none() {
+            return Ok(());
+        }
+        let overdue = clock.boot().since(began) > LONGEST_LEASE;
+        if let Some((holder, _)) = held.find(|(_, row)| overdue || !first.contains(row)) {
+            return Err(refusal(&format!("{} holds a lease", holder.escape_debug())));
+        }
+        clock.sleep(POLL).await;
+    }
+}
+
+/// Checks that no node has written to its write-ahead log since the survey, or just before it.
+/// `offset_ms` is how far the store's clock is ahead.
+pub(super) async fn check_wal(
+    store: &Store,
+    survey: &Survey,
+    offset_ms: i64,
+    clock: &SharedClock,
+) -> Result<(), Error> {
+    let Some(newest) = survey.wal.iter().map(|object| object.modified.0).max() else {
+        return Ok(());
+    };
+    let age = u64::try_from(clock.unix().0 + offset_ms - newest).unwrap_or(0);
+    clock
+        .sleep(QUIET.saturating_sub(Duration::from_millis(age)))
+        .await;
+    let known: BTreeSet<&str> = survey
+        .wal
+        .iter()
+        .map(|object| object.key.as_str())
+        .collect();
+    // The first segment of a key identifies its node.
+    let prefixes: BTreeSet<&str> = known
+        .iter()
+        .filter_map(|key| key.split_inclusive('/').next())
+        .collect();
+    for prefix in prefixes {
+        let mut after = None;
+        loop {
+            let mut page = store.list(prefix, after.as_deref(), PAGE).await?;
+            let is_new = |key: &str| key.contains("/wal/") && !known.contains(key);
+            if let Some(new) = page.iter().find(|object| is_new(&object.key)) {
+                return Err(refusal(&format!(
+                    "a node has just written {}",
+                    new.key.escape_debug()
+                )));
+            }
+            if page.len() < PAGE {
+                break;
+            }
+            after = page.pop().map(|object| object.key);
+        }
+    }
+    Ok(())
+}

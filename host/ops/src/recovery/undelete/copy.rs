@@ -1,0 +1,287 @@
+//! Copies a deleted stream into a new one, in steps that can each be interrupted.
+//!
+//! 1. Create a stream, reserve its objects, and note both under a key for the deleted stream.
+//! 2. Upload the objects.
+//! 3. In one row, commit them and open, trim and close the stream.
+//!
+//! A stream that has been opened is therefore complete. A later attempt discards any other.
+
+use aedile_log::{Answer, Log};
+use aedile_state::{
+    Command, CommitRequest, CommitStreamObject, CompactRequest, NOOP, NodeId, ObjectId, State,
+    StreamId, Value,
+};
+use aedile_storage::Store;
+use aedile_storage::internal::create_object;
+use serde::{Deserialize, Serialize};
+
+use super::blocks::{self, Block};
+use super::history::Partition;
+use crate::Error;
+use crate::recovery::{Progress, names};
+
+/// How long the uploads of one stream may take.
+const RESERVATION_MS: i64 = 24 * 3_600_000;
+
+/// The latest attempt to copy a deleted stream.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+struct Attempt {
+    stream: u64,
+    first_object: u64,
+    objects: u64,
+}
+
+fn key(deleted: StreamId) -> String {
+    format!("aedile/undelete/{deleted}")
+}
+
+fn attempt(state: &State, deleted: StreamId) -> Option<Attempt> {
+    serde_json::from_slice(state.kv_get(&key(deleted))?).ok()
+}
+
+/// The complete copy of a deleted stream, if one exists.
+pub(super) fn completed(state: &State, deleted: StreamId) -> Option<StreamId> {
+    let stream = state.stream(StreamId(attempt(state, deleted)?.stream))?;
+    (stream.epoch >= 0).then_some(stream.id)
+}
+
+/// A PicoMQ node in whose name commands can be sent, with its epoch.
+pub(super) fn sender(state: &State) -> Result<(NodeId, i64), Error> {
+    let mut nodes = state
+        .live_nodes()
+        .filter(|(_, node)| node.slots > 0 || !node.http_address.is_empty());
+    let (id, node) = nodes
+        .next()
+        .ok_or_else(|| Error::Precondition("no PicoMQ node is live; start one".to_owned()))?;
+    Ok((id, node.epoch))
+}
+
+/// Appends commands that must all be accepted, and returns their values.
+pub(super) async fn propose(log: &Log, commands: Vec<Command>) -> Result<Vec<Value>, Error> {
+    let names: Vec<_> = commands.iter().map(Command::name).collect();
+    let answers = log.propose(commands).await?.into_iter().zip(names);
+    let values = answers.map(|(answer, name)| match answer {
+        Answer::Applied(applied) => Ok(applied.value),
+        Answer::Redundant(value) => Ok(value),
+        Answer::Rejected(reason) => Err(format!("{name} was rejected: {reason}")),
+        _ => Err(format!("the result of {name} is unknown")),
+    });
+    let values: Result<_, String> = values.collect();
+    values
+        .map_err(|reason| Error::Precondition(format!("{reason}; repeat the command to continue")))
+}
+
+/// One stream's copy.
+pub(super) struct Copy<'a> {
+    pub(super) log: &'a Log,
+    pub(super) store: &'a Store,
+    pub(super) partition: &'a Partition,
+    pub(super) blocks: &'a [Block],
+    /// The key that will lead to the new stream.
+    pub(super) record_key: &'a str,
+    pub(super) now_ms: i64,
+}
+
+impl Copy<'_> {
+    /// Returns the new stream.
+    pub(super) async fn run(&self, progress: &Progress) -> Result<StreamId, Error> {
+        self.discard().await?;
+        if let Some(stream) = completed(&self.log.view().state, self.partition.stream.id) {
+            return Ok(stream);
+        }
+        let groups = blocks::group(self.blocks);
+        let attempt = self.begin(groups.len()).await?;
+        let result = self.complete(attempt, &groups, progress).await;
+        if result.is_err()
+            && let Err(error) = self.discard().await
+        {
+            tracing::warn!(%error, "the incomplete copy remains until the command is repeated");
+        }
+        result.map(|()| StreamId(attempt.stream))
+    }
+
+    async fn begin(&self, objects: usize) -> Result<Attempt, Error> {
+        let (node, node_epoch) = sender(&self.log.view().state)?;
+        let count = u32::try_from(objects.max(1)).unwrap_or(u32::MAX);
+        let commands = vec![
+            Command::CreateStream { node, node_epoch },
+            Command::PrepareObject {
+                node,
+                node_epoch,
+                count,
+                ttl_ms: RESERVATION_MS,
+                now_ms: self.now_ms,
+            },
+        ];
+        let [Value::Id(stream), Value::Id(first_object)] = propose(self.log, commands).await?[..]
+        else {
+            return Err(Error::Precondition("the log issued no ids".to_owned()));
+        };
+        let attempt = Attempt {
+            stream,
+            first_object,
+            objects: count.into(),
+        };
+        let value = serde_json::to_vec(&attempt).map_err(|error| Error::Backend(error.into()))?;
+        propose(
+            self.log,
+            vec![Command::PutKv {
+                key: key(self.partition.stream.id),
+                value,
+            }],
+        )
+        .await?;
+        Ok(attempt)
+    }
+
+    async fn complete(
+        &self,
+        attempt: Attempt,
+        groups: &[&[Block]],
+        progress: &Progress,
+    ) -> Result<(), Error> {
+        let (stream, deleted) = (StreamId(attempt.stream), self.partition.stream);
+        let mut objects: Vec<CommitStreamObject> = Vec::new();
+        for (group, id) in groups.iter().zip(attempt.first_object..) {
+            progress.set(format!(
+                "copying object {} of {} of stream {}",
+                objects.len() + 1,
+                groups.len(),
+                deleted.id
+            ));
+            let bytes = blocks::copy(self.store, group, stream).await?;
+            // A commit must begin at the stream's end, so an object also claims what precedes it.
+            let offsets = objects.last().map_or(0, |last| last.end_offset)
+                ..group[group.len() - 1].entry.offsets.end;
+            objects.push(self.object(id, stream, offsets, bytes.len() as u64));
+            create_object(self.store, id, bytes).await?;
+        }
+        let start = self.blocks.first().map_or(deleted.end_offset, |block| {
+            block.entry.offsets.start.max(deleted.start_offset)
+        });
+        if groups.is_empty() {
+            // Only a commit moves the end offset. This object is never uploaded, and removed below.
+            objects.push(self.object(attempt.first_object, stream, 0..start, 0));
+        }
+
+        let state = self.log.view().state.clone();
+        let ((node, node_epoch), epoch, now_ms) =
+            (sender(&state)?, deleted.epoch.max(0), self.now_ms);
+        let mut commands = vec![
+            self.commit(&state, objects)?,
+            Command::OpenStream {
+                node,
+                node_epoch,
+                stream,
+                epoch,
+            },
+            Command::TrimStream {
+                node,
+                node_epoch,
+                stream,
+                epoch,
+                new_start_offset: start,
+            },
+        ];
+        if groups.is_empty() {
+            let request = CompactRequest {
+                object: NOOP,
+                object_size: 0,
+                stream,
+                stream_epoch: epoch.cast_unsigned(),
+                start_offset: start,
+                end_offset: start,
+                attributes: 0,
+                sources: vec![ObjectId(attempt.first_object)],
+                operations: Vec::new(),
+            };
+            commands.push(Command::CompactStreamObject {
+                node,
+                node_epoch,
+                now_ms,
+                request,
+            });
+        }
+        commands.push(Command::CloseStream {
+            node,
+            node_epoch,
+            stream,
+            epoch,
+        });
+        if state.dialect().has_protocols() {
+            // Failover destroys a closed stream that lacks this key.
+            commands.push(Command::PutKv {
+                key: names::index_key(stream),
+                value: self.record_key.into(),
+            });
+        }
+        propose(self.log, commands).await.map(drop)
+    }
+
+    /// Deletes an incomplete copy, which leaves its objects to the cleaner.
+    async fn discard(&self) -> Result<(), Error> {
+        let state = self.log.view().state.clone();
+        let is_incomplete = |attempt: &Attempt| {
+            state
+                .stream(StreamId(attempt.stream))
+                .is_some_and(|stream| stream.epoch < 0)
+        };
+        let Some(attempt) = attempt(&state, self.partition.stream.id).filter(is_incomplete) else {
+            return Ok(());
+        };
+        // Both commands are rejected if a concurrent attempt has completed the stream meanwhile.
+        let (stream, (node, node_epoch)) = (StreamId(attempt.stream), sender(&state)?);
+        let ids = (attempt.first_object..).take(attempt.objects as usize);
+        let commit = self.commit(
+            &state,
+            ids.map(|id| self.object(id, stream, 0..0, 0)).collect(),
+        )?;
+        let delete = Command::DeleteStream {
+            node,
+            node_epoch,
+            stream,
+            epoch: -1,
+        };
+        propose(self.log, vec![commit, delete]).await.map(drop)
+    }
+
+    fn object(
+        &self,
+        id: u64,
+        stream: StreamId,
+        offsets: std::ops::Range<u64>,
+        object_size: u64,
+    ) -> CommitStreamObject {
+        let attributes = u32::from(self.store.uri().bucket().cast_unsigned()) << 2;
+        CommitStreamObject {
+            object: ObjectId(id),
+            object_size,
+            stream,
+            start_offset: offsets.start,
+            end_offset: offsets.end,
+            attributes,
+        }
+    }
+
+    fn commit(
+        &self,
+        state: &State,
+        stream_objects: Vec<CommitStreamObject>,
+    ) -> Result<Command, Error> {
+        let (node, node_epoch) = sender(state)?;
+        let request = CommitRequest {
+            object: NOOP,
+            object_size: 0,
+            attributes: 0,
+            ranges: Vec::new(),
+            stream_objects,
+            compacted: Vec::new(),
+        };
+        Ok(Command::CommitStreamSetObject {
+            node,
+            node_epoch,
+            now_ms: self.now_ms,
+            request,
+        })
+    }
+}

@@ -1,0 +1,454 @@
+//! Restores a deleted stream on a running cluster, by copying its records into a new stream.
+//!
+//! `history` finds the deletion, `blocks` its records, and `copy` makes the new streams. The name
+//! is written last, and only if it is free.
+
+mod blocks;
+mod copy;
+mod history;
+mod report;
+
+use std::time::Duration;
+
+use aedile_clock::SharedClock;
+use aedile_log::Log;
+use aedile_log::internal::StoredLog;
+use aedile_runtime::hold::{self, Target};
+use aedile_runtime::{RuntimeOptions, verify_store};
+use aedile_state::{Command, Registry, State, StreamId, Value};
+use aedile_storage::Store;
+
+use self::blocks::Block;
+use self::copy::{Copy, completed, propose};
+use self::history::Deletion;
+pub use self::report::{
+    DeletedPartition, DeletedStream, DeletedStreams, Undelete, UndeleteOutcome, UndeleteReport,
+};
+use super::{Progress, names, offsets};
+use crate::{Cluster, Error};
+
+/// Who holds the deleted streams while they are copied.
+const HOLDER: &str = "undelete";
+/// When those holds end if the command is interrupted.
+const HOLD_MS: i64 = 24 * 3_600_000;
+const CATCH_UP: Duration = Duration::from_secs(30);
+const NAME_BYTES: usize = 249;
+
+impl Cluster {
+    /// Lists the latest `limit` deletions, and how much of each can be recovered. Writes nothing.
+    ///
+    /// # Errors
+    /// The database or the store fails.
+    pub async fn deleted_streams(
+        &self,
+        limit: usize,
+        progress: &Progress,
+    ) -> Result<DeletedStreams, Error> {
+        let (store, reader) = (self.store()?, self.reader().await?);
+        let read = async {
+            Ok::<_, Error>((
+                reader.view().await?.state,
+                StoredLog::of_reader(&reader).await?,
+            ))
+        };
+        let read = read.await;
+        reader.close().await;
+        let (state, log) = read?;
+        store.check().await?;
+        let (deletions, warnings) = history::read(&store, log, state.dialect(), progress).await?;
+        let (registry, mut streams) = (Registry::of(&state), Vec::new());
+        for deletion in deletions.iter().take(limit) {
+            progress.set(format!(
+                "looking for the records of {}",
+                deletion.name.escape_debug()
+            ));
+            streams.push(describe(
+                deletion,
+                &find_blocks(&store, deletion).await?,
+                &state,
+                &registry,
+            ));
+        }
+        Ok(DeletedStreams {
+            more: (deletions.len() - streams.len()) as u64,
+            streams,
+            warnings,
+        })
+    }
+
+    /// Restores a deleted stream or topic with all its partitions, at the original offsets. It is
+    /// safe to interrupt and to repeat.
+    ///
+    /// # Errors
+    /// The deletion is unknown, the name is in use, records are missing, the dialect is unverified,
+    /// or the database or the store fails.
+    pub async fn undelete(
+        &self,
+        request: &Undelete,
+        progress: &Progress,
+    ) -> Result<UndeleteReport, Error> {
+        let (store, log) = (self.store()?, self.open_log().await?);
+        let result = Box::pin(undelete(&log, &store, &self.clock, request, progress)).await;
+        log.close().await;
+        result
+    }
+}
+
+/// [`Cluster::undelete`] through an open log.
+///
+/// # Errors
+/// As [`Cluster::undelete`].
+pub async fn undelete(
+    log: &Log,
+    store: &Store,
+    clock: &SharedClock,
+    request: &Undelete,
+    progress: &Progress,
+) -> Result<UndeleteReport, Error> {
+    let state = log.catch_up(CATCH_UP).await?.state.clone();
+    if !state.is_dialect_confirmed() {
+        return Err(Error::Precondition(format!(
+            "the dialect is not verified yet. A running Aedile node verifies it at PicoMQ's next snapshot; \
+             if you are sure of it, pass --dialect {} --trust-dialect",
+            state.dialect()
+        )));
+    }
+    if let Some(reason) = verify_store(log, store, &RuntimeOptions::default())
+        .await?
+        .refusal()
+    {
+        return Err(Error::Unsafe(format!(
+            "the store fails verification: {reason}"
+        )));
+    }
+    let (deletions, warnings) = history::read(
+        store,
+        StoredLog::of_log(log).await?,
+        state.dialect(),
+        progress,
+    )
+    .await?;
+    let deletion = find_deletion(&deletions, &request.name, &state)?;
+    let name = new_name(request, deletion)?;
+    let now = log.database_now().await?.0;
+    let blocks = find_blocks(store, deletion).await?;
+    let deleted = describe(deletion, &blocks, &state, &Registry::of(&state));
+    let mut report = UndeleteReport {
+        outcome: UndeleteOutcome::Preview,
+        name,
+        streams: Vec::new(),
+        deleted,
+        warnings,
+    };
+    // Fails on an unknown record before anything is copied.
+    let (_, expired) = records(
+        deletion,
+        &report.name,
+        &vec![StreamId(0); blocks.len()],
+        now,
+    )?;
+    report
+        .warnings
+        .extend(expired.then(|| "its expiry time has passed, and is removed".to_owned()));
+    let is_restored = check(&state, deletion, request, &report)?;
+    if !request.write {
+        report.outcome = if is_restored {
+            UndeleteOutcome::Unchanged
+        } else {
+            UndeleteOutcome::Preview
+        };
+        return Ok(report);
+    }
+
+    let targets: Vec<_> = deletion
+        .partitions
+        .iter()
+        .map(|it| Target::Stream(it.stream.id))
+        .collect();
+    for &target in targets.iter().filter(|_| !is_restored) {
+        hold::add(
+            log,
+            clock,
+            target,
+            (HOLDER, &report.name),
+            Some(now + HOLD_MS),
+        )
+        .await?;
+    }
+    let mut streams = Vec::new();
+    for (partition, blocks) in deletion.partitions.iter().zip(&blocks) {
+        let record_key = if deletion.topic.is_some() {
+            &partition.record.0
+        } else {
+            &report.name
+        };
+        streams.push(
+            Copy {
+                log,
+                store,
+                partition,
+                blocks,
+                record_key,
+                now_ms: now,
+            }
+            .run(progress)
+            .await?,
+        );
+    }
+    publish(log, deletion, &report.name, &streams, is_restored).await?;
+    let mut holds = hold::holds(&log.view().state);
+    holds.retain(|hold| hold.who == HOLDER && targets.contains(&hold.target));
+    if !holds.is_empty() {
+        hold::remove(log, &holds).await?;
+    }
+    report.streams = streams.iter().map(|stream| stream.0).collect();
+    report.outcome = if is_restored {
+        UndeleteOutcome::Unchanged
+    } else {
+        UndeleteOutcome::Restored
+    };
+    Ok(report)
+}
+
+fn find_deletion<'a>(
+    deletions: &'a [Deletion],
+    wanted: &str,
+    state: &State,
+) -> Result<&'a Deletion, Error> {
+    let id = wanted
+        .strip_prefix("stream:")
+        .and_then(|id| id.parse().ok())
+        .map(StreamId);
+    let matches = |deletion: &&Deletion| match id {
+        Some(id) => deletion
+            .partitions
+            .iter()
+            .any(|partition| partition.stream.id == id),
+        None => is_same_name(deletion, &deletion.name, wanted),
+    };
+    deletions.iter().find(matches).ok_or_else(|| {
+        let exists = if Registry::contains(state, wanted) { "a stream of that name exists, and " } else { "" };
+        Error::Precondition(format!(
+            "cannot undelete `{}`: {exists}neither the archive nor the log has its deletion; `aedile undelete` lists the known ones",
+            wanted.escape_debug()
+        ))
+    })
+}
+
+fn is_same_name(deletion: &Deletion, one: &str, other: &str) -> bool {
+    match deletion.topic {
+        Some(_) => names::canonical(one) == names::canonical(other),
+        None => one.strip_prefix('/').unwrap_or(one) == other.strip_prefix('/').unwrap_or(other),
+    }
+}
+
+fn new_name(request: &Undelete, deletion: &Deletion) -> Result<String, Error> {
+    let Some(name) = &request.new_name else {
+        return Ok(deletion.name.clone());
+    };
+    let bare = name.strip_prefix('/').unwrap_or(name);
+    let is_odd = |segment: &str| matches!(segment, "" | "." | "..");
+    let is_odd = bare.split('/').any(is_odd)
+        || bare.contains(|c: char| c.is_control() || c.is_whitespace() || "?#%".contains(c));
+    if is_odd || bare.starts_with(['_', '.']) || bare.len() > NAME_BYTES {
+        return Err(Error::setting("as")(format!(
+            "`{}` is not a valid name: use a path such as /orders-restored, of at most {NAME_BYTES} bytes",
+            name.escape_debug()
+        )));
+    }
+    Ok(format!("/{bare}"))
+}
+
+/// Checks that the request can be carried out. Returns whether it already was.
+fn check(
+    state: &State,
+    deletion: &Deletion,
+    request: &Undelete,
+    report: &UndeleteReport,
+) -> Result<bool, Error> {
+    let UndeleteReport { name, deleted, .. } = report;
+    let reason = match &deleted.restored_as {
+        Some(restored) if is_same_name(deletion, restored, name) => return Ok(true),
+        Some(restored) => format!(
+            "it has already been restored as `{}`",
+            restored.escape_debug()
+        ),
+        None if deletion.in_progress => {
+            "PicoMQ is still deleting its partitions; try again shortly".to_owned()
+        }
+        None if Registry::contains(state, name) => in_use(name),
+        None if request.write
+            && !request.accept_loss
+            && !deleted.complete
+            && !is_copied(state, deletion) =>
+        {
+            format!(
+                "the store has {} of its {} records{}. Pass --accept-loss to restore those",
+                deleted.recoverable,
+                deleted.records,
+                if deleted.partitions.iter().all(|it| it.exact) {
+                    ""
+                } else {
+                    ", and it may have had later ones"
+                },
+            )
+        }
+        None => return copy::sender(state).map(|_| false),
+    };
+    Err(Error::Precondition(format!(
+        "cannot undelete `{}`: {reason}",
+        deletion.name.escape_debug()
+    )))
+}
+
+fn is_copied(state: &State, deletion: &Deletion) -> bool {
+    deletion
+        .partitions
+        .iter()
+        .all(|partition| completed(state, partition.stream.id).is_some())
+}
+
+fn in_use(name: &str) -> String {
+    format!(
+        "the name `{}` is in use; choose another with --as",
+        name.escape_debug()
+    )
+}
+
+async fn find_blocks(store: &Store, deletion: &Deletion) -> Result<Vec<Vec<Block>>, Error> {
+    let mut all = Vec::new();
+    for partition in &deletion.partitions {
+        all.push(blocks::find(store, partition).await?);
+    }
+    Ok(all)
+}
+
+fn describe(
+    deletion: &Deletion,
+    blocks: &[Vec<Block>],
+    state: &State,
+    registry: &Registry,
+) -> DeletedStream {
+    let partitions = deletion
+        .partitions
+        .iter()
+        .zip(blocks)
+        .map(|(partition, blocks)| {
+            let whole = partition.stream.start_offset..partition.stream.end_offset;
+            DeletedPartition {
+                partition: partition.index,
+                stream: partition.stream.id.0,
+                gaps: offsets::gaps(
+                    whole.clone(),
+                    blocks.iter().map(|block| block.entry.offsets.clone()),
+                ),
+                offsets: whole.into(),
+                exact: partition.exact,
+            }
+        });
+    let partitions: Vec<_> = partitions.collect();
+    let records = partitions
+        .iter()
+        .map(|it| it.offsets.end - it.offsets.start)
+        .sum();
+    let lost: u64 = partitions
+        .iter()
+        .flat_map(|it| &it.gaps)
+        .map(|gap| gap.end - gap.start)
+        .sum();
+    let copy = completed(state, deletion.partitions[0].stream.id);
+    DeletedStream {
+        name: deletion.name.clone(),
+        deleted_at: deletion.time,
+        records,
+        recoverable: records - lost,
+        bytes: blocks.iter().flatten().map(Block::size).sum(),
+        complete: lost == 0 && partitions.iter().all(|partition| partition.exact),
+        restored_as: copy
+            .and_then(|copy| registry.name(copy))
+            .filter(|name| name.starts_with('/'))
+            .map(str::to_owned),
+        partitions,
+    }
+}
+
+/// The records that lead to the new streams, the name last. Also says whether an expiry is removed.
+fn records(
+    deletion: &Deletion,
+    name: &str,
+    streams: &[StreamId],
+    now: i64,
+) -> Result<(names::Records, bool), Error> {
+    let build = || {
+        let Some((id, record)) = &deletion.topic else {
+            let (record, expired) = names::revived_name(&deletion.partitions[0].record.1, now)?;
+            return Ok((
+                vec![(name.to_owned(), names::with_stream(&record, streams[0])?)],
+                expired,
+            ));
+        };
+        let mut records = Vec::new();
+        for (partition, &stream) in deletion.partitions.iter().zip(streams) {
+            records.push((
+                partition.record.0.clone(),
+                names::with_stream(&partition.record.1, stream)?,
+            ));
+        }
+        let (record, expired) = names::revived_topic(record, name, now)?;
+        records.extend(names::topic_records(*id, name, record));
+        Ok((records, expired))
+    };
+    build().map_err(|reason: String| {
+        Error::Precondition(format!(
+            "cannot undelete `{}`: {reason}",
+            deletion.name.escape_debug()
+        ))
+    })
+}
+
+/// Gives the new streams their name unless they have it, and then restores its aliases.
+async fn publish(
+    log: &Log,
+    deletion: &Deletion,
+    name: &str,
+    streams: &[StreamId],
+    is_named: bool,
+) -> Result<(), Error> {
+    let (mut records, _) = records(deletion, name, streams, log.database_now().await?.0)?;
+    if let Some((key, value)) = records.pop().filter(|_| !is_named) {
+        if deletion.topic.is_none() && log.view().state.dialect().has_protocols() {
+            // An earlier attempt may have had another name.
+            records.push((names::index_key(streams[0]), name.into()));
+        }
+        let mut commands: Vec<_> = records
+            .into_iter()
+            .map(|(key, value)| Command::PutKv { key, value })
+            .collect();
+        commands.push(Command::PutKvIfAbsent {
+            key,
+            value: value.clone(),
+        });
+        if propose(log, commands).await?.pop() != Some(Value::Bytes(Some(value))) {
+            return Err(Error::Precondition(format!(
+                "the records were copied, but {}",
+                in_use(name)
+            )));
+        }
+    }
+    // A Kafka topic name belongs to the original name.
+    let aliases = deletion
+        .aliases
+        .iter()
+        .filter(|key| name == deletion.name || !key.starts_with("idx/topic/"));
+    propose(
+        log,
+        aliases
+            .map(|key| Command::PutKvIfAbsent {
+                key: key.clone(),
+                value: name.into(),
+            })
+            .collect(),
+    )
+    .await
+    .map(drop)
+}

@@ -1,0 +1,174 @@
+//! The archive's layout in the store: `aedile/backup/<chain>/<first>-<last>-<time>-<nonce>`.
+//!
+//! A chain is named `<number>-<generation>-<nonce>`. Its snapshot has 0 as its first index. The
+//! nonces keep two leaders from ever writing the same key.
+
+use std::collections::BTreeMap;
+
+use aedile_storage::internal::{ARCHIVE_PREFIX, Source};
+use aedile_storage::{StorageError, Store, Stored};
+
+use super::file::Header;
+
+const PAGE: usize = 1000;
+
+/// A file, as its name describes it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct File {
+    /// Where it is.
+    pub source: Source,
+    /// The index of its first row; 0 for a snapshot.
+    pub first: u64,
+    /// The index of its last row.
+    pub last: u64,
+    /// When it was written, in Unix milliseconds by the database's clock.
+    pub time: i64,
+}
+
+/// A snapshot and its segments.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Chain {
+    /// Its folder.
+    pub name: String,
+    /// Later chains have higher numbers.
+    pub number: u64,
+    /// The history that it belongs to.
+    pub generation: u64,
+    /// The files in log order. Only a chain that was partly deleted lacks its snapshot.
+    pub files: Vec<File>,
+}
+
+impl Chain {
+    /// A chain without files.
+    pub fn new(number: u64, generation: u64, nonce: u64) -> Self {
+        let name = format!("{number:010}-{generation}-{nonce:016x}");
+        Self {
+            name,
+            number,
+            generation,
+            files: Vec::new(),
+        }
+    }
+
+    /// The name of a new file, relative to the archive.
+    pub fn name_for(&self, header: &Header, nonce: u64) -> String {
+        let Header {
+            first, last, time, ..
+        } = header;
+        format!(
+            "{}/{first:020}-{last:020}-{}-{nonce:016x}",
+            self.name,
+            time.max(&0)
+        )
+    }
+
+    /// Its snapshot.
+    pub fn snapshot(&self) -> Option<&File> {
+        self.files.first().filter(|file| file.first == 0)
+    }
+
+    /// The files that can be replayed without a gap, going by their names.
+    pub fn consecutive(&self) -> &[File] {
+        let Some(mut last) = self.snapshot().map(|file| file.last) else {
+            return &[];
+        };
+        // Two leaders may have written overlapping segments.
+        let follows = |file: &&File| {
+            let follows = file.first <= last.saturating_add(1);
+            last = last.max(file.last);
+            follows
+        };
+        &self.files[..self.files.iter().take_while(follows).count()]
+    }
+
+    /// The file at which a replay ends.
+    pub fn tip(&self) -> Option<&File> {
+        self.consecutive().iter().max_by_key(|file| file.last)
+    }
+
+    /// The size of its files.
+    pub fn bytes(&self) -> u64 {
+        self.files.iter().map(|file| file.source.size).sum()
+    }
+}
+
+/// A random number for a new name.
+pub fn nonce(clock: &aedile_clock::SharedClock) -> u64 {
+    let mut bytes = [0; 8];
+    clock.random(&mut bytes);
+    u64::from_be_bytes(bytes)
+}
+
+/// Lists the archive's chains, oldest first.
+///
+/// # Errors
+/// A request fails.
+pub async fn list(store: &Store) -> Result<Vec<Chain>, StorageError> {
+    let mut all: Vec<Stored> = Vec::new();
+    loop {
+        let after = all.last().map(|stored| stored.key.as_str());
+        let page = store.list(ARCHIVE_PREFIX, after, PAGE).await?;
+        let complete = page.len() < PAGE;
+        all.extend(page);
+        if complete {
+            return Ok(group(&all));
+        }
+    }
+}
+
+/// The chains among these keys, oldest first. Other keys are ignored.
+pub fn group(listing: &[Stored]) -> Vec<Chain> {
+    let mut chains = BTreeMap::new();
+    for (chain, file) in listing.iter().filter_map(|stored| parse(stored.into())) {
+        let key = (chain.number, chain.name.clone());
+        chains.entry(key).or_insert(chain).files.push(file);
+    }
+    let mut chains: Vec<Chain> = chains.into_values().collect();
+    for chain in &mut chains {
+        chain.files.sort_by_key(|file| (file.first, file.last));
+    }
+    chains
+}
+
+fn parse(source: Source) -> Option<(Chain, File)> {
+    let (name, file) = source.key.strip_prefix(ARCHIVE_PREFIX)?.split_once('/')?;
+    let (chain, file): (Vec<_>, Vec<_>) = (name.split('-').collect(), file.split('-').collect());
+    let ([number, generation, _], [first, last, time, nonce]) = (&chain[..], &file[..]) else {
+        return None;
+    };
+    u64::from_str_radix(nonce, 16).ok()?;
+    let chain = Chain {
+        name: name.to_owned(),
+        number: number.parse().ok()?,
+        generation: generation.parse().ok()?,
+        files: Vec::new(),
+    };
+    let (first, last, time) = (first.parse().ok()?, last.parse().ok()?, time.parse().ok()?);
+    Some((
+        chain,
+        File {
+            source,
+            first,
+            last,
+            time,
+        },
+    ))
+}
+
+/// Says why a database at `index` is older than the archive, if it is. An operator who has
+/// confirmed the store since has accepted that.
+pub fn outdated(chains: &[Chain], state: &aedile_state::State, index: u64) -> Option<String> {
+    let (chain, tip) = chains
+        .iter()
+        .rev()
+        .find_map(|chain| Some((chain, chain.tip()?)))?;
+    let own = (super::file::generation(state), index);
+    let accepted = crate::guard::confirmed_at(state).is_some_and(|at| at >= tip.time);
+    (own < (chain.generation, tip.last) && !accepted).then(|| {
+        format!(
+            "the archive reaches row {} of generation {}, but the database ends at row {index} of \
+             generation {}",
+            tip.last, chain.generation, own.0
+        )
+    })
+}
