@@ -302,6 +302,7 @@ async fn a_flaky_then_unreachable_database_raises_alerts() {
     let (host, port) = database.address().unwrap();
     let proxy = Proxy::start(host, port).await.unwrap();
     let env = Environment::at(database.url(), 5, 0).await;
+    env.put_all();
     let url = database.url_by("127.0.0.1", proxy.port()).unwrap();
     let storage = env.storage();
     let args = [

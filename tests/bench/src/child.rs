@@ -199,8 +199,9 @@ fn resident(name: &str) -> anyhow::Result<u64> {
 pub async fn spawn(binary: &Path, task: Task, input: &str) -> anyhow::Result<Report> {
     let output = tokio::process::Command::new(binary)
         .args(["child", &task.word(), input])
-        .stderr(Stdio::inherit())
-        .output()
+        .stdout(Stdio::piped())
+        .spawn()?
+        .wait_with_output()
         .await?;
     anyhow::ensure!(
         output.status.success(),

@@ -225,7 +225,10 @@ impl Inner {
             let value = query.split('&').find_map(|pair| pair.strip_prefix(name));
             value.unwrap_or_default().replace("%2F", "/")
         };
-        let (prefix, after) = (field("prefix="), field("start-after="));
+        let (prefix, after) = (
+            field("prefix="),
+            field("start-after=").max(field("continuation-token=")),
+        );
         // Uploads begin with `aedile/`, which follows the keys that begin with `aedf`.
         let digits = after.replace("aedile", "aedfffff");
         let digits = digits
@@ -250,6 +253,12 @@ impl Inner {
                 xml,
                 "<Contents><Key>{key}</Key><LastModified>2027-01-15T08:00:00.000Z</LastModified>\
                  <ETag>&quot;1&quot;</ETag><Size>{size}</Size></Contents>"
+            );
+        }
+        if let Some((last, _)) = keys.get(PAGE - 1) {
+            let _ = write!(
+                xml,
+                "<IsTruncated>true</IsTruncated><NextContinuationToken>{last}</NextContinuationToken>"
             );
         }
         xml.push_str("</ListBucketResult>");

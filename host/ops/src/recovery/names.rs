@@ -231,7 +231,7 @@ mod tests {
     fn ttl_restarts_and_a_past_expiry_is_removed() {
         let optional = |value: i64| [&[u8::from(value > 0)][..], &value.to_be_bytes()].concat();
         let (name, topic) = (record(Dialect::Kafka), record(Dialect::Retention));
-        let (name_at, topic_at) = (13 + CONTENT_TYPE.len(), 33 + CONTENT_TYPE.len());
+        let (name_at, topic_at) = (text_at(&name, 9).unwrap().1, 33 + CONTENT_TYPE.len());
         for (record, at, sealed_flag) in [(name, name_at, 1), (topic, topic_at, 0)] {
             let with = |ttl, expiry, deadline: i64| {
                 let fields = [

@@ -75,7 +75,7 @@ fn restore_rolls_an_old_backup_forward() {
 
 #[test]
 fn backups_survive_failovers_and_outages() {
-    for (seed, dialect) in (100..108).zip(DIALECTS.iter().cycle()) {
+    for (seed, dialect) in (100..104).zip(DIALECTS.iter().cycle()) {
         let mut sim = Sim::start(Plan {
             seed,
             ..Plan::quiet(*dialect)

@@ -46,7 +46,7 @@ pub(super) async fn choose(
                 continue;
             }
         };
-        if let Some(reason) = survey.contradiction(&replay.state) {
+        if let Some(reason) = survey.contradiction(&replay.state, replay.time) {
             let text = format!(
                 "the chain {} belongs to another cluster: {reason}",
                 chain.name.escape_debug()
@@ -83,7 +83,7 @@ pub(super) async fn choose(
         return Ok((replay.state, base));
     }
     match (database, foreign, dialect) {
-        (Some(view), ..) => match survey.contradiction(&view.state) {
+        (Some(view), ..) => match survey.contradiction(&view.state, 0) {
             Some(reason) => Err(Error::Unsafe(format!(
                 "the database belongs to another cluster or store: {reason}"
             ))),

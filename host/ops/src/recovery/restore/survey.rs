@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use aedile_runtime::internal::{self as archive, Chain};
 use aedile_state::{ObjectId, Operation, State};
+use aedile_storage::TRIAL_IDS;
 use aedile_storage::internal::{ARCHIVE_PREFIX, Layout, Source, layout};
 use aedile_storage::{
     KeyKind, LeftoverKind, Listing, StorageError, Store, Stored, key_kind, object_key,
@@ -16,6 +17,8 @@ use crate::format;
 use crate::recovery::{CONCURRENCY, Progress};
 
 const PAGE: usize = 10_000;
+/// S3 refuses requests beyond this difference between clocks.
+const CLOCK_SKEW_MS: i64 = 15 * 60_000;
 
 /// A stored data object.
 #[derive(Clone, Copy, Debug)]
@@ -59,6 +62,8 @@ impl Survey {
                 progress.set(format!("listed {}", format::count(listed, "object")));
                 for stored in page {
                     match stored.id {
+                        // An interrupted `aedile bench storage` leaves these.
+                        Some(id) if TRIAL_IDS.contains(&id) => {}
                         Some(id) => objects.push(Object {
                             id: ObjectId(id),
                             size: stored.size,
@@ -106,7 +111,9 @@ impl Survey {
                 .leftovers(LeftoverKind::Version, after.as_ref(), PAGE)
                 .await?;
             for version in page.entries.iter().filter(|version| !version.delete_marker) {
-                if let KeyKind::Data(id) = key_kind(&version.key) {
+                if let KeyKind::Data(id) = key_kind(&version.key)
+                    && !TRIAL_IDS.contains(&id)
+                {
                     self.next_id = self.next_id.max(id.saturating_add(1));
                 }
             }
@@ -126,7 +133,8 @@ impl Survey {
     }
 
     /// Why this catalog cannot be the store's, if it cannot. Every cluster counts its ids from 0.
-    pub(super) fn contradiction(&self, state: &State) -> Option<String> {
+    /// `time` is when the catalog was current.
+    pub(super) fn contradiction(&self, state: &State, time: i64) -> Option<String> {
         let live = self
             .objects
             .iter()
@@ -143,7 +151,9 @@ impl Survey {
             ));
         }
         // A compaction of all of them would have left a newer object.
-        let has_newer = self.objects.iter().any(|object| is_newer(state, object.id));
+        let has_newer = self.objects.iter().any(|object| {
+            is_newer(state, object.id) && object.modified >= time.saturating_sub(CLOCK_SKEW_MS)
+        });
         let count = state.counts().live_objects();
         (count > 0 && present == 0 && !has_newer)
             .then(|| format!("the store has none of its {count} objects"))

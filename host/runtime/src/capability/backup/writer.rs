@@ -38,6 +38,8 @@ struct Progress {
     problem: Option<String>,
     prune_problem: Option<String>,
     paused_until: Option<BootInstant>,
+    /// Whether the last attempt did not reach the database.
+    was_unavailable: bool,
 }
 
 #[derive(Debug)]
@@ -56,6 +58,8 @@ enum Failure {
     #[error("{0}")]
     Denied(String),
     #[error("{0}")]
+    Unavailable(String),
+    #[error("{0}")]
     Other(String),
 }
 
@@ -63,7 +67,7 @@ impl From<BackendError> for Failure {
     fn from(error: BackendError) -> Self {
         match error {
             BackendError::LeaseLost => Self::LeaseLost,
-            BackendError::Unavailable(reason) => Self::Other(reason),
+            BackendError::Unavailable(reason) => Self::Unavailable(reason),
         }
     }
 }
@@ -114,7 +118,10 @@ impl ArchiveWriter {
             .is_some_and(|until| guards.boot() < until);
         let mut wrote_snapshot = false;
         if !paused && !guards.backend.is_dry_run() {
-            match progress.write(guards, snapshot).await {
+            let result = progress.write(guards, snapshot).await;
+            let is_unavailable = matches!(result, Err(Failure::Unavailable(_)));
+            let was_unavailable = std::mem::replace(&mut progress.was_unavailable, is_unavailable);
+            match result {
                 Ok(wrote) => {
                     wrote_snapshot = wrote;
                     if progress.problem.take().is_some() {
@@ -122,6 +129,8 @@ impl ArchiveWriter {
                     }
                 }
                 Err(Failure::LeaseLost) => return Err(BackendError::LeaseLost),
+                // A short outage of the database is not a fault of the archive.
+                Err(Failure::Unavailable(_)) if !was_unavailable => progress.listed = None,
                 Err(failure) => {
                     let denied = matches!(failure, Failure::Denied(_));
                     progress.paused_until = denied.then(|| guards.boot() + DENIED_PAUSE);
