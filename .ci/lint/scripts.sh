@@ -15,7 +15,7 @@ files '*.sh' | xargs -r shellcheck
 
 files '*.py' | xargs -r ruff check --quiet --no-cache
 # One file at a time, because several projects have a module named `plugin`.
-files '*.py' ':!tests/examples' | MYPYPATH=sdk/python:sdk/python/bindings \
+files '*.py' ':!tests/examples' ':!host/cli/templates/python/test_*' ':!*/vendor/*' | MYPYPATH=sdk/python:sdk/python/bindings \
     xargs -r -n 1 mypy --strict --follow-imports silent --no-error-summary --cache-dir target/mypy
 
 # The configuration must be next to the packages that it imports.
@@ -24,7 +24,7 @@ files '*.js' '*.mjs' | xargs -r eslint --config "$tools/lint-js/eslint.config.js
 
 # tsc also reports errors in the exempt files that a checked file imports. Drop only those.
 # The templates reach them through a symlink.
-errors=$(files '*.js' '*.mjs' '*.ts' ':!tests' ':!.ci' |
+errors=$(files '*.js' '*.mjs' '*.ts' ':!tests' ':!.ci' ':!host/cli/templates/*/test.js' |
     xargs -r tsc --noEmit --strict --allowJs --checkJs --skipLibCheck --target es2022 \
         --module preserve --types node --typeRoots "$tools/lint-js/node_modules/@types" 2>&1) ||
     awk -F'(' 'NR == FNR { exempt[$0]; next }

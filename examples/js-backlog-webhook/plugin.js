@@ -1,6 +1,5 @@
 // Calls a webhook when the deletion backlog crosses a threshold.
 
-import { send } from 'aedile:maintenance/http@0.1.0';
 import { sizes } from 'aedile:maintenance/state@0.1.0';
 
 import { Reject, Retry, fields, idle, ownKey, plugin, report } from '../../sdk/js/index.js';
@@ -19,7 +18,7 @@ function configure(json) {
 }
 
 /** @param {Config} config */
-function tick({ url, threshold }) {
+async function tick({ url, threshold }) {
   const backlog = Number(sizes().destroyed);
   const status = backlog > threshold ? 'firing' : 'resolved';
   const key = ownKey('delivered');
@@ -28,12 +27,10 @@ function tick({ url, threshold }) {
 
   const event = { sequence: last.sequence + 1, status };
   const text = `${status}: ${backlog} objects await deletion (threshold ${threshold})`;
-  const response = send({
+  const response = await fetch(url, {
     method: 'POST',
-    url,
-    headers: [{ name: 'content-type', value: 'application/json' }],
-    body: new TextEncoder().encode(JSON.stringify({ ...event, backlog, text })),
-    timeoutMs: 0,
+    headers: { 'content-type': 'application/json' },
+    body: JSON.stringify({ ...event, backlog, text }),
   });
   const failure = `the webhook returned HTTP ${response.status}`;
   if (response.status >= 500 || [408, 429].includes(response.status)) throw new Retry(failure);

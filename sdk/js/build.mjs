@@ -11,6 +11,7 @@ import { dirname, join, relative, resolve } from 'node:path';
 import { argv, chdir, cwd, exit } from 'node:process';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 
+import { bundle } from './bundle.mjs';
 import { cut } from './wit.mjs';
 
 const HERE = dirname(fileURLToPath(import.meta.url));
@@ -27,9 +28,10 @@ async function build(source, module) {
   const folder = await mkdtemp(join(tmpdir(), 'aedile-wit-'));
   try {
     await cut(join(HERE, 'wit'), folder, grants);
-    const [sourcePath, output] = [resolve(source), resolve(module)];
+    const bundled = await bundle(source, folder, grants);
+    const [sourcePath, output] = [bundled ?? resolve(source), resolve(module)];
     // The compiler sees the files below the folder that it runs in.
-    chdir(common(cwd(), HERE));
+    chdir(bundled ? folder : common(cwd(), HERE));
     const { component } = await componentize({
       sourcePath,
       witPath: folder,

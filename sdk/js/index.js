@@ -106,6 +106,7 @@ function located(error) {
   const frames = String(error?.stack ?? '')
     .split('\n')
     .filter((frame) => frame && !frame.includes('/sources/initializer.js:'))
+    .map((frame) => frame.replace(/[^@]*bundle\.js:(\d+):\d+/, (all, line) => globalThis.aedileSourceLines?.[line - 1] || all))
     .slice(0, 12);
   const message = String(error).slice(0, 1024);
   return frames.length > 0 ? `${message} at ${frames.join(' < ')}` : message;

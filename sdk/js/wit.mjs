@@ -17,6 +17,8 @@ const BY_FUNCTION = [
   'http',
   'uploads',
   'versions',
+  'backup',
+  'run',
 ];
 /** Interfaces that are one grant. */
 const WHOLE = ['state', 'metrics'];

@@ -282,9 +282,10 @@ impl Page<'_> {
 }
 
 /// The order of the interfaces on the page.
-const ORDER: [&str; 15] = [
+const ORDER: [&str; 16] = [
     "maintenance",
     "job",
+    "run",
     "logging",
     "state",
     "commands",

@@ -7,6 +7,7 @@
 //! `args` defines the commands and flags, `config` resolves their values, `commands`
 //! implements them, and `exit` maps errors to exit codes.
 
+mod allocator;
 mod args;
 mod builtins;
 mod commands;
@@ -27,6 +28,7 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use aedile_engine::compiler_process;
 use clap::ArgMatches;
 use clap::error::ErrorKind;
 
@@ -36,6 +38,13 @@ use crate::output::style::Style;
 
 /// Runs the command given by the process arguments and returns its exit code.
 pub fn main() -> ExitCode {
+    if std::env::args_os()
+        .nth(1)
+        .is_some_and(|first| first == compiler_process::COMMAND)
+    {
+        return compiler_process::serve();
+    }
+    allocator::configure();
     let arguments = args::resolve_bare_wait(std::env::args_os().collect());
     let ended = match args::command().try_get_matches_from(arguments) {
         Ok(matches) => execute(&matches),
@@ -124,7 +133,7 @@ fn execute(matches: &ArgMatches) -> anyhow::Result<Exit> {
 
 async fn run(path: &[&str], leaf: &ArgMatches, config: &Config) -> anyhow::Result<Exit> {
     match path {
-        ["run"] => commands::run::run(config).await,
+        ["run"] => commands::run::run(config, leaf).await,
         ["usage"] => commands::usage::run(config).await,
         ["plan"] => commands::plan::run(config).await,
         ["check"] => commands::check::run(config).await,

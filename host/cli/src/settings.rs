@@ -127,6 +127,11 @@ settings! {
         scope: Pass, heading: "Plugins",
         "How long to wait for a module to compile [default: 1m]",
         "1s to 10m. JavaScript and Python modules can need more on a slow machine.";
+    CACHE_DIR = "cache-dir", "AEDILE_CACHE_DIR", Some("DIR"), file: true, secret: false,
+        scope: Pass, heading: "Plugins",
+        "Directory for compiled plugins, or `off` [default: ~/.cache/aedile]",
+        "It takes up to 512 MiB, and is not used if another user can write to it. The default \
+         follows XDG_CACHE_HOME and systemd's CacheDirectory.";
     TAKE_OVER = "take-over", "AEDILE_TAKE_OVER", None, file: true, secret: false,
         scope: Node, heading: "Leader election",
         "Take the lease from a PicoMQ node that holds it",
@@ -357,6 +362,9 @@ settings! {
     YES = "yes", "AEDILE_YES", None, file: false, secret: false,
         "Go ahead; otherwise only show what would be written",
         "";
+    INPUT = "input", "AEDILE_INPUT", Some("JSON"), file: false, secret: false,
+        "Value for this run, which needs the grant run.input",
+        "Up to 16 KiB. It is stored in the metadata until the run ends, so it must not be a secret.";
     WAL = "wal", "AEDILE_WAL", Some("BUCKET-ID@URI"), file: false, secret: true,
         "The store of the write-ahead log, if PicoMQ has --wal [default: --storage]",
         "Falls back to PICO_WAL.";

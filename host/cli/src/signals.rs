@@ -35,16 +35,12 @@ pub(crate) fn stop_token() -> std::io::Result<CancellationToken> {
     Ok(token)
 }
 
-/// Ignores the signals that a closed terminal or a log rotation sends. By default they kill the
-/// process, which would leave its lease to PicoMQ's cleaner.
-pub(crate) fn ignore_notifications() -> std::io::Result<()> {
-    for kind in [
-        SignalKind::hangup(),
-        SignalKind::user_defined1(),
-        SignalKind::user_defined2(),
-    ] {
+/// Catches the signals that a closed terminal or a log rotation sends, and returns SIGHUP's stream.
+/// By default they kill the process, which would leave its lease to PicoMQ's cleaner.
+pub(crate) fn notifications() -> std::io::Result<tokio::signal::unix::Signal> {
+    for kind in [SignalKind::user_defined1(), SignalKind::user_defined2()] {
         // Tokio's handler stays installed after the stream is dropped.
         drop(signal(kind)?);
     }
-    Ok(())
+    signal(SignalKind::hangup())
 }

@@ -14,6 +14,7 @@ use self::flight::SingleFlight;
 use crate::background::Background;
 use crate::bindings::generated::{Plugin as World, PluginPre};
 use crate::cache::{CompiledModule, ModuleCache};
+use crate::compile::{CompileOptions, Compiler, LARGE_BYTES};
 use crate::error::{EngineError, LoadError};
 use crate::grant::Grants;
 use crate::load::{self, Inspection};
@@ -37,10 +38,12 @@ pub(crate) struct Shared {
     linker: Arc<Linker<Context>>,
     pub(crate) options: EngineOptions,
     pub(crate) clock: SharedClock,
-    compilations: Arc<Semaphore>,
+    /// The slots for small and for large modules, so that neither waits for the other.
+    compilations: [Arc<Semaphore>; 2],
+    compiler: Compiler,
     modules: Arc<ModuleCache>,
     /// The compilations in progress, by digest.
-    flights: SingleFlight<Result<CompiledModule, LoadError>>,
+    flights: SingleFlight<Result<Arc<CompiledModule>, LoadError>>,
     /// Limits how many CPU-heavy ticks run at once.
     pub(crate) permits: CpuPermits,
     /// Runs CPU-heavy ticks and compilations.
@@ -62,8 +65,20 @@ impl Engine {
     /// # Errors
     /// Fails if an option is out of range, or Wasmtime or a thread cannot start.
     pub fn new(options: EngineOptions, clock: SharedClock) -> Result<Self, EngineError> {
+        Self::with_compiler(options, CompileOptions::NONE, clock)
+    }
+
+    /// Like [`Engine::new`], which has no disk cache and compiles in this process.
+    ///
+    /// # Errors
+    /// See [`Engine::new`].
+    pub fn with_compiler(
+        options: EngineOptions,
+        compile: CompileOptions,
+        clock: SharedClock,
+    ) -> Result<Self, EngineError> {
         let threads = |wasm: &_| Ok((Some(Ticker::start(wasm)?), Background::start()?));
-        Self::build(options, clock, threads)
+        Self::build(options, compile, clock, threads)
     }
 
     /// Creates a deterministic engine without threads, for simulation. A plugin that makes
@@ -73,7 +88,9 @@ impl Engine {
     /// See [`Engine::new`].
     #[cfg(feature = "simulation")]
     pub fn uninterrupted(options: EngineOptions, clock: SharedClock) -> Result<Self, EngineError> {
-        Self::build(options, clock, |_| Ok((None, Background::none())))
+        Self::build(options, CompileOptions::NONE, clock, |_| {
+            Ok((None, Background::none()))
+        })
     }
 
     /// Creates an [uninterrupted](Self::uninterrupted) engine that has its own clock and
@@ -90,6 +107,7 @@ impl Engine {
                 options: shared.options.clone(),
                 clock,
                 compilations: shared.compilations.clone(),
+                compiler: shared.compiler.clone(),
                 modules: shared.modules.clone(),
                 flights: SingleFlight::new(),
                 permits: shared.permits.clone(),
@@ -100,6 +118,7 @@ impl Engine {
 
     fn build(
         options: EngineOptions,
+        compile: CompileOptions,
         clock: SharedClock,
         threads: impl FnOnce(&wasmtime::Engine) -> io::Result<(Option<Ticker>, Background)>,
     ) -> Result<Self, EngineError> {
@@ -111,12 +130,13 @@ impl Engine {
             .map_err(setup)?;
         wasi::add_to_linker(&mut linker).map_err(setup)?;
         let (ticker, background) = threads(&wasm).map_err(EngineError::Threads)?;
-        let compilations = Arc::new(Semaphore::new(options.compilations));
+        let compilations = [(); 2].map(|()| Arc::new(Semaphore::new(options.compilations)));
         Ok(Self {
             shared: Arc::new(Shared {
                 _ticker: ticker,
                 wasm,
                 linker: Arc::new(linker),
+                compiler: Compiler::new(compile, options.count_fuel),
                 options,
                 clock,
                 compilations,
@@ -141,7 +161,7 @@ impl Engine {
     pub fn inspect(&self, bytes: &[u8]) -> Result<Inspection, LoadError> {
         let digest = load::digest(bytes);
         if let Some(cached) = self.shared.modules.get(&digest) {
-            return Ok(cached.inspection);
+            return Ok(cached.inspection.clone());
         }
         load::validate(bytes, digest, &self.shared.options).map(|validated| validated.inspection)
     }
@@ -158,12 +178,11 @@ impl Engine {
         bytes: impl Into<Arc<[u8]>>,
         grants: &Grants,
     ) -> Result<Plugin, LoadError> {
-        let CompiledModule { inspection, pre } =
-            compiled(&self.shared, bytes.into(), grants).await?;
+        let module = compiled(&self.shared, bytes.into(), grants).await?;
         Ok(Plugin::new(
             self.shared.clone(),
-            inspection,
-            Code::Ready(pre),
+            module.inspection.clone(),
+            Code::Ready(module),
         ))
     }
 
@@ -184,7 +203,7 @@ pub(crate) async fn compiled(
     shared: &Arc<Shared>,
     bytes: Arc<[u8]>,
     grants: &Grants,
-) -> Result<CompiledModule, LoadError> {
+) -> Result<Arc<CompiledModule>, LoadError> {
     let digest = load::digest(&bytes);
     let limit = shared.options.compile_timeout;
     let module = match shared.modules.get(&digest) {
@@ -195,6 +214,7 @@ pub(crate) async fn compiled(
             .await
             .map_err(|_| LoadError::CompileTimeout { limit })??,
     };
+    shared.modules.used(&module);
     module.inspection.check_grants(grants)?;
     Ok(module)
 }
@@ -205,7 +225,7 @@ async fn compile(
     bytes: Arc<[u8]>,
     digest: String,
     grants: Grants,
-) -> Result<CompiledModule, LoadError> {
+) -> Result<Arc<CompiledModule>, LoadError> {
     let turn = shared.flights.join(&digest).await;
     if let Some(result) = turn
         .result()
@@ -213,7 +233,10 @@ async fn compile(
     {
         return result;
     }
-    let permit = shared.compilations.clone().acquire_owned().await;
+    let permit = shared.compilations[usize::from(bytes.len() >= LARGE_BYTES)]
+        .clone()
+        .acquire_owned()
+        .await;
     let permit = permit.expect("the semaphore is never closed");
     let task = shared.background.compile({
         let shared = shared.clone();
@@ -223,7 +246,7 @@ async fn compile(
             match build(&shared, &bytes, digest, &grants) {
                 // The next caller may have the grant.
                 Err(error @ LoadError::NotGranted { .. }) => Err(error),
-                built => turn.finish(built.inspect(|module| shared.modules.insert(module.clone()))),
+                built => turn.finish(built.inspect(|module| shared.modules.insert(module))),
             }
         }
     });
@@ -238,13 +261,14 @@ fn build(
     bytes: &[u8],
     digest: String,
     grants: &Grants,
-) -> Result<CompiledModule, LoadError> {
+) -> Result<Arc<CompiledModule>, LoadError> {
     let validated = load::validate(bytes, digest, &shared.options)?;
     validated.inspection.check_grants(grants)?;
-    let component = wasmtime::component::Component::from_binary(&shared.wasm, &validated.component)
-        .map_err(|error| LoadError::Compile {
-            detail: sanitize(&format!("{error:#}")),
-        })?;
+    let component = shared.compiler.compile(
+        &shared.wasm,
+        &validated.inspection.digest,
+        &validated.component,
+    )?;
     // Linking type-checks every import and export.
     let pre = shared
         .linker
@@ -252,10 +276,10 @@ fn build(
         .and_then(PluginPre::new)
         .map_err(|error| load::mismatch(&error))?;
     let inspection = validated.inspection;
-    Ok(CompiledModule { inspection, pre })
+    Ok(Arc::new(CompiledModule { inspection, pre }))
 }
 
-fn config(count_fuel: bool) -> wasmtime::Config {
+pub(crate) fn config(count_fuel: bool) -> wasmtime::Config {
     let mut config = wasmtime::Config::new();
     config
         .epoch_interruption(true)

@@ -75,6 +75,7 @@ pub(crate) const FUNCTIONS: &[(&str, Access)] = &[
     ("versions.purge", Access::Destructive),
     ("backup.write", Access::Function),
     ("backup.prune", Access::Function),
+    ("run.input", Access::Function),
 ];
 
 /// The row of a function, if the host has it.

@@ -14,7 +14,7 @@ pub enum Grant {
     State,
     /// Publish metrics.
     Metrics,
-    /// One function of `commands`, by its name in `wit/`; or one of `streams`, `http` or
+    /// One function of `commands`, by its name in `wit/`; or one of `streams`, `http`, `run` or
     /// `labeled-metrics`, by its qualified name, such as `http.send`.
     Commands(&'static str),
     /// One function of `storage`, by its name in `wit/`; or one of `bucket`, `uploads`,

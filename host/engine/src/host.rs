@@ -289,4 +289,9 @@ pub trait Host: Any + Send {
         let _ = keep;
         Ok(unsupported("backup.prune"))
     }
+
+    /// `run.input`.
+    fn run_input(&mut self) -> Option<String> {
+        None
+    }
 }

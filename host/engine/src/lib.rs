@@ -53,6 +53,7 @@
 mod background;
 mod bindings;
 mod cache;
+mod compile;
 mod engine;
 mod error;
 mod functions;
@@ -71,6 +72,7 @@ mod ticker;
 pub mod value;
 
 pub use bindings::wit;
+pub use compile::CompileOptions;
 pub use engine::Engine;
 pub use error::{EngineError, LoadError};
 pub use grant::{Grant, Grants, UnknownGrant};
@@ -81,6 +83,12 @@ pub use manifest::{MANIFEST_SECTION, Manifest, ManifestError, Schedule};
 pub use options::{EngineOptions, OptionsError};
 pub use plugin::Plugin;
 pub use tick::{Control, Metrics, Tick, TickEnd, TickInput, Usage};
+
+/// The compiler's child process, for the `aedile` executable. Not a stable interface.
+#[doc(hidden)]
+pub mod compiler_process {
+    pub use crate::compile::child::{COMMAND, serve};
+}
 
 /// The `tracing` target of tick spans: one `tick` span, with a child for each asynchronous
 /// host call.

@@ -13,7 +13,7 @@ pub struct EngineOptions {
     /// compilation that times out cannot be killed and keeps its slot, so no more than
     /// `compilations` ever run at once.
     pub compile_timeout: Duration,
-    /// Maximum concurrent compilations; 1 to 16.
+    /// Maximum concurrent compilations; 1 to 16. Modules below and above 1 MiB count separately.
     pub compilations: usize,
     /// Size of a module or component, in bytes; up to 256 MiB.
     pub module_bytes: usize,

@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use crate::bindings::generated::PluginPre;
+use crate::cache::CompiledModule;
 use crate::engine::{Shared, compiled};
 use crate::error::LoadError;
 use crate::grant::Grant;
@@ -34,9 +35,9 @@ struct Inner {
 }
 
 pub(crate) enum Code {
-    Ready(PluginPre<Context>),
+    Ready(Arc<CompiledModule>),
     /// The module, and its compiled code once that has been needed.
-    Deferred(Arc<[u8]>, OnceLock<PluginPre<Context>>),
+    Deferred(Arc<[u8]>, OnceLock<Arc<CompiledModule>>),
 }
 
 impl fmt::Debug for Plugin {
@@ -72,16 +73,16 @@ impl Plugin {
 
     async fn code(&self) -> Result<&PluginPre<Context>, LoadError> {
         let (bytes, cell) = match &self.inner.code {
-            Code::Ready(pre) => return Ok(pre),
+            Code::Ready(module) => return Ok(&module.pre),
             Code::Deferred(bytes, cell) => (bytes, cell),
         };
-        if let Some(pre) = cell.get() {
-            return Ok(pre);
+        if let Some(module) = cell.get() {
+            return Ok(&module.pre);
         }
         let grants = self.imports().iter().copied().collect();
         // Boxed, because this future is part of every tick's.
         let module = Box::pin(compiled(&self.inner.shared, bytes.clone(), &grants)).await?;
-        Ok(cell.get_or_init(|| module.pre))
+        Ok(&cell.get_or_init(|| module).pre)
     }
 
     /// The plugin's manifest.

@@ -38,6 +38,8 @@ pub struct Cluster {
     pub version_grace: Option<Duration>,
     /// The limits on validating and compiling a module.
     pub engine: EngineOptions,
+    /// Where modules are compiled and cached.
+    pub compile: aedile_engine::CompileOptions,
     /// The source of time.
     pub clock: SharedClock,
 }
@@ -55,6 +57,7 @@ impl Cluster {
             orphans: OrphanOptions::default(),
             version_grace: None,
             engine: EngineOptions::default(),
+            compile: Default::default(),
             clock: Arc::new(SystemClock),
         }
     }
@@ -280,7 +283,11 @@ impl Cluster {
     }
 
     pub(crate) fn engine(&self) -> Result<Engine, Error> {
-        Ok(Engine::new(self.engine.clone(), self.clock.clone())?)
+        Ok(Engine::with_compiler(
+            self.engine.clone(),
+            self.compile.clone(),
+            self.clock.clone(),
+        )?)
     }
 
     pub(crate) fn store(&self) -> Result<Store, Error> {

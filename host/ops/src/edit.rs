@@ -64,6 +64,18 @@ impl<'a> Editor<'a> {
     /// # Errors
     /// The plugin is unknown or disabled, or the request cannot be written.
     pub async fn request_tick(&self, clock: &SharedClock) -> Result<i64, Error> {
+        self.request_run(clock, None).await
+    }
+
+    /// [`Editor::request_tick`] with JSON text as the run's input.
+    ///
+    /// # Errors
+    /// The same, or the input is invalid, or the plugin lacks the grant `run.input`.
+    pub async fn request_run(
+        &self,
+        clock: &SharedClock,
+        input: Option<&str>,
+    ) -> Result<i64, Error> {
         let mut current = self.current()?;
         let deployed = current.previous > 0 && current.removed.is_none();
         let runs_locally = match &current.record {
@@ -78,8 +90,23 @@ impl<'a> Editor<'a> {
                 Vec::new(),
             ));
         }
-        existing(&current, self.name)?;
-        Ok(control::ask_for_tick(self.log, clock, &current, self.name, &self.author.who).await?)
+        let grants = &existing(&current, self.name)?.grants;
+        // Only the nodes know the grants of a plugin file.
+        if input.is_some() && !runs_locally && !grants.iter().any(|grant| grant == "run.input") {
+            return Err(Error::Invalid(format!(
+                "`{}` would ignore the input, because it lacks the grant run.input",
+                self.name
+            )));
+        }
+        Ok(control::ask_for_run(
+            self.log,
+            clock,
+            &current,
+            self.name,
+            &self.author.who,
+            input,
+        )
+        .await?)
     }
 
     pub(crate) fn current(&self) -> Result<Current, Error> {

@@ -30,6 +30,8 @@ pub struct Node {
     pub runtime: RuntimeOptions,
     /// The limits on validating and compiling a module.
     pub engine: EngineOptions,
+    /// Where modules are compiled and cached.
+    pub compile: aedile_engine::CompileOptions,
     /// The external services that the runtime uses.
     pub services: Services,
     /// The options of the log's client.
@@ -58,6 +60,7 @@ impl Node {
                 ..RuntimeOptions::default()
             },
             engine: EngineOptions::default(),
+            compile: Default::default(),
             services,
             log: LogOptions {
                 node: name.to_owned(),
@@ -83,7 +86,11 @@ impl Node {
     /// The store or the database fails or is not PicoMQ's, or the settings are unsafe for it.
     pub async fn open(&self) -> Result<Parts, Error> {
         let clock = self.clock.clone();
-        let engine = Arc::new(Engine::new(self.engine.clone(), clock.clone())?);
+        let engine = Arc::new(Engine::with_compiler(
+            self.engine.clone(),
+            self.compile.clone(),
+            clock.clone(),
+        )?);
         // The store comes first: checking it changes nothing, but opening the log creates tables.
         let store = Store::open(&self.storage, self.store.clone(), clock.clone())?;
         log_store_properties(&store).await?;
@@ -113,7 +120,11 @@ impl Node {
     /// The store or the database fails, or the settings are unsafe for it.
     pub async fn plan(self) -> Result<WithReclaimed<Plan>, Error> {
         let clock = self.clock.clone();
-        let engine = Arc::new(Engine::new(self.engine.clone(), clock.clone())?);
+        let engine = Arc::new(Engine::with_compiler(
+            self.engine.clone(),
+            self.compile.clone(),
+            clock.clone(),
+        )?);
         let store = Store::open(&self.storage, self.store.clone(), clock.clone())?;
         store.check().await?;
         let reader = Reader::open(&self.url, &clock)

@@ -99,19 +99,33 @@ pub async fn request(
     author: &Author,
     timeout: Duration,
 ) -> Result<Requested, Error> {
+    request_with_input(cluster, plugin, author, None, timeout).await
+}
+
+/// [`request`] with JSON text as the run's input.
+///
+/// # Errors
+/// As [`Editor::request_run`].
+pub async fn request_with_input(
+    cluster: &Cluster,
+    plugin: &str,
+    author: &Author,
+    input: Option<&str>,
+    timeout: Duration,
+) -> Result<Requested, Error> {
     let defaults = cluster.builtin_defaults(plugin)?;
     let log = cluster.open_log().await?;
     let result = async {
         let editor = Editor::new(&log, plugin, author, defaults)?;
         if timeout.is_zero() {
-            let at = editor.request_tick(&cluster.clock).await?;
+            let at = editor.request_run(&cluster.clock, input).await?;
             return Ok(Requested { at, run: None });
         }
         let mut feed = RunFeed::open(cluster, plugin).await?;
         let result = async {
             // Skip the runs that precede the request.
             feed.poll(1).await?;
-            let at = editor.request_tick(&cluster.clock).await?;
+            let at = editor.request_run(&cluster.clock, input).await?;
             let served = served(cluster, &log, &mut feed, &author.who, at);
             let run = cluster.clock.timeout(timeout, served).await;
             let run = run.ok().transpose()?;

@@ -209,6 +209,11 @@ extern void __wasm_import_aedile_maintenance_backup_write(int32_t, uint8_t *);
 __attribute__((__import_module__("aedile:maintenance/backup@0.1.0"), __import_name__("prune")))
 extern void __wasm_import_aedile_maintenance_backup_prune(int64_t, uint8_t *);
 
+// Imported Functions from `aedile:maintenance/run@0.1.0`
+
+__attribute__((__import_module__("aedile:maintenance/run@0.1.0"), __import_name__("input")))
+extern void __wasm_import_aedile_maintenance_run_input(uint8_t *);
+
 // Exported Functions from `aedile:maintenance/maintenance@0.1.0`
 
 __attribute__((__weak__, __export_name__("cabi_post_aedile:maintenance/maintenance@0.1.0#validate-config")))
@@ -2805,6 +2810,27 @@ bool aedile_maintenance_backup_prune(uint64_t keep_ms, uint32_t *ret, aedile_mai
     *err = result.val.err;
     return 0;
   }
+}
+
+bool aedile_maintenance_run_input(plugin_string_t *ret) {
+  __attribute__((__aligned__(sizeof(void*))))
+  uint8_t ret_area[(3*sizeof(void*))];
+  uint8_t *ptr = (uint8_t *) &ret_area;
+  __wasm_import_aedile_maintenance_run_input(ptr);
+  plugin_option_string_t option;
+  switch ((int32_t) *((uint8_t*) (ptr + 0))) {
+    case 0: {
+      option.is_some = false;
+      break;
+    }
+    case 1: {
+      option.is_some = true;
+      option.val = (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + sizeof(void*)))), (*((size_t*) (ptr + (2*sizeof(void*))))) };
+      break;
+    }
+  }
+  *ret = option.val;
+  return option.is_some;
 }
 
 __attribute__((__export_name__("aedile:maintenance/maintenance@0.1.0#validate-config")))

@@ -1199,6 +1199,11 @@ extern bool aedile_maintenance_backup_write(bool snapshot, aedile_maintenance_ba
 // The host keeps at least an hour, and always the newest chain with a valid snapshot.
 extern bool aedile_maintenance_backup_prune(uint64_t keep_ms, uint32_t *ret, aedile_maintenance_backup_call_error_t *err);
 
+// Imported Functions from `aedile:maintenance/run@0.1.0`
+// The JSON text of `aedile plugin run --input`, or none if the run has no input. Every tick
+// of the run gets the same value, also after a failover.
+extern bool aedile_maintenance_run_input(plugin_string_t *ret);
+
 // Exported Functions from `aedile:maintenance/maintenance@0.1.0`
 bool exports_aedile_maintenance_maintenance_validate_config(plugin_string_t *config, plugin_string_t *err);
 bool exports_aedile_maintenance_maintenance_tick(exports_aedile_maintenance_maintenance_report_t *ret, exports_aedile_maintenance_maintenance_failure_t *err);

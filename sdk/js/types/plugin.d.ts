@@ -7,6 +7,7 @@
 /// <reference path="./interfaces/aedile-maintenance-logging.d.ts" />
 /// <reference path="./interfaces/aedile-maintenance-maintenance.d.ts" />
 /// <reference path="./interfaces/aedile-maintenance-metrics.d.ts" />
+/// <reference path="./interfaces/aedile-maintenance-run.d.ts" />
 /// <reference path="./interfaces/aedile-maintenance-state.d.ts" />
 /// <reference path="./interfaces/aedile-maintenance-storage.d.ts" />
 /// <reference path="./interfaces/aedile-maintenance-streams.d.ts" />
@@ -22,6 +23,7 @@ declare module 'aedile:maintenance/plugin@0.1.0' {
   export type * as AedileMaintenanceLabeledMetrics010 from 'aedile:maintenance/labeled-metrics@0.1.0'; // import aedile:maintenance/labeled-metrics@0.1.0
   export type * as AedileMaintenanceLogging010 from 'aedile:maintenance/logging@0.1.0'; // import aedile:maintenance/logging@0.1.0
   export type * as AedileMaintenanceMetrics010 from 'aedile:maintenance/metrics@0.1.0'; // import aedile:maintenance/metrics@0.1.0
+  export type * as AedileMaintenanceRun010 from 'aedile:maintenance/run@0.1.0'; // import aedile:maintenance/run@0.1.0
   export type * as AedileMaintenanceState010 from 'aedile:maintenance/state@0.1.0'; // import aedile:maintenance/state@0.1.0
   export type * as AedileMaintenanceStorage010 from 'aedile:maintenance/storage@0.1.0'; // import aedile:maintenance/storage@0.1.0
   export type * as AedileMaintenanceStreams010 from 'aedile:maintenance/streams@0.1.0'; // import aedile:maintenance/streams@0.1.0

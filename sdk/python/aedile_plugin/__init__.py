@@ -29,7 +29,7 @@ from wit_world.exports.maintenance import Failure_Reject, Failure_Retry, Report
 from wit_world.exports.maintenance import Retry as _Retry
 from wit_world.imports import job, logging, types
 
-from . import _runtime
+from . import _http, _runtime
 
 __all__ = [
     "IDLE",
@@ -93,6 +93,7 @@ class Plugin(exports.Maintenance):
 
     def tick(self) -> Report:
         _runtime.connect_output()
+        _http.install()
         try:
             report = self.run(self._configured())
             if not hasattr(report, "summary"):
@@ -114,6 +115,10 @@ def _failure(error: BaseException):
     """Convert an exception to the tick's failure. An unexpected one traps."""
     if isinstance(error, Reject):
         return Failure_Reject(str(error))
+    if isinstance(error, OSError) and isinstance(error.__cause__, (OSError, Err)):
+        cause = error.__cause__ if isinstance(error.__cause__, Err) else error.__cause__.__cause__
+        if isinstance(cause, Err):
+            return _failure(cause)
     if isinstance(error, Retry):
         return Failure_Retry(_Retry(error.after_ms, str(error)))
     if isinstance(error, Err):

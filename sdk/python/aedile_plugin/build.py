@@ -8,6 +8,7 @@ that componentize-py is installed for.
 
 import json
 import shutil
+import site
 import subprocess
 import sys
 import tempfile
@@ -38,6 +39,7 @@ def build(source: Path, module: Path) -> None:
             "componentize",
             *("--python-path", str(source.resolve().parent)),
             *("--python-path", str(layer)),
+            *(part for path in site.getsitepackages() if Path(path).is_dir() for part in ("--python-path", path)),
             *(source.stem, "--output", str(module)),
         ]
         if subprocess.run(command, check=False).returncode != 0:

@@ -19,6 +19,8 @@ BY_FUNCTION = (
     "http",
     "uploads",
     "versions",
+    "backup",
+    "run",
 )
 # Interfaces that are one grant.
 WHOLE = ("state", "metrics")

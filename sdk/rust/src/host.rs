@@ -35,6 +35,10 @@ pub trait Job {
     fn should_stop(&self) -> bool;
     /// A seed for pseudo-random choices. Rerunning the same tick gives the same seed.
     fn seed(&self) -> u64;
+    /// The JSON text of `aedile plugin run --input`. Needs the grant `run.input`.
+    fn input(&self) -> Option<String> {
+        None
+    }
 }
 
 /// Plugin logging. Needs no grant.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::bindings::aedile::maintenance::{
-    backup, bucket, commands, http, job, labeled_metrics, logging, metrics, state, storage,
+    backup, bucket, commands, http, job, labeled_metrics, logging, metrics, run, state, storage,
     streams, uploads, versions,
 };
 use crate::host::{Commands, Job, Logging, Metrics, State, Storage};
@@ -25,6 +25,9 @@ impl Imports {
 }
 
 impl Job for Imports {
+    fn input(&self) -> Option<String> {
+        run::input()
+    }
     fn now(&self) -> TimestampMs {
         job::now()
     }

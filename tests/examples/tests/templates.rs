@@ -34,6 +34,12 @@ fn build_command(project: &Path) -> Command {
     command
 }
 
+fn npm_test(project: &Path) -> Command {
+    let mut command = Command::new("npm");
+    command.arg("test").current_dir(project);
+    command
+}
+
 fn assert_fails(command: &mut Command, code: i32, expected: &str) {
     let output = command.output().expect("the binary starts");
     assert_eq!(output.status.code(), Some(code), "{output:?}");
@@ -91,12 +97,17 @@ async fn projects_in_c_javascript_and_python_build_and_run() {
     build_and_run("c", |_| {}).await;
     build_and_run("js", |project| {
         symlink(Toolchain::node_modules(), project.join("node_modules")).expect("a link");
+        run(&mut npm_test(project));
     })
     .await;
     build_and_run("python", |project| {
         let python = Toolchain::python();
         let venv = python.ancestors().nth(2).expect("a virtual environment");
         symlink(venv, project.join(".venv")).expect("a link");
+        fs::write(project.join("test_http.py"), include_str!("test_http.py")).expect("a file");
+        run(Command::new(&python)
+            .args(["-m", "unittest", "test_plugin", "test_http"])
+            .current_dir(project));
     })
     .await;
 }
@@ -111,6 +122,7 @@ fn a_typescript_project_is_checked_against_the_sdk_and_builds() {
     symlink(Toolchain::node_modules(), project.join("node_modules")).expect("a link");
     run(&mut build_command(&project));
     assert!(project.join(MODULE).is_file());
+    run(&mut npm_test(&project));
     replace(&project.join("plugin.ts"), "Number(keys)", "keys");
     assert_fails(
         &mut build_command(&project),
@@ -240,7 +252,9 @@ fn projects_install_what_the_examples_do() {
             _ => read(&format!("examples/js-backlog-webhook/{name}")),
         };
         let lines = |text: &str| -> Vec<String> {
-            let lines = text.lines().filter(|line| !line.contains("\"build\""));
+            let lines = text
+                .lines()
+                .filter(|line| !line.contains("\"build\"") && !line.contains("\"test\":"));
             lines.map(str::to_owned).collect()
         };
         assert_eq!(lines(&template), lines(&example), "{file}");

@@ -9,6 +9,7 @@ mod captured;
 mod chaos;
 mod clock_jump;
 mod coexistence;
+mod compile_cache;
 mod connect_database;
 mod connect_storage;
 mod containers;

@@ -5,6 +5,7 @@
 use aedile_state::{Command, Dialect, NodeId};
 use aedile_tests_support::binary::Node;
 use aedile_tests_support::databases::Kind;
+use aedile_tests_support::environment::logged;
 use aedile_tests_support::mock_api::{Api, admin_url, assert_counted};
 use aedile_tests_support::picomq::{Picomq, assert_says};
 
@@ -159,7 +160,8 @@ fn redirect(status: u16, location: &str) -> String {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn secret_headers_are_added_reread_and_hidden_from_the_plugin() {
     let server = Api::start().await;
-    let mut calls = [INVALID, 401, DENIED, UNAVAILABLE].map(|expected| post(&server, expected));
+    let mut calls =
+        [INVALID, 401, DENIED, 204, UNAVAILABLE].map(|expected| post(&server, expected));
     calls[0].header = ("Range", "bytes=0-3");
     let pico = cluster(&calls).await;
     let (url, dir) = (server.url(), pico.dir().display());
@@ -191,6 +193,10 @@ async fn secret_headers_are_added_reread_and_hidden_from_the_plugin() {
     let request = server.receive(&["Bearer s3cret-two\r"]).await;
     write(&pico, "token", "s3cret\nInjected: 1");
     request.reply("200 OK\r\nContent-Encoding: gzip").await;
+    // An invalid value leaves the previous one in place, but a removed file does not.
+    let request = server.receive(&["Bearer s3cret-two\r"]).await;
+    std::fs::remove_file(pico.dir().join("token")).unwrap();
+    request.reply("204 No Content").await;
     let log = finish(&pico, server, pass).await;
     assert_says(&log, "key **********");
     assert_says(&log, "bad token **********!");
@@ -345,4 +351,38 @@ async fn the_admin_listener_is_refused_and_a_request_ends_with_the_lease() {
     unanswered.closed().await;
     // The next leader repeats the interrupted tick.
     server.receive(&["ping"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn origins_are_reloaded_unless_the_file_is_invalid() {
+    let server = Api::start().await;
+    let call = Call {
+        url: server.url(),
+        ..post(&server, 200)
+    };
+    let pico = cluster(&[call]).await;
+    write(&pico, "url", format!("{}/hooks/{SECRET}-T0", server.url()));
+    std::fs::create_dir(pico.dir().join("etc")).unwrap();
+    write(&pico, "etc/aedile.toml", "");
+    let dir = pico.dir().to_str().unwrap();
+    let config = format!("{dir}/etc/aedile.toml");
+    let node = pico.node(
+        "a",
+        &["--config", &config, "--plugin-dir", dir, "--admin", "off"],
+    );
+    logged(&node, "is not listed").await;
+
+    let entry = format!("http-allow = ['hook={} @url=file:{dir}/url']", server.url());
+    write(&pico, "etc/aedile.toml", entry);
+    logged(&node, "reloaded http-allow").await;
+    write(&pico, "etc/aedile.toml", "http-allow = ['hook']");
+    node.signal(nix::sys::signal::Signal::SIGHUP);
+    logged(&node, "keeping the allowed origins").await;
+    pico.aedile(0, "plugin run hook");
+    server
+        .receive(&["POST /hooks/s3cret-T0 "])
+        .await
+        .reply("200 OK")
+        .await;
+    assert!(!node.log().contains(SECRET));
 }

@@ -136,7 +136,9 @@ async fn bucket_alone_is_restored_once_the_dialect_is_named() {
     cluster.aedile(5, "backup verify");
     assert_says(&cluster.aedile(2, "restore --yes"), "pass --dialect");
     cluster.aedile(2, "restore --yes --dialect newest");
+    cluster.upload(u64::MAX - 5, b"left by a benchmark");
     let report = cluster.json("restore --yes --dialect base");
+    assert!(report["next_object_id"].as_u64() < Some(20_000));
     assert_nothing_is_lost(&mut cluster, &report).await;
 }
 
@@ -323,6 +325,13 @@ async fn restore_refuses_a_running_cluster_and_a_foreign_archive() {
     let mut other = lost(Kind::Sqlite).await;
     fs::remove_dir_all(archive(&other)).unwrap();
     fs::rename(archive(&cluster), archive(&other)).unwrap();
+    // These objects are too old to have replaced those of the archive.
+    for id in other.stored(100) {
+        fs::File::open(other.path(id))
+            .unwrap()
+            .set_modified(std::time::UNIX_EPOCH)
+            .unwrap();
+    }
     assert_says(&other.aedile(5, "restore --yes"), "another cluster");
     assert_eq!(other.last().await, 0);
 }
@@ -452,4 +461,13 @@ async fn topic_is_undeleted_from_noncurrent_versions() {
         assert_eq!(batches[0].payload, records::payload(partition + 1, 0));
     }
     assert!(state.kv_get("topic/orders").is_some());
+}
+
+#[tokio::test]
+async fn leftover_benchmark_objects_do_not_make_the_store_foreign() {
+    let mut cluster = Picomq::new(Kind::Sqlite, Dialect::Base, 3).await;
+    cluster.destroy(&[0]).await;
+    cluster.upload(u64::MAX - 5, b"left by a benchmark");
+    cluster.aedile(0, PASS);
+    assert_eq!(cluster.stored(3), [1, 2]);
 }

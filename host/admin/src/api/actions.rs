@@ -40,6 +40,8 @@ pub(super) struct EditRequest {
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct RunNow {
+    /// Any value of up to 16 KiB, for a plugin with the grant `run.input`.
+    input: Option<serde_json::Value>,
     /// The name to record in the history: 1 to 128 characters.
     #[schema(nullable = false)]
     who: Option<String>,
@@ -167,7 +169,8 @@ pub(super) async fn rollback(
 pub(super) async fn run(State(app): App, Name(name): Name, Json(body): Json<RunNow>) -> ApiResult {
     let author = author(body.who, String::new(), body.revision)?;
     let editor = editor(&app, &name, &author)?;
-    editor.request_tick(&app.clock).await?;
+    let input = body.input.map(|input| input.to_string());
+    editor.request_run(&app.clock, input.as_deref()).await?;
     let note = "the leader runs the plugin within seconds";
     Ok(Done::with_note("asked", note.to_owned()))
 }

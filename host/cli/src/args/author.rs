@@ -27,7 +27,7 @@ fn file(help: &'static str) -> Arg {
 fn set_up(command: Command) -> Command {
     command
         .args([&s::GRANT, &s::KV_PREFIX, &s::LIMIT].map(several))
-        .arg(s::arg(&s::COMPILE_TIMEOUT))
+        .args(s::args(&[s::COMPILE_TIMEOUT, s::CACHE_DIR]))
 }
 
 fn check() -> Command {

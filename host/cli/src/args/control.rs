@@ -83,6 +83,7 @@ fn deploy() -> Command {
             s::FENCED,
             s::LEASE,
             s::COMPILE_TIMEOUT,
+            s::CACHE_DIR,
             s::CANARY,
             s::TRUSTED_KEYS,
             s::REQUIRE_SIGNATURE,
@@ -180,6 +181,7 @@ fn set() -> Command {
             s::FENCED,
             s::LEASE,
             s::COMPILE_TIMEOUT,
+            s::CACHE_DIR,
             s::DRY_RUN,
         ],
     )
@@ -276,15 +278,15 @@ fn promote() -> Command {
 fn run() -> Command {
     let wait = wait()
         .hide_env(true)
-        .help("Wait for the tick, by default for up to 2m, and print its log and result")
+        .help("Wait for the last tick, by default for up to 2m, and print the log and result")
         .long_help(None::<&str>);
-    named("run", &[s::META_URL, s::WHO, s::JSON])
+    named("run", &[s::META_URL, s::INPUT, s::WHO, s::JSON])
         .arg(plugin())
         .arg(wait)
         .about("Run a plugin now on the leader")
         .long_about(
             "Run a plugin now. The request is stored in the metadata, and the current or next \
-             leader handles it within seconds. Pending requests are combined into one tick.\n\n\
+             leader handles it within seconds. Pending requests without an input are combined.\n\n\
              With --wait, exits 6 if the tick fails or does not finish in time. A timeout does \
              not withdraw the request.",
         )

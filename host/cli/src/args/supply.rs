@@ -52,6 +52,7 @@ pub(super) fn commands() -> [Command; 5] {
             &[
                 s::META_URL,
                 s::COMPILE_TIMEOUT,
+                s::CACHE_DIR,
                 s::STORAGE,
                 s::WHO,
                 s::WHY,

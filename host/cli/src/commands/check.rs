@@ -41,6 +41,7 @@ fn node_settings(config: &Config) -> NodeSettings {
     node.dialect = commands::dialect::options(config).unwrap_or_default();
     node.services = config.services().unwrap_or_default();
     node.engine = config.engine().unwrap_or_default();
+    node.compile = config.compile();
     node.take_over = config.switch(settings::TAKE_OVER).unwrap_or(false);
     node.writes_snapshots = config.text(settings::SNAPSHOT_EVERY).is_some();
     node.limits_deletes = config.text(settings::DELETE_RATE).is_some();
@@ -214,8 +215,8 @@ mod tests {
 
     #[test]
     fn settings_that_prevent_startup_are_failures() {
-        // The database has its own checks, and a stop file need not exist.
-        let others = [settings::META_URL, settings::STOP_FILE];
+        // The database has its own checks, and a stop file or a cache need not exist.
+        let others = [settings::META_URL, settings::STOP_FILE, settings::CACHE_DIR];
         let all = settings::of_node(&[]);
         for setting in all.iter().filter(|setting| !others.contains(setting)) {
             let (findings, starts) = check_setting(*setting, "no such thing");

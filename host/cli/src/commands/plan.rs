@@ -28,6 +28,7 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
     node.runtime = runtime_options(&in_force.config)?;
     node.services = in_force.config.services()?;
     node.engine = config.engine()?;
+    node.compile = config.compile();
     node.dialect = commands::dialect::options(config)?;
     let planned = Box::pin(node.plan());
     let plan = progress::during(&clock, "planning", planned, || None).await?;

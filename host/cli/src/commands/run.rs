@@ -1,6 +1,7 @@
 //! `aedile run`: contend for the lease and work while holding it.
 
 mod duplicate_name;
+mod reload;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -33,6 +34,7 @@ pub(crate) fn node(config: &Config) -> anyhow::Result<Node> {
     node.lease.validate()?;
     node.log.snapshot_every = config.snapshot_every()?;
     node.engine = config.engine()?;
+    node.compile = config.compile();
     node.services = config.services()?;
     node.dialect = dialect::options(config)?;
     Ok(node)
@@ -63,9 +65,9 @@ pub(crate) fn runtime_options(config: &Config) -> anyhow::Result<RuntimeOptions>
 }
 
 /// Run until a signal, or until nothing is left to do.
-pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
+pub(crate) async fn run(config: &Config, leaf: &clap::ArgMatches) -> anyhow::Result<Exit> {
     let stop = signals::stop_token()?;
-    signals::ignore_notifications()?;
+    let hangup = signals::notifications()?;
     version::warn_if_unguarded();
     for (name, meant) in misspelt_variables() {
         tracing::warn!("unknown environment variable {name} is ignored; did you mean {meant}?");
@@ -108,6 +110,7 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
         () = stop.cancelled() => return Ok(Exit::Ok),
     };
     let (node, heartbeat) = (setup.runtime.node.clone(), setup.runtime.heartbeat);
+    let reload = reload::follow(leaf, config, setup.services.http.clone(), hangup);
     let handle = Runtime::start_with(setup.runtime, opened, setup.services).await?;
     let observer = handle.observer();
     let duplicate_name = duplicate_name::watch(&observer, &node, heartbeat);
@@ -115,12 +118,13 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
     let mut status = handle.watch();
     // The status channel closes if the runtime stops unexpectedly.
     let gone = tokio::select! {
-        () = stop.cancelled() => false,
-        () = async { while status.changed().await.is_ok() {} } => true,
-        never = duplicate_name => match never {},
-        // When there is an admin listener, it monitors the store.
-        never = observer.follow_store(), if admin.is_none() => match never {},
-    };
+            () = stop.cancelled() => false,
+            () = async { while status.changed().await.is_ok() {} } => true,
+            never = duplicate_name => match never {},
+    never = reload => match never {},
+            // When there is an admin listener, it monitors the store.
+            never = observer.follow_store(), if admin.is_none() => match never {},
+        };
     handle.stop().await;
     if let Some(admin) = admin {
         admin.stop().await;

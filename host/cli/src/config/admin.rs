@@ -2,7 +2,6 @@
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
-use std::path::Path;
 
 use aedile_admin::{AdminOptions, Program, Token};
 
@@ -42,12 +41,7 @@ impl Config {
     /// This executable with the node's current settings, unaffected by later edits to the
     /// file.
     fn program(&self) -> Option<Program> {
-        // Refers to the running build even if the file on disk has been replaced.
-        let own = Path::new("/proc/self/exe");
-        let path = match own.exists() {
-            true => own.to_owned(),
-            false => std::env::current_exe().ok()?,
-        };
+        let path = super::machine::own_executable()?;
         // These apply only to the current command.
         let own = [
             settings::JSON,

@@ -344,6 +344,16 @@ impl Config {
         Ok(options)
     }
 
+    /// This executable compiles the large modules.
+    pub(crate) fn compile(&self) -> aedile_engine::CompileOptions {
+        let mut options = aedile_engine::CompileOptions::default();
+        options.program = machine::own_executable();
+        if let Some(dir) = self.text(settings::CACHE_DIR) {
+            options.cache_dir = (dir != "off").then(|| dir.into());
+        }
+        options
+    }
+
     /// The plugin directory, which must exist.
     pub(crate) fn plugin_dir(&self) -> Result<Option<PathBuf>, ConfigError> {
         let Some(path) = self.text(settings::PLUGIN_DIR).map(PathBuf::from) else {

@@ -33,6 +33,8 @@ pub struct NodeSettings {
     pub runtime: RuntimeOptions,
     /// The limits on validating and compiling a module.
     pub engine: aedile_engine::EngineOptions,
+    /// Where modules are compiled and cached.
+    pub compile: aedile_engine::CompileOptions,
     /// The external services that the runtime uses.
     pub services: Services,
     /// Whether the node takes the lease from PicoMQ.
@@ -53,7 +55,13 @@ pub async fn run(node: &NodeSettings, clock: &SharedClock) -> Findings {
     if let database::Database::Open(open) = database {
         open.0.close().await;
     }
-    plugins::check(&node.runtime, &node.engine, clock, &mut findings).await;
+    plugins::check(
+        &node.runtime,
+        (&node.engine, &node.compile),
+        clock,
+        &mut findings,
+    )
+    .await;
     findings
 }
 

@@ -17,11 +17,11 @@ const TOPIC: &str = "plugins";
 
 pub(super) async fn check(
     options: &RuntimeOptions,
-    engine: &EngineOptions,
+    (engine, compile): (&EngineOptions, &aedile_engine::CompileOptions),
     clock: &SharedClock,
     findings: &mut Findings,
 ) {
-    let engine = match Engine::new(engine.clone(), clock.clone()) {
+    let engine = match Engine::with_compiler(engine.clone(), compile.clone(), clock.clone()) {
         Ok(engine) => engine,
         Err(error) => return findings.error(TOPIC, &error),
     };

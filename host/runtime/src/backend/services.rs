@@ -89,7 +89,7 @@ impl Services {
         self.upload_grace.unwrap_or(Duration::from_hours(24))
     }
 
-    pub(crate) fn outbound(&self, state: &State) -> Outbound<'_> {
+    pub(crate) fn outbound(&self, state: &State) -> Outbound {
         Outbound::new(&self.http, self.picomq.as_ref().map(PicomqApi::url), state)
     }
 

@@ -51,6 +51,8 @@ pub(crate) struct PluginHost<B> {
     pub(crate) view: Arc<View>,
     /// Time of this tick, in milliseconds.
     pub(crate) now: i64,
+    /// The operator's input to this run.
+    pub(crate) input: Option<String>,
     /// Cancelled when the tick is asked to return.
     pub(crate) stop: CancellationToken,
     pub(crate) keys: KeyRule,
@@ -333,6 +335,10 @@ impl<B: Backend + std::fmt::Debug> Host for PluginHost<B> {
 
     async fn purge_versions(&mut self, items: Vec<Version>) -> Reply<Vec<Answer>> {
         self.remove_versions(items).await
+    }
+
+    fn run_input(&mut self) -> Option<String> {
+        self.input.clone()
     }
 
     async fn write_backup(&mut self, snapshot: bool) -> Reply<Archive> {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use aedile_clock::UnixMillis;
-use chrono::{DateTime, TimeDelta, TimeZone as _};
+use chrono::{DateTime, Offset as _, TimeDelta, TimeZone as _};
 use chrono_tz::Tz;
 
 use crate::model::entropy::Entropy;
@@ -104,9 +104,37 @@ impl Cron {
 
     /// The first time after this one; none if there is none.
     ///
-    /// A local time that occurs twice counts once. One that daylight saving time skips
-    /// counts at the end of the gap.
+    /// A local time that occurs twice counts once, unless the hour is a wildcard. One that
+    /// daylight saving time skips counts at the end of the gap.
     pub(crate) fn after(&self, time: UnixMillis) -> Option<UnixMillis> {
+        let first = self.first_occurrence_after(time)?;
+        Some(
+            self.repetition_after(time)
+                .map_or(first, |repeated| repeated.min(first)),
+        )
+    }
+
+    /// The next time by the offset that the zone has soon, if the hour is a wildcard.
+    fn repetition_after(&self, time: UnixMillis) -> Option<UnixMillis> {
+        let hour = self.text.split_whitespace().nth_back(3);
+        hour.map_or(self.text.eq_ignore_ascii_case("@hourly"), |hour| {
+            hour.starts_with('*')
+        })
+        .then_some(())?;
+        let now = DateTime::from_timestamp_millis(time.0)?.naive_utc();
+        let offset_at = |time| self.zone.offset_from_utc_datetime(&time).fix();
+        let offset = offset_at(now.checked_add_signed(TimeDelta::hours(3))?);
+        let local = now.checked_add_offset(offset)?.and_utc();
+        let next = self
+            .parsed
+            .find_next_occurrence(&local, false)
+            .ok()?
+            .naive_utc()
+            .checked_sub_offset(offset)?;
+        (offset_at(next) == offset).then(|| UnixMillis(next.and_utc().timestamp_millis()))
+    }
+
+    fn first_occurrence_after(&self, time: UnixMillis) -> Option<UnixMillis> {
         const MINUTES_PER_DAY: i64 = 24 * 60;
         let now = DateTime::from_timestamp_millis(time.0)?;
         let mut local = now.with_timezone(&self.zone).naive_local();
@@ -233,6 +261,21 @@ mod tests {
                 next_cron_runs("TZ=Europe/Berlin 30 2 * * *", at(now), 2),
                 expected.map(at)
             );
+        }
+    }
+
+    #[test]
+    fn wildcard_hour_runs_through_both_changes() {
+        for night in ["2027-03-27T22:00:00Z", "2027-10-30T22:00:00Z"] {
+            let start = DateTime::parse_from_rfc3339(night)
+                .unwrap()
+                .timestamp_millis();
+            for (cron, minutes) in [("*/20 * * * *", 20), ("0 0 * * * *", 60), ("@hourly", 60)] {
+                let expected = (1..=24).map(|n| UnixMillis(start + n * minutes * 60_000));
+                let runs =
+                    next_cron_runs(&format!("TZ=Europe/Berlin {cron}"), UnixMillis(start), 24);
+                assert_eq!(runs, Vec::from_iter(expected), "{night}, {cron}");
+            }
         }
     }
 

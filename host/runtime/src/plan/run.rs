@@ -115,6 +115,7 @@ async fn dry_run(
         store,
         standby: &services.standby,
         bound: load_timeout(&engine),
+        follows: false,
     };
     let (_, mut set) = Sources::open(options, engine, clock, origin).await?;
     // A live pass on this node would skip these too.

@@ -10,12 +10,15 @@ use aedile_state::State;
 
 use super::last_run;
 use crate::backend::Backend;
-use crate::control;
+use crate::control::{self, Action, Record};
 use crate::guard::Guards;
 use crate::model::timetable::Cron;
+use crate::source::LoadedPlugin;
 
 /// Key prefix of each plugin's last completed run time.
 const DONE_PREFIX: &str = "aedile/plugin-cron/";
+/// Key prefix of the schedule that this time belongs to.
+const SCHEDULE_PREFIX: &str = "aedile/plugin-cron-schedule/";
 
 /// Longer waits are recomputed on the way, because the database clock and the local clock
 /// drift apart.
@@ -51,24 +54,56 @@ pub(crate) fn next(cron: &Cron, done: UnixMillis, now: UnixMillis) -> Option<Nex
     })
 }
 
-/// The later of a plugin's last completed run and its deploy time, if either is plausible.
-pub(crate) fn done(
-    state: &State,
-    name: &str,
-    revision: Option<u64>,
-    now: UnixMillis,
-) -> Option<UnixMillis> {
+fn recorded_schedule<'a>(state: &'a State, name: &str) -> Option<&'a [u8]> {
+    state.kv_get(&format!("{SCHEDULE_PREFIX}{name}"))
+}
+
+/// Whether the recorded time belongs to another schedule.
+pub(crate) fn has_changed(state: &State, loaded: &LoadedPlugin) -> bool {
+    recorded_schedule(state, loaded.name())
+        .is_some_and(|text| text != loaded.timetable.text().as_bytes())
+}
+
+/// The time up to which no run is owed: the last completed run, or when the schedule was set.
+/// `None` if neither is known.
+pub(crate) fn done(state: &State, loaded: &LoadedPlugin, now: UnixMillis) -> Option<UnixMillis> {
+    let (name, changed) = (loaded.name(), has_changed(state, loaded));
     let noted = state
         .kv_get(&format!("{DONE_PREFIX}{name}"))
+        .filter(|_| !changed)
         .and_then(|value| std::str::from_utf8(value).ok()?.parse().ok());
-    let deployed = revision
-        .and_then(|number| control::revision(state, name, number)?.ok())
-        .map(|revision| revision.record.at_ms);
-    // A new schedule does not make up for times before it was set.
-    let times = [noted, deployed].into_iter().flatten().map(UnixMillis);
+    let numbers = (1..=loaded.revision.unwrap_or(0)).rev();
+    let mut records =
+        numbers.map_while(|number| Some(control::revision(state, name, number)?.ok()?.record));
+    // A revision without a schedule says nothing about a change to the node's own settings.
+    let set = records
+        .next()
+        .filter(|newest| !changed || newest.schedule.cron.is_some())
+        .map(|newest| {
+            let keeps_it = |it: &Record| {
+                it.enabled
+                    && it.action != Action::Remove
+                    && it.schedule.cron == newest.schedule.cron
+            };
+            records
+                .take_while(keeps_it)
+                .last()
+                .map_or(newest.at_ms, |oldest| oldest.at_ms)
+        });
+    let times = [noted, set].into_iter().flatten().map(UnixMillis);
     times
         .filter(|time| last_run::is_plausible(*time, now))
         .max()
+}
+
+/// Records that the runs of the current schedule up to `done` are complete, unless that
+/// schedule is recorded already.
+pub(crate) async fn begin<B: Backend>(guards: &Guards<B>, loaded: &LoadedPlugin, done: UnixMillis) {
+    let (name, text) = (loaded.name(), loaded.timetable.text());
+    if recorded_schedule(&guards.backend.latest().state, name) != Some(text.as_bytes()) {
+        note(guards, name, done).await;
+        last_run::write(guards, SCHEDULE_PREFIX, name, text).await;
+    }
 }
 
 /// Records that the runs up to `done` are complete.

@@ -14,6 +14,8 @@ use crate::source::{LoadedPlugin, PluginSet};
 
 /// A pass gives up on a plugin after this many ticks.
 const MAX_TICKS: u64 = 100_000;
+/// The same, if only the plugin says that its ticks do work.
+const MAX_UNSEEN_TICKS: u64 = 10_000;
 /// One plugin can create work for another, so all run in rounds. The limit stops two
 /// plugins from feeding each other forever.
 const MAX_ROUNDS: usize = 8;
@@ -75,12 +77,19 @@ pub(crate) async fn drain<B: Backend + std::fmt::Debug>(
                 }
                 if ticked.end.failure.is_some() {
                     result.failure = Some(ticked.end.text.clone());
-                } else if ticked.should_continue() {
-                    if result.ticks < MAX_TICKS {
+                } else if ticked.should_continue()
+                    || ticked.is_under_way() && !guards.backend.is_dry_run()
+                {
+                    let most = if ticked.should_continue() {
+                        MAX_TICKS
+                    } else {
+                        MAX_UNSEEN_TICKS
+                    };
+                    if result.ticks < most {
                         continue;
                     }
                     result.failure = Some(format!(
-                        "the plugin still reports more work after {MAX_TICKS} ticks"
+                        "the plugin still reports more work after {most} ticks"
                     ));
                 }
                 break;

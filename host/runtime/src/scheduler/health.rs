@@ -22,6 +22,11 @@ use crate::source::{LoadedPlugin, PluginSet};
 /// Runs kept in memory.
 const MAX_RUNS: usize = 200;
 
+/// Keeps a plugin that always reports more work from ticking in a busy loop. It doubles while the
+/// plugin reports none as done.
+const CONTINUATION_PAUSE: Duration = Duration::from_millis(100);
+const MAX_PAUSE_DOUBLINGS: u32 = 9;
+
 #[derive(Debug, Default)]
 struct Entry {
     /// The module and configuration that `breaker` applies to.
@@ -31,6 +36,8 @@ struct Entry {
     /// End of the current backoff, which carries over to the next term.
     not_before: Option<BootInstant>,
     next: Option<i64>,
+    /// The ticks in a row that asked for another without reporting any work.
+    stalls: u32,
     /// The version whose tick is in progress.
     running: Option<Arc<LoadedPlugin>>,
     last: Option<LastTick>,
@@ -177,8 +184,18 @@ impl PluginHealthRegistry {
                     entry.breaker.succeeded();
                 }
                 entry.not_before = None;
+                let stalled = ticked.continues() && !ticked.is_under_way();
+                entry.stalls = if stalled {
+                    entry.stalls.saturating_add(1)
+                } else {
+                    0
+                };
                 if ticked.should_continue() {
                     Some(Duration::ZERO)
+                } else if ticked.continues() {
+                    let pause = CONTINUATION_PAUSE * (1 << entry.stalls.min(MAX_PAUSE_DOUBLINGS));
+                    let scheduled = loaded.timetable.wait(ticked.took, entropy);
+                    Some(scheduled.map_or(pause, |scheduled| scheduled.min(pause)))
                 } else {
                     loaded.timetable.wait(ticked.took, entropy)
                 }

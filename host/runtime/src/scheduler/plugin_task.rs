@@ -11,7 +11,8 @@ use super::canary::{self, Step};
 use super::probation::{self, RevisionWriter, Verdict};
 use super::requests::Requests;
 use super::term::GRACE;
-use super::{RunRecorder, TermContext, TickResult, cron, last_run, tick};
+use super::tick::tick_with_input;
+use super::{RunRecorder, TermContext, TickResult, cron, last_run};
 use crate::backend::Backend as _;
 use crate::control::is_healthy;
 use crate::control::stop_file::StopList;
@@ -112,13 +113,10 @@ pub(super) async fn run_plugin(
             current = Some(loaded.clone());
         }
         let stopped = stops.borrow_and_update().stops(&name);
-        let asked = if stopped {
-            Vec::new()
-        } else {
-            let state = views.borrow_and_update().state.clone();
-            task.requests.waiting(&state, &name)
-        };
-        if asked.is_empty() {
+        let state = views.borrow_and_update().state.clone();
+        let requested = !stopped && task.requests.admit(&state, &name);
+        drop(state);
+        if !requested {
             let wake = task.next_wake(&loaded);
             let due = async {
                 match wake {
@@ -149,7 +147,7 @@ pub(super) async fn run_plugin(
         if stop.is_cancelled() || !term.guards.backend.authority.holds() {
             return;
         }
-        let requested = !asked.is_empty();
+
         let canary_is_due = task.canary_due.map(|time| time <= term.clock.boot());
         if !requested && canary_is_due != Some(true) && matches!(task.due, Due::Recheck(_)) {
             task.resume(&loaded).await;
@@ -164,7 +162,7 @@ pub(super) async fn run_plugin(
                 continue;
             }
             if loaded.canary_only {
-                task.requests.answer(&term.guards, &name, asked).await;
+                task.requests.answer(&term.guards, &name).await;
                 let entropy = &term.guards.entropy;
                 let wait = loaded.timetable.wait(Duration::ZERO, entropy);
                 task.complete_run(&loaded, None, was_due).await;
@@ -174,7 +172,9 @@ pub(super) async fn run_plugin(
         }
         term.health.began(&loaded);
         let (mut ticked, halted) = task.tick(&loaded, &stop, &mut stops).await;
-        ticked.asked = asked.iter().map(|(_, who)| who.clone()).collect();
+        ticked.asked = task.requests.authors();
+        // A run with an input does not stand in for a scheduled one.
+        let was_due = was_due && task.requests.input().is_none();
         let took_us = ticked.took.as_micros() as u64;
         tracing::debug!(
             plugin = name,
@@ -184,7 +184,7 @@ pub(super) async fn run_plugin(
         );
         let wait = term.health.ended(&loaded, &ticked, &term.guards.entropy);
         let cut_short = ticked.end.lost || (ticked.more && stop.is_cancelled());
-        let complete = ticked.end.failure.is_none() && !ticked.should_continue() && !cut_short;
+        let complete = ticked.end.failure.is_none() && !ticked.continues() && !cut_short;
         if complete {
             task.complete_run(&loaded, Some(&ticked), was_due).await;
         }
@@ -192,12 +192,12 @@ pub(super) async fn run_plugin(
         if ticked.end.lost && !halted {
             return;
         }
-        if requested {
-            task.requests.answer(&term.guards, &name, asked).await;
+        if !ticked.is_under_way() {
+            task.requests.answer(&term.guards, &name).await;
         }
         task.judge(&loaded, &ticked).await;
         let retry = task.probation_backoff(&loaded, &ticked, wait);
-        let continues = retry.is_some() || (was_due && !complete);
+        let continues = retry.is_some() || ticked.continues() || (was_due && !complete);
         task.schedule_next(&loaded, retry.or(wait), continues).await;
     }
 }
@@ -221,6 +221,7 @@ impl PluginTask {
 
     /// Schedules the first tick of a version. A canary starts at once on any schedule.
     async fn begin(&mut self, loaded: &LoadedPlugin) {
+        self.requests.restart();
         self.canary_due = loaded.canary.as_ref().map(|_| self.term.clock.boot());
         self.resume(loaded).await;
         self.due = match (self.term.health.not_before(&self.name), self.due) {
@@ -276,18 +277,17 @@ impl PluginTask {
     async fn resume_cron(&mut self, loaded: &LoadedPlugin, cron: &Cron) -> Option<Due> {
         let (now, guards) = (self.now().await?, &self.term.guards);
         let boot = self.term.clock.boot();
-        let recorded = cron::done(
-            &guards.backend.latest().state,
-            &self.name,
-            loaded.revision,
-            now,
-        );
+        let view = guards.backend.latest();
+        self.done
+            .take_if(|_| cron::has_changed(&view.state, loaded));
+        let recorded = cron::done(&view.state, loaded, now);
         self.done = recorded.max(self.done.filter(|done| last_run::is_plausible(*done, now)));
         if self.done.is_none() {
             // Without a starting point, the next leader could not detect a missed first run.
             cron::note(guards, &self.name, now).await;
         }
         let done = *self.done.get_or_insert(now);
+        cron::begin(guards, loaded, done).await;
         let next = cron::next(cron, done, now);
         self.term
             .health
@@ -372,7 +372,13 @@ impl PluginTask {
         let soft = stop.child_token();
         let halt = CancellationToken::new();
         let control = term.control(&soft, &halt);
-        let ticking = tick(&term.guards, loaded, &term.identity, control);
+        let ticking = tick_with_input(
+            &term.guards,
+            loaded,
+            &term.identity,
+            control,
+            self.requests.input(),
+        );
         tokio::pin!(ticking);
         let ticked = tokio::select! {
             biased;

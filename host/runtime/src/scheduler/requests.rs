@@ -1,9 +1,9 @@
 //! Handles operators' run and step-down requests.
 //!
-//! A run request is deleted only after its tick, so a crash cannot lose it. The next leader
-//! then repeats the tick, which commands are designed to tolerate.
+//! A run request is deleted only after the run's last tick, so a crash cannot lose it. The next
+//! leader then continues the run, perhaps repeating a tick, which commands are designed to tolerate.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use aedile_log::Answer;
 use aedile_state::{Command, State};
@@ -20,6 +20,9 @@ const MAX_REQUESTS: usize = 100;
 pub(crate) struct Requests {
     /// Requests that were served but are not deleted yet, so that they do not run twice.
     answered: BTreeSet<String>,
+    /// The requests of the current run, by key, with their authors.
+    serving: BTreeMap<String, String>,
+    input: Option<String>,
 }
 
 /// Takes the step-down request for this term, if any. It is deleted first, so that no
@@ -54,34 +57,57 @@ pub(super) async fn step_down<B: Backend>(
     Some(request)
 }
 
-/// A request's key and its author.
-pub(crate) type Asked = (String, String);
-
 impl Requests {
-    /// The plugin's unserved requests.
-    pub(crate) fn waiting(&mut self, state: &State, name: &str) -> Vec<Asked> {
+    /// Adds waiting requests to the current run, and returns whether there were any. A request
+    /// with an input has a run to itself.
+    pub(crate) fn admit(&mut self, state: &State, name: &str) -> bool {
         self.answered.retain(|key| state.kv_get(key).is_some());
-        let prefix = format!("{}{name}/run/", control::PREFIX);
-        state
-            .kv_scan(&prefix, None)
-            .filter(|(key, _)| !self.answered.contains(*key))
-            .take(MAX_REQUESTS)
-            .map(|(key, value)| {
-                let form: serde_json::Value = serde_json::from_slice(value).unwrap_or_default();
-                let who = form["who"].as_str().unwrap_or("somebody").to_owned();
-                (key.to_owned(), who)
-            })
-            .collect()
+        let (prefix, before) = (
+            format!("{}{name}/run/", control::PREFIX),
+            self.serving.len(),
+        );
+        for (key, value) in state.kv_scan(&prefix, None) {
+            if self.answered.contains(key) || self.serving.contains_key(key) {
+                continue;
+            }
+            let form: serde_json::Value = serde_json::from_slice(value).unwrap_or_default();
+            let input = form["input"].as_str().map(str::to_owned);
+            let has_input = input.is_some() || self.input.is_some();
+            if self.serving.len() >= MAX_REQUESTS || has_input && !self.serving.is_empty() {
+                break;
+            }
+            self.input = input;
+            self.serving.insert(
+                key.to_owned(),
+                form["who"].as_str().unwrap_or("somebody").to_owned(),
+            );
+        }
+        self.serving.len() > before
     }
 
-    /// Deletes the requests that a tick has served.
-    pub(crate) async fn answer<B: Backend>(
-        &mut self,
-        guards: &Guards<B>,
-        name: &str,
-        asked: Vec<Asked>,
-    ) {
-        let keys: Vec<String> = asked.into_iter().map(|(key, _)| key).collect();
+    /// Makes the current run's requests wait again, so that a new version continues it at once.
+    pub(crate) fn restart(&mut self) {
+        self.serving.clear();
+        self.input = None;
+    }
+
+    /// Who asked for the current run.
+    pub(crate) fn authors(&self) -> Vec<String> {
+        self.serving.values().cloned().collect()
+    }
+
+    /// The current run's input.
+    pub(crate) fn input(&self) -> Option<String> {
+        self.input.clone()
+    }
+
+    /// Ends the current run, and deletes its requests.
+    pub(crate) async fn answer<B: Backend>(&mut self, guards: &Guards<B>, name: &str) {
+        self.input = None;
+        let keys: Vec<String> = std::mem::take(&mut self.serving).into_keys().collect();
+        if keys.is_empty() {
+            return;
+        }
         self.answered.extend(keys.iter().cloned());
         let remove = keys
             .into_iter()

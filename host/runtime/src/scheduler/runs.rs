@@ -57,7 +57,14 @@ impl Streak {
         }
         self.reclaimed += ticked.reclaimed;
         self.noted.add(&ticked.noted);
-        self.asked.extend_from_slice(&ticked.asked);
+        let new = Vec::from_iter(
+            ticked
+                .asked
+                .iter()
+                .filter(|who| !self.asked.contains(who))
+                .cloned(),
+        );
+        self.asked.extend(new);
     }
 }
 
@@ -99,7 +106,7 @@ impl RunRecorder {
         });
         streak.add(ticked);
         let long = self.clock.boot().since(streak.began) >= MAX_STREAK;
-        if ticked.should_continue() && !long {
+        if ticked.is_under_way() && !long {
             return;
         }
         let Some(streak) = self.streak.take() else {

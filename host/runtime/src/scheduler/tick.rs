@@ -58,13 +58,20 @@ pub(crate) struct TickResult {
 }
 
 impl TickResult {
-    /// Whether to tick again at once. Requires progress as well as remaining work, to avoid
-    /// a busy loop.
+    /// Whether the run goes on with another tick.
+    pub(crate) fn continues(&self) -> bool {
+        self.more && self.end.failure.is_none() && !self.end.lost
+    }
+
+    /// Whether it goes on, and the host has seen this tick make progress. Only then does the next
+    /// tick follow without a pause.
     pub(crate) fn should_continue(&self) -> bool {
-        self.more
-            && (self.effects > 0 || self.advanced)
-            && self.end.failure.is_none()
-            && !self.end.lost
+        self.continues() && (self.effects > 0 || self.advanced)
+    }
+
+    /// Whether it goes on, and the host or the plugin says that this tick did work.
+    pub(crate) fn is_under_way(&self) -> bool {
+        self.should_continue() || self.continues() && self.done > 0
     }
 
     /// A result with no work done.
@@ -151,6 +158,17 @@ pub(crate) async fn tick<B: Backend + std::fmt::Debug>(
     identity: &LeaderIdentity,
     control: Control,
 ) -> TickResult {
+    tick_with_input(guards, loaded, identity, control, None).await
+}
+
+/// [`tick`] with an operator's input.
+pub(super) async fn tick_with_input<B: Backend + std::fmt::Debug>(
+    guards: &Arc<Guards<B>>,
+    loaded: &LoadedPlugin,
+    identity: &LeaderIdentity,
+    control: Control,
+    input: Option<String>,
+) -> TickResult {
     let span = tracing::info_span!(
         target: TRACES,
         "tick",
@@ -166,7 +184,7 @@ pub(crate) async fn tick<B: Backend + std::fmt::Debug>(
         storage_operations = Empty,
         otel.status_code = Empty,
     );
-    let ticked = untraced(guards, loaded, identity, control)
+    let ticked = untraced(guards, loaded, identity, control, input)
         .instrument(span.clone())
         .await;
     ticked.record_in_span(&span);
@@ -178,6 +196,7 @@ async fn untraced<B: Backend + std::fmt::Debug>(
     loaded: &LoadedPlugin,
     identity: &LeaderIdentity,
     control: Control,
+    input: Option<String>,
 ) -> TickResult {
     let clock = guards.backend.clock().clone();
     let (began, started) = (clock.boot(), clock.unix());
@@ -189,7 +208,7 @@ async fn untraced<B: Backend + std::fmt::Debug>(
     match view.await {
         Ok(view) => {
             tick_on(guards, loaded, identity, control, view, |host| {
-                Box::new(host)
+                Box::new(PluginHost { input, ..host })
             })
             .await
         }
@@ -252,6 +271,7 @@ pub(crate) async fn tick_seeded<B: Backend + std::fmt::Debug>(
         seed,
     };
     let host = PluginHost {
+        input: None,
         guards: guards.clone(),
         plugin: name.into(),
         view,

@@ -9,12 +9,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use aedile_clock::{BootInstant, SharedClock};
 use aedile_engine::Engine;
 use aedile_supply::Trust;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::load::{GrantSource, LoadedPlugin, load};
 use super::{PluginSettings, Problem, SettingsFile};
@@ -48,6 +51,8 @@ struct Content {
     signature: Option<String>,
 }
 
+type Outcome = Result<Arc<LoadedPlugin>, Refused>;
+
 #[derive(Debug, Default)]
 struct File {
     /// The files at the last load attempt, successful or not.
@@ -58,6 +63,8 @@ struct File {
     missing: Option<BootInstant>,
     /// The running version.
     loaded: Option<Arc<LoadedPlugin>>,
+    /// The attempt in progress, which dropping cancels, and the settings file that it read.
+    loading: Option<(AbortOnDropHandle<Outcome>, Option<PathBuf>)>,
     /// Why the last load attempt failed.
     problem: Option<Problem>,
 }
@@ -173,15 +180,45 @@ impl Directory {
                     continue;
                 }
             }
-            if file.take(&path, stamp, engine, &self.trust).await {
-                result.changed = true;
-            } else {
+            if !file.start(&path, stamp, engine, &self.trust).await {
                 // The file changed while it was being read.
                 file.pending = None;
                 result.unsettled = true;
             }
         }
         result
+    }
+
+    /// Waits until a load ends, and takes its result. Cancel safe.
+    pub(crate) async fn progress(&mut self) {
+        std::future::poll_fn(|context| {
+            for (path, file) in &mut self.files {
+                if let Some((task, _)) = &mut file.loading
+                    && let Poll::Ready(outcome) = Pin::new(task).poll(context)
+                {
+                    file.finish(
+                        path,
+                        outcome.unwrap_or_else(|error| Err(Refused::unnamed(error.to_string()))),
+                    );
+                    return Poll::Ready(());
+                }
+            }
+            Poll::Pending
+        })
+        .await;
+    }
+
+    /// Waits until the modules of up to this size are loaded or refused.
+    pub(crate) async fn await_loads(&mut self, max_bytes: u64) {
+        let is_awaited = |file: &File| {
+            file.loading.is_some()
+                && file
+                    .attempted
+                    .is_some_and(|it| it.module.length <= max_bytes)
+        };
+        while self.files.values().any(is_awaited) {
+            self.progress().await;
+        }
     }
 
     /// Picks one plugin per name and reports the rest as problems. The file that already
@@ -242,8 +279,8 @@ impl Directory {
 }
 
 impl File {
-    /// Loads the files. Returns false if they changed while being read.
-    async fn take(
+    /// Reads the files and starts to load them. Returns false if they changed while being read.
+    async fn start(
         &mut self,
         path: &Path,
         stamp: PluginFingerprint,
@@ -252,19 +289,27 @@ impl File {
     ) -> bool {
         let module = path.to_owned();
         let signed = !trust.keys().is_empty();
-        let read = blocking(move || read(&module, signed)).await;
-        let mut settings_file = None;
-        let outcome = match read {
+        let content = match blocking(move || read(&module, signed)).await {
             Ok((_, again)) if again != stamp => return false,
-            Ok((content, _)) => {
-                settings_file.clone_from(&content.settings_file);
-                ready(path, content, engine, trust).await
-            }
             Err(error) if error.kind() == io::ErrorKind::NotFound => return false,
-            Err(error) => Err(Refused::unnamed(error.to_string())),
+            read => read.map(|(content, _)| content),
         };
-        self.attempted = Some(stamp);
-        self.pending = None;
+        let settings_file = content
+            .as_ref()
+            .ok()
+            .and_then(|content| content.settings_file.clone());
+        let (path, engine, trust) = (path.to_owned(), engine.clone(), trust.clone());
+        let task = tokio::spawn(async move {
+            let content = content.map_err(|error| Refused::unnamed(error.to_string()))?;
+            ready(&path, content, &engine, &trust).await
+        });
+        (self.attempted, self.pending) = (Some(stamp), None);
+        self.loading = Some((AbortOnDropHandle::new(task), settings_file));
+        true
+    }
+
+    fn finish(&mut self, path: &Path, outcome: Outcome) {
+        let settings_file = self.loading.take().and_then(|(_, file)| file);
         match outcome {
             Ok(loaded) => {
                 tracing::info!(
@@ -299,16 +344,16 @@ impl File {
                 });
             }
         }
-        true
     }
 }
 
 /// Why a plugin's files were not loaded.
+#[derive(Debug)]
 struct Refused {
     plugin: Option<String>,
     text: String,
     /// The new settings, if they could be parsed.
-    settings: Option<PluginSettings>,
+    settings: Option<Box<PluginSettings>>,
 }
 
 impl Refused {
@@ -336,7 +381,7 @@ async fn ready(
     let refused = |plugin, text| Refused {
         plugin,
         text,
-        settings: Some(settings.clone()),
+        settings: Some(Box::new(settings.clone())),
     };
     trust
         .check(&bytes, signature.as_deref())

@@ -25,6 +25,9 @@ use crate::model::options::{Builtin, RuntimeOptions};
 /// Minimum time between checks for new revisions. A busy log publishes views much faster.
 const REVISION_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
+/// A node starts without waiting for plugin files above this size.
+const AWAITED_BYTES: u64 = 1 << 20;
+
 /// How long a single pass waits for deployed plugins to load.
 pub(crate) fn load_timeout(engine: &Engine) -> Duration {
     const MIN: Duration = Duration::from_secs(120);
@@ -42,6 +45,8 @@ pub(crate) struct DeploySource<'a> {
     pub(crate) standby: &'a [Builtin],
     /// How long to wait for them at startup.
     pub(crate) bound: Duration,
+    /// Whether plugins that load later will be picked up. A single pass waits for all files.
+    pub(crate) follows: bool,
 }
 
 /// The loaded plugins by name, and the load failures.
@@ -129,6 +134,7 @@ impl Sources {
             store,
             standby,
             bound,
+            follows,
         } = origin;
         let loader = RevisionLoader::new(
             engine.clone(),
@@ -156,6 +162,9 @@ impl Sources {
                 let trust = options.trust.clone();
                 let mut directory = Directory::new(path.clone(), options.settle, reserved, trust);
                 directory.scan_until_settled(&engine, &clock).await;
+                directory
+                    .await_loads(if follows { AWAITED_BYTES } else { u64::MAX })
+                    .await;
                 Some(directory)
             }
             None => None,
@@ -247,9 +256,16 @@ impl Sources {
         // Pick up rows applied since `open`.
         views.mark_changed();
         loop {
+            let loaded = async {
+                match &mut self.directory {
+                    Some(directory) => directory.progress().await,
+                    None => std::future::pending().await,
+                }
+            };
             tokio::select! {
                 biased;
                 () = stop.cancelled() => return,
+                () = loaded => self.publish(&set),
                 () = event.notified() => next_scan = self.clock.boot(),
                 () = self.clock.sleep_until(next_scan) => {}
                 // Under load a new view is always ready, so views are polled last.

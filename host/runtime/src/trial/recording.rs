@@ -519,6 +519,10 @@ impl<H: Host> Host for RecordingHost<H> {
         send!(self, "versions.purge", purge_versions, items)
     }
 
+    fn run_input(&mut self) -> Option<String> {
+        self.reads("run.input", 0, |host| host.run_input())
+    }
+
     async fn write_backup(&mut self, snapshot: bool) -> Reply<Archive> {
         let reply = self.host.write_backup(snapshot).await;
         self.note("backup.write", 0, &reply);

@@ -80,6 +80,8 @@ pub struct Host {
     pub gauges: BTreeMap<String, f64>,
     /// The counters.
     pub counters: BTreeMap<String, u64>,
+    /// The run's input.
+    pub input: Option<String>,
     pub(super) errors: BTreeMap<usize, HostError>,
     pub(super) external: RefCell<External>,
     pub(super) view: Model,
@@ -112,6 +114,7 @@ impl Host {
             calls: Vec::new(),
             gauges: BTreeMap::new(),
             counters: BTreeMap::new(),
+            input: None,
             external: RefCell::default(),
             view: Model::default(),
             index: 0,
@@ -194,6 +197,9 @@ impl Host {
 }
 
 impl Job for Host {
+    fn input(&self) -> Option<String> {
+        self.input.clone()
+    }
     fn now(&self) -> TimestampMs {
         self.now
     }

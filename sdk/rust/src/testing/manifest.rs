@@ -70,7 +70,7 @@ pub fn check_manifest<P: Plugin>(version: &str) -> Result<(), String> {
 }
 
 /// Functions that each need their own grant.
-pub(super) const FUNCTIONS: [&str; 33] = [
+pub(super) const FUNCTIONS: [&str; 34] = [
     "commands.expire-reservations",
     "commands.clean-destroyed",
     "commands.put-kv",
@@ -104,4 +104,5 @@ pub(super) const FUNCTIONS: [&str; 33] = [
     "versions.purge",
     "backup.write",
     "backup.prune",
+    "run.input",
 ];

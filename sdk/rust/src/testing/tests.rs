@@ -65,6 +65,8 @@ fn the_grants_are_the_functions_of_the_contract() {
         ("http", include_str!("../../wit/http.wit")),
         ("uploads", include_str!("../../wit/uploads.wit")),
         ("versions", include_str!("../../wit/versions.wit")),
+        ("backup", include_str!("../../wit/backup.wit")),
+        ("run", include_str!("../../wit/run.wit")),
     ] {
         let names = text.lines().filter_map(|line| line.split_once(": func("));
         functions.extend(names.map(|(name, _)| {

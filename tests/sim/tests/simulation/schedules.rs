@@ -1,6 +1,7 @@
 //! When plugins tick.
 
-use aedile_runtime::control::{Action, run_now, run_requests};
+use aedile_runtime::control::{self, Action, run_now, run_requests};
+use aedile_state::Command;
 use aedile_tests_sim::script::{OPERATOR, Sim};
 use aedile_tests_support::guests::modules::Module;
 
@@ -111,4 +112,113 @@ fn long_intervals_survive_a_leader_crash() {
     let ticks = |name| sim.plugin(name).iter().map(|it| it.ticks).sum::<u64>();
     assert_eq!(["daily", "overdue", "future"].map(ticks), [0, 1, 1]);
     assert!(ticks("cleaner") > 0 && !sim.has_key(&record("cleaner")));
+}
+
+#[test]
+fn more_is_honoured_without_a_busy_loop() {
+    for (done, expected) in [(1, 400..=600), (0, 5..=12)] {
+        let tick = format!(
+            r#"(func (export "aedile:maintenance/maintenance@0.1.0#tick") (result i32)
+                (i64.store (i32.const 1040) (i64.const {done}))
+                (i32.store8 (i32.const 1056) (i32.const 1))
+                (i32.const 1024))"#
+        );
+        let (mut sim, module) = (cluster(), Module::of("noter", "0.1.0", &[], &tick));
+        sim.deploy(&module, |record| record.schedule.on_demand = true);
+        sim.wait_for_module(&module);
+        request_tick(&mut sim);
+        sim.advance(secs(60));
+        assert!(expected.contains(&ticks(&sim)), "{done}: {}", ticks(&sim));
+    }
+}
+
+#[test]
+fn input_reaches_every_tick_of_its_run_across_a_failover() {
+    // Reports its input, and continues for as long as the key `go` exists.
+    let source = r#"(import "aedile:maintenance/run@0.1.0" "input" (func $input (param i32)))
+        (import "aedile:maintenance/state@0.1.0" "kv-get" (func $get (param i32 i32 i32)))
+        (data (i32.const 0) "go")
+        (func (export "aedile:maintenance/maintenance@0.1.0#tick") (result i32)
+            (call $input (i32.const 2048))
+            (if (i32.load8_u (i32.const 2048)) (then (i64.store (i32.const 1032) (i64.load (i32.const 2052)))))
+            (call $get (i32.const 0) (i32.const 2) (i32.const 2064))
+            (i64.store (i32.const 1040) (i64.const 1))
+            (i32.store8 (i32.const 1056) (i32.load8_u (i32.const 2064)))
+            (i32.const 1024))"#;
+    let (mut sim, module) = (
+        cluster(),
+        Module::of("noter", "0.1.0", &["run.input", "state"], source),
+    );
+    sim.deploy(&module, |record| record.schedule.on_demand = true);
+    sim.wait_for_module(&module);
+    sim.propose(vec![Command::PutKv {
+        key: "go".to_owned(),
+        value: Vec::new(),
+    }]);
+    for input in [Some("[1]"), Some("[2]"), None] {
+        sim.operate(async move |log: aedile_log::Log, clock| {
+            let current = control::current(&log.view().state, "noter", || {
+                Ok::<_, control::ChangeError>(None)
+            })
+            .expect("a revision");
+            control::ask_for_run(&log, &clock, &current, "noter", OPERATOR, input)
+                .await
+                .expect("a request");
+        });
+    }
+    sim.advance(secs(2));
+    let leader = sim.leader();
+    sim.crash(leader);
+    sim.advance(secs(15));
+    assert_eq!(run_requests(&sim.state()).len(), 3);
+    sim.propose(vec![Command::DeleteKv {
+        key: "go".to_owned(),
+    }]);
+    sim.advance(secs(5));
+    assert!(run_requests(&sim.state()).is_empty());
+    let runs = sim.runs().into_iter().filter(|run| run.plugin == "noter");
+    let mut inputs: Vec<_> = runs
+        .map(|run| {
+            ["[1]", "[2]"]
+                .into_iter()
+                .find(|it| run.summary.contains(it))
+        })
+        .collect();
+    inputs.dedup();
+    assert_eq!(inputs, [Some("[1]"), Some("[2]"), None]);
+}
+
+/// A daily schedule for the time that is `offset` seconds from now.
+fn daily(sim: &Sim, offset: i64) -> Option<String> {
+    let at = sim.now().0 / 1000 + offset;
+    Some(format!(
+        "{} {} {} * * *",
+        at % 60,
+        at / 60 % 60,
+        at / 3600 % 24
+    ))
+}
+
+#[test]
+fn only_a_new_schedule_cancels_a_run_that_is_due() {
+    for (moved, expected) in [(false, 1), (true, 0)] {
+        let mut sim = on_demand();
+        let cron = daily(&sim, 30);
+        sim.revise("noter", Action::Set, |record| {
+            (record.schedule.on_demand, record.schedule.cron) = (false, cron)
+        });
+        sim.wait_for_key("aedile/plugin-cron-schedule/noter");
+        (0..3).for_each(|node| sim.crash(node));
+        sim.advance(secs(60));
+        let cron = daily(&sim, -10);
+        sim.revise("noter", Action::Set, |record| {
+            record.config.insert("fixed".to_owned(), true.into());
+            if moved {
+                record.schedule.cron = cron;
+            }
+        });
+        (0..3).for_each(|node| sim.boot(node));
+        sim.advance(secs(40));
+        assert_eq!(ticks(&sim), expected, "{moved}");
+    }
 }

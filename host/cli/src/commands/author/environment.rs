@@ -114,7 +114,11 @@ pub(super) fn describe_settings(file: Option<&str>) -> String {
 
 /// Creates an engine with production options.
 pub(super) fn engine(config: &Config, clock: &SharedClock) -> anyhow::Result<Arc<Engine>> {
-    Ok(Arc::new(Engine::new(config.engine()?, clock.clone())?))
+    Ok(Arc::new(Engine::with_compiler(
+        config.engine()?,
+        config.compile(),
+        clock.clone(),
+    )?))
 }
 
 /// Loads the state, time and store to test against.

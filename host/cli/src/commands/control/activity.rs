@@ -27,7 +27,13 @@ pub(crate) async fn run(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Ex
     let name = name(leaf)?;
     let (author, cluster) = (flags::author(config)?, cluster(config, None)?);
     let json = config.switch(settings::JSON)?;
-    let request = runs::request(&cluster, name, &author, timeout);
+    let request = runs::request_with_input(
+        &cluster,
+        name,
+        &author,
+        config.text(settings::INPUT),
+        timeout,
+    );
     let Requested { at, run, .. } =
         progress::during(&cluster.clock, "waiting for the tick", request, || None).await?;
     let (outcome, exit) = match &run {

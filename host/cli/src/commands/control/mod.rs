@@ -41,6 +41,7 @@ pub(crate) fn cluster(config: &Config, change: Option<&Change>) -> anyhow::Resul
     cluster.builtins = builtins::configured_leniently(config);
     if let Some(Change::Deploy(_) | Change::Import(_) | Change::Set(..)) = change {
         cluster.engine = config.engine()?;
+        cluster.compile = config.compile();
     }
     cluster.storage = config.storage().ok();
     if let Some(Change::Deploy(_) | Change::Import(_)) = change {

@@ -8,6 +8,7 @@ mod job;
 mod logging;
 mod metrics;
 mod reply;
+mod run;
 mod state;
 mod storage;
 mod streams;

@@ -6,20 +6,22 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use reqwest::{Client, Url};
 
-use super::secret::SecretHeader;
+use super::secret::Secret;
 use crate::control::is_name;
 use crate::model::error::{RuntimeError, chain};
 
 /// The origins that each plugin may call, with their secret headers. The default lists none.
 #[derive(Clone, Debug, Default)]
 pub struct HttpAccess {
-    pub(super) rules: Vec<Arc<Rule>>,
+    rules: Rules,
+    /// What a reload has put in their place. Clones share it.
+    reloaded: Arc<Mutex<Option<Rules>>>,
     pub(super) admin: Option<SocketAddr>,
 }
 
 impl HttpAccess {
     /// Adds an entry of the form `PLUGIN=ORIGIN [HEADER=file:PATH | HEADER=env:VARIABLE]...`.
-    /// The secrets are read for each request, not here.
+    /// `@url` in place of a header names a secret URL. The secrets are read for each request, not here.
     ///
     /// # Errors
     /// The entry is malformed or repeats an earlier one. The error does not quote the entry,
@@ -30,7 +32,11 @@ impl HttpAccess {
             reason: format!("entry {}: {reason}", self.rules.len() + 1),
         };
         let rule = Rule::parse(entry).map_err(invalid)?;
-        if self.rule(&rule.plugin, &rule.origin).is_some() {
+        if self
+            .rules
+            .iter()
+            .any(|other| other.covers(&rule.plugin, &rule.origin))
+        {
             return Err(invalid(
                 "the origin is already listed for this plugin; put all its headers in one entry",
             ));
@@ -44,12 +50,20 @@ impl HttpAccess {
         self.admin = Some(address);
     }
 
-    pub(super) fn rule(&self, plugin: &str, origin: &Origin) -> Option<&Arc<Rule>> {
-        self.rules
-            .iter()
-            .find(|rule| rule.plugin == plugin && rule.origin == *origin)
+    /// Replaces the origins with those of `new`, also in every clone that a running node has.
+    /// Requests in flight keep the old ones.
+    pub fn reload(&self, new: &Self) {
+        let rules = new.rules();
+        *self.reloaded.lock().unwrap_or_else(PoisonError::into_inner) = Some(rules);
+    }
+
+    pub(super) fn rules(&self) -> Rules {
+        let reloaded = self.reloaded.lock().unwrap_or_else(PoisonError::into_inner);
+        reloaded.as_ref().unwrap_or(&self.rules).clone()
     }
 }
+
+pub(super) type Rules = Vec<Arc<Rule>>;
 
 /// One plugin's access to one origin.
 #[derive(Debug)]
@@ -58,12 +72,16 @@ pub(super) struct Rule {
     pub(super) origin: Origin,
     /// The origin as listed. Its trailing dot, if any, turns off DNS search domains.
     pub(super) listed: Url,
-    pub(super) secrets: Vec<SecretHeader>,
+    pub(super) secrets: Vec<Secret>,
     /// The latest client and its addresses. Building one reads the system's certificates.
     client: Mutex<Option<(Vec<SocketAddr>, Client)>>,
 }
 
 impl Rule {
+    pub(super) fn covers(&self, plugin: &str, origin: &Origin) -> bool {
+        self.plugin == plugin && self.origin == *origin
+    }
+
     fn parse(entry: &str) -> Result<Self, &'static str> {
         let mut words = entry.split_whitespace();
         let (plugin, origin) = words
@@ -80,10 +98,10 @@ impl Rule {
                 "expected http://HOST[:PORT] or https://HOST[:PORT] as the origin, with no path, \
                  query, login or wildcard",
             )?;
-        let mut secrets: Vec<SecretHeader> = Vec::new();
+        let mut secrets: Vec<Secret> = Vec::new();
         for word in words {
-            let secret = SecretHeader::parse(word)?;
-            if secrets.iter().any(|other| other.name == secret.name) {
+            let secret = Secret::parse(word)?;
+            if secrets.iter().any(|other| other.header == secret.header) {
                 return Err("a header is given twice");
             }
             secrets.push(secret);

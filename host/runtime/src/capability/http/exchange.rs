@@ -9,7 +9,7 @@ use aedile_state::State;
 use reqwest::header::{self, HeaderValue};
 use reqwest::{Client, Url};
 
-use super::access::{HttpAccess, Origin, Rule};
+use super::access::{HttpAccess, Origin, Rule, Rules};
 use super::protected::Protected;
 use super::request::{CheckedRequest, invalid};
 use super::secret::Secrets;
@@ -19,15 +19,15 @@ const MAX_REDIRECTS: usize = 5;
 
 /// A node's HTTP policy for one state of the catalog.
 #[derive(Debug)]
-pub(crate) struct Outbound<'a> {
-    access: &'a HttpAccess,
+pub(crate) struct Outbound {
+    rules: Rules,
     protected: Protected,
 }
 
-impl<'a> Outbound<'a> {
-    pub(crate) fn new(access: &'a HttpAccess, picomq: Option<&Url>, state: &State) -> Self {
+impl Outbound {
+    pub(crate) fn new(access: &HttpAccess, picomq: Option<&Url>, state: &State) -> Self {
         Self {
-            access,
+            rules: access.rules(),
             protected: Protected::new(picomq, access.admin, state),
         }
     }
@@ -36,7 +36,10 @@ impl<'a> Outbound<'a> {
     pub(crate) fn warnings(&self) -> Vec<String> {
         let warning = |rule: &Arc<Rule>| {
             let reason = match self.protected.check_name(&rule.origin) {
-                Ok(()) => Secrets::read(&rule.secrets).err()?,
+                Ok(()) => match Secrets::read(&rule.secrets, &rule.origin) {
+                    Ok(secrets) => secrets.warning()?,
+                    Err(reason) => reason,
+                },
                 Err(error) => error.message,
             };
             Some(format!(
@@ -44,7 +47,7 @@ impl<'a> Outbound<'a> {
                 rule.plugin, rule.origin
             ))
         };
-        self.access.rules.iter().filter_map(warning).collect()
+        self.rules.iter().filter_map(warning).collect()
     }
 
     /// Makes the checks that need neither the network nor the secrets. With `assume_listed`,
@@ -57,7 +60,7 @@ impl<'a> Outbound<'a> {
     ) -> Result<(), CallError> {
         let origin = &request.origin;
         self.protected.check_name(origin)?;
-        if !(assume_listed && self.access.rules.is_empty()) {
+        if !(assume_listed && self.rules.is_empty()) {
             let rule = self.rule(plugin, origin)?;
             // Ranges could split an echoed secret into pieces that are not recognised.
             if !rule.secrets.is_empty() && request.headers.contains_key(header::RANGE) {
@@ -75,15 +78,19 @@ impl<'a> Outbound<'a> {
     }
 
     fn rule(&self, plugin: &str, origin: &Origin) -> Result<Arc<Rule>, CallError> {
-        self.access.rule(plugin, origin).cloned().ok_or_else(|| {
-            CallError::new(
-                ErrorKind::UnlistedOrigin,
-                format!(
-                    "the origin {origin} is not listed for this plugin; to allow it, set \
+        self.rules
+            .iter()
+            .find(|rule| rule.covers(plugin, origin))
+            .cloned()
+            .ok_or_else(|| {
+                CallError::new(
+                    ErrorKind::UnlistedOrigin,
+                    format!(
+                        "the origin {origin} is not listed for this plugin; to allow it, set \
                      --http-allow {plugin}={origin} on every node"
-                ),
-            )
-        })
+                    ),
+                )
+            })
     }
 
     /// Sends a request that passed [`Outbound::check`]. `has_lease` is asked before each hop.
@@ -99,7 +106,8 @@ impl<'a> Outbound<'a> {
         let rule = self.rule(plugin, &origin)?;
         let exchange = async {
             let secrets = blocking(move || {
-                Secrets::read(&rule.secrets).map_err(|reason| failed(&rule.origin, &reason))
+                Secrets::read(&rule.secrets, &rule.origin)
+                    .map_err(|reason| failed(&rule.origin, &reason))
             })
             .await?;
             let received = match self.follow(plugin, request, &secrets, has_lease).await {
@@ -128,6 +136,13 @@ impl<'a> Outbound<'a> {
         has_lease: impl Fn() -> bool,
     ) -> Result<(reqwest::Response, Origin), CallError> {
         let first = request.origin.clone();
+        if let Some(url) = secrets
+            .url
+            .as_ref()
+            .filter(|_| request.url.path() == "/" && request.url.query().is_none())
+        {
+            request.url = url.clone();
+        }
         // Once another origin has chosen the URL, no hop is authenticated.
         let mut same_origin = true;
         for _ in 0..=MAX_REDIRECTS {
@@ -184,9 +199,9 @@ fn build(request: &CheckedRequest, secrets: Option<&Secrets>) -> reqwest::Reques
     let mut built = reqwest::Request::new(request.method.clone(), request.url.clone());
     let headers = built.headers_mut();
     headers.clone_from(&request.headers);
-    if let Some(Secrets(secrets)) = secrets.filter(|secrets| !secrets.0.is_empty()) {
+    if let Some(secrets) = secrets.filter(|secrets| !secrets.is_empty()) {
         // This replaces the plugin's headers of the same names.
-        headers.extend(secrets.clone());
+        headers.extend(secrets.headers.clone());
         headers.insert(
             header::ACCEPT_ENCODING,
             HeaderValue::from_static("identity"),
@@ -215,7 +230,7 @@ async fn receive(
     max_bytes: usize,
 ) -> Result<Response, CallError> {
     let encodings = response.headers().get_all(header::CONTENT_ENCODING);
-    if !secrets.0.is_empty() && encodings.iter().any(|encoding| encoding != "identity") {
+    if !secrets.is_empty() && encodings.iter().any(|encoding| encoding != "identity") {
         return Err(CallError::new(
             ErrorKind::Denied,
             format!("{origin} sent a compressed response, which cannot be checked for secrets"),

@@ -118,7 +118,7 @@ impl CheckedRequest {
     }
 }
 
-fn normalize(mut url: Url) -> Option<(Url, Origin)> {
+pub(super) fn normalize(mut url: Url) -> Option<(Url, Origin)> {
     let origin = Origin::of(&url)?;
     url.set_host(Some(&origin.host)).ok()?;
     (url.as_str().len() <= MAX_URL_BYTES).then_some((url, origin))

@@ -1,23 +1,32 @@
-//! Reads secret headers and masks them in responses.
+//! Reads secret headers and URLs, and masks them in responses.
 
 use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
 
+use reqwest::Url;
 use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
 
-use super::request::is_reserved;
+use super::access::Origin;
+use super::request::{is_reserved, normalize};
 
 const MAX_SECRET_BYTES: usize = 16 << 10;
 
-/// Shorter words of a value, such as `Bearer`, are masked only as part of the whole.
+/// A shorter value is not masked, because it would also match ordinary text. A shorter word of a
+/// value, such as `Bearer`, is masked only as part of the whole.
 const MIN_WORD_BYTES: usize = 8;
+/// The same for the last word, which is usually the credential.
+const MIN_CREDENTIAL_BYTES: usize = 6;
 
-/// A header and the location of its value.
+/// A secret and the location of its value.
 #[derive(Debug)]
-pub(super) struct SecretHeader {
-    pub(super) name: HeaderName,
+pub(super) struct Secret {
+    /// `None` for the URL.
+    pub(super) header: Option<HeaderName>,
     source: Source,
+    /// The last valid value, which outlasts a file that is empty or invalid while it is rewritten.
+    last: Mutex<Option<HeaderValue>>,
 }
 
 #[derive(Debug)]
@@ -26,13 +35,16 @@ enum Source {
     Variable(String),
 }
 
-impl SecretHeader {
+impl Secret {
     pub(super) fn parse(text: &str) -> Result<Self, &'static str> {
         const SYNTAX: &str = "expected HEADER=file:PATH or HEADER=env:VARIABLE after the origin; \
             separate entries with commas";
         let (name, source) = text.split_once('=').ok_or(SYNTAX)?;
-        let name = HeaderName::try_from(name).map_err(|_| SYNTAX)?;
-        if is_reserved(&name) {
+        let header = (name != "@url")
+            .then(|| HeaderName::try_from(name))
+            .transpose()
+            .map_err(|_| SYNTAX)?;
+        if header.as_ref().is_some_and(is_reserved) {
             return Err("routing and framing headers, such as Host, cannot be set");
         }
         let source = match source.split_once(':').filter(|(_, rest)| !rest.is_empty()) {
@@ -40,11 +52,15 @@ impl SecretHeader {
             Some(("env", variable)) => Source::Variable(variable.to_owned()),
             _ => return Err(SYNTAX),
         };
-        Ok(Self { name, source })
+        Ok(Self {
+            header,
+            source,
+            last: Mutex::default(),
+        })
     }
 
     /// Errors do not name the source: `env:$TOKEN`, expanded by a shell, is the secret itself.
-    fn read(&self) -> Result<HeaderValue, String> {
+    fn read(&self, origin: &Origin) -> Result<HeaderValue, String> {
         let bytes = match &self.source {
             Source::File(path) => {
                 read_file(path).map_err(|error| format!("its file cannot be read: {error}"))?
@@ -53,6 +69,18 @@ impl SecretHeader {
                 .ok_or("its environment variable is not set")?
                 .into_encoded_bytes(),
         };
+        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        match (self.validate(&bytes, origin), &*last) {
+            (Ok(value), _) => Ok(last.insert(value).clone()),
+            (Err(reason), Some(old)) => {
+                tracing::warn!(%origin, "keeping the previous value of a secret: {reason}");
+                Ok(old.clone())
+            }
+            (Err(reason), None) => Err(reason),
+        }
+    }
+
+    fn validate(&self, bytes: &[u8], origin: &Origin) -> Result<HeaderValue, String> {
         let mut value = HeaderValue::from_bytes(bytes.trim_ascii())
             .ok()
             .filter(|value| !value.is_empty() && bytes.is_ascii())
@@ -60,9 +88,19 @@ impl SecretHeader {
             .ok_or_else(|| {
                 format!("its value must be one line of 1 to {MAX_SECRET_BYTES} ASCII characters")
             })?;
+        if self.header.is_none() && url_of(&value, origin).is_none() {
+            return Err(format!(
+                "its value must be a URL of {origin}, without a login"
+            ));
+        }
         value.set_sensitive(true);
         Ok(value)
     }
+}
+
+fn url_of(value: &HeaderValue, origin: &Origin) -> Option<Url> {
+    let (url, found) = normalize(value.to_str().ok()?.parse().ok()?)?;
+    (found == *origin && url.username().is_empty() && url.password().is_none()).then_some(url)
 }
 
 fn read_file(path: &Path) -> io::Result<Vec<u8>> {
@@ -77,27 +115,84 @@ fn read_file(path: &Path) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// The secret headers of one request.
-pub(super) struct Secrets(pub(super) HeaderMap);
+/// The secrets of one request.
+#[derive(Default)]
+pub(super) struct Secrets {
+    pub(super) headers: HeaderMap,
+    /// Where a request for the bare origin goes.
+    pub(super) url: Option<Url>,
+}
 
 impl Secrets {
     /// Reads the current values. Blocks.
-    pub(super) fn read(headers: &[SecretHeader]) -> Result<Self, String> {
-        let read = |header: &SecretHeader| match header.read() {
-            Ok(value) => Ok((header.name.clone(), value)),
-            Err(reason) => Err(format!(
-                "cannot add the secret header `{}`: {reason}",
-                header.name
-            )),
-        };
-        headers.iter().map(read).collect::<Result<_, _>>().map(Self)
+    pub(super) fn read(secrets: &[Secret], origin: &Origin) -> Result<Self, String> {
+        let mut all = Self::default();
+        for secret in secrets {
+            match (&secret.header, secret.read(origin)) {
+                (Some(name), Ok(value)) => drop(all.headers.insert(name, value)),
+                (None, Ok(value)) => all.url = url_of(&value, origin),
+                (Some(name), Err(reason)) => {
+                    return Err(format!("cannot add the secret header `{name}`: {reason}"));
+                }
+                (None, Err(reason)) => return Err(format!("cannot use the secret URL: {reason}")),
+            }
+        }
+        Ok(all)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.headers.is_empty() && self.url.is_none()
+    }
+
+    /// Names a header that is too short to mask.
+    pub(super) fn warning(&self) -> Option<String> {
+        let (name, _) = self
+            .headers
+            .iter()
+            .find(|(_, value)| value.len() < MIN_WORD_BYTES)?;
+        Some(format!(
+            "the value of `{name}` has fewer than {MIN_WORD_BYTES} characters, so the plugin can see it in a response"
+        ))
+    }
+
+    /// The values, and the pieces of them that a server may quote separately.
+    fn parts(&self) -> Vec<&[u8]> {
+        let is_long = |part: &&[u8]| part.len() >= MIN_WORD_BYTES;
+        let mut parts = Vec::new();
+        for value in self
+            .headers
+            .values()
+            .map(HeaderValue::as_bytes)
+            .filter(is_long)
+        {
+            let credential = value.rsplit(|&byte| byte == b' ').next();
+            parts.push(value);
+            parts.extend(credential.filter(|word| word.len() >= MIN_CREDENTIAL_BYTES));
+            parts.extend(
+                value
+                    .split(|byte| b" =:;,\"".contains(byte))
+                    .filter(is_long),
+            );
+        }
+        for value in self
+            .url
+            .iter()
+            .flat_map(|url| [url.path(), url.query().unwrap_or_default()])
+        {
+            // Words such as `services` are not the secret.
+            let words = value.as_bytes().split(|byte| b"/=&".contains(byte));
+            let words = words.filter(|word| !word.iter().all(u8::is_ascii_lowercase));
+            parts.extend([value.as_bytes()].into_iter().chain(words).filter(is_long));
+        }
+        parts.dedup();
+        parts
     }
 
     /// Overwrites every secret in `text` with asterisks, keeping its length.
     pub(super) fn mask(&self, text: &[u8]) -> Vec<u8> {
         // Search the original, so that masking one secret cannot hide an overlapping one.
         let mut masked = text.to_vec();
-        for secret in self.0.values().flat_map(|value| parts(value.as_bytes())) {
+        for secret in self.parts() {
             for start in 0..text.len() {
                 if let Some(length) = match_length(&text[start..], secret) {
                     masked[start..start + length].fill(b'*');
@@ -110,17 +205,6 @@ impl Secrets {
     pub(super) fn mask_text(&self, text: impl AsRef<[u8]>) -> String {
         String::from_utf8_lossy(&self.mask(text.as_ref())).into_owned()
     }
-}
-
-/// The value, and the pieces of it that a server may quote separately.
-fn parts(value: &[u8]) -> Vec<&[u8]> {
-    let credential = value.rsplit(|&byte| byte == b' ').next();
-    let words = value
-        .split(|byte| b" =:;,\"".contains(byte))
-        .filter(|word| word.len() >= MIN_WORD_BYTES);
-    let mut parts: Vec<_> = [value].into_iter().chain(credential).chain(words).collect();
-    parts.dedup();
-    parts
 }
 
 /// The length of `secret` at the start of `text`, in any letter case and with URL, JSON or

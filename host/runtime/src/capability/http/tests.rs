@@ -118,7 +118,10 @@ fn a_redirect_cannot_drop_tls_or_leave_http() {
 #[test]
 fn escaped_secrets_are_masked() {
     let header = (AUTHORIZATION, "Bearer a/B+c=".parse().unwrap());
-    let secrets = Secrets([header].into_iter().collect());
+    let secrets = Secrets {
+        headers: [header].into_iter().collect(),
+        url: None,
+    };
     for echo in [
         "Bearer a/B+c=",
         "a/b+c=",
@@ -128,5 +131,47 @@ fn escaped_secrets_are_masked() {
     ] {
         let masked = format!("Bearer: <{}>", "*".repeat(echo.len()));
         assert_eq!(secrets.mask_text(format!("Bearer: <{echo}>")), masked);
+    }
+}
+
+#[test]
+fn short_value_is_reported_and_left_in_the_response() {
+    let secrets = Secrets {
+        headers: [(AUTHORIZATION, "1".parse().unwrap())]
+            .into_iter()
+            .collect(),
+        url: None,
+    };
+    assert_eq!(secrets.mask_text(r#"{"count":1201}"#), r#"{"count":1201}"#);
+    assert!(secrets.warning().unwrap().contains("authorization"));
+}
+
+#[test]
+fn secret_url_is_masked_and_outlasts_an_invalid_value() {
+    const URL: &str = "https://hooks.example/services/T0/Zx81kQ02ab";
+    let (file, mut access) = (
+        tempfile::NamedTempFile::new().unwrap(),
+        HttpAccess::default(),
+    );
+    access
+        .allow(&format!(
+            "a=https://hooks.example @url=file:{}",
+            file.path().display()
+        ))
+        .unwrap();
+    let rule = access.rules().remove(0);
+    let read = |value: &str| {
+        std::fs::write(&file, value).unwrap();
+        Secrets::read(&rule.secrets, &rule.origin)
+    };
+    let foreign = "https://other.example/Zx81kQ02ab";
+    assert!(read(foreign).is_err_and(|reason| !reason.contains("Zx81")));
+    for value in [URL, "", foreign] {
+        let secrets = read(value).unwrap();
+        assert_eq!(secrets.url.as_ref().unwrap().as_str(), URL);
+        assert_eq!(
+            secrets.mask_text("services: no Zx81kQ02ab"),
+            "services: no **********"
+        );
     }
 }

@@ -72,6 +72,7 @@ impl Ticks {
         let pinned = async { Ok((backend.fresh().await?, backend.now().await?.0)) };
         let (view, now) = pinned.await.map_err(runtime_error)?;
         let host = PluginHost {
+            input: None,
             guards: self.guards().clone(),
             plugin: plugin.into(),
             view,

@@ -78,7 +78,7 @@ impl Runtime {
         services: Services,
     ) -> Result<RuntimeHandle, RuntimeError> {
         // Plugins that take longer continue loading in the background.
-        let opened = open(&options, &parts, &services, options.catch_up).await;
+        let opened = open(&options, &parts, &services, (options.catch_up, true)).await;
         let (sources, set) = match opened {
             Ok(opened) => opened,
             Err(error) => {
@@ -161,7 +161,14 @@ impl Runtime {
         wait: Option<Duration>,
         stop: CancellationToken,
     ) -> Result<WithReclaimed<Outcome>, RuntimeError> {
-        let set = match open(&options, &parts, &services, load_timeout(&parts.engine)).await {
+        let set = match open(
+            &options,
+            &parts,
+            &services,
+            (load_timeout(&parts.engine), false),
+        )
+        .await
+        {
             Ok((_, set)) => set,
             Err(error) => {
                 close(parts.keeper, parts.log).await;
@@ -186,7 +193,7 @@ async fn open(
     options: &RuntimeOptions,
     parts: &Parts,
     services: &Services,
-    bound: Duration,
+    (bound, follows): (Duration, bool),
 ) -> Result<(Sources, PluginSet), RuntimeError> {
     options.validate()?;
     let state = parts.log.view().state.clone();
@@ -199,6 +206,7 @@ async fn open(
         store: parts.store.clone(),
         standby: &services.standby,
         bound,
+        follows,
     };
     Sources::open(options, engine, clock, origin).await
 }

@@ -1,0 +1,68 @@
+//! Reloads the allowed origins of a running node.
+
+use std::convert::Infallible;
+use std::path::Path;
+use std::time::Duration;
+
+use aedile_runtime::HttpAccess;
+use clap::ArgMatches;
+use tokio::signal::unix::Signal;
+
+use crate::config::Config;
+use crate::{commands, settings};
+
+const POLL: Duration = Duration::from_secs(1);
+
+/// Reloads on each `hangup`, and once the configuration file has changed and stayed unchanged.
+pub(super) async fn follow(
+    leaf: &ArgMatches,
+    config: &Config,
+    access: HttpAccess,
+    mut hangup: Signal,
+) -> Infallible {
+    let (clock, file) = (commands::clock(), config.file());
+    let mut entries = config.text(settings::HTTP_ALLOW).map(str::to_owned);
+    // The file may have changed since the node read it.
+    let (mut loaded, mut seen) = (None, None);
+    loop {
+        let signalled = tokio::select! {
+            biased;
+            Some(()) = hangup.recv() => true,
+            () = clock.sleep(POLL) => false,
+        };
+        let before = std::mem::replace(&mut seen, contents(file).await);
+        if !signalled && (seen != before || seen == loaded) {
+            continue;
+        }
+        loaded.clone_from(&seen);
+        let reload = || {
+            let config = Config::load(leaf)?;
+            anyhow::Ok((
+                config.text(settings::HTTP_ALLOW).map(str::to_owned),
+                config.services()?.http,
+            ))
+        };
+        match reload() {
+            Ok((new, _)) if new == entries && !signalled => {}
+            Ok((new, rules)) => {
+                if new != entries {
+                    access.reload(&rules);
+                }
+                entries = new;
+                tracing::info!("reloaded http-allow; other settings need a restart");
+            }
+            Err(error) => tracing::warn!(
+                "keeping the allowed origins, because the configuration is invalid: {error:#}"
+            ),
+        }
+    }
+}
+
+async fn contents(file: Option<&Path>) -> Option<Vec<u8>> {
+    // Reading a pipe could block forever.
+    tokio::fs::metadata(file?)
+        .await
+        .ok()
+        .filter(|it| it.is_file())?;
+    tokio::fs::read(file?).await.ok()
+}
