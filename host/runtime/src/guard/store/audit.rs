@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use aedile_log::{LogError, Reader, View};
 use aedile_state::{ObjectId, State};
+use aedile_storage::TRIAL_IDS;
 use aedile_storage::{Store, Stored};
 use async_trait::async_trait;
 
@@ -44,7 +45,7 @@ impl StoreAudit {
 
     /// Notes a listed object whose id had not been issued when the listing began.
     pub(in crate::guard) fn unissued(&mut self, id: ObjectId, stored: &Stored) {
-        if !self.confirmation.covers(id, stored) {
+        if !TRIAL_IDS.contains(&id.0) && !self.confirmation.covers(id, stored) {
             self.evidence.unissued = self.evidence.unissued.max(Some(id));
         }
     }

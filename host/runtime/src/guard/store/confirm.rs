@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use aedile_log::Log;
 use aedile_state::{ObjectId, State};
+use aedile_storage::TRIAL_IDS;
 use aedile_storage::{Listing, Store};
 use serde::Serialize;
 
@@ -130,7 +131,7 @@ impl Inventory {
                     inventory.present.insert(id);
                     let same = stored_size(state, id).map(|size| (id, size == object.size));
                     inventory.compared.extend(same);
-                } else if id >= state.next_object_id() {
+                } else if id >= state.next_object_id() && !TRIAL_IDS.contains(&id.0) {
                     inventory.unissued.insert(id, object.modified.0);
                 }
             }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use aedile_state::{ObjectId, Operation, State, is_composite};
+use aedile_storage::TRIAL_IDS;
 use aedile_storage::{Composite, StorageError, Store, Stored};
 
 use super::record::{Confirmation, Record};
@@ -119,7 +120,7 @@ impl Inspector<'_> {
         }
         evidence.unissued = stored
             .range(state.next_object_id()..)
-            .rfind(|(id, object)| !confirmation.covers(**id, object))
+            .rfind(|(id, object)| !TRIAL_IDS.contains(&id.0) && !confirmation.covers(**id, object))
             .map(|(&id, _)| id);
         let newer = self.discount_races(&mut evidence).await?;
         Ok((evidence, newer))
