@@ -236,7 +236,9 @@ async fn stopped_plugins_and_a_wrong_clock_raise_alerts() {
         samples.ready()
             && samples.last("aedile_lease_held") == Some(1.0)
             && samples.last("aedile_destroyed_oldest_seconds") > Some(0.0)
-            && samples.last("aedile_database_clock_offset_seconds") < Some(-50.0)
+            && samples
+                .last("aedile_database_clock_offset_seconds")
+                .is_some_and(|offset| offset < -50.0)
     })
     .await;
     node.samples.raises(STOPPED);
