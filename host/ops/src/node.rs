@@ -86,11 +86,7 @@ impl Node {
     /// The store or the database fails or is not PicoMQ's, or the settings are unsafe for it.
     pub async fn open(&self) -> Result<Parts, Error> {
         let clock = self.clock.clone();
-        let engine = Arc::new(Engine::with_compiler(
-            self.engine.clone(),
-            self.compile.clone(),
-            clock.clone(),
-        )?);
+        let engine = self.start_engine()?;
         // The store comes first: checking it changes nothing, but opening the log creates tables.
         let store = Store::open(&self.storage, self.store.clone(), clock.clone())?;
         log_store_properties(&store).await?;
@@ -113,6 +109,15 @@ impl Node {
         }
     }
 
+    fn start_engine(&self) -> Result<Arc<Engine>, Error> {
+        let engine = Engine::with_compiler(
+            self.engine.clone(),
+            self.compile.clone(),
+            self.clock.clone(),
+        )?;
+        Ok(Arc::new(engine))
+    }
+
     /// Shows what a pass of this node would do now, after the checks of [`Node::open`] on its
     /// settings. Writes nothing.
     ///
@@ -120,11 +125,7 @@ impl Node {
     /// The store or the database fails, or the settings are unsafe for it.
     pub async fn plan(self) -> Result<WithReclaimed<Plan>, Error> {
         let clock = self.clock.clone();
-        let engine = Arc::new(Engine::with_compiler(
-            self.engine.clone(),
-            self.compile.clone(),
-            clock.clone(),
-        )?);
+        let engine = self.start_engine()?;
         let store = Store::open(&self.storage, self.store.clone(), clock.clone())?;
         store.check().await?;
         let reader = Reader::open(&self.url, &clock)

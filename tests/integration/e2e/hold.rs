@@ -83,7 +83,7 @@ async fn commands_report_a_held_object_until_it_is_released() {
         "{told}"
     );
 
-    // Slips are told, and a release lets it go.
+    // Mistakes are reported, and a release allows the deletion.
     hold(&env, 2, &["rm", &(held + 1).to_string()]);
     hold(&env, 2, &["add", "999"]);
     hold(&env, 2, &["add", &name, "--until", "2001-01-01T00:00:00Z"]);

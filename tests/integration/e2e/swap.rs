@@ -1,5 +1,5 @@
 //! Plugins deployed through the log to three nodes: deployed, swapped, refused,
-//! mended.
+//! fixed.
 
 use aedile_runtime::control::Action;
 use aedile_runtime::{PluginState, WantedState};

@@ -369,7 +369,7 @@ impl Rebuild<'_> {
             );
             self.repair
                 .set_key(GENERATION_KEY, Some(generation.to_string().as_bytes()));
-            // The store may have a new address, so nodes verify it anew.
+            // The store may have a new address, so nodes verify it again.
             self.repair.set_key(STORE_KEY, None);
         } else {
             self.report.outcome = RestoreOutcome::Unchanged;
