@@ -136,10 +136,9 @@ fuzz:
 mutants:
 	tests/mutants $(MUTANTS)
 
-bench:
+bench: BENCH ?= --write docs/benchmarks.md
+bench-quick: BENCH ?= --scale quick
+bench bench-quick:
 	@.ci/setup test
-	cargo run --release -p aedile-tests-bench -- --write docs/benchmarks.md
-
-bench-quick:
-	@.ci/setup test
-	cargo run --release -p aedile-tests-bench -- --scale quick
+	cargo build --release -p aedile -p aedile-tests-bench
+	AEDILE_TEST_BINARY=$(TARGET_DIR)/release/aedile $(TARGET_DIR)/release/aedile-tests-bench $(BENCH)

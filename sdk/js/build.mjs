@@ -17,7 +17,7 @@ import { cut } from './wit.mjs';
 const HERE = dirname(fileURLToPath(import.meta.url));
 const COMPILER = '@bytecodealliance/componentize-js';
 
-// These features import `wasi:http`, which the host does not provide.
+// These features import `wasi:http`, and every plugin would then need the grant http.send.
 const WITHOUT = ['http', 'fetch-event'];
 
 async function build(source, module) {

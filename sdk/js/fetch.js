@@ -1,7 +1,7 @@
 // `fetch` on top of `http.send`. The build installs it in every plugin.
 //
-// The engine's own classes need `wasi:http`, and trap without it. These have the parts that do not
-// stream: bodies are complete, and the host follows redirects.
+// Unlike the engine's own `fetch`, it reports the host's reason for a failure, and runs on the fake
+// host. Nothing streams: bodies are complete, and the host follows redirects.
 
 /** @typedef {typeof import('aedile:maintenance/http@0.1.0').send} Send */
 /** @typedef {Iterable<[string, string]> | Record<string, string>} HeaderList */

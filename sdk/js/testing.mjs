@@ -22,6 +22,8 @@ export class FakeHost {
   log = [];
   /** The number of commands that were sent. */
   commands = 0;
+  /** @type {string | undefined} The run's input, as JSON text. */
+  input;
 
   /** @param {string} name The plugin's name. @param {object} [config] */
   constructor(name, config = {}) {
@@ -47,6 +49,7 @@ export class FakeHost {
         cpuLeftMs: () => 5000n,
         wallLeftMs: () => 60_000n,
       },
+      run: { input: () => this.input },
       logging: { log: (level, message) => this.log.push(`${level}: ${message}`) },
       metrics: {
         gauge: (metric, value) => (this.metrics[metric] = value),

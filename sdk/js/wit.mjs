@@ -19,6 +19,8 @@ const BY_FUNCTION = [
   'versions',
   'backup',
   'run',
+  'records',
+  'nodes',
 ];
 /** Interfaces that are one grant. */
 const WHOLE = ['state', 'metrics'];

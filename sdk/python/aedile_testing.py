@@ -50,6 +50,7 @@ class FakeHost:
         self.metrics: dict[str, float] = {}
         self.log: list[str] = []
         self.commands = 0
+        self.input: str | None = None
         self.functions = _functions
         _functions.clear()
         _functions.update(
@@ -63,6 +64,7 @@ class FakeHost:
                 "job.should_stop": lambda: False,
                 "job.cpu_left_ms": lambda: 5000,
                 "job.wall_left_ms": lambda: 60_000,
+                "run.input": lambda: self.input,
                 "logging.log": lambda level, message: self.log.append(f"{level.name}: {message}"),
                 "metrics.gauge": self.metrics.__setitem__,
                 "metrics.count": self._count,

@@ -282,7 +282,7 @@ impl Page<'_> {
 }
 
 /// The order of the interfaces on the page.
-const ORDER: [&str; 16] = [
+const ORDER: [&str; 18] = [
     "maintenance",
     "job",
     "run",
@@ -293,6 +293,8 @@ const ORDER: [&str; 16] = [
     "metrics",
     "labeled-metrics",
     "streams",
+    "records",
+    "nodes",
     "bucket",
     "http",
     "uploads",

@@ -182,12 +182,16 @@ settings! {
         scope: Pass, heading: "PicoMQ",
         "Send trims to this PicoMQ stream listener [default: append them to the log]",
         "Any node of this database's cluster, as in http://pico:4437. A node does not notice a \
-         trim that reaches only the log. Plugins also need it to delete streams by name. See \
-         docs/connections.md.";
+         trim that reaches only the log. Plugins also need it to read records and to delete \
+         streams by name. See docs/connections.md.";
     PICOMQ_TOKEN = "picomq-token", "AEDILE_PICOMQ_TOKEN", Some("TOKEN"), file: false, secret: true,
         scope: Node, heading: "PicoMQ",
         "Bearer token for --picomq-url; docs/connections.md lists its permissions",
         "Pass it in the environment, not on the command line. It is never printed.";
+    PICOMQ_CA = "picomq-ca", "AEDILE_PICOMQ_CA", Some("FILE"), file: true, secret: false,
+        scope: Node, heading: "PicoMQ",
+        "Certificates to trust for --picomq-url, in PEM format [default: the system's]",
+        "Use the file that PicoMQ's own clients get in PICO_CA_CERTIFICATE. It is read at start-up.";
     HTTP_ALLOW = "http-allow", "AEDILE_HTTP_ALLOW", Some("PLUGIN=ORIGIN"), file: true, secret: true,
         scope: Pass, heading: "Plugins",
         "Let a plugin send HTTP requests to this origin; repeatable [default: none]",
@@ -229,6 +233,11 @@ settings! {
         "How much each plugin may append to the log per tick and per 5 minutes [default: 64MiB]",
         "At least 1MiB. Every PicoMQ node reads these bytes. A tick that exceeds the limit fails. \
          Cleaning marks and expiring reservations do not count.";
+    FILE_BYTES = "file-bytes", "AEDILE_FILE_BYTES", Some("SIZE"), file: true, secret: false,
+        scope: Pass, heading: "Plugins",
+        "Total size of each plugin's files in the bucket [default: 100GiB with bucket.compose]",
+        "A write that would exceed it fails. By default, a plugin without the grant bucket.compose \
+         has no limit.";
     HEARTBEAT = "heartbeat", "AEDILE_HEARTBEAT", Some("DURATION"), file: true, secret: false,
         scope: Node, heading: "Monitoring",
         "How often this node reports to `aedile status` [default: 30s]",

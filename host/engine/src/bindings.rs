@@ -15,6 +15,7 @@ pub(crate) mod generated {
             "aedile:maintenance/uploads": async | trappable,
             "aedile:maintenance/versions": async | trappable,
             "aedile:maintenance/backup": async | trappable,
+            "aedile:maintenance/records": async | trappable,
             default: trappable,
         },
         exports: { default: async },
@@ -31,6 +32,10 @@ pub mod wit {
     };
     pub use super::generated::aedile::maintenance::http::{Header, Request, Response};
     pub use super::generated::aedile::maintenance::logging::Level;
+    pub use super::generated::aedile::maintenance::nodes::NodeStatus;
+    pub use super::generated::aedile::maintenance::records::{
+        RecordHeader, RecordPage, StreamRecord,
+    };
     pub use super::generated::aedile::maintenance::state::{
         Counts, KvEntry, Mark, Node, Object, ObjectKind, Reservation, Stream, StreamCursor,
         StreamObject,
@@ -38,7 +43,9 @@ pub mod wit {
     pub use super::generated::aedile::maintenance::storage::{
         DeleteOutcome, Refusal, Stored, Sweep,
     };
-    pub use super::generated::aedile::maintenance::streams::{Extent, StreamUsage};
+    pub use super::generated::aedile::maintenance::streams::{
+        Extent, ReadableStream, StreamEnd, StreamUsage,
+    };
     pub use super::generated::aedile::maintenance::types::{
         Answer, CallError, ErrorKind, HostError, Operation,
     };

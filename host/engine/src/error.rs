@@ -189,11 +189,9 @@ pub enum LoadError {
 }
 
 fn import_hint(import: &str) -> &'static str {
-    if import.starts_with("wasi:http") {
-        ": a plugin has no network except through Aedile's own HTTP interface \
-         (componentize-js: disable the features http and fetch-event)"
-    } else if import.starts_with("wasi:") {
-        ": only cli, clocks, filesystem, io, random and sockets of WASI 0.2 can be imported"
+    if import.starts_with("wasi:") {
+        ": only cli, clocks, filesystem, http, io, random and sockets of WASI 0.2 can be imported, \
+         and only by a component (`wasm-tools component new` converts a core module)"
     } else {
         ""
     }

@@ -60,13 +60,16 @@ pub(crate) const FUNCTIONS: &[(&str, Access)] = &[
     ("labeled-metrics.count", Access::Function),
     ("labeled-metrics.gauge", Access::Function),
     ("streams.usage", Access::Function),
+    ("streams.readable", Access::Function),
     ("streams.extents", Access::Function),
     ("streams.delete", Access::Destructive),
+    ("streams.delete-at", Access::Destructive),
     ("bucket.put", Access::Function),
     ("bucket.get", Access::Function),
     ("bucket.entries", Access::Function),
     ("bucket.delete", Access::Function),
     ("bucket.copy", Access::Function),
+    ("bucket.compose", Access::Function),
     ("bucket.copy-object", Access::Function),
     ("http.send", Access::Function),
     ("uploads.scan", Access::Function),
@@ -76,6 +79,8 @@ pub(crate) const FUNCTIONS: &[(&str, Access)] = &[
     ("backup.write", Access::Function),
     ("backup.prune", Access::Function),
     ("run.input", Access::Function),
+    ("records.read", Access::Function),
+    ("nodes.status", Access::Function),
 ];
 
 /// The row of a function, if the host has it.

@@ -14,8 +14,8 @@ pub enum Grant {
     State,
     /// Publish metrics.
     Metrics,
-    /// One function of `commands`, by its name in `wit/`; or one of `streams`, `http`, `run` or
-    /// `labeled-metrics`, by its qualified name, such as `http.send`.
+    /// One function of `commands`, by its name in `wit/`; or one of an interface that no other
+    /// variant covers, by its qualified name, such as `http.send`.
     Commands(&'static str),
     /// One function of `storage`, by its name in `wit/`; or one of `bucket`, `uploads`,
     /// `versions` or `backup`, by its qualified name, such as `bucket.put`.
@@ -213,6 +213,7 @@ mod tests {
                 "commands.transfer-stream",
                 "storage.delete-orphan",
                 "streams.delete",
+                "streams.delete-at",
                 "uploads.abort",
                 "versions.purge"
             ]

@@ -7,9 +7,9 @@ use async_trait::async_trait;
 
 use crate::wit::{
     Answer, Archive, BucketEntry, CallError, Compaction, Copied, Counts, DeleteOutcome, ErrorKind,
-    Extent, HostError, KvEntry, Level, Mark, Node, Object, Put, Request, Reservation, Response,
-    Stored, Stream, StreamAt, StreamCursor, StreamObject, StreamUsage, Sweep, Transfer, Trim,
-    Upload, UploadPage, Version, VersionPage,
+    Extent, HostError, KvEntry, Level, Mark, Node, NodeStatus, Object, Put, ReadableStream,
+    RecordPage, Request, Reservation, Response, Stored, Stream, StreamAt, StreamCursor, StreamEnd,
+    StreamObject, StreamUsage, Sweep, Transfer, Trim, Upload, UploadPage, Version, VersionPage,
 };
 
 /// A host call failure that ends the tick instead of being returned to the plugin.
@@ -293,5 +293,54 @@ pub trait Host: Any + Send {
     /// `run.input`.
     fn run_input(&mut self) -> Option<String> {
         None
+    }
+
+    /// `streams.readable`.
+    fn readable_streams(
+        &mut self,
+        after: Option<u64>,
+        limit: usize,
+    ) -> Result<Vec<ReadableStream>, CallError> {
+        let _ = (after, limit);
+        unsupported("streams.readable")
+    }
+
+    /// `streams.delete-at`.
+    async fn delete_named_at(&mut self, name: String, ends: Vec<StreamEnd>) -> Reply<Answer> {
+        let _ = (name, ends);
+        Ok(unsupported("streams.delete-at"))
+    }
+
+    /// `bucket.compose`. The host must stop once `within` has elapsed.
+    async fn bucket_compose(
+        &mut self,
+        sources: Vec<String>,
+        target: String,
+        within: Duration,
+    ) -> Reply<u64> {
+        let _ = (sources, target, within);
+        Ok(unsupported("bucket.compose"))
+    }
+
+    /// `records.read`. The page must not be larger than `max_bytes`.
+    async fn read_records(
+        &mut self,
+        id: u64,
+        offset: u64,
+        limit: usize,
+        max_bytes: usize,
+    ) -> Reply<RecordPage> {
+        let _ = (id, offset, limit, max_bytes);
+        Ok(unsupported("records.read"))
+    }
+
+    /// `nodes.status`.
+    fn node_status(
+        &mut self,
+        after: Option<i32>,
+        limit: usize,
+    ) -> Result<Vec<NodeStatus>, CallError> {
+        let _ = (after, limit);
+        unsupported("nodes.status")
     }
 }

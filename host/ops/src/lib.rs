@@ -25,6 +25,7 @@ mod edit;
 mod error;
 pub mod explain;
 mod file_settings;
+pub mod follow;
 pub mod format;
 pub mod in_force;
 mod local;

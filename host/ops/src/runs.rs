@@ -18,8 +18,8 @@ const OVERLAP: i64 = 32;
 /// A cursor over one plugin's runs, on all nodes.
 #[derive(Debug)]
 pub struct RunFeed {
-    reader: Reader,
-    plugin: String,
+    pub(crate) reader: Reader,
+    pub(crate) plugin: String,
     /// Runs up to this id have been returned or skipped.
     seen: i64,
 }

@@ -84,7 +84,7 @@ pub use model::status::{
     PluginStatus, Role, RolledBack, Status, StopFile, UndeleteWindow, Wanted, WantedState,
 };
 pub use model::timetable::{check_cron, cron_warning, describe_cron, next_cron_runs};
-pub use model::{runs, status};
+pub use model::{activity, runs, status};
 pub use node::observer::Observer;
 #[cfg(feature = "bench")]
 pub use node::runtime::bench;

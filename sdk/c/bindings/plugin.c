@@ -154,11 +154,17 @@ extern void __wasm_import_aedile_maintenance_labeled_metrics_gauge(uint8_t *, si
 __attribute__((__import_module__("aedile:maintenance/streams@0.1.0"), __import_name__("usage")))
 extern void __wasm_import_aedile_maintenance_streams_usage(int32_t, int64_t, int32_t, uint8_t *);
 
+__attribute__((__import_module__("aedile:maintenance/streams@0.1.0"), __import_name__("readable")))
+extern void __wasm_import_aedile_maintenance_streams_readable(int32_t, int64_t, int32_t, uint8_t *);
+
 __attribute__((__import_module__("aedile:maintenance/streams@0.1.0"), __import_name__("extents")))
 extern void __wasm_import_aedile_maintenance_streams_extents(int64_t, int32_t, int64_t, int32_t, uint8_t *);
 
 __attribute__((__import_module__("aedile:maintenance/streams@0.1.0"), __import_name__("delete")))
 extern void __wasm_import_aedile_maintenance_streams_delete(uint8_t *, size_t, uint8_t *);
+
+__attribute__((__import_module__("aedile:maintenance/streams@0.1.0"), __import_name__("delete-at")))
+extern void __wasm_import_aedile_maintenance_streams_delete_at(uint8_t *, size_t, uint8_t *, size_t, uint8_t *);
 
 // Imported Functions from `aedile:maintenance/bucket@0.1.0`
 
@@ -176,6 +182,9 @@ extern void __wasm_import_aedile_maintenance_bucket_delete(uint8_t *, size_t, ui
 
 __attribute__((__import_module__("aedile:maintenance/bucket@0.1.0"), __import_name__("copy")))
 extern void __wasm_import_aedile_maintenance_bucket_copy(uint8_t *, size_t, uint8_t *, size_t, uint8_t *);
+
+__attribute__((__import_module__("aedile:maintenance/bucket@0.1.0"), __import_name__("compose")))
+extern void __wasm_import_aedile_maintenance_bucket_compose(uint8_t *, size_t, uint8_t *, size_t, uint8_t *);
 
 __attribute__((__import_module__("aedile:maintenance/bucket@0.1.0"), __import_name__("copy-object")))
 extern void __wasm_import_aedile_maintenance_bucket_copy_object(int64_t, uint8_t *, size_t, uint8_t *);
@@ -213,6 +222,16 @@ extern void __wasm_import_aedile_maintenance_backup_prune(int64_t, uint8_t *);
 
 __attribute__((__import_module__("aedile:maintenance/run@0.1.0"), __import_name__("input")))
 extern void __wasm_import_aedile_maintenance_run_input(uint8_t *);
+
+// Imported Functions from `aedile:maintenance/records@0.1.0`
+
+__attribute__((__import_module__("aedile:maintenance/records@0.1.0"), __import_name__("read")))
+extern void __wasm_import_aedile_maintenance_records_read(int64_t, int64_t, int32_t, uint8_t *);
+
+// Imported Functions from `aedile:maintenance/nodes@0.1.0`
+
+__attribute__((__import_module__("aedile:maintenance/nodes@0.1.0"), __import_name__("status")))
+extern void __wasm_import_aedile_maintenance_nodes_status(int32_t, int32_t, int32_t, uint8_t *);
 
 // Exported Functions from `aedile:maintenance/maintenance@0.1.0`
 
@@ -732,6 +751,10 @@ void aedile_maintenance_streams_stream_usage_free(aedile_maintenance_streams_str
   aedile_maintenance_streams_option_timestamp_ms_free(&ptr->last_committed);
 }
 
+void aedile_maintenance_streams_readable_stream_free(aedile_maintenance_streams_readable_stream_t *ptr) {
+  aedile_maintenance_streams_stream_usage_free(&ptr->usage);
+}
+
 void aedile_maintenance_streams_option_stream_id_free(aedile_maintenance_streams_option_stream_id_t *ptr) {
   if (ptr->is_some) {
   }
@@ -751,6 +774,25 @@ void aedile_maintenance_streams_list_stream_usage_free(aedile_maintenance_stream
 void aedile_maintenance_streams_result_list_stream_usage_call_error_free(aedile_maintenance_streams_result_list_stream_usage_call_error_t *ptr) {
   if (!ptr->is_err) {
     aedile_maintenance_streams_list_stream_usage_free(&ptr->val.ok);
+  } else {
+    aedile_maintenance_streams_call_error_free(&ptr->val.err);
+  }
+}
+
+void aedile_maintenance_streams_list_readable_stream_free(aedile_maintenance_streams_list_readable_stream_t *ptr) {
+  size_t list_len = ptr->len;
+  if (list_len > 0) {
+    aedile_maintenance_streams_readable_stream_t *list_ptr = ptr->ptr;
+    for (size_t i = 0; i < list_len; i++) {
+      aedile_maintenance_streams_readable_stream_free(&list_ptr[i]);
+    }
+    free(list_ptr);
+  }
+}
+
+void aedile_maintenance_streams_result_list_readable_stream_call_error_free(aedile_maintenance_streams_result_list_readable_stream_call_error_t *ptr) {
+  if (!ptr->is_err) {
+    aedile_maintenance_streams_list_readable_stream_free(&ptr->val.ok);
   } else {
     aedile_maintenance_streams_call_error_free(&ptr->val.err);
   }
@@ -798,6 +840,24 @@ void aedile_maintenance_streams_result_list_answer_call_error_free(aedile_mainte
   }
 }
 
+void aedile_maintenance_streams_list_stream_end_free(aedile_maintenance_streams_list_stream_end_t *ptr) {
+  size_t list_len = ptr->len;
+  if (list_len > 0) {
+    aedile_maintenance_streams_stream_end_t *list_ptr = ptr->ptr;
+    for (size_t i = 0; i < list_len; i++) {
+    }
+    free(list_ptr);
+  }
+}
+
+void aedile_maintenance_streams_result_answer_call_error_free(aedile_maintenance_streams_result_answer_call_error_t *ptr) {
+  if (!ptr->is_err) {
+    aedile_maintenance_streams_answer_free(&ptr->val.ok);
+  } else {
+    aedile_maintenance_streams_call_error_free(&ptr->val.err);
+  }
+}
+
 void aedile_maintenance_bucket_call_error_free(aedile_maintenance_bucket_call_error_t *ptr) {
   aedile_maintenance_types_call_error_free(ptr);
 }
@@ -835,6 +895,13 @@ void aedile_maintenance_bucket_list_bucket_entry_free(aedile_maintenance_bucket_
 void aedile_maintenance_bucket_result_list_bucket_entry_call_error_free(aedile_maintenance_bucket_result_list_bucket_entry_call_error_t *ptr) {
   if (!ptr->is_err) {
     aedile_maintenance_bucket_list_bucket_entry_free(&ptr->val.ok);
+  } else {
+    aedile_maintenance_bucket_call_error_free(&ptr->val.err);
+  }
+}
+
+void aedile_maintenance_bucket_result_u64_call_error_free(aedile_maintenance_bucket_result_u64_call_error_t *ptr) {
+  if (!ptr->is_err) {
   } else {
     aedile_maintenance_bucket_call_error_free(&ptr->val.err);
   }
@@ -1028,6 +1095,92 @@ void aedile_maintenance_backup_result_u32_call_error_free(aedile_maintenance_bac
   if (!ptr->is_err) {
   } else {
     aedile_maintenance_backup_call_error_free(&ptr->val.err);
+  }
+}
+
+void aedile_maintenance_records_call_error_free(aedile_maintenance_records_call_error_t *ptr) {
+  aedile_maintenance_types_call_error_free(ptr);
+}
+
+void aedile_maintenance_records_record_header_free(aedile_maintenance_records_record_header_t *ptr) {
+  plugin_string_free(&ptr->name);
+  plugin_option_list_u8_free(&ptr->value);
+}
+
+void aedile_maintenance_records_list_record_header_free(aedile_maintenance_records_list_record_header_t *ptr) {
+  size_t list_len = ptr->len;
+  if (list_len > 0) {
+    aedile_maintenance_records_record_header_t *list_ptr = ptr->ptr;
+    for (size_t i = 0; i < list_len; i++) {
+      aedile_maintenance_records_record_header_free(&list_ptr[i]);
+    }
+    free(list_ptr);
+  }
+}
+
+void aedile_maintenance_records_stream_record_free(aedile_maintenance_records_stream_record_t *ptr) {
+  plugin_option_list_u8_free(&ptr->key);
+  aedile_maintenance_records_list_record_header_free(&ptr->headers);
+  plugin_option_list_u8_free(&ptr->body);
+}
+
+void aedile_maintenance_records_list_stream_record_free(aedile_maintenance_records_list_stream_record_t *ptr) {
+  size_t list_len = ptr->len;
+  if (list_len > 0) {
+    aedile_maintenance_records_stream_record_t *list_ptr = ptr->ptr;
+    for (size_t i = 0; i < list_len; i++) {
+      aedile_maintenance_records_stream_record_free(&list_ptr[i]);
+    }
+    free(list_ptr);
+  }
+}
+
+void aedile_maintenance_records_record_page_free(aedile_maintenance_records_record_page_t *ptr) {
+  aedile_maintenance_records_list_stream_record_free(&ptr->items);
+}
+
+void aedile_maintenance_records_result_record_page_call_error_free(aedile_maintenance_records_result_record_page_call_error_t *ptr) {
+  if (!ptr->is_err) {
+    aedile_maintenance_records_record_page_free(&ptr->val.ok);
+  } else {
+    aedile_maintenance_records_call_error_free(&ptr->val.err);
+  }
+}
+
+void aedile_maintenance_nodes_call_error_free(aedile_maintenance_nodes_call_error_t *ptr) {
+  aedile_maintenance_types_call_error_free(ptr);
+}
+
+void plugin_option_bool_free(plugin_option_bool_t *ptr) {
+  if (ptr->is_some) {
+  }
+}
+
+void aedile_maintenance_nodes_node_status_free(aedile_maintenance_nodes_node_status_t *ptr) {
+  plugin_option_bool_free(&ptr->live);
+}
+
+void aedile_maintenance_nodes_option_node_id_free(aedile_maintenance_nodes_option_node_id_t *ptr) {
+  if (ptr->is_some) {
+  }
+}
+
+void aedile_maintenance_nodes_list_node_status_free(aedile_maintenance_nodes_list_node_status_t *ptr) {
+  size_t list_len = ptr->len;
+  if (list_len > 0) {
+    aedile_maintenance_nodes_node_status_t *list_ptr = ptr->ptr;
+    for (size_t i = 0; i < list_len; i++) {
+      aedile_maintenance_nodes_node_status_free(&list_ptr[i]);
+    }
+    free(list_ptr);
+  }
+}
+
+void aedile_maintenance_nodes_result_list_node_status_call_error_free(aedile_maintenance_nodes_result_list_node_status_call_error_t *ptr) {
+  if (!ptr->is_err) {
+    aedile_maintenance_nodes_list_node_status_free(&ptr->val.ok);
+  } else {
+    aedile_maintenance_nodes_call_error_free(&ptr->val.err);
   }
 }
 
@@ -2206,6 +2359,50 @@ bool aedile_maintenance_streams_usage(aedile_maintenance_streams_stream_id_t *ma
   }
 }
 
+bool aedile_maintenance_streams_readable(aedile_maintenance_streams_stream_id_t *maybe_after, uint32_t limit, aedile_maintenance_streams_list_readable_stream_t *ret, aedile_maintenance_streams_call_error_t *err) {
+  __attribute__((__aligned__(sizeof(void*))))
+  uint8_t ret_area[(4*sizeof(void*))];
+  aedile_maintenance_streams_option_stream_id_t after;
+  after.is_some = maybe_after != NULL;if (maybe_after) {
+    after.val = *maybe_after;
+  }
+  int32_t option;
+  int64_t option1;
+  if ((after).is_some) {
+    const aedile_maintenance_streams_stream_id_t *payload0 = &(after).val;
+    option = 1;
+    option1 = (int64_t) (*payload0);
+  } else {
+    option = 0;
+    option1 = 0;
+  }
+  uint8_t *ptr = (uint8_t *) &ret_area;
+  __wasm_import_aedile_maintenance_streams_readable(option, option1, (int32_t) (limit), ptr);
+  aedile_maintenance_streams_result_list_readable_stream_call_error_t result;
+  switch ((int32_t) *((uint8_t*) (ptr + 0))) {
+    case 0: {
+      result.is_err = false;
+      result.val.ok = (aedile_maintenance_streams_list_readable_stream_t) { (aedile_maintenance_streams_readable_stream_t*)(*((uint8_t **) (ptr + sizeof(void*)))), (*((size_t*) (ptr + (2*sizeof(void*))))) };
+      break;
+    }
+    case 1: {
+      result.is_err = true;
+      result.val.err = (aedile_maintenance_types_call_error_t) {
+        (aedile_maintenance_types_error_kind_t) (int32_t) *((uint8_t*) (ptr + sizeof(void*))),
+        (plugin_string_t) (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (2*sizeof(void*))))), (*((size_t*) (ptr + (3*sizeof(void*))))) },
+      };
+      break;
+    }
+  }
+  if (!result.is_err) {
+    *ret = result.val.ok;
+    return 1;
+  } else {
+    *err = result.val.err;
+    return 0;
+  }
+}
+
 bool aedile_maintenance_streams_extents(aedile_maintenance_streams_stream_id_t id, aedile_maintenance_streams_object_id_t *maybe_after, uint32_t limit, aedile_maintenance_streams_list_extent_t *ret, aedile_maintenance_streams_call_error_t *err) {
   __attribute__((__aligned__(sizeof(void*))))
   uint8_t ret_area[(4*sizeof(void*))];
@@ -2260,6 +2457,54 @@ bool aedile_maintenance_streams_delete(plugin_list_string_t *names, aedile_maint
     case 0: {
       result.is_err = false;
       result.val.ok = (aedile_maintenance_streams_list_answer_t) { (aedile_maintenance_streams_answer_t*)(*((uint8_t **) (ptr + sizeof(void*)))), (*((size_t*) (ptr + (2*sizeof(void*))))) };
+      break;
+    }
+    case 1: {
+      result.is_err = true;
+      result.val.err = (aedile_maintenance_types_call_error_t) {
+        (aedile_maintenance_types_error_kind_t) (int32_t) *((uint8_t*) (ptr + sizeof(void*))),
+        (plugin_string_t) (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (2*sizeof(void*))))), (*((size_t*) (ptr + (3*sizeof(void*))))) },
+      };
+      break;
+    }
+  }
+  if (!result.is_err) {
+    *ret = result.val.ok;
+    return 1;
+  } else {
+    *err = result.val.err;
+    return 0;
+  }
+}
+
+bool aedile_maintenance_streams_delete_at(plugin_string_t *name, aedile_maintenance_streams_list_stream_end_t *ends, aedile_maintenance_streams_answer_t *ret, aedile_maintenance_streams_call_error_t *err) {
+  __attribute__((__aligned__(sizeof(void*))))
+  uint8_t ret_area[(4*sizeof(void*))];
+  uint8_t *ptr = (uint8_t *) &ret_area;
+  __wasm_import_aedile_maintenance_streams_delete_at((uint8_t *) (*name).ptr, (*name).len, (uint8_t *) (*ends).ptr, (*ends).len, ptr);
+  aedile_maintenance_streams_result_answer_call_error_t result;
+  switch ((int32_t) *((uint8_t*) (ptr + 0))) {
+    case 0: {
+      result.is_err = false;
+      aedile_maintenance_types_answer_t variant;
+      variant.tag = (int32_t) *((uint8_t*) (ptr + sizeof(void*)));
+      switch ((int32_t) variant.tag) {
+        case 0: {
+          break;
+        }
+        case 1: {
+          break;
+        }
+        case 2: {
+          variant.val.rejected = (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (2*sizeof(void*))))), (*((size_t*) (ptr + (3*sizeof(void*))))) };
+          break;
+        }
+        case 3: {
+          break;
+        }
+      }
+
+      result.val.ok = variant;
       break;
     }
     case 1: {
@@ -2447,6 +2692,36 @@ bool aedile_maintenance_bucket_copy(plugin_string_t *source, plugin_string_t *ta
     }
   }
   if (!result.is_err) {
+    return 1;
+  } else {
+    *err = result.val.err;
+    return 0;
+  }
+}
+
+bool aedile_maintenance_bucket_compose(plugin_list_string_t *sources, plugin_string_t *target, uint64_t *ret, aedile_maintenance_bucket_call_error_t *err) {
+  __attribute__((__aligned__(8)))
+  uint8_t ret_area[(16+2*sizeof(void*))];
+  uint8_t *ptr = (uint8_t *) &ret_area;
+  __wasm_import_aedile_maintenance_bucket_compose((uint8_t *) (*sources).ptr, (*sources).len, (uint8_t *) (*target).ptr, (*target).len, ptr);
+  aedile_maintenance_bucket_result_u64_call_error_t result;
+  switch ((int32_t) *((uint8_t*) (ptr + 0))) {
+    case 0: {
+      result.is_err = false;
+      result.val.ok = (uint64_t) (*((int64_t*) (ptr + 8)));
+      break;
+    }
+    case 1: {
+      result.is_err = true;
+      result.val.err = (aedile_maintenance_types_call_error_t) {
+        (aedile_maintenance_types_error_kind_t) (int32_t) *((uint8_t*) (ptr + 8)),
+        (plugin_string_t) (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (8+1*sizeof(void*))))), (*((size_t*) (ptr + (8+2*sizeof(void*))))) },
+      };
+      break;
+    }
+  }
+  if (!result.is_err) {
+    *ret = result.val.ok;
     return 1;
   } else {
     *err = result.val.err;
@@ -2831,6 +3106,85 @@ bool aedile_maintenance_run_input(plugin_string_t *ret) {
   }
   *ret = option.val;
   return option.is_some;
+}
+
+bool aedile_maintenance_records_read(aedile_maintenance_records_stream_id_t id, uint64_t offset, uint32_t limit, aedile_maintenance_records_record_page_t *ret, aedile_maintenance_records_call_error_t *err) {
+  __attribute__((__aligned__(8)))
+  uint8_t ret_area[(32+2*sizeof(void*))];
+  uint8_t *ptr = (uint8_t *) &ret_area;
+  __wasm_import_aedile_maintenance_records_read((int64_t) (id), (int64_t) (offset), (int32_t) (limit), ptr);
+  aedile_maintenance_records_result_record_page_call_error_t result;
+  switch ((int32_t) *((uint8_t*) (ptr + 0))) {
+    case 0: {
+      result.is_err = false;
+      result.val.ok = (aedile_maintenance_records_record_page_t) {
+        (aedile_maintenance_records_list_stream_record_t) (aedile_maintenance_records_list_stream_record_t) { (aedile_maintenance_records_stream_record_t*)(*((uint8_t **) (ptr + 8))), (*((size_t*) (ptr + (8+1*sizeof(void*))))) },
+        (uint64_t) (uint64_t) (*((int64_t*) (ptr + (8+2*sizeof(void*))))),
+        (uint64_t) (uint64_t) (*((int64_t*) (ptr + (16+2*sizeof(void*))))),
+        (uint64_t) (uint64_t) (*((int64_t*) (ptr + (24+2*sizeof(void*))))),
+      };
+      break;
+    }
+    case 1: {
+      result.is_err = true;
+      result.val.err = (aedile_maintenance_types_call_error_t) {
+        (aedile_maintenance_types_error_kind_t) (int32_t) *((uint8_t*) (ptr + 8)),
+        (plugin_string_t) (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (8+1*sizeof(void*))))), (*((size_t*) (ptr + (8+2*sizeof(void*))))) },
+      };
+      break;
+    }
+  }
+  if (!result.is_err) {
+    *ret = result.val.ok;
+    return 1;
+  } else {
+    *err = result.val.err;
+    return 0;
+  }
+}
+
+bool aedile_maintenance_nodes_status(aedile_maintenance_nodes_node_id_t *maybe_after, uint32_t limit, aedile_maintenance_nodes_list_node_status_t *ret, aedile_maintenance_nodes_call_error_t *err) {
+  __attribute__((__aligned__(sizeof(void*))))
+  uint8_t ret_area[(4*sizeof(void*))];
+  aedile_maintenance_nodes_option_node_id_t after;
+  after.is_some = maybe_after != NULL;if (maybe_after) {
+    after.val = *maybe_after;
+  }
+  int32_t option;
+  int32_t option1;
+  if ((after).is_some) {
+    const aedile_maintenance_nodes_node_id_t *payload0 = &(after).val;
+    option = 1;
+    option1 = *payload0;
+  } else {
+    option = 0;
+    option1 = 0;
+  }
+  uint8_t *ptr = (uint8_t *) &ret_area;
+  __wasm_import_aedile_maintenance_nodes_status(option, option1, (int32_t) (limit), ptr);
+  aedile_maintenance_nodes_result_list_node_status_call_error_t result;
+  switch ((int32_t) *((uint8_t*) (ptr + 0))) {
+    case 0: {
+      result.is_err = false;
+      result.val.ok = (aedile_maintenance_nodes_list_node_status_t) { (aedile_maintenance_nodes_node_status_t*)(*((uint8_t **) (ptr + sizeof(void*)))), (*((size_t*) (ptr + (2*sizeof(void*))))) };
+      break;
+    }
+    case 1: {
+      result.is_err = true;
+      result.val.err = (aedile_maintenance_types_call_error_t) {
+        (aedile_maintenance_types_error_kind_t) (int32_t) *((uint8_t*) (ptr + sizeof(void*))),
+        (plugin_string_t) (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (2*sizeof(void*))))), (*((size_t*) (ptr + (3*sizeof(void*))))) },
+      };
+      break;
+    }
+  }
+  if (!result.is_err) {
+    *ret = result.val.ok;
+    return 1;
+  } else {
+    *err = result.val.err;
+    return 0;
+  }
 }
 
 __attribute__((__export_name__("aedile:maintenance/maintenance@0.1.0#validate-config")))

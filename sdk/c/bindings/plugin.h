@@ -101,7 +101,7 @@ typedef uint8_t aedile_maintenance_types_error_kind_t;
 // The bucket does not have versioning enabled.
 #define AEDILE_MAINTENANCE_TYPES_ERROR_KIND_VERSIONING_OFF 11
 
-// An error of the `streams`, `bucket`, `http`, `uploads` and `versions` interfaces.
+// An error of any interface but `commands` and `storage`.
 typedef struct aedile_maintenance_types_call_error_t {
   // The cause.
   aedile_maintenance_types_error_kind_t   kind;
@@ -651,6 +651,15 @@ typedef struct aedile_maintenance_streams_stream_usage_t {
   aedile_maintenance_streams_option_timestamp_ms_t   last_committed;
 } aedile_maintenance_streams_stream_usage_t;
 
+// A stream's usage, and how much of it consumers can still read.
+typedef struct aedile_maintenance_streams_readable_stream_t {
+  // The name and the stored bytes.
+  aedile_maintenance_streams_stream_usage_t   usage;
+  // The part of `usage.bytes` at or after the stream's start offset. A trim lowers it at
+  // once. An object that is partly trimmed is divided in proportion to offsets.
+  uint64_t   readable_bytes;
+} aedile_maintenance_streams_readable_stream_t;
+
 // A stream's data in one object.
 typedef struct aedile_maintenance_streams_extent_t {
   // The object.
@@ -666,6 +675,14 @@ typedef struct aedile_maintenance_streams_extent_t {
   // Whether `bytes` is an estimate.
   bool   estimated;
 } aedile_maintenance_streams_extent_t;
+
+// The end offset that a plugin has seen, from `records.read`.
+typedef struct aedile_maintenance_streams_stream_end_t {
+  // The stream.
+  aedile_maintenance_streams_stream_id_t   id;
+  // Its end offset.
+  uint64_t   end_offset;
+} aedile_maintenance_streams_stream_end_t;
 
 typedef struct {
   bool is_some;
@@ -684,6 +701,19 @@ typedef struct {
     aedile_maintenance_streams_call_error_t err;
   } val;
 } aedile_maintenance_streams_result_list_stream_usage_call_error_t;
+
+typedef struct {
+  aedile_maintenance_streams_readable_stream_t *ptr;
+  size_t len;
+} aedile_maintenance_streams_list_readable_stream_t;
+
+typedef struct {
+  bool is_err;
+  union {
+    aedile_maintenance_streams_list_readable_stream_t ok;
+    aedile_maintenance_streams_call_error_t err;
+  } val;
+} aedile_maintenance_streams_result_list_readable_stream_call_error_t;
 
 typedef struct {
   bool is_some;
@@ -715,6 +745,19 @@ typedef struct {
     aedile_maintenance_streams_call_error_t err;
   } val;
 } aedile_maintenance_streams_result_list_answer_call_error_t;
+
+typedef struct {
+  aedile_maintenance_streams_stream_end_t *ptr;
+  size_t len;
+} aedile_maintenance_streams_list_stream_end_t;
+
+typedef struct {
+  bool is_err;
+  union {
+    aedile_maintenance_streams_answer_t ok;
+    aedile_maintenance_streams_call_error_t err;
+  } val;
+} aedile_maintenance_streams_result_answer_call_error_t;
 
 typedef aedile_maintenance_types_object_id_t aedile_maintenance_bucket_object_id_t;
 
@@ -767,6 +810,14 @@ typedef struct {
     aedile_maintenance_bucket_call_error_t err;
   } val;
 } aedile_maintenance_bucket_result_list_bucket_entry_call_error_t;
+
+typedef struct {
+  bool is_err;
+  union {
+    uint64_t ok;
+    aedile_maintenance_bucket_call_error_t err;
+  } val;
+} aedile_maintenance_bucket_result_u64_call_error_t;
 
 typedef struct {
   bool is_err;
@@ -975,6 +1026,100 @@ typedef struct {
   } val;
 } aedile_maintenance_backup_result_u32_call_error_t;
 
+typedef aedile_maintenance_types_stream_id_t aedile_maintenance_records_stream_id_t;
+
+typedef aedile_maintenance_types_timestamp_ms_t aedile_maintenance_records_timestamp_ms_t;
+
+typedef aedile_maintenance_types_call_error_t aedile_maintenance_records_call_error_t;
+
+// A header of a record.
+typedef struct aedile_maintenance_records_record_header_t {
+  // The name, which may occur more than once.
+  plugin_string_t   name;
+  // The value. Kafka producers can send none.
+  plugin_option_list_u8_t   value;
+} aedile_maintenance_records_record_header_t;
+
+typedef struct {
+  aedile_maintenance_records_record_header_t *ptr;
+  size_t len;
+} aedile_maintenance_records_list_record_header_t;
+
+// One record of a stream.
+typedef struct aedile_maintenance_records_stream_record_t {
+  // Its position in the stream. Offsets ascend, but can have gaps.
+  uint64_t   offset;
+  // The time that PicoMQ or the producer gave it.
+  aedile_maintenance_records_timestamp_ms_t   timestamp;
+  // The key, if it has one.
+  plugin_option_list_u8_t   key;
+  // The headers.
+  aedile_maintenance_records_list_record_header_t   headers;
+  // The contents; none for a Kafka tombstone.
+  plugin_option_list_u8_t   body;
+} aedile_maintenance_records_stream_record_t;
+
+typedef struct {
+  aedile_maintenance_records_stream_record_t *ptr;
+  size_t len;
+} aedile_maintenance_records_list_stream_record_t;
+
+// Consecutive records, and the stream's offsets as its owner reports them.
+typedef struct aedile_maintenance_records_record_page_t {
+  // The records.
+  aedile_maintenance_records_list_stream_record_t   items;
+  // Where to continue. Every record has been read once this equals `end-offset`.
+  uint64_t   next_offset;
+  // The first offset that has not been trimmed.
+  uint64_t   start_offset;
+  // The offset that the next appended record gets.
+  uint64_t   end_offset;
+} aedile_maintenance_records_record_page_t;
+
+typedef struct {
+  bool is_err;
+  union {
+    aedile_maintenance_records_record_page_t ok;
+    aedile_maintenance_records_call_error_t err;
+  } val;
+} aedile_maintenance_records_result_record_page_call_error_t;
+
+typedef aedile_maintenance_types_node_id_t aedile_maintenance_nodes_node_id_t;
+
+typedef aedile_maintenance_types_call_error_t aedile_maintenance_nodes_call_error_t;
+
+typedef struct {
+  bool is_some;
+  bool val;
+} plugin_option_bool_t;
+
+// What the log says about a registered node.
+typedef struct aedile_maintenance_nodes_node_status_t {
+  // The node.
+  aedile_maintenance_nodes_node_id_t   id;
+  // False once the node has stopped or PicoMQ has declared it dead. None if this version of
+  // PicoMQ records neither.
+  plugin_option_bool_t   live;
+} aedile_maintenance_nodes_node_status_t;
+
+typedef struct {
+  bool is_some;
+  aedile_maintenance_nodes_node_id_t val;
+} aedile_maintenance_nodes_option_node_id_t;
+
+typedef struct {
+  aedile_maintenance_nodes_node_status_t *ptr;
+  size_t len;
+} aedile_maintenance_nodes_list_node_status_t;
+
+typedef struct {
+  bool is_err;
+  union {
+    aedile_maintenance_nodes_list_node_status_t ok;
+    aedile_maintenance_nodes_call_error_t err;
+  } val;
+} aedile_maintenance_nodes_result_list_node_status_call_error_t;
+
 // The result of a successful tick.
 typedef struct exports_aedile_maintenance_maintenance_report_t {
   // One line for the run history; empty for a tick that did nothing.
@@ -1147,12 +1292,18 @@ extern void aedile_maintenance_labeled_metrics_gauge(plugin_string_t *name, aedi
 // Imported Functions from `aedile:maintenance/streams@0.1.0`
 // Streams by id. Names may be missing unless the key `aedile/names/status` is `complete`.
 extern bool aedile_maintenance_streams_usage(aedile_maintenance_streams_stream_id_t *maybe_after, uint32_t limit, aedile_maintenance_streams_list_stream_usage_t *ret, aedile_maintenance_streams_call_error_t *err);
+// Like `usage`, with readable bytes.
+extern bool aedile_maintenance_streams_readable(aedile_maintenance_streams_stream_id_t *maybe_after, uint32_t limit, aedile_maintenance_streams_list_readable_stream_t *ret, aedile_maintenance_streams_call_error_t *err);
 // Every object that holds data of a stream, including multi-stream objects, by object id.
 extern bool aedile_maintenance_streams_extents(aedile_maintenance_streams_stream_id_t id, aedile_maintenance_streams_object_id_t *maybe_after, uint32_t limit, aedile_maintenance_streams_list_extent_t *ret, aedile_maintenance_streams_call_error_t *err);
 // Destructive: delete streams by name through PicoMQ's API. Deleting a topic deletes all
 // of its partitions. The host rejects a name that is held or internal, or that has
 // streams or records that the tick's view lacks. Returns one answer per name, in input order.
 extern bool aedile_maintenance_streams_delete(plugin_list_string_t *names, aedile_maintenance_streams_list_answer_t *ret, aedile_maintenance_streams_call_error_t *err);
+// Destructive: delete a name only if its streams are exactly those in `ends`, and end there.
+// Unlike `delete`, this also deletes records that are only in the write-ahead log. The name is
+// sealed first, so that a concurrent append fails instead of being lost.
+extern bool aedile_maintenance_streams_delete_at(plugin_string_t *name, aedile_maintenance_streams_list_stream_end_t *ends, aedile_maintenance_streams_answer_t *ret, aedile_maintenance_streams_call_error_t *err);
 
 // Imported Functions from `aedile:maintenance/bucket@0.1.0`
 // Create or replace a file atomically.
@@ -1167,6 +1318,10 @@ extern bool aedile_maintenance_bucket_entries(plugin_string_t *prefix, plugin_st
 extern bool aedile_maintenance_bucket_delete(plugin_string_t *key, aedile_maintenance_bucket_call_error_t *err);
 // Copy one of the plugin's files within the store, replacing `target`.
 extern bool aedile_maintenance_bucket_copy(plugin_string_t *source, plugin_string_t *target, aedile_maintenance_bucket_call_error_t *err);
+// Concatenate the plugin's files into `target`, which is replaced atomically and may be one
+// of them. This is how to write a file that is larger than one call. The sources are kept.
+// Returns the size in bytes.
+extern bool aedile_maintenance_bucket_compose(plugin_list_string_t *sources, plugin_string_t *target, uint64_t *ret, aedile_maintenance_bucket_call_error_t *err);
 // Copy a live data object within the store to `<folder>/<its key>`. For a composite, the
 // objects that it links are copied first. Existing copies are skipped, so repeating an
 // interrupted call resumes it.
@@ -1203,6 +1358,16 @@ extern bool aedile_maintenance_backup_prune(uint64_t keep_ms, uint32_t *ret, aed
 // The JSON text of `aedile plugin run --input`, or none if the run has no input. Every tick
 // of the run gets the same value, also after a failover.
 extern bool aedile_maintenance_run_input(plugin_string_t *ret);
+
+// Imported Functions from `aedile:maintenance/records@0.1.0`
+// Read up to `limit` records, from `offset` or from the stream's start if that is later. A
+// limit of 0 returns only the offsets. A dry run sends nothing, and returns a page that skips
+// to the end offset in the catalog.
+extern bool aedile_maintenance_records_read(aedile_maintenance_records_stream_id_t id, uint64_t offset, uint32_t limit, aedile_maintenance_records_record_page_t *ret, aedile_maintenance_records_call_error_t *err);
+
+// Imported Functions from `aedile:maintenance/nodes@0.1.0`
+// Registered nodes by id, from the tick's view. Paginated as in `state`.
+extern bool aedile_maintenance_nodes_status(aedile_maintenance_nodes_node_id_t *maybe_after, uint32_t limit, aedile_maintenance_nodes_list_node_status_t *ret, aedile_maintenance_nodes_call_error_t *err);
 
 // Exported Functions from `aedile:maintenance/maintenance@0.1.0`
 bool exports_aedile_maintenance_maintenance_validate_config(plugin_string_t *config, plugin_string_t *err);
@@ -1326,11 +1491,17 @@ void aedile_maintenance_streams_option_timestamp_ms_free(aedile_maintenance_stre
 
 void aedile_maintenance_streams_stream_usage_free(aedile_maintenance_streams_stream_usage_t *ptr);
 
+void aedile_maintenance_streams_readable_stream_free(aedile_maintenance_streams_readable_stream_t *ptr);
+
 void aedile_maintenance_streams_option_stream_id_free(aedile_maintenance_streams_option_stream_id_t *ptr);
 
 void aedile_maintenance_streams_list_stream_usage_free(aedile_maintenance_streams_list_stream_usage_t *ptr);
 
 void aedile_maintenance_streams_result_list_stream_usage_call_error_free(aedile_maintenance_streams_result_list_stream_usage_call_error_t *ptr);
+
+void aedile_maintenance_streams_list_readable_stream_free(aedile_maintenance_streams_list_readable_stream_t *ptr);
+
+void aedile_maintenance_streams_result_list_readable_stream_call_error_free(aedile_maintenance_streams_result_list_readable_stream_call_error_t *ptr);
 
 void aedile_maintenance_streams_option_object_id_free(aedile_maintenance_streams_option_object_id_t *ptr);
 
@@ -1341,6 +1512,10 @@ void aedile_maintenance_streams_result_list_extent_call_error_free(aedile_mainte
 void aedile_maintenance_streams_list_answer_free(aedile_maintenance_streams_list_answer_t *ptr);
 
 void aedile_maintenance_streams_result_list_answer_call_error_free(aedile_maintenance_streams_result_list_answer_call_error_t *ptr);
+
+void aedile_maintenance_streams_list_stream_end_free(aedile_maintenance_streams_list_stream_end_t *ptr);
+
+void aedile_maintenance_streams_result_answer_call_error_free(aedile_maintenance_streams_result_answer_call_error_t *ptr);
 
 void aedile_maintenance_bucket_call_error_free(aedile_maintenance_bucket_call_error_t *ptr);
 
@@ -1353,6 +1528,8 @@ void aedile_maintenance_bucket_result_option_list_u8_call_error_free(aedile_main
 void aedile_maintenance_bucket_list_bucket_entry_free(aedile_maintenance_bucket_list_bucket_entry_t *ptr);
 
 void aedile_maintenance_bucket_result_list_bucket_entry_call_error_free(aedile_maintenance_bucket_result_list_bucket_entry_call_error_t *ptr);
+
+void aedile_maintenance_bucket_result_u64_call_error_free(aedile_maintenance_bucket_result_u64_call_error_t *ptr);
 
 void aedile_maintenance_bucket_result_copied_call_error_free(aedile_maintenance_bucket_result_copied_call_error_t *ptr);
 
@@ -1409,6 +1586,32 @@ void aedile_maintenance_backup_archive_free(aedile_maintenance_backup_archive_t 
 void aedile_maintenance_backup_result_archive_call_error_free(aedile_maintenance_backup_result_archive_call_error_t *ptr);
 
 void aedile_maintenance_backup_result_u32_call_error_free(aedile_maintenance_backup_result_u32_call_error_t *ptr);
+
+void aedile_maintenance_records_call_error_free(aedile_maintenance_records_call_error_t *ptr);
+
+void aedile_maintenance_records_record_header_free(aedile_maintenance_records_record_header_t *ptr);
+
+void aedile_maintenance_records_list_record_header_free(aedile_maintenance_records_list_record_header_t *ptr);
+
+void aedile_maintenance_records_stream_record_free(aedile_maintenance_records_stream_record_t *ptr);
+
+void aedile_maintenance_records_list_stream_record_free(aedile_maintenance_records_list_stream_record_t *ptr);
+
+void aedile_maintenance_records_record_page_free(aedile_maintenance_records_record_page_t *ptr);
+
+void aedile_maintenance_records_result_record_page_call_error_free(aedile_maintenance_records_result_record_page_call_error_t *ptr);
+
+void aedile_maintenance_nodes_call_error_free(aedile_maintenance_nodes_call_error_t *ptr);
+
+void plugin_option_bool_free(plugin_option_bool_t *ptr);
+
+void aedile_maintenance_nodes_node_status_free(aedile_maintenance_nodes_node_status_t *ptr);
+
+void aedile_maintenance_nodes_option_node_id_free(aedile_maintenance_nodes_option_node_id_t *ptr);
+
+void aedile_maintenance_nodes_list_node_status_free(aedile_maintenance_nodes_list_node_status_t *ptr);
+
+void aedile_maintenance_nodes_result_list_node_status_call_error_free(aedile_maintenance_nodes_result_list_node_status_call_error_t *ptr);
 
 void exports_aedile_maintenance_maintenance_report_free(exports_aedile_maintenance_maintenance_report_t *ptr);
 

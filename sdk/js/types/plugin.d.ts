@@ -7,6 +7,8 @@
 /// <reference path="./interfaces/aedile-maintenance-logging.d.ts" />
 /// <reference path="./interfaces/aedile-maintenance-maintenance.d.ts" />
 /// <reference path="./interfaces/aedile-maintenance-metrics.d.ts" />
+/// <reference path="./interfaces/aedile-maintenance-nodes.d.ts" />
+/// <reference path="./interfaces/aedile-maintenance-records.d.ts" />
 /// <reference path="./interfaces/aedile-maintenance-run.d.ts" />
 /// <reference path="./interfaces/aedile-maintenance-state.d.ts" />
 /// <reference path="./interfaces/aedile-maintenance-storage.d.ts" />
@@ -23,6 +25,8 @@ declare module 'aedile:maintenance/plugin@0.1.0' {
   export type * as AedileMaintenanceLabeledMetrics010 from 'aedile:maintenance/labeled-metrics@0.1.0'; // import aedile:maintenance/labeled-metrics@0.1.0
   export type * as AedileMaintenanceLogging010 from 'aedile:maintenance/logging@0.1.0'; // import aedile:maintenance/logging@0.1.0
   export type * as AedileMaintenanceMetrics010 from 'aedile:maintenance/metrics@0.1.0'; // import aedile:maintenance/metrics@0.1.0
+  export type * as AedileMaintenanceNodes010 from 'aedile:maintenance/nodes@0.1.0'; // import aedile:maintenance/nodes@0.1.0
+  export type * as AedileMaintenanceRecords010 from 'aedile:maintenance/records@0.1.0'; // import aedile:maintenance/records@0.1.0
   export type * as AedileMaintenanceRun010 from 'aedile:maintenance/run@0.1.0'; // import aedile:maintenance/run@0.1.0
   export type * as AedileMaintenanceState010 from 'aedile:maintenance/state@0.1.0'; // import aedile:maintenance/state@0.1.0
   export type * as AedileMaintenanceStorage010 from 'aedile:maintenance/storage@0.1.0'; // import aedile:maintenance/storage@0.1.0

@@ -21,6 +21,8 @@ BY_FUNCTION = (
     "versions",
     "backup",
     "run",
+    "records",
+    "nodes",
 )
 # Interfaces that are one grant.
 WHOLE = ("state", "metrics")

@@ -11,9 +11,10 @@ use std::time::Duration;
 
 use crate::{
     Answer, Archive, BucketEntry, CallError, Compaction, Copied, Counts, DeleteOutcome, ErrorKind,
-    Extent, HostError, KvEntry, Level, LogIndex, Mark, Node, NodeId, Object, ObjectId, Put,
-    Request, Reservation, Response, Stored, Stream, StreamAt, StreamCursor, StreamId, StreamObject,
-    StreamUsage, Sweep, TimestampMs, Transfer, Trim, Upload, UploadPage, Version, VersionPage,
+    Extent, HostError, KvEntry, Level, LogIndex, Mark, Node, NodeId, NodeStatus, Object, ObjectId,
+    Put, ReadableStream, RecordPage, Request, Reservation, Response, Stored, Stream, StreamAt,
+    StreamCursor, StreamEnd, StreamId, StreamObject, StreamUsage, Sweep, TimestampMs, Transfer,
+    Trim, Upload, UploadPage, Version, VersionPage,
 };
 
 /// Information about the current tick. Needs no grant.
@@ -116,6 +117,24 @@ pub trait State {
         unsupported("streams.usage")
     }
 
+    /// Like [`State::stream_usage`], with the bytes that have not been trimmed.
+    /// Needs the grant `streams.readable`.
+    fn readable_streams(
+        &self,
+        after: Option<StreamId>,
+        limit: u32,
+    ) -> Result<Vec<ReadableStream>, CallError> {
+        let _ = (after, limit);
+        unsupported("streams.readable")
+    }
+
+    /// Whether each registered node is live, by id.
+    /// Needs the grant `nodes.status`.
+    fn node_status(&self, after: Option<NodeId>, limit: u32) -> Result<Vec<NodeStatus>, CallError> {
+        let _ = (after, limit);
+        unsupported("nodes.status")
+    }
+
     /// Every object with data of a stream, including multi-stream objects, by object id.
     /// Needs the grant `streams.extents`.
     fn stream_extents(
@@ -159,6 +178,13 @@ pub trait Commands {
     fn delete_named_streams(&mut self, names: &[String]) -> Result<Vec<Answer>, CallError> {
         let _ = names;
         unsupported("streams.delete")
+    }
+
+    /// Destructive: seals and deletes a name, unless its streams have moved past `ends`.
+    /// Needs the grant `streams.delete-at`.
+    fn delete_named_at(&mut self, name: &str, ends: &[StreamEnd]) -> Result<Answer, CallError> {
+        let _ = (name, ends);
+        unsupported("streams.delete-at")
     }
 
     /// Sends a request to an origin that the operator has listed. Delivery is at least once.
@@ -231,6 +257,20 @@ pub trait Storage {
     fn bucket_copy(&mut self, source: &str, target: &str) -> Result<(), CallError> {
         let _ = (source, target);
         unsupported("bucket.copy")
+    }
+
+    /// Concatenates the plugin's files into `target`, and returns its size.
+    /// Needs the grant `bucket.compose`.
+    fn bucket_compose(&mut self, sources: &[String], target: &str) -> Result<u64, CallError> {
+        let _ = (sources, target);
+        unsupported("bucket.compose")
+    }
+
+    /// Reads a stream's records and offsets through PicoMQ's API.
+    /// Needs the grant `records.read`.
+    fn read_records(&self, id: StreamId, offset: u64, limit: u32) -> Result<RecordPage, CallError> {
+        let _ = (id, offset, limit);
+        unsupported("records.read")
     }
 
     /// Copies a live object, with its parts if it is a composite, to `<folder>/<its key>`.

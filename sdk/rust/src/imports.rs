@@ -3,15 +3,16 @@
 use std::time::Duration;
 
 use crate::bindings::aedile::maintenance::{
-    backup, bucket, commands, http, job, labeled_metrics, logging, metrics, run, state, storage,
-    streams, uploads, versions,
+    backup, bucket, commands, http, job, labeled_metrics, logging, metrics, nodes, records, run,
+    state, storage, streams, uploads, versions,
 };
 use crate::host::{Commands, Job, Logging, Metrics, State, Storage};
 use crate::{
     Answer, Archive, BucketEntry, CallError, Compaction, Copied, Counts, DeleteOutcome, Extent,
-    HostError, KvEntry, Level, LogIndex, Mark, Node, NodeId, Object, ObjectId, Put, Request,
-    Reservation, Response, Stored, Stream, StreamAt, StreamCursor, StreamId, StreamObject,
-    StreamUsage, Sweep, TimestampMs, Transfer, Trim, Upload, UploadPage, Version, VersionPage,
+    HostError, KvEntry, Level, LogIndex, Mark, Node, NodeId, NodeStatus, Object, ObjectId, Put,
+    ReadableStream, RecordPage, Request, Reservation, Response, Stored, Stream, StreamAt,
+    StreamCursor, StreamEnd, StreamId, StreamObject, StreamUsage, Sweep, TimestampMs, Transfer,
+    Trim, Upload, UploadPage, Version, VersionPage,
 };
 
 /// Calls the real host through the component's imports. Works only in Wasm.
@@ -118,6 +119,16 @@ impl State for Imports {
     ) -> Result<Vec<StreamUsage>, CallError> {
         streams::usage(after, limit)
     }
+    fn readable_streams(
+        &self,
+        after: Option<StreamId>,
+        limit: u32,
+    ) -> Result<Vec<ReadableStream>, CallError> {
+        streams::readable(after, limit)
+    }
+    fn node_status(&self, after: Option<NodeId>, limit: u32) -> Result<Vec<NodeStatus>, CallError> {
+        nodes::status(after, limit)
+    }
     fn stream_extents(
         &self,
         id: StreamId,
@@ -158,6 +169,9 @@ impl Commands for Imports {
     }
     fn delete_named_streams(&mut self, names: &[String]) -> Result<Vec<Answer>, CallError> {
         streams::delete(names)
+    }
+    fn delete_named_at(&mut self, name: &str, ends: &[StreamEnd]) -> Result<Answer, CallError> {
+        streams::delete_at(name, ends)
     }
     fn http_send(&mut self, request: &Request) -> Result<Response, CallError> {
         http::send(request)
@@ -212,6 +226,12 @@ impl Storage for Imports {
     }
     fn bucket_copy(&mut self, source: &str, target: &str) -> Result<(), CallError> {
         bucket::copy(source, target)
+    }
+    fn bucket_compose(&mut self, sources: &[String], target: &str) -> Result<u64, CallError> {
+        bucket::compose(sources, target)
+    }
+    fn read_records(&self, id: StreamId, offset: u64, limit: u32) -> Result<RecordPage, CallError> {
+        records::read(id, offset, limit)
     }
     fn bucket_copy_object(&mut self, id: ObjectId, folder: &str) -> Result<Copied, CallError> {
         bucket::copy_object(id, folder)

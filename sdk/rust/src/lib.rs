@@ -66,12 +66,14 @@ pub use bindings::aedile::maintenance::bucket::{BucketEntry, Copied};
 pub use bindings::aedile::maintenance::commands::{Compaction, Put, StreamAt, Transfer, Trim};
 pub use bindings::aedile::maintenance::http::{Header, Request, Response};
 pub use bindings::aedile::maintenance::logging::Level;
+pub use bindings::aedile::maintenance::nodes::NodeStatus;
+pub use bindings::aedile::maintenance::records::{RecordHeader, RecordPage, StreamRecord};
 pub use bindings::aedile::maintenance::state::{
     Counts, KvEntry, Mark, Node, Object, ObjectKind, Reservation, Stream, StreamCursor,
     StreamObject,
 };
 pub use bindings::aedile::maintenance::storage::{DeleteOutcome, Refusal, Stored, Sweep};
-pub use bindings::aedile::maintenance::streams::{Extent, StreamUsage};
+pub use bindings::aedile::maintenance::streams::{Extent, ReadableStream, StreamEnd, StreamUsage};
 pub use bindings::aedile::maintenance::types::{
     Answer, CallError, ErrorKind, HostError, LogIndex, NodeId, ObjectId, Operation, StreamId,
     TimestampMs,

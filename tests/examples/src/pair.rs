@@ -4,13 +4,16 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use aedile_lease::{Keeper, LeaseOptions};
-use aedile_log::{Log, LogOptions};
+use aedile_log::{Log, LogOptions, RunRecord};
+use aedile_ops::runs::request_with_input;
+use aedile_ops::{Author, Cluster};
 use aedile_runtime::{Parts, Runtime, RuntimeHandle, RuntimeOptions, Services};
 use aedile_storage::{Store, StoreOptions};
 use aedile_tests_support::environment::BOUND;
 use aedile_tests_support::inspect;
 use aedile_tests_support::operator::Operator;
 use aedile_tests_support::wait::{clock, until};
+use serde_json::Value;
 use tokio::runtime::Builder;
 
 use crate::engine;
@@ -82,6 +85,31 @@ impl Pair {
             lease.expires > 0,
             "a killed node must not release its lease"
         );
+    }
+
+    /// Requests a run with this input. Returns the run that served it.
+    pub async fn run(&self, plugin: &str, input: &Value) -> RunRecord {
+        let (cluster, author) = (self.cluster(), Author::new("test", ""));
+        let input = input.to_string();
+        let requested = request_with_input(&cluster, plugin, &author, Some(&input), BOUND).await;
+        requested.expect("a request").run.expect("a run")
+    }
+
+    /// The cluster as an operator's commands see it.
+    pub fn cluster(&self) -> Cluster {
+        Cluster::new(self.url.parse().expect("a URL"))
+    }
+
+    /// Waits until both nodes report that they have loaded a plugin.
+    pub async fn wait_for_plugin(&self, name: &str) {
+        until(name, BOUND, async || {
+            let statuses = self.operator.statuses().await;
+            let loaded = statuses
+                .iter()
+                .filter(|(_, status)| status.plugins.iter().any(|plugin| plugin.name == name));
+            (loaded.count() == self.nodes.len()).then_some(())
+        })
+        .await;
     }
 
     /// Waits until a live node records a run whose summary contains `text`.

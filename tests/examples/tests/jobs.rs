@@ -4,8 +4,11 @@
 
 use std::fs;
 use std::path::Path;
+use std::time::Duration;
 
-use aedile_engine::{Grants, Limits};
+use aedile_engine::{Grants, Limits, Plugin};
+use aedile_ops::Author;
+use aedile_ops::runs::request_with_input;
 use aedile_runtime::{PicomqApi, Services};
 use aedile_state::{Command, Dialect, ObjectId};
 use aedile_storage::object_key;
@@ -18,16 +21,20 @@ use aedile_tests_support::inspect;
 use aedile_tests_support::mock_api::{Api, name};
 use aedile_tests_support::picomq::{NODE, Picomq};
 use aedile_tests_support::wait::{clock, until};
+use serde_json::{Value, json};
 
 /// Builds an example into `dir`, with a short interval and `edits` applied to its settings.
 /// Also checks that it rejects the configuration `invalid`.
+///
+/// Keep the result until the nodes have loaded the module, or the engine compiles it again.
+#[must_use]
 async fn install(
     dir: &Path,
     language: Language,
     example: &str,
     edits: &[(&str, &str)],
     invalid: &str,
-) {
+) -> Plugin {
     let (_, name) = example.split_once('-').unwrap();
     let project = format!("examples/{example}");
     let bytes = build(language, &project, name);
@@ -43,8 +50,13 @@ async fn install(
     for (from, to) in edits {
         settings = settings.replace(from, to);
     }
-    fs::write(dir.join(file), settings + "[schedule]\ninterval = '500ms'").unwrap();
+    fs::write(
+        dir.join(file),
+        settings + "\n[schedule]\ninterval = '500ms'",
+    )
+    .unwrap();
     fs::write(dir.join(format!("{name}.wasm")), bytes).unwrap();
+    plugin
 }
 
 /// A cluster in which stream `n` has the `n`th name and object `n`, committed in 1970.
@@ -71,7 +83,7 @@ async fn usage_report() {
         name(&format!("log/partition/{:032}/0", 0), partition.0),
     ])
     .await;
-    install(
+    let _compiled = install(
         pico.dir(),
         Language::Python,
         "python-usage-report",
@@ -119,7 +131,7 @@ async fn backlog_webhook() {
         ("https://hooks.example.com", origin.as_str()),
         ("10000", "2"),
     ];
-    install(
+    let _compiled = install(
         pico.dir(),
         Language::JavaScript,
         "js-backlog-webhook",
@@ -192,7 +204,7 @@ async fn stream_reaper() {
     ])
     .await;
     let everything = r#"{"pattern":"/*","idle":"1d"}"#;
-    install(
+    let _compiled = install(
         pico.dir(),
         Language::Rust,
         "rust-stream-reaper",
@@ -227,12 +239,106 @@ async fn stream_reaper() {
     api.assert_idle();
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn stream_export() {
+    let mut pico = cluster(&["/orders"]).await;
+    let _compiled = install(
+        pico.dir(),
+        Language::Rust,
+        "rust-stream-export",
+        &[],
+        r#"{"a":1}"#,
+    )
+    .await;
+    let api = Api::start().await;
+    let services = || {
+        let mut services = Services::default();
+        services.picomq = Some(PicomqApi::new(&api.url(), Some("dummy-token")).unwrap());
+        services
+    };
+    let mut pair = Pair::start(&pico.url(), pico.dir(), services).await;
+    pair.wait_for_plugin("stream-export").await;
+    let (cluster, author) = (pair.cluster(), Author::new("test", ""));
+    let input = Some(r#"{"stream":"/orders"}"#);
+    request_with_input(&cluster, "stream-export", &author, input, Duration::ZERO)
+        .await
+        .unwrap();
+
+    let head = async |end: u64| {
+        let offsets = format!("200 OK\r\nPico-Start-Seq: 0\r\nPico-Next-Seq: {end}");
+        api.expect(&["HEAD /orders "]).await.reply(&offsets).await;
+    };
+    let read = async |offset: u64, end: u64, fields: &str| {
+        head(end).await;
+        let request = api.expect(&[&format!("&seq={offset}&")]).await;
+        let record = format!(r#"[{{"seq":{offset},"timestamp":7,{fields}}}]"#);
+        request
+            .reply_with(&format!("200 OK\r\nPico-Next-Seq: {}", offset + 1), &record)
+            .await;
+    };
+    // Escaped, the first record needs several files.
+    let large = "\\u0001".repeat(200_000);
+    api.identify(&mut pico, "/").await;
+    read(0, 2, &format!(r#""body":"{large}""#)).await;
+    let unanswered = api.expect(&["HEAD"]).await;
+    pair.kill_leader().await;
+    unanswered.closed().await;
+
+    api.identify(&mut pico, "/").await;
+    read(1, 2, r#""key":"k","body_b64":"/w==""#).await;
+    // A record arrives just before the seal.
+    head(2).await;
+    api.expect(&["pico-match-seq: 2"])
+        .await
+        .reply("412 Precondition Failed")
+        .await;
+    head(3).await;
+    read(
+        2,
+        3,
+        r#""headers":[{"name":"h","value":"a\nb"}],"body":null"#,
+    )
+    .await;
+    head(3).await;
+    api.expect(&["pico-match-seq: 3"])
+        .await
+        .reply("200 OK")
+        .await;
+    head(3).await;
+    let delete = api.expect(&["DELETE /orders "]).await;
+    pico.send(vec![Command::DeleteKv {
+        key: "/orders".into(),
+    }])
+    .await;
+    delete.reply("204 No Content").await;
+    pair.wait_for_run("exported and deleted /orders").await;
+
+    let folder = pico.dir().join("objects/aedile/data/stream-export");
+    assert_eq!(
+        Vec::from_iter(inspect::files(&folder).into_keys()),
+        ["streams/orders/0-3.jsonl"]
+    );
+    let text = fs::read_to_string(folder.join("streams/orders/0-3.jsonl")).unwrap();
+    let lines: Vec<Value> = text.lines().map(|line| line.parse().unwrap()).collect();
+    let expected = [
+        json!({"offset": 0, "timestamp": 7, "body": "\u{1}".repeat(200_000)}),
+        json!({"offset": 1, "timestamp": 7, "key": "k", "body_base64": "/w=="}),
+        json!({"offset": 2, "timestamp": 7, "headers": [{"name": "h", "value": "a\nb"}], "body": null}),
+    ];
+    assert!(
+        lines == expected,
+        "the export has {} lines, which differ",
+        lines.len()
+    );
+    api.assert_idle();
+}
+
 /// In the capture, streams 0, 3 and 4 each have one composite of three parts.
 #[tokio::test(flavor = "multi_thread")]
 async fn archive() {
     let captured = Captured::unpack("store-c");
     let edits = [("[config]", "[config]\nobjects-per-tick = 1")];
-    install(captured.dir(), Language::C, "c-archive", &edits, "{}").await;
+    let _compiled = install(captured.dir(), Language::C, "c-archive", &edits, "{}").await;
     let folder = captured.objects().join("aedile/data/archive");
     let assert_archived = async |stream: u64, composite: u64, name: &str, objects: &[u64]| {
         let index = folder.join(format!("index/{stream:020}/{composite:020}.txt"));

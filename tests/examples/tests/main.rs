@@ -1,6 +1,7 @@
 //! Every example, built and run, as one binary: their waits overlap.
 
 mod author;
+mod capabilities;
 mod contract;
 mod generated;
 mod jobs;

@@ -30,6 +30,7 @@ mod log_trace;
 mod log_writable;
 mod mariadb;
 mod registry;
+mod storage_compose;
 mod storage_cut;
 mod storage_denied;
 mod storage_modules;

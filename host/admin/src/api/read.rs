@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use aedile_runtime::activity::{self, Running};
 use aedile_runtime::compat::DialectStatus;
 use aedile_runtime::{Counted, LeaseStatus, ReclaimedTotals, Role, Status, runs, status::is_gone};
 use axum::extract::rejection::QueryRejection;
@@ -91,6 +92,9 @@ pub(crate) struct Overview {
     /// ID of the newest run known to this node.
     #[schema(required)]
     last_run: Option<String>,
+    /// Runs that have been in progress for a second or more. Other nodes' are as of the last poll.
+    #[schema(inline)]
+    running: Vec<Running>,
 }
 
 pub(crate) fn overview(app: &AppState) -> Overview {
@@ -100,6 +104,9 @@ pub(crate) fn overview(app: &AppState) -> Overview {
     let own = app.observer.runs();
     let oldest = app.oldest();
     let leader = leader(&node, &app.history(), now);
+    let mut running = activity::running(&cache.nodes, cache.now);
+    running.retain(|run| run.node != node.node && cache.error.is_none());
+    running.extend(app.observer.running());
     Overview {
         now: app.clock.unix().0,
         leader,
@@ -122,6 +129,7 @@ pub(crate) fn overview(app: &AppState) -> Overview {
             .chain(&cache.runs)
             .max_by_key(|run| run.ended)
             .map(|run| runs::name(run)),
+        running,
         node,
     }
 }

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use aedile_runtime::Reclaimed;
+use aedile_runtime::activity::LogPosition;
 use utoipa::ToSchema;
 use utoipa::openapi::ObjectBuilder;
 
@@ -42,6 +43,9 @@ pub(super) struct Detail {
     log: Vec<LogLine>,
     /// Earlier lines omitted from `log`.
     log_left_out: u64,
+    /// The place after the last line of `log`; absent if there is none.
+    #[schema(inline, value_type = LogPosition)]
+    log_end: Option<LogPosition>,
     /// Lines dropped because the plugin exceeded its log limit.
     log_dropped: u64,
 }

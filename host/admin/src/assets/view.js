@@ -346,8 +346,21 @@ function groupRow(s, act, { key, runs: all }) {
     shown.length > 0 && h('ul', { class: 'list' }, shown.map((run) => runRow(s, act, run))));
 }
 
+function runningRow(run) {
+  const progress = [span(run.elapsed_ms), count(run.ticks, 'tick'), `${number(run.done)} done`, count(run.changes, 'change')];
+  return h('li', { key: `${run.plugin}.${run.node}`, class: 'run running' },
+    h('div', { class: 'row' },
+      h('time', { title: moment(run.started) }, 'now'),
+      h('strong', null, run.plugin),
+      chip('good', 'running'),
+      h('span', { class: 'last' }, h('span', { class: 'when' }, progress.join(', ')), ' ', run.latest),
+      h('span', { class: 'freed' }),
+      h('span', { class: 'next' }, run.node)));
+}
+
 function runs(s, act) {
   const names = s.overview.node.plugins.map((of) => of.name);
+  const running = s.overview.running.filter((run) => !s.filter.failed && [run.plugin, ''].includes(s.filter.plugin));
   return h('section', { 'aria-labelledby': 'runs' },
     h('div', { class: 'head' }, h('h2', { id: 'runs' }, 'Runs'),
       h('label', { class: 'filter' }, h('span', { class: 'hidden' }, 'Plugin'),
@@ -358,7 +371,8 @@ function runs(s, act) {
         h('input', { type: 'checkbox', checked: s.filter.failed, onchange: (event) => act.filter({ failed: event.target.checked }) }),
         'Failed only')),
     h('ul', { class: 'panel list', id: 'run-list' },
-      s.runs.length === 0 && h('li', { class: 'calm none' }, 'No runs. Idle ticks are not recorded.'),
+      running.map(runningRow),
+      s.runs.length + running.length === 0 && h('li', { class: 'calm none' }, 'No runs. Idle ticks are not recorded.'),
       groupRuns(s.runs).slice(0, 50).map((group) =>
         (group.runs.length === 1 ? runRow(s, act, group.runs[0]) : groupRow(s, act, group)))));
 }

@@ -6,7 +6,9 @@ use std::time::Duration;
 use aedile_log::{LogError, Reader, RunRecord};
 use aedile_ops::runs::each;
 use aedile_runtime::Reclaimed;
+use aedile_runtime::activity::{self, LogLine, Running};
 use aedile_runtime::runs::{Choice, Run};
+use serde::Deserialize as _;
 use serde_json::{Value, json};
 
 use crate::commands::{self, LISTED};
@@ -49,9 +51,13 @@ pub(crate) async fn list(config: &Config) -> anyhow::Result<Exit> {
         // Read one extra run to detect truncation.
         limit.is_some_and(|limit| found.len() > limit)
     });
-    let read = read.await;
+    let (read, nodes) = (read.await, reader.nodes().await);
     reader.close().await;
     read?;
+    let mut running = activity::running(&nodes?, now);
+    names.extend(running.iter().map(|run| run.plugin.clone()));
+    running
+        .retain(|run| !choice.failed && choice.plugin.as_ref().is_none_or(|of| *of == run.plugin));
     if let Some(plugin) = choice.plugin.as_deref().filter(|_| found.is_empty()) {
         check_name(plugin, &names)?;
     }
@@ -59,9 +65,9 @@ pub(crate) async fn list(config: &Config) -> anyhow::Result<Exit> {
     found.truncate(limit.unwrap_or(usize::MAX));
     if json {
         let runs: Vec<Value> = found.iter().map(as_json).collect();
-        output::json(&json!({ "now": now, "runs": runs, "more": more }))?;
+        output::json(&json!({ "now": now, "runs": runs, "running": running, "more": more }))?;
     } else {
-        print(&found, now, more);
+        print(&running, &found, now, more);
     }
     Ok(Exit::Ok)
 }
@@ -82,8 +88,18 @@ fn check_name(plugin: &str, names: &BTreeSet<String>) -> Result<(), aedile_ops::
     }
 }
 
-fn print(runs: &[RunRecord], now: i64, more: bool) {
-    if runs.is_empty() {
+/// The figures of a run in progress.
+pub(super) fn progress(run: &Running) -> String {
+    format!(
+        "{}, {} done, {}",
+        format::count(run.ticks, "tick"),
+        format::grouped(run.done),
+        format::count(run.changes, "change")
+    )
+}
+
+fn print(running: &[Running], runs: &[RunRecord], now: i64, more: bool) {
+    if runs.is_empty() && running.is_empty() {
         output::line("no matching runs; idle ticks are not recorded");
         return;
     }
@@ -99,6 +115,20 @@ fn print(runs: &[RunRecord], now: i64, more: bool) {
         ("reclaimed", Align::Right),
         ("summary", Align::Left),
     ]);
+    for run in running {
+        let separator = if run.latest.is_empty() { "" } else { ": " };
+        table.row([
+            "-".to_owned(),
+            format::ago(run.started, now),
+            format::span(Duration::from_millis(run.elapsed_ms)),
+            format!("{} {}", run.plugin, run.version),
+            run.node.clone(),
+            "-".to_owned(),
+            "running".to_owned(),
+            "-".to_owned(),
+            format!("{}{separator}{}", progress(run), run.latest),
+        ]);
+    }
     for run in runs {
         table.row([
             run.id.to_string(),
@@ -114,6 +144,10 @@ fn print(runs: &[RunRecord], now: i64, more: bool) {
     }
     let mut lines = table.lines().into_iter();
     output::line(&style.bold(&lines.next().unwrap_or_default()));
+    lines
+        .by_ref()
+        .take(running.len())
+        .for_each(|line| output::line(&line));
     for (run, line) in runs.iter().zip(lines) {
         let failed = aedile_runtime::runs::failed(run);
         output::line(&if failed { style.bad(&line) } else { line });
@@ -283,19 +317,24 @@ fn print_log(detail: &Value, style: Style) {
 pub(super) fn log_lines(detail: &Value, style: Style) -> Vec<String> {
     let mut lines = Vec::new();
     if let Some(left_out) = detail["log_left_out"].as_u64().filter(|&count| count > 0) {
-        lines.push(format!("… {} omitted", format::count(left_out, "line")));
+        lines.push(omitted(left_out));
     }
-    for line in detail["log"].as_array().into_iter().flatten() {
-        let text = |name: &str| line[name].as_str().unwrap_or_default();
-        let level = match text("level") {
-            "error" => style.bad("error"),
-            "warn" => style.warn("warn "),
-            level => format!("{level:<5}"),
-        };
-        let time = format::time(line["at"].as_i64().unwrap_or(0));
-        lines.push(format!("{time} {level} {}", text("text")));
-    }
+    let logged = Vec::<LogLine>::deserialize(&detail["log"]).unwrap_or_default();
+    lines.extend(logged.iter().map(|line| log_line(line, style)));
     lines
+}
+
+pub(super) fn omitted(lines: u64) -> String {
+    format!("… {} omitted", format::count(lines, "line"))
+}
+
+pub(super) fn log_line(line: &LogLine, style: Style) -> String {
+    let level = match line.level.as_str() {
+        "error" => style.bad("error"),
+        "warn" => style.warn("warn "),
+        level => format!("{level:<5}"),
+    };
+    format!("{} {level} {}", format::time(line.at), line.text)
 }
 
 #[cfg(test)]

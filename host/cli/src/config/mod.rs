@@ -7,6 +7,7 @@ mod admin;
 mod error;
 mod file;
 mod machine;
+mod picomq;
 mod source;
 mod supply;
 mod time;
@@ -23,7 +24,7 @@ use std::time::Duration;
 use aedile_engine::value;
 use aedile_lease::LeaseOptions;
 use aedile_log::MetaUrl;
-use aedile_runtime::{OrphanOptions, PicomqApi, PluginSettings, Services};
+use aedile_runtime::{OrphanOptions, PluginSettings, Services};
 use aedile_storage::{StorageUri, StoreOptions};
 use clap::ArgMatches;
 use clap::parser::ValueSource;
@@ -279,14 +280,10 @@ impl Config {
         services.upload_grace = self.grace(settings::UPLOAD_GRACE)?;
         services.version_grace = self.grace(settings::VERSION_GRACE)?;
         services.append_bytes = self.append_bytes()?;
-        let token = self.text(settings::PICOMQ_TOKEN);
-        if let Some(url) = self.text(settings::PICOMQ_URL) {
-            let api = PicomqApi::new(url, token);
-            services.picomq =
-                Some(api.map_err(|error| self.invalid(settings::PICOMQ_URL, error.to_string()))?);
-        } else if token.is_some() {
-            return Err(self.missing(settings::PICOMQ_URL));
-        }
+        let file_bytes = self.text(settings::FILE_BYTES).map(value::size).transpose();
+        services.file_bytes =
+            file_bytes.map_err(|reason| self.invalid(settings::FILE_BYTES, reason))?;
+        services.picomq = self.picomq()?;
         let entries = self.text(settings::HTTP_ALLOW).unwrap_or_default();
         for entry in entries.split(',').filter(|entry| !entry.trim().is_empty()) {
             let allowed = services.http.allow(entry);

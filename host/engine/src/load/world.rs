@@ -27,6 +27,14 @@ pub(super) fn check(scan: &Scan) -> Result<World, LoadError> {
     let types = &scan.types;
     let mut grants = BTreeSet::new();
     let mut functions = BTreeSet::new();
+    if scan
+        .imports
+        .iter()
+        .any(|name| name.starts_with("wasi:http/outgoing-handler@"))
+    {
+        grants.extend(Grant::of("http", "send"));
+        functions.insert("http.send".to_owned());
+    }
     for name in scan.imports.iter().filter(|name| !is_wasi(name)) {
         let foreign = || LoadError::ForeignImport {
             import: sanitize_to(name, NAME_BYTES),
@@ -52,9 +60,18 @@ pub(super) fn check(scan: &Scan) -> Result<World, LoadError> {
     })
 }
 
-/// Whether `name` is in a WASI package that the engine links. These need no grant.
+/// Whether `name` is in a WASI package that the engine links. Only sending HTTP requests needs
+/// a grant.
 fn is_wasi(name: &str) -> bool {
-    const PACKAGES: [&str; 6] = ["cli", "clocks", "filesystem", "io", "random", "sockets"];
+    const PACKAGES: [&str; 7] = [
+        "cli",
+        "clocks",
+        "filesystem",
+        "http",
+        "io",
+        "random",
+        "sockets",
+    ];
     let parts = || {
         let (package, rest) = name.strip_prefix("wasi:")?.split_once('/')?;
         Some((package, semver_track(rest.split_once('@')?.1)?))
@@ -187,7 +204,8 @@ mod tests {
             ("wasi:cli/stdout@0.3.0", false),
             ("wasi:cli/stdout@0.2.0-rc-2023-12-05", false),
             ("wasi:cli/stdout", false),
-            ("wasi:http/types@0.2.0", false),
+            ("wasi:http/types@0.2.0", true),
+            ("wasi:keyvalue/store@0.2.0", false),
         ] {
             assert_eq!(is_wasi(name), accepted, "{name}");
         }

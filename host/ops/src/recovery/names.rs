@@ -86,11 +86,18 @@ pub(super) fn with_stream(record: &[u8], stream: StreamId) -> Result<Vec<u8>, St
     }
 }
 
-/// A name record whose deadline is after `now`. Also says whether an expiry was removed.
+/// An unsealed name record whose deadline is after `now`. Also says whether an expiry was removed.
 pub(super) fn revived_name(record: &[u8], now: i64) -> Result<(Vec<u8>, bool), String> {
     let known = text_at(record, 9).filter(|_| record[0] == STREAM_VERSION);
-    // A flag for sealed streams precedes the deadline.
-    let revived = known.and_then(|(_, at)| revive(record.to_vec(), at, at + EXPIRY_BYTES + 1, now));
+    // The flag for sealed streams precedes the deadline here, and follows it in a topic.
+    let revived = known.and_then(|(_, at)| {
+        revive(
+            record.to_vec(),
+            at,
+            (at + EXPIRY_BYTES + 1, at + EXPIRY_BYTES),
+            now,
+        )
+    });
     revived.ok_or_else(|| unknown(record))
 }
 
@@ -106,13 +113,19 @@ pub(super) fn revived_topic(
         let renamed = [&record[..17], &text(name), &record[rest..]].concat();
         // The number of partitions precedes the content type.
         let (_, at) = text_at(&renamed, 17 + 4 + name.len() + 4)?;
-        revive(renamed, at, at + EXPIRY_BYTES, now)
+        revive(renamed, at, (at + EXPIRY_BYTES, at + EXPIRY_BYTES + 8), now)
     };
     revived().ok_or_else(|| unknown(record))
 }
 
-/// Restarts a TTL, and removes a fixed expiry that has passed.
-fn revive(mut record: Vec<u8>, at: usize, deadline_at: usize, now: i64) -> Option<(Vec<u8>, bool)> {
+/// Restarts a TTL, removes a fixed expiry that has passed, and lifts the seal that `streams.delete-at`
+/// sets before it deletes.
+fn revive(
+    mut record: Vec<u8>,
+    at: usize,
+    (deadline_at, sealed_at): (usize, usize),
+    now: i64,
+) -> Option<(Vec<u8>, bool)> {
     let optional = |at: usize| {
         let (flag, value) = record.get(at..)?.split_first()?;
         Some(Some(i64::from_be_bytes(*value.first_chunk()?)).filter(|_| *flag == 1))
@@ -124,6 +137,7 @@ fn revive(mut record: Vec<u8>, at: usize, deadline_at: usize, now: i64) -> Optio
     record
         .get_mut(deadline_at..deadline_at + 8)?
         .copy_from_slice(&deadline.to_be_bytes());
+    *record.get_mut(sealed_at)? = 0;
     if expired {
         record[at + 9..at + EXPIRY_BYTES].fill(0);
     }
@@ -228,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn ttl_restarts_and_a_past_expiry_is_removed() {
+    fn ttl_restarts_and_a_seal_and_a_past_expiry_are_removed() {
         let optional = |value: i64| [&[u8::from(value > 0)][..], &value.to_be_bytes()].concat();
         let (name, topic) = (record(Dialect::Kafka), record(Dialect::Retention));
         let (name_at, topic_at) = (text_at(&name, 9).unwrap().1, 33 + CONTENT_TYPE.len());
@@ -247,6 +261,9 @@ mod tests {
                 1 => revived_name(&record, 1000),
                 _ => revived_topic(&record, "/a/b", 1000),
             };
+            let mut sealed = with(0, 0, 0);
+            sealed[at + EXPIRY_BYTES + 8 * (1 - sealed_flag)] = 1;
+            assert_eq!(revived(sealed), Ok((with(0, 0, 0), false)));
             assert_eq!(revived(with(60, 0, 5)), Ok((with(60, 0, 61_000), false)));
             assert_eq!(revived(with(0, 900, 900)), Ok((with(0, 0, 0), true)));
             assert_eq!(

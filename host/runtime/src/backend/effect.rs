@@ -101,6 +101,17 @@ pub(crate) fn fingerprint(bytes: &[u8]) -> u64 {
     hasher.finish()
 }
 
+/// Fails if a dry run cannot hold this many bytes.
+pub(crate) fn check_capacity(bytes: usize) -> Result<(), BackendError> {
+    if bytes > OVERLAY_BYTES {
+        return Err(BackendError::Unavailable(format!(
+            "a dry run can simulate at most {} MiB of writes",
+            OVERLAY_BYTES >> 20
+        )));
+    }
+    Ok(())
+}
+
 /// The resources that a dry run has changed, by name.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Overlay {
@@ -117,12 +128,7 @@ impl Overlay {
             Simulated::Removed | Simulated::Copied { .. } => resource.len(),
         });
         let bytes = self.bytes + effect.detail.len() + sizes.sum::<usize>();
-        if bytes > OVERLAY_BYTES {
-            return Err(BackendError::Unavailable(format!(
-                "a dry run can simulate at most {} MiB of writes",
-                OVERLAY_BYTES >> 20
-            )));
-        }
+        check_capacity(bytes)?;
         self.bytes = bytes;
         self.resources.extend(effect.changes.iter().cloned());
         Ok(())

@@ -6,7 +6,7 @@
 mod catalog;
 mod clock;
 mod dry;
-mod effect;
+pub(crate) mod effect;
 
 mod live;
 pub(crate) mod metrics;

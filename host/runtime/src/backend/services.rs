@@ -27,6 +27,9 @@ pub struct Services {
     /// The bytes that one plugin may append to the log in one tick, and on average in five
     /// minutes. `None` means 64 MiB.
     pub append_bytes: Option<u64>,
+    /// The total size that one plugin's files may have. `None` means 100 GiB for a plugin that can
+    /// compose files, and no limit for others.
+    pub file_bytes: Option<u64>,
     /// Set in dry runs that may lack the nodes' settings, where an absent one is no error.
     pub(crate) assume_configured: bool,
     /// Built-in modules that are loaded only for a revision that configures them; their own

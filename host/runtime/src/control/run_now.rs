@@ -93,7 +93,7 @@ pub async fn ask_for_run(
     Ok(at)
 }
 
-fn check_input(text: &str) -> Result<(), String> {
+pub(crate) fn check_input(text: &str) -> Result<(), String> {
     if text.len() > MAX_INPUT_BYTES {
         return Err(format!(
             "the input has {} bytes; the limit is {MAX_INPUT_BYTES}",

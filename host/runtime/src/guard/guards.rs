@@ -20,6 +20,7 @@ use super::{
 use crate::backend::services::Services;
 use crate::backend::{Backend, BackendError};
 use crate::capability::backup::writer::ArchiveWriter;
+use crate::capability::bucket::quota::FileTotals;
 use crate::control::parked::ParkedIndex;
 use crate::model::entropy::Entropy;
 
@@ -73,6 +74,7 @@ pub(crate) struct Guards<B> {
     pub(crate) in_flight: TaskTracker,
     pub(crate) orphans: OrphanSweeper,
     pub(crate) archive: ArchiveWriter,
+    pub(crate) file_totals: FileTotals,
     pub(crate) window: Window,
     pub(crate) services: Services,
     pub(crate) append_budgets: AppendBudgets,
@@ -104,6 +106,7 @@ impl<B: Backend> Guards<B> {
             in_flight: TaskTracker::new(),
             orphans: OrphanSweeper::default(),
             archive: ArchiveWriter::default(),
+            file_totals: FileTotals::default(),
             window: Window::default(),
             services: Services::default(),
             append_budgets: AppendBudgets::new(None),

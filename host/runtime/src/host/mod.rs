@@ -9,6 +9,7 @@ mod commands;
 pub(crate) mod destructive;
 pub(crate) mod effects;
 
+pub(crate) mod log_buffer;
 pub(crate) mod notes;
 
 mod quota;
@@ -24,9 +25,9 @@ use std::time::Duration;
 use aedile_clock::BootInstant;
 use aedile_engine::wit::{
     Answer, Archive, BucketEntry, CallError, Compaction, Copied, Counts, DeleteOutcome, Extent,
-    HostError, KvEntry, Level, Mark, Node, Object, Put, Request, Reservation, Response, Stored,
-    Stream, StreamAt, StreamCursor, StreamObject, StreamUsage, Sweep, Transfer, Trim, Upload,
-    UploadPage, Version, VersionPage,
+    HostError, KvEntry, Level, Mark, Node, NodeStatus, Object, Put, ReadableStream, RecordPage,
+    Request, Reservation, Response, Stored, Stream, StreamAt, StreamCursor, StreamEnd,
+    StreamObject, StreamUsage, Sweep, Transfer, Trim, Upload, UploadPage, Version, VersionPage,
 };
 use aedile_engine::{Call, Fatal, Host, Reply};
 use aedile_log::View;
@@ -58,6 +59,8 @@ pub(crate) struct PluginHost<B> {
     pub(crate) keys: KeyRule,
     /// The plugin's key-value quota.
     pub(crate) quota: KvQuota,
+    /// The total size that the plugin's files may have.
+    pub(crate) file_bytes: Option<u64>,
     /// The stream names in `view`, built on first use.
     pub(crate) names: OnceLock<StreamNames>,
     /// The streams' shares of multi-stream objects in `view`, built on first use.
@@ -209,6 +212,14 @@ impl<B: Backend + std::fmt::Debug> Host for PluginHost<B> {
         view::nodes(&self.view.state, after, limit)
     }
 
+    fn node_status(
+        &mut self,
+        after: Option<i32>,
+        limit: usize,
+    ) -> Result<Vec<NodeStatus>, CallError> {
+        Ok(view::node_status(&self.view.state, after, limit))
+    }
+
     fn kv_get(&mut self, key: &str) -> Option<Vec<u8>> {
         self.keys_for(key).kv_get(key).map(<[u8]>::to_vec)
     }
@@ -276,6 +287,20 @@ impl<B: Backend + std::fmt::Debug> Host for PluginHost<B> {
 
     async fn delete_named_streams(&mut self, names: Vec<String>) -> Reply<Vec<Answer>> {
         self.delete_named(names).await
+    }
+
+    async fn delete_named_at(&mut self, name: String, ends: Vec<StreamEnd>) -> Reply<Answer> {
+        self.delete_at(name, &ends).await
+    }
+
+    async fn read_records(
+        &mut self,
+        id: u64,
+        offset: u64,
+        limit: usize,
+        max_bytes: usize,
+    ) -> Reply<RecordPage> {
+        self.records(StreamId(id), offset, limit, max_bytes).await
     }
 
     async fn http_send(&mut self, request: Request, max_bytes: usize) -> Reply<Response> {
@@ -357,6 +382,14 @@ impl<B: Backend + std::fmt::Debug> Host for PluginHost<B> {
         Ok(self.usage(after, limit))
     }
 
+    fn readable_streams(
+        &mut self,
+        after: Option<u64>,
+        limit: usize,
+    ) -> Result<Vec<ReadableStream>, CallError> {
+        Ok(self.readable(after, limit))
+    }
+
     fn stream_extents(
         &mut self,
         id: u64,
@@ -396,6 +429,16 @@ impl<B: Backend + std::fmt::Debug> Host for PluginHost<B> {
 
     async fn bucket_copy(&mut self, source: String, target: String) -> Reply<()> {
         self.capability(self.bucket().copy(source, target)).await
+    }
+
+    async fn bucket_compose(
+        &mut self,
+        sources: Vec<String>,
+        target: String,
+        within: Duration,
+    ) -> Reply<u64> {
+        self.capability(self.bucket().compose(sources, target, within))
+            .await
     }
 
     async fn bucket_copy_object(

@@ -4,9 +4,12 @@
 //! usually explain how the tick ended, and counts the rest.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use serde_json::{Value, json};
+
+use super::log_buffer::LogBuffer;
+use crate::model::activity::{LogLine, LogPosition};
 
 /// Maximum log lines per run.
 const LINES: usize = 20;
@@ -15,22 +18,16 @@ const LINE: usize = 300;
 /// Maximum id ranges per run.
 const RANGES: usize = 100;
 
-/// A line that a plugin logged.
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Line {
-    at: i64,
-    level: &'static str,
-    text: String,
-}
-
 /// Result counts by command name.
 type Commands = BTreeMap<&'static str, BTreeMap<&'static str, u64>>;
 
 /// The record of one or more consecutive ticks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct TickRecord {
-    lines: VecDeque<Line>,
+    lines: VecDeque<LogLine>,
     left_out: u64,
+    /// The place after the last line.
+    log_end: Option<LogPosition>,
     answers: BTreeMap<&'static str, u64>,
     commands: Commands,
     deletions: BTreeMap<&'static str, u64>,
@@ -43,7 +40,7 @@ pub(crate) struct TickRecord {
 }
 
 impl TickRecord {
-    fn line(&mut self, line: Line) {
+    fn line(&mut self, line: LogLine) {
         if self.lines.len() >= LINES {
             self.lines.pop_front();
             self.left_out += 1;
@@ -64,6 +61,7 @@ impl TickRecord {
     /// Merges in the record of a later tick.
     pub(crate) fn add(&mut self, more: &Self) {
         self.left_out += more.left_out;
+        self.log_end = more.log_end.or(self.log_end);
         for line in &more.lines {
             self.line(line.clone());
         }
@@ -92,6 +90,14 @@ impl TickRecord {
         }
     }
 
+    /// The commands applied and the objects deleted.
+    pub(crate) fn changes(&self) -> u64 {
+        [self.answers.get("applied"), self.deletions.get("deleted")]
+            .into_iter()
+            .flatten()
+            .sum()
+    }
+
     /// Whether the plugin issued this command, whatever the result.
     pub(crate) fn has_command(&self, name: &str) -> bool {
         self.commands.contains_key(name)
@@ -115,28 +121,51 @@ impl TickRecord {
         detail["deletions"] = json!(self.deletions);
         detail["objects"] = json!(self.objects);
         detail["objects_left_out"] = self.unlisted.into();
-        detail["log"] = self
-            .lines
-            .iter()
-            .map(|line| json!({"at": line.at, "level": line.level, "text": line.text}))
-            .collect();
+        detail["log"] = json!(self.lines);
+        if let Some(end) = self.log_end {
+            detail["log_end"] = json!(end);
+        }
         detail["log_left_out"] = self.left_out.into();
     }
 }
 
 /// Collects the record of a running tick.
 #[derive(Debug, Default)]
-pub(crate) struct TickRecorder(Mutex<TickRecord>);
+pub(crate) struct TickRecorder {
+    record: Mutex<TickRecord>,
+    /// Absent in a dry run and in a single pass.
+    buffer: OnceLock<Arc<LogBuffer>>,
+}
 
 impl TickRecorder {
     fn noted(&self) -> MutexGuard<'_, TickRecord> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.record.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Also sends the following lines to `buffer`.
+    pub(crate) fn publish_to(&self, buffer: Arc<LogBuffer>) {
+        self.buffer.get_or_init(|| buffer);
     }
 
     /// Records a log line.
-    pub(crate) fn line(&self, at: i64, level: &'static str, text: &str) {
-        let text = text.chars().take(LINE).collect();
-        self.noted().line(Line { at, level, text });
+    pub(crate) fn line(&self, at: i64, level: &str, text: &str) {
+        let text = match text.chars().nth(LINE) {
+            Some(_) => text.chars().take(LINE - 1).chain(['…']).collect(),
+            None => text.to_owned(),
+        };
+        let line = LogLine {
+            at,
+            level: level.to_owned(),
+            text,
+        };
+        let mut record = self.noted();
+        record.log_end = self.buffer.get().map(|buffer| buffer.push(line.clone()));
+        record.line(line);
+    }
+
+    /// The commands applied and the objects deleted so far.
+    pub(crate) fn changes(&self) -> u64 {
+        self.noted().changes()
     }
 
     /// Records the results of a command's items.
@@ -201,7 +230,7 @@ mod tests {
             (&log[0]["at"], &log[LINES - 1]["text"]),
             (&json!(11), &json!("the last"))
         );
-        assert_eq!(log[0]["text"].as_str().map(str::len), Some(LINE));
+        assert_eq!(log[0]["text"], "x".repeat(LINE - 1) + "…");
         assert_eq!(detail["log_left_out"], 11);
         assert_eq!(detail["answers"], json!({"applied": 2}));
         assert_eq!(detail["commands"], json!({"PutKv": {"applied": 2}}));

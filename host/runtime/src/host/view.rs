@@ -144,6 +144,23 @@ pub(super) fn nodes(state: &State, after: Option<i32>, limit: usize) -> Vec<wit:
         .collect()
 }
 
+pub(super) fn node_status(state: &State, after: Option<i32>, limit: usize) -> Vec<wit::NodeStatus> {
+    let status = |(id, _): (NodeId, _)| {
+        let details = state
+            .node_details(id)
+            .filter(|_| state.dialect().has_senders());
+        wit::NodeStatus {
+            id: id.0,
+            live: details.map(|details| !details.fenced),
+        }
+    };
+    state
+        .nodes_after(after.map(NodeId))
+        .take(limit)
+        .map(status)
+        .collect()
+}
+
 pub(super) fn kv_scan(
     state: &State,
     prefix: &str,

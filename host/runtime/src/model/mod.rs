@@ -1,5 +1,6 @@
 //! Options, schedules, errors, and status and report types. Imports no other layer.
 
+pub mod activity;
 pub(crate) mod counted;
 pub(crate) mod entropy;
 pub(crate) mod error;

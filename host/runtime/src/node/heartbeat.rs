@@ -1,5 +1,6 @@
 //! Writes the heartbeat row, which shows that this node is alive and what it runs.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,6 +8,7 @@ use aedile_clock::BootInstant;
 use aedile_log::NodeRecord;
 use tokio_util::sync::CancellationToken;
 
+use crate::model::activity::{self, Activity};
 use crate::model::error::chain;
 use crate::model::status::{Role, Status, StopFile, WantedState};
 use crate::node::context::NodeContext;
@@ -16,12 +18,13 @@ use crate::node::status::StatusBuilder;
 const MIN_INTERVAL: Duration = Duration::from_secs(2);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Writes a heartbeat periodically, and soon after the role or the plugins change.
+/// Writes a heartbeat periodically, and soon after the role, the plugins or their activity change.
 #[derive(Debug)]
 pub(crate) struct Heartbeat {
     context: Arc<NodeContext>,
     last: Option<BootInstant>,
     written: Option<Summary>,
+    reported: BTreeMap<String, Activity>,
     /// Consecutive failed writes.
     failures: u32,
 }
@@ -55,6 +58,7 @@ impl Heartbeat {
             context,
             last: None,
             written: None,
+            reported: BTreeMap::new(),
             failures: 0,
         }
     }
@@ -97,10 +101,21 @@ impl Heartbeat {
         }
         let status = StatusBuilder::new(&self.context).build();
         let due = since >= due_after(self.failures, self.context.deps.options.heartbeat);
-        if due || (self.failures == 0 && self.written.as_ref() != Some(&summarize(&status))) {
+        let changed = self.written.as_ref() != Some(&summarize(&status)) || self.has_new_activity();
+        if due || (self.failures == 0 && changed) {
             self.beat(status).await;
             self.check_clock().await;
         }
+    }
+
+    /// Whether a run is in progress or has just ended, or a plugin has logged.
+    fn has_new_activity(&self) -> bool {
+        let current = self.context.plugins.health.activities.report();
+        let mut all = current.values().chain(self.reported.values());
+        all.any(|activity| activity.running.is_some())
+            || current.iter().any(|(plugin, activity)| {
+                self.reported.get(plugin).map(|old| old.log.end) != Some(activity.log.end)
+            })
     }
 
     /// Followers read the database clock too, so that one that takes over after a
@@ -136,6 +151,10 @@ impl Heartbeat {
         };
         let deps = &self.context.deps;
         deps.services.node_config(&deps.options).report(&mut text);
+        self.reported = self.context.plugins.health.activities.report();
+        if !self.reported.is_empty() {
+            text[activity::HEARTBEAT_FIELD] = serde_json::json!(self.reported);
+        }
         let record = NodeRecord {
             node: self.context.deps.options.node.clone(),
             started: self.context.started,

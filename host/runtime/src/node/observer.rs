@@ -13,6 +13,7 @@ use aedile_state::ObjectId;
 use crate::control::compat::DialectStatus;
 use crate::control::hold::Target;
 use crate::control::{self, Record};
+use crate::model::activity::Running;
 use crate::model::status::{Status, UndeleteWindow};
 use crate::node::context::NodeContext;
 use crate::node::status::StatusBuilder;
@@ -98,6 +99,18 @@ impl Observer {
     /// database.
     pub fn runs(&self) -> Vec<Arc<RunRecord>> {
         self.context.plugins.health.runs()
+    }
+
+    /// The runs in progress on this node.
+    pub fn running(&self) -> Vec<Running> {
+        let all = self
+            .context
+            .plugins
+            .health
+            .activities
+            .report()
+            .into_values();
+        all.filter_map(|activity| activity.running).collect()
     }
 
     /// This node's settings for a built-in plugin. `None` if the plugin is not built in or

@@ -8,6 +8,7 @@ use aedile_clock::{BootInstant, SharedClock, watch};
 use aedile_log::RunRecord;
 
 use super::TickResult;
+use super::activity::Activities;
 use super::canary::Progress;
 use super::custom_metrics::CustomMetrics;
 use super::metrics;
@@ -61,11 +62,13 @@ pub(crate) struct PluginHealthRegistry {
     /// The last runs, newest first.
     runs: Mutex<VecDeque<Arc<RunRecord>>>,
     changed: watch::Sender<u64>,
+    pub(crate) activities: Activities,
 }
 
 impl PluginHealthRegistry {
     pub(crate) fn new(clock: SharedClock, policy: FailurePolicy) -> Self {
         Self {
+            activities: Activities::new(clock.clone()),
             clock,
             policy,
             entries: Mutex::default(),

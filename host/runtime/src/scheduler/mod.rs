@@ -1,5 +1,6 @@
 //! Runs plugin ticks: on their schedules during a term, or until idle in a single pass.
 
+mod activity;
 pub(crate) mod audit;
 mod canary;
 mod cron;

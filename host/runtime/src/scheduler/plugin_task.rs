@@ -7,11 +7,12 @@ use aedile_clock::{BootInstant, UnixMillis, watch};
 use aedile_engine::Control;
 use tokio_util::sync::CancellationToken;
 
+use super::activity::RunTracker;
 use super::canary::{self, Step};
 use super::probation::{self, RevisionWriter, Verdict};
 use super::requests::Requests;
 use super::term::GRACE;
-use super::tick::tick_with_input;
+use super::tick::tick_with;
 use super::{RunRecorder, TermContext, TickResult, cron, last_run};
 use crate::backend::Backend as _;
 use crate::control::is_healthy;
@@ -54,6 +55,7 @@ struct PluginTask {
     term: Arc<TermContext>,
     name: String,
     runs: RunRecorder,
+    tracker: RunTracker,
     requests: Requests,
     /// The time up to which cron runs are complete.
     done: Option<UnixMillis>,
@@ -85,6 +87,7 @@ pub(super) async fn run_plugin(
         canary_due: None,
         done: None,
         requests: Requests::default(),
+        tracker: term.health.activities.track(&name, &term.identity.node),
         term: term.clone(),
         name: name.clone(),
     };
@@ -113,6 +116,9 @@ pub(super) async fn run_plugin(
             current = Some(loaded.clone());
         }
         let stopped = stops.borrow_and_update().stops(&name);
+        if stopped {
+            task.tracker.interrupt();
+        }
         let state = views.borrow_and_update().state.clone();
         let requested = !stopped && task.requests.admit(&state, &name);
         drop(state);
@@ -222,6 +228,7 @@ impl PluginTask {
     /// Schedules the first tick of a version. A canary starts at once on any schedule.
     async fn begin(&mut self, loaded: &LoadedPlugin) {
         self.requests.restart();
+        self.tracker.interrupt();
         self.canary_due = loaded.canary.as_ref().map(|_| self.term.clock.boot());
         self.resume(loaded).await;
         self.due = match (self.term.health.not_before(&self.name), self.due) {
@@ -372,13 +379,11 @@ impl PluginTask {
         let soft = stop.child_token();
         let halt = CancellationToken::new();
         let control = term.control(&soft, &halt);
-        let ticking = tick_with_input(
-            &term.guards,
-            loaded,
-            &term.identity,
-            control,
-            self.requests.input(),
-        );
+        let ticking = tick_with(&term.guards, loaded, &term.identity, control, |host| {
+            host.input = self.requests.input();
+            self.tracker
+                .tick_began(&loaded.manifest().version.to_string(), &host.notes);
+        });
         tokio::pin!(ticking);
         let ticked = tokio::select! {
             biased;
@@ -394,6 +399,7 @@ impl PluginTask {
                 }
             }
         };
+        self.tracker.tick_ended(&ticked);
         (ticked, halt.is_cancelled())
     }
 

@@ -12,6 +12,7 @@ use tracing::field::Empty;
 use tracing::{Instrument as _, Span};
 
 use crate::backend::{Backend, BackendError};
+use crate::capability::bucket::quota::file_bytes;
 use crate::capability::http::HTTP_REQUEST;
 use crate::guard::{Guards, KeyRule};
 use crate::host::notes::{TickRecord, TickRecorder};
@@ -158,16 +159,16 @@ pub(crate) async fn tick<B: Backend + std::fmt::Debug>(
     identity: &LeaderIdentity,
     control: Control,
 ) -> TickResult {
-    tick_with_input(guards, loaded, identity, control, None).await
+    tick_with(guards, loaded, identity, control, |_| {}).await
 }
 
-/// [`tick`] with an operator's input.
-pub(super) async fn tick_with_input<B: Backend + std::fmt::Debug>(
+/// [`tick`] with a host that `prepare` has adjusted.
+pub(super) async fn tick_with<B: Backend + std::fmt::Debug>(
     guards: &Arc<Guards<B>>,
     loaded: &LoadedPlugin,
     identity: &LeaderIdentity,
     control: Control,
-    input: Option<String>,
+    prepare: impl FnOnce(&mut PluginHost<B>),
 ) -> TickResult {
     let span = tracing::info_span!(
         target: TRACES,
@@ -184,7 +185,7 @@ pub(super) async fn tick_with_input<B: Backend + std::fmt::Debug>(
         storage_operations = Empty,
         otel.status_code = Empty,
     );
-    let ticked = untraced(guards, loaded, identity, control, input)
+    let ticked = untraced(guards, loaded, identity, control, prepare)
         .instrument(span.clone())
         .await;
     ticked.record_in_span(&span);
@@ -196,7 +197,7 @@ async fn untraced<B: Backend + std::fmt::Debug>(
     loaded: &LoadedPlugin,
     identity: &LeaderIdentity,
     control: Control,
-    input: Option<String>,
+    prepare: impl FnOnce(&mut PluginHost<B>),
 ) -> TickResult {
     let clock = guards.backend.clock().clone();
     let (began, started) = (clock.boot(), clock.unix());
@@ -207,8 +208,9 @@ async fn untraced<B: Backend + std::fmt::Debug>(
     };
     match view.await {
         Ok(view) => {
-            tick_on(guards, loaded, identity, control, view, |host| {
-                Box::new(PluginHost { input, ..host })
+            tick_on(guards, loaded, identity, control, view, |mut host| {
+                prepare(&mut host);
+                Box::new(host)
             })
             .await
         }
@@ -279,6 +281,7 @@ pub(crate) async fn tick_seeded<B: Backend + std::fmt::Debug>(
         stop: control.stop.clone(),
         keys: KeyRule::new(name, loaded.settings.kv_prefixes.clone()),
         quota: KvQuota::new(loaded.settings.limits.kv_bytes),
+        file_bytes: file_bytes(guards.services.file_bytes, &loaded.manifest().grants),
         names: std::sync::OnceLock::new(),
         shares: std::sync::OnceLock::new(),
         api_deadline: std::sync::OnceLock::new(),
@@ -288,6 +291,11 @@ pub(crate) async fn tick_seeded<B: Backend + std::fmt::Debug>(
     };
     let limits = &loaded.settings.limits;
     let tick = loaded.plugin.tick(input, wrap(host), limits, control).await;
+    if let dropped @ 1.. = tick.usage.log_dropped {
+        let text =
+            format!("lines dropped because the tick exceeded its log-bytes limit: {dropped}");
+        notes.line(clock.unix().0, "warn", &text);
+    }
     let mut ticked = TickResult {
         now: Some(now),
         effects: effects.load(Ordering::Relaxed),

@@ -28,6 +28,7 @@ use aedile_storage::Store;
 use serde::{Deserialize, Serialize};
 
 use crate::backend::services::Services;
+use crate::control::check_input;
 use crate::model::orphan::OrphanOptions;
 use crate::model::plan::{PlannedClean, PlannedCommand, PlannedDelete, PlannedExpiry};
 use crate::model::report::LeftObject;
@@ -186,7 +187,26 @@ pub async fn trial_with(
     attacks: usize,
     services: &Services,
 ) -> Result<Trial, TrialError> {
-    let runner = runner::Runner::prepare(environment, subject).await?;
+    trial_with_input(environment, subject, attacks, services, None).await
+}
+
+/// [`trial_with`] for a run that has this JSON text as its input.
+///
+/// # Errors
+/// Fails if the plugin cannot be loaded, or a node would refuse the input.
+pub async fn trial_with_input(
+    environment: &TestEnvironment,
+    subject: &Subject,
+    attacks: usize,
+    services: &Services,
+    input: Option<&str>,
+) -> Result<Trial, TrialError> {
+    input
+        .map(check_input)
+        .transpose()
+        .map_err(TrialError::Unfit)?;
+    let mut runner = runner::Runner::prepare(environment, subject).await?;
+    runner.input = input.map(str::to_owned);
     Ok(runner.with_services(services.clone()).run(attacks).await)
 }
 

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use aedile_engine::wit::{
     Answer, Archive, BucketEntry, CallError, Compaction, Copied, Counts, DeleteOutcome, ErrorKind,
-    Extent, KvEntry, Level, Mark, Node, Object, Put, Request, Reservation, Response, Stored,
-    Stream, StreamAt, StreamCursor, StreamObject, StreamUsage, Sweep, Transfer, Trim, Upload,
-    UploadPage, Version, VersionPage,
+    Extent, KvEntry, Level, Mark, Node, NodeStatus, Object, Put, ReadableStream, RecordPage,
+    Request, Reservation, Response, Stored, Stream, StreamAt, StreamCursor, StreamEnd,
+    StreamObject, StreamUsage, Sweep, Transfer, Trim, Upload, UploadPage, Version, VersionPage,
 };
 use aedile_engine::{Call, Fatal, Host, Reply};
 use async_trait::async_trait;
@@ -433,6 +433,53 @@ impl<H: Host> Host for RecordingHost<H> {
 
     async fn delete_named_streams(&mut self, names: Vec<String>) -> Reply<Vec<Answer>> {
         send!(self, "streams.delete", delete_named_streams, names)
+    }
+
+    fn readable_streams(
+        &mut self,
+        after: Option<u64>,
+        limit: usize,
+    ) -> Result<Vec<ReadableStream>, CallError> {
+        self.reads("streams.readable", 20, |host| {
+            host.readable_streams(after, limit)
+        })
+    }
+
+    fn node_status(
+        &mut self,
+        after: Option<i32>,
+        limit: usize,
+    ) -> Result<Vec<NodeStatus>, CallError> {
+        self.reads("nodes.status", 12, |host| host.node_status(after, limit))
+    }
+
+    async fn delete_named_at(&mut self, name: String, ends: Vec<StreamEnd>) -> Reply<Answer> {
+        let to_host = name.wire() + ends.wire();
+        let call = self.host.delete_named_at(name, ends);
+        send_one(&self.journal, "streams.delete-at", to_host, call).await
+    }
+
+    async fn read_records(
+        &mut self,
+        id: u64,
+        offset: u64,
+        limit: usize,
+        max_bytes: usize,
+    ) -> Reply<RecordPage> {
+        let reply = self.host.read_records(id, offset, limit, max_bytes).await;
+        self.note("records.read", 20, &reply);
+        reply
+    }
+
+    async fn bucket_compose(
+        &mut self,
+        sources: Vec<String>,
+        target: String,
+        within: Duration,
+    ) -> Reply<u64> {
+        let to_host = sources.wire() + target.wire();
+        let call = self.host.bucket_compose(sources, target, within);
+        send_one(&self.journal, "bucket.compose", to_host, call).await
     }
 
     async fn bucket_put(&mut self, key: String, contents: Vec<u8>) -> Reply<()> {

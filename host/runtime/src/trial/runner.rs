@@ -57,6 +57,7 @@ pub(super) struct Runner<'a> {
     identity: LeaderIdentity,
     start: World,
     services: Services,
+    pub(super) input: Option<String>,
 }
 
 impl<'a> Runner<'a> {
@@ -81,6 +82,7 @@ impl<'a> Runner<'a> {
             environment,
             loaded,
             services: Services::default(),
+            input: None,
             identity: LeaderIdentity {
                 node: "trial".to_owned(),
                 epoch: 1,
@@ -142,7 +144,10 @@ impl<'a> Runner<'a> {
             &self.identity,
             control,
             view,
-            |host| Box::new(RecordingHost { host, journal }),
+            |mut host| {
+                host.input.clone_from(&self.input);
+                Box::new(RecordingHost { host, journal })
+            },
         )
         .await
     }

@@ -4,9 +4,10 @@
 use aedile_engine::Fatal;
 use aedile_engine::wit::{
     Answer, Archive, BucketEntry, CallError, Compaction, Copied, Counts, DeleteOutcome, Extent,
-    Header, HostError, KvEntry, Mark, Node, Object, Put, Refusal, Request, Reservation, Response,
-    Stored, Stream, StreamAt, StreamObject, StreamUsage, Sweep, Transfer, Trim, Upload, UploadPage,
-    Version, VersionPage,
+    Header, HostError, KvEntry, Mark, Node, NodeStatus, Object, Put, ReadableStream, RecordHeader,
+    RecordPage, Refusal, Request, Reservation, Response, Stored, Stream, StreamAt, StreamEnd,
+    StreamObject, StreamRecord, StreamUsage, Sweep, Transfer, Trim, Upload, UploadPage, Version,
+    VersionPage,
 };
 
 /// A value passed between plugin and host.
@@ -36,10 +37,12 @@ flat!(
     u64,
     Counts,
     Mark,
+    NodeStatus,
     Object,
     Reservation,
     Stream,
     StreamAt,
+    StreamEnd,
     StreamObject,
     Transfer,
     Trim
@@ -83,9 +86,13 @@ records! {
     KvEntry: key, value;
     Node: http_address;
     Put: key, value;
+    ReadableStream: usage;
+    RecordHeader: name, value;
+    RecordPage: items;
     Request: method, url, headers, body;
     Response: headers, body;
     Stored: key;
+    StreamRecord: key, headers, body;
     StreamUsage: name;
     Sweep: ripe, held;
     Upload: key, id, retained;

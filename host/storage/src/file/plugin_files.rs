@@ -5,7 +5,7 @@
 
 use std::fs::File;
 use std::hash::{BuildHasher as _, RandomState};
-use std::io::{self, ErrorKind, Read, Seek as _, SeekFrom};
+use std::io::{self, ErrorKind, Read, Seek as _, SeekFrom, Write as _};
 use std::os::unix::fs::MetadataExt as _;
 
 use bytes::Bytes;
@@ -122,6 +122,22 @@ impl FileStore {
             io::copy(&mut contents, &mut file)?;
             file.sync_all()?;
             Ok(staged)
+        })
+    }
+
+    /// Durably appends to a staged file.
+    pub(crate) fn extend(
+        &self,
+        staged: &Staged,
+        key: &FileKey,
+        bytes: &[u8],
+    ) -> Result<(), FileError> {
+        self.beneath(key.as_str(), |_| {
+            let mut file = staged
+                .dir
+                .open_with(&staged.name, OpenOptions::new().append(true))?;
+            file.write_all(bytes)?;
+            file.sync_data()
         })
     }
 

@@ -4,6 +4,7 @@
 //! plugin's file. Writes are atomic, are never retried, and check the [`Gate`] just before they
 //! take effect.
 
+mod compose;
 mod key;
 
 use std::io::Cursor;
@@ -12,6 +13,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use object_store::GetRange;
 
+pub(crate) use self::compose::Parts;
 pub use self::key::{ARCHIVE_PREFIX, FileKey};
 pub(crate) use self::key::{FILES_PREFIX, STAGING};
 use crate::file::FileStore;

@@ -2,10 +2,11 @@
 
 use bytes::Bytes;
 use futures_util::TryFutureExt as _;
-use object_store::ObjectStoreExt as _;
+use object_store::{MultipartUpload, ObjectStoreExt as _};
 
 use super::{S3Store, exact_path};
 use crate::clients::COPY_TIMEOUT;
+use crate::plugin_files::Parts;
 use crate::{FileError, FileKey, Gate};
 
 /// A change to one file.
@@ -47,5 +48,40 @@ impl S3Store {
             FileWrite::Delete if missing => Ok(()),
             _ => Err(error.into()),
         }
+    }
+
+    /// Writes a file as a multipart upload, which is aborted if any step fails.
+    pub(crate) async fn upload_file(
+        &self,
+        key: &FileKey,
+        parts: &mut Parts<'_>,
+        gate: Gate<'_>,
+    ) -> Result<(), FileError> {
+        let (client, path) = (&self.clients().await?.single, exact_path(key.as_str()));
+        gate().ok_or(FileError::NotSent)?;
+        let started = self.request(client.put_multipart(&path)).await;
+        let (mut upload, _) = started.map_err(|(error, _)| error)?;
+        let sent = self.send_parts(upload.as_mut(), parts, gate).await;
+        if sent.is_err() {
+            // The first error is the one to report.
+            let _ = self.request(upload.abort()).await;
+        }
+        sent
+    }
+
+    async fn send_parts(
+        &self,
+        upload: &mut dyn MultipartUpload,
+        parts: &mut Parts<'_>,
+        gate: Gate<'_>,
+    ) -> Result<(), FileError> {
+        while let Some(part) = parts.next().await? {
+            let sent = self.request_within(COPY_TIMEOUT, upload.put_part(part.into()));
+            sent.await.map_err(|(error, _)| error)?;
+        }
+        gate().ok_or(FileError::NotSent)?;
+        let completed = self.request_within(COPY_TIMEOUT, upload.complete()).await;
+        completed.map_err(|(error, _)| error)?;
+        Ok(())
     }
 }

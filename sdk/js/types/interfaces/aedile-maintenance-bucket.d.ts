@@ -24,6 +24,12 @@ declare module 'aedile:maintenance/bucket@0.1.0' {
    */
   export function copy(source: string, target: string): void;
   /**
+   * Concatenate the plugin's files into `target`, which is replaced atomically and may be one
+   * of them. This is how to write a file that is larger than one call. The sources are kept.
+   * Returns the size in bytes.
+   */
+  export function compose(sources: Array<string>, target: string): bigint;
+  /**
    * Copy a live data object within the store to `<folder>/<its key>`. For a composite, the
    * objects that it links are copied first. Existing copies are skipped, so repeating an
    * interrupted call resumes it.

@@ -5,6 +5,10 @@ declare module 'aedile:maintenance/streams@0.1.0' {
    */
   export function usage(after: StreamId | undefined, limit: number): Array<StreamUsage>;
   /**
+   * Like `usage`, with readable bytes.
+   */
+  export function readable(after: StreamId | undefined, limit: number): Array<ReadableStream>;
+  /**
    * Every object that holds data of a stream, including multi-stream objects, by object id.
    */
   export function extents(id: StreamId, after: ObjectId | undefined, limit: number): Array<Extent>;
@@ -15,6 +19,12 @@ declare module 'aedile:maintenance/streams@0.1.0' {
    */
   export { _delete as delete };
   function _delete(names: Array<string>): Array<Answer>;
+  /**
+   * Destructive: delete a name only if its streams are exactly those in `ends`, and end there.
+   * Unlike `delete`, this also deletes records that are only in the write-ahead log. The name is
+   * sealed first, so that a concurrent append fails instead of being lost.
+   */
+  export function deleteAt(name: string, ends: Array<StreamEnd>): Answer;
   export type ObjectId = import('aedile:maintenance/types@0.1.0').ObjectId;
   export type StreamId = import('aedile:maintenance/types@0.1.0').StreamId;
   export type TimestampMs = import('aedile:maintenance/types@0.1.0').TimestampMs;
@@ -56,6 +66,20 @@ declare module 'aedile:maintenance/streams@0.1.0' {
     lastCommitted?: TimestampMs,
   }
   /**
+   * A stream's usage, and how much of it consumers can still read.
+   */
+  export interface ReadableStream {
+    /**
+     * The name and the stored bytes.
+     */
+    usage: StreamUsage,
+    /**
+     * The part of `usage.bytes` at or after the stream's start offset. A trim lowers it at
+     * once. An object that is partly trimmed is divided in proportion to offsets.
+     */
+    readableBytes: bigint,
+  }
+  /**
    * A stream's data in one object.
    */
   export interface Extent {
@@ -83,5 +107,18 @@ declare module 'aedile:maintenance/streams@0.1.0' {
      * Whether `bytes` is an estimate.
      */
     estimated: boolean,
+  }
+  /**
+   * The end offset that a plugin has seen, from `records.read`.
+   */
+  export interface StreamEnd {
+    /**
+     * The stream.
+     */
+    id: StreamId,
+    /**
+     * Its end offset.
+     */
+    endOffset: bigint,
   }
 }

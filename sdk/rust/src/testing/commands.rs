@@ -4,8 +4,8 @@ use super::{Call, Host, external};
 use crate::host::{Commands, Job, Storage};
 use crate::{
     Answer, BucketEntry, CallError, Compaction, Copied, DeleteOutcome, HostError, ObjectId,
-    Operation, Put, Refusal, Request, Response, Stored, StreamAt, Sweep, Transfer, Trim, Upload,
-    UploadPage, Version, VersionPage,
+    Operation, Put, RecordPage, Refusal, Request, Response, Stored, StreamAt, StreamEnd, StreamId,
+    Sweep, Transfer, Trim, Upload, UploadPage, Version, VersionPage,
 };
 
 impl Host {
@@ -281,6 +281,18 @@ impl Commands for Host {
         Ok(self.answer(names, |host, name| host.delete_named(name)))
     }
 
+    fn delete_named_at(&mut self, name: &str, ends: &[StreamEnd]) -> Result<Answer, CallError> {
+        self.check()?;
+        self.calls.push(Call::Destructive("streams.delete-at"));
+        let mut answers = self.answer(&[name], |host, name| {
+            match host.has_other_ends(name, ends) {
+                true => Answer::Rejected(format!("{name:?} does not end at the given offsets")),
+                false => host.delete_named(name),
+            }
+        });
+        Ok(answers.remove(0))
+    }
+
     fn http_send(&mut self, request: &Request) -> Result<Response, CallError> {
         self.check()?;
         Ok(self.external().respond(request))
@@ -409,6 +421,18 @@ impl Storage for Host {
     fn bucket_copy(&mut self, source: &str, target: &str) -> Result<(), CallError> {
         self.check_keys(&[source, target])?;
         self.external().copy(source, target)
+    }
+
+    fn bucket_compose(&mut self, sources: &[String], target: &str) -> Result<u64, CallError> {
+        self.check_keys(&Vec::from_iter(
+            sources.iter().map(String::as_str).chain([target]),
+        ))?;
+        self.external().compose(sources, target)
+    }
+
+    fn read_records(&self, id: StreamId, offset: u64, limit: u32) -> Result<RecordPage, CallError> {
+        self.check()?;
+        self.records(id, offset, limit)
     }
 
     fn bucket_copy_object(&mut self, id: ObjectId, folder: &str) -> Result<Copied, CallError> {

@@ -1,11 +1,11 @@
 //! The test host's stream names, files, HTTP peer, uploads and versions.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::Host;
 use crate::{
-    Answer, BucketEntry, CallError, Copied, ErrorKind, Extent, Job, ObjectId, Request, Response,
-    State, StreamId, StreamUsage, Upload, Version,
+    Answer, BucketEntry, CallError, Copied, ErrorKind, Extent, Job, NodeId, ObjectId, RecordPage,
+    Request, Response, State, StreamEnd, StreamId, StreamRecord, StreamUsage, Upload, Version,
 };
 
 /// The data behind the functions that fail with a [`CallError`]. See [`Host::external`].
@@ -14,6 +14,11 @@ use crate::{
 pub struct External {
     /// Stream names.
     pub names: BTreeMap<StreamId, String>,
+    /// Each stream's records, by ascending offset. Those past its end offset in the state stand for
+    /// the write-ahead log.
+    pub records: BTreeMap<StreamId, Vec<StreamRecord>>,
+    /// The nodes that are not live.
+    pub fenced: BTreeSet<NodeId>,
     /// Each stream's extents in multi-stream objects.
     pub shares: BTreeMap<StreamId, Vec<Extent>>,
     /// The objects that each composite links.
@@ -40,6 +45,16 @@ impl External {
             headers: Vec::new(),
             body: Vec::new(),
         })
+    }
+
+    pub(super) fn compose(&mut self, sources: &[String], target: &str) -> Result<u64, CallError> {
+        let mut bytes = Vec::new();
+        for source in sources {
+            bytes.extend(self.files.get(source).ok_or_else(|| not_found(source))?);
+        }
+        let size = bytes.len() as u64;
+        self.files.insert(target.to_owned(), bytes);
+        Ok(size)
     }
 
     pub(super) fn copy(&mut self, source: &str, target: &str) -> Result<(), CallError> {
@@ -104,6 +119,57 @@ impl Host {
         }));
         extents.sort_by_key(|extent| extent.id);
         extents
+    }
+
+    pub(super) fn readable_bytes(&self, id: StreamId) -> u64 {
+        let start = self
+            .view
+            .streams
+            .get(&id)
+            .map_or(0, |stream| stream.start_offset);
+        let readable = |extent: &Extent| {
+            let length = extent.end_offset.saturating_sub(extent.start_offset).max(1);
+            let left = extent.end_offset.saturating_sub(start).min(length);
+            (u128::from(extent.bytes) * u128::from(left) / u128::from(length)) as u64
+        };
+        self.extents(id).iter().map(readable).sum()
+    }
+
+    pub(super) fn records(
+        &self,
+        id: StreamId,
+        offset: u64,
+        limit: u32,
+    ) -> Result<RecordPage, CallError> {
+        let stream = self
+            .state
+            .streams
+            .get(&id)
+            .ok_or_else(|| not_found(&format!("stream {id}")))?;
+        let external = self.external.borrow();
+        let all = external.records.get(&id).map_or(&[][..], Vec::as_slice);
+        let end_offset = all
+            .last()
+            .map_or(0, |last| last.offset + 1)
+            .max(stream.end_offset);
+        let offset = offset.max(stream.start_offset);
+        let mut rest = all.iter().filter(|record| record.offset >= offset);
+        Ok(RecordPage {
+            items: rest.by_ref().take(limit as usize).cloned().collect(),
+            next_offset: rest.next().map_or(end_offset, |record| record.offset),
+            start_offset: stream.start_offset,
+            end_offset,
+        })
+    }
+
+    /// Whether `name` exists, and has other streams or end offsets than these.
+    pub(super) fn has_other_ends(&self, name: &str, ends: &[StreamEnd]) -> bool {
+        let external = self.external.borrow();
+        let streams = external.names.iter().filter(|(_, own)| *own == name);
+        let actual: BTreeSet<_> = streams
+            .filter_map(|(&id, _)| Some((id, self.records(id, 0, 0).ok()?.end_offset)))
+            .collect();
+        !actual.is_empty() && actual != ends.iter().map(|end| (end.id, end.end_offset)).collect()
     }
 
     pub(super) fn usage(

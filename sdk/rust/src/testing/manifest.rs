@@ -70,7 +70,7 @@ pub fn check_manifest<P: Plugin>(version: &str) -> Result<(), String> {
 }
 
 /// Functions that each need their own grant.
-pub(super) const FUNCTIONS: [&str; 34] = [
+pub(super) const FUNCTIONS: [&str; 39] = [
     "commands.expire-reservations",
     "commands.clean-destroyed",
     "commands.put-kv",
@@ -89,13 +89,16 @@ pub(super) const FUNCTIONS: [&str; 34] = [
     "labeled-metrics.count",
     "labeled-metrics.gauge",
     "streams.usage",
+    "streams.readable",
     "streams.extents",
     "streams.delete",
+    "streams.delete-at",
     "bucket.put",
     "bucket.get",
     "bucket.entries",
     "bucket.delete",
     "bucket.copy",
+    "bucket.compose",
     "bucket.copy-object",
     "http.send",
     "uploads.scan",
@@ -105,4 +108,6 @@ pub(super) const FUNCTIONS: [&str; 34] = [
     "backup.write",
     "backup.prune",
     "run.input",
+    "records.read",
+    "nodes.status",
 ];

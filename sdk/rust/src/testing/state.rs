@@ -6,8 +6,8 @@ use std::ops::Bound;
 use super::Host;
 use crate::host::{Job, State};
 use crate::{
-    CallError, Counts, Extent, KvEntry, LogIndex, Mark, Node, NodeId, Object, ObjectId,
-    Reservation, Stream, StreamCursor, StreamId, StreamObject, StreamUsage,
+    CallError, Counts, Extent, KvEntry, LogIndex, Mark, Node, NodeId, NodeStatus, Object, ObjectId,
+    ReadableStream, Reservation, Stream, StreamCursor, StreamId, StreamObject, StreamUsage,
 };
 
 /// Maximum page size, matching the real host.
@@ -171,6 +171,31 @@ impl State for Host {
         limit: u32,
     ) -> Result<Vec<StreamUsage>, CallError> {
         self.usage(after, limit)
+    }
+
+    fn readable_streams(
+        &self,
+        after: Option<StreamId>,
+        limit: u32,
+    ) -> Result<Vec<ReadableStream>, CallError> {
+        let readable = |usage: StreamUsage| ReadableStream {
+            readable_bytes: self.readable_bytes(usage.id),
+            usage,
+        };
+        Ok(self
+            .usage(after, limit)?
+            .into_iter()
+            .map(readable)
+            .collect())
+    }
+
+    fn node_status(&self, after: Option<NodeId>, limit: u32) -> Result<Vec<NodeStatus>, CallError> {
+        self.check()?;
+        let status = |node: Node| NodeStatus {
+            id: node.id,
+            live: Some(!self.external.borrow().fenced.contains(&node.id)),
+        };
+        Ok(self.nodes(after, limit).into_iter().map(status).collect())
     }
 
     fn stream_extents(

@@ -3,7 +3,7 @@ use serde::Deserialize;
 use super::manifest::FUNCTIONS;
 use super::{Call, Host, check_manifest};
 use crate::{Answer, Commands, DeleteOutcome, Failure, Operation, Plugin, Put, Report};
-use crate::{State, Storage, Stream, Streams};
+use crate::{State, Storage, Stream, StreamEnd, StreamRecord, Streams};
 
 /// A plugin whose manifest is `M`.
 struct With<const M: usize>;
@@ -67,6 +67,8 @@ fn the_grants_are_the_functions_of_the_contract() {
         ("versions", include_str!("../../wit/versions.wit")),
         ("backup", include_str!("../../wit/backup.wit")),
         ("run", include_str!("../../wit/run.wit")),
+        ("records", include_str!("../../wit/records.wit")),
+        ("nodes", include_str!("../../wit/nodes.wit")),
     ] {
         let names = text.lines().filter_map(|line| line.split_once(": func("));
         functions.extend(names.map(|(name, _)| {
@@ -176,4 +178,41 @@ fn streams_are_visited_once_from_a_varying_start() {
         }
         assert!(first.len() as u64 >= count.min(7), "{first:?}");
     }
+}
+
+#[test]
+fn records_are_paged_and_a_delete_needs_their_end() {
+    let mut host = Host::new("a");
+    let stream = Stream {
+        id: 1,
+        epoch: 0,
+        start_offset: 1,
+        end_offset: 2,
+        opened: true,
+        node: 1,
+    };
+    let record = |offset| StreamRecord {
+        offset,
+        timestamp: 0,
+        key: None,
+        headers: Vec::new(),
+        body: None,
+    };
+    host.state.streams.insert(1, stream);
+    host.external().names.insert(1, "/s".to_owned());
+    host.external()
+        .records
+        .insert(1, [0, 1, 4].map(record).into());
+    host.pin();
+    let page = host.read_records(1, 0, 1).expect("a page");
+    assert_eq!(
+        (page.items, page.next_offset, page.end_offset),
+        (vec![record(1)], 4, 5)
+    );
+    let mut delete = |end_offset| host.delete_named_at("/s", &[StreamEnd { id: 1, end_offset }]);
+    assert!(matches!(delete(2), Ok(Answer::Rejected(_))));
+    assert_eq!(
+        [delete(5), delete(5)],
+        [Ok(Answer::Applied), Ok(Answer::Redundant)]
+    );
 }

@@ -12,9 +12,10 @@ pub use crate::plugin::Plugin;
 
 pub use aedile_engine::wit::{
     Answer, Archive, BucketEntry, Compaction, Copied, Counts, DeleteOutcome, ErrorKind, Extent,
-    HostError, KvEntry, Level, Mark, Node, Object, ObjectKind, Operation, Put, Refusal, Request,
-    Reservation, Response, Stored, Stream, StreamAt, StreamCursor, StreamObject, StreamUsage,
-    Sweep, Transfer, Trim, Upload, UploadPage, Version, VersionPage,
+    HostError, KvEntry, Level, Mark, Node, NodeStatus, Object, ObjectKind, Operation, Put,
+    ReadableStream, RecordPage, Refusal, Request, Reservation, Response, Stored, Stream, StreamAt,
+    StreamCursor, StreamEnd, StreamObject, StreamUsage, Sweep, Transfer, Trim, Upload, UploadPage,
+    Version, VersionPage,
 };
 
 /// An index of the log.

@@ -9,6 +9,7 @@ mod distant;
 pub(crate) mod engine;
 mod foreground;
 mod growth;
+mod languages;
 mod metrics;
 mod orphans;
 mod quota;
@@ -118,6 +119,11 @@ pub const ALL: &[Bench] = &[
         name: "deploy",
         about: deploy::ABOUT,
         run: |context| Box::pin(deploy::run(context)),
+    },
+    Bench {
+        name: "languages",
+        about: languages::ABOUT,
+        run: |context| Box::pin(languages::run(context)),
     },
     Bench {
         name: "metrics",

@@ -73,9 +73,16 @@ pub(super) async fn run(
     let plugin = environment::plugin(config, leaf, &engine, file)?;
     let prepared = environment::prepare(config, &clock, engine, &plugin.inspection).await?;
     let services = config.services()?;
-    let trial = trial::trial_with(&prepared.environment, &plugin.subject, attacks, &services)
-        .await
-        .map_err(|error| plugin.refused(file, error))?;
+    let input = config.text(settings::INPUT);
+    let trial = trial::trial_with_input(
+        &prepared.environment,
+        &plugin.subject,
+        attacks,
+        &services,
+        input,
+    )
+    .await
+    .map_err(|error| plugin.refused(file, error))?;
     let report = serde_json::to_value(&trial)?;
     let unmet = expected.map_or_else(Vec::new, |expected| expect::unmet(&expected, &report));
     Ok(Tested {

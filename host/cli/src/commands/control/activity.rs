@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use aedile_log::RunRecord;
+use aedile_ops::follow::{Event, Follower};
 use aedile_ops::format;
 use aedile_ops::runs::{self, POLL_INTERVAL, Requested, RunFeed};
+use aedile_runtime::activity::LogExcerpt;
 use aedile_runtime::runs::failed;
 use clap::ArgMatches;
 use serde_json::{Value, json};
@@ -84,13 +86,14 @@ async fn print_logs(config: &Config, name: &str, feed: &mut RunFeed) -> anyhow::
         )));
     }
     runs.retain(|run| since.is_none_or(|since| run.ended.0 >= since));
-    if runs.is_empty() && !json {
+    let follows = config.switch(settings::FOLLOW)?;
+    if runs.is_empty() && !json && !follows {
         output::line(&format!(
             "no runs of {name}. Idle ticks log only on their node; to see the output of one, use \
              `aedile plugin run {name} --wait`"
         ));
     }
-    if !config.switch(settings::FOLLOW)? {
+    if !follows {
         if json {
             let runs = Vec::from_iter(runs.iter().map(as_json));
             return output::json(&json!({"plugin": name, "runs": runs}));
@@ -98,21 +101,39 @@ async fn print_logs(config: &Config, name: &str, feed: &mut RunFeed) -> anyhow::
         runs.iter().for_each(|run| output::line(&as_text(run)));
         return Ok(());
     }
-    let print = |run: RunRecord| match json {
-        true => output::follow(&as_json(&run).to_string()),
-        false => output::follow(&as_text(&run)),
+    let mut follower = Follower::new(if json {
+        Vec::new()
+    } else {
+        std::mem::take(&mut runs)
+    });
+    // Programs expect every line of JSON to be a finished run.
+    let mut poll = async || -> Result<Vec<String>, aedile_ops::Error> {
+        if json {
+            runs.extend(feed.poll(usize::MAX).await?);
+            return Ok(runs
+                .drain(..)
+                .map(|run| as_json(&run).to_string())
+                .collect());
+        }
+        Ok(follower
+            .poll(feed)
+            .await?
+            .iter()
+            .filter_map(describe)
+            .collect())
     };
     let follow = async {
         let mut reachable = true;
-        while runs.drain(..).all(print) {
-            clock.sleep(POLL_INTERVAL).await;
-            match feed.poll(usize::MAX).await {
-                Ok(new) => (runs, reachable) = (new, true),
+        loop {
+            match poll().await {
+                Ok(lines) if lines.iter().all(|line| output::follow(line)) => reachable = true,
+                Ok(_) => return,
                 Err(error) if std::mem::take(&mut reachable) => {
                     tracing::warn!(%error, "cannot read the run history; retrying");
                 }
                 Err(_) => {}
             }
+            clock.sleep(POLL_INTERVAL).await;
         }
     };
     signals::stop_token()?.run_until_cancelled(follow).await;
@@ -126,16 +147,40 @@ fn as_json(run: &RunRecord) -> Value {
     value
 }
 
+fn describe(event: &Event) -> Option<String> {
+    Some(match event {
+        Event::Line(line) => commands::runs::log_line(line, Style::stdout()),
+        Event::Omitted(lines) => commands::runs::omitted(*lines),
+        Event::Running(run) => format!(
+            "{} {} {} on {}: running for {}: {}",
+            format::time(run.started.saturating_add_unsigned(run.elapsed_ms)),
+            run.plugin,
+            run.version,
+            run.node,
+            format::span(Duration::from_millis(run.elapsed_ms)),
+            commands::runs::progress(run)
+        ),
+        Event::Ended(run) if LogExcerpt::of_run(run).is_some() => result(run),
+        Event::Ended(run) => as_text(run),
+        _ => return None,
+    })
+}
+
 /// A run's log lines, followed by its result.
 fn as_text(run: &RunRecord) -> String {
+    let mut lines = commands::runs::log_lines(&run.detail, Style::stdout());
+    lines.push(result(run));
+    lines.join("\n")
+}
+
+fn result(run: &RunRecord) -> String {
     let style = Style::stdout();
-    let mut lines = commands::runs::log_lines(&run.detail, style);
     let outcome = match failed(run) {
         true => style.bad(&run.outcome),
         false => style.good(&run.outcome),
     };
     let separator = if run.summary.is_empty() { "" } else { ": " };
-    lines.push(format!(
+    format!(
         "{} run {} of {} {} on {}: {outcome}{separator}{}",
         format::time(run.ended.0),
         run.id,
@@ -143,6 +188,5 @@ fn as_text(run: &RunRecord) -> String {
         run.version,
         run.node,
         run.summary
-    ));
-    lines.join("\n")
+    )
 }

@@ -54,6 +54,15 @@ impl Host for Context {
             .await
     }
 
+    async fn compose(&mut self, sources: Vec<String>, target: String) -> Returned<u64> {
+        self.count_storage(sources.len() as u64 + 1)?;
+        let within = self.time_for_call();
+        self.request("bucket.compose", |host| {
+            host.bucket_compose(sources, target, within)
+        })
+        .await
+    }
+
     async fn copy_object(&mut self, id: u64, folder: String) -> Returned<Copied> {
         let allowed = self
             .limits

@@ -7,6 +7,8 @@ mod http;
 mod job;
 mod logging;
 mod metrics;
+mod nodes;
+mod records;
 mod reply;
 mod run;
 mod state;

@@ -1,9 +1,12 @@
 //! The `streams` interface. Each function requires its own grant.
 
 use super::reply::{Returned, sanitized};
-use crate::bindings::generated::aedile::maintenance::streams::{Extent, Host, StreamUsage};
+use crate::bindings::generated::aedile::maintenance::streams::{
+    Extent, Host, ReadableStream, StreamEnd, StreamUsage,
+};
 use crate::run::context::Context;
 use crate::run::page::page_len;
+use crate::text::sanitize;
 use crate::wit::Answer;
 
 impl Host for Context {
@@ -12,6 +15,16 @@ impl Host for Context {
         let page = self.read("streams.usage", |host| host.stream_usage(after, limit))?;
         self.fit(page.map_err(sanitized), limit, |usage| {
             usage.name.as_ref().map_or(0, String::len)
+        })
+    }
+
+    async fn readable(&mut self, after: Option<u64>, limit: u32) -> Returned<Vec<ReadableStream>> {
+        let limit = page_len(limit);
+        let page = self.read("streams.readable", |host| {
+            host.readable_streams(after, limit)
+        })?;
+        self.fit(page.map_err(sanitized), limit, |stream| {
+            size_of::<u64>() + stream.usage.name.as_ref().map_or(0, String::len)
         })
     }
 
@@ -31,5 +44,16 @@ impl Host for Context {
             |host| host.delete_named_streams(names),
         )
         .await
+    }
+
+    async fn delete_at(&mut self, name: String, ends: Vec<StreamEnd>) -> Returned<Answer> {
+        self.count_commands(1)?;
+        let mut answer = self
+            .request("streams.delete-at", |host| host.delete_named_at(name, ends))
+            .await?;
+        if let Ok(Answer::Rejected(text)) = &mut answer {
+            *text = sanitize(text);
+        }
+        Ok(answer)
     }
 }

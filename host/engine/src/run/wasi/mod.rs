@@ -1,10 +1,12 @@
 //! The WASI 0.2 environment that language runtimes and standard libraries expect.
 //!
-//! A plugin gets standard output and error, clocks and seeded randomness. The file system
-//! and socket interfaces are linked, because toolchains import them unconditionally, but
-//! there is no directory to open and creating a socket is denied.
+//! A plugin gets standard output and error, clocks, seeded randomness and, with the grant
+//! `http.send`, outgoing HTTP requests. The file system and socket interfaces are linked, because
+//! toolchains import them unconditionally, but there is no directory to open and creating a socket
+//! is denied.
 
 mod clocks;
+mod http;
 mod output;
 
 use rand::rngs::StdRng;
@@ -20,6 +22,7 @@ pub(crate) fn add_to_linker(linker: &mut Linker<Context>) -> wasmtime::Result<()
     wasmtime_wasi::p2::add_to_linker_async(linker)?;
     linker.allow_shadowing(true);
     clocks::add_to_linker(linker)?;
+    http::add_to_linker(linker)?;
     linker.allow_shadowing(false);
     Ok(())
 }
@@ -30,10 +33,11 @@ pub(crate) struct Wasi {
     /// Every entry belongs to a guest handle, so the handle limit bounds this table.
     table: ResourceTable,
     output: Output,
+    http: http::Requests,
 }
 
 impl Wasi {
-    fn new(seed: u64, max_random_bytes: usize) -> Self {
+    fn new(seed: u64, max_bytes: usize) -> Self {
         let output = Output::default();
         let mut random = StdRng::seed_from_u64(seed);
         let ctx = WasiCtx::builder()
@@ -42,7 +46,7 @@ impl Wasi {
             .insecure_random_seed(random.random())
             .insecure_random(StdRng::from_rng(&mut random))
             .secure_random(random)
-            .max_random_size(max_random_bytes as u64)
+            .max_random_size(max_bytes as u64)
             .allow_tcp(false)
             .allow_udp(false)
             .allow_ip_name_lookup(false)
@@ -50,17 +54,24 @@ impl Wasi {
         Self {
             ctx,
             table: ResourceTable::new(),
+            http: http::Requests::new(max_bytes),
             output,
         }
     }
 }
 
-impl WasiView for Context {
-    fn ctx(&mut self) -> WasiCtxView<'_> {
+impl Context {
+    fn wasi(&mut self) -> &mut Wasi {
         // Every write passes through here first, so at most one write is ever buffered.
         self.log_output();
         let create = || Box::new(Wasi::new(self.input.seed, self.limits.host_call_bytes));
-        let wasi = self.wasi.get_or_insert_with(create);
+        self.wasi.get_or_insert_with(create)
+    }
+}
+
+impl WasiView for Context {
+    fn ctx(&mut self) -> WasiCtxView<'_> {
+        let wasi = self.wasi();
         WasiCtxView {
             ctx: &mut wasi.ctx,
             table: &mut wasi.table,

@@ -1,3 +1,4 @@
 //! A plugin's own files in the store.
 
 mod calls;
+pub(crate) mod quota;

@@ -1,17 +1,19 @@
-//! A client for the requests of PicoMQ's HTTP API that trim and delete streams.
+//! A client for the requests of PicoMQ's HTTP API that read, trim and delete streams.
 //!
 //! It never retries and never follows a redirect by itself. The caller limits its time.
 
 pub(crate) mod calls;
+mod records;
 mod route;
 
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use aedile_engine::wit::{CallError, ErrorKind};
 use aedile_state::State;
 use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderValue, LOCATION};
-use reqwest::{Client, Method, Response, StatusCode, Url};
+use reqwest::{Certificate, Client, Method, Response, StatusCode, Url};
 
 pub(crate) use self::route::Route;
 use crate::model::error::{RuntimeError, chain};
@@ -42,12 +44,32 @@ pub(crate) enum Refusal {
     Cluster(String),
 }
 
+impl From<Refusal> for CallError {
+    fn from(refusal: Refusal) -> Self {
+        let (Refusal::Stream(reason) | Refusal::Cluster(reason)) = refusal;
+        Self::new(ErrorKind::Unavailable, reason)
+    }
+}
+
 impl PicomqApi {
-    /// A client for `http://host:port` or `https://host:port`. Sends nothing yet.
+    /// A client for `http://host:port` or `https://host:port`, with a path if the node is behind a
+    /// gateway. Sends nothing yet.
     ///
     /// # Errors
     /// The URL or the token is invalid, or TLS cannot be set up.
     pub fn new(url: &str, token: Option<&str>) -> Result<Self, RuntimeError> {
+        Self::with_ca(url, token, None)
+    }
+
+    /// Like [`PicomqApi::new`]. With `ca`, only those PEM certificates are trusted.
+    ///
+    /// # Errors
+    /// As [`PicomqApi::new`], or if `ca` has no valid certificate.
+    pub fn with_ca(
+        url: &str,
+        token: Option<&str>,
+        ca: Option<&[u8]>,
+    ) -> Result<Self, RuntimeError> {
         let invalid = |option, reason: &str| RuntimeError::Option {
             option,
             reason: reason.to_owned(),
@@ -55,11 +77,13 @@ impl PicomqApi {
         let base = Url::parse(url)
             .ok()
             .filter(|url| matches!(url.scheme(), "http" | "https"))
-            .filter(|url| url.as_str() == format!("{}/", url.origin().ascii_serialization()))
+            .filter(|url| {
+                url.as_str() == format!("{}{}", url.origin().ascii_serialization(), url.path())
+            })
             .ok_or_else(|| {
                 invalid(
                     "picomq-url",
-                    "expected http://host:port or https://host:port, with no path or login",
+                    "expected http://host:port or https://host:port, with no login or query",
                 )
             })?;
         let mut headers = HeaderMap::new();
@@ -69,8 +93,17 @@ impl PicomqApi {
             value.set_sensitive(true);
             headers.insert(AUTHORIZATION, value);
         }
-        let client = crate::capability::http::direct_client()
-            .default_headers(headers)
+        let mut builder = crate::capability::http::direct_client().default_headers(headers);
+        if let Some(pem) = ca {
+            let certificates = Certificate::from_pem_bundle(pem)
+                .ok()
+                .filter(|all| !all.is_empty());
+            builder = builder.tls_certs_only(
+                certificates
+                    .ok_or_else(|| invalid("picomq-ca", "expected certificates in PEM format"))?,
+            );
+        }
+        let client = builder
             .build()
             .map_err(|error| invalid("picomq-url", &chain(&error)))?;
         Ok(Self(Arc::new(Inner {
@@ -148,18 +181,29 @@ impl PicomqApi {
         if response.status() != StatusCode::TEMPORARY_REDIRECT {
             return Ok(response);
         }
-        let owner = self.redirect_target(&response, state)?;
+        let owner = self.redirect_target(&response, route, state)?;
         send(&owner).await.map_err(Refusal::Stream)
     }
 
     /// The token goes only to this cluster's nodes, and never from HTTPS to HTTP.
-    fn redirect_target(&self, response: &Response, state: &State) -> Result<Url, Refusal> {
-        let target = header::<Url>(response, LOCATION.as_str()).map(|url| url.origin());
+    fn redirect_target(
+        &self,
+        response: &Response,
+        route: &Route,
+        state: &State,
+    ) -> Result<Url, Refusal> {
+        let target = header::<Url>(response, LOCATION.as_str());
         let schemes = [self.0.base.scheme(), "https"];
+        // Nodes behind one gateway differ only in their paths.
+        let is_target = |node: &Url| {
+            target.as_ref().is_some_and(|target| {
+                target.origin() == node.origin() && target.path() == route.url(node).path()
+            })
+        };
         state
             .live_nodes()
             .filter_map(|(_, node)| Url::parse(&node.http_address).ok())
-            .find(|node| Some(node.origin()) == target && schemes.contains(&node.scheme()))
+            .find(|node| is_target(node) && schemes.contains(&node.scheme()))
             .ok_or_else(|| {
                 Refusal::Cluster(format!(
                     "{} redirects to an address that is not a live node in this database, or \
@@ -185,6 +229,28 @@ impl PicomqApi {
                 Err(refusal(&response))
             }
             Ok(_) | Err(_) => Ok(None),
+        }
+    }
+
+    /// Makes the name in `url` refuse further appends, if its stream there ends at `end`.
+    pub(crate) async fn seal(&self, url: Url, end: u64) -> Result<(), Refusal> {
+        let request = self
+            .0
+            .client
+            .post(url)
+            .header("Pico-Closed", "true")
+            .header("Pico-Match-Seq", end)
+            .header("Content-Length", 0);
+        match request.send().await {
+            Ok(response) if response.status().is_success() => Ok(()),
+            Ok(response) if response.status() == StatusCode::PRECONDITION_FAILED => {
+                Err(Refusal::Stream(format!(
+                    "{} has received data after offset {end}",
+                    response.url()
+                )))
+            }
+            Ok(response) => Err(refusal(&response)),
+            Err(error) => Err(Refusal::Stream(chain(&error))),
         }
     }
 
@@ -245,16 +311,34 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_an_origin_is_accepted_and_no_secret_is_shown() {
+    fn only_a_base_url_is_accepted_and_no_secret_is_shown() {
         for (url, valid) in [
             ("http://localhost:4437", true),
             ("localhost:4437", false),
-            ("http://localhost/orders", false),
+            ("https://gateway/node-1/", true),
+            ("http://localhost/?partition=1", false),
             ("http://u:hunter2@localhost", false),
         ] {
             let api = PicomqApi::new(url, Some("hunter2"));
             assert_eq!(api.is_ok(), valid, "{url}");
             assert!(!format!("{api:?}").contains("hunter2"));
+        }
+    }
+
+    #[test]
+    fn a_file_without_certificates_is_refused() {
+        for pem in ["", "text", "-----BEGIN CERTIFICATE-----\nAAAA\n"] {
+            let refused = PicomqApi::with_ca("https://pico", None, Some(pem.as_bytes()));
+            assert!(
+                matches!(
+                    refused,
+                    Err(RuntimeError::Option {
+                        option: "picomq-ca",
+                        ..
+                    })
+                ),
+                "{pem}"
+            );
         }
     }
 }

@@ -48,7 +48,11 @@ impl Route {
 
     pub(super) fn url(&self, node: &Url) -> Url {
         let mut url = node.clone();
-        url.set_path(&self.path);
+        url.set_path(&format!(
+            "{}/{}",
+            node.path().trim_end_matches('/'),
+            self.path
+        ));
         url.set_query(
             self.partition
                 .map(|index| format!("partition={index}"))
@@ -91,6 +95,24 @@ mod tests {
             "_groups/a",
         ] {
             assert!(!is_unambiguous(path), "{path}");
+        }
+    }
+
+    #[test]
+    fn the_path_of_a_node_behind_a_gateway_is_kept() {
+        let route = Route {
+            path: "a/b".to_owned(),
+            partition: Some(1),
+        };
+        for (node, expected) in [
+            ("http://pico", "http://pico/a/b?partition=1"),
+            ("https://gateway/one", "https://gateway/one/a/b?partition=1"),
+            (
+                "https://gateway/one/",
+                "https://gateway/one/a/b?partition=1",
+            ),
+        ] {
+            assert_eq!(route.url(&node.parse().expect("a URL")).as_str(), expected);
         }
     }
 }

@@ -80,6 +80,7 @@ impl Ticks {
             stop: CancellationToken::new(),
             keys: KeyRule::new(plugin, Vec::new()),
             quota: KvQuota::new(aedile_engine::Limits::default().kv_bytes),
+            file_bytes: None,
             names: std::sync::OnceLock::new(),
             shares: std::sync::OnceLock::new(),
             api_deadline: std::sync::OnceLock::new(),

@@ -72,6 +72,15 @@ def copy(source: str, target: str) -> None:
     Raises: `componentize_py_types.Err(wit_world.imports.types.CallError)`
     """
     raise NotImplementedError
+def compose(sources: List[str], target: str) -> int:
+    """
+    Concatenate the plugin's files into `target`, which is replaced atomically and may be one
+    of them. This is how to write a file that is larger than one call. The sources are kept.
+    Returns the size in bytes.
+    
+    Raises: `componentize_py_types.Err(wit_world.imports.types.CallError)`
+    """
+    raise NotImplementedError
 def copy_object(id: int, folder: str) -> Copied:
     """
     Copy a live data object within the store to `<folder>/<its key>`. For a composite, the

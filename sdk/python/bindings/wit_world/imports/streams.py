@@ -28,6 +28,14 @@ class StreamUsage:
     last_committed: Optional[int]
 
 @dataclass
+class ReadableStream:
+    """
+    A stream's usage, and how much of it consumers can still read.
+    """
+    usage: StreamUsage
+    readable_bytes: int
+
+@dataclass
 class Extent:
     """
     A stream's data in one object.
@@ -39,10 +47,25 @@ class Extent:
     shared: bool
     estimated: bool
 
+@dataclass
+class StreamEnd:
+    """
+    The end offset that a plugin has seen, from `records.read`.
+    """
+    id: int
+    end_offset: int
+
 
 def usage(after: Optional[int], limit: int) -> List[StreamUsage]:
     """
     Streams by id. Names may be missing unless the key `aedile/names/status` is `complete`.
+    
+    Raises: `componentize_py_types.Err(wit_world.imports.types.CallError)`
+    """
+    raise NotImplementedError
+def readable(after: Optional[int], limit: int) -> List[ReadableStream]:
+    """
+    Like `usage`, with readable bytes.
     
     Raises: `componentize_py_types.Err(wit_world.imports.types.CallError)`
     """
@@ -59,6 +82,15 @@ def delete(names: List[str]) -> List[types.Answer]:
     Destructive: delete streams by name through PicoMQ's API. Deleting a topic deletes all
     of its partitions. The host rejects a name that is held or internal, or that has
     streams or records that the tick's view lacks. Returns one answer per name, in input order.
+    
+    Raises: `componentize_py_types.Err(wit_world.imports.types.CallError)`
+    """
+    raise NotImplementedError
+def delete_at(name: str, ends: List[StreamEnd]) -> types.Answer:
+    """
+    Destructive: delete a name only if its streams are exactly those in `ends`, and end there.
+    Unlike `delete`, this also deletes records that are only in the write-ahead log. The name is
+    sealed first, so that a concurrent append fails instead of being lost.
     
     Raises: `componentize_py_types.Err(wit_world.imports.types.CallError)`
     """

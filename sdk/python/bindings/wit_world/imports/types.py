@@ -87,7 +87,7 @@ class ErrorKind(Enum):
 @dataclass
 class CallError:
     """
-    An error of the `streams`, `bucket`, `http`, `uploads` and `versions` interfaces.
+    An error of any interface but `commands` and `storage`.
     """
     kind: ErrorKind
     message: str

@@ -1,4 +1,4 @@
-//! The steps shared by trims and deletes that go through PicoMQ's API.
+//! The steps shared by reads, trims and deletes that go through PicoMQ's API.
 //!
 //! The API goes by name and has no precondition. So each request is checked against a fresh
 //! view just before it is sent, is sent once, and counts only if the log then shows it.
@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use aedile_engine::Call;
-use aedile_engine::wit::{Answer, HostError};
+use aedile_engine::wit::{Answer, CallError, ErrorKind, HostError};
 use aedile_state::{Registry, State, Stream};
 use reqwest::Url;
 
@@ -18,7 +18,7 @@ use crate::capability::streams::{PicomqApi, Refusal, Route};
 use crate::guard::{Guards, Item};
 use crate::host::PluginHost;
 
-const TIMED_OUT: &str = "timed out waiting for PicoMQ";
+pub(super) const TIMED_OUT: &str = "timed out waiting for PicoMQ";
 const POSTPONED: &str = "this tick's time for PicoMQ's API is used up; the next one continues";
 
 /// The time limit for one request.
@@ -78,6 +78,16 @@ impl<B: Backend> PluginHost<B> {
             Ok(item)
         })
         .await
+    }
+
+    /// Fails if no API is configured. `task` describes what needs it.
+    pub(super) fn require_api(&self, task: &str) -> Result<(), CallError> {
+        let services = &self.guards.services;
+        if services.picomq.is_some() || services.assume_configured {
+            return Ok(());
+        }
+        let message = format!("{task} needs PicoMQ's API; set --picomq-url on every node");
+        Err(CallError::new(ErrorKind::NotConfigured, message))
     }
 
     /// Access to the API. `None` in a dry run, or if no API is configured.

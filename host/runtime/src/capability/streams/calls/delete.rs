@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use aedile_engine::Reply;
-use aedile_engine::wit::{Answer, CallError, ErrorKind};
+use aedile_engine::wit::{Answer, CallError, ErrorKind, StreamEnd};
 use aedile_log::View;
 use aedile_state::{Registry, State, Stream, StreamId};
 use futures_util::future::try_join_all;
 use reqwest::Url;
 
 use crate::backend::{Backend, Effect};
-use crate::capability::streams::calls::api::{ApiSession, Stop};
+use crate::capability::streams::calls::api::{ApiSession, Stop, TIMED_OUT};
 use crate::capability::streams::{Refusal, Route};
 use crate::control::compat::require_confirmed;
 use crate::guard::{Guards, Item};
@@ -24,14 +24,32 @@ const CONCURRENCY: usize = 32;
 
 type Partition = (Route, Stream);
 
+/// The end offsets that a plugin has seen.
+type Ends = BTreeMap<StreamId, u64>;
+
 impl<B: Backend> PluginHost<B> {
     pub(crate) async fn delete_named(&self, names: Vec<String>) -> Reply<Vec<Answer>> {
-        let services = &self.guards.services;
-        if services.picomq.is_none() && !services.assume_configured {
+        self.delete_each(names, None).await
+    }
+
+    pub(crate) async fn delete_at(&self, name: String, ends: &[StreamEnd]) -> Reply<Answer> {
+        let by_stream: Ends = ends
+            .iter()
+            .map(|end| (StreamId(end.id), end.end_offset))
+            .collect();
+        if by_stream.len() < ends.len() {
             return Ok(Err(CallError::new(
-                ErrorKind::NotConfigured,
-                "deleting a stream by name needs PicoMQ's API; set --picomq-url on every node",
+                ErrorKind::InvalidArgument,
+                "`ends` lists a stream twice",
             )));
+        }
+        let answers = self.delete_each(vec![name], Some(by_stream)).await?;
+        Ok(answers.map(|mut answers| answers.pop().unwrap_or(Answer::Unknown)))
+    }
+
+    async fn delete_each(&self, names: Vec<String>, ends: Option<Ends>) -> Reply<Vec<Answer>> {
+        if let Err(error) = self.require_api("deleting a stream by name") {
+            return Ok(Err(error));
         }
         let registry = &self.stream_names().registry;
         if let Some(problem) = registry.problem().filter(|_| registry.has_topics()) {
@@ -56,6 +74,7 @@ impl<B: Backend> PluginHost<B> {
                 seen: self.view.clone(),
                 names: registry.clone(),
                 streams: streams[&name].clone(),
+                ends: ends.clone(),
                 name,
             };
             let (session, plugin) = (self.api_session(), self.plugin.clone());
@@ -82,25 +101,25 @@ struct Attempt<B> {
     name: String,
     /// The streams that have the name in `seen`.
     streams: Vec<StreamId>,
+    /// Without these, the streams must end where they do in `seen`.
+    ends: Option<Ends>,
 }
 
 impl<B: Backend> Attempt<B> {
     async fn send(&self, session: &ApiSession<B>) -> Result<(), Stop> {
         let (view, partitions) = self.recheck().await?;
         session.verify_cluster().await?;
-        // Asking the owners together shortens the time in which an append goes unnoticed.
-        let mut located = Vec::with_capacity(partitions.len());
-        for batch in partitions.chunks(CONCURRENCY) {
-            let asked = batch
-                .iter()
-                .map(|partition| self.locate_committed(session, partition, &view.state));
-            located.extend(try_join_all(asked).await?);
-        }
-        // PicoMQ routes requests for a whole topic to the owner of its first partition.
-        let Some(url) = located.into_iter().next() else {
+        let Some((url, end)) = self.locate_all(session, &partitions, &view.state).await? else {
             return Err(Stop::Item(Item::Redundant));
         };
         self.recheck().await?;
+        if self.ends.is_some() {
+            // PicoMQ cannot make a delete conditional, but a seal. That checks one partition only.
+            let sealed = session.limited(session.api.seal(url.clone(), end)).await?;
+            sealed.ok_or_else(|| Refusal::Stream(TIMED_OUT.to_owned()))??;
+            self.locate_all(session, &partitions, &view.state).await?;
+            self.recheck().await?;
+        }
         let confirmed = session
             .limited(session.api.delete(url))
             .await?
@@ -120,24 +139,51 @@ impl<B: Backend> Attempt<B> {
         })
     }
 
-    /// Returns a partition's URL at its owner, unless the owner has records that the catalog
-    /// lacks. PicoMQ can keep those in its write-ahead log for days.
-    async fn locate_committed(
+    /// Checks every partition's end offset at its owner. Returns the URL and the end of the first,
+    /// whose owner takes the requests for a whole topic.
+    async fn locate_all(
+        &self,
+        session: &ApiSession<B>,
+        partitions: &[Partition],
+        state: &State,
+    ) -> Result<Option<(Url, u64)>, Stop> {
+        let mut first = None;
+        // Asking the owners together shortens the time in which an append goes unnoticed.
+        for batch in partitions.chunks(CONCURRENCY) {
+            let asked = batch
+                .iter()
+                .map(|partition| self.locate_unchanged(session, partition, state));
+            first = first.or(try_join_all(asked).await?.into_iter().next());
+        }
+        Ok(first)
+    }
+
+    /// Locates a partition, unless its owner has records that the plugin has not seen. PicoMQ can
+    /// keep those in its write-ahead log for days.
+    async fn locate_unchanged(
         &self,
         session: &ApiSession<B>,
         (route, stream): &Partition,
         state: &State,
-    ) -> Result<Url, Stop> {
+    ) -> Result<(Url, u64), Stop> {
         let (url, end) = session.locate(route, stream, state).await?;
-        if end > stream.end_offset {
-            return Err(Refusal::Stream(format!(
-                "{:?} is in use: stream {} ends at offset {end} in PicoMQ's write-ahead log, but \
+        let (name, id) = (&self.name, stream.id);
+        let problem = match self.stated_end(id) {
+            Some(stated) if end != stated => {
+                format!("stream {id} of {name:?} ends at offset {end}, not at {stated}")
+            }
+            None if end > stream.end_offset => format!(
+                "{name:?} is in use: stream {id} ends at offset {end} in PicoMQ's write-ahead log, but \
                  at {} in the catalog",
-                self.name, stream.id, stream.end_offset
-            ))
-            .into());
-        }
-        Ok(url)
+                stream.end_offset
+            ),
+            _ => return Ok((url, end)),
+        };
+        Err(Refusal::Stream(problem).into())
+    }
+
+    fn stated_end(&self, id: StreamId) -> Option<u64> {
+        self.ends.as_ref()?.get(&id).copied()
     }
 
     async fn simulate(&self, plugin: &str) -> Result<(), Stop> {
@@ -180,8 +226,17 @@ impl<B: Backend> Attempt<B> {
             let route = Route::of(state, name, id)?;
             let stream = destructive::delete_by_owner(state, id)?;
             // Epochs cannot be compared: asking for a closed stream's offsets reopens it.
-            if self.seen.state.stream(id).map(|seen| seen.end_offset) != Some(stream.end_offset) {
-                return Err(format!("{name:?} has received data since this tick began"));
+            let (end, seen) = (stream.end_offset, self.seen.state.stream(id));
+            match self.stated_end(id) {
+                Some(stated) if end > stated => {
+                    return Err(format!(
+                        "stream {id} of {name:?} ends at offset {end} or later, not at {stated}"
+                    ));
+                }
+                None if seen.map(|seen| seen.end_offset) != Some(end) => {
+                    return Err(format!("{name:?} has received data since this tick began"));
+                }
+                _ => {}
             }
             partitions.push((route, stream));
         }
@@ -196,6 +251,15 @@ impl<B: Backend> Attempt<B> {
             let hint = hint.unwrap_or("use a name from streams.usage");
             return Err(format!(
                 "no stream is named {name:?} in this tick's view; {hint}"
+            ));
+        }
+        if let Some(ends) = &self.ends
+            && (ends.len() != self.streams.len()
+                || self.streams.iter().any(|id| !ends.contains_key(id)))
+        {
+            let ids = Vec::from_iter(self.streams.iter().map(|id| id.0));
+            return Err(format!(
+                "`ends` must list exactly the streams of {name:?}, which are {ids:?}"
             ));
         }
         partitions.sort_by_key(|(route, _)| route.partition());

@@ -1,9 +1,9 @@
-//! Implements `streams.usage` and `streams.extents`.
+//! Implements `streams.usage`, `streams.readable` and `streams.extents`.
 
 use std::collections::BTreeMap;
 
 use aedile_engine::Host as _;
-use aedile_engine::wit::{Extent, Level, StreamUsage};
+use aedile_engine::wit::{Extent, Level, ReadableStream, StreamUsage};
 use aedile_state::{ObjectKind, ObjectRef, Range, State, StreamId};
 
 use crate::backend::Backend;
@@ -61,6 +61,13 @@ fn whole(object: &ObjectRef, range: &Range) -> Extent {
     }
 }
 
+/// The bytes of an extent at or after `start`, assuming records of equal size.
+fn bytes_from(extent: &Extent, start: u64) -> u64 {
+    let length = extent.end_offset.saturating_sub(extent.start_offset).max(1);
+    let left = extent.end_offset.saturating_sub(start).min(length);
+    (u128::from(extent.bytes) * u128::from(left) / u128::from(length)) as u64
+}
+
 impl<B: Backend + std::fmt::Debug> PluginHost<B> {
     pub(crate) fn usage(&mut self, after: Option<u64>, limit: usize) -> Vec<StreamUsage> {
         let page: Vec<_> = self
@@ -85,6 +92,26 @@ impl<B: Backend + std::fmt::Debug> PluginHost<B> {
             );
         }
         page
+    }
+
+    pub(crate) fn readable(&mut self, after: Option<u64>, limit: usize) -> Vec<ReadableStream> {
+        let page = self.usage(after, limit);
+        let readable = |usage: StreamUsage| {
+            let id = StreamId(usage.id);
+            let start = self
+                .view
+                .state
+                .stream(id)
+                .map_or(0, |stream| stream.start_offset);
+            let sizes = self
+                .extents_of(id)
+                .map(|(extent, _)| bytes_from(&extent, start));
+            ReadableStream {
+                readable_bytes: sizes.fold(0, u64::saturating_add),
+                usage,
+            }
+        };
+        page.into_iter().map(readable).collect()
     }
 
     pub(crate) fn extents(&self, id: u64, after: Option<u64>, limit: usize) -> Vec<Extent> {

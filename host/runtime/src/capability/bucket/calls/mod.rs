@@ -1,5 +1,8 @@
 //! Implements the `bucket` interface. In a dry run, reads see the simulated writes.
 
+mod compose;
+mod quota;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,7 +21,7 @@ use crate::host::PluginHost;
 use crate::host::effects::CapabilityError;
 use crate::host::notes::TickRecorder;
 
-/// How many copies of a composite's parts are looked up at once.
+/// How many files are looked up at once.
 const LOOKUPS: usize = 32;
 
 type Result<T> = std::result::Result<T, CapabilityError>;
@@ -44,6 +47,8 @@ fn fail<T>(kind: ErrorKind, message: String) -> Result<T> {
 pub(crate) struct Bucket<B> {
     guards: Arc<Guards<B>>,
     plugin: Arc<str>,
+    /// The total size that the files may have.
+    quota: Option<u64>,
     view: Arc<View>,
     now: i64,
     advanced: Arc<AtomicBool>,
@@ -55,6 +60,7 @@ impl<B: Backend> PluginHost<B> {
         Bucket {
             guards: self.guards.clone(),
             plugin: self.plugin.clone(),
+            quota: self.file_bytes,
             view: self.view.clone(),
             now: self.now,
             advanced: self.advanced.clone(),
@@ -65,12 +71,11 @@ impl<B: Backend> PluginHost<B> {
 
 impl<B: Backend> Bucket<B> {
     pub(crate) async fn put(self, key: String, contents: Vec<u8>) -> Result<()> {
-        self.write(
-            "PutFile",
-            &self.key(&key)?,
-            Simulated::Written(contents.into()),
-        )
-        .await
+        let key = self.key(&key)?;
+        self.reserve("bucket.put", &key, contents.len() as u64)
+            .await?;
+        self.write("PutFile", &key, Simulated::Written(contents.into()))
+            .await
     }
 
     pub(crate) async fn get(
@@ -79,7 +84,11 @@ impl<B: Backend> Bucket<B> {
         offset: u64,
         length: u32,
     ) -> Result<Option<Vec<u8>>> {
-        let (key, backend) = (self.key(&key)?, &self.guards.backend);
+        self.read(self.key(&key)?, offset, length).await
+    }
+
+    async fn read(&self, key: FileKey, offset: u64, length: u32) -> Result<Option<Vec<u8>>> {
+        let backend = &self.guards.backend;
         let source = match backend.simulated(key.as_str()) {
             Some(Simulated::Removed) => return Ok(None),
             Some(Simulated::Written(bytes)) => {
@@ -110,6 +119,15 @@ impl<B: Backend> Bucket<B> {
         after: Option<String>,
         limit: usize,
     ) -> Result<Vec<BucketEntry>> {
+        self.list(&prefix, after, limit).await
+    }
+
+    async fn list(
+        &self,
+        prefix: &str,
+        after: Option<String>,
+        limit: usize,
+    ) -> Result<Vec<BucketEntry>> {
         let (root, backend) = (FileKey::prefix_of(&self.plugin)?, &self.guards.backend);
         let simulated = backend.simulated_under(&format!("{root}{prefix}"));
         // Fetch enough to fill the page even if every simulated delete falls within it.
@@ -120,7 +138,7 @@ impl<B: Backend> Bucket<B> {
         let listing =
             backend
                 .store()
-                .list_files(&self.plugin, &prefix, after.as_deref(), limit + removed);
+                .list_files(&self.plugin, prefix, after.as_deref(), limit + removed);
         let stored = self.request(listing).await?.into_iter();
         let mut files: BTreeMap<_, _> = stored
             .map(|file| (file.key, (Some(file.size), file.modified.0)))
@@ -158,6 +176,7 @@ impl<B: Backend> Bucket<B> {
         if source == target {
             return Ok(());
         }
+        self.reserve("bucket.copy", &target, size).await?;
         let simulated = self.guards.backend.simulated(source.as_str());
         let source = CopySource::File(source);
         self.write(
@@ -215,6 +234,7 @@ impl<B: Backend> Bucket<B> {
                     .ok_or_else(|| FileError::NotFound(source.key()))?
                     .size;
                 self.check_size(next, &source.key(), size)?;
+                self.reserve("bucket.copy-object", &target, size).await?;
                 self.write("CopyFile", &target, Simulated::Copied { source, size })
                     .await?;
                 copied.objects += 1;
@@ -272,12 +292,7 @@ impl<B: Backend> Bucket<B> {
     /// Brings a file into `state`, or reports that in a dry run.
     async fn write(&self, command: &'static str, key: &FileKey, state: Simulated) -> Result<()> {
         let (backend, name) = (&self.guards.backend, key.as_str());
-        if let Some(reason) = self.guards.trust.refusal() {
-            return fail(
-                ErrorKind::Unavailable,
-                format!("`{name}` is not changed while the store fails verification: {reason}"),
-            );
-        }
+        self.check_store(key)?;
         // A dry run ticks repeatedly, but should list each change once.
         if backend.simulated(name).as_ref() == Some(&state) {
             return Ok(());
@@ -297,10 +312,27 @@ impl<B: Backend> Bucket<B> {
                 .await
                 .inspect_err(|_| self.record(command, "unknown"))?;
         }
+        self.applied(command);
+        Ok(())
+    }
+
+    fn check_store(&self, key: &FileKey) -> Result<()> {
+        match self.guards.trust.refusal() {
+            Some(reason) => fail(
+                ErrorKind::Unavailable,
+                format!(
+                    "`{}` is not changed while the store fails verification: {reason}",
+                    key.as_str()
+                ),
+            ),
+            None => Ok(()),
+        }
+    }
+
+    fn applied(&self, command: &'static str) {
         self.record(command, "applied");
         // This is progress, but gives other plugins no work, so it must not extend a pass.
         self.advanced.store(true, Ordering::Relaxed);
-        Ok(())
     }
 
     async fn perform(&self, key: &FileKey, state: Simulated) -> Result<()> {
