@@ -3,17 +3,21 @@
 //! While no other client writes, a batch names the index after the last known row. After a
 //! conflict or a lost reply, and for as long as the log is busy, the database chooses the
 //! index, because a distant client's guess is outdated before it arrives.
+//!
+//! Rows that register this client's sender id never follow an unread row, because another client
+//! with the same id may have used their epoch.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use aedile_clock::{BootInstant, Mutant, SharedClock, UnixMillis, mutant, watch};
-use aedile_state::{Dialect, State, codec};
+use aedile_state::{Dialect, Sender, State, codec};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-use crate::pending::{BatchId, Draft, Pending};
+use crate::pending::{BatchId, Draft, Pending, Waiter};
+use crate::sender::next_epoch;
 use crate::store::{Anchor, Append, AppendContext, AppendError, Bounds, Position, Store};
 use crate::view::{LogHealth, View};
 use crate::{Fence, LogErrorKind, metrics};
@@ -39,6 +43,8 @@ pub(crate) struct Batch {
     pub(crate) until: BootInstant,
     /// Shared by all rows, so that unfenced commands never fail because of a fence.
     pub(crate) fence: Option<Arc<Fence>>,
+    /// The id and epoch that the first row registers, if the rows are in this client's name.
+    pub(crate) registers: Option<Sender>,
 }
 
 /// What the tailer knew after its last successful poll.
@@ -94,6 +100,7 @@ struct InFlight {
     rows: Vec<Arc<[u8]>>,
     deadline: BootInstant,
     fence: Option<Arc<Fence>>,
+    registers: Option<Sender>,
     /// Set by the first lost reply: the index above which that attempt may have committed,
     /// or may still commit. All further attempts use it as [`Bounds::after`].
     lost_after: Option<u64>,
@@ -105,11 +112,14 @@ enum Failure {
     FencedOut(String),
     /// Retrying is pointless. An attempt whose reply was lost may have committed.
     GaveUp(String),
+    /// No attempt has committed or will, and another client has used the rows' epoch.
+    EpochTaken,
 }
 
 impl Appender {
-    /// Appends a batch. The tailer answers its waiters, unless it fails.
-    pub(crate) async fn send(&mut self, batch: Batch) {
+    /// Appends a batch. The tailer answers its waiters, unless it fails. Returns the rows if
+    /// they must be encoded again with a later epoch.
+    pub(crate) async fn send(&mut self, batch: Batch) -> Vec<Draft> {
         let mut flight = InFlight {
             rows: batch.drafts.iter().map(|row| row.payload.clone()).collect(),
             id: self
@@ -118,18 +128,24 @@ impl Appender {
             dialect: batch.dialect,
             deadline: batch.until,
             fence: batch.fence,
+            registers: batch.registers,
             lost_after: None,
         };
+        let mut outdated = Vec::new();
         if let Err(failure) = self.commit(&mut flight).await {
-            for waiter in self.pending.withdraw(flight.id) {
-                match &failure {
-                    Failure::FencedOut(reason) => waiter.fenced_out(reason),
-                    Failure::GaveUp(_) if flight.lost_after.is_some() => waiter.unknown(),
-                    Failure::GaveUp(reason) => waiter.not_appended(reason),
+            let rows = self.pending.withdraw(flight.id);
+            let waiters = |rows: Vec<Draft>| rows.into_iter().flat_map(|row| row.waiters);
+            match failure {
+                Failure::EpochTaken => outdated = rows,
+                Failure::FencedOut(reason) => waiters(rows).for_each(|it| it.fenced_out(&reason)),
+                Failure::GaveUp(_) if flight.lost_after.is_some() => {
+                    waiters(rows).for_each(Waiter::unknown);
                 }
+                Failure::GaveUp(reason) => waiters(rows).for_each(|it| it.not_appended(&reason)),
             }
         }
         self.wake_tailer.notify_one();
+        outdated
     }
 
     /// Waits until the waiters of this client's last row have been answered.
@@ -172,6 +188,10 @@ impl Appender {
                     // Let the caller find the batch's effect, if any, in the view.
                     self.observe(flight.deadline, after + 1).await;
                     return Err(Failure::GaveUp("a snapshot may cover it".to_owned()));
+                }
+                // The database has searched the log for the attempt whose reply was lost.
+                Ok(Append::Stale) if matches!(position, Position::End(Bounds { limit: 0, .. })) => {
+                    return Err(Failure::EpochTaken);
                 }
                 Ok(Append::Covered | Append::Stale) => {
                     // A promoted standby may lack this client's last row.
@@ -224,6 +244,11 @@ impl Appender {
                 "PicoMQ has just started this log in dialect {detected}; try again"
             )));
         }
+        let is_taken = |own: Sender| own.epoch < next_epoch(&view.state, own.node);
+        let epoch_taken = flight.registers.is_some_and(is_taken);
+        if epoch_taken && flight.lost_after.is_none() {
+            return Err(Failure::EpochTaken);
+        }
         let known = self.history.last.max(view.index);
         if !self.history.contended && flight.lost_after.is_none() {
             self.pending.expect_at(flight.id, Some(known + 1));
@@ -232,7 +257,7 @@ impl Appender {
         self.pending.expect_at(flight.id, None);
         // One row in the wrong layout halts every PicoMQ node. While the layout is a guess,
         // never append behind another writer's row that has not been read.
-        let unread = if is_layout_open(&view.state) {
+        let unread = if is_layout_open(&view.state) || flight.registers.is_some() {
             0
         } else {
             UNREAD_MAX
@@ -242,7 +267,11 @@ impl Appender {
         let bounds = Bounds {
             anchor: observation.anchor.clone(),
             after,
-            limit: known.max(view.index + unread) + 1,
+            limit: if epoch_taken {
+                0
+            } else {
+                known.max(view.index + unread) + 1
+            },
             expires: observation.database_time(flight.deadline),
         };
         Ok((after, Position::End(bounds)))

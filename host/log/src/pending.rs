@@ -170,14 +170,14 @@ impl Pending {
         self.lock().unconfirmed(id).is_some()
     }
 
-    /// Unregisters a batch and returns its waiters, unless the tailer has found it.
-    pub(crate) fn withdraw(&self, id: BatchId) -> Vec<Waiter> {
+    /// Unregisters a batch and returns its rows, unless the tailer has found it.
+    pub(crate) fn withdraw(&self, id: BatchId) -> Vec<Draft> {
         let mut lock = self.lock();
         if lock.unconfirmed(id).is_none() {
             return Vec::new();
         }
         let batch = lock.batches.remove(&id);
-        batch.into_iter().flat_map(Batch::into_waiters).collect()
+        batch.map_or_else(Vec::new, |batch| batch.rows.into())
     }
 
     /// Marks a batch as committed at `first` and stores the append's context, if known.

@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_clock::{BootInstant, SharedClock};
-use aedile_state::{Action, Command, Entry};
+use aedile_state::{Action, Command, Entry, Sender};
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
 use crate::appender::{Appender, Batch};
 use crate::pending::{Draft, Waiter};
-use crate::sender::{Encoding, Identity};
+use crate::sender::{Encoding, Identity, next_epoch};
 use crate::{Fence, LogOptions, metrics};
 
 /// The prefix of keys that are never written. Each row deletes a random such key, a no-op
@@ -38,6 +38,9 @@ pub(crate) struct Proposal {
     /// The term that must be current for the append to commit.
     pub(crate) fence: Option<Arc<Fence>>,
 }
+
+/// The commands of one row, and their waiters.
+type Row = (Vec<Command>, Vec<Waiter>);
 
 /// The task that appends.
 pub(crate) struct Proposer {
@@ -75,10 +78,60 @@ impl Proposer {
                 continue;
             }
             self.gather(&queue).await;
-            let batch = self.pack(first, &mut queue, &mut carried_over);
-            self.appender.send(batch).await;
+            let (encoding, fence) = (first.encoding, first.fence.clone());
+            let (rows, until) = self.pack(first, &mut queue, &mut carried_over);
+            self.send(rows, encoding, until, fence).await;
         }
         // Dropping the queue wakes the remaining waiters.
+    }
+
+    /// Encodes and appends rows, again whenever another client has used their sender's epoch.
+    async fn send(
+        &mut self,
+        mut rows: Vec<Row>,
+        encoding: Encoding,
+        until: BootInstant,
+        fence: Option<Arc<Fence>>,
+    ) {
+        loop {
+            let registers = self.next_registration(encoding);
+            let (mut drafts, mut kept) = (Vec::new(), Vec::new());
+            for (commands, waiters) in rows {
+                let copy = registers.map(|_| commands.clone());
+                if let Some(draft) = self.draft(encoding, commands, waiters) {
+                    drafts.push(draft);
+                    kept.extend(copy);
+                }
+            }
+            let batch = Batch {
+                dialect: encoding.dialect,
+                drafts,
+                until,
+                fence: fence.clone(),
+                registers,
+            };
+            let outdated = self.appender.send(batch).await.into_iter();
+            // The first waiter is that of the registration.
+            let waiters = outdated.map(|mut row| row.waiters.split_off(1));
+            rows = kept.into_iter().zip(waiters).collect();
+            if rows.is_empty() || self.cancel.is_cancelled() || self.clock.boot() >= until {
+                break;
+            }
+        }
+        for waiter in rows.into_iter().flat_map(|(_, waiters)| waiters) {
+            waiter.not_appended("timed out behind other clients with the same sender id");
+        }
+    }
+
+    /// The id and epoch that the next row registers, if it is in this client's name.
+    fn next_registration(&mut self, encoding: Encoding) -> Option<Sender> {
+        let Identity::Own(Sender { node, .. }) = encoding.identity else {
+            return None;
+        };
+        // Earlier rows that the view lacks have each used an epoch.
+        let epoch = next_epoch(&self.appender.views.borrow().state, node).max(self.own_epoch);
+        self.own_epoch = epoch;
+        Some(Sender { node, epoch })
     }
 
     /// Waits briefly for the previous batch to be answered and for its callers to propose
@@ -102,14 +155,15 @@ impl Proposer {
     }
 
     /// Builds up to `rows_max` rows from the queue without waiting. A proposal with a
-    /// different fence or encoding is left for the next transaction.
+    /// different fence or encoding is left for the next transaction. Also returns the latest
+    /// deadline.
     fn pack(
-        &mut self,
+        &self,
         first: Proposal,
         queue: &mut mpsc::Receiver<Proposal>,
         carried_over: &mut Option<Proposal>,
-    ) -> Batch {
-        let mut drafts = Vec::new();
+    ) -> (Vec<Row>, BootInstant) {
+        let mut rows = Vec::new();
         let mut until = first.until;
         let fence = first.fence.clone();
         let encoding = first.encoding;
@@ -136,23 +190,18 @@ impl Proposer {
                 commands.extend(more.commands);
                 waiters.push(more.waiter);
             }
-            drafts.extend(self.draft(encoding, commands, waiters));
+            rows.push((commands, waiters));
             all += bytes;
             let other = next.as_ref().is_some_and(|next| {
                 next.fence != fence
                     || next.encoding != encoding
                     || all + size(&next.commands) > BATCH_BYTES
             });
-            if other || drafts.len() >= self.options.rows_max.max(1) {
+            if other || rows.len() >= self.options.rows_max.max(1) {
                 *carried_over = next.take();
             }
         }
-        Batch {
-            dialect: encoding.dialect,
-            drafts,
-            until,
-            fence,
-        }
+        (rows, until)
     }
 
     /// Encodes one row. If that fails, its waiters get the error.
@@ -165,8 +214,7 @@ impl Proposer {
         metrics::row(commands.len());
         commands.push(nonce(&self.clock));
         if let Identity::Own(sender) = &mut encoding.identity {
-            // Earlier rows that the view lacks have each used an epoch.
-            sender.epoch = sender.epoch.max(self.own_epoch);
+            sender.epoch = self.own_epoch;
             self.own_epoch = sender.epoch.saturating_add(1);
             // Nobody waits for the answer to the registration that opens the row.
             let (reply, _) = oneshot::channel();

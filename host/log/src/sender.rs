@@ -112,12 +112,18 @@ fn identity(state: &State, own: Option<NodeId>) -> Result<Identity, String> {
             "node id {node} belongs to PicoMQ; set --sender-id to an unused node id"
         )),
         Some(node) => {
-            let epoch = state
-                .node(node)
-                .map_or(0, |row| row.epoch.saturating_add(1));
+            let epoch = next_epoch(state, node);
             Ok(Identity::Own(Sender { node, epoch }))
         }
     }
+}
+
+/// The lowest epoch that a registration after this state keeps. A lower one is raised, and the
+/// rest of its row is then rejected, including the fence.
+pub(crate) fn next_epoch(state: &State, node: NodeId) -> i64 {
+    state
+        .node(node)
+        .map_or(0, |row| row.epoch.saturating_add(1))
 }
 
 /// Why a client with these options cannot append after this state, if it cannot.

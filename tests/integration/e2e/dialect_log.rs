@@ -13,6 +13,7 @@ use aedile_tests_support::wait::until;
 
 for_each_database!(
     a_guessed_layout_never_follows_picomqs_first_row,
+    clients_that_share_a_sender_id_never_reject_each_other,
     a_snapshot_settles_the_dialect_and_a_divergence_revokes_it
 );
 
@@ -149,4 +150,26 @@ async fn a_snapshot_settles_the_dialect_and_a_divergence_revokes_it(kind: Kind) 
         .await;
         assert!(pico.json("status")["dialect"]["restriction"].is_string());
     }
+}
+
+async fn clients_that_share_a_sender_id_never_reject_each_other(kind: Kind) {
+    let mut pico = Picomq::new(kind, Proposer, 1).await;
+    pico.stop().await;
+    let (url, last) = (meta_url(&pico.url()), pico.last().await);
+    let (mut dialect, mut clients) = (DialectOptions::default(), Vec::new());
+    dialect.sender_id = Some(NodeId(90));
+    for _ in 0..8 {
+        clients.push(
+            Log::open_with(&url, lagging(), dialect, clock())
+                .await
+                .unwrap(),
+        );
+    }
+    // All views show the same epoch, so all but the first client must choose another.
+    let writes = clients.iter().zip(0..).map(async |(client, number)| {
+        assert_applied(client, &number.to_string(), 2).await;
+    });
+    futures_util::future::join_all(writes).await;
+    let (_, state) = pico.accepted_after(last).await;
+    assert_eq!(state.live_nodes().count(), 0);
 }
