@@ -202,6 +202,17 @@ pub enum LogError {
         /// The URL.
         url: String,
     },
+    /// The database aborted a statement because of a deadlock, a time limit or a lack of
+    /// resources. The statement had no effect.
+    #[error("{what} failed on the metadata database {url}: {reason}")]
+    Aborted {
+        /// The URL, without its password.
+        url: String,
+        /// The operation that failed.
+        what: &'static str,
+        /// The database's error message.
+        reason: String,
+    },
 }
 
 /// The category of a [`LogError`], which determines how to handle it.
@@ -250,6 +261,7 @@ impl LogError {
             | Self::Login { .. }
             | Self::Timeout { .. }
             | Self::Locked { .. }
+            | Self::Aborted { .. }
             | Self::NotAppended { .. }
             | Self::Database { .. } => LogErrorKind::Unavailable,
             Self::ReadOnly { .. } => LogErrorKind::ReadOnly,

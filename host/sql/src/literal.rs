@@ -64,7 +64,7 @@ impl Syntax {
                 }
             }
             (Literal::Bytes(bytes), Self::Postgres) => {
-                format!("'\\x{}'::bytea", hex::encode(bytes))
+                format!(r"E'\\x{}'::bytea", hex::encode(bytes))
             }
             (Literal::Bytes(bytes), _) => format!("x'{}'", hex::encode(bytes)),
         }
@@ -126,7 +126,7 @@ mod tests {
     #[test]
     fn hex_text_hides_quotes_and_dollar_signs() {
         for (syntax, expected) in [
-            (Syntax::Postgres, r"convert_from('\x2724'::bytea, 'UTF8')"),
+            (Syntax::Postgres, r"convert_from(E'\\x2724'::bytea, 'UTF8')"),
             (Syntax::Mariadb, "_utf8mb4 x'2724'"),
             (Syntax::Sqlite, "CAST(x'2724' AS TEXT)"),
         ] {

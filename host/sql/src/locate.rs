@@ -14,10 +14,11 @@ use sqlx::{AssertSqlSafe, ConnectOptions as _, Connection as _, Row as _};
 use crate::{Literal, PostgresUrl, Syntax};
 
 impl PostgresUrl {
-    /// The options for the next connection. Call it for each one, to follow a failover.
+    /// The options for the next connection. Call it for each one, to follow a failover and
+    /// to reread the password file and certificates.
     ///
-    /// A URL with one host and no schema parameter needs no I/O. Otherwise each server has
-    /// `limit` to answer.
+    /// A URL with one host and no schema parameter needs no connection. Otherwise each server
+    /// has `limit` to answer.
     ///
     /// # Errors
     /// A server that had to be asked could not be reached or refused the login.
@@ -26,7 +27,8 @@ impl PostgresUrl {
         clock: &SharedClock,
         limit: Duration,
     ) -> Result<PgConnectOptions, sqlx::Error> {
-        let host = match &self.0.hosts[..] {
+        let hosts = self.hosts()?;
+        let host = match &hosts[..] {
             [only] => only,
             hosts => primary(hosts, clock, limit).await?,
         };

@@ -14,8 +14,9 @@ pub struct PostgresUrl(pub(crate) Arc<Parsed>);
 
 pub(crate) struct Parsed {
     pub(crate) text: String,
-    /// Driver options for each host, in the order given.
-    pub(crate) hosts: Vec<PgConnectOptions>,
+    /// The driver's URL for each host, in the order given.
+    urls: Vec<String>,
+    query: Query,
     pub(crate) search_path: Option<String>,
     /// Whether connections set `search_path`. Decided on first contact.
     pub(crate) sets_search_path: OnceLock<bool>,
@@ -78,21 +79,32 @@ impl PostgresUrl {
                 .collect(),
         );
         let mut warnings = query.ignored(text);
-        let mut hosts = Vec::new();
-        for url in single_host_urls(base, &query)? {
-            let (options, warning) = tls::configure(url.parse()?, &query)?;
-            // Poolers may reject this startup parameter, and no query uses floats.
-            hosts.push(options.extra_float_digits(None));
+        let urls = single_host_urls(base, &query)?;
+        for url in &urls {
+            let (_, warning) = tls::configure(url.parse()?, &query)?;
             warnings.extend(warning.map(str::to_owned));
         }
         warnings.dedup();
         Ok(Self(Arc::new(Parsed {
             text: text.to_owned(),
-            hosts,
+            urls,
             search_path: query.search_path(),
+            query,
             sets_search_path: OnceLock::new(),
             warnings,
         })))
+    }
+
+    /// New driver options for each host. The driver reads the password file once for each set
+    /// of options and caches the client certificate in it, so reusing one would miss a rotation.
+    pub(crate) fn hosts(&self) -> Result<Vec<PgConnectOptions>, sqlx::Error> {
+        let options = |url: &String| {
+            let (options, _) = tls::configure(url.parse()?, &self.0.query)
+                .map_err(|error| sqlx::Error::Configuration(error.into()))?;
+            // Poolers may reject this startup parameter, and no query uses floats.
+            Ok(options.extra_float_digits(None))
+        };
+        self.0.urls.iter().map(options).collect()
     }
 
     /// Where the URL does less than it would in libpq, and what to do about it.
@@ -161,11 +173,8 @@ mod tests {
             ("postgres://a,b/d?port=7", [("a", 7), ("b", 7)]),
         ] {
             let parsed = PostgresUrl::parse(url).unwrap();
-            let hosts = parsed
-                .0
-                .hosts
-                .iter()
-                .map(|host| (host.get_host(), host.get_port()));
+            let hosts = parsed.hosts().unwrap();
+            let hosts = hosts.iter().map(|host| (host.get_host(), host.get_port()));
             assert!(hosts.eq(expected), "{url}");
         }
         for url in ["postgres://a,b,c/d?port=1,2", "postgres://a,/d"] {

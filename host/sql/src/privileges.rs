@@ -92,6 +92,20 @@ impl Privileges {
         }
     }
 
+    /// Whether the role may run anonymous procedural blocks. Only PostgreSQL restricts them.
+    ///
+    /// # Errors
+    /// The server gave no conclusive answer.
+    pub async fn may_run_blocks(&mut self) -> Result<bool, sqlx::Error> {
+        const SQL: &str = "SELECT EXISTS (SELECT 1 FROM pg_language \
+            WHERE lanname = 'plpgsql' AND has_language_privilege(oid, 'USAGE'))";
+        let Connection::Postgres(connection) = &mut self.connection else {
+            return Ok(true);
+        };
+        let row = sqlx::raw_sql(SQL).fetch_one(connection);
+        within(&self.clock, LIMIT, row).await?.try_get(0)
+    }
+
     /// Close the connection.
     ///
     /// # Errors

@@ -5,7 +5,7 @@
 use aedile_state::Dialect;
 use aedile_tests_support::binary::{self, Node};
 use aedile_tests_support::certificates::Certificates;
-use aedile_tests_support::databases::{Cluster, Database, Kind, Raw};
+use aedile_tests_support::databases::{Cluster, Database, Kind, Pooler, Raw};
 use aedile_tests_support::environment::{BOUND, Environment, closed_port, drained, leader};
 use aedile_tests_support::for_each_server;
 use aedile_tests_support::picomq::Picomq;
@@ -225,4 +225,31 @@ async fn released_picomq_needs_no_write_access_to_its_lease() {
     let report = pico.aedile(0, &format!("check --meta-url {url}"));
     assert!(!report.contains("--take-over"), "{report}");
     pico.aedile(0, &format!("run --until-idle --wait 60s --meta-url {url}"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn server_settings_either_work_or_fail_the_check() {
+    let server = Cluster::start().await.unwrap();
+    let env = Environment::at(server.url("postgres"), 10, 3).await;
+    env.put_all();
+    let mut raw = env.raw().await;
+    for statement in [
+        "ALTER DATABASE postgres SET standard_conforming_strings = off",
+        "ALTER DATABASE postgres SET bytea_output = escape",
+        "CREATE ROLE pico LOGIN IN ROLE pg_read_all_data, pg_write_all_data",
+    ] {
+        raw.run(statement).await.unwrap();
+    }
+    let pooler = Pooler::start(&server, 2).await.unwrap();
+    for (url, ids) in [(env.url().to_owned(), 0..3), (pooler.url("postgres"), 3..6)] {
+        catalog::destroyed(&mut raw, &env.catalog.live[ids]).await;
+        run(0, PASS, &env, &url);
+        assert_eq!(marks(&env).await, 0);
+    }
+    let url = env.url().replace("postgres@", "pico@");
+    run(0, CHECK, &env, &url);
+    raw.run("REVOKE USAGE ON LANGUAGE plpgsql FROM PUBLIC")
+        .await
+        .unwrap();
+    assert!(run(3, CHECK, &env, &url).contains("plpgsql"));
 }

@@ -50,6 +50,31 @@ const MARIADB_DENIED: u16 = 1142;
 /// The wait for a row or table lock timed out.
 const MARIADB_LOCK_TIMEOUT: u16 = 1205;
 
+/// PostgreSQL's codes for a serialization failure, a deadlock, a cancelled statement and
+/// insufficient resources.
+const ABORTED: [&str; 4] = ["40001", "40P01", "57014", "53"];
+
+/// The MariaDB and MySQL equivalents: full disk, deadlock, and interrupted or timed-out statement.
+const MARIADB_ABORTED: [u16; 5] = [1021, 1213, 1317, 1969, 3024];
+
+/// MariaDB and MySQL deny the database, user or host, do not know the database, or have
+/// expired or locked the account. The SQLSTATE of the first also covers connection limits.
+const MARIADB_LOGIN: [u16; 9] = [1044, 1045, 1049, 1130, 1698, 1820, 1862, 3118, 4151];
+
+/// PostgreSQL's codes for a wrong user, password or database.
+const LOGIN: [&str; 3] = ["28000", "28P01", "3D000"];
+
+/// How poolers word a refused login. PgBouncer reports every error as a protocol violation.
+const POOLER_LOGIN: [&str; 7] = [
+    "does not exist",
+    "authentication failed",
+    "no such user",
+    "no such database",
+    "login rejected",
+    "not permitted to log in",
+    "wrong password type",
+];
+
 /// Classifies a statement's error.
 pub(crate) fn classify(error: sqlx::Error, url: &str, what: &'static str) -> Classified {
     let refused = |reason: String| {
@@ -78,6 +103,12 @@ pub(crate) fn classify(error: sqlx::Error, url: &str, what: &'static str) -> Cla
                     what,
                     reason,
                 })
+            } else if is_pooler_login(&code, &reason) {
+                // A pooler logs in to the server only when a statement needs it.
+                Classified::Unknown(LogError::Login {
+                    url: url.to_owned(),
+                    reason,
+                })
             } else if ends_connection(&**database) || is_io(&code) {
                 unreachable(reason)
             } else if code == "14" {
@@ -100,6 +131,12 @@ pub(crate) fn classify(error: sqlx::Error, url: &str, what: &'static str) -> Cla
                 })
             } else if is_lock_timeout(&**database) {
                 Classified::Refused(LogError::Locked {
+                    url: url.to_owned(),
+                    what,
+                    reason,
+                })
+            } else if is_aborted(&**database) {
+                Classified::Refused(LogError::Aborted {
                     url: url.to_owned(),
                     what,
                     reason,
@@ -129,9 +166,31 @@ pub(crate) fn classify_connect(error: &dyn DatabaseError, url: &str) -> LogError
             what: "connecting",
             reason,
         },
-        // Wrong user, wrong password or unknown database (42000 on MariaDB).
-        Some("28000" | "28P01" | "3D000" | "42000") => LogError::Login { url, reason },
+        _ if is_login(error) => LogError::Login { url, reason },
         _ => LogError::Unreachable { url, reason },
+    }
+}
+
+/// Whether the server or a pooler refuses the user, the password or the database.
+fn is_login(error: &dyn DatabaseError) -> bool {
+    let code = error.code().unwrap_or_default();
+    match mariadb::error_number(error) {
+        Some(number) => MARIADB_LOGIN.contains(&number),
+        None => LOGIN.contains(&&*code) || is_pooler_login(&code, error.message()),
+    }
+}
+
+fn is_pooler_login(code: &str, message: &str) -> bool {
+    let message = message.to_lowercase();
+    code == "08P01" && POOLER_LOGIN.iter().any(|text| message.contains(text))
+}
+
+/// Whether the statement was aborted for a reason that a retry can overcome.
+fn is_aborted(error: &dyn DatabaseError) -> bool {
+    let code = error.code().unwrap_or_default();
+    match mariadb::error_number(error) {
+        Some(number) => MARIADB_ABORTED.contains(&number),
+        None => code.len() == 5 && ABORTED.iter().any(|class| code.starts_with(class)),
     }
 }
 

@@ -58,6 +58,8 @@ impl Postgres {
         let longest = timeouts.snapshot.as_millis();
         let mut settings = vec![
             ("aedile.session", "own".to_owned()),
+            // Simple queries return text, and the driver decodes only this format.
+            ("bytea_output", "hex".to_owned()),
             ("default_transaction_isolation", "read committed".to_owned()),
             ("idle_in_transaction_session_timeout", statement.to_string()),
             ("statement_timeout", longest.to_string()),
@@ -92,6 +94,7 @@ impl Postgres {
                 .pooler_mode(PoolerMode {
                     settings: format!(
                         "SET TRANSACTION ISOLATION LEVEL READ COMMITTED{read_only}; \
+                         SET LOCAL bytea_output = hex; \
                          SET LOCAL statement_timeout = {longest}; \
                          SET LOCAL lock_timeout = {statement}; "
                     ),

@@ -129,7 +129,7 @@ mod tests {
             plain::<sqlx::Postgres>("SET x; ", "SELECT $2, $3 LIMIT $1", &values);
         assert_eq!(
             sql,
-            "SET x; SELECT convert_from('\\x272431'::bytea, 'UTF8'), '\\x00ff'::bytea \
+            "SET x; SELECT convert_from(E'\\\\x272431'::bytea, 'UTF8'), E'\\\\x00ff'::bytea \
              LIMIT '-9223372036854775808'::bigint"
         );
         assert!(arguments.is_none());

@@ -107,7 +107,13 @@ pub(super) async fn check(
         let Some(mut role) = Privileges::connect(url.address(), clock).await? else {
             return Ok(());
         };
-        let mut complete = true;
+        let mut complete = role.may_run_blocks().await?;
+        if !complete {
+            let text = "the role lacks USAGE for the language plpgsql, so a node cannot append \
+                        while another client writes";
+            let fix = "run GRANT USAGE ON LANGUAGE plpgsql TO the role";
+            findings.fail(TOPIC, ErrorKind::Database, text, fix);
+        }
         for table in tables {
             for need in usage.needs(table, url.backend()) {
                 complete &= check_need(&mut role, table.name, &need, findings).await?;

@@ -265,6 +265,18 @@ impl Cluster {
         self.restart().await
     }
 
+    /// Restarts PostgreSQL so that every role but `postgres` needs its password.
+    ///
+    /// # Errors
+    /// The server does not start.
+    pub async fn require_passwords(&mut self) -> Result<(), DatabaseError> {
+        let rules =
+            "host all postgres 127.0.0.1/32 trust\nhost all all 127.0.0.1/32 scram-sha-256\n";
+        self.stop();
+        std::fs::write(self.directory.path().join("data/pg_hba.conf"), rules)?;
+        self.restart().await
+    }
+
     /// Makes PostgreSQL log every statement before executing it.
     ///
     /// # Errors
