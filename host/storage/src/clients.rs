@@ -1,8 +1,10 @@
 //! The HTTP clients of a bucket, built from its location, the options and the
 //! environment.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use aedile_clock::SharedClock;
 use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::client::{HttpClient, HttpConnector as _};
 use object_store::{BackoffConfig, ClientConfigKey, ClientOptions, RetryConfig};
@@ -10,6 +12,7 @@ use url::{Host, Url};
 
 use crate::environment::Variables;
 use crate::response::line;
+use crate::rotation::ProfileKeys;
 use crate::transport::Connector;
 use crate::{S3Location, StorageError, StorageUri, StoreOptions};
 
@@ -26,8 +29,12 @@ pub(crate) struct Routes {
     pub(crate) preferred: Clients,
     /// Clients for the other style, if the configuration allows both.
     pub(crate) fallback: Option<Clients>,
-    /// Sends presigned requests that the library does not support.
+    /// Sends the requests that the library does not support.
     pub(crate) plain: HttpClient,
+    /// The region to sign those requests for.
+    pub(crate) region: String,
+    /// Whether they accept the charges of a Requester Pays bucket.
+    pub(crate) request_payer: bool,
 }
 
 /// Clients for one bucket, with different retry policies.
@@ -46,12 +53,13 @@ impl Routes {
         uri: &StorageUri,
         location: &S3Location,
         options: &StoreOptions,
+        clock: &SharedClock,
     ) -> Result<Self, StorageError> {
         let failed = |error: object_store::Error| StorageError::Failed {
             place: format!("bucket `{}`", location.bucket),
             reason: line(&error.to_string()),
         };
-        let variables = Variables::resolve(uri, options);
+        let (variables, profile) = Variables::resolve(uri, options);
         let endpoint = variables.endpoint(location.endpoint.as_ref())?;
         let express = uri.is_express() || variables.is_true("AWS_S3_EXPRESS");
         let (builder, client_options) = library_settings(&variables);
@@ -59,7 +67,7 @@ impl Routes {
             .with_allow_http(endpoint.as_ref().is_some_and(|url| url.scheme() == "http"))
             .with_connect_timeout(options.connect_timeout)
             .with_timeout(options.request_timeout);
-        let connector = Connector::new(endpoint.as_ref(), &variables, options);
+        let connector = Connector::new(endpoint.as_ref(), &variables, options, clock);
         let plain = connector.connect(&client_options).map_err(failed)?;
         let mut builder = builder
             .with_bucket_name(&location.bucket)
@@ -70,6 +78,10 @@ impl Routes {
         if let Some(region) = &location.region {
             builder = builder.with_region(region);
         }
+        if let Some(keys) = profile.and_then(|profile| ProfileKeys::new(profile, clock)) {
+            builder = builder.with_credentials(Arc::new(keys));
+        }
+        let region = builder.get_config_value(&AmazonS3ConfigKey::Region);
         let endpoint = endpoint.map(|url| url.as_str().trim_end_matches('/').to_owned());
         if let Some(endpoint) = &endpoint {
             builder = builder.with_endpoint(endpoint);
@@ -103,6 +115,11 @@ impl Routes {
             preferred,
             fallback,
             plain,
+            region: region.unwrap_or_else(|| "us-east-1".to_owned()),
+            request_payer: variables.is_true("AWS_REQUEST_PAYER")
+                || variables
+                    .get("AWS_REQUEST_PAYER")
+                    .is_some_and(|value| value.eq_ignore_ascii_case("requester")),
         })
     }
 }

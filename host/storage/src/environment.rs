@@ -2,10 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::fs::File;
+use std::io::{self, Read as _};
+use std::path::Path;
 
 use url::Url;
 
-use crate::{StorageError, StorageUri, StoreOptions, profile, uri};
+use crate::profile::Profile;
+use crate::{StorageError, StorageUri, StoreOptions, uri};
 
 pub(crate) const KEY_ID: &str = "AWS_ACCESS_KEY_ID";
 pub(crate) const SECRET: &str = "AWS_SECRET_ACCESS_KEY";
@@ -20,6 +24,22 @@ const GROUPS: [&[&str]; 3] = [
     &["AWS_REGION", "AWS_DEFAULT_REGION"],
     &ENDPOINT,
 ];
+
+/// The size limit of a profile file or certificate bundle.
+const SETTINGS_BYTES: u64 = 16 << 20;
+
+/// Reads a profile file or certificate bundle.
+pub(crate) fn read_settings(path: &Path) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    let file = File::open(path)?;
+    if file.metadata()?.len() > SETTINGS_BYTES
+        || file.take(SETTINGS_BYTES + 1).read_to_end(&mut bytes)? as u64 > SETTINGS_BYTES
+    {
+        let text = format!("it is larger than {SETTINGS_BYTES} bytes");
+        return Err(io::Error::new(io::ErrorKind::FileTooLarge, text));
+    }
+    Ok(bytes)
+}
 
 /// Non-empty `AWS_*` variables. `Debug` shows only their names.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -46,8 +66,9 @@ impl<N: Into<String>, V: Into<String>> FromIterator<(N, V)> for Variables {
 
 impl Variables {
     /// Merge all sources. In order of precedence: explicit credentials, the process
-    /// environment, the URI's extra variables, the profile.
-    pub(crate) fn resolve(uri: &StorageUri, options: &StoreOptions) -> Self {
+    /// environment, the URI's extra variables, the profile. Also returns the profile if it
+    /// supplies the keys.
+    pub(crate) fn resolve(uri: &StorageUri, options: &StoreOptions) -> (Self, Option<Profile>) {
         let explicit = options.credentials.iter().flat_map(|given| {
             [
                 (KEY_ID, given.access_key_id.as_str()),
@@ -62,8 +83,11 @@ impl Variables {
             .or(uri.variables().clone());
         // A caller with its own transport does not expect the user's files to be read.
         let home = std::env::var_os("HOME").filter(|_| options.http.is_none());
-        let profile = profile::load(&variables, home.as_ref().map(AsRef::as_ref));
-        variables.or(profile)
+        let profile = Profile::select(&variables, home.as_ref().map(AsRef::as_ref));
+        let (had_keys, settings) = (variables.get(KEY_ID).is_some(), profile.load(&variables));
+        let variables = variables.or(settings);
+        let supplies_keys = !had_keys && variables.get(KEY_ID).is_some();
+        (variables, supplies_keys.then_some(profile))
     }
 
     /// Take from `fallback` the settings that are not set here.

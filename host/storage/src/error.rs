@@ -97,4 +97,22 @@ pub enum StorageError {
         /// The kind of store, or its versioning status.
         reason: String,
     },
+    /// The store or a gateway reported a temporary failure. Retry later.
+    #[error("{place} is temporarily unavailable: {reason}")]
+    Unavailable {
+        /// The store.
+        place: String,
+        /// The store's error message.
+        reason: String,
+    },
+}
+
+impl StorageError {
+    /// Whether the same request may succeed later without any change to the configuration.
+    pub fn is_temporary(&self) -> bool {
+        matches!(
+            self,
+            Self::Throttled { .. } | Self::Unreachable { .. } | Self::Unavailable { .. }
+        )
+    }
 }

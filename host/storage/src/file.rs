@@ -20,8 +20,9 @@ use rustix::io::Errno;
 
 use crate::delete::Verdict;
 use crate::dir_cleanup::DirCleanup;
+use crate::keys::may_be_known;
 use crate::walk::Walk;
-use crate::{DeleteAccess, DeleteOutcome, ListingPage, StorageError, Stored, object_key};
+use crate::{DeleteAccess, DeleteOutcome, ListingPage, Skipped, StorageError, Stored, object_key};
 
 /// A store in a local directory.
 #[derive(Debug)]
@@ -324,8 +325,12 @@ impl FileStore {
                 .map_err(|(at, error)| self.key_failed(&at, &error))?;
             let Some(key) = next else { break };
             // The file may have been deleted since its directory was read.
-            if let Some(metadata) = self.file(&key)? {
-                found.push(stored(key, &metadata));
+            match self.file(&key) {
+                Ok(Some(metadata)) => found.push(stored(key, &metadata)),
+                Ok(None) => {}
+                // Its directory can be listed but not searched.
+                Err(_) if !may_be_known(&key) => walk.skipped.push(Skipped::Unreadable),
+                Err(error) => return Err(error),
             }
         }
         let skipped = std::mem::take(&mut walk.skipped);

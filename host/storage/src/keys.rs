@@ -71,6 +71,26 @@ fn data_id(key: &str) -> Option<u64> {
     (object_key(id) == key).then_some(id)
 }
 
+/// Whether the path of a file or directory is, or may contain, a key that is not foreign.
+/// A directory's path ends with a slash.
+pub(crate) fn may_be_known(path: &str) -> bool {
+    let Some(directory) = path.strip_suffix('/') else {
+        return path.is_empty() || key_kind(path) != KeyKind::Foreign;
+    };
+    let is_hash = |name: &str| name.len() >= 8 && name.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let names: Vec<&str> = directory.split('/').collect();
+    match names[..] {
+        ["aedile", ..] | ["__pico"] | ["__pico", "readiness_check"] => true,
+        [hash] | [hash, "DEFAULT"] => is_hash(hash),
+        [hash, cluster, ref rest @ ..] => {
+            is_hash(hash)
+                && cluster.starts_with("_kafka_")
+                && !rest.iter().any(|name| name.starts_with('.'))
+        }
+        [] => true,
+    }
+}
+
 fn is_decimal(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
 }

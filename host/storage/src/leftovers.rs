@@ -31,7 +31,9 @@ pub struct Leftover {
     pub key: String,
     /// The upload id or version id. It is `null` for a version written without versioning.
     pub id: String,
-    /// When the upload began or the version was written, by the store's clock.
+    /// When the upload began or the version was written, by the store's clock. For an upload
+    /// whose start the store omits, it is when the first part was written; see also
+    /// [`Leftover::is_dated`].
     pub created: UnixMillis,
     /// A version's size in bytes, otherwise 0. For an upload, use [`Store::upload_size`].
     pub size: u64,
@@ -42,6 +44,14 @@ pub struct Leftover {
 }
 
 impl Leftover {
+    /// The time of an upload that cannot be dated, which keeps it from ever looking old.
+    pub(crate) const UNDATED: UnixMillis = UnixMillis(i64::MAX);
+
+    /// Whether [`Leftover::created`] is known.
+    pub fn is_dated(&self) -> bool {
+        self.created != Self::UNDATED
+    }
+
     /// An upload, or an empty noncurrent version.
     pub fn new(kind: LeftoverKind, key: String, id: String, created: UnixMillis) -> Self {
         Self {

@@ -60,6 +60,7 @@ mod page;
 mod plugin_files;
 mod profile;
 mod response;
+mod rotation;
 mod s3;
 #[cfg(test)]
 mod service_tests;

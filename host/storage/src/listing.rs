@@ -38,6 +38,8 @@ pub enum Skipped {
     File(u64),
     /// A directory whose name is not UTF-8.
     Directory,
+    /// An unreadable file or directory whose path shows that it holds none of the cluster's data.
+    Unreadable,
 }
 
 impl Listing {

@@ -125,6 +125,7 @@ impl ModuleError {
             Self::Storage(
                 StorageError::Throttled { .. }
                     | StorageError::Unreachable { .. }
+                    | StorageError::Unavailable { .. }
                     | StorageError::Failed { .. }
             )
         )

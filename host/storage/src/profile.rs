@@ -1,10 +1,12 @@
 //! The AWS shared `config` and `credentials` files.
 
 use std::collections::BTreeMap;
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-use crate::environment::{KEY_ID, SECRET, TOKEN, Variables};
+use object_store::aws::AwsCredential;
+
+use crate::environment::{KEY_ID, SECRET, TOKEN, Variables, read_settings};
 
 /// The supported profile keys and their equivalent variables.
 const KEYS: [(&str, &str); 6] = [
@@ -24,55 +26,91 @@ const UNSUPPORTED: [&str; 4] = [
     "sso_start_url",
 ];
 
-/// The selected profile as variables. Without `AWS_PROFILE`, the default profile applies
-/// only if it supplies the credentials, so it cannot redirect a store configured elsewhere.
-pub(crate) fn load(variables: &Variables, home: Option<&Path>) -> Variables {
-    let selected = variables.get("AWS_PROFILE");
-    let has_identity = variables.get(KEY_ID).is_some()
-        || variables.get("AWS_WEB_IDENTITY_TOKEN_FILE").is_some()
-        || variables.is_true("AWS_SKIP_SIGNATURE");
-    if has_identity && selected.is_none() {
-        return Variables::default();
-    }
-    let name = selected.unwrap_or("default");
-    let mut profile = BTreeMap::new();
-    for (variable, file) in [
-        ("AWS_CONFIG_FILE", "config"),
-        ("AWS_SHARED_CREDENTIALS_FILE", "credentials"),
-    ] {
-        let default = home.map(|home| home.join(".aws").join(file));
-        let Some(path) = variables.get(variable).map(PathBuf::from).or(default) else {
-            continue;
+/// A profile's name and the files that may define it.
+#[derive(Debug)]
+pub(crate) struct Profile {
+    name: String,
+    files: Vec<PathBuf>,
+}
+
+impl Profile {
+    /// The profile that the variables select.
+    pub(crate) fn select(variables: &Variables, home: Option<&Path>) -> Self {
+        let file = |(variable, file)| {
+            let default = || home.map(|home| home.join(".aws").join(file));
+            variables.get(variable).map(PathBuf::from).or_else(default)
         };
-        match std::fs::read_to_string(&path) {
-            Ok(text) => profile.extend(section(&text, name)),
-            Err(error) if error.kind() == ErrorKind::NotFound => {}
-            Err(error) => tracing::warn!("{} cannot be read: {error}", path.display()),
+        let files = [
+            ("AWS_CONFIG_FILE", "config"),
+            ("AWS_SHARED_CREDENTIALS_FILE", "credentials"),
+        ];
+        Self {
+            name: variables.get("AWS_PROFILE").unwrap_or("default").to_owned(),
+            files: files.into_iter().filter_map(file).collect(),
         }
     }
-    let unsupported = UNSUPPORTED
-        .into_iter()
-        .find(|key| profile.contains_key(*key));
-    if has_identity {
-        profile.retain(|key, _| !key.starts_with("aws_"));
-    } else if selected.is_none() {
-        if unsupported.is_some() || !profile.contains_key("aws_access_key_id") {
+
+    /// The profile's settings. `unreadable` is called for each file that exists but fails.
+    fn read(&self, unreadable: impl Fn(&Path, io::Error)) -> BTreeMap<String, String> {
+        let mut profile = BTreeMap::new();
+        for path in &self.files {
+            match read_settings(path) {
+                Ok(text) => profile.extend(section(&String::from_utf8_lossy(&text), &self.name)),
+                Err(error) if error.kind() == ErrorKind::NotFound => {}
+                Err(error) => unreadable(path, error),
+            }
+        }
+        profile
+    }
+
+    /// The keys that the files hold now, if they are complete.
+    pub(crate) fn keys(&self) -> Option<AwsCredential> {
+        let mut profile = self.read(|_, _| {});
+        let mut take = |key| profile.remove(key).filter(|value| !value.is_empty());
+        Some(AwsCredential {
+            key_id: take("aws_access_key_id")?,
+            secret_key: take("aws_secret_access_key")?,
+            token: take("aws_session_token"),
+        })
+    }
+
+    /// The profile as variables. Without `AWS_PROFILE`, the default profile applies only if it
+    /// supplies the credentials, so it cannot redirect a store configured elsewhere.
+    pub(crate) fn load(&self, variables: &Variables) -> Variables {
+        let selected = variables.get("AWS_PROFILE");
+        let has_identity = variables.get(KEY_ID).is_some()
+            || variables.get("AWS_WEB_IDENTITY_TOKEN_FILE").is_some()
+            || variables.is_true("AWS_SKIP_SIGNATURE");
+        if has_identity && selected.is_none() {
+            return Variables::default();
+        }
+        let name = &self.name;
+        let mut profile =
+            self.read(|path, error| tracing::warn!("{} cannot be read: {error}", path.display()));
+        let unsupported = UNSUPPORTED
+            .into_iter()
+            .find(|key| profile.contains_key(*key));
+        if has_identity {
+            profile.retain(|key, _| !key.starts_with("aws_"));
+        } else if selected.is_none() {
+            if unsupported.is_some() || !profile.contains_key("aws_access_key_id") {
+                profile.clear();
+            }
+        } else if profile.is_empty() {
+            tracing::warn!(
+                "ignoring AWS_PROFILE: `{name}` is not in the shared credentials or config file"
+            );
+        } else if let Some(key) = unsupported {
+            tracing::warn!(
+                "ignoring AWS_PROFILE: `{name}` uses `{key}`, which is not supported; set {KEY_ID} \
+             and {SECRET} unless the machine's role has access"
+            );
             profile.clear();
         }
-    } else if profile.is_empty() {
-        tracing::warn!(
-            "ignoring AWS_PROFILE: `{name}` is not in the shared credentials or config file"
-        );
-    } else if let Some(key) = unsupported {
-        tracing::warn!(
-            "ignoring AWS_PROFILE: `{name}` uses `{key}`, which is not supported; set {KEY_ID} \
-             and {SECRET} unless the machine's role has access"
-        );
-        profile.clear();
+        KEYS.into_iter()
+            .filter_map(|(key, variable)| Some((variable, profile.remove(key)?)))
+            .collect()
     }
-    KEYS.into_iter()
-        .filter_map(|(key, variable)| Some((variable, profile.remove(key)?)))
-        .collect()
 }
 
 /// The top-level keys of `[NAME]` or `[profile NAME]`. AWS extends INI with nested settings:
@@ -120,7 +158,8 @@ mod tests {
         std::fs::create_dir(home.path().join(".aws")).unwrap();
         std::fs::write(home.path().join(".aws/config"), CONFIG).unwrap();
         std::fs::write(home.path().join(".aws/credentials"), CREDENTIALS).unwrap();
-        load(&variables.iter().copied().collect(), Some(home.path()))
+        let variables = variables.iter().copied().collect();
+        Profile::select(&variables, Some(home.path())).load(&variables)
     }
 
     #[test]

@@ -32,15 +32,29 @@ const DENIED_CODES: [&str; 5] = [
     "UnauthorizedAccess",
 ];
 
-const THROTTLED_CODES: [&str; 8] = [
+const THROTTLED_CODES: [&str; 13] = [
     "SlowDown",
     "SlowDownRead",
     "SlowDownWrite",
     "ServiceUnavailable",
     "TooManyRequests",
+    "TooManyRequestsException",
     "Throttling",
     "ThrottlingException",
+    "ThrottledException",
     "RequestLimitExceeded",
+    "RequestThrottled",
+    "RequestThrottledException",
+    "BandwidthLimitExceeded",
+];
+
+/// The other codes of S3 and STS that the AWS SDKs retry, whatever the status.
+const TEMPORARY_CODES: [&str; 5] = [
+    "InternalError",
+    "RequestTimeout",
+    "RequestTimeoutException",
+    "PriorRequestNotComplete",
+    "IDPCommunicationError",
 ];
 
 const NO_BULK_CODES: [&str; 5] = [
@@ -73,15 +87,27 @@ impl ErrorResponse {
     /// Parses an error response. Only the status is kept if the body is not an error
     /// document.
     pub(crate) fn read(status: u16, body: &[u8]) -> Self {
-        let document = root(body)
-            .filter(|root| root == "Error")
-            .and_then(|_| quick_xml::de::from_reader::<_, ErrorDocument>(body).ok())
-            .unwrap_or_default();
+        let document = match root(body).as_deref() {
+            Some("Error") => quick_xml::de::from_reader(body).ok(),
+            Some("ErrorResponse") => quick_xml::de::from_reader(body)
+                .ok()
+                .map(|StsErrorDocument { error }| error),
+            _ => None,
+        };
+        let ErrorDocument { code, message } = document.unwrap_or_default();
         Self {
             status,
-            code: document.code.unwrap_or_default(),
-            message: document.message.unwrap_or_default(),
+            code: code.unwrap_or_default(),
+            message: message.unwrap_or_default(),
         }
+    }
+
+    /// Whether the same request may succeed later. This holds for the bucket and for the
+    /// services that issue credentials.
+    pub(crate) fn is_temporary(&self) -> bool {
+        self.throttled()
+            || matches!(self.status, 408 | 500 | 502 | 504 | 520..=599)
+            || TEMPORARY_CODES.contains(&self.code.as_str())
     }
 
     pub(crate) fn throttled(&self) -> bool {
@@ -262,6 +288,12 @@ struct ErrorDocument {
     code: Option<String>,
     #[serde(rename = "Message")]
     message: Option<String>,
+}
+
+#[derive(Debug, Deserialize)]
+struct StsErrorDocument {
+    #[serde(rename = "Error")]
+    error: ErrorDocument,
 }
 
 /// Checks that the document's root element is `expected`.

@@ -51,6 +51,7 @@ pub(crate) struct S3Store {
     /// Whether the latest single delete since then worked.
     single_works: AtomicBool,
     request_timeout: Duration,
+    read_retries: usize,
     clock: SharedClock,
     /// The service has no bulk delete.
     bulk_unsupported: AtomicBool,
@@ -79,12 +80,13 @@ impl S3Store {
     ) -> Result<Self, StorageError> {
         Ok(Self {
             location: location.clone(),
-            routes: Routes::build(uri, location, options)?,
+            routes: Routes::build(uri, location, options, &clock)?,
             use_fallback: OnceLock::new(),
             sorted: Mutex::new(None),
             bulk_failures: AtomicUsize::new(0),
             single_works: AtomicBool::new(false),
             request_timeout: options.request_timeout,
+            read_retries: options.read_retries,
             clock,
             bulk_unsupported: AtomicBool::new(false),
             bulk_limit: AtomicUsize::new(PAGE),
@@ -409,6 +411,8 @@ impl S3Store {
                     self.no_bucket()
                 } else if refusal.throttled() {
                     StorageError::Throttled { place, reason }
+                } else if refusal.is_temporary() {
+                    StorageError::Unavailable { place, reason }
                 } else if refusal.denied() {
                     StorageError::Denied { place, reason }
                 } else if refusal.wrong_endpoint() {

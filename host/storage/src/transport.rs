@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use aedile_clock::SharedClock;
 use object_store::client::{HttpClient, HttpConnector, ReqwestConnector};
 use object_store::{Certificate, ClientConfigKey, ClientOptions};
 use url::{Host, Url};
 
 use crate::StoreOptions;
-use crate::environment::Variables;
+use crate::environment::{Variables, read_settings};
 use crate::wire::RecordingClient;
 
 /// Creates the HTTP clients of a store.
@@ -23,6 +24,7 @@ pub(crate) struct Connector {
     given: Option<HttpClient>,
     /// Requests are not signed, so no credentials are fetched.
     unsigned: bool,
+    clock: SharedClock,
 }
 
 impl Connector {
@@ -30,11 +32,12 @@ impl Connector {
         endpoint: Option<&Url>,
         variables: &Variables,
         options: &StoreOptions,
+        clock: &SharedClock,
     ) -> Self {
         // This fails only if the process has a provider already.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let ca_bundle = variables.get("AWS_CA_BUNDLE").and_then(|path| {
-            std::fs::read(path)
+            read_settings(path.as_ref())
                 .inspect_err(|error| {
                     tracing::warn!("AWS_CA_BUNDLE: {path} cannot be read: {error}")
                 })
@@ -47,6 +50,7 @@ impl Connector {
             allow_invalid_certificates: variables.is_true("AWS_ALLOW_INVALID_CERTIFICATES"),
             given: options.http.clone(),
             unsigned: variables.is_true("AWS_SKIP_SIGNATURE"),
+            clock: clock.clone(),
         }
     }
 
@@ -87,6 +91,7 @@ impl HttpConnector for Connector {
         Ok(HttpClient::new(RecordingClient {
             inner,
             unsigned: self.unsigned,
+            clock: self.clock.clone(),
         }))
     }
 }

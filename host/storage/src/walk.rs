@@ -5,6 +5,7 @@ use std::io::{self, ErrorKind};
 use cap_std::fs::Dir;
 
 use crate::Skipped;
+use crate::keys::may_be_known;
 
 /// A system directory at the root of ext filesystems. Only root can read it, and it holds
 /// no objects.
@@ -69,6 +70,11 @@ impl Walk {
                 Ok(())
             }
             Err(error) if error.kind() == ErrorKind::NotFound && !path.is_empty() => Ok(()),
+            // Such as a file server's `.snapshot`, which cannot hide an object.
+            Err(_) if !may_be_known(path) => {
+                self.skipped.push(Skipped::Unreadable);
+                Ok(())
+            }
             Err(error) => Err((path.to_owned(), error)),
         }
     }

@@ -7,7 +7,9 @@
 //! listings.
 
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
+use aedile_clock::SharedClock;
 use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
 use futures_util::StreamExt as _;
@@ -25,6 +27,9 @@ const ERROR_LIMIT: usize = 64 << 10;
 /// Maximum size of a bulk delete or listing response. It fits 1000 keys, even if each has
 /// an error or is fully escaped.
 pub(crate) const KEYS_LIMIT: usize = 8 << 20;
+
+/// Retries of a credential request. Deletes are never retried, but fetching their credentials is.
+const CREDENTIAL_RETRIES: usize = 3;
 
 /// The placeholder bulk delete response given to the library.
 const PLACEHOLDER_BULK: &[u8] = b"<DeleteResult><Deleted><Key>-</Key></Deleted></DeleteResult>";
@@ -94,41 +99,56 @@ pub(crate) struct RecordingClient {
     pub(crate) inner: HttpClient,
     /// Requests to the bucket carry no signature.
     pub(crate) unsigned: bool,
+    pub(crate) clock: SharedClock,
+}
+
+/// The delay before a retry, after this many earlier ones.
+pub(crate) fn retry_delay(earlier: usize) -> Duration {
+    Duration::from_millis(100 << earlier.min(4))
 }
 
 /// Whether a request is signed. This distinguishes bucket requests from credential
 /// requests, which the library sends through the same clients.
 fn is_signed(request: &HttpRequest) -> bool {
     let header = request.headers().get("authorization");
-    let signature = header.is_some_and(|value| value.as_bytes().starts_with(b"AWS4-"));
-    let query = request.uri().query().unwrap_or_default();
-    signature || query.contains("X-Amz-Signature=")
+    header.is_some_and(|value| value.as_bytes().starts_with(b"AWS4-"))
 }
 
 impl RecordingClient {
-    /// Forwards a credential request. Its status must not be attributed to a bucket or
-    /// object.
+    /// Forwards a credential request, and retries it after a temporary failure. Its status must
+    /// not be attributed to a bucket or object.
     async fn fetch_credentials(
         &self,
         request: HttpRequest,
         what: &str,
     ) -> Result<HttpResponse, HttpError> {
-        let host = request.uri().host().unwrap_or_default().to_owned();
-        let failed = |why: &str, permanent| {
+        let host = request.uri().host().unwrap_or_default();
+        let mut retries = 0;
+        loop {
+            let (answer, why, temporary) = match self.inner.execute(request.clone()).await {
+                Ok(response) if response.status().is_success() => return Ok(response),
+                Ok(response) => {
+                    let (parts, body) = response.into_parts();
+                    let body = bounded(body, ERROR_LIMIT).await.unwrap_or_default();
+                    let mut refusal = ErrorResponse::read(parts.status.as_u16(), &body);
+                    // The message may quote the token.
+                    refusal.message.clear();
+                    let answer = HttpResponse::from_parts(parts, Bytes::new().into());
+                    (Ok(answer), refusal.text(), refusal.is_temporary())
+                }
+                Err(error) => {
+                    let why = line(&chain(&error));
+                    (Err(error), why, true)
+                }
+            };
             let text = format!("no credentials: failed to get {what} from {host}: {why}");
-            record_failure(text, permanent);
-        };
-        let answer = self.inner.execute(request).await;
-        match &answer {
-            Ok(response) if response.status().is_success() => {}
-            Ok(response) => {
-                let status = response.status();
-                let transient = matches!(status.as_u16(), 408 | 429) || status.is_server_error();
-                failed(&format!("HTTP {}", status.as_u16()), !transient);
+            record_failure(text, !temporary);
+            if !temporary || retries == CREDENTIAL_RETRIES {
+                return answer;
             }
-            Err(error) => failed(&line(&chain(error)), false),
+            self.clock.sleep(retry_delay(retries)).await;
+            retries += 1;
         }
-        answer
     }
 }
 
@@ -183,6 +203,10 @@ impl HttpService for RecordingClient {
         };
         if !status.is_success() {
             let refusal = ErrorResponse::read(status.as_u16(), &body);
+            // The library decides by the status alone whether to retry.
+            if status == StatusCode::BAD_REQUEST && refusal.is_temporary() {
+                parts.status = StatusCode::SERVICE_UNAVAILABLE;
+            }
             record(|record| record.response = Some(Response::Refused(refusal)));
             return Ok(HttpResponse::from_parts(parts, body.into()));
         }

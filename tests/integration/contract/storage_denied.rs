@@ -51,3 +51,40 @@ fn undeletable_file_is_reported_as_denied() {
         set_mode(parent, 0o755);
     });
 }
+
+#[test]
+fn only_an_unreadable_directory_that_may_hold_data_fails_a_listing() {
+    without_privilege(async {
+        let root = tempfile::tempdir().expect("a directory");
+        set_mode(root.path(), 0o755);
+        let object = root.path().join(object_key(1));
+        fs::create_dir_all(object.parent().expect("a parent")).expect("directories");
+        fs::write(&object, b"bytes").expect("a file");
+        let store = open(
+            &format!("-2@file://{}", root.path().display()),
+            StoreOptions::default(),
+        );
+        for (name, mode, is_foreign) in [
+            (".snapshot", 0o000, true),
+            ("backups", 0o444, true),
+            ("10000000/.snapshot", 0o000, true),
+            ("10000000/DEFAULT/.snapshot", 0o000, true),
+            ("20000000", 0o000, false),
+            ("10000000/DEFAULT", 0o000, false),
+            ("aedile", 0o000, false),
+        ] {
+            let directory = root.path().join(name);
+            fs::create_dir_all(&directory).expect("a directory");
+            fs::write(directory.join("other"), b"bytes").expect("a file");
+            set_mode(&directory, mode);
+            let listed = store.list("", None, 10).await;
+            set_mode(&directory, 0o755);
+            fs::remove_file(directory.join("other")).expect("removed");
+            assert_eq!(
+                listed.map(|found| found.len()).ok(),
+                is_foreign.then_some(1),
+                "{name}"
+            );
+        }
+    });
+}

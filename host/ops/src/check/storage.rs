@@ -2,10 +2,11 @@
 
 use aedile_clock::SharedClock;
 
+use aedile_runtime::Builtin;
 use aedile_runtime::guard::{StoreVerdict, check_clock, verify_store_with_reader};
 use aedile_storage::{
-    DeleteAccess, Found, Location, StorageError, Store, StoreOptions, StoreProbe, StoreReport,
-    Versioning,
+    DeleteAccess, Found, KeyKind, Leftover, LeftoverKind, Location, StorageError, Store,
+    StoreOptions, StoreProbe, StoreReport, Versioning, key_kind,
 };
 
 use super::database::Database;
@@ -55,6 +56,10 @@ pub(super) async fn check(
             ref known => Some(*known == Versioning::On),
         });
     properties(probe, &report, findings);
+    let aborts_uploads = |it: &Builtin| it.name == "multipart" && it.settings.enabled;
+    if node.runtime.builtins.iter().any(aborts_uploads) {
+        uploads(&store, findings).await;
+    }
     let (reader, view) = match database {
         Database::Open(open) => &**open,
         Database::Uninitialized => return recovery::empty_database(&store, findings).await,
@@ -70,6 +75,22 @@ pub(super) async fn check(
         Err(error) => findings.error("database", &error),
     }
     recovery::check(node, (reader, view), (&store, versioned), findings).await
+}
+
+/// Reports whether `multipart` can list and date the store's uploads.
+async fn uploads(store: &Store, findings: &mut Findings) {
+    const SAMPLE: usize = 32;
+    let fix = "use a lifecycle rule to abort incomplete uploads instead";
+    let is_undated =
+        |it: &Leftover| !it.is_dated() && matches!(key_kind(&it.key), KeyKind::Data(_));
+    match store.leftovers(LeftoverKind::Upload, None, SAMPLE).await {
+        Ok(page) if page.entries.iter().any(is_undated) => {
+            let text = "the store does not show when some uploads began, so `multipart` keeps them";
+            findings.warn(TOPIC, text, fix);
+        }
+        Ok(_) => findings.ok(TOPIC, "incomplete uploads can be listed"),
+        Err(error) => findings.warn(TOPIC, format!("`multipart` would fail: {error}"), fix),
+    }
 }
 
 /// Reports the verdict that a node would reach before it deletes.

@@ -5,16 +5,23 @@ use std::time::Duration;
 use aedile_clock::UnixMillis;
 use bytes::Bytes;
 use chrono::DateTime;
+use futures_util::future::join_all;
 use reqwest::Method;
 
 use super::{PAGE, S3Store};
 use crate::page::elements;
 use crate::response::{line, root};
 use crate::wire::KEYS_LIMIT;
-use crate::{DeleteOutcome, Leftover, LeftoverKind, LeftoverPage, ListMarker, StorageError};
+use crate::{
+    DeleteOutcome, KeyKind, Leftover, LeftoverKind, LeftoverPage, ListMarker, StorageError,
+    key_kind,
+};
 
 /// Maximum pages of one upload's parts. S3 allows 10,000 parts.
 const PART_PAGES: usize = 100;
+
+/// Uploads that are dated concurrently.
+const DATING_CONCURRENCY: usize = 32;
 
 /// A read operation of the S3 API.
 struct Operation {
@@ -138,15 +145,45 @@ impl S3Store {
             query.extend(after.id.as_deref().map(|id| (id_marker, id)));
         }
         let (body, store_time) = self.fetch(operation, "", &query).await?;
-        let (entries, next) = parse_page(kind, &body).map_err(|reason| self.list_error(&reason))?;
+        let (mut entries, next) =
+            parse_page(kind, &body).map_err(|reason| self.list_error(&reason))?;
         if next.is_some() && next.as_ref() == after {
             return Err(self.list_error("the listing does not advance past its marker"));
+        }
+        let is_data = |entry: &Leftover| matches!(key_kind(&entry.key), KeyKind::Data(_));
+        let undated = entries
+            .iter_mut()
+            .filter(|it| !it.is_dated() && is_data(it));
+        for batch in Vec::from_iter(undated).chunks_mut(DATING_CONCURRENCY) {
+            join_all(
+                batch
+                    .iter_mut()
+                    .map(|upload| self.date_by_first_part(upload)),
+            )
+            .await;
         }
         Ok(LeftoverPage {
             entries,
             next,
             store_time,
         })
+    }
+
+    /// SeaweedFS does not list when an upload began. It cannot be younger than its first part.
+    async fn date_by_first_part(&self, upload: &mut Leftover) {
+        let query = [("uploadId", &*upload.id), ("max-parts", "1")];
+        // An upload that stays undated is never aborted.
+        let Ok((body, _)) = self.fetch(&PARTS, &upload.key, &query).await else {
+            return;
+        };
+        let mut written = None;
+        let parsed = elements(&body, |name, text| {
+            if name == b"LastModified" {
+                written = written.max(parse_time(text));
+            }
+            Ok(())
+        });
+        upload.created = parsed.ok().and(written).unwrap_or(Leftover::UNDATED);
     }
 
     pub(crate) async fn upload_size(&self, upload: &Leftover) -> Result<u64, StorageError> {
@@ -213,7 +250,8 @@ impl Fields {
     /// Returns `None` if a field is missing: a default could make a version look old or
     /// noncurrent.
     fn into_entry(self, kind: LeftoverKind, delete_marker: bool) -> Option<Leftover> {
-        let mut entry = Leftover::new(kind, self.key?, self.id?, self.created?);
+        let undated = (kind == LeftoverKind::Upload).then_some(Leftover::UNDATED);
+        let mut entry = Leftover::new(kind, self.key?, self.id?, self.created.or(undated)?);
         if kind == LeftoverKind::Version {
             entry.current = self.current?;
             entry.delete_marker = delete_marker;
@@ -221,6 +259,12 @@ impl Fields {
         }
         Some(entry)
     }
+}
+
+/// Services write the epoch, or the year 1, for an unknown time.
+fn parse_time(text: &str) -> Option<UnixMillis> {
+    let millis = DateTime::parse_from_rfc3339(text).ok()?.timestamp_millis();
+    (millis > 0).then_some(UnixMillis(millis))
 }
 
 fn parse_page(
@@ -234,13 +278,7 @@ fn parse_page(
         match name {
             b"Key" => fields.key = nonempty(),
             b"UploadId" | b"VersionId" => fields.id = nonempty(),
-            b"Initiated" | b"LastModified" => {
-                let time = DateTime::parse_from_rfc3339(text).ok();
-                // Services write the epoch, or the year 1, for an unknown time.
-                fields.created = time
-                    .map(|time| UnixMillis(time.timestamp_millis()))
-                    .filter(|time| time.0 > 0);
-            }
+            b"Initiated" | b"LastModified" => fields.created = parse_time(text),
             b"Size" => fields.size = text.parse().ok(),
             b"IsLatest" => fields.current = text.parse().ok(),
             b"Upload" | b"Version" | b"DeleteMarker" => {

@@ -173,3 +173,51 @@ async fn removals_respect_the_delete_rate() {
         [0, 100, 200]
     );
 }
+
+#[tokio::test]
+async fn an_upload_without_a_start_is_dated_by_its_first_part() {
+    let fixture = Fixture::new(|request| match &request.key {
+        key if key.is_empty() => {
+            let upload = |id| {
+                format!(
+                    "<Upload><Key>{}</Key><UploadId>u</UploadId></Upload>",
+                    object_key(id)
+                )
+            };
+            Reply::ok(format!(
+                "<ListMultipartUploadsResult>{}{}</ListMultipartUploadsResult>",
+                upload(1),
+                upload(2)
+            ))
+        }
+        key if *key == object_key(1) => Reply::ok(
+            "<ListPartsResult><Part><LastModified>1970-01-01T00:00:07Z</LastModified></Part></ListPartsResult>",
+        ),
+        _ => Reply::ok("<ListPartsResult/>"),
+    });
+    let page = fixture.run(fixture.store.leftovers(Upload, None, 9)).await;
+    let entries = page.unwrap().entries.into_iter();
+    let times: Vec<_> = entries
+        .map(|it| it.is_dated().then_some(it.created))
+        .collect();
+    assert_eq!(times, [Some(UnixMillis(7000)), None]);
+}
+
+#[tokio::test]
+async fn no_request_is_presigned_or_sent_for_another_key() {
+    let fixture = Fixture::new(|_| Reply::error(404, "NoSuchUpload"));
+    let mut upload = entry(Upload);
+    let outcome = fixture
+        .run(fixture.store.remove_leftover(&upload, &open))
+        .await;
+    assert_eq!(outcome, DeleteOutcome::Absent);
+    assert_eq!(fixture.asked()[0].query, "uploadId=a%2Bb%26c");
+
+    upload.key = "folder/".to_owned();
+    let error = fixture
+        .run(fixture.store.upload_size(&upload))
+        .await
+        .unwrap_err();
+    assert!(error.to_string().contains("cannot be addressed"), "{error}");
+    assert_eq!(fixture.asked(), []);
+}

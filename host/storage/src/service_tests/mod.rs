@@ -7,6 +7,7 @@ mod files;
 mod leftovers;
 mod modules;
 mod reads;
+mod retries;
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;

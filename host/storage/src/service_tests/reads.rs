@@ -176,7 +176,9 @@ async fn a_refused_read_says_what_is_wrong() {
             error.to_string().contains("correct the region")
         }),
         (400, "Strange", failed),
-        (500, "InternalError", failed),
+        (500, "InternalError", |error| {
+            matches!(error, StorageError::Unavailable { .. })
+        }),
         (
             1,
             "",
