@@ -96,7 +96,7 @@ async fn check_settings(plugin: &Plugin, settings: &PluginSettings) -> Result<()
 
 /// Loads a module with the grants in its settings file, and describes it.
 async fn check_file(engine: &Engine, file: &Path) -> Result<String, Cause> {
-    let bytes = std::fs::read(file)?;
+    let bytes = aedile_supply::file::read(file, engine.options().module_bytes as u64)?;
     let (toml, settings) = match SettingsFile::find(file) {
         Some(file) => (file.path.clone(), file.read()),
         None => ("default settings".into(), Ok(PluginSettings::default())),

@@ -202,3 +202,13 @@ proptest! {
         prop_assert!(read(&bytes).is_err());
     }
 }
+
+#[test]
+fn a_bundle_is_written_only_if_it_can_be_read() {
+    let mut bundle = sample();
+    let nested = (0..100).fold(json!(vec![0; 30_000]), |inner, _| json!([inner]));
+    bundle.record["config"] = nested;
+    assert!(read(&bytes(&bundle)).expect("readable") == bundle);
+    bundle.record["config"] = "x".repeat(MAX_TEXT_BYTES as usize).into();
+    assert!(bundle.encode(&mut Vec::new()).is_err());
+}

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use tar::{Builder, EntryType, Header};
 
-use super::{Bundle, Entry, INDEX, Index, MODULE, RECORD, SIGNATURE, VERSION};
+use super::{Bundle, Entry, INDEX, Index, MAX_TEXT_BYTES, MODULE, RECORD, SIGNATURE, VERSION};
 use crate::{SupplyError, sha256_hex};
 
 impl Bundle {
@@ -34,10 +34,18 @@ impl Bundle {
     /// Writes the bundle to `out`.
     ///
     /// # Errors
-    /// Returns any error from the writer.
+    /// Returns any error from the writer, and fails if the record is too large to be read back.
     pub fn encode(&self, out: &mut dyn Write) -> io::Result<()> {
         let mut record = serde_json::to_vec_pretty(&self.record)?;
+        // Indentation can multiply the size of a nested configuration.
+        if record.len() as u64 >= MAX_TEXT_BYTES {
+            record = serde_json::to_vec(&self.record)?;
+        }
         record.push(b'\n');
+        if record.len() as u64 > MAX_TEXT_BYTES {
+            let text = format!("the settings are larger than {MAX_TEXT_BYTES} bytes");
+            return Err(io::Error::new(io::ErrorKind::FileTooLarge, text));
+        }
         let mut files = vec![(RECORD, &record[..]), (MODULE, &self.module[..])];
         if let Some(signature) = &self.signature {
             files.push((SIGNATURE, signature.as_bytes()));

@@ -56,7 +56,7 @@ impl Credentials {
             registry: registry.to_owned(),
             reason,
         };
-        let text = match std::fs::read_to_string(path) {
+        let text = match crate::file::read_text(path) {
             Ok(text) => text,
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(bad(format!("{}: {error}", path.display()))),

@@ -87,21 +87,15 @@ pub fn check_signature_text(text: &str, place: &str) -> Result<(), SupplyError> 
 
 /// Reads a text file. Returns `None` if it exceeds `max_bytes` bytes or is not UTF-8.
 fn read_text(path: &Path, max_bytes: u64) -> Result<Option<String>, SupplyError> {
-    use std::io::Read as _;
-    let failed = |source| SupplyError::File {
-        path: path.to_owned(),
-        action: "read",
-        source,
-    };
-    let file = std::fs::File::open(path).map_err(failed)?;
-    let mut bytes = Vec::new();
-    file.take(max_bytes + 1)
-        .read_to_end(&mut bytes)
-        .map_err(failed)?;
-    if bytes.len() as u64 > max_bytes {
-        return Ok(None);
+    match crate::file::read(path, max_bytes) {
+        Ok(bytes) => Ok(String::from_utf8(bytes).ok()),
+        Err(error) if error.kind() == std::io::ErrorKind::FileTooLarge => Ok(None),
+        Err(source) => Err(SupplyError::File {
+            path: path.to_owned(),
+            action: "read",
+            source,
+        }),
     }
-    Ok(String::from_utf8(bytes).ok())
 }
 
 #[cfg(test)]
