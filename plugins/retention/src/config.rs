@@ -1,5 +1,6 @@
 //! The rules.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde::{Deserialize, Deserializer, de::Error};
@@ -82,17 +83,15 @@ impl Config {
                     .to_owned(),
             );
         }
-        for (at, rule) in self.rules.iter().enumerate() {
+        let mut prefixes = BTreeSet::new();
+        for rule in &self.rules {
             let prefix = &rule.streams;
             if !prefix.starts_with('/') {
                 return Err(format!(
                     "rules: invalid prefix {prefix:?}; stream names begin with /"
                 ));
             }
-            if self.rules[..at]
-                .iter()
-                .any(|other| other.streams == *prefix)
-            {
+            if !prefixes.insert(prefix) {
                 return Err(format!("rules: {prefix} has two rules"));
             }
             if rule.max_age.is_none() && rule.max_bytes.is_none() {

@@ -72,8 +72,9 @@ impl Plugin for Retention {
                  {problem}"
             ));
         }
+        let used = names.used();
         for (at, rule) in config.rules.iter().enumerate() {
-            if !names.uses(at) {
+            if !used.contains(&at) {
                 host.warn(&format!(
                     "the rule for {:?} matches no stream",
                     rule.streams

@@ -1,6 +1,6 @@
 //! The names of streams, as the host reads them from PicoMQ's registry.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use aedile_plugin::{Host, StreamId};
 
@@ -49,11 +49,8 @@ impl Names {
         };
         let separators = host.kv_get(SEPARATORS).unwrap_or_default();
         let is_separator = |c| u8::try_from(c).is_ok_and(|byte| separators.contains(&byte));
-        let prefixes: Vec<String> = config
-            .rules
-            .iter()
-            .map(|rule| rule.streams.replace(is_separator, "/"))
-            .collect();
+        let rules = config.rules.iter();
+        let prefixes = Prefixes::new(rules.map(|rule| rule.streams.replace(is_separator, "/")));
         let mut after: Option<String> = None;
         loop {
             let page = host.kv_scan(STREAMS, after.as_deref(), 2000);
@@ -63,7 +60,7 @@ impl Names {
             after = Some(last.key.clone());
             for entry in &page {
                 match parse(&entry.key) {
-                    Some((id, name)) => names.add(id, longest_prefix(&prefixes, name)),
+                    Some((id, name)) => names.add(id, prefixes.longest(name)),
                     None => names.problem = Some(format!("unexpected key {:?}", entry.key)),
                 }
             }
@@ -95,11 +92,13 @@ impl Names {
         }
     }
 
-    /// Whether this rule governs any stream.
-    pub(crate) fn uses(&self, rule: usize) -> bool {
-        self.rules
-            .values()
-            .any(|matched| *matched == RuleMatch::Unique(Some(rule)))
+    /// The rules that govern any stream.
+    pub(crate) fn used(&self) -> BTreeSet<usize> {
+        let rule = |matched: &RuleMatch| match matched {
+            RuleMatch::Unique(rule) => *rule,
+            RuleMatch::Conflicting => None,
+        };
+        self.rules.values().filter_map(rule).collect()
     }
 
     /// Whether the stream is known to have no name.
@@ -108,14 +107,33 @@ impl Names {
     }
 }
 
-/// The longest prefix of `name`. Two rules that spell the same prefix differently conflict.
-fn longest_prefix(prefixes: &[String], name: &str) -> RuleMatch {
-    let all = prefixes.iter().enumerate();
-    let matching = all.filter(|(_, prefix)| name.starts_with(*prefix));
-    match matching.max_by_key(|(_, prefix)| prefix.len()) {
-        // Of several equal elements, `max_by_key` returns the last.
-        Some((at, prefix)) if prefixes[..at].contains(prefix) => RuleMatch::Conflicting,
-        longest => RuleMatch::Unique(longest.map(|(at, _)| at)),
+/// The rules by prefix. A lookup tries each length once, however many rules there are.
+#[derive(Default)]
+struct Prefixes {
+    rules: BTreeMap<String, RuleMatch>,
+    lengths: BTreeSet<usize>,
+}
+
+impl Prefixes {
+    /// Two rules that spell the same prefix differently conflict.
+    fn new(prefixes: impl Iterator<Item = String>) -> Self {
+        let mut index = Self::default();
+        for (at, prefix) in prefixes.enumerate() {
+            index.lengths.insert(prefix.len());
+            index
+                .rules
+                .entry(prefix)
+                .and_modify(|known| *known = RuleMatch::Conflicting)
+                .or_insert(RuleMatch::Unique(Some(at)));
+        }
+        index
+    }
+
+    /// The rule with the longest prefix of `name`.
+    fn longest(&self, name: &str) -> RuleMatch {
+        let mut lengths = self.lengths.range(..=name.len()).rev();
+        let found = lengths.find_map(|&length| self.rules.get(name.get(..length)?));
+        found.copied().unwrap_or(RuleMatch::Unique(None))
     }
 }
 

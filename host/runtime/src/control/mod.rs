@@ -105,3 +105,16 @@ pub fn is_name(name: &str) -> bool {
 pub fn revision_key(name: &str, number: u64) -> String {
     format!("{PREFIX}{name}/rev/{number:010}")
 }
+
+/// Whether two states share the memory of every value below `prefix`, so that parsing them would
+/// give the same result.
+fn shares_values(prefix: &str, one: &aedile_state::State, other: &aedile_state::State) -> bool {
+    let (mut one, mut other) = (one.kv_scan(prefix, None), other.kv_scan(prefix, None));
+    loop {
+        match (one.next(), other.next()) {
+            (None, None) => return true,
+            (Some((a, x)), Some((b, y))) if std::ptr::eq(x, y) && a == b => {}
+            _ => return false,
+        }
+    }
+}

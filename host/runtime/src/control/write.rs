@@ -127,6 +127,11 @@ pub async fn write(
     let value = record
         .encode(source)
         .map_err(|found| ControlError::TooLarge { found })?;
+    check_readable(&value).map_err(|reason| {
+        ChangeError::Refused(format!(
+            "the settings could not be read back ({reason}); simplify the configuration"
+        ))
+    })?;
     let put = Command::PutKvIfAbsent {
         key: key.clone(),
         value: value.clone(),
@@ -155,6 +160,16 @@ pub async fn write(
             _ => "the write was not acknowledged".to_owned(),
         })),
     }
+}
+
+/// Checks that an encoded record parses, also inside an export or an API response. A configuration
+/// that is valid alone can exceed the parser's nesting limit there.
+fn check_readable(value: &[u8]) -> Result<(), String> {
+    const ENCLOSING_LEVELS: usize = 8;
+    Record::decode(value).map_err(|damage| damage.to_string())?;
+    let enclosed = [&[b'['; ENCLOSING_LEVELS], value, &[b']'; ENCLOSING_LEVELS]].concat();
+    let parsed = serde_json::from_slice::<serde_json::Value>(&enclosed);
+    parsed.map(drop).map_err(|error| error.to_string())
 }
 
 /// The lost race of a change that involves revision `number`, if that has been pruned.

@@ -24,8 +24,10 @@ use crate::capability::bucket::quota::FileTotals;
 use crate::control::parked::ParkedIndex;
 use crate::model::entropy::Entropy;
 
-/// Maximum attempts to catch up with newly created composites.
+/// Maximum attempts to catch up with newly created composites and holds.
 const ROUNDS: usize = 5;
+/// The attempts after which the newest composites of a busy cluster are left unread.
+const EXACT_ROUNDS: usize = 2;
 
 /// The result for one item of a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -152,31 +154,52 @@ impl<B: Backend> Guards<B> {
         term::until_end(&self.backend, read).await
     }
 
-    /// Returns a view that has caught up with the log's tail, after reading, or trying to
-    /// read, every live or held composite in it.
+    /// Returns a view that is no older than this call, after reading, or trying to read, every
+    /// live or held composite in it. The last check of a delete needs [`Self::final_views`].
     pub(crate) async fn synced_view(&self) -> Result<Arc<View>, BackendError> {
-        for _ in 0..ROUNDS {
+        let (linked, newest) = self.final_views().await?;
+        Ok(linked.unwrap_or(newest))
+    }
+
+    /// Returns a view that has caught up with the log's tail. If composites appear faster than
+    /// they can be read, it is preceded by the last view whose composites have all been read.
+    ///
+    /// An object must then pass the checks in both. That is enough: a new composite links only
+    /// objects that were live, reserved, unallocated or linked by a live composite just before.
+    pub(crate) async fn final_views(&self) -> Result<(Option<Arc<View>>, Arc<View>), BackendError> {
+        let mut linked: Option<Arc<View>> = None;
+        for round in 0..ROUNDS {
             self.authority()?;
             let view = self.backend.fresh().await?;
             let sweeping = self.orphans.sweeping(self.boot());
+            let holds = self.holds.of(&view.state);
             let missing = {
                 let mut links = self.links.lock();
                 if !sweeping {
                     links.prune(&view.state);
                 }
                 let mut missing = links.missing(&view.state, self.boot());
-                missing.extend(unread_held_objects(&view.state, &links, self.boot()));
+                let held = unread_held_objects(&holds, &view.state, &links, self.boot());
+                if held.is_empty() && missing.is_empty() {
+                    return Ok((None, view));
+                }
+                let is_covered = |linked: &Arc<View>| links.covers(&linked.state);
+                if held.is_empty()
+                    && round >= EXACT_ROUNDS
+                    && linked.as_ref().is_some_and(is_covered)
+                {
+                    return Ok((linked, view));
+                }
+                missing.extend(held);
                 missing
             };
-            if missing.is_empty() {
-                return Ok(view);
-            }
             self.links
                 .load(&self.backend, &view.state, &missing)
                 .await?;
+            linked = Some(view);
         }
         Err(BackendError::Unavailable(
-            "composites appear faster than their links can be read".to_owned(),
+            "held objects appear faster than their links can be read".to_owned(),
         ))
     }
 
@@ -200,7 +223,7 @@ impl<B: Backend> Guards<B> {
 
     /// The holds in `state` and the current cutoff of the undelete window.
     pub(super) fn retention_rules(&self, state: &State) -> RetentionRules {
-        RetentionRules::new(state, self.window.cutoff())
+        RetentionRules::new(self.holds.of(state), self.window.cutoff())
     }
 
     /// Advances the undelete window and releases expired holds.

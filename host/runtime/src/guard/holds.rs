@@ -9,7 +9,7 @@
 //! only while a stream is held.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use aedile_clock::BootInstant;
@@ -19,7 +19,7 @@ use aedile_storage::{Contents, StorageError, Store};
 use super::links::LinkState;
 use super::{Item, LinkIndex, READ_CONCURRENCY, item, term};
 use crate::backend::{Backend, BackendError};
-use crate::control::hold::{Hold, Holds, holds, release};
+use crate::control::hold::{Hold, HoldIndex, Holds, holds, release};
 use crate::model::lock;
 
 /// Interval between checks for expired holds.
@@ -49,8 +49,8 @@ impl RetainReason {
 /// Caches which marked objects contain data from held streams.
 #[derive(Debug, Default)]
 pub(super) struct HeldStreamCache {
-    /// The held streams for which the cache is valid.
-    streams: BTreeSet<StreamId>,
+    /// The held streams for which the cache is valid. Each lookup compares only the address.
+    streams: Arc<BTreeMap<StreamId, String>>,
     /// Objects with no data from those streams.
     free: HashSet<ObjectId>,
     /// Objects that are not in the store.
@@ -68,7 +68,7 @@ enum Owner {
 /// The holds of one view and the cutoff of the undelete window.
 #[derive(Clone, Debug)]
 pub(super) struct RetentionRules {
-    holds: Holds,
+    holds: Arc<Holds>,
     ripe: u64,
 }
 
@@ -116,11 +116,8 @@ pub(super) fn mark_hold(
 }
 
 impl RetentionRules {
-    pub(super) fn new(state: &State, ripe: u64) -> Self {
-        Self {
-            holds: Holds::of(state),
-            ripe,
-        }
+    pub(super) fn new(holds: Arc<Holds>, ripe: u64) -> Self {
+        Self { holds, ripe }
     }
 
     /// Why a part of a deletable composite is retained: it is held, directly or through
@@ -148,11 +145,17 @@ impl RetentionRules {
 /// Applies operator holds to marked objects and releases expired holds.
 #[derive(Debug, Default)]
 pub(super) struct HoldFilter {
+    index: HoldIndex,
     stream_cache: Mutex<HeldStreamCache>,
     next_expiry_check: Mutex<BootInstant>,
 }
 
 impl HoldFilter {
+    /// The holds in `state`.
+    pub(super) fn of(&self, state: &State) -> Arc<Holds> {
+        self.index.of(state)
+    }
+
     /// Why a marked object is retained, if it is.
     pub(super) fn retain_reason(
         &self,
@@ -184,7 +187,7 @@ impl HoldFilter {
     fn stream_hold(&self, holds: &Holds, id: ObjectId, deletes_parts: bool) -> Option<String> {
         let (first, reason) = holds.streams.first_key_value()?;
         let stream_cache = lock(&self.stream_cache);
-        let known = stream_cache.streams.iter().eq(holds.streams.keys());
+        let known = Arc::ptr_eq(&stream_cache.streams, &holds.streams);
         if known && stream_cache.free.contains(&id) {
             // PicoMQ's cleaner deletes a composite without its parts.
             return (deletes_parts && stream_cache.absent.contains(&id)).then(|| {
@@ -210,15 +213,13 @@ impl HoldFilter {
         backend: &impl Backend,
         state: &State,
     ) -> Result<(), BackendError> {
-        let streams: BTreeSet<StreamId> = Holds::of(state).streams.into_keys().collect();
+        let streams = self.of(state).streams.clone();
         let unread: Vec<u64> = {
             let mut stream_cache = lock(&self.stream_cache);
-            if stream_cache.streams != streams {
-                *stream_cache = HeldStreamCache {
-                    streams: streams.clone(),
-                    ..HeldStreamCache::default()
-                };
+            if !stream_cache.streams.keys().eq(streams.keys()) {
+                *stream_cache = HeldStreamCache::default();
             }
+            stream_cache.streams = streams.clone();
             if streams.is_empty() {
                 return Ok(());
             }
@@ -238,7 +239,7 @@ impl HoldFilter {
             let read = backend.store().contents_many(batch, READ_CONCURRENCY);
             let found = term::until_end(backend, read).await?;
             let mut stream_cache = lock(&self.stream_cache);
-            if stream_cache.streams != streams {
+            if !Arc::ptr_eq(&stream_cache.streams, &streams) {
                 // Another tick has seen a newer view meanwhile.
                 return Ok(());
             }
@@ -253,7 +254,7 @@ impl HoldFilter {
                     Ok(Contents::Unreadable(why)) => Some(Owner::Unknown(why)),
                     Ok(Contents::Streams(of)) => {
                         let mut of = of.into_iter().map(StreamId);
-                        of.find(|id| streams.contains(id)).map(Owner::Stream)
+                        of.find(|id| streams.contains_key(id)).map(Owner::Stream)
                     }
                 };
                 match owner {
@@ -335,12 +336,13 @@ impl HoldFilter {
 /// Held objects outside the catalog whose links must be read to protect their parts.
 /// Live composites are always read.
 pub(super) fn unread_held_objects(
+    holds: &Holds,
     state: &State,
     links: &LinkIndex,
     now: BootInstant,
 ) -> Vec<ObjectId> {
     let dead = |id: &ObjectId| !state.is_live(*id) && !state.is_reserved(*id);
-    let held = Holds::of(state).objects.into_keys();
+    let held = holds.objects.keys().copied();
     held.filter(|id| dead(id) && links.needs_read(*id, now))
         .collect()
 }
@@ -384,8 +386,8 @@ pub(super) async fn held_by_streams(
 /// Fails if `now` has a stream hold that a check against `checked` did not cover.
 pub(crate) fn check_no_new_stream_hold(checked: &State, now: &State) -> Result<(), BackendError> {
     let checked = Holds::of(checked).streams;
-    let mut held = Holds::of(now).streams.into_keys();
-    match held.find(|stream| !checked.contains_key(stream)) {
+    let held = Holds::of(now).streams;
+    match held.keys().find(|stream| !checked.contains_key(stream)) {
         Some(stream) => Err(BackendError::Unavailable(format!(
             "a hold on stream {stream} was added during the check; the next attempt covers it"
         ))),

@@ -59,7 +59,8 @@ pub enum Verdict {
 /// Decides whether object `id` can be deleted.
 ///
 /// `state` must have caught up with the log's tail. `links` must cover every live composite
-/// in it ([`LinkIndex::missing`] is empty), and `id` itself if it is marked DeepDelete.
+/// in it ([`LinkIndex::missing`] is empty), or in an earlier state that allows the delete too,
+/// and `id` itself if it is marked DeepDelete.
 ///
 /// [`Verdict::Delete`] requires every check to pass, so their order affects only the
 /// reported reason. Holds, the undelete window and store verification are checked

@@ -152,6 +152,12 @@ impl LinkIndex {
             .collect()
     }
 
+    /// Whether a read of every live composite in `state` has been attempted.
+    pub(super) fn covers(&self, state: &State) -> bool {
+        let is_known = |id| self.read.contains_key(&id) || self.unread.contains_key(&id);
+        state.composites().all(is_known)
+    }
+
     /// Whether the object has never been read, or its request failed and a retry is due.
     pub(super) fn needs_read(&self, id: ObjectId, now: BootInstant) -> bool {
         match self.unread.get(&id) {

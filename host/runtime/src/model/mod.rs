@@ -19,6 +19,7 @@ pub mod status;
 pub(crate) mod tick;
 pub(crate) mod timetable;
 pub(crate) mod usage;
+pub(crate) mod watchdog;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

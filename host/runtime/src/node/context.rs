@@ -20,6 +20,7 @@ use crate::guard::{DeferredDeletes, Guards, RetryPolicy, StoreTrust, Window};
 use crate::model::entropy::Entropy;
 use crate::model::options::RuntimeOptions;
 use crate::model::schedule::FailurePolicy;
+use crate::model::watchdog::Watchdog;
 use crate::scheduler::PluginHealthRegistry;
 use crate::source::PluginSet;
 
@@ -81,6 +82,7 @@ pub(crate) struct NodeContext {
     pub(crate) deferred: Arc<DeferredDeletes>,
     pub(crate) parked: ParkedIndex,
     pub(crate) lost_holds: LostHolds,
+    pub(crate) watchdog: Arc<Watchdog>,
     pub(crate) started: UnixMillis,
     /// Whether the node has caught up with the log at least once.
     pub(crate) caught_up: AtomicBool,
@@ -95,6 +97,7 @@ impl NodeContext {
     ) -> Arc<Self> {
         Arc::new(Self {
             plugins: Plugins::new(&deps, set),
+            watchdog: Arc::new(Watchdog::new(deps.clock.clone())),
             started: deps.clock.unix(),
             deps,
             leases,

@@ -190,6 +190,9 @@ impl Leader {
         if !self.context.deps.options.contends {
             return Err("the node was started with --no-lease".to_owned());
         }
+        if let Some(stall) = self.context.watchdog.stall() {
+            return Err(stall);
+        }
         let now = self.context.deps.clock.boot();
         match &*self.context.deps.log.health().borrow() {
             LogHealth::Healthy => {}
@@ -324,6 +327,7 @@ impl Leader {
                 epoch: term.epoch,
             }),
             health: context.plugins.health.clone(),
+            watchdog: context.watchdog.clone(),
             stops: context.plugins.stops.subscribe(),
             builtins: context.plugins.set.borrow().builtins.clone(),
             roll_back_after: context.deps.options.roll_back_after,

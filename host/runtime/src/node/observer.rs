@@ -50,6 +50,12 @@ impl Observer {
         self.status.has_changed().is_ok()
     }
 
+    /// Describes a task of the scheduler that has stopped making progress, if any. Such a node
+    /// stops renewing its leases, and only a restart is certain to end the task.
+    pub fn stall(&self) -> Option<String> {
+        self.context.watchdog.stall()
+    }
+
     /// Whether the node has caught up with the log at least once.
     pub fn has_caught_up(&self) -> bool {
         self.context.caught_up.load(Ordering::Relaxed)

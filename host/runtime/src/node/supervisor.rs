@@ -15,7 +15,7 @@ use crate::node::leader::{EndCause, Leader, POLL_INTERVAL};
 use crate::node::named_leases::NamedLeases;
 use crate::node::status::StatusBuilder;
 use crate::node::store_health::StoreAccess;
-use crate::node::store_monitor;
+use crate::node::{backlog_monitor, store_monitor};
 
 /// Minimum time between status updates.
 const PUBLISH_INTERVAL: Duration = Duration::from_millis(200);
@@ -72,7 +72,8 @@ impl Supervisor {
                 &context.deps.store,
                 &context.deps.clock,
             );
-            futures_util::future::join(holds, store_monitor::follow(&context, takes_over)).await
+            let store = store_monitor::follow(&context, takes_over);
+            futures_util::future::join3(holds, store, backlog_monitor::follow(&context)).await
         }));
         self.context
             .plugins
@@ -114,7 +115,7 @@ impl Supervisor {
             tracing::error!(%error, "heartbeat task failed");
         }
         if let Err(error) = monitors.await {
-            tracing::error!(%error, "the task that monitors holds and the store failed");
+            tracing::error!(%error, "the task that monitors holds, the store and backlogs failed");
         }
         self.leader.stop().await;
     }

@@ -3,21 +3,24 @@
 //! The time of the last completed run is stored in the replicated map, so the next leader
 //! can detect missed runs. One tick makes up for any number of them.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_clock::UnixMillis;
-use aedile_state::State;
+use aedile_log::Answer;
+use aedile_state::{Command, State};
 
 use super::last_run;
 use crate::backend::Backend;
 use crate::control::{self, Action, Record};
 use crate::guard::Guards;
-use crate::model::timetable::Cron;
-use crate::source::LoadedPlugin;
+use crate::model::report::Problem;
+use crate::model::timetable::{Cron, Timetable};
+use crate::source::{LoadedPlugin, PluginSet};
 
 /// Key prefix of each plugin's last completed run time.
 const DONE_PREFIX: &str = "aedile/plugin-cron/";
-/// Key prefix of the schedule that this time belongs to.
+/// Key prefix of the schedule that this time belongs to. It is empty while none is in force.
 const SCHEDULE_PREFIX: &str = "aedile/plugin-cron-schedule/";
 
 /// Longer waits are recomputed on the way, because the database clock and the local clock
@@ -104,6 +107,45 @@ pub(crate) async fn begin<B: Backend>(guards: &Guards<B>, loaded: &LoadedPlugin,
         note(guards, name, done).await;
         last_run::write(guards, SCHEDULE_PREFIX, name, text).await;
     }
+}
+
+/// Records that directory and built-in plugins are disabled, removed or no longer on a cron
+/// schedule, so that they do not make up for that time later. For a deployed plugin, its
+/// revisions show this. Returns whether everything is recorded.
+pub(super) async fn suspend_inactive<B: Backend>(
+    guards: &Guards<B>,
+    before: &PluginSet,
+    now: &PluginSet,
+) -> bool {
+    // A plugin that is merely absent or fails to load here may be running on the next leader.
+    let is_removed = |loaded: &&Arc<LoadedPlugin>| {
+        let is_own = |problem: &Problem| {
+            problem.origin == loaded.origin || problem.plugin.as_deref() == Some(loaded.name())
+        };
+        !now.plugins.contains_key(loaded.name()) && !now.problems.iter().any(is_own)
+    };
+    let removed = before.plugins.values().filter(is_removed);
+    let present = now.plugins.values().map(|it| (it, it.settings.enabled));
+    let (view, mut commands) = (guards.backend.latest(), Vec::new());
+    for (loaded, is_active) in present.chain(removed.map(|it| (it, false))) {
+        let name = loaded.name();
+        if loaded.revision.is_some() || loaded.canary_only {
+            continue;
+        }
+        let follows_cron = is_active && matches!(loaded.timetable, Timetable::Cron(_));
+        if !follows_cron && recorded_schedule(&view.state, name).is_some_and(|it| !it.is_empty()) {
+            commands.push(Command::PutKv {
+                key: format!("{SCHEDULE_PREFIX}{name}"),
+                value: Vec::new(),
+            });
+        }
+        if !is_active {
+            commands.extend(last_run::forget(&view.state, name));
+        }
+    }
+    let is_written = |answer: &Answer| matches!(answer, Answer::Applied(_) | Answer::Redundant(_));
+    commands.is_empty()
+        || (guards.propose("aedile", commands).await).is_ok_and(|all| all.iter().all(is_written))
 }
 
 /// Records that the runs up to `done` are complete.

@@ -28,6 +28,9 @@ const MAX_RUNS: usize = 200;
 const CONTINUATION_PAUSE: Duration = Duration::from_millis(100);
 const MAX_PAUSE_DOUBLINGS: u32 = 9;
 
+/// Retries in a row after which a plugin is reported as making no progress.
+const RETRIES_BEFORE_WARNING: u32 = 5;
+
 #[derive(Debug, Default)]
 struct Entry {
     /// The module and configuration that `breaker` applies to.
@@ -193,6 +196,10 @@ impl PluginHealthRegistry {
                 } else {
                     0
                 };
+                if entry.stalls == MAX_PAUSE_DOUBLINGS {
+                    let plugin = loaded.name();
+                    tracing::warn!(plugin, "plugin keeps reporting more work but does none");
+                }
                 if ticked.should_continue() {
                     Some(Duration::ZERO)
                 } else if ticked.continues() {
@@ -404,7 +411,7 @@ impl Entry {
     }
 }
 
-/// Logs health transitions only. Repeated failures and requested retries are not logged.
+/// Logs health transitions only. Repeated failures and occasional retries are not logged.
 fn log_transition(loaded: &LoadedPlugin, before: &CircuitBreaker, after: &CircuitBreaker) {
     let (plugin, version) = (loaded.name(), &loaded.plugin.manifest().version);
     let reason = after.error.as_deref().unwrap_or_default();
@@ -412,6 +419,16 @@ fn log_transition(loaded: &LoadedPlugin, before: &CircuitBreaker, after: &Circui
         tracing::warn!(plugin, version, reason, "plugin quarantined");
     } else if after.faults > 0 && before.faults == 0 {
         tracing::warn!(plugin, version, reason, "plugin is failing");
+    } else if after.faults == 0
+        && after.failures == RETRIES_BEFORE_WARNING
+        && before.failures < after.failures
+    {
+        tracing::warn!(
+            plugin,
+            version,
+            reason,
+            "plugin keeps retrying without progress"
+        );
     } else if after.faults == 0 && before.faults > 0 {
         tracing::info!(plugin, version, "plugin recovered");
     }

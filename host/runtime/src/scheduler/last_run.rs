@@ -53,6 +53,13 @@ pub(super) async fn record<B: Backend>(guards: &Guards<B>, loaded: &LoadedPlugin
     write(guards, PREFIX, loaded.name(), value).await;
 }
 
+/// The command that removes a plugin's last run on an interval, if one is recorded.
+pub(super) fn forget(state: &State, name: &str) -> Option<Command> {
+    let key = format!("{PREFIX}{name}");
+    state.kv_get(&key)?;
+    Some(Command::DeleteKv { key })
+}
+
 /// Writes a plugin's record below `prefix`. A failure is only logged.
 pub(super) async fn write<B: Backend>(guards: &Guards<B>, prefix: &str, name: &str, value: String) {
     // An empty log has no known format yet.

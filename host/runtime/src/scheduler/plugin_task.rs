@@ -19,6 +19,7 @@ use crate::control::is_healthy;
 use crate::control::stop_file::StopList;
 use crate::model::schedule::{Failure, Interval};
 use crate::model::timetable::{Cron, Timetable};
+use crate::model::watchdog::{STALL_LIMIT, Watched};
 use crate::source::{LoadedPlugin, PluginSet};
 
 /// Delay before retrying a failed read of the database clock or a canary tick.
@@ -69,8 +70,22 @@ struct PluginTask {
 pub(super) async fn run_plugin(
     term: Arc<TermContext>,
     name: String,
+    set: watch::Receiver<Arc<PluginSet>>,
+    stop: CancellationToken,
+) {
+    let watched = term
+        .watchdog
+        .register(format!("the task of plugin `{name}`"));
+    let ticks = tick_until_stopped(term.clone(), name, set, stop, &watched);
+    watched.run(ticks).await;
+}
+
+async fn tick_until_stopped(
+    term: Arc<TermContext>,
+    name: String,
     mut set: watch::Receiver<Arc<PluginSet>>,
     stop: CancellationToken,
+    watched: &Watched<'_>,
 ) {
     let log = term.guards.backend.log.clone();
     let mut views = log.views();
@@ -112,6 +127,13 @@ pub(super) async fn run_plugin(
                 let now = set.borrow().clone();
                 term.health.install(&now);
             }
+            let canary = loaded
+                .canary
+                .iter()
+                .map(|canary| &canary.loaded.settings.limits);
+            let limits = canary.chain([&loaded.settings.limits]);
+            let longest = limits.map(|limits| limits.wall + limits.grace).max();
+            watched.set_limit(longest.unwrap_or_default() + STALL_LIMIT);
             task.begin(&loaded).await;
             current = Some(loaded.clone());
         }
@@ -143,6 +165,8 @@ pub(super) async fn run_plugin(
                     Err(_) => return,
                 },
                 () = due => {}
+                // Shows the watchdog that this task is only idle.
+                () = term.clock.sleep(STALL_LIMIT / 2) => continue,
                 // Under load a new view is always ready, so views are polled last.
                 changed = views.changed(), if !stopped => match changed {
                     Ok(()) => continue,

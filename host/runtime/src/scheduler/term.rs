@@ -10,12 +10,13 @@ use tokio_util::sync::CancellationToken;
 
 use super::plugin_task::run_plugin;
 use super::requests::step_down;
-use super::{LeaderIdentity, PluginHealthRegistry};
+use super::{LeaderIdentity, PluginHealthRegistry, cron};
 use crate::backend::{Backend as _, BackendError, Live};
 use crate::control::StepDown;
 use crate::control::stop_file::StopList;
 use crate::guard::{Guards, update_parked};
 use crate::model::reclaimed::ReclaimedTotals;
+use crate::model::watchdog::Watchdog;
 use crate::source::PluginSet;
 
 /// How long a tick may continue after it is asked to stop.
@@ -36,6 +37,7 @@ pub(crate) struct TermContext {
     pub(crate) guards: Arc<Guards<Live>>,
     pub(crate) identity: Arc<LeaderIdentity>,
     pub(crate) health: Arc<PluginHealthRegistry>,
+    pub(crate) watchdog: Arc<Watchdog>,
     /// The contents of this node's stop file.
     pub(crate) stops: watch::Receiver<Arc<StopList>>,
     /// The built-in plugins and their grants.
@@ -104,9 +106,10 @@ async fn caught_up(term: &TermContext) -> bool {
 }
 
 /// Periodically handles step-down requests, updates holds and the undelete window, and
-/// retries unreadable composites. Under the shared lease it also records clock jumps and
-/// updates parked objects. It reads the cached view, so an idle round makes no queries.
-async fn housekeeping(term: Arc<TermContext>) {
+/// retries unreadable composites. Under the shared lease it also records clock jumps, updates
+/// parked objects and suspends the schedules of disabled plugins. It reads the cached view, so an idle round makes no queries.
+async fn housekeeping(term: &TermContext, set: watch::Receiver<Arc<PluginSet>>) {
+    let mut before = set.borrow().clone();
     let mut next_report = term.clock.boot();
     while !term.soft.is_cancelled() {
         if term.clock.boot() >= next_report && log_reclaimed(&term.guards) {
@@ -122,6 +125,10 @@ async fn housekeeping(term: Arc<TermContext>) {
         if lease.is_none() {
             kept = kept.and(record_clock_jump(&term.guards).await);
             kept = kept.and(update_parked(&term.guards).await);
+            let now = set.borrow().clone();
+            if cron::suspend_inactive(&term.guards, &before, &now).await {
+                before = now;
+            }
         }
         match kept {
             Ok(()) => {}
@@ -168,7 +175,13 @@ async fn run(term: &Arc<TermContext>, set: &mut watch::Receiver<Arc<PluginSet>>)
     let mut tasks: JoinSet<()> = JoinSet::new();
     let mut names: HashMap<tokio::task::Id, String> = HashMap::new();
     let mut running: BTreeMap<String, CancellationToken> = BTreeMap::new();
-    let housekeeper = tokio::spawn(housekeeping(term.clone()));
+    let housekeeper = tokio::spawn({
+        let (term, set) = (term.clone(), set.clone());
+        async move {
+            let watched = term.watchdog.register("housekeeping");
+            watched.run(housekeeping(&term, set)).await;
+        }
+    });
     loop {
         let now = set.borrow_and_update().clone();
         let lease = term.lease.as_deref();

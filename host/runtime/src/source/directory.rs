@@ -453,13 +453,7 @@ fn signature_of(module: &Path) -> PathBuf {
 /// afterwards.
 fn read(module: &Path, signed: bool) -> io::Result<(Content, PluginFingerprint)> {
     let before = stamp(module)?;
-    if before.module.length > MAX_MODULE_BYTES {
-        return Err(io::Error::other(format!(
-            "the module has {} bytes; the limit is {MAX_MODULE_BYTES}",
-            before.module.length
-        )));
-    }
-    let bytes = std::fs::read(module)?;
+    let bytes = aedile_supply::file::read(module, MAX_MODULE_BYTES)?;
     let file = SettingsFile::find(module);
     let settings = match &file {
         Some(file) => file

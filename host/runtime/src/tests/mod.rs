@@ -13,4 +13,6 @@ mod parking;
 mod pass;
 mod plugin_directory;
 mod reclaimed;
+mod revisions;
+mod scaling;
 mod supervision;

@@ -267,3 +267,63 @@ async fn a_missing_plugin_directory_fails_startup() {
         .expect_err("no such directory");
     assert!(error.to_string().contains("missing"), "{error}");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_run_is_not_made_up_for_if_the_plugin_was_disabled_or_had_another_schedule() {
+    const KEY: &str = "aedile/plugin-cron-schedule/kv-ttl";
+    let cron = SETTINGS.replace(
+        "interval = \"100ms\"\njitter = \"0s\"",
+        "cron = \"0 0 29 2 *\"",
+    );
+    let on_demand = cron.replace("cron = \"0 0 29 2 *\"", "on-demand = true");
+    let cluster = Cluster::with(&World::new().commands).await;
+    write(&cluster, "ttl.wasm", KV_TTL);
+    write(&cluster, "ttl.toml", &cron);
+    let (handle, log) = (start(&cluster).await, cluster.log().await);
+    let until_suspended = async |expected: bool| {
+        let mut views = log.views();
+        let recorded =
+            views.wait_for(|view| view.state.kv_get(KEY).map(<[u8]>::is_empty) == Some(expected));
+        drop(
+            cluster
+                .clock
+                .timeout(LONG, recorded)
+                .await
+                .expect("in time"),
+        );
+    };
+    until_suspended(false).await;
+    for settings in [format!("enabled = false\n{cron}"), on_demand] {
+        write(&cluster, "ttl.toml", settings);
+        until_suspended(true).await;
+        // As if every run since 1970 had been missed meanwhile.
+        let key = "aedile/plugin-cron/kv-ttl".to_owned();
+        let missed = Command::PutKv {
+            key,
+            value: b"1".to_vec(),
+        };
+        let observer = handle.observer();
+        observer
+            .log()
+            .propose(vec![missed])
+            .await
+            .expect("appended");
+        write(&cluster, "ttl.toml", &cron);
+        until_suspended(false).await;
+        let done = log
+            .view()
+            .state
+            .kv_get("aedile/plugin-cron/kv-ttl")
+            .map(<[u8]>::to_vec);
+        assert!(done.is_some_and(|done| done != b"1"));
+    }
+    let plugins = handle.status().plugins.clone();
+    assert!(
+        plugins
+            .iter()
+            .any(|it| it.name == "kv-ttl" && it.ticks == 0),
+        "{plugins:?}"
+    );
+    handle.stop().await;
+    log.close().await;
+}

@@ -357,3 +357,25 @@ async fn a_store_that_hangs_does_not_hold_up_the_handover() {
         .await;
     second.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_with_a_stalled_task_gives_up_the_lease() {
+    let cluster = Cluster::with(&World::new().commands).await;
+    let start = async |name| {
+        let node = Runtime::start(cluster.options(name), cluster.parts(name).await);
+        node.await.expect("it starts")
+    };
+    let leads = |status: &crate::Status| status.role == Role::Holder;
+    let first = start("a").await;
+    cluster.until(&first, "it leads", leads).await;
+    let second = start("b").await;
+
+    let stuck = first.watchdog().register("a stuck task");
+    stuck.set_limit(Duration::ZERO);
+    assert!(first.observer().stall().is_some() && second.observer().stall().is_none());
+    cluster.until(&second, "it takes over", leads).await;
+    let says_why = |status: &crate::Status| status.detail.contains("a stuck task");
+    cluster.until(&first, "it is ineligible", says_why).await;
+    drop(stuck);
+    tokio::join!(first.stop(), second.stop());
+}

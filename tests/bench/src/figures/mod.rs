@@ -16,6 +16,7 @@ mod quota;
 mod recovery;
 mod renewal;
 mod replay;
+mod streams;
 mod takeover;
 mod undeletable;
 
@@ -59,6 +60,11 @@ pub const ALL: &[Bench] = &[
         name: "orphans",
         about: orphans::ABOUT,
         run: |context| Box::pin(orphans::run(context)),
+    },
+    Bench {
+        name: "streams",
+        about: streams::ABOUT,
+        run: |context| Box::pin(streams::run(context)),
     },
     Bench {
         name: "recovery",

@@ -18,6 +18,8 @@ pub(super) enum Retained {
     Current,
     /// The listing does not show exactly one current version, so the age is unknown.
     NoSuccessor,
+    /// The store reports neither when the upload began nor when a part was written.
+    Undated,
     UnverifiedDialect(String),
     Referenced(NotOrphan),
     /// A live composite that cannot be read may link the object.
@@ -34,6 +36,7 @@ impl fmt::Display for Retained {
             Self::NotData => f.write_str("the key does not name a PicoMQ data object"),
             Self::Current => f.write_str("it is the current version"),
             Self::NoSuccessor => f.write_str("the store does not show when it became noncurrent"),
+            Self::Undated => f.write_str("the store does not show when it began"),
             Self::UnverifiedDialect(reason) => f.write_str(reason),
             Self::Referenced(reason) => reason.fmt(f),
             Self::MaybeLinked(by) => write!(f, "the unreadable live composite {by} may link it"),
@@ -72,7 +75,7 @@ pub(super) fn observe(history: &[Leftover], store_time: UnixMillis) -> Vec<Obser
     times.sort_unstable();
     let complete = history.iter().filter(|entry| entry.current).count() == 1;
     let since = |entry: &Leftover| match entry.kind {
-        LeftoverKind::Upload => Some(entry.created),
+        LeftoverKind::Upload => entry.is_dated().then_some(entry.created),
         LeftoverKind::Version => complete.then(|| {
             let later = times.partition_point(|time| *time <= entry.created);
             times.get(later).copied().unwrap_or(entry.created)
@@ -91,9 +94,11 @@ pub(super) fn observe(history: &[Leftover], store_time: UnixMillis) -> Vec<Obser
 /// The inputs that all decisions on one view share.
 pub(crate) struct Rules<'a> {
     pub(crate) state: &'a State,
-    /// Must cover the live composites of `state`.
+    /// `state`, or a slightly older state in which a version must be unreferenced too.
+    pub(crate) linked: &'a State,
+    /// Must cover the live composites of `linked`.
     pub(crate) links: &'a LinkIndex,
-    pub(crate) holds: Holds,
+    pub(crate) holds: &'a Holds,
     pub(crate) database_time: UnixMillis,
     pub(crate) grace: Duration,
 }
@@ -111,7 +116,10 @@ impl Rules<'_> {
             LeftoverKind::Upload => self.judge_upload(id).map_err(Retained::Referenced)?,
             LeftoverKind::Version => self.judge_version(id)?,
         }
-        let since = observed.since.ok_or(Retained::NoSuccessor)?;
+        let since = observed.since.ok_or(match entry.kind {
+            LeftoverKind::Upload => Retained::Undated,
+            LeftoverKind::Version => Retained::NoSuccessor,
+        })?;
         // With the earlier of the two clocks, one that runs ahead cannot shorten the grace.
         let now = observed.store_time.min(self.database_time);
         let age = u64::try_from(now.0.saturating_sub(since.0)).unwrap_or(0);
@@ -143,11 +151,13 @@ impl Rules<'_> {
     }
 
     fn judge_version(&self, id: ObjectId) -> Result<(), Retained> {
-        if let Some(reason) = known(self.state, self.links, id) {
-            return Err(Retained::Referenced(reason));
-        }
-        if let Some(unreadable) = self.links.holds_back(self.state, id) {
-            return Err(Retained::MaybeLinked(unreadable.composite));
+        for state in [self.state, self.linked] {
+            if let Some(reason) = known(state, self.links, id) {
+                return Err(Retained::Referenced(reason));
+            }
+            if let Some(unreadable) = self.links.holds_back(state, id) {
+                return Err(Retained::MaybeLinked(unreadable.composite));
+            }
         }
         // PicoMQ's cleaner ignores holds. Once it has deleted a held composite, versions are
         // the only copy of the parts, and any older object could be one of them.

@@ -305,6 +305,11 @@ impl<'a, B: Backend> Leftovers<'a, B> {
             return Ok(Err(Item::Rejected(Retained::NotData.to_string())));
         };
         let history = scan::history(backend.store(), self.kind, object).await?;
+        let is_listed = history.iter().any(|observed| observed.entry.id == *id);
+        if !is_listed && self.kind == LeftoverKind::Upload && !history.is_empty() {
+            let again = scan::history(backend.store(), self.kind, object).await?;
+            return Ok(scan::resolve_alias(id, &history, again).ok_or(Item::Redundant));
+        }
         Ok(history
             .into_iter()
             .filter(|observed| {
@@ -330,15 +335,16 @@ impl<'a, B: Backend> Leftovers<'a, B> {
         judge: impl Fn(&Rules<'_>, T) -> U,
     ) -> Result<Vec<U>, BackendError> {
         let database_time = self.guards.backend.now().await?;
-        let view = match self.kind {
-            LeftoverKind::Upload => self.guards.backend.fresh().await?,
-            LeftoverKind::Version => self.guards.synced_view().await?,
+        let (linked, view) = match self.kind {
+            LeftoverKind::Upload => (None, self.guards.backend.fresh().await?),
+            LeftoverKind::Version => self.guards.final_views().await?,
         };
         let links = self.guards.links.lock();
         let rules = Rules {
             state: &view.state,
             links: &links,
-            holds: Holds::of(&view.state),
+            linked: &linked.as_ref().unwrap_or(&view).state,
+            holds: &Holds::of(&view.state),
             database_time,
             grace: self.grace,
         };

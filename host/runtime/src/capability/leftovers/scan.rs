@@ -49,6 +49,25 @@ pub(super) async fn history(
     Ok(observe(&page.entries, store_time(&page)?))
 }
 
+/// Dates an upload whose id is in neither of two listings of its key. Returns `None` if the
+/// listings share an id, because the upload has then ended.
+///
+/// Some services spell an id differently in every listing. The id may then name any of the key's
+/// uploads, so it counts as the youngest.
+pub(super) fn resolve_alias(
+    id: &str,
+    first: &[Observed],
+    second: Vec<Observed>,
+) -> Option<Observed> {
+    let is_stable = |one: &Observed| first.iter().any(|other| other.entry.id == one.entry.id);
+    if second.iter().any(is_stable) {
+        return None;
+    }
+    let mut youngest = second.into_iter().max_by_key(|it| it.entry.created)?;
+    id.clone_into(&mut youngest.entry.id);
+    Some(youngest)
+}
+
 fn store_time(page: &LeftoverPage) -> Result<UnixMillis, BackendError> {
     page.store_time.ok_or_else(|| {
         BackendError::Unavailable(

@@ -53,7 +53,8 @@ impl Catalog {
         let rules = Rules {
             state: &self.world.state,
             links: &self.links,
-            holds: Holds::of(&self.world.state),
+            linked: &self.world.state,
+            holds: &Holds::of(&self.world.state),
             database_time: UnixMillis(NOW),
             grace: Duration::from_millis(GRACE_MS.unsigned_abs()),
         };
@@ -233,4 +234,32 @@ fn a_version_is_dated_by_its_successor() {
             "{noncurrent:?} {current:?}"
         );
     }
+}
+
+#[test]
+fn an_unlisted_upload_id_counts_as_the_youngest_only_if_ids_change_between_listings() {
+    let listing = |ids: [&str; 2]| {
+        let upload = |at: usize| {
+            Leftover::new(
+                Upload,
+                object_key(1),
+                ids[at].to_owned(),
+                UnixMillis(at as i64),
+            )
+        };
+        observe(&[upload(1), upload(0)], UnixMillis(NOW))
+    };
+    let resolve = |second| super::scan::resolve_alias("x", &listing(["a", "b"]), listing(second));
+    assert!(resolve(["a", "c"]).is_none());
+    let found = resolve(["c", "d"]).unwrap();
+    assert_eq!((&*found.entry.id, found.since), ("x", Some(UnixMillis(1))));
+}
+
+#[test]
+fn an_undated_upload_is_kept() {
+    let mut catalog = Catalog::new();
+    let mut upload = old(Upload, catalog.deleted()).entry;
+    upload.created = UnixMillis(i64::MAX);
+    let observed = observe(&[upload], UnixMillis(NOW));
+    assert_eq!(catalog.judge(&observed[0]), Some(Retained::Undated));
 }

@@ -11,17 +11,20 @@
 //!
 //! A hold applies even if its value cannot be parsed.
 
+mod index;
 mod lost;
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
+use std::sync::Arc;
 
 use aedile_clock::SharedClock;
 use aedile_log::Log;
 use aedile_state::{Command, ObjectId, Operation, Registry, State, StreamId};
 use serde::{Deserialize, Serialize};
 
+pub(crate) use self::index::HoldIndex;
 pub(crate) use self::lost::LostHolds;
 use crate::control::confirm::write_keys;
 use crate::control::{ControlError, nonce};
@@ -286,20 +289,21 @@ pub(crate) fn held(state: &State, target: Target) -> Option<String> {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Holds {
     pub(crate) objects: BTreeMap<ObjectId, String>,
-    pub(crate) streams: BTreeMap<StreamId, String>,
+    pub(crate) streams: Arc<BTreeMap<StreamId, String>>,
 }
 
 impl Holds {
     pub(crate) fn of(state: &State) -> Self {
-        let mut found = Self::default();
+        let (mut objects, mut streams) = (BTreeMap::new(), BTreeMap::new());
         for hold in holds(state) {
             let reason = hold.reason();
             match hold.target {
-                Target::Object(id) => found.objects.entry(id).or_insert(reason),
-                Target::Stream(id) => found.streams.entry(id).or_insert(reason),
+                Target::Object(id) => objects.entry(id).or_insert(reason),
+                Target::Stream(id) => streams.entry(id).or_insert(reason),
             };
         }
-        found
+        let streams = Arc::new(streams);
+        Self { objects, streams }
     }
 
     /// The marked objects that are held directly, with the reasons.

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use aedile_state::{ObjectId, State};
 
 use super::{PREFIX, Parked, ParkedObject};
+use crate::control::shares_values;
 
 /// The parked objects by id.
 #[derive(Debug, Default)]
@@ -37,7 +38,7 @@ impl ParkedIndex {
     /// The parked objects of a view.
     pub(crate) fn of(&self, state: &State) -> Arc<ParkedById> {
         let mut read = self.read.lock().unwrap_or_else(PoisonError::into_inner);
-        if !same(&read.state, state) {
+        if !shares_values(PREFIX, &read.state, state) {
             let all = Parked::read(state);
             let by_id = all.objects().map(|object| (object.id, object.clone()));
             let by_id = by_id.collect();
@@ -45,18 +46,5 @@ impl ParkedIndex {
         }
         read.state = state.clone();
         read.parked.clone()
-    }
-}
-
-/// Whether two views share every value below the prefix.
-fn same(one: &State, other: &State) -> bool {
-    let mut one = one.kv_scan(PREFIX, None);
-    let mut other = other.kv_scan(PREFIX, None);
-    loop {
-        match (one.next(), other.next()) {
-            (None, None) => return true,
-            (Some((a, x)), Some((b, y))) if a == b && std::ptr::eq(x, y) => {}
-            _ => return false,
-        }
     }
 }

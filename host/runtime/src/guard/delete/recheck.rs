@@ -44,16 +44,18 @@ where
 
     async fn approved(&mut self, ids: &[u64]) -> Result<Vec<u64>, BackendError> {
         let Guards { trust, backend, .. } = self.guards;
-        let mut view = self.guards.synced_view().await?;
+        let (mut linked, mut view) = self.guards.final_views().await?;
         if self.needs_verdict && !trust.is_verified(self.guards.boot()) {
             trust.renew(backend, &view.state).await?;
-            view = self.guards.synced_view().await?;
+            (linked, view) = self.guards.final_views().await?;
         }
         if let Some(reason) = trust.refusal() {
             return Err(BackendError::Unavailable(reason));
         }
-        let ids: Vec<ObjectId> = ids.iter().copied().map(ObjectId).collect();
-        let approved = (self.judge)(&view.state, &ids)?;
+        let mut approved: Vec<ObjectId> = ids.iter().copied().map(ObjectId).collect();
+        for view in linked.iter().chain([&view]) {
+            approved = (self.judge)(&view.state, &approved)?;
+        }
         Ok(approved.into_iter().map(|id| id.0).collect())
     }
 }

@@ -4,6 +4,8 @@
 //! crash. All data reachable from the live catalog must exist after every call, and no
 //! deletable object may remain at the end.
 
+mod busy;
+
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -39,6 +41,7 @@ struct Bench {
     denied: Mutex<HashSet<ObjectId>>,
     /// Every delete that was sent, in order.
     sent: Mutex<Vec<ObjectId>>,
+    compactor: busy::Compactor,
 }
 
 impl Bench {
@@ -56,6 +59,7 @@ impl Bench {
             fuel: AtomicI64::new(i64::MAX),
             denied: Mutex::default(),
             sent: Mutex::default(),
+            compactor: busy::Compactor::default(),
         })
     }
 
@@ -164,6 +168,7 @@ impl Backend for Arc<Bench> {
     }
 
     async fn fresh(&self) -> Result<Arc<View>, BackendError> {
+        self.compactor.commit(self);
         Ok(self.latest())
     }
 

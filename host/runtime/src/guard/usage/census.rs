@@ -67,6 +67,7 @@ pub(super) struct Census {
     disputed: u64,
     skipped_links: u64,
     skipped_directories: u64,
+    skipped_unreadable: u64,
     backup: Option<BackupUsage>,
 }
 
@@ -91,6 +92,7 @@ impl Census {
             disputed: 0,
             skipped_links: 0,
             skipped_directories: 0,
+            skipped_unreadable: 0,
         }
     }
 
@@ -130,6 +132,7 @@ impl Census {
             match *skipped {
                 Skipped::File(size) => self.tally(Foreign).add(size, false),
                 Skipped::Link => self.skipped_links += 1,
+                Skipped::Unreadable => self.skipped_unreadable += 1,
                 _ => self.skipped_directories += 1,
             }
         }
@@ -343,6 +346,12 @@ impl Census {
             usage.problems.push(format!(
                 "directories whose names are not UTF-8 were not measured ({})",
                 self.skipped_directories
+            ));
+        }
+        if self.skipped_unreadable > 0 {
+            usage.notes.push(format!(
+                "unreadable foreign files and directories are not included ({})",
+                self.skipped_unreadable
             ));
         }
         if self.skipped_links > 0 {

@@ -105,7 +105,12 @@ impl Classifier {
     ) -> Self {
         let boot = clock.boot();
         let mut unread = links.missing(&state, boot);
-        unread.extend(unread_held_objects(&state, &links, boot));
+        unread.extend(unread_held_objects(
+            &Holds::of(&state),
+            &state,
+            &links,
+            boot,
+        ));
         unread.extend(deep_marks(&state).filter(|&id| links.needs_read(id, boot)));
         for batch in unread.chunks(BATCH) {
             let ids: Vec<u64> = batch.iter().map(|id| id.0).collect();

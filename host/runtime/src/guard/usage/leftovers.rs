@@ -3,8 +3,8 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use aedile_clock::{SharedClock, UnixMillis};
-use aedile_storage::{KeyKind, Leftover, LeftoverKind, StorageError, Store, key_kind};
+use aedile_clock::UnixMillis;
+use aedile_storage::{Leftover, LeftoverKind, StorageError, Store};
 use futures_util::future::join_all;
 
 use super::classify::Classifier;
@@ -13,24 +13,17 @@ use super::{Category, PAGE, Scan, Usage};
 use crate::capability::leftovers::judge::Rules;
 use crate::guard::READ_CONCURRENCY;
 
-/// The delay before each retry. The store does not retry these requests itself.
-const RETRY_DELAYS: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(1)];
-
 /// Adds the categories that the store can list to `usage`.
-pub(super) async fn measure(
-    scan: &Scan,
-    view: &Classifier,
-    clock: &SharedClock,
-    usage: &mut Usage,
-) {
+pub(super) async fn measure(scan: &Scan, view: &Classifier, usage: &mut Usage) {
     let store = &view.store;
     if store.uri().directory().is_some() {
         return;
     }
     let rules = Rules {
         state: &view.state,
+        linked: &view.state,
         links: &view.links,
-        holds: view.holds.clone(),
+        holds: &view.holds,
         database_time: UnixMillis(view.now),
         grace: Duration::ZERO,
     };
@@ -59,7 +52,7 @@ pub(super) async fn measure(
         };
         let listed = match (kind, versioned) {
             (LeftoverKind::Version, Some(false)) => Ok(()),
-            _ => list(store, clock, kind, count).await,
+            _ => list(store, kind, count).await,
         };
         match &listed {
             Ok(()) => {}
@@ -85,14 +78,13 @@ pub(super) async fn measure(
 /// passed with 0, and makes the result an error.
 async fn list(
     store: &Store,
-    clock: &SharedClock,
     kind: LeftoverKind,
     mut count: impl FnMut(&Leftover, u64),
 ) -> Result<(), StorageError> {
     let (mut after, mut visited, mut sized) = (None, HashSet::new(), Ok(()));
     let mut asks_sizes = kind == LeftoverKind::Upload;
     loop {
-        let mut page = retry(clock, || store.leftovers(kind, after.as_ref(), PAGE)).await?;
+        let mut page = store.leftovers(kind, after.as_ref(), PAGE).await?;
         page.entries
             .retain(|entry| !entry.current && !entry.delete_marker);
         if let Some(next) = &page.next
@@ -108,9 +100,7 @@ async fn list(
                 batch.iter().for_each(|entry| count(entry, entry.size));
                 continue;
             }
-            let sizes = batch
-                .iter()
-                .map(|entry| retry(clock, move || upload_size(store, entry)));
+            let sizes = batch.iter().map(|entry| upload_size(store, entry));
             let sizes = join_all(sizes).await;
             asks_sizes = sizes.iter().any(Result::is_ok);
             for (entry, size) in batch.iter().zip(sizes) {
@@ -131,30 +121,11 @@ async fn list(
     }
 }
 
-/// The size of an upload, or `None` if it has ended since it was listed.
+/// The size of an upload, or `None` if it is not in the bucket: it has ended since it was listed,
+/// or the service also lists other buckets' uploads, as some MinIO releases do.
 async fn upload_size(store: &Store, upload: &Leftover) -> Result<Option<u64>, StorageError> {
     match store.upload_size(upload).await {
-        // For a foreign key, this error can also mean that the client cannot address it.
-        Err(StorageError::Failed { reason, .. })
-            if reason.contains("NoSuchUpload") && key_kind(&upload.key) != KeyKind::Foreign =>
-        {
-            Ok(None)
-        }
+        Err(StorageError::Failed { reason, .. }) if reason.contains("NoSuchUpload") => Ok(None),
         size => size.map(Some),
     }
-}
-
-async fn retry<T, F: Future<Output = Result<T, StorageError>>>(
-    clock: &SharedClock,
-    request: impl Fn() -> F,
-) -> Result<T, StorageError> {
-    use StorageError::{Failed, Throttled, Unreachable};
-    for delay in RETRY_DELAYS {
-        match request().await {
-            Err(Failed { .. } | Throttled { .. } | Unreachable { .. }) => {}
-            result => return result,
-        }
-        clock.sleep(delay).await;
-    }
-    request().await
 }

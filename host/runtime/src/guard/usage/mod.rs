@@ -107,7 +107,7 @@ impl Scan {
         self.count(&mut census, &rules, first).await;
         let (listed, ()) = futures_util::join!(
             self.list_rest(listing, &mut census, &rules),
-            leftovers::measure(self, &rules, clock, &mut usage),
+            leftovers::measure(self, &rules, &mut usage),
         );
         census.flush(&rules).await;
         lock(&self.progress).percent = census.percent();

@@ -103,8 +103,10 @@ impl Runtime {
         let supervisor = Supervisor::new(context.clone(), keeper, status);
         let (stopping, ended) = (stop.clone(), stop.clone().drop_guard());
         let (store, clock) = (context.deps.store.clone(), context.deps.clock.clone());
+        let watchdog = context.watchdog.clone();
         let work = tokio::spawn(async move {
-            supervisor.run(stopping).await;
+            let supervised = supervisor.run(stopping);
+            watchdog.register("the scheduler").run(supervised).await;
             // Stop the other tasks even if the supervisor ended on its own.
             drop(ended);
             let _ = follow.await;
@@ -272,6 +274,13 @@ impl RuntimeHandle {
         {
             tracing::error!(%error, "runtime task failed");
         }
+    }
+}
+
+#[cfg(test)]
+impl RuntimeHandle {
+    pub(crate) fn watchdog(&self) -> &crate::model::watchdog::Watchdog {
+        &self.context.watchdog
     }
 }
 

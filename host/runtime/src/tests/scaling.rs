@@ -1,0 +1,89 @@
+//! How a plugin's work grows with the cluster, counted in instructions.
+
+use std::sync::Arc;
+
+use aedile_clock::watch;
+use aedile_engine::{Control, Engine, EngineOptions};
+use aedile_lease::Authority;
+use aedile_log::Fence;
+use aedile_state::{Command, Value};
+use serde_json::json;
+use tokio_util::sync::CancellationToken;
+
+use super::cluster::{Cluster, LONG};
+use crate::PluginSettings;
+use crate::backend::Live;
+use crate::guard::testing::{EPOCH, NODE, World};
+use crate::guard::{DeferredDeletes, Guards, RetryPolicy, StoreTrust};
+use crate::model::entropy::Entropy;
+use crate::scheduler::{LeaderIdentity, tick};
+use crate::source::{GrantSource, PluginSet, load};
+
+/// The instructions of one tick of `retention` with a rule for each stream.
+async fn retention_fuel(engine: &Engine, streams: usize) -> u64 {
+    let (mut world, mut rules) = (World::new(), Vec::new());
+    for number in 0..streams {
+        let (node, node_epoch) = (NODE, EPOCH);
+        let Value::Id(id) = world.apply(Command::CreateStream { node, node_epoch }) else {
+            panic!("no stream id");
+        };
+        let key = format!("/tenant-{number}/events");
+        let value = [&[1][..], &id.to_be_bytes(), &[0; 40]].concat();
+        world.apply(Command::PutKv { key, value });
+        rules.push(json!({ "streams": format!("/tenant-{number}/"), "max-age": "1h" }));
+    }
+    let settings = PluginSettings {
+        config: json!({ "rules": rules }),
+        ..PluginSettings::default()
+    };
+    let module = aedile_builtins::RETENTION.into();
+    let loaded = load(
+        engine,
+        module,
+        settings,
+        GrantSource::Builtin,
+        String::new(),
+    );
+    let loaded = loaded.await.expect("it loads");
+
+    let cluster = Cluster::with(&world.commands).await;
+    let (log, stop) = (cluster.log().await, CancellationToken::new());
+    let live = Live {
+        log: log.clone(),
+        store: cluster.store(),
+        authority: Authority::fixed(cluster.clock.clone(), cluster.clock.boot() + LONG),
+        clock: cluster.clock.clone(),
+        stop: stop.clone(),
+        catch_up: LONG,
+        clock_guard: Arc::default(),
+        fence: Fence::shared("nobody", 0),
+        plugins: Box::new(watch::channel(Arc::<PluginSet>::default()).1),
+    };
+    let deferred = Arc::new(DeferredDeletes::new(RetryPolicy::Once));
+    let entropy = Arc::new(Entropy::new(Some(1)));
+    let guards = Arc::new(Guards::new(live, deferred, StoreTrust::new(false), entropy));
+    let (node, authority) = ("a".to_owned(), Arc::new(|| true));
+    let identity = LeaderIdentity { node, epoch: 1 };
+    let ticked = tick(&guards, &loaded, &identity, Control { authority, stop }).await;
+    log.close().await;
+    assert!(
+        ticked.end.failure.is_none() && !ticked.end.lost,
+        "{:?}",
+        ticked.end
+    );
+    ticked.usage.fuel
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn retention_is_linear_in_streams_and_rules() {
+    let options = EngineOptions {
+        count_fuel: true,
+        ..EngineOptions::default()
+    };
+    let engine = Engine::new(options, Arc::new(aedile_clock::SystemClock)).expect("an engine");
+    let (small, large) = (
+        retention_fuel(&engine, 100).await,
+        retention_fuel(&engine, 1000).await,
+    );
+    assert!(large > 5 * small && large <= 15 * small, "{small}, {large}");
+}
