@@ -81,7 +81,7 @@ pub(crate) fn ready(app: &AppState, status: &Status) -> Ready {
     } else if !app.observer.is_running() || status.role == Role::Stopped {
         Some("the node is stopping".to_owned())
     } else {
-        None
+        app.observer.stall()
     };
     let checks: Vec<Check> = [
         ("database", database),

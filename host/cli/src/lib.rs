@@ -24,9 +24,9 @@ mod templates;
 mod traces;
 mod version;
 
-use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::time::Duration;
 
 use aedile_engine::compiler_process;
 use clap::ArgMatches;
@@ -34,7 +34,12 @@ use clap::error::ErrorKind;
 
 use crate::config::Config;
 use crate::exit::Exit;
+use crate::output::stderr;
 use crate::output::style::Style;
+
+/// How long the process waits for blocking work, such as a read from a hung file system, once its
+/// command has ended.
+const BLOCKING_WORK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs the command given by the process arguments and returns its exit code.
 pub fn main() -> ExitCode {
@@ -60,6 +65,7 @@ pub fn main() -> ExitCode {
             exit = Exit::Internal;
         }
     }
+    stderr::flush();
     ExitCode::from(exit.code())
 }
 
@@ -82,16 +88,14 @@ fn report(error: &anyhow::Error) {
     let style = Style::stderr();
     let mut printed = String::new();
     for (depth, cause) in error.chain().enumerate() {
-        let text = secrets::mask(&cause.to_string()).into_owned();
+        let text = cause.to_string();
         if depth > 0 && printed.contains(&text) {
             continue;
         }
-        // If standard error is unwritable, the exit code still reports the failure.
-        let _ = if depth == 0 {
-            writeln!(io::stderr(), "{} {text}", style.bad("error:"))
-        } else {
-            writeln!(io::stderr(), "  because: {text}")
-        };
+        stderr::line(&match depth {
+            0 => format!("{} {text}", style.bad("error:")),
+            _ => format!("  because: {text}"),
+        });
         printed.push_str(&text);
     }
 }
@@ -111,6 +115,7 @@ fn execute(matches: &ArgMatches) -> anyhow::Result<Exit> {
     }
     let config = Config::load(leaf)?;
     let traces = if path == ["run"] {
+        stderr::never_block()?;
         logging::start(&config, "info", config.collector()?.as_ref())?
     } else {
         logging::start(&config, "warn", None)?
@@ -231,8 +236,10 @@ fn leaf(matches: &ArgMatches) -> (Vec<&str>, &ArgMatches) {
 }
 
 fn block_on<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
-    tokio::runtime::Builder::new_multi_thread()
+    let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
-        .build()?
-        .block_on(work)
+        .build()?;
+    let result = runtime.block_on(work);
+    runtime.shutdown_timeout(BLOCKING_WORK_TIMEOUT);
+    result
 }

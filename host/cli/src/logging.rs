@@ -9,8 +9,9 @@ use tracing_subscriber::{EnvFilter, fmt};
 use url::Url;
 
 use crate::config::{Config, ConfigError};
+use crate::output::stderr::LogWriter;
 use crate::output::style::Style;
-use crate::secrets::{self, MaskedStderr};
+use crate::secrets;
 use crate::settings;
 use crate::traces::Traces;
 
@@ -38,8 +39,9 @@ pub(crate) fn start(
         "info" | "debug" | "trace" => format!("warn,aedile={level}"),
         other => other.to_owned(),
     };
-    // Trace spans go to the collector and stay out of log lines.
-    let filter = format!("{directives},{TRACES}=off");
+    // Trace spans go to the collector and stay out of log lines. The driver would quote a
+    // malformed line of the password file.
+    let filter = format!("{directives},{TRACES}=off,sqlx_postgres::options::pgpass[{{line}}]=off");
     let unknown = |word: &str| {
         config.invalid(
             settings::LOG_LEVEL,
@@ -56,7 +58,7 @@ pub(crate) fn start(
     let filter = EnvFilter::builder()
         .parse(&filter)
         .map_err(|_| unknown(level))?;
-    let lines = fmt::layer().with_writer(|| MaskedStderr);
+    let lines = fmt::layer().with_writer(|| LogWriter);
     let lines = match config.text(settings::LOG_FORMAT).unwrap_or("text") {
         "text" => lines.with_ansi(Style::stderr().enabled()).boxed(),
         "json" => lines.json().flatten_event(true).with_ansi(false).boxed(),

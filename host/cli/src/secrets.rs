@@ -1,14 +1,16 @@
 //! Masks secrets in output.
 //!
 //! Each crate masks the secrets it knows about. As a second line of defence, every log line
-//! and error is searched for the secrets that this process was given.
+//! and error is searched for the secrets that this process was given. A secret that could be an
+//! ordinary word is masked only where a secret stands: replacing it elsewhere would garble the
+//! text, and reveal the word.
 
 use std::borrow::Cow;
-use std::io::{self, Write};
+use std::io;
 use std::sync::{PoisonError, RwLock};
 
-/// Minimum length of a secret. Shorter ones would mask ordinary words.
-const SHORTEST: usize = 4;
+use crate::output::style::Style;
+use crate::output::{escape, stderr};
 
 /// The replacement for a secret.
 const MASK: &str = "***";
@@ -17,7 +19,7 @@ static SECRETS: RwLock<Vec<String>> = RwLock::new(Vec::new());
 
 /// Registers a secret to be masked.
 pub(crate) fn register(secret: &str) {
-    if secret.len() < SHORTEST {
+    if secret.is_empty() {
         return;
     }
     let mut secrets = SECRETS.write().unwrap_or_else(PoisonError::into_inner);
@@ -61,10 +63,20 @@ pub(crate) fn print_usage_error(error: &clap::Error) -> io::Result<()> {
     for argument in std::env::args_os() {
         register_url(&argument.to_string_lossy());
     }
-    match mask(&error.to_string()) {
-        Cow::Owned(masked) if error.use_stderr() => io::stderr().write_all(masked.as_bytes()),
-        _ => error.print(),
+    let plain = error.to_string();
+    let is_clean = mask(&plain) == plain && arguments_are_printable();
+    if is_clean || !error.use_stderr() {
+        return error.print();
     }
+    stderr::line(plain.trim_end());
+    Ok(())
+}
+
+fn arguments_are_printable() -> bool {
+    std::env::args_os().all(|argument| {
+        let argument = argument.to_string_lossy();
+        escape::controls(&argument, Style::default) == argument
+    })
 }
 
 /// Registers the credentials in the environment.
@@ -103,16 +115,62 @@ fn secret(name: &str) -> bool {
     words.iter().any(|word| name.contains(word))
 }
 
-/// Replaces every registered secret in `text`.
+/// Replaces the registered secrets in `text`.
 pub(crate) fn mask(text: &str) -> Cow<'_, str> {
     let secrets = SECRETS.read().unwrap_or_else(PoisonError::into_inner);
-    let mut masked = Cow::Borrowed(text);
+    let mut spans = Vec::new();
     for secret in secrets.iter() {
-        if masked.contains(secret.as_str()) {
-            masked = Cow::Owned(masked.replace(secret.as_str(), MASK));
-        }
+        let anywhere = is_distinctive(secret);
+        let found = text.match_indices(secret.as_str());
+        spans.extend(
+            found
+                .map(|(at, _)| (at, at + secret.len()))
+                .filter(|&(start, end)| {
+                    anywhere || is_secret_position(&text[..start], &text[end..])
+                }),
+        );
     }
-    masked
+    if spans.is_empty() {
+        return Cow::Borrowed(text);
+    }
+    spans.sort_unstable();
+    let (mut masked, mut done) = (String::new(), 0);
+    for (start, end) in spans {
+        if start >= done {
+            masked.extend([&text[done..start], MASK]);
+        }
+        done = done.max(end);
+    }
+    Cow::Owned(masked + &text[done..])
+}
+
+/// Whether the secret is unlikely to occur by chance, unlike a word, a name or a number.
+fn is_distinctive(secret: &str) -> bool {
+    let has_letter = secret.contains(char::is_alphabetic);
+    let is_word = secret.chars().all(char::is_alphabetic);
+    let is_name = secret
+        .chars()
+        .all(|c| c.is_alphabetic() || "-_. ".contains(c));
+    match secret.len() {
+        16.. => true,
+        12.. => !is_word,
+        6.. => has_letter && !is_name,
+        _ => false,
+    }
+}
+
+/// Whether the text between these two is the password in a URL, the value of a secret parameter
+/// or header, or a bearer token.
+fn is_secret_position(before: &str, after: &str) -> bool {
+    let head = before.trim_end_matches([' ', '\'', '"', '\\']);
+    let key = head.strip_suffix(['=', ':']).and_then(|head| {
+        let head = head.trim_end_matches([' ', '"', '\\']);
+        head.rsplit(|c: char| !c.is_alphanumeric() && !"-_".contains(c))
+            .next()
+    });
+    (before.ends_with(':') && after.starts_with('@'))
+        || (key.is_some_and(secret) && !after.starts_with(char::is_alphanumeric))
+        || head.ends_with("Bearer")
 }
 
 fn percent_decoded(text: &str) -> String {
@@ -122,28 +180,6 @@ fn percent_decoded(text: &str) -> String {
         .map(|(_, value)| value.into_owned())
         .next()
         .unwrap_or_default()
-}
-
-/// Standard error with secrets masked. The logger writes whole lines, so no secret is
-/// split.
-///
-/// Write errors are ignored: a full disk or a closed pipe must not stop the node.
-#[derive(Debug)]
-pub(crate) struct MaskedStderr;
-
-impl Write for MaskedStderr {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let _ = match std::str::from_utf8(bytes) {
-            Ok(text) => io::stderr().write_all(mask(text).as_bytes()),
-            Err(_) => io::stderr().write_all(bytes),
-        };
-        Ok(bytes.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        let _ = io::stderr().flush();
-        Ok(())
-    }
 }
 
 #[cfg(test)]
@@ -158,13 +194,22 @@ mod tests {
         register_url("postgres://db/pico?password=s3cr3t-query");
         assert_eq!(mask("x s3cr3t-query y"), "x *** y");
         register_url("-2@s3://b?secret_access_key=qwertyuiop");
-        assert_eq!(mask("qwertyuiop"), "***");
+        assert_eq!(mask("SECRET_KEY=qwertyuiop"), "SECRET_KEY=***");
     }
 
     #[test]
     fn a_password_in_a_malformed_url_is_masked() {
         register_url("postgres://pico:broken pass@word@db:port/pico");
         assert_eq!(mask("near broken pass@word"), "near ***");
+    }
+
+    #[test]
+    fn a_password_that_is_a_word_is_masked_by_position() {
+        for word in ["pico", "postgres", "picomq-url", "5432", "x"] {
+            register_url(&format!("postgres://pico:{word}@db/pico"));
+            let text = "--picomq-url: postgres://pico:PW@db:5432/pico, password='PW', Bearer PW";
+            assert_eq!(mask(&text.replace("PW", word)), text.replace("PW", MASK));
+        }
     }
 
     #[test]

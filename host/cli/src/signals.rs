@@ -4,18 +4,26 @@
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
+use crate::output::stderr;
+
 /// Returns a token that the first SIGTERM, SIGINT or SIGQUIT cancels. The second signal exits
 /// with 128 plus its number, following the shell convention.
 ///
-/// The task lives as long as the Tokio runtime, so that it still works during shutdown.
+/// Its thread lives as long as the process, so that it works during shutdown and when the main
+/// runtime is blocked.
 pub(crate) fn stop_token() -> std::io::Result<CancellationToken> {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_io()
+        .build()?;
+    let entered = runtime.enter();
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut quit = signal(SignalKind::quit())?;
+    drop(entered);
     let token = CancellationToken::new();
     let stop = token.clone();
-    tokio::spawn(async move {
-        let mut received = 0_u32;
+    let handle = async move {
+        let mut received = false;
         loop {
             let number = tokio::select! {
                 Some(()) = terminate.recv() => SignalKind::terminate().as_raw_value(),
@@ -23,15 +31,18 @@ pub(crate) fn stop_token() -> std::io::Result<CancellationToken> {
                 Some(()) = quit.recv() => SignalKind::quit().as_raw_value(),
                 else => return,
             };
-            received += 1;
-            if received > 1 {
-                tracing::warn!("second signal: exiting immediately");
-                std::process::exit(128 + number);
+            if std::mem::replace(&mut received, true) {
+                stderr::exit(
+                    128 + number,
+                    "second signal: exiting immediately".to_owned(),
+                );
             }
             tracing::info!("stopping; a second signal exits immediately");
             stop.cancel();
         }
-    });
+    };
+    let thread = std::thread::Builder::new().name("signals".to_owned());
+    thread.spawn(move || runtime.block_on(handle))?;
     Ok(token)
 }
 

@@ -7,6 +7,7 @@ use std::io;
 use std::sync::{Arc, OnceLock};
 
 use aedile_clock::SharedClock;
+use rustix::process::{Resource, getrlimit};
 use tokio::sync::Semaphore;
 use wasmtime::component::{HasSelf, Linker};
 
@@ -291,5 +292,12 @@ pub(crate) fn config(count_fuel: bool) -> wasmtime::Config {
         .cranelift_nan_canonicalization(true)
         .relaxed_simd_deterministic(true)
         .concurrency_support(false);
+    // By default each memory reserves over 4 GiB of address space to avoid bounds checks.
+    if getrlimit(Resource::As).current.is_some() {
+        config
+            .memory_reservation(0)
+            .memory_reservation_for_growth(16 << 20)
+            .memory_guard_size(64 << 10);
+    }
     config
 }

@@ -1,6 +1,9 @@
 //! Nodes whose log nobody takes: a disk that is full, a pipe without a reader.
 
 use std::fs::File;
+use std::io::Write as _;
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
 use std::process::{Child, Command, Stdio};
 
 use aedile_tests_support::binary::{path, unconfigured};
@@ -58,4 +61,15 @@ fn unwritable_stderr_keeps_the_exit_code() {
         status.expect("the binary runs").code()
     };
     assert_eq!(run(full()), run(Stdio::null()));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_whose_log_is_full_and_never_read_works() {
+    let env = Environment::new(Kind::Sqlite, 4, 20).await;
+    let (_reader, mut writer) = UnixStream::pair().expect("a socket pair");
+    writer.set_nonblocking(true).expect("a socket");
+    while writer.write(b"\n").is_ok() {}
+    writer.set_nonblocking(false).expect("a socket");
+    let node = run(&env).stderr(OwnedFd::from(writer)).spawn();
+    works(&env, node.expect("a node")).await;
 }

@@ -62,10 +62,12 @@ pub fn generate_openapi() -> String {
 }
 
 async fn alive(State(app): State<Arc<AppState>>) -> Response {
-    if app.observer.is_running() {
-        return Json(ALIVE).into_response();
-    }
-    Problem::new(503, "stopped", "the node has stopped".to_owned()).into_response()
+    let reason = match (app.observer.is_running(), app.observer.stall()) {
+        (true, None) => return Json(ALIVE).into_response(),
+        (true, Some(_)) => "the node has stopped making progress",
+        (false, _) => "the node has stopped",
+    };
+    Problem::new(503, "stopped", reason.to_owned()).into_response()
 }
 
 async fn is_ready(State(app): State<Arc<AppState>>, headers: HeaderMap) -> Response {

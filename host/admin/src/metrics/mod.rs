@@ -67,6 +67,7 @@ fn describe() {
 fn init_alert_counters() {
     metrics::counter!("aedile_admin_refused_total", "reason" => "token").increment(0);
     metrics::counter!("aedile_lease_missed_renewals_total").increment(0);
+    metrics::counter!("aedile_stderr_dropped_lines_total").increment(0);
 }
 
 fn recorder() -> Option<&'static PrometheusHandle> {

@@ -439,6 +439,11 @@ pub const TABLE: &[Metric] = &[
         &["reason"],
         "Rejected admin requests, by reason: token (invalid), no-token, origin, host, size, rate or busy.",
     ),
+    counter(
+        "aedile_stderr_dropped_lines_total",
+        &[],
+        "Log lines dropped because standard error was not read fast enough.",
+    ),
     total(
         "process_cpu_seconds_total",
         &[],

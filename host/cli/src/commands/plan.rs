@@ -66,7 +66,11 @@ fn print(plan: &Plan, reclaimed: &Reclaimed, limit: Option<usize>) {
         format::time(plan.now)
     ));
     if let Some(doubt) = &plan.store_suspect {
-        output::line(&style.bad(&format!("\nNothing would be deleted: {doubt}")));
+        let what = match plan.totals.deletes {
+            0 => "Nothing would be deleted",
+            _ => "Some deletes would be blocked",
+        };
+        output::line(&style.bad(&format!("\n{what}: {doubt}")));
     }
     deletes(plan, limit, style);
     cleans(plan, limit, style);

@@ -2,15 +2,17 @@
 
 mod duplicate_name;
 mod reload;
+mod watchdog;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use aedile_admin::Listener;
-use aedile_ops::Node;
+use aedile_ops::{Logins, Node};
 use aedile_runtime::plan::LeftObject;
 use aedile_runtime::{Outcome, Parts, Reclaimed, Runtime, RuntimeOptions};
 use aedile_storage::StoreOptions;
+use tokio::signal::unix::Signal;
 use tokio_util::sync::CancellationToken;
 
 use crate::commands::{dialect, start};
@@ -64,14 +66,47 @@ pub(crate) fn runtime_options(config: &Config) -> anyhow::Result<RuntimeOptions>
     Ok(options)
 }
 
-/// Run until a signal, or until nothing is left to do.
+/// Runs until a signal, until nothing is left to do, or until a login stays refused.
 pub(crate) async fn run(config: &Config, leaf: &clap::ArgMatches) -> anyhow::Result<Exit> {
     let stop = signals::stop_token()?;
-    let hangup = signals::notifications()?;
+    let mut hangup = signals::notifications()?;
+    let watchdog = watchdog::Watchdog::start(stop.clone())?;
     version::warn_if_unguarded();
     for (name, meant) in misspelt_variables() {
         tracing::warn!("unknown environment variable {name} is ignored; did you mean {meant}?");
     }
+    let mut reloaded = None;
+    loop {
+        let config = reloaded.as_ref().unwrap_or(config);
+        let error = match serve(config, leaf, &stop, &mut hangup, &watchdog).await? {
+            End::Finished(exit) => return Ok(exit),
+            End::LoginRefused(error) => error,
+        };
+        let logins = |of: &Config| Some((of.meta_url().ok()?.expose(), of.storage().ok()?));
+        match Config::load(leaf) {
+            Ok(new) if logins(&new) != logins(config) && !stop.is_cancelled() => {
+                tracing::warn!(%error, "restarting, because the configured credentials have changed");
+                reloaded = Some(new);
+            }
+            _ => return Err(error.into()),
+        }
+    }
+}
+
+/// Why a node or a pass has stopped.
+enum End {
+    Finished(Exit),
+    LoginRefused(aedile_ops::Error),
+}
+
+/// Runs a node or a pass with one configuration.
+async fn serve(
+    config: &Config,
+    leaf: &clap::ArgMatches,
+    stop: &CancellationToken,
+    hangup: &mut Signal,
+    watchdog: &watchdog::Watchdog,
+) -> anyhow::Result<End> {
     let until_idle = config.switch(settings::UNTIL_IDLE)?;
     let wait = config.wait()?;
     let json = config.switch(settings::JSON)?;
@@ -101,39 +136,50 @@ pub(crate) async fn run(config: &Config, leaf: &clap::ArgMatches) -> anyhow::Res
     if until_idle {
         let opened = tokio::select! {
             opened = setup.open() => opened?,
-            () = stop.cancelled() => return Ok(Exit::Stopped),
+            () = stop.cancelled() => return Ok(End::Finished(Exit::Stopped)),
         };
-        return pass(setup, opened, wait, stop, json).await;
+        let (logins, stop) = (Logins::new(&setup.url, &opened), stop.child_token());
+        let mut pass = Box::pin(pass(setup, opened, wait, stop.clone(), json));
+        return tokio::select! {
+            exit = &mut pass => exit.map(End::Finished),
+            error = logins.until_refused(None) => {
+                stop.cancel();
+                Ok(pass.await.map_or(End::LoginRefused(error), End::Finished))
+            }
+        };
     }
     let (opened, listener) = tokio::select! {
         opened = start::open_with_retry(&setup, listener) => opened?,
-        () = stop.cancelled() => return Ok(Exit::Ok),
+        () = stop.cancelled() => return Ok(End::Finished(Exit::Ok)),
     };
     let (node, heartbeat) = (setup.runtime.node.clone(), setup.runtime.heartbeat);
+    let logins = Logins::new(&setup.url, &opened);
     let reload = reload::follow(leaf, config, setup.services.http.clone(), hangup);
     let handle = Runtime::start_with(setup.runtime, opened, setup.services).await?;
     let observer = handle.observer();
+    watchdog.watch(&observer);
     let duplicate_name = duplicate_name::watch(&observer, &node, heartbeat);
     let admin = listener.map(|listener| listener.serve(observer.clone()));
     let mut status = handle.watch();
-    // The status channel closes if the runtime stops unexpectedly.
-    let gone = tokio::select! {
-            () = stop.cancelled() => false,
-            () = async { while status.changed().await.is_ok() {} } => true,
-            never = duplicate_name => match never {},
-    never = reload => match never {},
-            // When there is an admin listener, it monitors the store.
-            never = observer.follow_store(), if admin.is_none() => match never {},
-        };
+    let end = tokio::select! {
+        () = stop.cancelled() => Some(End::Finished(Exit::Ok)),
+        // The status channel closes if the runtime stops unexpectedly.
+        () = async { while status.changed().await.is_ok() {} } => None,
+        error = logins.until_refused(Some(&observer)) => Some(End::LoginRefused(error)),
+        never = duplicate_name => match never {},
+        never = reload => match never {},
+        // When there is an admin listener, it monitors the store.
+        never = observer.follow_store(), if admin.is_none() => match never {},
+    };
     handle.stop().await;
     if let Some(admin) = admin {
         admin.stop().await;
     }
-    if gone {
+    let Some(end) = end else {
         anyhow::bail!("the runtime stopped unexpectedly; see the log for the cause");
-    }
+    };
     tracing::info!("stopped");
-    Ok(Exit::Ok)
+    Ok(end)
 }
 
 /// Binds the admin listener. Failure is fatal only if the address was set explicitly.
@@ -238,9 +284,11 @@ fn print(outcome: &Outcome, reclaimed: &Reclaimed) {
         return;
     };
     if let Some(suspect) = store_suspect {
-        output::line(&format!(
-            "nothing was deleted because this may be the wrong store: {suspect}"
-        ));
+        let what = match totals.deleted {
+            0 => "nothing was deleted",
+            _ => "some deletes are blocked",
+        };
+        output::line(&format!("{what}: {suspect}"));
     }
     left(
         "conflicts: marks that contradict the catalog and are skipped",

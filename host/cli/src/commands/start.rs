@@ -69,14 +69,12 @@ pub(super) async fn open_with_retry(
 /// The dependency that is temporarily unavailable, or `None` for a permanent failure.
 /// Failing to open a SQLite file is permanent, unless the file is locked.
 fn unavailable(error: &Error, is_server: bool) -> Option<Part> {
-    match (error.backend(), error.backend()) {
-        (Some(LogError::Locked { .. }), _) => Some(Part::Database),
+    match (error.backend(), error.backend::<StorageError>()) {
+        (Some(LogError::Locked { .. } | LogError::Aborted { .. }), _) => Some(Part::Database),
         (Some(LogError::Unreachable { .. } | LogError::Timeout { .. }), _) => {
             is_server.then_some(Part::Database)
         }
-        (_, Some(StorageError::Unreachable { .. } | StorageError::Throttled { .. })) => {
-            Some(Part::Storage)
-        }
+        (_, Some(error)) => error.is_temporary().then_some(Part::Storage),
         _ => None,
     }
 }
@@ -103,6 +101,12 @@ mod tests {
             reason: reason.clone(),
         };
         assert_eq!(unavailable(&login.into(), true), None);
+        let aborted = LogError::Aborted {
+            url: url.clone(),
+            what: "reading",
+            reason: reason.clone(),
+        };
+        assert_eq!(unavailable(&aborted.into(), true), Some(Part::Database));
         let store_error = StorageError::Unreachable { place, reason };
         assert_eq!(unavailable(&store_error.into(), false), Some(Part::Storage));
     }

@@ -154,9 +154,16 @@ fn file_error(path: &Path, reason: String) -> anyhow::Error {
     ConfigError::Argument { what, reason }.into()
 }
 
+/// Reads a module file, unless it is too large to load.
 pub(super) fn read(file: &Path) -> anyhow::Result<Vec<u8>> {
-    let bytes = std::fs::read(file);
-    bytes.map_err(|error| file_error(file, format!("the file cannot be read: {error}")))
+    let limit = aedile_engine::EngineOptions::default().module_bytes as u64;
+    aedile_supply::file::read(file, limit).map_err(|error| match error.kind() {
+        std::io::ErrorKind::FileTooLarge => {
+            let (what, reason) = (file.display().to_string(), error.to_string());
+            crate::exit::Refused { what, reason }.into()
+        }
+        _ => file_error(file, format!("the file cannot be read: {error}")),
+    })
 }
 
 /// The signature from `--sign-file`, or else the `.minisig` file next to the module.

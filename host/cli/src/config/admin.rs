@@ -92,7 +92,7 @@ impl Config {
             let reason = format!("{path}: {reason}");
             self.invalid(settings::ADMIN_TOKEN_FILE, reason)
         };
-        let text = std::fs::read_to_string(path).map_err(|error| {
+        let text = aedile_supply::file::read_text(path.as_ref()).map_err(|error| {
             wrong(match error.kind() {
                 // Common under the systemd unit, whose user owns no files.
                 ErrorKind::PermissionDenied => format!(

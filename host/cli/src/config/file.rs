@@ -28,7 +28,7 @@ pub(crate) struct File {
 
 /// Read and check a file.
 pub(crate) fn read(path: &Path) -> Result<File, ConfigError> {
-    let text = std::fs::read_to_string(path).map_err(|error| ConfigError::Unreadable {
+    let text = aedile_supply::file::read_text(path).map_err(|error| ConfigError::Unreadable {
         path: path.to_owned(),
         reason: error.to_string(),
     })?;

@@ -54,7 +54,7 @@ impl ServiceFiles {
         let path = folder.join(file::DEFAULT);
         machine.file = machine.optional(&path, File::open(&path)).map(|_| path);
         let path = folder.join(CREDENTIALS);
-        if let Some(text) = machine.optional(&path, std::fs::read_to_string(&path)) {
+        if let Some(text) = machine.optional(&path, aedile_supply::file::read_text(&path)) {
             machine.read_credentials(&path, &text);
         }
         machine

@@ -1,7 +1,9 @@
 //! Terminal output: tables, formatting, wrapping and colour.
 
+pub(crate) mod escape;
 pub(crate) mod progress;
 pub(crate) mod screen;
+pub(crate) mod stderr;
 pub(crate) mod style;
 pub(crate) mod table;
 pub(crate) mod wrap;
@@ -12,6 +14,8 @@ use std::sync::OnceLock;
 
 pub(crate) use aedile_ops::format;
 use serde::Serialize;
+
+use self::style::Style;
 
 thread_local! {
     /// Collects lines in place of standard output while [`lines`] runs.
@@ -43,8 +47,9 @@ pub(crate) fn write_error() -> Option<anyhow::Error> {
     ))
 }
 
-/// Print a line on standard output.
+/// Prints a line on standard output, with control characters escaped.
 pub(crate) fn line(text: &str) {
+    let text = escape::controls(text, Style::stdout);
     let printed = CAPTURED.with_borrow_mut(|kept| match kept {
         Some(lines) => {
             lines.extend(text.split('\n').map(str::to_owned));
@@ -59,6 +64,7 @@ pub(crate) fn line(text: &str) {
 
 /// Prints a line of streaming output. Returns `false` once the output is closed.
 pub(crate) fn follow(text: &str) -> bool {
+    let text = escape::controls(text, Style::stdout);
     written(writeln!(io::stdout(), "{text}"))
 }
 

@@ -1,11 +1,11 @@
 //! Progress indicators for slow operations, on standard error.
 
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, IsTerminal};
 use std::time::Duration;
 
 use aedile_clock::SharedClock;
 
-use super::{format, style};
+use super::{escape, format, stderr, style};
 
 /// Delay before the indicator appears.
 const DELAY: Duration = Duration::from_secs(1);
@@ -65,7 +65,7 @@ async fn show<T>(
         }
         let elapsed = clock.boot().since(began);
         if !redraw {
-            let _ = writeln!(io::stderr(), "{}", text(elapsed));
+            stderr::line(&text(elapsed));
         } else if elapsed >= DELAY {
             draw(&text(elapsed));
             drawn = true;
@@ -75,7 +75,8 @@ async fn show<T>(
 
 /// Leaves the cursor at the start of the line, so that a log line overwrites the indicator.
 fn draw(text: &str) {
-    let _ = write!(io::stderr(), "\r{text}\x1b[K\r");
+    let text = escape::controls(text, style::Style::stderr);
+    stderr::raw(format!("\r{text}\x1b[K\r"));
 }
 
 fn bar(what: &str, position: Option<(u64, u64)>, elapsed: Duration) -> String {

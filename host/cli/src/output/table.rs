@@ -2,6 +2,8 @@
 
 use unicode_width::UnicodeWidthStr as _;
 
+use super::escape;
+use super::style::Style;
 use super::wrap::wrap;
 
 /// The space between columns.
@@ -46,7 +48,9 @@ impl Table {
 
     /// Adds a row. Missing cells are empty.
     pub(crate) fn row(&mut self, cells: impl IntoIterator<Item = String>) {
-        let one_line = |cell: String| cell.replace(['\n', '\r', '\t'], " ");
+        let one_line = |cell: String| {
+            escape::controls(&cell.replace(['\n', '\r', '\t'], " "), Style::stdout).into_owned()
+        };
         let mut row: Vec<String> = cells.into_iter().map(one_line).collect();
         row.resize(self.aligns.len(), String::new());
         self.rows.push(row);

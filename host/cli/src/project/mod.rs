@@ -119,8 +119,9 @@ impl Project {
     fn default_module(&self) -> Result<PathBuf, BuildError> {
         let path = self.root.join("manifest.json");
         let invalid = |reason: String| BuildError::project(&path, reason);
-        let text = std::fs::read(&path).map_err(|error| invalid(error.to_string()))?;
-        let manifest: serde_json::Value = serde_json::from_slice(&text)
+        let text =
+            aedile_supply::file::read_text(&path).map_err(|error| invalid(error.to_string()))?;
+        let manifest: serde_json::Value = serde_json::from_str(&text)
             .map_err(|error| invalid(format!("invalid JSON: {error}")))?;
         let name = aedile_ops::check_name(manifest["name"].as_str().unwrap_or_default())
             .map_err(|error| invalid(format!("`name`: {error}")))?;

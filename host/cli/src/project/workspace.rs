@@ -14,7 +14,7 @@ pub(crate) fn containing(directory: &Path) -> Option<PathBuf> {
     let rest = absolute.strip_prefix(existing).ok()?;
     let directory = existing.canonicalize().ok()?.join(rest);
     let (root, workspace) = directory.ancestors().skip(1).find_map(|root| {
-        let text = std::fs::read_to_string(root.join("Cargo.toml")).ok()?;
+        let text = aedile_supply::file::read_text(&root.join("Cargo.toml")).ok()?;
         Some((root, text.parse::<toml::Table>().ok()?.remove("workspace")?))
     })?;
     let list = |key: &str| {

@@ -350,3 +350,75 @@ fn a_full_disk_is_an_error_but_a_closed_pipe_is_not() {
         assert_eq!(ran.stderr, "");
     }
 }
+
+#[test]
+fn a_file_of_any_size_is_refused_without_being_read_whole() {
+    let directory = tempfile::tempdir().unwrap();
+    let sparse = std::fs::File::create(directory.path().join("huge")).unwrap();
+    sparse.set_len(1 << 40).unwrap();
+    for file in ["huge", "/dev/zero"] {
+        for (command, code, reason) in [
+            ("plugin inspect FILE", 6, "the limit is"),
+            ("plugin check FILE", 6, "the limit is"),
+            ("status --config FILE", 2, "the limit is"),
+            (
+                "run --meta-url sqlite:x --storage file://x --admin-token-file FILE",
+                2,
+                "the limit is",
+            ),
+            (
+                "plugin test expiry --state FILE",
+                2,
+                "not a file written by",
+            ),
+        ] {
+            let command = command.replace("FILE", file);
+            let arguments: Vec<&str> = command.split(' ').collect();
+            cluster::run(directory.path(), &arguments)
+                .exits(code)
+                .says(&[reason]);
+        }
+    }
+}
+
+#[test]
+fn control_characters_never_reach_the_terminal() {
+    const HOSTILE: &str = "a\x1b]0;b\x07\u{9b}2J\r";
+    let directory = tempfile::tempdir().unwrap();
+    let url = format!("sqlite:{HOSTILE}/x.db");
+    for arguments in [
+        &[HOSTILE][..],
+        &["status", "--config", HOSTILE],
+        &["check", "--meta-url", &url],
+        &["check", "--json", "--meta-url", &url],
+        &[
+            "run",
+            "--until-idle",
+            "--meta-url",
+            &url,
+            "--storage",
+            "file://x",
+        ],
+    ] {
+        let ran = cluster::run(directory.path(), arguments);
+        let output = format!("{}{}", ran.stdout, ran.stderr);
+        assert!(output.contains("\\u009b"), "{ran:?}");
+        assert!(
+            !output.contains(|c: char| c.is_control() && c != '\n'),
+            "{ran:?}"
+        );
+    }
+}
+
+#[test]
+fn an_unreadable_composite_is_reported_as_blocking_only_some_deletes() {
+    let cluster = Cluster::unpack("store-c");
+    std::fs::write(cluster.objects().join("30000000/DEFAULT/3"), b"damaged").unwrap();
+    cluster
+        .run(&["plan"])
+        .says(&["Some deletes would be blocked"]);
+    cluster
+        .run(&["run", "--until-idle"])
+        .exits(5)
+        .says(&["some deletes are blocked: the links of live composite 3"]);
+}

@@ -10,7 +10,7 @@ const VERSION: u32 = 1;
 /// The prefix shared by all format versions.
 pub(super) const MAGIC: &[u8] = b"{\"aedile-state\":";
 /// Maximum length of the header line.
-const MAX_HEADER: usize = 4096;
+pub(super) const MAX_HEADER: usize = 4096;
 
 /// A state, and the database's time when it was read.
 #[derive(Clone, Debug)]
@@ -52,6 +52,12 @@ pub(super) enum CaptureError {
     Corrupt,
     #[error("the snapshot cannot be read: {0}")]
     Snapshot(String),
+}
+
+/// The length of the snapshot according to the header at the start of `file`, if there is one.
+pub(super) fn declared_length(file: &[u8]) -> Option<u64> {
+    let line = file.split(|byte| *byte == b'\n').next()?;
+    Some(serde_json::from_slice::<Header>(line).ok()?.bytes)
 }
 
 impl Capture {

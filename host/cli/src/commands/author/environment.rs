@@ -184,7 +184,7 @@ async fn read(config: &Config, clock: &SharedClock, text: &str) -> anyhow::Resul
         let url = MetaUrl::from_str(text).map_err(|error| wrong(error.to_string()))?;
         return read_database(config, &url, clock).await;
     }
-    let file = std::fs::read(path).map_err(|error| {
+    let file = read_state_file(path).map_err(|error| {
         wrong(format!(
             "`{text}` cannot be read: {error}; pass a file written by `aedile state export`, \
              or a database URL"
@@ -202,6 +202,19 @@ async fn read(config: &Config, clock: &SharedClock, text: &str) -> anyhow::Resul
         };
         wrong(format!("`{text}`: {error}{hint}"))
     })?)
+}
+
+/// Reads a state export, or only the first bytes of any other file.
+fn read_state_file(path: &Path) -> std::io::Result<Vec<u8>> {
+    use std::io::Read as _;
+    let (mut file, mut bytes) = (std::fs::File::open(path)?, Vec::new());
+    let header = capture::MAX_HEADER as u64;
+    file.by_ref().take(header).read_to_end(&mut bytes)?;
+    if let Some(length) = capture::declared_length(&bytes) {
+        // A little more shows whether the file has extra data.
+        file.take(length).read_to_end(&mut bytes)?;
+    }
+    Ok(bytes)
 }
 
 async fn read_database(

@@ -70,7 +70,11 @@ pub(super) fn report(report: &Report, cron: Option<&str>, now: UnixMillis) {
             format::count(plan.totals.commands, "other command"),
         ));
         if let Some(reason) = &plan.store_suspect {
-            line(&style.warn(&format!("nothing would be deleted: {reason}")));
+            let what = match plan.totals.deletes {
+                0 => "nothing would be deleted",
+                _ => "some deletes would be blocked",
+            };
+            line(&style.warn(&format!("{what}: {reason}")));
         }
     }
     if report.revision.is_none() {

@@ -18,7 +18,7 @@ pub(super) async fn follow(
     leaf: &ArgMatches,
     config: &Config,
     access: HttpAccess,
-    mut hangup: Signal,
+    hangup: &mut Signal,
 ) -> Infallible {
     let (clock, file) = (commands::clock(), config.file());
     let mut entries = config.text(settings::HTTP_ALLOW).map(str::to_owned);
@@ -58,11 +58,12 @@ pub(super) async fn follow(
     }
 }
 
-async fn contents(file: Option<&Path>) -> Option<Vec<u8>> {
+async fn contents(file: Option<&Path>) -> Option<String> {
+    let file = file?.to_owned();
     // Reading a pipe could block forever.
-    tokio::fs::metadata(file?)
-        .await
-        .ok()
-        .filter(|it| it.is_file())?;
-    tokio::fs::read(file?).await.ok()
+    let read = move || {
+        file.is_file()
+            .then(|| aedile_supply::file::read_text(&file).ok())?
+    };
+    tokio::task::spawn_blocking(read).await.ok()?
 }
