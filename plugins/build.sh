@@ -106,6 +106,7 @@ build aedile-retention retention.wasm
 build aedile-multipart multipart.wasm
 build aedile-versions versions.wasm
 build aedile-backup backup.wasm
+build aedile-parts parts.wasm
 build kv-ttl kv_ttl_next.wasm next
 build kv-ttl kv_ttl.wasm
 

@@ -101,9 +101,9 @@ impl Page<'_> {
             for &id in ids {
                 let name = self.name(id).to_owned();
                 let grant = match name.as_str() {
-                    "commands" | "storage" => format!("`{name}.<function>`"),
                     "state" | "metrics" => format!("`{name}`"),
-                    _ => "none needed".to_owned(),
+                    "job" | "logging" | "types" | "maintenance" => "none needed".to_owned(),
+                    _ => format!("`{name}.<function>`"),
                 };
                 let called = if name == "types" {
                     "shared types"

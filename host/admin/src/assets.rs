@@ -23,7 +23,9 @@ const FILES: &[(&str, &str, &str)] = files! {
     "/assets/dialog.js", SCRIPT, "dialog.js";
     "/assets/dom.js", SCRIPT, "dom.js";
     "/assets/groups.js", SCRIPT, "groups.js";
+    "/assets/operations.js", SCRIPT, "operations.js";
     "/assets/storage.js", SCRIPT, "storage.js";
+    "/assets/tasks.js", SCRIPT, "tasks.js";
     "/assets/text.js", SCRIPT, "text.js";
     "/assets/view.js", SCRIPT, "view.js";
     "/assets/icon.svg", SVG, "icon.svg";

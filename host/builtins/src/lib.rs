@@ -38,6 +38,9 @@ pub const MULTIPART: &[u8] = include_bytes!("../modules/multipart.wasm");
 /// `orphans`: deletes stored objects that neither the catalog nor a composite references.
 pub const ORPHANS: &[u8] = include_bytes!("../modules/orphans.wasm");
 
+/// `parts`: deletes the parts that are left behind by destroyed composites.
+pub const PARTS: &[u8] = include_bytes!("../modules/parts.wasm");
+
 /// `retention`: trims streams by age and size, and deletes old, closed, unnamed streams.
 pub const RETENTION: &[u8] = include_bytes!("../modules/retention.wasm");
 
@@ -58,6 +61,7 @@ pub static PLUGINS: &[Plugin] = &[
     Plugin::new("kv-ttl", KV_TTL, Activation::NeedsConfig),
     Plugin::new("multipart", MULTIPART, Activation::OptIn),
     Plugin::new("orphans", ORPHANS, Activation::OptIn),
+    Plugin::new("parts", PARTS, Activation::Default),
     Plugin::new("retention", RETENTION, Activation::NeedsConfig),
     Plugin::new("scrub", SCRUB, Activation::OptIn),
     Plugin::new("trimmed", TRIMMED, Activation::OptIn),
@@ -96,7 +100,7 @@ impl Plugin {
     }
 
     /// Whether the plugin runs unless it is disabled. The others are opt-in because they
-    /// have destructive grants, need configuration or make extra storage requests.
+    /// rely on an operator's judgement, need configuration or make extra storage requests.
     pub fn enabled_by_default(&self) -> bool {
         self.activation == Activation::Default
     }

@@ -4,8 +4,8 @@ use aedile_runtime::{Builtin, PluginSettings};
 
 use crate::PLUGINS;
 
-/// Returns the built-in plugins with default settings: only `backup`, `cleaner` and `expiry`
-/// are enabled.
+/// Returns the built-in plugins with default settings: only `backup`, `cleaner`, `expiry` and
+/// `parts` are enabled.
 pub fn defaults() -> Vec<Builtin> {
     configured(|_, _| {})
 }
@@ -57,8 +57,11 @@ mod tests {
     }
 
     #[test]
-    fn only_backup_cleaner_and_expiry_are_enabled_by_default() {
-        assert_eq!(names(&defaults(), true), ["backup", "cleaner", "expiry"]);
+    fn only_backup_cleaner_expiry_and_parts_are_enabled_by_default() {
+        assert_eq!(
+            names(&defaults(), true),
+            ["backup", "cleaner", "expiry", "parts"]
+        );
         assert_eq!(
             names(&defaults(), false),
             ["multipart", "orphans", "scrub", "trimmed", "versions"]

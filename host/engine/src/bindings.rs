@@ -41,7 +41,7 @@ pub mod wit {
         StreamObject,
     };
     pub use super::generated::aedile::maintenance::storage::{
-        DeleteOutcome, Refusal, Stored, Sweep,
+        DeleteOutcome, ReclaimedParts, Refusal, Stored, Sweep,
     };
     pub use super::generated::aedile::maintenance::streams::{
         Extent, ReadableStream, StreamEnd, StreamUsage,

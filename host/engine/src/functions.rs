@@ -57,6 +57,7 @@ pub(crate) const FUNCTIONS: &[(&str, Access)] = &[
     ("storage.read", Access::Function),
     ("storage.find-orphans", Access::Function),
     ("storage.delete-orphan", Access::Destructive),
+    ("storage.reclaim-parts", Access::Destructive),
     ("labeled-metrics.count", Access::Function),
     ("labeled-metrics.gauge", Access::Function),
     ("streams.usage", Access::Function),

@@ -212,6 +212,7 @@ mod tests {
                 "commands.compact-away",
                 "commands.transfer-stream",
                 "storage.delete-orphan",
+                "storage.reclaim-parts",
                 "streams.delete",
                 "streams.delete-at",
                 "uploads.abort",

@@ -8,8 +8,9 @@ use async_trait::async_trait;
 use crate::wit::{
     Answer, Archive, BucketEntry, CallError, Compaction, Copied, Counts, DeleteOutcome, ErrorKind,
     Extent, HostError, KvEntry, Level, Mark, Node, NodeStatus, Object, Put, ReadableStream,
-    RecordPage, Request, Reservation, Response, Stored, Stream, StreamAt, StreamCursor, StreamEnd,
-    StreamObject, StreamUsage, Sweep, Transfer, Trim, Upload, UploadPage, Version, VersionPage,
+    ReclaimedParts, RecordPage, Request, Reservation, Response, Stored, Stream, StreamAt,
+    StreamCursor, StreamEnd, StreamObject, StreamUsage, Sweep, Transfer, Trim, Upload, UploadPage,
+    Version, VersionPage,
 };
 
 /// A host call failure that ends the tick instead of being returned to the plugin.
@@ -342,5 +343,10 @@ pub trait Host: Any + Send {
     ) -> Result<Vec<NodeStatus>, CallError> {
         let _ = (after, limit);
         unsupported("nodes.status")
+    }
+
+    /// `storage.reclaim-parts`.
+    async fn reclaim_parts(&mut self) -> Reply<ReclaimedParts> {
+        Ok(unsupported("storage.reclaim-parts"))
     }
 }

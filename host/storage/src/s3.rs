@@ -59,6 +59,8 @@ pub(crate) struct S3Store {
     bulk_limit: AtomicUsize,
     /// Whether the bucket is known to be versioned.
     versioned: AtomicBool,
+    /// Whether a delete has been answered. Without a delete marker, that shows it freed space.
+    has_deleted: AtomicBool,
     /// The bucket's versioning setting, and when it was last requested.
     last_versioning: Mutex<Option<(crate::Versioning, aedile_clock::BootInstant)>>,
 }
@@ -91,6 +93,7 @@ impl S3Store {
             bulk_unsupported: AtomicBool::new(false),
             bulk_limit: AtomicUsize::new(PAGE),
             versioned: AtomicBool::new(false),
+            has_deleted: AtomicBool::new(false),
             last_versioning: Mutex::default(),
         })
     }
@@ -274,6 +277,8 @@ impl S3Store {
     fn learn(&self, record: &Record) {
         if record.delete_marker {
             self.mark_versioned();
+        } else if matches!(record.response, Some(Response::Success | Response::Bulk(_))) {
+            self.has_deleted.store(true, Ordering::Relaxed);
         }
     }
 

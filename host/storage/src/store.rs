@@ -218,8 +218,9 @@ impl Store {
         }
     }
 
-    /// Whether a delete is known to free space: `false` if the bucket's versioning is enabled,
-    /// suspended or unreadable. The setting is cached for a minute.
+    /// Whether a delete is known to free space: `false` if the bucket's versioning is enabled or
+    /// suspended. If that setting cannot be read, the responses to earlier deletes decide. It is
+    /// cached for a minute.
     pub async fn deletes_free_space(&self) -> bool {
         match &self.inner.backend {
             Backend::File(_) => true,

@@ -12,9 +12,9 @@ use std::time::Duration;
 use crate::{
     Answer, Archive, BucketEntry, CallError, Compaction, Copied, Counts, DeleteOutcome, ErrorKind,
     Extent, HostError, KvEntry, Level, LogIndex, Mark, Node, NodeId, NodeStatus, Object, ObjectId,
-    Put, ReadableStream, RecordPage, Request, Reservation, Response, Stored, Stream, StreamAt,
-    StreamCursor, StreamEnd, StreamId, StreamObject, StreamUsage, Sweep, TimestampMs, Transfer,
-    Trim, Upload, UploadPage, Version, VersionPage,
+    Put, ReadableStream, ReclaimedParts, RecordPage, Request, Reservation, Response, Stored,
+    Stream, StreamAt, StreamCursor, StreamEnd, StreamId, StreamObject, StreamUsage, Sweep,
+    TimestampMs, Transfer, Trim, Upload, UploadPage, Version, VersionPage,
 };
 
 /// Information about the current tick. Needs no grant.
@@ -213,6 +213,12 @@ pub trait Storage {
     /// Destructive: deletes orphans that a complete sweep in this term found to be past the
     /// grace period. Returns one outcome per id, in input order.
     fn delete_orphan(&mut self, ids: &[ObjectId]) -> Result<Vec<DeleteOutcome>, HostError>;
+
+    /// Destructive: deletes some parts of composites that the log has destroyed.
+    /// Needs the grant `storage.reclaim-parts`.
+    fn reclaim_parts(&mut self) -> Result<ReclaimedParts, CallError> {
+        unsupported("storage.reclaim-parts")
+    }
 
     /// Creates or replaces a file. Keys are relative to `aedile/data/<plugin>/`.
     /// Needs the grant `bucket.put`.

@@ -10,9 +10,9 @@ use crate::host::{Commands, Job, Logging, Metrics, State, Storage};
 use crate::{
     Answer, Archive, BucketEntry, CallError, Compaction, Copied, Counts, DeleteOutcome, Extent,
     HostError, KvEntry, Level, LogIndex, Mark, Node, NodeId, NodeStatus, Object, ObjectId, Put,
-    ReadableStream, RecordPage, Request, Reservation, Response, Stored, Stream, StreamAt,
-    StreamCursor, StreamEnd, StreamId, StreamObject, StreamUsage, Sweep, TimestampMs, Transfer,
-    Trim, Upload, UploadPage, Version, VersionPage,
+    ReadableStream, ReclaimedParts, RecordPage, Request, Reservation, Response, Stored, Stream,
+    StreamAt, StreamCursor, StreamEnd, StreamId, StreamObject, StreamUsage, Sweep, TimestampMs,
+    Transfer, Trim, Upload, UploadPage, Version, VersionPage,
 };
 
 /// Calls the real host through the component's imports. Works only in Wasm.
@@ -201,6 +201,9 @@ impl Storage for Imports {
     }
     fn delete_orphan(&mut self, ids: &[ObjectId]) -> Result<Vec<DeleteOutcome>, HostError> {
         storage::delete_orphan(ids)
+    }
+    fn reclaim_parts(&mut self) -> Result<ReclaimedParts, CallError> {
+        storage::reclaim_parts()
     }
     fn bucket_put(&mut self, key: &str, contents: &[u8]) -> Result<(), CallError> {
         bucket::put(key, contents)

@@ -72,7 +72,9 @@ pub use bindings::aedile::maintenance::state::{
     Counts, KvEntry, Mark, Node, Object, ObjectKind, Reservation, Stream, StreamCursor,
     StreamObject,
 };
-pub use bindings::aedile::maintenance::storage::{DeleteOutcome, Refusal, Stored, Sweep};
+pub use bindings::aedile::maintenance::storage::{
+    DeleteOutcome, ReclaimedParts, Refusal, Stored, Sweep,
+};
 pub use bindings::aedile::maintenance::streams::{Extent, ReadableStream, StreamEnd, StreamUsage};
 pub use bindings::aedile::maintenance::types::{
     Answer, CallError, ErrorKind, HostError, LogIndex, NodeId, ObjectId, Operation, StreamId,

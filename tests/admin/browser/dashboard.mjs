@@ -3,6 +3,7 @@
 
 import { createInterface } from 'node:readline';
 
+import { checkOperations } from './operations.mjs';
 import { checkStorage } from './storage.mjs';
 
 const { chromium } = await import(process.env.PLAYWRIGHT);
@@ -66,11 +67,16 @@ check(await page.locator('#epoch').textContent() !== epoch, 'the epoch has chang
 // A plugin that fails is named, and its run says why.
 await happen('break a plugin');
 await has('.concerns', 'broken');
+await has('.group .chip.bad', /\d+ × trapped/);
+await page.locator('#plugin-broken .name').click();
+await has('#plugin-log .error', 'the tape has ended');
+await page.locator('.group button').first().click();
 // It may go on failing meanwhile: whichever was newest opens.
 await page.locator('.run.failed button').first().click();
 await has('.run.failed .last', 'the tape has ended');
 await has('.run.failed .more .log .error', 'the tape has ended');
 await shoot('failed');
+await page.goBack();
 
 // Somebody who has no token changes nothing.
 const expiry = page.locator('#plugin-expiry');
@@ -114,7 +120,9 @@ const ran = page.locator('.run', { hasText: 'expiry' }).first();
 await ran.locator('button').click();
 await ran.locator('.more', { hasText: 'Requested by' }).filter({ hasText: 'ann' }).waitFor();
 
+await page.getByRole('link', { name: 'Overview' }).click();
 await checkStorage({ page, has, shoot, happen });
+await checkOperations({ page, has, shoot, happen });
 
 // A node that does not answer is not taken for one that does.
 await happen('stop the node');

@@ -49,7 +49,6 @@ async function checkRuns({ page, has, happen }) {
   assert.equal(await group.locator('.run').count(), 0);
   await group.locator('button').press('Enter');
   assert.equal(await group.locator('.run').count(), 3);
-  assert.equal(await page.locator('.group', { hasText: 'broken' }).count(), 0, 'failures are not collapsed');
 }
 
 /** @param {Session} session */

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use aedile_tests_admin::{Client, TOKEN, root};
-use aedile_tests_support::catalog;
+use aedile_tests_support::catalog::{self, faults};
 use aedile_tests_support::databases::Kind;
 use aedile_tests_support::environment::Environment;
 use aedile_tests_support::operator::{Module, Operator};
@@ -65,6 +65,10 @@ async fn the_dashboard_shows_what_happens_and_acts_with_the_token() {
     let (bert, second) = start(&env, "bert", &args).await;
     let operator = Operator::new(&env).await;
 
+    let module = env.dir().join("notes.wasm");
+    std::fs::write(&module, Module::noter("notes", "1.0.0", "k", "v").bytes).unwrap();
+    let mut parked = None;
+
     let shots = std::env::var_os(SCREENSHOTS)
         .map_or_else(|| root().join("target/screenshots"), PathBuf::from);
     std::fs::create_dir_all(&shots).unwrap();
@@ -76,6 +80,7 @@ async fn the_dashboard_shows_what_happens_and_acts_with_the_token() {
         .env("DASHBOARD", format!("http://{}/", second.address))
         .env("RECLAIMED", format!("{:.1} KiB", reclaimed as f64 / 1024.0))
         .env("TOKEN", TOKEN)
+        .env("MODULE", &module)
         .env("SHOTS", &shots)
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
@@ -100,6 +105,12 @@ async fn the_dashboard_shows_what_happens_and_acts_with_the_token() {
                 std::fs::create_dir_all(marked[0].parent().unwrap()).unwrap();
                 std::fs::write(&marked[0], [0; 2048]).unwrap();
             }
+            "park an object" => parked = Some(faults::unreadable(&env, |bytes| &bytes[..4]).await),
+            "repair the object" => {
+                let (id, parts) = parked.take().unwrap();
+                faults::write(&env, id, &faults::composite(&parts));
+            }
+            "delete a stream" => crate::tasks::delete_a_stream(&env).await,
             "stop the node" => bert.pause(),
             "go on with the node" => bert.resume(),
             _ => continue,

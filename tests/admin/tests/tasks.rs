@@ -30,20 +30,8 @@ fn written(answer: &Value) -> (&Value, &Value) {
     (&answer["outcome"], &answer["revision"])
 }
 
-/// Verifies the backups, and undeletes an empty stream.
-pub(crate) async fn recovery(client: &Client, env: &Environment) {
-    let runs = "/api/v1/runs?plugin=backup";
-    client
-        .until("a backup", runs, |runs| runs["runs"][0].is_object())
-        .await;
-    for (action, verified) in [("list", false), ("verify", true)] {
-        let backups = done(client, &format!("/api/v1/backups/{action}"), &json!({})).await;
-        let chain = &backups["chains"][0];
-        assert!(
-            backups["verified"] == verified && chain["rows"].is_array(),
-            "{backups}"
-        );
-    }
+/// Creates and deletes the empty stream `/lost`.
+pub(crate) async fn delete_a_stream(env: &Environment) {
     let mut raw = env.raw().await;
     let stream = inspect::state(&mut raw).await.next_stream_id();
     let (node, node_epoch, key) = (NODE.node, NODE.epoch, "/lost".to_owned());
@@ -68,6 +56,24 @@ pub(crate) async fn recovery(client: &Client, env: &Environment) {
             break;
         }
     }
+}
+
+/// Verifies the backups, and undeletes an empty stream.
+pub(crate) async fn recovery(client: &Client, env: &Environment) {
+    let runs = "/api/v1/runs?plugin=backup";
+    client
+        .until("a backup", runs, |runs| runs["runs"][0].is_object())
+        .await;
+    for (action, verified) in [("list", false), ("verify", true)] {
+        let backups = done(client, &format!("/api/v1/backups/{action}"), &json!({})).await;
+        let chain = &backups["chains"][0];
+        assert!(
+            backups["verified"] == verified && chain["rows"].is_array(),
+            "{backups}"
+        );
+    }
+    delete_a_stream(env).await;
+    let mut raw = env.raw().await;
     let deleted = done(client, "/api/v1/undelete/list", &json!({"limit": 5})).await;
     assert_eq!(deleted["streams"][0]["name"], "/lost");
     let path = "/api/v1/undelete";

@@ -292,7 +292,10 @@ fn optional_plugins_run_only_when_configured() {
         .iter()
         .filter_map(|plugin| plugin["plugin"].as_str())
         .collect();
-    assert_eq!(names, BTreeSet::from(["backup", "cleaner", "expiry"]));
+    assert_eq!(
+        names,
+        BTreeSet::from(["backup", "cleaner", "expiry", "parts"])
+    );
     let env = Environment::new("[plugins.retention]\nenabled = true\n");
     let (url, storage) = (env.captured.meta_url(), env.captured.storage());
     let config = env.config.to_str().expect("UTF-8");

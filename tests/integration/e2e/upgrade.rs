@@ -145,7 +145,9 @@ async fn a_database_of_format_2_keeps_its_records_files_and_plugins() {
     let plugins: Vec<_> = plugins.map(|it| it["plugin"].as_str().unwrap()).collect();
     assert_eq!(
         plugins,
-        ["archive", "backup", "cleaner", "expiry", "orphans", "scrub"]
+        [
+            "archive", "backup", "cleaner", "expiry", "orphans", "parts", "scrub"
+        ]
     );
     assert_eq!(plan["problems"], json!([]));
 

@@ -132,7 +132,7 @@ pub(crate) fn shared_engine() -> &'static Arc<Engine> {
             Module::Flood,
         ];
         let deployed = deployed.map(|module| &deployable(module).bytes[..]);
-        let builtins = JOBS.iter().chain(&["backup", "cleaner", "expiry"]);
+        let builtins = JOBS.iter().chain(&["backup", "cleaner", "expiry", "parts"]);
         let builtins = builtins.filter_map(|name| Some(aedile_builtins::find(name)?.bytes));
         for module in deployed.into_iter().chain(builtins) {
             let manifest = engine.inspect(module).expect("a plugin").manifest;

@@ -79,6 +79,31 @@ fn relative_links_resolve() {
 }
 
 #[test]
+fn the_readme_repeats_current_benchmark_results() {
+    let numbers = |text: &str| -> Vec<String> {
+        // The pages group digits with a comma or a space.
+        let mut plain = text.replace(',', "");
+        for digit in '0'..='9' {
+            plain = plain.replace(&format!(" {digit}"), &format!("_{digit}"));
+        }
+        let words = plain.split(|it: char| !it.is_ascii_digit() && !"._".contains(it));
+        let words = words.map(|word| word.replace('_', "").trim_matches('.').to_owned());
+        words.filter(|word| !word.is_empty()).collect()
+    };
+    let (readme, benchmarks) = (text("README.md"), text("docs/benchmarks.md"));
+    let rows = Vec::from_iter(readme.lines().filter_map(|it| it.split_once("(docs/benchmarks.md#")));
+    assert!(!rows.is_empty());
+    for (_, row) in rows {
+        let (name, rest) = row.split_once(')').expect("a link");
+        let section = benchmarks.split("\n## ").find(|it| it.starts_with(&format!("{name}\n")));
+        let measured = numbers(section.expect("a section"));
+        for figure in numbers(rest.split('|').nth(1).expect("a result")) {
+            assert!(measured.contains(&figure), "{name} has no result {figure}");
+        }
+    }
+}
+
+#[test]
 fn links_in_released_alert_rules_resolve() {
     let page = text("docs/operations.md");
     for alert in RELEASED_ALERTS.split_whitespace() {

@@ -7,7 +7,7 @@ use xtask::{files, read, sha256, text};
 const FOLDER: &str = "host/builtins/modules";
 
 /// Each module and the manifest that it was built with.
-const MODULES: [(&str, &str); 11] = [
+const MODULES: [(&str, &str); 12] = [
     ("backup.wasm", "plugins/backup/manifest.json"),
     ("cleaner.wasm", "plugins/cleaner/manifest.json"),
     ("expiry.wasm", "plugins/expiry/manifest.json"),
@@ -15,6 +15,7 @@ const MODULES: [(&str, &str); 11] = [
     ("kv_ttl_next.wasm", "plugins/kv-ttl/manifest-next.json"),
     ("multipart.wasm", "plugins/multipart/manifest.json"),
     ("orphans.wasm", "plugins/orphans/manifest.json"),
+    ("parts.wasm", "plugins/parts/manifest.json"),
     ("retention.wasm", "plugins/retention/manifest.json"),
     ("scrub.wasm", "plugins/scrub/manifest.json"),
     ("trimmed.wasm", "plugins/trimmed/manifest.json"),

@@ -61,6 +61,8 @@ struct ListedRun {
     reclaimed: Option<Reclaimed>,
     /// Whether the run was scheduled, succeeded, and reported no failed item or warning.
     routine: bool,
+    /// The number of items that the plugin could not process, even if the run succeeded.
+    failed_items: u64,
 }
 
 impl ListedRun {
@@ -70,6 +72,7 @@ impl ListedRun {
         Self {
             run: Run::new(record),
             reclaimed: Reclaimed::of_run(record),
+            failed_items: detail["failed"].as_u64().unwrap_or(0),
             routine: matches!(record.outcome.as_str(), "done" | "more")
                 && detail["failed"] == 0
                 && detail["asked_by"].is_null()

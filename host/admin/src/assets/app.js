@@ -2,15 +2,20 @@
 
 import { confirm, toast, token } from './dialog.js';
 import { draw } from './dom.js';
-import { page, top } from './view.js';
+import { createTasks } from './tasks.js';
+import { now, page, top } from './view.js';
 
 // The node speaks every two seconds at least.
 const SILENCE = 6000;
 const STEP = 250;
+// The number of runs whose lines a plugin's page shows.
+const LOG_RUNS = 5;
 
 const state = {
   link: 'connecting',
   why: null,
+  page: '',
+  plugin: null,
   overview: null,
   at: 0,
   usage: null,
@@ -59,9 +64,21 @@ function locked() {
 const quietly = (work) => work.catch(() => {});
 
 const loadRuns = () => quietly((async () => {
-  const query = new URLSearchParams({ limit: 100, failed: state.filter.failed });
-  if (state.filter.plugin) query.set('plugin', state.filter.plugin);
-  state.runs = (await ask(`runs?${query}`)).runs;
+  const query = runsQuery();
+  const { runs } = await ask(`runs?${query}`);
+  if (query !== runsQuery()) return;
+  state.runs = runs;
+  show();
+  if (state.plugin) await Promise.all(runs.slice(0, LOG_RUNS).map(({ run }) => loadDetail(run)));
+})());
+
+function runsQuery() {
+  const plugin = state.plugin ?? state.filter.plugin;
+  return `${new URLSearchParams({ limit: 100, failed: state.filter.failed, ...(plugin && { plugin }) })}`;
+}
+
+const loadDetail = (run) => quietly((async () => {
+  state.details.set(run, await ask(`runs/${encodeURIComponent(run)}`));
   show();
 })());
 
@@ -99,11 +116,26 @@ const loadHistory = (name) => quietly((async () => {
 
 function loadAll() {
   loadUsage();
-  loadRuns();
   loadCurve();
   loadNodes();
   loadLeases();
-  for (const name of state.history.keys()) loadHistory(name);
+  loadPage();
+}
+
+function loadPage() {
+  if (state.page === 'operations') act.tasks.load();
+  else loadRuns();
+  if (state.plugin) loadHistory(state.plugin);
+}
+
+// Pages are `#/`, `#/operations` and `#/plugins/NAME`. Other fragments are anchors.
+function route() {
+  const [, name = '', plugin = null] = location.hash.match(/^#\/(?:(operations)|plugins\/([\w.-]+))$/) ?? [];
+  if (location.hash && !location.hash.startsWith('#/')) return;
+  Object.assign(state, { page: plugin ? 'plugin' : name, plugin, runs: [], filter: { plugin: '', failed: false } });
+  show();
+  window.scrollTo(0, 0);
+  if (state.link === 'live') loadPage();
 }
 
 async function change(path, body) {
@@ -138,7 +170,10 @@ const QUESTIONS = {
   rollback: (name, to) => [`Roll back ${name} to revision ${to}?`, 'This restores the module, configuration, schedule and limits of that revision. Grants revoked since then stay revoked.', 'Roll back'],
 };
 
+const authorize = async () => Boolean(state.token) || unlock();
+
 const act = {
+  tasks: createTasks({ get: ask, post: change, authorize, show, now: () => now(state) + (state.overview.clock_offset_ms ?? 0) }),
   unlock,
   lock() {
     sessionStorage.removeItem('token');
@@ -147,7 +182,7 @@ const act = {
     connect();
   },
   async change(name, what, revision, to) {
-    if (!state.token && !(await unlock())) return;
+    if (!(await authorize())) return;
     const [title, text, button] = QUESTIONS[what](name, to);
     const done = await confirm({ title, text, button, reason: what !== 'run' }, (by) =>
       change(`plugins/${name}/${what}`, { ...by, revision, ...(to && { to }) }));
@@ -156,7 +191,7 @@ const act = {
     loadHistory(name);
   },
   async measure() {
-    if (!state.token && !(await unlock())) return;
+    if (!(await authorize())) return;
     try {
       state.usage = await change('usage/refresh', {});
     } catch (error) {
@@ -165,7 +200,7 @@ const act = {
     show();
   },
   async stepDown() {
-    if (!state.token && !(await unlock())) return;
+    if (!(await authorize())) return;
     const { holder, epoch } = state.overview.leader;
     const done = await confirm({
       title: 'Ask the leader to step down?',
@@ -174,20 +209,10 @@ const act = {
     }, (by) => change('lease/step-down', { ...by, epoch }));
     if (done) toast(done.notes.join(' '));
   },
-  open(name) {
-    if (!state.open.delete(name)) {
-      state.open.add(name);
-      loadHistory(name);
-    }
-    show();
-  },
   openRun(run) {
     if (!state.open.delete(run)) {
       state.open.add(run);
-      quietly(ask(`runs/${encodeURIComponent(run)}`).then((found) => {
-        state.details.set(run, found);
-        show();
-      }));
+      loadDetail(run);
     }
     show();
   },
@@ -219,7 +244,7 @@ function heard(overview) {
   state.link = 'live';
   show();
   if (again) loadAll();
-  else if (news) loadRuns();
+  else if (news) loadPage();
 }
 
 let listening = null;
@@ -270,6 +295,8 @@ regularly(loadUsage, 15_000);
 regularly(() => state.usage?.refreshing && loadUsage(), 1000);
 regularly(loadNodes, 15_000);
 regularly(loadLeases, 15_000);
-regularly(loadRuns, 15_000);
-show();
+regularly(loadPage, 15_000);
+regularly(() => act.tasks.slots.parked.value?.requests.length && act.tasks.load(), 1000);
+window.onhashchange = route;
+route();
 connect();

@@ -54,14 +54,15 @@ export function token(check) {
 }
 
 // What leaves no history asks for no reason: `reason` is false then.
-export function confirm({ reason = true, ...words }, work) {
+export function confirm({ name = true, reason = true, fields: own = /** @type {object[]} */ ([]), ...words }, work) {
   const who = localStorage.getItem('who') ?? '';
   const fields = [
-    h('label', null, 'Your name', h('input', { name: 'who', value: who, required: true, maxlength: 128, id: 'who' })),
+    own,
+    name && h('label', null, 'Your name', h('input', { name: 'who', value: who, required: true, maxlength: 128, id: 'who' })),
     reason && h('label', null, 'Reason ', h('small', null, 'recorded in the history'), h('input', { name: 'why', maxlength: 500, id: 'why' })),
   ];
   return ask(fields, words, (by) => {
-    localStorage.setItem('who', by.who);
+    if (name) localStorage.setItem('who', by.who);
     return work(by);
   });
 }

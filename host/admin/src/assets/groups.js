@@ -1,11 +1,32 @@
-// Collapses repeated routine runs.
+// Collapses repeated runs.
 
-/** @typedef {{run: string, plugin: string, node: string, digest: string, routine: boolean}} Run */
+/**
+ * @typedef {object} Run
+ * @property {string} run
+ * @property {string} plugin
+ * @property {string} node
+ * @property {string} digest
+ * @property {string} outcome
+ * @property {boolean} routine
+ * @property {boolean} failed
+ * @property {number} failed_items
+ */
+
 /** @typedef {{key: string, runs: Run[]}} Group */
 
 /**
- * Groups each plugin's consecutive routine runs of one module on one node. Any other run stays
- * alone. A group keeps its key as runs join it or expire from it.
+ * What the runs of a group have in common. Null for a run that stays alone.
+ * @param {Run} run
+ */
+function kind(run) {
+  if (run.failed) return `${run.digest} ${run.outcome}`;
+  if (run.failed_items > 0) return `${run.digest} failed items`;
+  return run.routine ? `${run.digest} routine` : null;
+}
+
+/**
+ * Groups each plugin's consecutive runs of one kind on one node. A group keeps its key as runs
+ * join it or expire from it.
  * @param {Run[]} runs Newest first.
  * @returns {Group[]} Ordered by their newest run.
  */
@@ -17,7 +38,7 @@ export function groupRuns(runs) {
   for (const run of runs) {
     const current = byPlugin.get(run.plugin);
     const newer = current?.runs.at(-1);
-    if (current && newer?.routine && run.routine && newer.node === run.node && newer.digest === run.digest) {
+    if (current && newer?.node === run.node && kind(run) !== null && kind(run) === kind(newer)) {
       current.runs.push(run);
     } else {
       const group = { key: `group:${newer?.run ?? run.plugin}`, runs: [run] };

@@ -3,6 +3,7 @@
 import { BYTES, curve } from './chart.js';
 import { h } from './dom.js';
 import { groupRuns } from './groups.js';
+import { operations } from './operations.js';
 import { freed, storage } from './storage.js';
 import { ago, bytes, clock, count, moment, number, span } from './text.js';
 
@@ -43,7 +44,10 @@ const OUTCOMES = {
   'canary-failed': ['bad', 'canary failed'],
 };
 
-const outcome = (word) => chip(...(OUTCOMES[word] ?? ['calm', word]));
+function outcome(run) {
+  if (!run.failed && run.failed_items > 0) return ['warn', 'items failed'];
+  return OUTCOMES[run.outcome] ?? ['calm', run.outcome];
+}
 
 // The time of the node that tells, now.
 export const now = (s) => s.overview.now + (performance.now() - s.at);
@@ -57,10 +61,12 @@ export function top(s, act) {
   };
   const [kind, text] = links[s.link];
   return [
-    h('a', { class: 'brand', href: '/' }, h('img', { src: '/assets/icon.svg', alt: '', width: 28, height: 28 }),
+    h('a', { class: 'brand', href: '#/' }, h('img', { src: '/assets/icon.svg', alt: '', width: 28, height: 28 }),
       h('span', null, 'Aedile')),
     s.overview && h('span', { class: 'where' }, s.overview.node.node),
     h('span', { class: 'gap' }),
+    s.overview && h('nav', { 'aria-label': 'Pages' }, [['', 'Overview'], ['operations', 'Operations']].map(([to, name]) =>
+      h('a', { href: `#/${to}`, 'aria-current': s.page === to && 'page' }, name))),
     h('span', { class: `link ${kind}`, id: 'link' }, text),
     s.token
       ? h('button', { class: 'quiet', onclick: act.lock }, 'Lock')
@@ -105,7 +111,8 @@ function lease(s) {
         ? ', not verified yet.'
         : `, verified ${span(Math.max(0, now(s) - dialect.verified_at))} ago.`),
     leader.frozen && h('p', { class: 'note bad', id: 'frozen' },
-      h('strong', null, 'All maintenance is frozen'), ` by ${leader.frozen} until the freeze expires or you run "aedile lease unfreeze".`),
+      h('strong', null, 'All maintenance is frozen'), ` by ${leader.frozen} until the freeze expires or you `,
+      h('a', { href: '#/operations' }, 'unfreeze it'), '.'),
     leader.native && h('p', { class: 'note' },
       'A PicoMQ node holds the lease and runs maintenance. Aedile stays on standby unless started with --take-over.'),
     node.role !== 'holder' && node.role !== 'follower' && node.detail && h('p', { class: 'note' }, node.detail),
@@ -252,12 +259,11 @@ const next = (ms) => (ms < 1000 ? 'next in a moment' : `next in ${span(ms)}`);
 
 function plugin(s, act, of) {
   const [kind, word, title] = PLUGINS[of.state] ?? ['calm', of.state];
-  const open = s.open.has(of.name);
   const newest = of.wanted?.number ?? 0;
   const act1 = (what) => () => act.change(of.name, what, newest);
   return h('li', { key: of.name, id: `plugin-${of.name}`, class: 'plugin' },
     h('div', { class: 'row' },
-      h('button', { class: 'name', 'aria-expanded': `${open}`, onclick: () => act.open(of.name) },
+      h('a', { class: 'name', href: `#/plugins/${of.name}` },
         h('strong', null, of.name), h('span', null, of.version)),
       chip(kind, word, title),
       h('p', { class: 'last' }, of.last
@@ -270,7 +276,7 @@ function plugin(s, act, of) {
         of.state === 'disabled'
           ? h('button', { onclick: act1('enable') }, 'Enable')
           : h('button', { onclick: act1('disable') }, 'Disable'))),
-    open && history(s, act, of));
+    s.plugin && history(s, act, of));
 }
 
 function plugins(s, act) {
@@ -294,11 +300,14 @@ function commands(of) {
     h('dd', null, `${name}: ${tallied(answers)}`)));
 }
 
+const logLine = (line) => h('li', { class: line.level }, h('time', { title: moment(line.at) }, clock(line.at)), h('span', null, line.text));
+
 function detail(s, run) {
   const found = s.details.get(run.run);
   if (!found) return h('div', { class: 'more' }, h('p', { class: 'calm' }, 'Loading…'));
   const of = found.detail;
   return h('div', { class: 'more' },
+    h('p', { class: 'summary' }, run.summary),
     h('dl', { class: 'facts' },
       h('div', null, h('dt', null, 'Started'), h('dd', null, moment(run.started))),
       h('div', null, h('dt', null, 'Duration'), h('dd', null, span(run.ended - run.started))),
@@ -312,17 +321,19 @@ function detail(s, run) {
     of.log?.length > 0
       ? h('ol', { class: 'log' },
         of.log_left_out > 0 && h('li', { class: 'calm' }, `${count(of.log_left_out, 'earlier line')} omitted`),
-        of.log.map((line) => h('li', { class: line.level }, h('time', null, clock(line.at)), h('span', null, line.text))))
+        of.log.map(logLine))
       : h('p', { class: 'calm' }, 'No log output.'));
 }
 
 function runCells(s, all, summary) {
   const [run] = all;
+  const [kind, word] = outcome(run);
+  const trouble = run.failed || run.failed_items > 0;
   const amounts = all.map((of) => of.reclaimed).filter((amount) => amount?.objects > 0);
   return [
     h('time', { title: moment(run.ended) }, ago(run.ended, now(s))),
     h('strong', null, run.plugin),
-    all.length === 1 ? outcome(run.outcome) : chip('calm', count(all.length, 'run')),
+    all.length === 1 ? chip(kind, word) : chip(trouble ? kind : 'calm', trouble ? `${all.length} × ${word}` : count(all.length, 'run')),
     h('span', { class: 'last' }, summary),
     h('span', { class: 'freed' }, amounts.length > 0 && `Freed: ${freed(amounts)}`),
     h('span', { class: 'next' }, run.node),
@@ -360,10 +371,10 @@ function runningRow(run) {
 
 function runs(s, act) {
   const names = s.overview.node.plugins.map((of) => of.name);
-  const running = s.overview.running.filter((run) => !s.filter.failed && [run.plugin, ''].includes(s.filter.plugin));
+  const running = s.overview.running.filter((run) => !s.filter.failed && [run.plugin, ''].includes(s.plugin ?? s.filter.plugin));
   return h('section', { 'aria-labelledby': 'runs' },
     h('div', { class: 'head' }, h('h2', { id: 'runs' }, 'Runs'),
-      h('label', { class: 'filter' }, h('span', { class: 'hidden' }, 'Plugin'),
+      !s.plugin && h('label', { class: 'filter' }, h('span', { class: 'hidden' }, 'Plugin'),
         h('select', { onchange: (event) => act.filter({ plugin: event.target.value }) },
           h('option', { value: '' }, 'All plugins'),
           names.map((name) => h('option', { key: name, value: name }, name)))),
@@ -373,7 +384,7 @@ function runs(s, act) {
     h('ul', { class: 'panel list', id: 'run-list' },
       running.map(runningRow),
       s.runs.length + running.length === 0 && h('li', { class: 'calm none' }, 'No runs. Idle ticks are not recorded.'),
-      groupRuns(s.runs).slice(0, 50).map((group) =>
+      groupRuns(s.runs).slice(0, s.plugin ? 50 : 15).map((group) =>
         (group.runs.length === 1 ? runRow(s, act, group.runs[0]) : groupRow(s, act, group)))));
 }
 
@@ -426,6 +437,32 @@ function named(s) {
     })));
 }
 
+function pluginPage(s, act) {
+  const found = s.overview.node.plugins.find(({ name }) => name === s.plugin);
+  const lines = s.runs.flatMap(({ run }) => [...s.details.get(run)?.detail.log ?? []].reverse()).slice(0, 50).reverse();
+  return [
+    h('ul', { class: 'panel list' }, found ? plugin(s, act, found) : h('li', { class: 'calm none' }, `${s.plugin} is not loaded on this node.`)),
+    h('section', { 'aria-labelledby': 'log' },
+      h('div', { class: 'head' }, h('h2', { id: 'log' }, 'Recent log')),
+      h('ol', { class: 'panel log', id: 'plugin-log' }, lines.length > 0 ? lines.map(logLine) : h('li', { class: 'calm' }, 'The latest runs logged nothing.'))),
+    runs(s, act),
+  ];
+}
+
+const PAGES = {
+  '': (s, act) => [
+    results(s, act),
+    h('div', { class: 'first' }, lease(s), concerns(s)),
+    backlog(s, act),
+    plugins(s, act),
+    runs(s, act),
+    s.leases && named(s),
+    s.nodes && nodes(s, act),
+  ],
+  operations: (s, act) => operations({ tasks: act.tasks, writes: s.overview.writes, frozen: s.overview.leader.frozen }),
+  plugin: pluginPage,
+};
+
 export function page(s, act) {
   if (s.link === 'locked') {
     return h('section', { class: 'panel locked' },
@@ -436,15 +473,9 @@ export function page(s, act) {
   if (!s.overview) {
     return h('p', { class: 'loading' }, s.link === 'lost' ? lost(s) : 'Connecting…');
   }
-  return h('div', { class: s.link === 'lost' ? 'page old' : 'page' },
+  return h('div', { key: `${s.page}/${s.plugin}`, class: s.link === 'lost' ? 'page old' : 'page' },
     stale(s),
-    results(s, act),
-    h('div', { class: 'first' }, lease(s), concerns(s)),
-    backlog(s, act),
-    plugins(s, act),
-    runs(s, act),
-    s.leases && named(s),
-    s.nodes && nodes(s, act),
+    PAGES[s.page](s, act),
     h('footer', null, `Aedile ${s.overview.node.version}`,
       h('a', { href: '/metrics' }, 'Metrics'), h('a', { href: '/api/v1/openapi.json' }, 'API'), h('a', { href: '/readyz' }, 'Readiness')));
 }

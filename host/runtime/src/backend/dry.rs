@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use aedile_clock::{SharedClock, UnixMillis};
 use aedile_log::{Answer, View};
-use aedile_state::{Changes, Command, ObjectId, Rejection, State, Value};
+use aedile_state::{Changes, Command, ObjectId, Operation, Rejection, State, Value};
 use aedile_storage::{DeleteCheck, DeleteOutcome, Store, Stored, object_key};
 use async_trait::async_trait;
 
@@ -364,6 +364,9 @@ impl Backend for Dry {
 /// Explains why an object can be deleted.
 fn reason(selected: &DeleteCandidate, there: bool) -> String {
     let named = match selected.part_of {
+        Some(of) if selected.operation == Operation::Delete => {
+            format!("leaked part of the destroyed composite {of}, with no readable record")
+        }
         Some(of) => format!("part of the composite {of}, which is deleted with its parts"),
         None => "marked destroyed".to_owned(),
     };

@@ -9,4 +9,5 @@ pub(crate) mod bucket;
 pub(crate) mod http;
 pub(crate) mod leftovers;
 pub(crate) mod orphans;
+pub(crate) mod parts;
 pub(crate) mod streams;

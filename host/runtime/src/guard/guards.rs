@@ -14,13 +14,14 @@ use super::holds::{HoldFilter, RetentionRules, unread_held_objects};
 use super::ledger::Ledger;
 use super::link_cache::LinkCache;
 use super::{
-    DeferredDeletes, Deletion, OrphanOptions, OrphanSweeper, StoreTrust, SweepStep, WITHOUT_GUARD,
-    Window, term,
+    DeferredDeletes, Deletion, OrphanOptions, OrphanSweeper, StoreTrust, WITHOUT_GUARD, Window,
+    term,
 };
 use crate::backend::services::Services;
 use crate::backend::{Backend, BackendError};
 use crate::capability::backup::writer::ArchiveWriter;
 use crate::capability::bucket::quota::FileTotals;
+use crate::capability::parts::LeakedParts;
 use crate::control::parked::ParkedIndex;
 use crate::model::entropy::Entropy;
 
@@ -75,6 +76,7 @@ pub(crate) struct Guards<B> {
     /// Calls in progress. They are joined before the lease is released.
     pub(crate) in_flight: TaskTracker,
     pub(crate) orphans: OrphanSweeper,
+    pub(crate) parts: LeakedParts,
     pub(crate) archive: ArchiveWriter,
     pub(crate) file_totals: FileTotals,
     pub(crate) window: Window,
@@ -107,6 +109,7 @@ impl<B: Backend> Guards<B> {
             ledger: Ledger::default(),
             in_flight: TaskTracker::new(),
             orphans: OrphanSweeper::default(),
+            parts: LeakedParts::default(),
             archive: ArchiveWriter::default(),
             file_totals: FileTotals::default(),
             window: Window::default(),
@@ -241,11 +244,6 @@ impl<B: Backend> Guards<B> {
     pub(crate) fn held(&self, state: &State) -> Vec<(ObjectId, Operation, String)> {
         self.holds
             .held(&self.retention_rules(state), state, &self.links.lock())
-    }
-
-    /// Runs the next step of the orphan sweep.
-    pub(crate) async fn find_orphans(&self, plugin: &str) -> Result<SweepStep, BackendError> {
-        self.orphans.step(self, plugin).await
     }
 
     /// Deletes orphans that the sweep found eligible. Results are in input order.

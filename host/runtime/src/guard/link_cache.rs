@@ -30,7 +30,7 @@ impl LinkCache {
     }
 
     /// Reads and caches the links of `ids`.
-    pub(super) async fn load(
+    pub(crate) async fn load(
         &self,
         backend: &impl Backend,
         state: &State,

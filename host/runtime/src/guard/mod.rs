@@ -45,9 +45,9 @@ pub use store::{
     verify_store_with_reader,
 };
 
+pub(crate) use crate::capability::orphans::OrphanSweeper;
 #[cfg(test)]
 pub(crate) use crate::capability::orphans::ages::age as notes_age;
-pub(crate) use crate::capability::orphans::{OrphanSweeper, SweepStep};
 pub(crate) use delete::deferred::{DeferReason, DeferredDeletes, RetryPolicy};
 pub(crate) use delete::{CallLimit, Deletion, NOT_SENT, Refusal};
 pub(crate) use guards::{Guards, Item, item};

@@ -145,6 +145,10 @@ impl Window {
         window
     }
 
+    pub(crate) fn length(&self) -> Duration {
+        self.length
+    }
+
     /// The sequence number below which marks have left the window.
     pub(crate) fn cutoff(&self) -> u64 {
         self.ripe.load(Ordering::Relaxed)

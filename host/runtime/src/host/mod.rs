@@ -25,8 +25,8 @@ use std::time::Duration;
 use aedile_clock::BootInstant;
 use aedile_engine::wit::{
     Answer, Archive, BucketEntry, CallError, Compaction, Copied, Counts, DeleteOutcome, Extent,
-    HostError, KvEntry, Level, Mark, Node, NodeStatus, Object, Put, ReadableStream, RecordPage,
-    Request, Reservation, Response, Stored, Stream, StreamAt, StreamCursor, StreamEnd,
+    HostError, KvEntry, Level, Mark, Node, NodeStatus, Object, Put, ReadableStream, ReclaimedParts,
+    RecordPage, Request, Reservation, Response, Stored, Stream, StreamAt, StreamCursor, StreamEnd,
     StreamObject, StreamUsage, Sweep, Transfer, Trim, Upload, UploadPage, Version, VersionPage,
 };
 use aedile_engine::{Call, Fatal, Host, Reply};
@@ -344,6 +344,10 @@ impl<B: Backend + std::fmt::Debug> Host for PluginHost<B> {
 
     async fn delete_orphan(&mut self, ids: Vec<u64>) -> Call<Vec<DeleteOutcome>> {
         self.delete_orphans(ids).await
+    }
+
+    async fn reclaim_parts(&mut self) -> Reply<ReclaimedParts> {
+        self.reclaim_leaked_parts().await
     }
 
     async fn scan_uploads(&mut self, cursor: Option<String>, limit: usize) -> Reply<UploadPage> {

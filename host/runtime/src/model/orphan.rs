@@ -73,7 +73,8 @@ impl OrphanOptions {
                 "{candidates} of the {objects} data objects in the store are not in the \
                  catalog: more than {} and more than {} %. The catalog may have been restored \
                  from an older copy, or another cluster may use this store. If they are \
-                 orphans, raise --orphan-breaker-count above {candidates}",
+                 orphans, approve one sweep with `aedile plugin run orphans --input \
+                 '{{\"approve\": {candidates}}}'`, or raise --orphan-breaker-count",
                 self.breaker_count, self.breaker_percent
             )
         })
@@ -87,6 +88,20 @@ pub(crate) struct Orphan {
     /// Size in bytes.
     pub(crate) size: u64,
     pub(crate) age: Age,
+}
+
+impl Orphan {
+    /// An orphan whose age is not known yet.
+    pub(crate) fn new(id: ObjectId, size: u64) -> Self {
+        Self {
+            id,
+            size,
+            age: Age {
+                first_seen: 0,
+                counted: Duration::ZERO,
+            },
+        }
+    }
 }
 
 /// How old an orphan is.

@@ -258,9 +258,11 @@ async fn lead(
                 .iter()
                 .map(|problem| (problem.origin.clone(), problem.text.clone())),
         )
-        .chain(guards.orphans.found().and_then(|found| {
-            let text = format!("orphan deletion is blocked: {}", found.held?);
-            Some(("orphans".to_owned(), text))
+        .chain(guards.orphans.blocked().map(|reason| {
+            (
+                "orphans".to_owned(),
+                format!("orphan deletion is blocked: {reason}"),
+            )
         }))
         .collect();
     let store_suspect = guards.store_problem(&view.state);

@@ -245,6 +245,9 @@ fn orphans(guards: &Guards<Dry>) -> Option<PlannedOrphans> {
     let grace = guards.orphans.grace();
     let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     let reason = |counted: Duration| match &found.held {
+        Some(_) if !guards.backend.latest().state.is_dialect_confirmed() => {
+            "waits for the dialect to be verified".to_owned()
+        }
         Some(_) => "held".to_owned(),
         None if counted < grace => format!(
             "orphaned for {} of the {} grace period",

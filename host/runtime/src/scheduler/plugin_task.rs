@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_clock::{BootInstant, UnixMillis, watch};
-use aedile_engine::Control;
+use aedile_engine::{Control, Grant};
 use tokio_util::sync::CancellationToken;
 
 use super::activity::RunTracker;
@@ -57,6 +57,8 @@ struct PluginTask {
     name: String,
     runs: RunRecorder,
     tracker: RunTracker,
+    /// Whether the dialect was unconfirmed in the last view.
+    awaits_dialect: bool,
     requests: Requests,
     /// The time up to which cron runs are complete.
     done: Option<UnixMillis>,
@@ -102,6 +104,7 @@ async fn tick_until_stopped(
         canary_due: None,
         done: None,
         requests: Requests::default(),
+        awaits_dialect: false,
         tracker: term.health.activities.track(&name, &term.identity.node),
         term: term.clone(),
         name: name.clone(),
@@ -143,6 +146,7 @@ async fn tick_until_stopped(
         }
         let state = views.borrow_and_update().state.clone();
         let requested = !stopped && task.requests.admit(&state, &name);
+        task.follow_dialect(&loaded, state.is_dialect_confirmed());
         drop(state);
         if !requested {
             let wake = task.next_wake(&loaded);
@@ -235,6 +239,20 @@ async fn tick_until_stopped(
 impl PluginTask {
     fn is_due(&self) -> bool {
         matches!(self.due, Due::At(time) | Due::Slot(time, _) if time <= self.term.clock.boot())
+    }
+
+    /// Destructive work is refused until the dialect is confirmed. A plugin on an interval then
+    /// catches up at once.
+    fn follow_dialect(&mut self, loaded: &LoadedPlugin, is_confirmed: bool) {
+        let awaited = std::mem::replace(&mut self.awaits_dialect, !is_confirmed);
+        if awaited
+            && is_confirmed
+            && matches!(loaded.timetable, Timetable::Every(_))
+            && loaded.manifest().grants.iter().any(Grant::destructive)
+        {
+            self.due = Due::At(self.term.clock.boot());
+            self.term.health.due_in(&self.name, Some(Duration::ZERO));
+        }
     }
 
     /// When the plugin or its canary next needs attention.

@@ -154,10 +154,10 @@ impl Sources {
                     reason: error.to_string(),
                 })?;
                 // A file may use the name of a disabled built-in plugin, so that adding an optional
-                // one does not displace anybody's plugin. Earlier releases had no `backup` either.
-                let enabled = builtins
-                    .iter()
-                    .filter(|loaded| loaded.settings.enabled && loaded.name() != "backup");
+                // one does not displace anybody's plugin. Earlier releases lacked these too.
+                let enabled = builtins.iter().filter(|loaded| {
+                    loaded.settings.enabled && !["backup", "parts"].contains(&loaded.name())
+                });
                 let reserved = enabled.map(|loaded| loaded.name().to_owned()).collect();
                 let trust = options.trust.clone();
                 let mut directory = Directory::new(path.clone(), options.settle, reserved, trust);

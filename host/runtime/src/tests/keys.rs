@@ -1,6 +1,5 @@
 //! Malformed values below `aedile/` are parsed or skipped, without a panic.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use aedile_state::{Command, ObjectId, State};
@@ -72,9 +71,9 @@ proptest! {
         let grace = Duration::from_secs(86_400);
         // No mark was ever handed out, so there is none that could be old enough.
         prop_assert!(ripe(&state, now, grace) <= state.next_mark_seq());
-        let orphans = BTreeSet::from([ObjectId(1), ObjectId(7)]);
-        let aged = notes_age(&state, &orphans, now, grace);
-        prop_assert_eq!(aged.ages[&ObjectId(7)].counted, Duration::ZERO);
+        let mut orphans = [1, 7].map(|id| crate::model::orphan::Orphan::new(ObjectId(id), 1));
+        notes_age(&state, &mut orphans, |_| false, now, grace);
+        prop_assert_eq!(orphans[1].age.counted, Duration::ZERO);
         prop_assert_eq!(control::run_requests(&state).len(), 1);
         prop_assert_eq!(control::step_downs(&state).len(), 1);
         let _ = hold::holds(&state);

@@ -213,7 +213,8 @@ async fn a_late_commit_or_a_hold_saves_a_waiting_orphan() {
     let site = Site::new(world.clone()).await;
     while !site
         .guards
-        .find_orphans("orphans")
+        .orphans
+        .step(&site.guards, "orphans", 0)
         .await
         .expect("a step")
         .complete

@@ -245,7 +245,7 @@ async fn the_sweep_of_a_clone_keeps_uploads_that_production_committed() {
     site.cluster.put(&[ObjectId(0xffff)], b"data");
     let (guards, _) = site.guards().await;
     assert_eq!(guards.is_store_refused().await, Ok(false));
-    let swept = guards.find_orphans("orphans").await;
+    let swept = guards.orphans.step(&guards, "orphans", 0).await;
     assert!(
         matches!(&swept, Err(BackendError::Unavailable(text)) if text.contains("object 65535")),
         "{swept:?}"

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use aedile_engine::wit::{
     Answer, Archive, BucketEntry, CallError, Compaction, Copied, Counts, DeleteOutcome, ErrorKind,
-    Extent, KvEntry, Level, Mark, Node, NodeStatus, Object, Put, ReadableStream, RecordPage,
-    Request, Reservation, Response, Stored, Stream, StreamAt, StreamCursor, StreamEnd,
+    Extent, KvEntry, Level, Mark, Node, NodeStatus, Object, Put, ReadableStream, ReclaimedParts,
+    RecordPage, Request, Reservation, Response, Stored, Stream, StreamAt, StreamCursor, StreamEnd,
     StreamObject, StreamUsage, Sweep, Transfer, Trim, Upload, UploadPage, Version, VersionPage,
 };
 use aedile_engine::{Call, Fatal, Host, Reply};
@@ -410,6 +410,16 @@ impl<H: Host> Host for RecordingHost<H> {
 
     async fn delete_orphan(&mut self, ids: Vec<u64>) -> Call<Vec<DeleteOutcome>> {
         send!(self, "storage.delete-orphan", delete_orphan, ids)
+    }
+
+    async fn reclaim_parts(&mut self) -> Reply<ReclaimedParts> {
+        send_one(
+            &self.journal,
+            "storage.reclaim-parts",
+            0,
+            self.host.reclaim_parts(),
+        )
+        .await
     }
 
     fn stream_usage(

@@ -4,10 +4,10 @@
 use aedile_engine::Fatal;
 use aedile_engine::wit::{
     Answer, Archive, BucketEntry, CallError, Compaction, Copied, Counts, DeleteOutcome, Extent,
-    Header, HostError, KvEntry, Mark, Node, NodeStatus, Object, Put, ReadableStream, RecordHeader,
-    RecordPage, Refusal, Request, Reservation, Response, Stored, Stream, StreamAt, StreamEnd,
-    StreamObject, StreamRecord, StreamUsage, Sweep, Transfer, Trim, Upload, UploadPage, Version,
-    VersionPage,
+    Header, HostError, KvEntry, Mark, Node, NodeStatus, Object, Put, ReadableStream,
+    ReclaimedParts, RecordHeader, RecordPage, Refusal, Request, Reservation, Response, Stored,
+    Stream, StreamAt, StreamEnd, StreamObject, StreamRecord, StreamUsage, Sweep, Transfer, Trim,
+    Upload, UploadPage, Version, VersionPage,
 };
 
 /// A value passed between plugin and host.
@@ -87,6 +87,7 @@ records! {
     Node: http_address;
     Put: key, value;
     ReadableStream: usage;
+    ReclaimedParts: problem;
     RecordHeader: name, value;
     RecordPage: items;
     Request: method, url, headers, body;

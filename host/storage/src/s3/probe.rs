@@ -134,7 +134,12 @@ impl S3Store {
                 )
             }
         };
-        versioning == Versioning::Off
+        match versioning {
+            Versioning::Unknown(_) => {
+                self.has_deleted.load(std::sync::atomic::Ordering::Relaxed) && !self.versioned()
+            }
+            known => known == Versioning::Off,
+        }
     }
 
     /// Caches and returns the setting. A failed read keeps the previous value.

@@ -4,8 +4,8 @@ use super::{Call, Host, external};
 use crate::host::{Commands, Job, Storage};
 use crate::{
     Answer, BucketEntry, CallError, Compaction, Copied, DeleteOutcome, HostError, ObjectId,
-    Operation, Put, RecordPage, Refusal, Request, Response, Stored, StreamAt, StreamEnd, StreamId,
-    Sweep, Transfer, Trim, Upload, UploadPage, Version, VersionPage,
+    Operation, Put, ReclaimedParts, RecordPage, Refusal, Request, Response, Stored, StreamAt,
+    StreamEnd, StreamId, Sweep, Transfer, Trim, Upload, UploadPage, Version, VersionPage,
 };
 
 impl Host {
@@ -379,6 +379,23 @@ impl Storage for Host {
             }
         });
         Ok(outcomes.collect())
+    }
+
+    fn reclaim_parts(&mut self) -> Result<ReclaimedParts, CallError> {
+        self.check()?;
+        self.calls.push(Call::Destructive("storage.reclaim-parts"));
+        Ok(self
+            .external()
+            .reclaimed_parts
+            .pop_front()
+            .unwrap_or(ReclaimedParts {
+                deleted: 0,
+                bytes: 0,
+                failed: 0,
+                waiting: 0,
+                more: false,
+                problem: None,
+            }))
     }
 
     fn bucket_put(&mut self, key: &str, contents: &[u8]) -> Result<(), CallError> {

@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::Host;
 use crate::{
-    Answer, BucketEntry, CallError, Copied, ErrorKind, Extent, Job, NodeId, ObjectId, RecordPage,
-    Request, Response, State, StreamEnd, StreamId, StreamRecord, StreamUsage, Upload, Version,
+    Answer, BucketEntry, CallError, Copied, ErrorKind, Extent, Job, NodeId, ObjectId,
+    ReclaimedParts, RecordPage, Request, Response, State, StreamEnd, StreamId, StreamRecord,
+    StreamUsage, Upload, Version,
 };
 
 /// The data behind the functions that fail with a [`CallError`]. See [`Host::external`].
@@ -29,6 +30,8 @@ pub struct External {
     pub requests: Vec<Request>,
     /// Responses for the next requests. After these, each gets an empty 200 response.
     pub responses: VecDeque<Response>,
+    /// Results for the next calls of `reclaim_parts`. After these, it finds nothing.
+    pub reclaimed_parts: VecDeque<ReclaimedParts>,
     /// Incomplete multipart uploads.
     pub uploads: Vec<Upload>,
     /// Noncurrent versions.

@@ -70,7 +70,7 @@ pub fn check_manifest<P: Plugin>(version: &str) -> Result<(), String> {
 }
 
 /// Functions that each need their own grant.
-pub(super) const FUNCTIONS: [&str; 39] = [
+pub(super) const FUNCTIONS: [&str; 40] = [
     "commands.expire-reservations",
     "commands.clean-destroyed",
     "commands.put-kv",
@@ -86,6 +86,7 @@ pub(super) const FUNCTIONS: [&str; 39] = [
     "storage.read",
     "storage.find-orphans",
     "storage.delete-orphan",
+    "storage.reclaim-parts",
     "labeled-metrics.count",
     "labeled-metrics.gauge",
     "streams.usage",

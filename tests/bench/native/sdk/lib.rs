@@ -13,9 +13,9 @@ pub use crate::plugin::Plugin;
 pub use aedile_engine::wit::{
     Answer, Archive, BucketEntry, Compaction, Copied, Counts, DeleteOutcome, ErrorKind, Extent,
     HostError, KvEntry, Level, Mark, Node, NodeStatus, Object, ObjectKind, Operation, Put,
-    ReadableStream, RecordPage, Refusal, Request, Reservation, Response, Stored, Stream, StreamAt,
-    StreamCursor, StreamEnd, StreamObject, StreamUsage, Sweep, Transfer, Trim, Upload, UploadPage,
-    Version, VersionPage,
+    ReadableStream, ReclaimedParts, RecordPage, Refusal, Request, Reservation, Response, Stored,
+    Stream, StreamAt, StreamCursor, StreamEnd, StreamObject, StreamUsage, Sweep, Transfer, Trim,
+    Upload, UploadPage, Version, VersionPage,
 };
 
 /// An index of the log.

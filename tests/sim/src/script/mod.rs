@@ -390,6 +390,16 @@ impl Sim {
         world.landed(index, &[row], false);
     }
 
+    /// Stores a snapshot, and leaves the nodes time to compare it with their state.
+    pub fn verify_dialect(&mut self) {
+        {
+            let mut world = self.0.shared.lock();
+            let (index, payload) = (world.truth.index(), world.truth.state().snapshot());
+            assert!(world.database.store_snapshot(index, payload.into()));
+        }
+        self.advance(Duration::from_secs(5));
+    }
+
     /// Opens a stream, and commits objects of one offset each.
     #[track_caller]
     pub fn commit(&mut self, count: u32) -> (StreamId, Vec<ObjectId>) {
@@ -495,6 +505,29 @@ impl Sim {
     /// Replaces all objects of a stream with a composite that links them.
     #[track_caller]
     pub fn link(&mut self, stream: StreamId, ids: &[ObjectId]) -> ObjectId {
+        self.replace_with_composite(replacement(stream, ids), ids)
+    }
+
+    /// Replaces a composite with another that links these parts, as a merge does.
+    #[track_caller]
+    pub fn relink(
+        &mut self,
+        stream: StreamId,
+        composite: ObjectId,
+        parts: &[ObjectId],
+    ) -> ObjectId {
+        self.replace_with_composite(removal(stream, composite), parts)
+    }
+
+    /// Marks a composite as a trim does, whatever its offsets are.
+    #[track_caller]
+    pub fn destroy_without_parts(&mut self, stream: StreamId, composite: ObjectId) {
+        self.compact(removal(stream, composite));
+    }
+
+    #[track_caller]
+    fn replace_with_composite(&mut self, request: CompactRequest, ids: &[ObjectId]) -> ObjectId {
+        let stream = request.stream;
         let (object, now_ms) = (self.state().next_object_id(), self.now().0);
         self.append(|node_epoch| {
             vec![Command::PrepareObject {
@@ -514,7 +547,7 @@ impl Sim {
             object_size: content.size(),
             end_offset: ids.len() as u64,
             attributes: work::COMPOSITE,
-            ..replacement(stream, ids)
+            ..request
         };
         self.0.shared.lock().upload(object.0, content);
         self.compact(request);
@@ -552,5 +585,13 @@ fn replacement(stream: StreamId, sources: &[ObjectId]) -> CompactRequest {
         attributes: 0,
         sources: sources.to_vec(),
         operations: vec![Operation::KeepData; sources.len()],
+    }
+}
+
+/// A compaction that marks a composite for a plain delete.
+fn removal(stream: StreamId, composite: ObjectId) -> CompactRequest {
+    CompactRequest {
+        operations: vec![Operation::Delete],
+        ..replacement(stream, &[composite])
     }
 }

@@ -2,6 +2,7 @@
 
 mod deletes;
 mod parking;
+mod parts;
 mod protections;
 mod recovery;
 mod rollout;

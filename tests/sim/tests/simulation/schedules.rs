@@ -222,3 +222,22 @@ fn only_a_new_schedule_cancels_a_run_that_is_due() {
         assert_eq!(ticks(&sim), expected, "{moved}");
     }
 }
+
+#[test]
+fn a_destructive_plugin_ticks_as_soon_as_the_dialect_is_verified() {
+    let mut sim = crate::cluster();
+    let grants = ["commands.put-kv", "storage.delete-orphan"];
+    let code = aedile_tests_support::guests::modules::noter("sweeper", "ran", "yes");
+    let module =
+        aedile_tests_support::guests::modules::Module::of("sweeper", "1.0.0", &grants, &code);
+    sim.deploy(&module, |record| {
+        record.schedule.interval_ms = Some(3_600_000)
+    });
+    let key = crate::key("sweeper", "ran");
+    sim.wait_for_key(&key);
+    sim.propose(vec![aedile_state::Command::DeleteKv { key: key.clone() }]);
+    sim.advance(secs(60));
+    assert!(!sim.has_key(&key));
+    sim.verify_dialect();
+    sim.wait_for_key(&key);
+}

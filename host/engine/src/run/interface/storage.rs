@@ -5,8 +5,9 @@ use crate::bindings::generated::aedile::maintenance::storage::{
 };
 use crate::run::context::Context;
 use crate::run::page::page_len;
-use crate::text::sanitize_to;
+use crate::text::{sanitize, sanitize_to};
 use crate::wit::HostError;
+use crate::wit::ReclaimedParts;
 
 /// The size of a listing entry without its key, in bytes, rounded up.
 const RECORD: usize = 64;
@@ -106,6 +107,18 @@ impl Host for Context {
             self.truncate_messages(sweep.held.iter_mut());
         }
         Ok(sweep)
+    }
+
+    async fn reclaim_parts(&mut self) -> super::reply::Returned<ReclaimedParts> {
+        self.count_storage(1)?;
+        let mut reply = self
+            .request("storage.reclaim-parts", |host| host.reclaim_parts())
+            .await?;
+        if let Ok(parts) = &mut reply {
+            parts.problem = parts.problem.as_deref().map(sanitize);
+            self.count_storage(parts.deleted.saturating_add(parts.failed))?;
+        }
+        Ok(reply)
     }
 
     async fn delete_orphan(

@@ -5,18 +5,19 @@
 //! sweep. A database clock jump or a long outage therefore cannot use up the grace period.
 //! The store's clock and modification times are never used.
 
-use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
 use aedile_state::{Command, ObjectId, State};
 use serde::{Deserialize, Serialize};
 
-use crate::model::orphan::Age;
+use super::cohort::{Cohort, MAX_IDS};
+use crate::model::orphan::{Age, Orphan};
 
 const CLOCK: &str = "aedile/orphans/clock";
 const SEEN: &str = "aedile/orphans/seen/";
-/// Maximum ids per record.
-const CHUNK: usize = 1000;
+/// The total size of the records, which leaves room for the sweep's other keys in 1 MiB. Orphans
+/// that do not fit start to age when others have gone.
+const MAX_BYTES: usize = 960 << 10;
 /// Minimum interval between clock writes, so that frequent idle sweeps append nothing.
 const TICK_MS: i64 = 60_000;
 
@@ -30,90 +31,88 @@ struct Clock {
     at: i64,
 }
 
-/// Ids that the same sweep saw for the first time.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Seen {
-    /// The database time of that sweep.
-    first_seen: i64,
-    /// The logical time of that sweep.
-    since: i64,
-    ids: BTreeSet<u64>,
-}
-
-/// Orphan ages after a sweep.
+/// The result of updating the ages.
 #[derive(Debug, Default)]
 pub(crate) struct Aged {
-    pub(crate) ages: HashMap<ObjectId, Age>,
     /// The commands that update the records; empty if they are current.
     pub(crate) commands: Vec<Command>,
     /// Time that passed since the last sweep and was not counted.
     pub(crate) skipped: Duration,
 }
 
-/// Updates the records after a complete sweep. Drops objects that are no longer orphans,
-/// and adds new orphans unless the grace period is zero.
-pub(crate) fn age(state: &State, orphans: &BTreeSet<ObjectId>, now: i64, grace: Duration) -> Aged {
+/// Sets the ages of `orphans`, which are sorted by id, after a complete sweep. Drops the records of
+/// objects that are no longer orphans or are `exempt`, and adds new ones unless the grace period is
+/// zero.
+pub(crate) fn age(
+    state: &State,
+    orphans: &mut [Orphan],
+    exempt: impl Fn(ObjectId) -> bool,
+    now: i64,
+    grace: Duration,
+) -> Aged {
     let mut aged = Aged::default();
     let before = state
         .kv_get(CLOCK)
         .and_then(|value| serde_json::from_slice::<Clock>(value).ok());
     let clock = advance(before, now, grace, &mut aged);
 
-    let mut noted = 0;
+    let (mut noted, mut is_recorded) = (0, vec![false; orphans.len()]);
     for (key, value) in state.kv_scan(SEEN, None) {
-        let seen: Option<Seen> = serde_json::from_slice(value).ok();
         // An unparsable or future-dated record restarts its objects' ages.
-        let Some(mut seen) = seen.filter(|seen| (0..=clock.counted).contains(&seen.since)) else {
-            aged.commands.push(Command::DeleteKv {
-                key: key.to_owned(),
+        let cohort =
+            Cohort::decode(value).filter(|cohort| (0..=clock.counted).contains(&cohort.since));
+        let updated = cohort.and_then(|mut cohort| {
+            let age = Age {
+                first_seen: cohort.first_seen,
+                counted: millis(clock.counted - cohort.since),
+            };
+            cohort.ids.retain(|&id| {
+                let found = orphans.binary_search_by_key(&id, |orphan| orphan.id.0);
+                let Some(at) = found.ok().filter(|_| !exempt(ObjectId(id))) else {
+                    return false;
+                };
+                // If two leaders recorded the object, use the shorter age.
+                if !std::mem::replace(&mut is_recorded[at], true)
+                    || orphans[at].age.counted > age.counted
+                {
+                    orphans[at].age = age;
+                }
+                true
             });
-            continue;
-        };
-        let count = seen.ids.len();
-        seen.ids.retain(|&id| orphans.contains(&ObjectId(id)));
-        let age = Age {
-            first_seen: seen.first_seen,
-            counted: millis(clock.counted - seen.since),
-        };
-        for &id in &seen.ids {
-            // If two leaders recorded the object, use the shorter age.
-            let known = aged.ages.entry(ObjectId(id)).or_insert(age);
-            if known.counted > age.counted {
-                *known = age;
-            }
-        }
-        noted += seen.ids.len();
-        if seen.ids.is_empty() {
-            aged.commands.push(Command::DeleteKv {
-                key: key.to_owned(),
-            });
-        } else if seen.ids.len() < count {
-            aged.commands.push(put(key.to_owned(), &seen));
-        }
+            (!cohort.ids.is_empty()).then(|| cohort.encode())
+        });
+        noted += updated.as_ref().map_or(0, |value| key.len() + value.len());
+        aged.commands.extend(replace(key, value, updated));
     }
 
-    let new: Vec<u64> = orphans
-        .iter()
-        .filter(|id| !aged.ages.contains_key(id))
-        .map(|id| id.0)
-        .collect();
-    let age = Age {
-        first_seen: now,
-        counted: Duration::ZERO,
-    };
-    aged.ages.extend(new.iter().map(|&id| (ObjectId(id), age)));
-    if !grace.is_zero() {
-        noted += new.len();
-        for chunk in new.chunks(CHUNK) {
-            let seen = Seen {
-                first_seen: now,
-                since: clock.counted,
-                ids: chunk.iter().copied().collect(),
-            };
-            aged.commands
-                .push(put(format!("{SEEN}{now}-{}", chunk[0]), &seen));
+    let mut new = Vec::new();
+    for (orphan, _) in orphans
+        .iter_mut()
+        .zip(is_recorded)
+        .filter(|(_, recorded)| !recorded)
+    {
+        orphan.age = Age {
+            first_seen: now,
+            counted: Duration::ZERO,
+        };
+        if !grace.is_zero() && !exempt(orphan.id) {
+            new.push(orphan.id.0);
         }
+    }
+    for ids in new.chunks(MAX_IDS) {
+        let key = format!("{SEEN}{now}-{}", ids[0]);
+        let value = Cohort {
+            first_seen: now,
+            since: clock.counted,
+            ids: ids.to_vec(),
+        }
+        .encode();
+        if noted + key.len() + value.len() > MAX_BYTES {
+            tracing::warn!("too many orphans to record; some start their grace period later");
+            break;
+        }
+        noted += key.len() + value.len();
+        aged.commands.push(Command::PutKv { key, value });
     }
 
     match before {
@@ -149,23 +148,20 @@ fn advance(before: Option<Clock>, now: i64, grace: Duration, aged: &mut Aged) ->
 }
 
 /// Returns the commands that remove deleted objects from the records.
-pub(crate) fn forget(state: &State, gone: &BTreeSet<ObjectId>) -> Vec<Command> {
+pub(crate) fn forget(state: &State, is_gone: impl Fn(ObjectId) -> bool) -> Vec<Command> {
     let mut commands = Vec::new();
     let mut left = false;
     for (key, value) in state.kv_scan(SEEN, None) {
-        let Ok(mut seen) = serde_json::from_slice::<Seen>(value) else {
+        let Some(mut cohort) = Cohort::decode(value) else {
             continue;
         };
-        let count = seen.ids.len();
-        seen.ids.retain(|&id| !gone.contains(&ObjectId(id)));
-        left |= !seen.ids.is_empty();
-        if seen.ids.is_empty() {
-            commands.push(Command::DeleteKv {
-                key: key.to_owned(),
-            });
-        } else if seen.ids.len() < count {
-            commands.push(put(key.to_owned(), &seen));
-        }
+        cohort.ids.retain(|&id| !is_gone(ObjectId(id)));
+        left |= !cohort.ids.is_empty();
+        commands.extend(replace(
+            key,
+            value,
+            (!cohort.ids.is_empty()).then(|| cohort.encode()),
+        ));
     }
     if !left && state.kv_get(CLOCK).is_some() {
         commands.push(Command::DeleteKv {
@@ -175,10 +171,20 @@ pub(crate) fn forget(state: &State, gone: &BTreeSet<ObjectId>) -> Vec<Command> {
     commands
 }
 
+/// The command that changes or removes a record, unless it stays the same.
+fn replace(key: &str, old: &[u8], new: Option<Vec<u8>>) -> Option<Command> {
+    let key = key.to_owned();
+    match new {
+        Some(value) if value == old => None,
+        Some(value) => Some(Command::PutKv { key, value }),
+        None => Some(Command::DeleteKv { key }),
+    }
+}
+
 fn put(key: String, value: &impl Serialize) -> Command {
     Command::PutKv {
         key,
-        // Numbers and lists of numbers: this cannot fail.
+        // Numbers: this cannot fail.
         value: serde_json::to_vec(value).unwrap_or_default(),
     }
 }
@@ -208,12 +214,26 @@ mod tests {
     #[derive(Default)]
     struct Notes(State);
 
+    struct Swept {
+        ages: std::collections::BTreeMap<ObjectId, Age>,
+        commands: Vec<Command>,
+        skipped: Duration,
+    }
+
     impl Notes {
-        fn sweep(&mut self, orphans: &[u64], now: i64, grace: Duration) -> Aged {
-            let orphans = orphans.iter().copied().map(ObjectId).collect();
-            let aged = age(&self.0, &orphans, now, grace);
-            self.apply(&aged.commands);
-            aged
+        fn sweep(&mut self, ids: &[u64], now: i64, grace: Duration) -> Swept {
+            let mut orphans: Vec<_> = ids.iter().map(|&id| Orphan::new(ObjectId(id), 1)).collect();
+            let Aged { commands, skipped } = age(&self.0, &mut orphans, |_| false, now, grace);
+            self.apply(&commands);
+            let ages = orphans
+                .iter()
+                .map(|orphan| (orphan.id, orphan.age))
+                .collect();
+            Swept {
+                ages,
+                commands,
+                skipped,
+            }
         }
 
         fn apply(&mut self, commands: &[Command]) {
@@ -223,7 +243,7 @@ mod tests {
         }
     }
 
-    fn hours(aged: &Aged, id: u64) -> u64 {
+    fn hours(aged: &Swept, id: u64) -> u64 {
         aged.ages[&ObjectId(id)].counted.as_secs() / 3600
     }
 
@@ -288,19 +308,16 @@ mod tests {
     #[test]
     fn notes_are_chunked_and_only_the_changed_chunk_is_written_again() {
         let mut notes = Notes::default();
-        let all: Vec<u64> = (0..2500).collect();
+        let all: Vec<u64> = (0..125_000).collect();
         assert_eq!(notes.sweep(&all, START, DAY).commands.len(), 4);
-        let longest = noted(&notes.0).values().map(Vec::len).max();
-        assert!(longest.is_some_and(|bytes| bytes < 8192), "{longest:?}");
-        let without: Vec<u64> = all.iter().copied().filter(|&id| id != 1500).collect();
+        let without: Vec<u64> = all.iter().copied().filter(|&id| id != 75_000).collect();
         let aged = notes.sweep(&without, START, DAY);
         assert_eq!(aged.commands.len(), 1);
-        let gone = (0..2000).map(ObjectId).collect();
-        let commands = forget(&notes.0, &gone);
+        let commands = forget(&notes.0, |id| id.0 < 100_000);
         assert_eq!(commands.len(), 2);
         notes.apply(&commands);
         assert_eq!(noted(&notes.0).len(), 2, "a chunk and the clock");
-        let commands = forget(&notes.0, &(0..2500).map(ObjectId).collect());
+        let commands = forget(&notes.0, |_| true);
         notes.apply(&commands);
         assert!(noted(&notes.0).is_empty());
     }
@@ -309,16 +326,22 @@ mod tests {
     fn a_note_that_cannot_be_read_or_lies_ahead_makes_nothing_old() {
         let mut notes = Notes::default();
         notes.sweep(&[1], START, DAY);
-        let ahead = Seen {
+        let ahead = Cohort {
             first_seen: 0,
             since: HOUR,
-            ids: BTreeSet::from([2]),
+            ids: vec![2],
         };
         let garbled = Command::PutKv {
             key: format!("{SEEN}x"),
             value: b"{\"first_seen\":0".to_vec(),
         };
-        notes.apply(&[put(format!("{SEEN}y"), &ahead), garbled]);
+        notes.apply(&[
+            Command::PutKv {
+                key: format!("{SEEN}y"),
+                value: ahead.encode(),
+            },
+            garbled,
+        ]);
         let aged = notes.sweep(&[1, 2, 3], START, DAY);
         for id in [1, 2, 3] {
             assert_eq!(hours(&aged, id), 0, "{id}");
@@ -329,12 +352,42 @@ mod tests {
             "both are gone, a new one is there"
         );
         // Two holders noted it: the shorter age counts.
-        let twice = Seen {
+        let twice = Cohort {
             first_seen: 5,
             since: -10 * HOUR,
-            ids: BTreeSet::from([1]),
+            ids: vec![1],
         };
-        notes.apply(&[put(format!("{SEEN}z"), &twice)]);
+        notes.apply(&[Command::PutKv {
+            key: format!("{SEEN}z"),
+            value: twice.encode(),
+        }]);
         assert_eq!(hours(&notes.sweep(&[1, 2, 3], START, DAY), 1), 0);
+    }
+
+    #[test]
+    fn a_million_scattered_orphans_age_together_in_a_mebibyte() {
+        // One object in ten, and then one in a billion, is an orphan.
+        for (spread, count, all_fit) in [(20, 1_000_000, true), (2_000_000_000, 300_000, false)] {
+            let (mut notes, mut id, mut random) = (Notes::default(), 0, 1_u64);
+            let next = |_| {
+                random = random
+                    .wrapping_mul(6_364_136_223_846_793_005)
+                    .wrapping_add(1);
+                id += 1 + (random >> 33) % spread;
+                id
+            };
+            let ids: Vec<u64> = (0..count).map(next).collect();
+            notes.sweep(&ids, START, DAY);
+            let aged = notes.sweep(&ids, START + HOUR, DAY);
+            assert_eq!(
+                (hours(&aged, ids[0]), hours(&aged, ids[count - 1])),
+                (1, all_fit.into())
+            );
+            let bytes: usize = noted(&notes.0)
+                .iter()
+                .map(|(key, value)| key.len() + value.len())
+                .sum();
+            assert!(bytes <= 1 << 20, "{bytes}");
+        }
     }
 }

@@ -6,14 +6,20 @@ use aedile_engine::Call;
 use aedile_engine::wit::{DeleteOutcome, HostError, Sweep};
 use aedile_state::ObjectId;
 
+use super::SweepStep;
 use crate::backend::Backend;
 use crate::control::compat::require_confirmed;
-use crate::guard::SweepStep;
 use crate::host::PluginHost;
+use crate::model::lock;
 
 impl<B: Backend> PluginHost<B> {
     pub(crate) async fn sweep(&self) -> Call<Sweep> {
-        if let Err(reason) = require_confirmed(&self.view.state) {
+        let state = &self.view.state;
+        // A plan lists the orphans that wait for the verification, as `usage` counts them.
+        let previews = self.guards.backend.is_dry_run() && !state.is_ambiguous();
+        let refusal = require_confirmed(state).err().filter(|_| !previews);
+        lock(&self.guards.orphans.refusal).clone_from(&refusal);
+        if let Some(reason) = refusal {
             return Ok(Ok(Sweep {
                 listed: 0,
                 candidates: 0,
@@ -24,8 +30,9 @@ impl<B: Backend> PluginHost<B> {
             }));
         }
         let (guards, plugin) = (self.guards.clone(), self.plugin.clone());
+        let approved = self.approved_orphans().unwrap_or(0);
         let portion = self
-            .tracked(async move { guards.find_orphans(&plugin).await })
+            .tracked(async move { guards.orphans.step(&guards, &plugin, approved).await })
             .await?;
         Ok(portion.map(|portion| {
             self.advanced.fetch_or(portion.advanced, Ordering::Relaxed);
@@ -44,6 +51,11 @@ impl<B: Backend> PluginHost<B> {
                 held: found.held,
             }
         }))
+    }
+
+    /// The number of orphans that an operator has approved in this run's input.
+    fn approved_orphans(&self) -> Option<u64> {
+        serde_json::from_str::<serde_json::Value>(self.input.as_ref()?).ok()?["approve"].as_u64()
     }
 
     pub(crate) async fn delete_orphans(&self, ids: Vec<u64>) -> Call<Vec<DeleteOutcome>> {

@@ -1,6 +1,6 @@
 //! Reads the indexes of a sweep's orphans, a batch at a time.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 
 use aedile_state::ObjectId;
 
@@ -16,7 +16,8 @@ pub(super) type Candidate = (ObjectId, u64);
 pub(super) struct Inspection {
     /// How many candidates have been judged.
     done: usize,
-    pub(super) expendable: HashSet<Candidate>,
+    /// Sorted.
+    pub(super) expendable: Vec<Candidate>,
     pub(super) uncommitted: BTreeMap<ObjectId, Finding>,
     pub(super) unread: BTreeMap<ObjectId, String>,
 }
@@ -35,7 +36,7 @@ impl Inspection {
     /// Whether a plugin may request the deletion. It fails for an unread object, which lets
     /// the plugin report the cause.
     pub(super) fn is_eligible(&self, candidate: Candidate) -> bool {
-        self.expendable.contains(&candidate) || self.unread.contains_key(&candidate.0)
+        self.expendable.binary_search(&candidate).is_ok() || self.unread.contains_key(&candidate.0)
     }
 
     /// Logs the objects that are kept, and returns the reason for each.
@@ -53,19 +54,19 @@ impl Inspection {
         reasons.chain(self.unread.clone()).collect()
     }
 
-    /// Judges further candidates with at most `limit` reads. Those that an earlier sweep found
+    /// Judges further candidates, which are sorted, with at most `limit` reads. Those that an earlier sweep found
     /// `expendable` need none.
     pub(super) async fn advance(
         &mut self,
         guards: &Guards<impl Backend>,
         candidates: &[Candidate],
-        expendable: &HashSet<Candidate>,
+        expendable: &[Candidate],
         limit: usize,
     ) -> Result<(), BackendError> {
-        let (mut batch, mut next) = (Vec::new(), self.done);
+        let (mut batch, mut found, mut next) = (Vec::new(), Vec::new(), self.done);
         while let Some(&candidate) = candidates.get(next).filter(|_| batch.len() < limit) {
-            if expendable.contains(&candidate) {
-                self.expendable.insert(candidate);
+            if expendable.binary_search(&candidate).is_ok() {
+                found.push(candidate);
             } else {
                 batch.push(candidate);
             }
@@ -76,12 +77,14 @@ impl Inspection {
         let read = uncommitted::inspect(guards.backend.store(), &view.state, listed);
         for (candidate, (id, verdict)) in batch.into_iter().zip(guards.read_store(read).await?) {
             match verdict {
-                Verdict::Expendable => drop(self.expendable.insert(candidate)),
+                Verdict::Expendable => found.push(candidate),
                 Verdict::Uncommitted(finding) => drop(self.uncommitted.insert(id, finding)),
                 Verdict::Unread(reason) => drop(self.unread.insert(id, reason)),
                 Verdict::Absent => {}
             }
         }
+        found.sort_unstable();
+        self.expendable.append(&mut found);
         self.done = next;
         Ok(())
     }

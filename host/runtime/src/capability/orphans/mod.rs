@@ -7,6 +7,8 @@
 
 pub(crate) mod ages;
 mod calls;
+mod cohort;
+mod found;
 mod inspection;
 pub(crate) mod judge;
 #[cfg(test)]
@@ -22,14 +24,16 @@ use aedile_log::View;
 use aedile_state::{Command, ObjectId, State};
 use aedile_storage::{Composite, DeleteOutcome, Stored};
 
+use self::found::{Found, Stage};
 use self::inspection::{Candidate, Inspection};
 use crate::backend::{Backend, BackendError};
+use crate::control::compat::require_confirmed;
 use crate::control::uncommitted::Uncommitted;
 use crate::guard::delete::Recheck;
 use crate::guard::holds::{check_no_new_stream_hold, held_orphans};
 use crate::guard::{CHUNK, Deletion, Guards, OrphanOptions, READ_CONCURRENCY, Refusal, known};
 use crate::model::lock;
-use crate::model::orphan::{Age, Orphan};
+use crate::model::orphan::Orphan;
 use crate::model::reclaimed::Reclaimed;
 
 /// Limits on a sweep's work and memory.
@@ -52,7 +56,7 @@ impl Default for Bounds {
         Self {
             page: 1000,
             pages: 16,
-            kept: 100_000,
+            kept: 1_250_000,
             marks: 20_000,
             indexes: 1000,
         }
@@ -112,13 +116,8 @@ struct Listing {
 #[derive(Debug)]
 struct Ready {
     found: SweepTotals,
-    /// The orphans that were kept.
-    orphans: BTreeMap<ObjectId, Orphan>,
-    /// The orphans eligible for deletion.
-    ripe: HashSet<ObjectId>,
     /// Eligible orphans not yet returned to the plugin.
     waiting: Vec<ObjectId>,
-    gone: BTreeSet<ObjectId>,
     /// Orphans whose index could not be read, with the reasons.
     unread: BTreeMap<ObjectId, String>,
 }
@@ -145,10 +144,14 @@ pub(crate) struct OrphanSweeper {
     plain: Mutex<HashSet<ObjectId>>,
     /// Marked objects found absent. Cached only until all marks have been read.
     absent: Mutex<HashSet<ObjectId>>,
-    /// The totals and remaining orphans of the last complete sweep.
-    last: Mutex<Option<(SweepTotals, Vec<Orphan>)>>,
-    /// The orphans of that sweep that need not be read again.
-    expendable: Mutex<Arc<HashSet<Candidate>>>,
+    /// The totals of the last complete sweep.
+    totals: Mutex<Option<SweepTotals>>,
+    /// Its orphans.
+    last: Mutex<Found>,
+    /// Those that need not be read again, sorted.
+    expendable: Mutex<Arc<Vec<Candidate>>>,
+    /// Why the last attempt to sweep was refused, if it was.
+    refusal: Mutex<Option<String>>,
     /// Those that it kept because of their index, with the reasons.
     spared: Mutex<BTreeMap<ObjectId, String>>,
 }
@@ -208,15 +211,19 @@ impl OrphanSweeper {
 
     /// What the last complete sweep of this term found.
     pub(crate) fn found(&self) -> Option<SweepTotals> {
-        lock(&self.last).as_ref().map(|(found, _)| found.clone())
+        lock(&self.totals).clone()
+    }
+
+    /// Why no orphan can be deleted, if the last attempt found a reason.
+    pub(crate) fn blocked(&self) -> Option<String> {
+        lock(&self.refusal).clone().or_else(|| self.found()?.held)
     }
 
     /// The orphans that the last complete sweep of this term left, by id.
     pub(crate) fn left(&self) -> Vec<Orphan> {
-        lock(&self.last)
-            .as_ref()
-            .map(|(_, left)| left.clone())
-            .unwrap_or_default()
+        let last = lock(&self.last);
+        let left = last.iter().filter(|(stage, _)| *stage != Stage::Gone);
+        left.map(|(_, orphan)| *orphan).collect()
     }
 
     /// Why the last complete sweep kept an orphan regardless of its age, if it did.
@@ -224,11 +231,12 @@ impl OrphanSweeper {
         lock(&self.spared).get(&id).cloned()
     }
 
-    /// Runs the next step of the sweep.
+    /// Runs the next step of the sweep. The breaker lets an `approved` number of orphans pass.
     pub(crate) async fn step(
         &self,
         guards: &Guards<impl Backend>,
         plugin: &str,
+        approved: u64,
     ) -> Result<SweepStep, BackendError> {
         guards.authority()?;
         let mut work = self.take(guards.boot())?;
@@ -266,7 +274,7 @@ impl OrphanSweeper {
                     return Err(error);
                 }
             }
-            let ready = self.conclude(guards, plugin, listing).await?;
+            let ready = self.conclude(guards, plugin, listing, approved).await?;
             work.state = SweepState::Ready(Box::new(ready));
         }
         let SweepState::Ready(ready) = &mut work.state else {
@@ -284,8 +292,15 @@ impl OrphanSweeper {
         };
         if portion.eligible.is_empty() {
             let view = guards.backend.latest();
-            let mut commands = ages::forget(&view.state, &ready.gone);
-            if !ready.gone.is_empty() {
+            let (mut commands, any_gone) = {
+                let last = lock(&self.last);
+                let is_gone = |id| last.at(Stage::Gone, id).is_some();
+                (
+                    ages::forget(&view.state, is_gone),
+                    last.iter().any(|(stage, _)| stage == Stage::Gone),
+                )
+            };
+            if any_gone {
                 commands.extend(guards.trust.store_record(&guards.backend, &view.state));
             }
             self.write_ages(guards, plugin, commands).await?;
@@ -329,6 +344,8 @@ impl OrphanSweeper {
             })?;
             self.scan_page(guards, listing, &page.objects);
             if listing.cursor.is_complete() {
+                listing.kept.sort_unstable();
+                listing.kept.dedup_by_key(|(id, _)| *id);
                 return Ok(true);
             }
         }
@@ -368,11 +385,12 @@ impl OrphanSweeper {
         guards: &Guards<impl Backend>,
         plugin: &str,
         listing: &mut Listing,
+        approved: u64,
     ) -> Result<Ready, BackendError> {
         let after = self.known_composites(guards).await?;
         let now = guards.backend.now().await?.0;
         let mut found = listing.found.clone();
-        let mut sizes = BTreeMap::new();
+        let mut orphans = Vec::with_capacity(listing.kept.len());
         {
             let links = guards.links.lock();
             for &(id, size) in &listing.kept {
@@ -384,17 +402,16 @@ impl OrphanSweeper {
                     found.candidates -= 1;
                     found.bytes -= size;
                 } else {
-                    sizes.insert(id, size);
+                    orphans.push(Orphan::new(id, size));
                 }
             }
         }
         let grace = self.options.grace;
         let inspection = &mut listing.inspection;
-        inspection.retain(|id| sizes.contains_key(id));
+        inspection.retain(|id| orphans.binary_search_by_key(id, |orphan| orphan.id).is_ok());
         // If the catalog catches up with an object, its grace period starts only then.
-        let mut ids: BTreeSet<ObjectId> = sizes.keys().copied().collect();
-        ids.retain(|id| !inspection.uncommitted.contains_key(id));
-        let mut aged = ages::age(&after.state, &ids, now, grace);
+        let exempt = |id| inspection.uncommitted.contains_key(&id);
+        let mut aged = ages::age(&after.state, &mut orphans, exempt, now, grace);
         aged.commands
             .extend(Uncommitted::record(&after.state, &inspection.uncommitted));
         if !aged.skipped.is_zero() {
@@ -404,28 +421,28 @@ impl OrphanSweeper {
                  jumped or no node ran a sweep"
             );
         }
-        let orphans: BTreeMap<ObjectId, Orphan> = sizes
-            .into_iter()
-            .map(|(id, size)| {
-                let age = aged.ages.get(&id).copied().unwrap_or(Age {
-                    first_seen: now,
-                    counted: Duration::ZERO,
-                });
-                (id, Orphan { id, size, age })
-            })
-            .collect();
-        let mut waiting: Vec<ObjectId> = orphans
-            .values()
-            .filter(|orphan| orphan.age.counted >= grace)
-            .filter(|orphan| inspection.is_eligible((orphan.id, orphan.size)))
-            .map(|orphan| orphan.id)
-            .collect();
-        found.ripe = waiting.len() as u64;
+        let is_ripe = |orphan: &Orphan| {
+            orphan.age.counted >= grace && inspection.is_eligible((orphan.id, orphan.size))
+        };
+        found.ripe = orphans.iter().filter(|orphan| is_ripe(orphan)).count() as u64;
         found.at = now;
-        found.held = self.options.breaker(found.candidates, found.objects);
-        if let Some(held) = &found.held {
-            tracing::error!(reason = %held, "circuit breaker tripped; no orphan is deleted");
-            waiting.clear();
+        let breaker_count = self.options.breaker_count.max(approved);
+        let breaker = OrphanOptions {
+            breaker_count,
+            ..self.options
+        }
+        .breaker(found.candidates, found.objects);
+        // Only a dry run sweeps while the dialect is not confirmed.
+        found.held = breaker.clone().or(require_confirmed(&after.state).err());
+        let last = Found::new(orphans, |orphan| found.held.is_none() && is_ripe(orphan));
+        // Batches are taken from the end. Id order spreads them across partitions.
+        let eligible = last
+            .iter()
+            .rev()
+            .filter(|(stage, _)| *stage == Stage::Eligible);
+        let waiting: Vec<ObjectId> = eligible.map(|(_, orphan)| orphan.id).collect();
+        if let Some(reason) = breaker {
+            tracing::error!(%reason, "circuit breaker tripped; no orphan is deleted");
         } else if grace.is_zero() && !waiting.is_empty() {
             tracing::warn!(
                 count = waiting.len(),
@@ -433,18 +450,13 @@ impl OrphanSweeper {
             );
         }
         self.write_ages(guards, plugin, aged.commands).await?;
-        // Batches are taken from the end. Id order spreads them across partitions.
-        waiting.reverse();
-        let left = orphans.values().copied().collect();
-        *lock(&self.last) = Some((found.clone(), left));
+        *lock(&self.totals) = Some(found.clone());
+        *lock(&self.last) = last;
         *lock(&self.expendable) = Arc::new(std::mem::take(&mut inspection.expendable));
         *lock(&self.spared) = inspection.report();
         Ok(Ready {
             found,
-            orphans,
-            ripe: waiting.iter().copied().collect(),
             waiting,
-            gone: BTreeSet::new(),
             unread: std::mem::take(&mut inspection.unread),
         })
     }
@@ -485,7 +497,7 @@ impl OrphanSweeper {
             .collect::<BTreeSet<_>>()
             .into_iter()
             .filter(|id| {
-                let ripe = ready.ripe.contains(id) && !ready.gone.contains(id);
+                let ripe = lock(&self.last).at(Stage::Eligible, *id).is_some();
                 if !ripe {
                     let refusal =
                         "the sweep did not find it, or its grace period has not ended".to_owned();
@@ -498,12 +510,8 @@ impl OrphanSweeper {
             })
             .collect();
         for chunk in asked.chunks(CHUNK) {
-            self.delete_orphan_chunk(guards, plugin, ready, chunk, &mut answers)
+            self.delete_orphan_chunk(guards, plugin, chunk, &mut answers)
                 .await?;
-        }
-        let gone = ready.gone.clone();
-        if let Some((_, left)) = lock(&self.last).as_mut() {
-            left.retain(|orphan| !gone.contains(&orphan.id));
         }
         let unanswered = || Deletion::Outcome(DeleteOutcome::Retry("no delete result".to_owned()));
         Ok(ids
@@ -516,7 +524,6 @@ impl OrphanSweeper {
         &self,
         guards: &Guards<impl Backend>,
         plugin: &str,
-        ready: &mut Ready,
         chunk: &[ObjectId],
         answers: &mut HashMap<ObjectId, Deletion>,
     ) -> Result<(), BackendError> {
@@ -551,7 +558,7 @@ impl OrphanSweeper {
         let view = self.known_composites(guards).await?;
         let send: Vec<Orphan> = judge(&view.state, chunk)?
             .iter()
-            .filter_map(|id| ready.orphans.get(id).copied())
+            .filter_map(|&id| lock(&self.last).at(Stage::Eligible, id))
             .collect();
         guards.authority()?;
         let mut unsent = false;
@@ -564,14 +571,15 @@ impl OrphanSweeper {
         let deleted = outcomes
             .iter()
             .filter(|(_, outcome)| *outcome == DeleteOutcome::Deleted)
-            .map(|(id, _)| Reclaimed::object(ready.orphans.get(id).map(|orphan| orphan.size)))
+            .map(|(id, _)| lock(&self.last).at(Stage::Eligible, *id))
+            .map(|orphan| Reclaimed::object(orphan.map(|orphan| orphan.size)))
             .sum();
         let freed = guards.freed_by(deleted).await;
         guards.account_unmarked(plugin, freed).await;
         for (id, outcome) in outcomes {
             match &outcome {
                 DeleteOutcome::Deleted | DeleteOutcome::Absent => {
-                    ready.gone.insert(id);
+                    lock(&self.last).mark_gone(id);
                     guards.counters.deleted.fetch_add(1, Ordering::Relaxed);
                 }
                 DeleteOutcome::NotSent => unsent = true,

@@ -11,12 +11,12 @@ use aedile_state::{Command, CommitRequest, CommitStreamObject, NOOP, ObjectId, O
 use aedile_storage::{DeleteOutcome, StorageUri, Store, StoreOptions, object_key};
 use tempfile::TempDir;
 
-use super::Bounds;
 use super::ages::noted;
+use super::{Bounds, SweepStep};
 use crate::backend::{Backend as _, BackendError, Dry};
 use crate::guard::testing::{EPOCH, NODE, NOW, World};
 use crate::guard::{
-    DeferredDeletes, Deletion, Guards, OrphanOptions, Refusal, RetryPolicy, StoreTrust, SweepStep,
+    DeferredDeletes, Deletion, Guards, OrphanOptions, Refusal, RetryPolicy, StoreTrust,
 };
 use crate::model::entropy::Entropy;
 use crate::tests::cluster::composite;
@@ -100,10 +100,14 @@ fn at_once() -> OrphanOptions {
     }
 }
 
+async fn step(guards: &Guards<Dry>) -> Result<SweepStep, BackendError> {
+    guards.orphans.step(guards, "orphans", 0).await
+}
+
 /// Sweep until it is complete.
 async fn sweep(guards: &Guards<Dry>) -> SweepStep {
     for _ in 0..100 {
-        let portion = guards.find_orphans("orphans").await.expect("a portion");
+        let portion = step(guards).await.expect("a portion");
         if portion.complete {
             return portion;
         }
@@ -113,7 +117,7 @@ async fn sweep(guards: &Guards<Dry>) -> SweepStep {
 }
 
 async fn refused(guards: &Guards<Dry>) -> String {
-    match guards.find_orphans("orphans").await {
+    match step(guards).await {
         Err(BackendError::Unavailable(text)) => text,
         other => panic!("a refusal, not {other:?}"),
     }
@@ -200,7 +204,7 @@ async fn what_is_committed_or_uploaded_while_keys_are_listed_is_no_orphan() {
     // lost, all behind the view that the sweep began with.
     let new = guards.backend.latest().state.next_object_id();
     site.put_all(&[new]);
-    let first = guards.find_orphans("orphans").await.expect("a portion");
+    let first = step(&guards).await.expect("a portion");
     assert!(!first.complete && first.advanced);
     let late = commit(&guards.backend.latest().state, &site.world, ids[3]);
     let prepare = Command::PrepareObject {
@@ -287,7 +291,7 @@ async fn a_composite_that_ends_while_keys_are_listed_still_protects_its_parts() 
         pages: 1,
         ..Bounds::default()
     };
-    let first = guards.find_orphans("orphans").await.expect("a portion");
+    let first = step(&guards).await.expect("a portion");
     assert!(!first.complete);
     let mut after = site.world.clone();
     after.compact(&[id], &[Operation::Delete]);
@@ -308,7 +312,7 @@ async fn a_marked_composite_that_comes_back_protects_its_parts_again() {
     let mut guards = site.guards(at_once());
     guards.orphans.bounds.pages = 1;
     guards.orphans.bounds.page = 1;
-    let first = guards.find_orphans("orphans").await.expect("a portion");
+    let first = step(&guards).await.expect("a portion");
     assert!(!first.complete);
     site.put(&object_key(id.0), &composite(&parts));
     assert_eq!(sweep(&guards).await.eligible, []);
@@ -372,10 +376,7 @@ async fn ravel_1880_a_listing_that_fails_takes_nothing_and_changes_no_figure() {
     assert_eq!((portion.found.candidates, portion.eligible.len()), (8, 0));
     let before = guards.orphans.found();
     assert!(before.is_some());
-    let first = guards
-        .find_orphans("orphans")
-        .await
-        .expect("it begins anew");
+    let first = step(&guards).await.expect("it begins anew");
     assert!(!first.complete);
     let away = site.dir.path().with_extension("away");
     std::fs::rename(site.dir.path(), &away).expect("moved");
@@ -569,4 +570,25 @@ fn a_stream_hold_added_during_the_check_invalidates_it() {
     assert!(check(&before, &world.state).is_err());
     assert!(check(&world.state, &world.state).is_ok());
     assert!(check(&world.state, &before).is_ok());
+}
+
+#[tokio::test]
+async fn an_approval_covers_one_sweep_of_at_most_that_many_orphans() {
+    let mut site = Site::new();
+    site.abandoned(20);
+    let guards = site.guards(OrphanOptions {
+        breaker_count: 5,
+        ..at_once()
+    });
+    let eligible = async |approved| {
+        let step = guards.orphans.step(&guards, "orphans", approved).await;
+        step.expect("a step").eligible.len()
+    };
+    assert_eq!(
+        [eligible(0).await, eligible(19).await, eligible(20).await],
+        [0, 0, 20]
+    );
+    // The first call ends that sweep, and the second makes another.
+    assert_eq!([eligible(0).await, eligible(0).await], [0, 0]);
+    assert!(guards.orphans.found().expect("a sweep").held.is_some());
 }

@@ -64,6 +64,15 @@ pub(super) async fn measure(scan: &Scan, view: &Classifier, usage: &mut Usage) {
                     .push(format!("{what} are not included: {error}"));
                 continue;
             }
+            // PicoMQ's own role may not ask about versions, and its bucket has none.
+            Err(error @ StorageError::Denied { .. })
+                if kind == LeftoverKind::Version && versioned.is_none() =>
+            {
+                usage
+                    .notes
+                    .push(format!("{what} are not included: {error}"));
+                continue;
+            }
             Err(error) => usage
                 .problems
                 .push(format!("{what} could not be measured: {error}")),

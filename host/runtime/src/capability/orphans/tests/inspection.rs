@@ -121,13 +121,7 @@ async fn a_failed_read_keeps_an_orphan() {
     let orphan = site.orphan(&upload(site.world.stream, 0, 30));
     let mut guards = site.guards(at_once());
     guards.orphans.bounds.indexes = 0;
-    assert!(
-        !guards
-            .find_orphans("orphans")
-            .await
-            .expect("a step")
-            .complete
-    );
+    assert!(!step(&guards).await.expect("a step").complete);
     // The listing is complete. Opening a link to itself fails, even for root.
     let path = site.dir.path().join(object_key(orphan.0));
     let folder = path.parent().expect("a folder");

@@ -61,9 +61,10 @@ async fn garbage_is_deleted_and_parts_are_kept_while_composites_outpace_their_re
     assert!(!deep_parts.iter().any(|&id| bench.has(id)));
 
     // In the newest view, only an unread composite links the object.
-    let mut check = crate::guard::Recheck::new(&guards, None, |state: &State, ids: &[ObjectId]| {
-        Ok(guards.filter_deletable(state, ids, &mut Default::default()))
-    });
+    let mut check =
+        crate::guard::delete::Recheck::new(&guards, None, |state: &State, ids: &[ObjectId]| {
+            Ok(guards.filter_deletable(state, ids, &mut Default::default()))
+        });
     assert_eq!(check.approve(&[linked.0], false).await, Some(Vec::new()));
     let newest = bench.state();
     assert_eq!(
