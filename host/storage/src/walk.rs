@@ -199,8 +199,10 @@ mod tests {
         assert_eq!(walk.next(&root).expect("a key").as_deref(), Some("bc/4"));
         let mut walk = Walk::new("bc/", None);
         walk.begun = true;
-        walk.ahead.push("d/".to_owned());
+        fs::write(path("10000000"), b"").expect("a file");
+        walk.ahead.extend(["10000000/", "d/"].map(str::to_owned));
         let (told, _) = walk.next(&root).expect_err("a file");
-        assert_eq!(told, "d/");
+        assert_eq!(told, "10000000/");
+        assert_eq!(walk.skipped, [Skipped::Unreadable]);
     }
 }

@@ -63,6 +63,8 @@ pub(super) struct Observed {
     pub(super) since: Option<UnixMillis>,
     /// The store's clock when it listed the entry.
     pub(super) store_time: UnixMillis,
+    /// Whether the store spells its id differently in every listing.
+    pub(super) is_alias: bool,
 }
 
 /// Dates all the entries of one key.
@@ -87,6 +89,7 @@ pub(super) fn observe(history: &[Leftover], store_time: UnixMillis) -> Vec<Obser
             entry: entry.clone(),
             since: since(entry),
             store_time,
+            is_alias: false,
         })
         .collect()
 }

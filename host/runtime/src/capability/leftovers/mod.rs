@@ -80,6 +80,11 @@ fn describe(entry: &Leftover) -> String {
     }
 }
 
+/// Names all of a key's entries of this kind, for a dry run that cannot recognise them by id.
+fn describe_all(entry: &Leftover) -> String {
+    format!("{} (every {:?})", entry.key, entry.kind)
+}
+
 /// What removing an entry frees. A listing does not give the size of an upload.
 fn freed(entry: &Leftover) -> Reclaimed {
     match entry.kind {
@@ -164,7 +169,9 @@ impl<'a, B: Backend> Leftovers<'a, B> {
         let cursor = cursor.map(Cursor::parse).transpose()?;
         let page = scan::page(backend.store(), self.kind, cursor, limit);
         let (mut found, next) = self.guards.read_store(page).await??;
-        found.retain(|observed| !backend.is_removed(&describe(&observed.entry)));
+        found.retain(|Observed { entry, .. }| {
+            !backend.is_removed(&describe(entry)) && !backend.is_removed(&describe_all(entry))
+        });
         let next = next.as_ref().map(Cursor::encode);
         if found.is_empty() {
             return Ok((Vec::new(), next));
@@ -252,22 +259,25 @@ impl<'a, B: Backend> Leftovers<'a, B> {
         let lookups = try_join_all(batch.iter().map(|candidate| self.look_up(candidate)));
         let found = self.guards.read_store(lookups).await??;
         // The store can be slow, so the view comes last: a late commit or hold still counts.
-        let verdicts = self.judge_each(found, |rules, observed| -> Result<Leftover, Item> {
+        let verdicts = self.judge_each(found, |rules, observed| -> Result<Observed, Item> {
             let observed = observed?;
             rules
                 .judge(&observed)
                 .map_err(|reason| Item::Rejected(reason.to_string()))?;
-            Ok(observed.entry)
+            Ok(observed)
         });
         let gate = || backend.authority();
         let (mut answers, mut requests) = (Vec::new(), Vec::new());
         for verdict in verdicts.await? {
             answers.push(match verdict {
                 Err(answer) => answer,
-                Ok(entry) if !removal.sent.insert(describe(&entry)) => Item::Redundant,
-                Ok(entry) => {
+                Ok(found) if !removal.sent.insert(describe(&found.entry)) => Item::Redundant,
+                Ok(Observed {
+                    entry, is_alias, ..
+                }) => {
+                    let name = if is_alias { describe_all } else { describe }(&entry);
                     let effect = Effect::new(command_name(self.kind), describe(&entry));
-                    if backend.begin(plugin, effect.removes(describe(&entry)))? == Mode::Live {
+                    if backend.begin(plugin, effect.removes(name))? == Mode::Live {
                         let (index, gate) = (answers.len(), &gate);
                         requests.push(async move {
                             let outcome = backend.store().remove_leftover(&entry, gate).await;

@@ -65,6 +65,7 @@ pub(super) fn resolve_alias(
     }
     let mut youngest = second.into_iter().max_by_key(|it| it.entry.created)?;
     id.clone_into(&mut youngest.entry.id);
+    youngest.is_alias = true;
     Some(youngest)
 }
 

@@ -68,6 +68,7 @@ fn old(kind: LeftoverKind, id: ObjectId) -> Observed {
         entry: Leftover::new(kind, object_key(id.0), "null".to_owned(), UnixMillis(1)),
         since: Some(UnixMillis(1)),
         store_time: UnixMillis(NOW),
+        is_alias: false,
     }
 }
 
@@ -196,6 +197,10 @@ fn the_grace_period_must_have_ended_on_both_clocks() {
                 since: since.map(UnixMillis),
                 store_time: UnixMillis(store_time),
                 ..old(kind, id)
+            };
+            let expected = match (kind, since) {
+                (Upload, None) => Some(Retained::Undated),
+                _ => expected.clone(),
             };
             assert_eq!(catalog.judge(&observed), expected, "{observed:?}");
         }

@@ -36,8 +36,9 @@ async fn garbage_is_deleted_and_parts_are_kept_while_composites_outpace_their_re
     world.compact(&[deep], &[Operation::DeepDelete]);
     // A live composite links an object that is wrongly marked for deletion.
     let parts = world.objects(1);
-    world.mark_elsewhere(parts[0]);
     let composite = world.compose(&parts);
+    world.clean(&parts);
+    world.mark_elsewhere(parts[0]);
     let bench = Bench::new(world.state.clone());
     for &id in garbage.iter().chain(&deep_parts).chain(&parts) {
         bench.put(id, b"data");
