@@ -27,20 +27,21 @@ const RATIO: f64 = 15.0;
 const STREAMS_PER_HOLD: usize = 10;
 const STREAMS_PER_RULE: usize = 40;
 
-/// A cluster with as many named streams as marks.
+/// A cluster of named streams, some of them held, and the marks of a deleted stream.
 struct Cluster {
     streams: usize,
+    marks: usize,
     url: MetaUrl,
     files: Files,
     _dir: TempDir,
 }
 
 impl Cluster {
-    async fn new(streams: usize) -> anyhow::Result<Self> {
+    async fn new(streams: usize, marks: usize) -> anyhow::Result<Self> {
         let mut world = World::of_state_only();
         let (kept, stream) = (world.stream(), world.stream());
         let mut objects = world.stream_objects(&[kept; 16]);
-        objects.extend(world.stream_objects(&vec![stream; streams]));
+        objects.extend(world.stream_objects(&vec![stream; marks]));
         let (node, node_epoch, epoch) = (NODE, EPOCH, 1);
         world.apply(Command::CloseStream {
             node,
@@ -69,6 +70,7 @@ impl Cluster {
         let path = dir.path().join("meta.db");
         Ok(Self {
             streams,
+            marks,
             url: database::with_snapshot(&path, &world.state.encode_snapshot()).await?,
             files: Files::with(objects.iter().map(|id| id.0))?,
             _dir: dir,
@@ -103,7 +105,7 @@ impl Cluster {
         let totals = outcome.totals();
         let is_idle = matches!(outcome, Outcome::Idle { .. });
         anyhow::ensure!(
-            is_idle && totals.held == self.streams as u64,
+            is_idle && totals.held == self.marks as u64,
             "{totals:?}, idle: {is_idle}"
         );
         Ok(took.as_secs_f64())
@@ -112,20 +114,22 @@ impl Cluster {
 
 pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
     let streams = context.size(100_000, 20_000, 400);
-    let (large, small) = (
-        Cluster::new(streams).await?,
-        Cluster::new(streams / 10).await?,
-    );
     let engine = Arc::new(Engine::new(
         EngineOptions::default(),
         context.clock.clone(),
     )?);
     let (holds, rules) = (streams / STREAMS_PER_HOLD, streams / STREAMS_PER_RULE);
     let mut figures = Vec::new();
-    for (plugin, what) in [
-        ("cleaner", format!("{streams} marks, {holds} held streams")),
-        ("retention", format!("{streams} streams, {rules} rules")),
+    for (plugin, marks, what) in [
+        (
+            "cleaner",
+            streams,
+            format!("{streams} marks, {holds} holds"),
+        ),
+        ("retention", 10, format!("{rules} rules")),
     ] {
+        let large = Cluster::new(streams, marks).await?;
+        let small = Cluster::new(streams / 10, marks / 10).await?;
         // Compiles the plugin.
         small.pass(context, &engine, plugin).await?;
         let (product, baseline) = alternate(
@@ -135,9 +139,13 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
         )
         .await?;
         figures.push(
-            Figure::new(format!("{plugin}: {what}"), Unit::Seconds, product)
-                .beside("a tenth of each", baseline)
-                .must(Bar::RatioAtMost(RATIO)),
+            Figure::new(
+                format!("{plugin}: {streams} streams, {what}"),
+                Unit::Seconds,
+                product,
+            )
+            .beside("a tenth of each", baseline)
+            .must(Bar::RatioAtMost(RATIO)),
         );
     }
     Ok(figures)

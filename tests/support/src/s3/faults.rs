@@ -506,9 +506,7 @@ fn kind(request: &Request<Incoming>) -> Kind {
         Method::HEAD => Kind::Head,
         Method::GET if query.contains("list-type=") => Kind::List,
         // A bucket configuration request.
-        Method::GET
-            if request.uri().path().matches('/').count() < 3 && query.contains("X-Amz-") =>
-        {
+        Method::GET if request.uri().path().matches('/').count() < 3 && !query.is_empty() => {
             Kind::Any
         }
         Method::GET => Kind::Get,
