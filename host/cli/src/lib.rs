@@ -167,6 +167,7 @@ async fn run(path: &[&str], leaf: &ArgMatches, config: &Config) -> anyhow::Resul
             Some(name) => commands::recovery::undelete::run(config, name).await,
             None => commands::recovery::undelete::list(config).await,
         },
+        ["uninstall"] => commands::uninstall::run(config).await,
         ["clock", "accept"] => commands::confirm::clock(config).await,
         ["plugin", "list"] => commands::plugin::list(config).await,
         ["plugin", "inspect"] => {

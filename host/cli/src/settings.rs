@@ -228,6 +228,11 @@ settings! {
         "How long a version must be noncurrent before it is purged [default: none is purged]",
         "1s to 10y. Required by the versions plugin. A purge cannot be undone, so this must exceed \
          the age of the oldest database backup that you may restore. Set the same value on all nodes.";
+    WAL_VERSION_GRACE = "wal-version-grace", "AEDILE_WAL_VERSION_GRACE", Some("DURATION"), file: true, secret: false,
+        scope: Pass, heading: "Deletion",
+        "The same for versions of write-ahead log objects [default: none is purged]",
+        "1s to 10y. PicoMQ deletes such an object once its records are in data objects. No restore \
+         reads these versions, so this can be shorter than --version-grace, which is also required.";
     APPEND_BYTES = "append-bytes", "AEDILE_APPEND_BYTES", Some("SIZE"), file: true, secret: false,
         scope: Pass, heading: "Plugins",
         "How much each plugin may append to the log per tick and per 5 minutes [default: 64MiB]",
@@ -445,6 +450,9 @@ settings! {
     KEEP_LAST = "keep-last", "AEDILE_KEEP_LAST", Some("COUNT"), file: false, secret: false,
         "Number of revisions to keep [default: 10, or 1 of a removed plugin]",
         "At least 1. Older revisions are also kept while a node or a rollback needs them.";
+    PURGE = "purge", "AEDILE_PURGE", None, file: false, secret: false,
+        "Also delete the data that is otherwise kept",
+        "This cannot be undone.";
     IF_REVISION = "if-revision", "AEDILE_IF_REVISION", Some("REVISION"), file: false, secret: false,
         "Apply the change only if this is still the latest revision",
         "A revision number from `aedile plugin history`, or 0 if there is none yet. Exits 11 if \

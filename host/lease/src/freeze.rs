@@ -134,6 +134,26 @@ impl Freezer {
         .await
     }
 
+    /// Ends a [reservation](crate::RESERVATION) of `meta_lease`, so that PicoMQ can take it at once.
+    ///
+    /// # Errors
+    /// As [`Freezer::unfreeze`].
+    pub async fn end_reservation(&self) -> Result<(), LeaseError> {
+        let (freezer, name) = (self.clone().reserving(false), LeaseName::Shared);
+        self.bounded(async {
+            if let Some(Row { epoch, .. }) = freezer.read(&name).await? {
+                // Refused, harmlessly, if the row has another holder.
+                let mut session = freezer.session(&name, crate::RESERVED, LIMIT).await?;
+                session
+                    .perform(&Request::Release { epoch })
+                    .await
+                    .map_err(unchanged)?;
+            }
+            Ok(())
+        })
+        .await
+    }
+
     /// Freeze one row, if it exists and `wanted` accepts it.
     async fn take(
         &self,

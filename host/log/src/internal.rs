@@ -1,4 +1,4 @@
-//! Raw access for backup and restore. Shared between Aedile's crates; not a stable interface.
+//! Raw access for backup, restore and uninstall. Shared between Aedile's crates; not a stable interface.
 
 use std::sync::Arc;
 
@@ -95,6 +95,40 @@ pub fn is_routine(entry: &Entry) -> bool {
         Action::Common(Command::ExpirePreparedObjects { .. })
     );
     expiry || entry.action == Action::Heartbeat || crate::proposer::is_nonce(entry)
+}
+
+/// The names of Aedile's own tables that exist.
+///
+/// # Errors
+/// The database fails.
+pub async fn own_tables(reader: &Reader) -> Result<Vec<&'static str>, LogError> {
+    reader
+        .read(|store| async move {
+            let mut names = Vec::new();
+            for table in schema::own_tables() {
+                names.extend(store.columns(table).await?.map(|_| table.name));
+            }
+            Ok(names)
+        })
+        .await
+}
+
+/// Drops Aedile's own tables, unless one of them has another schema.
+///
+/// # Errors
+/// The database fails or is not PicoMQ's.
+pub async fn drop_own_tables(url: &MetaUrl, clock: &SharedClock) -> Result<(), LogError> {
+    let store = store::connect(url, Access::Write, &LogOptions::default(), clock).await?;
+    let dropped = async {
+        schema::inspect(store.as_ref(), url.backend()).await?;
+        for table in schema::own_tables() {
+            store.drop_table(table).await?;
+        }
+        Ok(())
+    };
+    let dropped = dropped.await;
+    store.close().await;
+    dropped
 }
 
 /// Replaces a log that ends at `last` with a snapshot at a higher `index`, creating missing tables.

@@ -155,6 +155,14 @@ const TABLES: [&Table; 7] = [
     &AEDILE_DIVERGENCE,
 ];
 
+/// Aedile's own tables.
+pub(crate) fn own_tables() -> impl Iterator<Item = &'static Table> {
+    let required = TABLES
+        .into_iter()
+        .filter(|table| !LOG_TABLES.contains(table));
+    required.chain([&AEDILE_DIALECT])
+}
+
 impl Table {
     /// The statement that creates it.
     pub(crate) fn ddl(&self, backend: Backend) -> String {

@@ -33,6 +33,7 @@ mod logins;
 mod node;
 mod prune;
 pub mod recovery;
+pub mod removal;
 mod report;
 mod request;
 pub mod review;

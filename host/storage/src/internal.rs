@@ -8,8 +8,8 @@ use object_store::GetRange;
 
 use crate::composite::{self, FOOTER, Footer};
 use crate::contents::{self, ENTRY, TAIL};
-pub use crate::plugin_files::ARCHIVE_PREFIX;
 use crate::plugin_files::on_key;
+pub use crate::plugin_files::{ARCHIVE_PREFIX, OWN_PREFIX};
 use crate::store::Backend;
 use crate::{Composite, FileError, FileKey, ObjectIndex, StorageError, Store, Stored, object_key};
 
@@ -19,6 +19,26 @@ use crate::{Composite, FileError, FileKey, ObjectIndex, StorageError, Store, Sto
 /// `name` could lead outside the archive.
 pub fn archive_key(name: &str) -> Result<FileKey, FileError> {
     FileKey::below(ARCHIVE_PREFIX.to_owned(), name)
+}
+
+/// The key of a listed file below [`OWN_PREFIX`].
+///
+/// # Errors
+/// `key` is elsewhere, or could lead there.
+pub fn own_key(key: &str) -> Result<FileKey, FileError> {
+    FileKey::own(key)
+}
+
+/// Like [`Store::leftovers_of`], for any key.
+///
+/// # Errors
+/// As [`Store::leftovers_of`].
+pub async fn leftovers_at(
+    store: &Store,
+    kind: crate::LeftoverKind,
+    key: &str,
+) -> Result<crate::LeftoverPage, StorageError> {
+    store.leftovers_at(kind, key).await
 }
 
 /// A stored key, or one of its noncurrent versions.

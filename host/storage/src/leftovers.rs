@@ -153,7 +153,15 @@ impl Store {
         kind: LeftoverKind,
         id: u64,
     ) -> Result<LeftoverPage, StorageError> {
-        let (bucket, key) = (self.bucket_with(kind)?, object_key(id));
+        self.leftovers_at(kind, &object_key(id)).await
+    }
+
+    pub(crate) async fn leftovers_at(
+        &self,
+        kind: LeftoverKind,
+        key: &str,
+    ) -> Result<LeftoverPage, StorageError> {
+        let (bucket, key) = (self.bucket_with(kind)?, key.to_owned());
         let (mut entries, mut after) = (Vec::new(), None);
         for _ in 0..OBJECT_PAGES {
             let page = bucket
@@ -203,11 +211,14 @@ impl Store {
     }
 
     /// Aborts an upload or permanently deletes a noncurrent version, with one request.
-    /// Refuses current versions, and keys that do not name a data object.
+    /// Refuses current versions, and keys of anything but data objects and the write-ahead log.
     pub async fn remove_leftover(&self, entry: &Leftover, gate: Gate<'_>) -> DeleteOutcome {
         // Without an id, the request would delete the object itself.
-        if entry.id.is_empty() || entry.current || !matches!(key_kind(&entry.key), KeyKind::Data(_))
-        {
+        let known = matches!(
+            (key_kind(&entry.key), entry.kind),
+            (KeyKind::Data(_), _) | (KeyKind::Wal, LeftoverKind::Version)
+        );
+        if entry.id.is_empty() || entry.current || !known {
             return DeleteOutcome::Denied(
                 "not an upload or a noncurrent version of a data object".to_owned(),
             );

@@ -133,6 +133,9 @@ extern void __wasm_import_aedile_maintenance_storage_find_orphans(uint8_t *);
 __attribute__((__import_module__("aedile:maintenance/storage@0.1.0"), __import_name__("delete-orphan")))
 extern void __wasm_import_aedile_maintenance_storage_delete_orphan(uint8_t *, size_t, uint8_t *);
 
+__attribute__((__import_module__("aedile:maintenance/storage@0.1.0"), __import_name__("reclaim-parts")))
+extern void __wasm_import_aedile_maintenance_storage_reclaim_parts(uint8_t *);
+
 // Imported Functions from `aedile:maintenance/metrics@0.1.0`
 
 __attribute__((__import_module__("aedile:maintenance/metrics@0.1.0"), __import_name__("count")))
@@ -590,6 +593,10 @@ void aedile_maintenance_storage_host_error_free(aedile_maintenance_storage_host_
   aedile_maintenance_types_host_error_free(ptr);
 }
 
+void aedile_maintenance_storage_call_error_free(aedile_maintenance_storage_call_error_t *ptr) {
+  aedile_maintenance_types_call_error_free(ptr);
+}
+
 void aedile_maintenance_storage_refusal_free(aedile_maintenance_storage_refusal_t *ptr) {
   switch ((int32_t) ptr->tag) {
     case 2: {
@@ -647,6 +654,10 @@ void aedile_maintenance_storage_list_object_id_free(aedile_maintenance_storage_l
 void aedile_maintenance_storage_sweep_free(aedile_maintenance_storage_sweep_t *ptr) {
   aedile_maintenance_storage_list_object_id_free(&ptr->ripe);
   plugin_option_string_free(&ptr->held);
+}
+
+void aedile_maintenance_storage_reclaimed_parts_free(aedile_maintenance_storage_reclaimed_parts_t *ptr) {
+  plugin_option_string_free(&ptr->problem);
 }
 
 void aedile_maintenance_storage_list_delete_outcome_free(aedile_maintenance_storage_list_delete_outcome_t *ptr) {
@@ -714,6 +725,14 @@ void aedile_maintenance_storage_result_sweep_host_error_free(aedile_maintenance_
     aedile_maintenance_storage_sweep_free(&ptr->val.ok);
   } else {
     aedile_maintenance_storage_host_error_free(&ptr->val.err);
+  }
+}
+
+void aedile_maintenance_storage_result_reclaimed_parts_call_error_free(aedile_maintenance_storage_result_reclaimed_parts_call_error_t *ptr) {
+  if (!ptr->is_err) {
+    aedile_maintenance_storage_reclaimed_parts_free(&ptr->val.ok);
+  } else {
+    aedile_maintenance_storage_call_error_free(&ptr->val.err);
   }
 }
 
@@ -2287,6 +2306,56 @@ bool aedile_maintenance_storage_delete_orphan(aedile_maintenance_storage_list_ob
       }
 
       result.val.err = variant1;
+      break;
+    }
+  }
+  if (!result.is_err) {
+    *ret = result.val.ok;
+    return 1;
+  } else {
+    *err = result.val.err;
+    return 0;
+  }
+}
+
+bool aedile_maintenance_storage_reclaim_parts(aedile_maintenance_storage_reclaimed_parts_t *ret, aedile_maintenance_storage_call_error_t *err) {
+  __attribute__((__aligned__(8)))
+  uint8_t ret_area[(40+4*sizeof(void*))];
+  uint8_t *ptr = (uint8_t *) &ret_area;
+  __wasm_import_aedile_maintenance_storage_reclaim_parts(ptr);
+  aedile_maintenance_storage_result_reclaimed_parts_call_error_t result;
+  switch ((int32_t) *((uint8_t*) (ptr + 0))) {
+    case 0: {
+      result.is_err = false;
+      plugin_option_string_t option;
+      switch ((int32_t) *((uint8_t*) (ptr + (40+1*sizeof(void*))))) {
+        case 0: {
+          option.is_some = false;
+          break;
+        }
+        case 1: {
+          option.is_some = true;
+          option.val = (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (40+2*sizeof(void*))))), (*((size_t*) (ptr + (40+3*sizeof(void*))))) };
+          break;
+        }
+      }
+
+      result.val.ok = (aedile_maintenance_storage_reclaimed_parts_t) {
+        (uint64_t) (uint64_t) (*((int64_t*) (ptr + 8))),
+        (uint64_t) (uint64_t) (*((int64_t*) (ptr + 16))),
+        (uint64_t) (uint64_t) (*((int64_t*) (ptr + 24))),
+        (uint64_t) (uint64_t) (*((int64_t*) (ptr + 32))),
+        (bool) (int32_t) *((uint8_t*) (ptr + 40)),
+        (plugin_option_string_t) option,
+      };
+      break;
+    }
+    case 1: {
+      result.is_err = true;
+      result.val.err = (aedile_maintenance_types_call_error_t) {
+        (aedile_maintenance_types_error_kind_t) (int32_t) *((uint8_t*) (ptr + 8)),
+        (plugin_string_t) (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (8+1*sizeof(void*))))), (*((size_t*) (ptr + (8+2*sizeof(void*))))) },
+      };
       break;
     }
   }

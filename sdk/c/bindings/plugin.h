@@ -461,6 +461,8 @@ typedef aedile_maintenance_types_timestamp_ms_t aedile_maintenance_storage_times
 
 typedef aedile_maintenance_types_host_error_t aedile_maintenance_storage_host_error_t;
 
+typedef aedile_maintenance_types_call_error_t aedile_maintenance_storage_call_error_t;
+
 // The reason why the host refused a delete.
 typedef struct aedile_maintenance_storage_refusal_t {
   uint8_t tag;
@@ -547,6 +549,22 @@ typedef struct aedile_maintenance_storage_sweep_t {
   plugin_option_string_t   held;
 } aedile_maintenance_storage_sweep_t;
 
+// What one call of `reclaim-parts` did.
+typedef struct aedile_maintenance_storage_reclaimed_parts_t {
+  // Number of parts deleted.
+  uint64_t   deleted;
+  // Their total size in bytes.
+  uint64_t   bytes;
+  // Number of parts that could not be read or deleted. They are tried again later.
+  uint64_t   failed;
+  // Number of leaked parts that the host still knows of.
+  uint64_t   waiting;
+  // Whether another call has work to do now.
+  bool   more;
+  // Why parts failed or must wait, if an operator can do something about it.
+  plugin_option_string_t   problem;
+} aedile_maintenance_storage_reclaimed_parts_t;
+
 typedef struct {
   aedile_maintenance_storage_delete_outcome_t *ptr;
   size_t len;
@@ -601,6 +619,14 @@ typedef struct {
     aedile_maintenance_storage_host_error_t err;
   } val;
 } aedile_maintenance_storage_result_sweep_host_error_t;
+
+typedef struct {
+  bool is_err;
+  union {
+    aedile_maintenance_storage_reclaimed_parts_t ok;
+    aedile_maintenance_storage_call_error_t err;
+  } val;
+} aedile_maintenance_storage_result_reclaimed_parts_call_error_t;
 
 // One dimension of a series.
 typedef struct aedile_maintenance_labeled_metrics_label_t {
@@ -1274,6 +1300,10 @@ extern bool aedile_maintenance_storage_find_orphans(aedile_maintenance_storage_s
 // grace period. The host rechecks each one just before deleting it. Returns one
 // outcome per id, in input order.
 extern bool aedile_maintenance_storage_delete_orphan(aedile_maintenance_storage_list_object_id_t *ids, aedile_maintenance_storage_list_delete_outcome_t *ret, aedile_maintenance_storage_host_error_t *err);
+// Destructive: delete up to 1000 parts of composites that the log has destroyed. The host
+// learns the links of live composites in this call, so make it every few seconds. It deletes
+// only parts whose records are all trimmed or deleted.
+extern bool aedile_maintenance_storage_reclaim_parts(aedile_maintenance_storage_reclaimed_parts_t *ret, aedile_maintenance_storage_call_error_t *err);
 
 // Imported Functions from `aedile:maintenance/metrics@0.1.0`
 // Add to a counter. Names are lower-case words joined by underscores, at most 64 bytes
@@ -1451,6 +1481,8 @@ void aedile_maintenance_commands_list_transfer_free(aedile_maintenance_commands_
 
 void aedile_maintenance_storage_host_error_free(aedile_maintenance_storage_host_error_t *ptr);
 
+void aedile_maintenance_storage_call_error_free(aedile_maintenance_storage_call_error_t *ptr);
+
 void aedile_maintenance_storage_refusal_free(aedile_maintenance_storage_refusal_t *ptr);
 
 void aedile_maintenance_storage_delete_outcome_free(aedile_maintenance_storage_delete_outcome_t *ptr);
@@ -1462,6 +1494,8 @@ void aedile_maintenance_storage_stored_free(aedile_maintenance_storage_stored_t 
 void aedile_maintenance_storage_list_object_id_free(aedile_maintenance_storage_list_object_id_t *ptr);
 
 void aedile_maintenance_storage_sweep_free(aedile_maintenance_storage_sweep_t *ptr);
+
+void aedile_maintenance_storage_reclaimed_parts_free(aedile_maintenance_storage_reclaimed_parts_t *ptr);
 
 void aedile_maintenance_storage_list_delete_outcome_free(aedile_maintenance_storage_list_delete_outcome_t *ptr);
 
@@ -1478,6 +1512,8 @@ void aedile_maintenance_storage_result_option_stored_host_error_free(aedile_main
 void aedile_maintenance_storage_result_option_list_u8_host_error_free(aedile_maintenance_storage_result_option_list_u8_host_error_t *ptr);
 
 void aedile_maintenance_storage_result_sweep_host_error_free(aedile_maintenance_storage_result_sweep_host_error_t *ptr);
+
+void aedile_maintenance_storage_result_reclaimed_parts_call_error_free(aedile_maintenance_storage_result_reclaimed_parts_call_error_t *ptr);
 
 void aedile_maintenance_labeled_metrics_label_free(aedile_maintenance_labeled_metrics_label_t *ptr);
 

@@ -105,7 +105,7 @@ async fn the_dashboard_shows_what_happens_and_acts_with_the_token() {
                 std::fs::create_dir_all(marked[0].parent().unwrap()).unwrap();
                 std::fs::write(&marked[0], [0; 2048]).unwrap();
             }
-            "park an object" => parked = Some(faults::unreadable(&env, |bytes| &bytes[..4]).await),
+            "park an object" => parked = Some(faults::unreadable(&env, |bytes| &bytes[4..]).await),
             "repair the object" => {
                 let (id, parts) = parked.take().unwrap();
                 faults::write(&env, id, &faults::composite(&parts));

@@ -205,6 +205,40 @@ async fn a_pass_removes_exactly_what_the_plan_shows() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn wal_versions_need_their_own_grace_and_a_purged_delete_counts_once() {
+    const WAL: &str = "C4CA4238A0B923820DCC509A6F75849B/_kafka_picomq/1/7/wal/";
+    let bucket = Bucket::new(1).await;
+    bucket.set_versioning("Enabled").await;
+    let (deleted, current) = (format!("{WAL}0-64"), format!("{WAL}64-128"));
+    bucket.put(&deleted).await;
+    bucket.put(&current).await;
+    bucket.server.send("DELETE", &deleted, b"").await;
+    bucket.aedile(0, "run --until-idle");
+    bucket.outlast_grace().await;
+    let usage = bucket.aedile(0, "usage");
+    assert_eq!(usage["wal_version_bytes"], catalog::content(&deleted).len());
+
+    let data = "--enable versions --version-grace 1s";
+    bucket.aedile(0, &format!("run --until-idle {data}"));
+    assert_eq!(bucket.aedile(0, "status")["reclaimed"]["objects"], 1);
+    assert_eq!(bucket.keys(Version).await, [deleted].into());
+    assert_eq!(
+        bucket.plan(&format!("{data} --wal-version-grace 1h")),
+        [0, 0]
+    );
+    let all = format!("{data} --wal-version-grace 1s");
+    bucket.aedile(0, "hold add stream:0");
+    assert_eq!(bucket.plan(&all), [0, 0]);
+    bucket.aedile(0, "hold rm stream:0");
+
+    let before = bucket.current().await;
+    bucket.aedile(0, &format!("run --until-idle {all}"));
+    assert_eq!(bucket.keys(Version).await, BTreeSet::new());
+    assert_eq!(bucket.current().await, before);
+    assert_eq!(bucket.aedile(0, "status")["reclaimed"]["objects"], 2);
+}
+
 /// A guest that passes these entries to a function, claiming that each is old and eligible.
 fn removing_guest(
     interface: &str,

@@ -91,11 +91,17 @@ fn the_readme_repeats_current_benchmark_results() {
         words.filter(|word| !word.is_empty()).collect()
     };
     let (readme, benchmarks) = (text("README.md"), text("docs/benchmarks.md"));
-    let rows = Vec::from_iter(readme.lines().filter_map(|it| it.split_once("(docs/benchmarks.md#")));
+    let rows = Vec::from_iter(
+        readme
+            .lines()
+            .filter_map(|it| it.split_once("(docs/benchmarks.md#")),
+    );
     assert!(!rows.is_empty());
     for (_, row) in rows {
         let (name, rest) = row.split_once(')').expect("a link");
-        let section = benchmarks.split("\n## ").find(|it| it.starts_with(&format!("{name}\n")));
+        let section = benchmarks
+            .split("\n## ")
+            .find(|it| it.starts_with(&format!("{name}\n")));
         let measured = numbers(section.expect("a section"));
         for figure in numbers(rest.split('|').nth(1).expect("a result")) {
             assert!(measured.contains(&figure), "{name} has no result {figure}");

@@ -64,6 +64,7 @@ fn testing(name: &'static str) -> Command {
             s::FILE_BYTES,
             s::UPLOAD_GRACE,
             s::VERSION_GRACE,
+            s::WAL_VERSION_GRACE,
             s::EVERY,
             s::JSON,
         ],

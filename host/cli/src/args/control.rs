@@ -333,12 +333,24 @@ fn remove() -> Command {
 }
 
 fn prune() -> Command {
-    named("prune", &[s::META_URL, s::KEEP_LAST, s::DRY_RUN, s::JSON])
+    let flags = [
+        s::META_URL,
+        s::STORAGE,
+        s::KEEP_LAST,
+        s::PURGE,
+        s::DRY_RUN,
+        s::JSON,
+    ];
+    named("prune", &flags)
+        .mut_arg(s::PURGE.name, |arg| {
+            arg.help("Also delete a removed plugin's keys and files, and all unused modules")
+                .long_help(None)
+        })
         .arg(plugin())
         .about("Delete a plugin's oldest revisions")
         .long_about(
             "Permanently delete a plugin's oldest revisions from the replicated state. Revision \
-             numbers are never reused. The plugin's own keys and its modules in the store are kept.",
+             numbers are never reused. The plugin's keys, files and modules are kept without --purge.",
         )
         .after_long_help("Example:\n  aedile plugin prune kv-ttl --keep-last 5")
 }

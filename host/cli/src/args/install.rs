@@ -1,4 +1,4 @@
-//! The `probe`, `completions` and `man` commands.
+//! The `probe`, `completions`, `man` and `uninstall` commands.
 
 use clap::builder::ValueParser;
 use clap::{Arg, Command};
@@ -7,8 +7,23 @@ use clap_complete::Shell;
 use super::named;
 use crate::settings as s;
 
-pub(super) fn commands() -> [Command; 3] {
-    [probe(), completions(), man()]
+pub(super) fn commands() -> [Command; 4] {
+    [probe(), completions(), man(), uninstall()]
+}
+
+fn uninstall() -> Command {
+    named("uninstall", &[s::META_URL, s::STORAGE, s::PURGE, s::YES, s::JSON])
+        .mut_arg(s::PURGE.name, |arg| {
+            arg.help("Also delete the backups, modules and plugin files in the store")
+                .long_help(None)
+        })
+        .about("Remove Aedile from a PicoMQ cluster")
+        .long_about(
+            "Remove Aedile's keys and tables, and end any freeze, so that PicoMQ runs its own \
+             maintenance again. Refuses while an Aedile node runs or a hold exists. PicoMQ can keep \
+             running. Nothing is written without --yes.",
+        )
+        .after_long_help("Examples:\n  aedile uninstall\n  aedile uninstall --yes")
 }
 
 fn probe() -> Command {

@@ -25,6 +25,7 @@ pub(crate) mod state;
 pub(crate) mod status;
 pub(crate) mod supply;
 pub(crate) mod task;
+pub(crate) mod uninstall;
 pub(crate) mod usage;
 mod watch;
 

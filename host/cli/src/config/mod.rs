@@ -279,6 +279,7 @@ impl Config {
         }
         services.upload_grace = self.grace(settings::UPLOAD_GRACE)?;
         services.version_grace = self.grace(settings::VERSION_GRACE)?;
+        services.wal_version_grace = self.grace(settings::WAL_VERSION_GRACE)?;
         services.append_bytes = self.append_bytes()?;
         let file_bytes = self.text(settings::FILE_BYTES).map(value::size).transpose();
         services.file_bytes =

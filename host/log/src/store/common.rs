@@ -220,6 +220,13 @@ where
         Ok(())
     }
 
+    async fn drop_table(&self, table: &Table) -> Result<(), LogError> {
+        let statement = format!("DROP TABLE IF EXISTS {}", table.name);
+        fetch_rows!(self, snapshot, &statement, &[])
+            .map_err(self.client().fail("dropping a table"))?;
+        Ok(())
+    }
+
     async fn writable(&self) -> Result<(), LogError> {
         Dialect::writable(self).await
     }

@@ -162,6 +162,13 @@ pub(crate) trait Store: Send + Sync {
     /// Create a table, and its first row where it has one.
     async fn create(&self, table: &Table) -> Result<(), LogError>;
 
+    /// Drops a table if it exists.
+    async fn drop_table(&self, _: &Table) -> Result<(), LogError> {
+        Err(LogError::NotConvertible(
+            "this database cannot drop tables".to_owned(),
+        ))
+    }
+
     /// Checks that this role can write.
     async fn writable(&self) -> Result<(), LogError>;
 

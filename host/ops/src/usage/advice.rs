@@ -68,6 +68,17 @@ impl<'a> Advisor<'a> {
         for (&category, found) in &mut usage.categories {
             if found.reclaimable_bytes > 0 {
                 (found.command, found.note) = self.remedy(category).unzip();
+                if category == Category::NoncurrentVersions && usage.wal_version_bytes > 0 {
+                    if let Some(command) = found.command.as_mut().filter(|_| self.nodes.is_empty())
+                    {
+                        command.push_str(" --wal-version-grace 1d");
+                    }
+                    usage.notes.push(format!(
+                        "{} of the noncurrent versions are from PicoMQ's write-ahead log; only nodes \
+                         with --wal-version-grace purge those",
+                        crate::format::bytes(usage.wal_version_bytes)
+                    ));
+                }
                 needs_dialect |= !matches!(category, Category::AwaitingDeletion | Category::Parked);
             } else if category == Category::Held && found.objects > Some(0) {
                 found.note =

@@ -24,6 +24,8 @@ pub struct Services {
     /// How long a version must have been noncurrent before it can be purged. There is no
     /// default: with `None`, nothing is purged.
     pub version_grace: Option<Duration>,
+    /// The same for the write-ahead log objects that PicoMQ has deleted.
+    pub wal_version_grace: Option<Duration>,
     /// The bytes that one plugin may append to the log in one tick, and on average in five
     /// minutes. `None` means 64 MiB.
     pub append_bytes: Option<u64>,
@@ -67,6 +69,7 @@ impl Services {
             ),
             ("upload-grace", Some(time(self.upload_grace()))),
             ("version-grace", self.version_grace.map(time)),
+            ("wal-version-grace", self.wal_version_grace.map(time)),
             (
                 "picomq-url",
                 self.picomq.as_ref().map(|api| api.url().to_string()),

@@ -30,6 +30,13 @@ pub struct Reclaimed {
     pub versioned_objects: u64,
     /// The known size of those objects, which is not part of `bytes`.
     pub versioned_bytes: u64,
+    /// How many of `objects` were noncurrent versions of data objects. Omitted if 0.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub purged_objects: u64,
+}
+
+fn is_zero(count: &u64) -> bool {
+    *count == 0
 }
 
 impl Reclaimed {
@@ -91,6 +98,7 @@ impl AddAssign for Reclaimed {
             (&mut self.unknown_size_objects, more.unknown_size_objects),
             (&mut self.versioned_objects, more.versioned_objects),
             (&mut self.versioned_bytes, more.versioned_bytes),
+            (&mut self.purged_objects, more.purged_objects),
         ] {
             *sum = sum.saturating_add(more);
         }
@@ -110,7 +118,7 @@ impl Sum for Reclaimed {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct ReclaimedTotals {
-    /// The sum over all plugins.
+    /// The sum over all plugins. A delete and the purge of its version count as one object.
     #[serde(flatten)]
     #[cfg_attr(feature = "openapi", schema(inline))]
     pub total: Reclaimed,
@@ -135,8 +143,11 @@ impl ReclaimedTotals {
             })
             .collect();
         let pending = state.marked_bytes();
+        let mut total: Reclaimed = plugins.values().copied().sum();
+        let counted_twice = total.versioned_objects.min(total.purged_objects);
+        total.objects = total.objects.saturating_sub(counted_twice);
         Self {
-            total: plugins.values().copied().sum(),
+            total,
             plugins,
             pending_bytes: u64::try_from(pending.bytes).unwrap_or(u64::MAX),
             pending_unknown_size_objects: pending.unknown,

@@ -64,6 +64,9 @@ pub struct Usage {
     pub categories: BTreeMap<Category, CategoryUsage>,
     /// The contents of `live` and `composite_parts`.
     pub live: LiveUsage,
+    /// The part of `noncurrent_versions` that is write-ahead log objects.
+    #[serde(default)]
+    pub wal_version_bytes: u64,
     /// The part of `aedile` that is the archive of the metadata; unset if there is none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<BackupUsage>,

@@ -116,6 +116,8 @@ impl Sources {
                 .iter()
                 .filter(|grant| loaded.settings.enabled && grant.destructive())
                 .map(ToString::to_string)
+                // A default is no cause for a warning.
+                .filter(|grant| grant != "storage.reclaim-parts")
                 .collect();
             if !destructive.is_empty() {
                 tracing::warn!(

@@ -2,6 +2,9 @@
 
 use super::FileError;
 
+/// The prefix of everything that Aedile stores.
+pub const OWN_PREFIX: &str = "aedile/";
+
 /// The prefix of all plugins' files. No data object has such a key.
 pub(crate) const FILES_PREFIX: &str = "aedile/data/";
 
@@ -37,6 +40,19 @@ impl FileKey {
         Self {
             full,
             prefix_len: 0,
+        }
+    }
+
+    /// Any key below [`OWN_PREFIX`], including that of an unfinished write.
+    pub(crate) fn own(key: &str) -> Result<Self, FileError> {
+        let reason = match key.strip_prefix(OWN_PREFIX) {
+            Some(rest) => escape(&rest.replace(STAGING, "staging")),
+            None => Some("it is not one of Aedile's keys"),
+        };
+        let (full, prefix_len) = (key.to_owned(), OWN_PREFIX.len());
+        match reason {
+            Some(reason) => Err(FileError::OutsidePrefix { key: full, reason }),
+            None => Ok(Self { full, prefix_len }),
         }
     }
 

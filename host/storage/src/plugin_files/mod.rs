@@ -14,7 +14,7 @@ use bytes::Bytes;
 use object_store::GetRange;
 
 pub(crate) use self::compose::Parts;
-pub use self::key::{ARCHIVE_PREFIX, FileKey};
+pub use self::key::{ARCHIVE_PREFIX, FileKey, OWN_PREFIX};
 pub(crate) use self::key::{FILES_PREFIX, STAGING};
 use crate::file::FileStore;
 use crate::s3::FileWrite;

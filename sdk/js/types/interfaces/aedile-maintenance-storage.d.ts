@@ -30,9 +30,16 @@ declare module 'aedile:maintenance/storage@0.1.0' {
    * outcome per id, in input order.
    */
   export function deleteOrphan(ids: BigUint64Array): Array<DeleteOutcome>;
+  /**
+   * Destructive: delete up to 1000 parts of composites that the log has destroyed. The host
+   * learns the links of live composites in this call, so make it every few seconds. It deletes
+   * only parts whose records are all trimmed or deleted.
+   */
+  export function reclaimParts(): ReclaimedParts;
   export type ObjectId = import('aedile:maintenance/types@0.1.0').ObjectId;
   export type TimestampMs = import('aedile:maintenance/types@0.1.0').TimestampMs;
   export type HostError = import('aedile:maintenance/types@0.1.0').HostError;
+  export type CallError = import('aedile:maintenance/types@0.1.0').CallError;
   /**
    * The reason why the host refused a delete.
    */
@@ -166,5 +173,34 @@ declare module 'aedile:maintenance/storage@0.1.0' {
      * The reason why deletion is blocked although the sweep is complete, if any.
      */
     held?: string,
+  }
+  /**
+   * What one call of `reclaim-parts` did.
+   */
+  export interface ReclaimedParts {
+    /**
+     * Number of parts deleted.
+     */
+    deleted: bigint,
+    /**
+     * Their total size in bytes.
+     */
+    bytes: bigint,
+    /**
+     * Number of parts that could not be read or deleted. They are tried again later.
+     */
+    failed: bigint,
+    /**
+     * Number of leaked parts that the host still knows of.
+     */
+    waiting: bigint,
+    /**
+     * Whether another call has work to do now.
+     */
+    more: boolean,
+    /**
+     * Why parts failed or must wait, if an operator can do something about it.
+     */
+    problem?: string,
   }
 }

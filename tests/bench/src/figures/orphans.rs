@@ -8,9 +8,10 @@ use crate::numbers::Numbers;
 use crate::{Bar, Context, Figure, Samples, Unit, database, world};
 
 pub(super) const ABOUT: &str = "In a sweep, a new leader lists every key, checks it against two \
-views, reads the indexes of the 100,000 orphans that it keeps track of and records the result, \
+views, reads the indexes of up to 1,250,000 orphans and records the result, \
 through the host functions that the plugin calls. All but 16 objects are orphans, which is its \
-worst case. `usage` runs on that catalog, where it reads 2000 indexes, and on one in which every \
+worst case; later sweeps of a term read only new orphans. It takes minutes, so it runs once. \
+`usage` runs on that catalog, where it reads 2000 indexes, and on one in which every \
 object is live. It lists eight key ranges at a time, while the sweep and the baseline list one \
 page after another. Its memory is the peak above that of a process that only loads the catalog. \
 The catalogs have no composites and do not change. A simulated S3 service without latency shares \
@@ -47,10 +48,11 @@ async fn measure(context: &Context, keys: usize, rounds: usize) -> anyhow::Resul
     let payload = world::abandoned(keys).encode_snapshot();
     let orphaned = create("orphaned", &payload).await?;
 
+    // A sweep writes its result, so it needs its own database.
+    let fresh = create("swept", &payload).await?;
+
     let mut reports: [Vec<Report>; 4] = Default::default();
     for round in 0..rounds {
-        // A sweep writes its result, so each needs a new database.
-        let fresh = create(&round.to_string(), &payload).await?;
         let tasks = [
             (Task::Sweep, &fresh),
             (Task::Usage, &orphaned),
@@ -58,6 +60,7 @@ async fn measure(context: &Context, keys: usize, rounds: usize) -> anyhow::Resul
             (Task::Usage, &live),
         ];
         let mut order: Vec<_> = tasks.into_iter().zip(&mut reports).collect();
+        order.drain(..round.min(1));
         if round % 2 == 1 {
             order.reverse();
         }

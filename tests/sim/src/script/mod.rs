@@ -560,8 +560,14 @@ impl Sim {
     }
 
     #[track_caller]
-    fn compact(&mut self, request: CompactRequest) {
+    fn compact(&mut self, mut request: CompactRequest) {
         let now_ms = self.now().0;
+        let start = self
+            .state()
+            .stream(request.stream)
+            .map(|it| it.start_offset);
+        request.start_offset = start.expect("a stream");
+        request.end_offset = request.end_offset.max(request.start_offset);
         self.append(|node_epoch| {
             vec![Command::CompactStreamObject {
                 node: NODE,

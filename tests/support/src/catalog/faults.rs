@@ -84,11 +84,12 @@ pub async fn unreadable(env: &Environment, left: Left) -> (u64, Vec<u64>) {
         .collect();
     let made = compact((STREAM, 1), ObjectId(id), 1, &keeps);
     catalog::append(&mut raw, vec![reserve, made]).await;
+    // Before the mark, which a running node acts on at once.
+    env.put(&object_key(id));
+    write(env, id, left(&composite(&parts)));
     let deep = [(id, Operation::DeepDelete)];
     catalog::append(&mut raw, vec![compact((STREAM, 1), NOOP, 0, &deep)]).await;
     raw.close().await.expect("a connection closes");
-    env.put(&object_key(id));
-    write(env, id, left(&composite(&parts)));
     (id, parts)
 }
 

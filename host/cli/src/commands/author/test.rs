@@ -97,7 +97,7 @@ fn expected(config: &Config) -> anyhow::Result<Option<Value>> {
         return Ok(None);
     };
     let wrong = |reason: String| config.invalid(settings::EXPECT, format!("`{path}`: {reason}"));
-    let text = std::fs::read_to_string(path)
+    let text = aedile_supply::file::read_text(path.as_ref())
         .map_err(|error| wrong(format!("the file cannot be read: {error}")))?;
     let value: Value =
         serde_json::from_str(&text).map_err(|error| wrong(format!("invalid JSON: {error}")))?;
@@ -125,7 +125,7 @@ pub(super) fn print(config: &Config, tested: &Tested) -> anyhow::Result<()> {
     ));
     output::line(&environment::describe_settings(settings_file.as_deref()));
     if let Some(reason) = &trial.store_suspect {
-        output::line(&style.bad(&format!("nothing is deleted: {reason}")));
+        output::line(&style.bad(&format!("deletes are blocked: {reason}")));
     }
     section(
         style,

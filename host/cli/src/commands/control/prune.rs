@@ -7,6 +7,7 @@ use clap::ArgMatches;
 use serde_json::json;
 
 use super::{cluster, flags, name};
+use crate::commands::uninstall::amounts;
 use crate::config::Config;
 use crate::exit::Exit;
 use crate::{output, settings};
@@ -20,10 +21,26 @@ pub(crate) async fn prune(config: &Config, leaf: &ArgMatches) -> anyhow::Result<
     let keep = keep
         .map(|keep| NonZeroU64::new(keep).ok_or_else(zero))
         .transpose()?;
-    let pruned = cluster(config, None)?.prune(name, keep, dry_run).await?;
+    let mut cluster = cluster(config, None)?;
+    let (pruned, purged) = if config.switch(settings::PURGE)? {
+        if keep.is_some() {
+            let reason = "cannot be used with --purge, which keeps only the removal";
+            return Err(config
+                .invalid(settings::KEEP_LAST, reason.to_owned())
+                .into());
+        }
+        cluster.storage = Some(config.storage()?);
+        let (pruned, purged) = cluster.purge(name, dry_run).await?;
+        (pruned, Some(purged))
+    } else {
+        (cluster.prune(name, keep, dry_run).await?, None)
+    };
     if json {
         let mut document = json!(pruned);
         document["dry_run"] = dry_run.into();
+        if let Some(purged) = purged {
+            document["purged"] = json!(purged);
+        }
         output::json(&document)?;
         return Ok(Exit::Ok);
     }
@@ -34,6 +51,9 @@ pub(crate) async fn prune(config: &Config, leaf: &ArgMatches) -> anyhow::Result<
         format::bytes(pruned.bytes),
         pruned.first,
     ));
+    if let Some(purged) = &purged {
+        output::line(&format!("  and {}", amounts(purged).join(" and ")));
+    }
     if pruned.limited {
         output::line("  that revision is kept because a running node or a rollback needs it");
     }

@@ -55,6 +55,11 @@ pub(super) fn data_object(key: &str) -> Option<ObjectId> {
     }
 }
 
+/// Whether the entry is a version of a write-ahead log object.
+pub(crate) fn is_wal_version(entry: &Leftover) -> bool {
+    entry.kind == LeftoverKind::Version && key_kind(&entry.key) == KeyKind::Wal
+}
+
 /// An entry, with the times that determine its age.
 #[derive(Clone, Debug)]
 pub(super) struct Observed {
@@ -104,21 +109,20 @@ pub(crate) struct Rules<'a> {
     pub(crate) holds: &'a Holds,
     pub(crate) database_time: UnixMillis,
     pub(crate) grace: Duration,
+    /// `None` keeps all versions of the write-ahead log.
+    pub(crate) wal_grace: Option<Duration>,
 }
 
 impl Rules<'_> {
     /// Succeeds if the entry may be removed.
     pub(super) fn judge(&self, observed: &Observed) -> Result<(), Retained> {
         let entry = &observed.entry;
-        let id = data_object(&entry.key).ok_or(Retained::NotData)?;
+        let grace = self.grace_of(entry).ok_or(Retained::NotData)?;
         if entry.current {
             return Err(Retained::Current);
         }
         require_confirmed(self.state).map_err(Retained::UnverifiedDialect)?;
-        match entry.kind {
-            LeftoverKind::Upload => self.judge_upload(id).map_err(Retained::Referenced)?,
-            LeftoverKind::Version => self.judge_version(id)?,
-        }
+        self.judge_references(entry)?;
         let since = observed.since.ok_or(match entry.kind {
             LeftoverKind::Upload => Retained::Undated,
             LeftoverKind::Version => Retained::NoSuccessor,
@@ -126,7 +130,7 @@ impl Rules<'_> {
         // With the earlier of the two clocks, one that runs ahead cannot shorten the grace.
         let now = observed.store_time.min(self.database_time);
         let age = u64::try_from(now.0.saturating_sub(since.0)).unwrap_or(0);
-        if Duration::from_millis(age) < self.grace {
+        if Duration::from_millis(age) < grace {
             return Err(Retained::WithinGrace);
         }
         Ok(())
@@ -134,10 +138,24 @@ impl Rules<'_> {
 
     /// Whether the catalog and the holds allow removing the entry, whatever its age.
     pub(crate) fn is_unreferenced(&self, entry: &Leftover) -> bool {
-        data_object(&entry.key).is_some_and(|id| match entry.kind {
-            LeftoverKind::Upload => self.judge_upload(id).is_ok(),
-            LeftoverKind::Version => self.judge_version(id).is_ok(),
-        })
+        self.grace_of(entry).is_some() && self.judge_references(entry).is_ok()
+    }
+
+    /// `None` if no entry of this key may be removed.
+    fn grace_of(&self, entry: &Leftover) -> Option<Duration> {
+        match data_object(&entry.key) {
+            Some(_) => Some(self.grace),
+            None => self.wal_grace.filter(|_| is_wal_version(entry)),
+        }
+    }
+
+    fn judge_references(&self, entry: &Leftover) -> Result<(), Retained> {
+        match (data_object(&entry.key), entry.kind) {
+            (Some(id), LeftoverKind::Upload) => self.judge_upload(id).map_err(Retained::Referenced),
+            (Some(id), LeftoverKind::Version) => self.judge_version(id),
+            // PicoMQ never reads a noncurrent version of its write-ahead log.
+            (None, _) => self.judge_stream_holds(),
+        }
     }
 
     /// An upload for a live object is an abandoned attempt. Aborting it leaves the object.
@@ -173,6 +191,10 @@ impl Rules<'_> {
         if let Some(by) = newer.find(unreadable) {
             return Err(Retained::HeldComposite(by));
         }
+        self.judge_stream_holds()
+    }
+
+    fn judge_stream_holds(&self) -> Result<(), Retained> {
         match self.holds.streams.values().next() {
             Some(reason) => Err(Retained::StreamHold(reason.clone())),
             None => Ok(()),

@@ -18,8 +18,8 @@ use aedile_clock::UnixMillis;
 use aedile_storage::{DeleteOutcome, Leftover, LeftoverKind, StorageError};
 use futures_util::future::{join_all, try_join_all};
 
-use self::judge::{Observed, Retained, Rules, data_object};
-use self::scan::Cursor;
+use self::judge::{Observed, Retained, Rules, is_wal_version};
+use self::scan::{Cursor, Scope};
 use crate::backend::{Backend, BackendError, Effect, Mode};
 use crate::control::hold::Holds;
 use crate::guard::{Guards, Item, READ_CONCURRENCY};
@@ -90,7 +90,10 @@ fn freed(entry: &Leftover) -> Reclaimed {
     match entry.kind {
         LeftoverKind::Upload => Reclaimed::object(None),
         LeftoverKind::Version if entry.delete_marker => Reclaimed::default(),
-        LeftoverKind::Version => Reclaimed::object(Some(entry.size)),
+        LeftoverKind::Version => Reclaimed {
+            purged_objects: (!is_wal_version(entry)).into(),
+            ..Reclaimed::object(Some(entry.size))
+        },
     }
 }
 
@@ -159,6 +162,12 @@ impl<'a, B: Backend> Leftovers<'a, B> {
         })
     }
 
+    fn scope(&self) -> Scope {
+        let (kind, grace) = (self.kind, self.guards.services.wal_version_grace);
+        let wal = kind == LeftoverKind::Version && grace.is_some();
+        Scope { kind, wal }
+    }
+
     /// Returns one page and the cursor of the next.
     pub(crate) async fn scan(
         &self,
@@ -167,7 +176,7 @@ impl<'a, B: Backend> Leftovers<'a, B> {
     ) -> Result<(Vec<Scanned>, Option<String>), LeftoverError> {
         let backend = &self.guards.backend;
         let cursor = cursor.map(Cursor::parse).transpose()?;
-        let page = scan::page(backend.store(), self.kind, cursor, limit);
+        let page = scan::page(backend.store(), self.scope(), cursor, limit);
         let (mut found, next) = self.guards.read_store(page).await??;
         found.retain(|Observed { entry, .. }| {
             !backend.is_removed(&describe(entry)) && !backend.is_removed(&describe_all(entry))
@@ -311,13 +320,13 @@ impl<'a, B: Backend> Leftovers<'a, B> {
         (key, id): &Candidate,
     ) -> Result<Result<Observed, Item>, LeftoverError> {
         let backend = &self.guards.backend;
-        let Some(object) = data_object(key) else {
+        if !self.scope().covers(key) {
             return Ok(Err(Item::Rejected(Retained::NotData.to_string())));
-        };
-        let history = scan::history(backend.store(), self.kind, object).await?;
+        }
+        let history = scan::history(backend.store(), self.kind, key).await?;
         let is_listed = history.iter().any(|observed| observed.entry.id == *id);
         if !is_listed && self.kind == LeftoverKind::Upload && !history.is_empty() {
-            let again = scan::history(backend.store(), self.kind, object).await?;
+            let again = scan::history(backend.store(), self.kind, key).await?;
             return Ok(scan::resolve_alias(id, &history, again).ok_or(Item::Redundant));
         }
         Ok(history
@@ -357,6 +366,7 @@ impl<'a, B: Backend> Leftovers<'a, B> {
             holds: &Holds::of(&view.state),
             database_time,
             grace: self.grace,
+            wal_grace: self.guards.services.wal_version_grace,
         };
         Ok(items.into_iter().map(|item| judge(&rules, item)).collect())
     }

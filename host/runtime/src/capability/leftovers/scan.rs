@@ -4,12 +4,13 @@
 use std::collections::BTreeMap;
 
 use aedile_clock::UnixMillis;
-use aedile_state::ObjectId;
-use aedile_storage::{Leftover, LeftoverKind, LeftoverPage, ListMarker, Store};
+use aedile_storage::{
+    KeyKind, Leftover, LeftoverKind, LeftoverPage, ListMarker, Store, internal, key_kind,
+};
 use serde::{Deserialize, Serialize};
 
 use super::LeftoverError;
-use super::judge::{Observed, data_object, observe};
+use super::judge::{Observed, observe};
 use crate::backend::BackendError;
 
 /// Maximum length of a cursor, in bytes. A key has at most 1024 before escaping.
@@ -39,13 +40,31 @@ impl Cursor {
     }
 }
 
-/// Reads and dates all entries of one object.
+/// The entries that a call is about.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Scope {
+    pub(super) kind: LeftoverKind,
+    /// Whether it includes the write-ahead log, and not only data objects.
+    pub(super) wal: bool,
+}
+
+impl Scope {
+    pub(super) fn covers(self, key: &str) -> bool {
+        match key_kind(key) {
+            KeyKind::Data(_) => true,
+            KeyKind::Wal => self.wal,
+            _ => false,
+        }
+    }
+}
+
+/// Reads and dates all entries of one key.
 pub(super) async fn history(
     store: &Store,
     kind: LeftoverKind,
-    id: ObjectId,
+    key: &str,
 ) -> Result<Vec<Observed>, LeftoverError> {
-    let page = store.leftovers_of(kind, id.0).await?;
+    let page = internal::leftovers_at(store, kind, key).await?;
     Ok(observe(&page.entries, store_time(&page)?))
 }
 
@@ -77,21 +96,25 @@ fn store_time(page: &LeftoverPage) -> Result<UnixMillis, BackendError> {
     })
 }
 
-/// Returns up to `limit` uploads or noncurrent versions of data objects, and the next cursor.
+/// Returns up to `limit` uploads or noncurrent versions, and the next cursor.
 pub(super) async fn page(
     store: &Store,
-    kind: LeftoverKind,
+    scope: Scope,
     cursor: Option<Cursor>,
     limit: usize,
 ) -> Result<(Vec<Observed>, Option<Cursor>), LeftoverError> {
     let (mut found, mut next) = match cursor {
-        None => whole_keys(store, kind, None, limit).await?,
+        None => whole_keys(store, scope, None, limit).await?,
         Some(Cursor::After { key, marker }) => {
-            whole_keys(store, kind, Some(ListMarker { key, id: marker }), limit).await?
+            whole_keys(store, scope, Some(ListMarker { key, id: marker }), limit).await?
         }
         Some(Cursor::Within { key, id }) => {
-            let object = data_object(&key).ok_or(LeftoverError::BadCursor)?;
-            let mut rest = history(store, kind, object).await?;
+            let mut rest = match key_kind(&key) {
+                _ if scope.covers(&key) => history(store, scope.kind, &key).await?,
+                // The previous leader had other settings.
+                KeyKind::Wal => Vec::new(),
+                _ => return Err(LeftoverError::BadCursor),
+            };
             rest.retain(|observed| observed.entry.id > id);
             (rest, Some(Cursor::After { key, marker: None }))
         }
@@ -111,11 +134,11 @@ pub(super) async fn page(
 /// Lists one page of the store, and completes the keys that its boundaries cut.
 async fn whole_keys(
     store: &Store,
-    kind: LeftoverKind,
+    scope: Scope,
     after: Option<ListMarker>,
     limit: usize,
 ) -> Result<(Vec<Observed>, Option<Cursor>), LeftoverError> {
-    let page = store.leftovers(kind, after.as_ref(), limit).await?;
+    let page = store.leftovers(scope.kind, after.as_ref(), limit).await?;
     let time = store_time(&page)?;
     let after = after.map(|marker| marker.key).unwrap_or_default();
     let mut keys: BTreeMap<String, Vec<Leftover>> = BTreeMap::new();
@@ -124,11 +147,10 @@ async fn whole_keys(
     }
     let last = keys.keys().next_back().cloned();
     let mut found = Vec::new();
-    for (key, entries) in &keys {
-        let Some(id) = data_object(key) else { continue };
+    for (key, entries) in keys.iter().filter(|(key, _)| scope.covers(key)) {
         let cut = page.next.is_some() && last.as_ref() == Some(key);
         found.extend(if cut {
-            history(store, kind, id).await?
+            history(store, scope.kind, key).await?
         } else {
             observe(entries, time)
         });

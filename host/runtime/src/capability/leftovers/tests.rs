@@ -57,6 +57,7 @@ impl Catalog {
             holds: &Holds::of(&self.world.state),
             database_time: UnixMillis(NOW),
             grace: Duration::from_millis(GRACE_MS.unsigned_abs()),
+            wal_grace: None,
         };
         rules.judge(observed).err()
     }

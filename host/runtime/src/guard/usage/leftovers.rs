@@ -10,7 +10,7 @@ use futures_util::future::join_all;
 use super::classify::Classifier;
 use super::tally::Tally;
 use super::{Category, PAGE, Scan, Usage};
-use crate::capability::leftovers::judge::Rules;
+use crate::capability::leftovers::judge::{Rules, is_wal_version};
 use crate::guard::READ_CONCURRENCY;
 
 /// Adds the categories that the store can list to `usage`.
@@ -26,6 +26,7 @@ pub(super) async fn measure(scan: &Scan, view: &Classifier, usage: &mut Usage) {
         holds: &view.holds,
         database_time: UnixMillis(view.now),
         grace: Duration::ZERO,
+        wal_grace: Some(Duration::ZERO),
     };
     let versioned = store.may_have_versions().await;
     if versioned == Some(true) {
@@ -48,6 +49,9 @@ pub(super) async fn measure(scan: &Scan, view: &Classifier, usage: &mut Usage) {
         let mut tally = Tally::default();
         let count = |entry: &Leftover, size| {
             tally.add(size, rules.is_unreferenced(entry));
+            if is_wal_version(entry) {
+                usage.wal_version_bytes = usage.wal_version_bytes.saturating_add(size);
+            }
             scan.advance([size]);
         };
         let listed = match (kind, versioned) {

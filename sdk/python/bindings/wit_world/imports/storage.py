@@ -105,6 +105,18 @@ class Sweep:
     ripe: List[int]
     held: Optional[str]
 
+@dataclass
+class ReclaimedParts:
+    """
+    What one call of `reclaim-parts` did.
+    """
+    deleted: int
+    bytes: int
+    failed: int
+    waiting: int
+    more: bool
+    problem: Optional[str]
+
 
 def delete(ids: List[int]) -> List[DeleteOutcome]:
     """
@@ -151,5 +163,14 @@ def delete_orphan(ids: List[int]) -> List[DeleteOutcome]:
     outcome per id, in input order.
     
     Raises: `componentize_py_types.Err(wit_world.imports.types.HostError)`
+    """
+    raise NotImplementedError
+def reclaim_parts() -> ReclaimedParts:
+    """
+    Destructive: delete up to 1000 parts of composites that the log has destroyed. The host
+    learns the links of live composites in this call, so make it every few seconds. It deletes
+    only parts whose records are all trimmed or deleted.
+    
+    Raises: `componentize_py_types.Err(wit_world.imports.types.CallError)`
     """
     raise NotImplementedError

@@ -1,0 +1,130 @@
+//! Removes what Aedile has stored: a removed plugin's data, or everything.
+
+mod plugin;
+mod uninstall;
+
+use std::time::Duration;
+
+use aedile_log::{Answer, Log, Reader, View};
+use aedile_runtime::RuntimeOptions;
+use aedile_runtime::control::ControlError;
+use aedile_runtime::guard::{StoreVerdict, verify_store_with_reader};
+use aedile_state::{Command, State};
+use aedile_storage::internal::own_key;
+use aedile_storage::{FileError, FileKey, Store, Stored};
+use futures_util::future::try_join_all;
+use serde::Serialize;
+
+pub use self::uninstall::{Uninstall, Uninstalled};
+use crate::Error;
+
+/// Keys per listing request.
+const PAGE: usize = 1000;
+/// Deletes per row, and concurrent deletes of files.
+const BATCH: usize = 64;
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// What is removed, or would be.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Removed {
+    /// Keys in the metadata.
+    pub keys: u64,
+    /// Their size with their values.
+    pub key_bytes: u64,
+    /// Files in the store.
+    pub files: u64,
+    /// Their size.
+    pub file_bytes: u64,
+}
+
+/// The keys and files to remove.
+#[derive(Default)]
+struct Selection {
+    keys: Vec<String>,
+    files: Vec<FileKey>,
+    totals: Removed,
+}
+
+impl Selection {
+    fn add_keys(&mut self, state: &State, prefix: &str) {
+        for (key, value) in state.kv_scan(prefix, None) {
+            self.keys.push(key.to_owned());
+            self.totals.keys += 1;
+            self.totals.key_bytes += (key.len() + value.len()) as u64;
+        }
+    }
+
+    async fn add_files(
+        &mut self,
+        store: &Store,
+        prefix: &str,
+        wanted: impl Fn(&Stored) -> bool,
+    ) -> Result<(), Error> {
+        let mut after = None;
+        loop {
+            let mut page = store.list(prefix, after.as_deref(), PAGE).await?;
+            for file in page.iter().filter(|file| wanted(file)) {
+                self.files.push(own_key(&file.key).map_err(file_error)?);
+                self.totals.files += 1;
+                self.totals.file_bytes = self.totals.file_bytes.saturating_add(file.size);
+            }
+            if page.len() < PAGE {
+                return Ok(());
+            }
+            after = page.pop().map(|last| last.key);
+        }
+    }
+
+    /// Fails if the files could be another cluster's, or the backups of a lost database.
+    async fn verify(&self, reader: &Reader, view: &View, store: &Store) -> Result<(), Error> {
+        if self.files.is_empty() {
+            return Ok(());
+        }
+        let reason = match verify_store_with_reader(reader, view, store, &RuntimeOptions::default())
+            .await?
+        {
+            StoreVerdict::Verified(_) | StoreVerdict::Damaged(_) => return Ok(()),
+            StoreVerdict::Refused(reason) => reason,
+            _ => "nothing shows that the store belongs to this database; delete its files below \
+                  `aedile/` yourself if it does"
+                .to_owned(),
+        };
+        Err(Error::Unsafe(format!("nothing was removed: {reason}")))
+    }
+
+    /// Deletes the files first, because the keys identify the store. `check` precedes each batch.
+    async fn remove(
+        &self,
+        log: &Log,
+        store: Option<&Store>,
+        check: impl AsyncFn() -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        for files in self.files.chunks(BATCH) {
+            check().await?;
+            let store = store.ok_or(Error::NoStorage)?;
+            let deletes = files
+                .iter()
+                .map(|key| store.delete_file(key, &|| Some(REQUEST_TIMEOUT)));
+            try_join_all(deletes).await.map_err(file_error)?;
+        }
+        for keys in self.keys.chunks(BATCH) {
+            check().await?;
+            let deletes = keys.iter().cloned().map(|key| Command::DeleteKv { key });
+            let answers = log.propose(deletes.collect()).await?;
+            let done =
+                |answer: &Answer| matches!(answer, Answer::Applied(_) | Answer::Redundant(_));
+            if !answers.iter().all(done) {
+                return Err(ControlError::Request.into());
+            }
+        }
+        Ok(())
+    }
+}
+
+fn file_error(error: FileError) -> Error {
+    match error {
+        FileError::Storage(error) => error.into(),
+        error => Error::Unsafe(error.to_string()),
+    }
+}

@@ -1,0 +1,97 @@
+//! Removes the keys, files and modules of a removed plugin.
+
+use aedile_log::{Log, Reader};
+use aedile_runtime::control::{self, Prune};
+use aedile_state::State;
+use aedile_storage::{FileKey, MODULE_PREFIX, Stored};
+
+use super::{Removed, Selection, file_error};
+use crate::{Cluster, Error, check_name, local, rollout};
+
+/// A deploy stores its module before its revision, so a new module may be about to be used.
+const MODULE_GRACE_MS: i64 = 3_600_000;
+
+impl Cluster {
+    /// Deletes a removed plugin's history, keys and files, and all modules that no revision uses.
+    /// With `dry_run` it only reports them.
+    ///
+    /// # Errors
+    /// The plugin is built in, is not removed or still runs; the store is not this cluster's; or
+    /// the database or the store fails. Purging again finishes the job.
+    pub async fn purge(&self, name: &str, dry_run: bool) -> Result<(Prune, Removed), Error> {
+        if aedile_builtins::find(check_name(name)?).is_some() {
+            return Err(Error::Invalid(format!(
+                "cannot purge `{name}`: a built-in plugin returns to its configuration when it is removed"
+            )));
+        }
+        let reader = self.reader().await?;
+        let result = async {
+            let log = self.open_log().await?;
+            let result = self.purge_with(&reader, &log, name, dry_run).await;
+            log.close().await;
+            result
+        }
+        .await;
+        reader.close().await;
+        result
+    }
+
+    async fn purge_with(
+        &self,
+        reader: &Reader,
+        log: &Log,
+        name: &str,
+        dry_run: bool,
+    ) -> Result<(Prune, Removed), Error> {
+        let (store, view) = (self.store()?, log.view());
+        let prune = Prune::plan(&view.state, name, None, None)?;
+        require_removed(log, name).await?;
+        let mut selection = Selection::default();
+        selection.add_keys(&view.state, &format!("aedile/kv/{name}/"));
+        let files = FileKey::prefix_of(name).map_err(file_error)?;
+        selection.add_files(&store, &files, |_| true).await?;
+
+        let (now, own) = (
+            log.database_now().await?.0,
+            format!("{}{name}/", control::PREFIX),
+        );
+        let mentions = |state: &State, digest: &str, is_own: bool| {
+            // A text search also covers the revisions that this version cannot read.
+            state.kv_scan(control::PREFIX, None).any(|(key, value)| {
+                key.starts_with(&own) == is_own && String::from_utf8_lossy(value).contains(digest)
+            })
+        };
+        let is_unused = |module: &Stored| {
+            let (state, digest) = (&log.view().state, &module.key[MODULE_PREFIX.len()..]);
+            let is_old = module.modified.0.saturating_add(MODULE_GRACE_MS) < now;
+            !mentions(state, digest, false) && (is_old || mentions(state, digest, true))
+        };
+        selection
+            .add_files(&store, MODULE_PREFIX, is_unused)
+            .await?;
+        selection.verify(reader, &view, &store).await?;
+        if !dry_run {
+            let check = async || require_removed(log, name).await;
+            selection.remove(log, Some(&store), check).await?;
+            prune.apply(log).await?;
+        }
+        Ok((prune, selection.totals))
+    }
+}
+
+async fn require_removed(log: &Log, name: &str) -> Result<(), Error> {
+    let nodes = local::live_nodes(log).await?;
+    let latest = control::latest(&log.view().state, name).and_then(Result::ok);
+    let reason = if !latest.is_some_and(|revision| revision.record.removed) {
+        format!("it is not removed; first run `aedile plugin remove {name}`")
+    } else if let Some(node) = nodes.iter().find(|node| {
+        rollout::plugin(&node.status, name).is_some_and(|plugin| plugin["state"] != "absent")
+    }) {
+        format!("node {} still has it loaded", node.node)
+    } else {
+        return Ok(());
+    };
+    Err(Error::Precondition(format!(
+        "cannot purge `{name}`: {reason}"
+    )))
+}

@@ -1,0 +1,147 @@
+//! Removes Aedile from a PicoMQ cluster.
+
+use aedile_lease::{Freezer, RESERVED};
+use aedile_log::{Reader, View, internal};
+use aedile_runtime::parked::ParkedList;
+use aedile_runtime::{LeaseStatus, hold};
+use aedile_storage::internal::OWN_PREFIX;
+use serde::Serialize;
+
+use super::{Removed, Selection};
+use crate::{Cluster, Error, format, rollout};
+
+/// How to uninstall. The default is a preview that keeps the files.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct Uninstall {
+    /// Remove. Otherwise only report.
+    pub write: bool,
+    /// Also remove the backups, modules and plugins' files in the store.
+    pub files: bool,
+}
+
+/// What an uninstall has removed, or would remove.
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct Uninstalled {
+    /// Whether this is more than a preview.
+    pub written: bool,
+    /// The keys and files.
+    #[serde(flatten)]
+    pub removed: Removed,
+    /// The tables.
+    pub tables: Vec<&'static str>,
+    /// Whether a freeze or a reservation of a lease ends.
+    pub releases_lease: bool,
+    /// What stops being protected.
+    pub warnings: Vec<String>,
+}
+
+impl Cluster {
+    /// Removes Aedile's keys and tables, and hands the lease back to PicoMQ.
+    ///
+    /// # Errors
+    /// A node is running, a hold exists, the store is not this cluster's, or the database or the
+    /// store fails. Uninstalling again finishes the job.
+    pub async fn uninstall(&self, request: Uninstall) -> Result<Uninstalled, Error> {
+        let reader = self.reader().await?;
+        let result = self.uninstall_with(&reader, request).await;
+        reader.close().await;
+        let report = result?;
+        if request.write {
+            // Last, so that PicoMQ does not start cleaning unless everything else has worked.
+            let freezer = Freezer::new(self.url.expose(), self.clock.clone());
+            freezer.unfreeze().await?;
+            freezer.end_reservation().await?;
+            internal::drop_own_tables(&self.url, &self.clock).await?;
+        }
+        Ok(report)
+    }
+
+    async fn uninstall_with(
+        &self,
+        reader: &Reader,
+        request: Uninstall,
+    ) -> Result<Uninstalled, Error> {
+        let view = reader.view().await?;
+        let leases = require_unused(reader, &view).await?;
+        let mut selection = Selection::default();
+        selection.add_keys(&view.state, OWN_PREFIX);
+        let store = request.files.then(|| self.store()).transpose()?;
+        if let Some(store) = &store {
+            selection.add_files(store, OWN_PREFIX, |_| true).await?;
+            selection.verify(reader, &view, store).await?;
+        }
+        let blocks = |it: &LeaseStatus| {
+            it.frozen.is_some() || (it.last_holder == RESERVED && it.left_ms > 0)
+        };
+        let report = Uninstalled {
+            written: request.write,
+            removed: selection.totals,
+            tables: internal::own_tables(reader).await?,
+            releases_lease: leases.iter().any(blocks),
+            warnings: warnings(&view),
+        };
+        if request.write && selection.totals != Removed::default() {
+            let log = self.open_log().await?;
+            let check = async || require_unused(reader, &log.view()).await.map(drop);
+            let removed = selection.remove(&log, store.as_ref(), check).await;
+            log.close().await;
+            removed?;
+        }
+        Ok(report)
+    }
+}
+
+/// Fails if a node runs or a hold is in force. Returns the leases.
+async fn require_unused(reader: &Reader, view: &View) -> Result<Vec<LeaseStatus>, Error> {
+    let refuse = |reason| Err(Error::Precondition(format!("cannot uninstall: {reason}")));
+    let (now, nodes) = (reader.database_now().await?.0, reader.nodes().await?);
+    let rows = reader.lease_rows().await?.into_iter();
+    let leases = Vec::from_iter(rows.map(|row| LeaseStatus::new(row, now)));
+    let running = Vec::from_iter(rollout::live(&nodes, now).map(|node| node.node.as_str()));
+    if !running.is_empty() {
+        return refuse(format!(
+            "stop these Aedile nodes first: {}",
+            running.join(", ")
+        ));
+    }
+    if let Some(held) = leases.iter().find(|it| it.holder.is_some() && !it.native) {
+        return refuse(format!(
+            "{} holds the lease `{}`; stop that node, or wait {} s for its lease to expire",
+            held.last_holder,
+            held.name,
+            held.left_ms.div_ceil(1000)
+        ));
+    }
+    let mut holds = hold::holds(&view.state);
+    holds.retain(|hold| hold.until.is_none_or(|until| until > now));
+    if !holds.is_empty() {
+        return refuse(format!(
+            "PicoMQ would ignore {}; see `aedile hold list`, and release with `aedile hold rm`",
+            format::count(holds.len() as u64, "hold")
+        ));
+    }
+    Ok(leases)
+}
+
+fn warnings(view: &View) -> Vec<String> {
+    let parked = ParkedList::of(&view.state).parked.len() as u64;
+    let plugin_keys = view.state.kv_scan("aedile/kv/", None).count() as u64;
+    [
+        (
+            parked,
+            "parked object",
+            "left to PicoMQ's cleaner; see `aedile parked list`",
+        ),
+        (
+            plugin_keys,
+            "key",
+            "written by plugins and lost with the rest",
+        ),
+    ]
+    .into_iter()
+    .filter(|(count, ..)| *count > 0)
+    .map(|(count, noun, fate)| format!("{}: {fate}", format::count(count, noun)))
+    .collect()
+}
