@@ -1,7 +1,10 @@
 //! An object's current state and its history in the log.
 
+use std::time::Duration;
+
 use aedile_log::{Change, LogError, Reader, Trace};
 use aedile_runtime::explain::{Aside, Explained, ObjectHistory, explain};
+use aedile_runtime::internal::describe_uncatalogued;
 use aedile_runtime::parked::Parked;
 use aedile_runtime::plan::LeftObject;
 use aedile_runtime::runs::deletions;
@@ -9,6 +12,7 @@ use aedile_runtime::{Role, Status};
 use aedile_state::{Command, NOOP, ObjectId, Operation, State};
 use aedile_storage::{KeyKind, key_kind, object_key};
 
+use crate::in_force::Nodes;
 use crate::status::NodeReport;
 use crate::task::{Explanation, Step, Timeline};
 use crate::{Cluster, Error, format, runs};
@@ -34,10 +38,23 @@ impl Cluster {
         let id = object(wanted)?;
         let reader = self.reader().await?;
         let found = read(&reader, id).await;
+        let nodes = Nodes::read(&reader).await;
         reader.close().await;
         let (mut explained, trace, now) = found?;
         match self.store() {
-            Ok(store) => explained.inspect(&trace.view.state, &store).await,
+            Ok(store) => {
+                let state = &trace.view.state;
+                explained.inspect(state, &store).await;
+                let unlisted = ObjectState::of(state, id) == ObjectState::default();
+                if unlisted && id < state.next_object_id() && explained.aside.is_none() {
+                    let grace = leader_grace(&nodes?).unwrap_or(self.orphans.grace);
+                    match describe_uncatalogued((state, now), &store, id, grace, &self.clock).await
+                    {
+                        Ok(answer) => explained.answer = answer,
+                        Err(error) => tracing::warn!("the store was not consulted: {error}"),
+                    }
+                }
+            }
             Err(Error::NoStorage) => {}
             Err(error) => tracing::warn!("the store was not consulted: {error}"),
         }
@@ -57,8 +74,13 @@ impl Cluster {
     }
 }
 
+fn leader_grace(nodes: &Nodes) -> Option<Duration> {
+    let (_, config) = nodes.leader()?;
+    aedile_engine::value::duration(config.values.get("orphan-grace")?.as_ref()?).ok()
+}
+
 /// An object's state in the metadata.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct ObjectState {
     reserved: bool,
     live: bool,

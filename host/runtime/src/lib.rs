@@ -100,6 +100,7 @@ pub mod internal {
         GENERATION_KEY, Header, counters, decode, encode_snapshot, generation,
     };
     pub use crate::guard::store::record::KEY as STORE_KEY;
+    pub use crate::guard::usage::describe::describe_uncatalogued;
 }
 
 // Released names.

@@ -30,7 +30,7 @@ export async function checkOperations({ page, has, shoot, happen }) {
 
   await page.locator('#explain input').fill(id);
   await press('#explain', 'Explain');
-  await has('#explain .result', /parked/i);
+  await has('#explain .result', 'needs operator action');
   await page.getByLabel('Include orphans').check();
   await press('#plan', 'Plan a pass');
   await has('#plan li', `Keep ${id}`);

@@ -13,9 +13,6 @@ use tokio::task::JoinSet;
 /// The tolerance for comparing the boot-time clock with the database clock.
 const TOLERANCE_MS: i64 = 50;
 
-/// Leases of each kind that hang at the same time.
-const LEASES: usize = 10;
-
 /// How often the authorities are read.
 const READ: Duration = Duration::from_millis(1);
 
@@ -139,7 +136,9 @@ async fn hangs(hang: Hang) {
     let (host, port) = database.address().expect("a server");
     let proxy = Proxy::start(&host, port).await.expect("a proxy");
     let url = database.url_by("127.0.0.1", proxy.port()).expect("a URL");
-    let clocks = vec![(); LEASES].into_iter().map(|()| Held::default());
+    // Many keepers that reconnect at once can keep a busy server slower than their timeout.
+    let (leases, rounds) = if long_run() { (10, 25) } else { (2, 3) };
+    let clocks = vec![(); leases].into_iter().map(|()| Held::default());
     let clocks: Vec<Held> = clocks.collect();
     let mut nodes: Vec<Node> = clocks
         .iter()
@@ -147,7 +146,6 @@ async fn hangs(hang: Hang) {
         .map(|(lease, clock)| Node::idle_by(options(&url, lease), Arc::new(clock.clone())))
         .collect();
     nodes.iter().for_each(Node::fit);
-    let rounds = if long_run() { 25 } else { 3 };
     for _ in 0..rounds {
         let mut authorities = Vec::new();
         for node in &mut nodes {

@@ -2,25 +2,19 @@
 
 #![allow(clippy::unwrap_used, reason = "a failed step ends the test")]
 
-use std::fs;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use aedile_storage::{FileError, FileKey};
-use aedile_tests_support::s3::S3Server;
+use aedile_tests_support::moto::Moto;
 use aedile_tests_support::stores::{OPEN, open, options};
 
 #[tokio::test]
 async fn a_file_of_several_parts_appears_whole_or_not_at_all() {
-    let (dir, server) = (
-        tempfile::tempdir().unwrap(),
-        S3Server::start("records").await.unwrap(),
-    );
-    let directory = (
-        format!("file://{}", dir.path().display()),
-        dir.path().to_owned(),
-    );
-    for (uri, root) in [directory, (server.uri(), server.folder())] {
-        let store = open(&uri, options());
+    let (dir, server) = (tempfile::tempdir().unwrap(), Moto::start(None).await);
+    for store in [
+        open(&format!("file://{}", dir.path().display()), options()),
+        open(&server.uri(), options()),
+    ] {
         let key = |name| FileKey::new("job", name).unwrap();
         let (mut sources, mut expected) = (Vec::new(), Vec::new());
         for (name, size) in [("a", 3), ("empty", 0), ("b", 9 << 20), ("c", 5)] {
@@ -34,7 +28,13 @@ async fn a_file_of_several_parts_appears_whole_or_not_at_all() {
         }
         let target = key("all");
         store.compose_file(&[], &target, &OPEN).await.unwrap();
-        let stored = || fs::read(root.join(target.as_str())).unwrap();
+        let stored = async || {
+            store
+                .read_file(&target, 0, 16 << 20)
+                .await
+                .unwrap()
+                .unwrap()
+        };
 
         let checks = AtomicU32::new(0);
         let closing = || OPEN().filter(|_| checks.fetch_add(1, Ordering::Relaxed) < 5);
@@ -43,9 +43,9 @@ async fn a_file_of_several_parts_appears_whole_or_not_at_all() {
         let shrunk = [sources[2].clone(), (key("c"), 6)];
         let failed = store.compose_file(&shrunk, &target, &OPEN).await;
         assert!(matches!(failed, Err(FileError::NotFound(_))), "{failed:?}");
-        assert!(stored().is_empty());
+        assert!(stored().await.is_empty());
 
         store.compose_file(&sources, &target, &OPEN).await.unwrap();
-        assert!(stored() == expected, "{uri}");
+        assert!(stored().await == expected, "{}", store.uri());
     }
 }

@@ -64,9 +64,9 @@ async fn an_incompatible_module_is_refused_without_writing() {
 #[tokio::test(flavor = "multi_thread")]
 async fn surrealdb_7338_a_foreign_import_is_named_at_deploy() {
     let place = PluginCli::new(Kind::Sqlite).await;
-    let http = place.file("http.wasm", &guest("wasi_http"));
-    let parts = ["wasi:http", "a plugin has no network"];
-    place.refuses(6, &["deploy", &http], &parts).await;
+    let foreign = place.file("foreign.wasm", &guest("wasi_keyvalue"));
+    let parts = ["wasi:keyvalue", "of WASI 0.2 can be imported"];
+    place.refuses(6, &["deploy", &foreign], &parts).await;
 }
 
 /// zed 16284: a plugin built for a newer API was just "incompatible".

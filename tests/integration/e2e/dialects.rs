@@ -58,7 +58,7 @@ async fn a_wrong_guess_between_proposer_and_retention_deletes_no_live_object() {
     let (mut pico, _) = Picomq::fixture(Kind::Sqlite, Proposer, "log").await;
     for flags in ["--dialect retention", "--trust-dialect"] {
         let output = pico.aedile(
-            0,
+            6,
             &format!("run --until-idle --enable orphans,trimmed --orphan-grace 0s {flags}"),
         );
         assert_says(&output, "3 marks on which they disagree");
@@ -226,7 +226,7 @@ async fn orphans_reclaims_exactly_the_parts_of_a_trimmed_composite_once_verified
     pico.clean().await;
     pico.snapshot().await;
     let sweep = "run --until-idle --enable orphans --orphan-grace 0s";
-    assert_says(&pico.aedile(0, sweep), "is not verified");
+    assert_says(&pico.aedile(6, sweep), "is not verified");
     assert_eq!(pico.stored(10), [0, 1, 2, 3, 4, 5, 6, 7, 9]);
 
     pico.send(vec![Command::ExpirePreparedObjects { now_ms: 0 }])

@@ -136,10 +136,12 @@ async fn nothing_counts_as_freed_unless_versioning_is_known_to_be_off() {
         }
         let before = stored(&server.folder());
         let run = |command| aedile(command, env.url(), &server.uri(), &server.environment());
-        for report in ["plan", PASS].map(run) {
-            assert_eq!(reclaimed(&report), [0, 6], "{versioning:?}");
-            let [bytes, _] = removed(before, &server.folder());
-            assert_eq!(report["reclaimed"]["versioned_bytes"], bytes);
+        let (plan, pass) = (run("plan"), run(PASS));
+        let [bytes, _] = removed(before, &server.folder());
+        // Only a pass can learn from the responses that its deletes left no marker.
+        for (report, freed) in [(plan, 0), (pass, versioning.map_or(bytes, |_| 0))] {
+            assert_eq!(reclaimed(&report), [freed, 6], "{versioning:?}");
+            assert_eq!(report["reclaimed"]["versioned_bytes"], bytes - freed);
         }
     }
 }

@@ -45,6 +45,11 @@ async fn a_held_orphan_is_kept_until_it_is_released() {
     pico.aedile(0, &format!("run --until-idle {SWEEP}"));
     assert_eq!(pico.stored(5), [0, 1, 2, held]);
     pico.aedile(0, "hold rm 3");
+    let answer = |id| pico.json(&format!("explain {id}"))["answer"].to_string();
+    assert_says(&answer(4), "it is gone");
+    assert_says(&answer(3), "can delete it 1day after a sweep has seen it");
+    pico.aedile(0, "run --until-idle --enable orphans");
+    assert_says(&answer(3), "when its grace period of 1day ends");
     pico.aedile(0, &format!("run --until-idle {SWEEP}"));
     assert_eq!(pico.stored(5), [0, 1, 2]);
 }

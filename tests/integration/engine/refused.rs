@@ -164,16 +164,12 @@ async fn more_than_its_manifest() {
 }
 
 #[tokio::test]
-async fn wasi_http() {
-    let (error, text) = refusal("wasi_http").await;
+async fn wasi_keyvalue() {
+    let (error, text) = refusal("wasi_keyvalue").await;
     assert!(matches!(error, LoadError::ForeignImport { .. }), "{error}");
     says(
         &text,
-        &[
-            "`wasi:http/types@0.2.0`",
-            "no network",
-            "http and fetch-event",
-        ],
+        &["`wasi:keyvalue/store@0.2.0`", "of WASI 0.2 can be imported"],
     );
 }
 

@@ -125,7 +125,7 @@ pub(crate) const GUESTS: [(&str, Expected); 115] = [
     ("unknown_level", Ends("trap", "discriminant")),
     ("unreachable_in_start", Refused("unreachable")),
     ("until_asked_to_stop", Ends("done", "")),
-    ("wasi_http", Refused("no network")),
+    ("wasi_keyvalue", Refused("wasi:keyvalue")),
     ("well_behaved", Ends("done", "all is well")),
     ("wide_block", Refused("parameters of a block")),
     ("wide_function", Refused("parameters of a function")),

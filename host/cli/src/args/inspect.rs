@@ -83,7 +83,8 @@ pub(super) fn explain() -> Command {
         .long_about(
             "Show which nodes reserved, committed and marked an object, as far back as the log \
              reaches, the store's response to its deletion, and why it is still kept, if it is. \
-             With --storage, also checks an orphan for records that the catalog lacks.",
+             With --storage, also tells a composite's part from an orphan, as `usage` does, and says \
+             when an orphan can be deleted.",
         )
         .arg(
             Arg::new("object")

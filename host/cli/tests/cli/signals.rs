@@ -131,7 +131,8 @@ fn the_first_signal_stops_cleanly_and_releases_the_lease() {
 fn a_signal_while_waiting_for_the_lease_exits_10() {
     let cluster = Cluster::unpack("node-a");
     cluster.sql("UPDATE meta_lease SET expires_at_ms = 4000000000000");
-    let mut node = start(&cluster, &["--until-idle"]);
+    // A row that does not change is taken after one TTL.
+    let mut node = start(&cluster, &["--until-idle", "--ttl", "5m"]);
     // Its tables are there once it has opened the log.
     let meta = cluster.meta();
     until("the node has opened the log", || {

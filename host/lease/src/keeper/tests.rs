@@ -220,13 +220,13 @@ async fn etcd_6922_a_keeper_that_dies_reads_as_not_leading() {
         .timeout(LIMIT, authority.ended())
         .await
         .expect("it ends");
-    let now = fixture
-        .until("loss", |leadership| leadership.holding().is_none())
+    // The authority can lapse first, while the thread is still unwinding.
+    fixture
+        .until(
+            "death",
+            |now| matches!(now, Leadership::Unreachable { error, .. } if error.contains("died")),
+        )
         .await;
-    assert!(
-        matches!(&now, Leadership::Unreachable { error, .. } if error.contains("died")),
-        "{now:?}"
-    );
     // Neither call waits for the dead thread.
     fixture.keeper.set_eligible(Ok(()));
     fixture.keeper.stop().await;

@@ -193,8 +193,8 @@ fn invalid_module_is_refused_and_the_old_one_keeps_running() {
     let guest = |text: &str| Module::of("noter", "2.0.0", &[], text).bytes;
     for (bytes, reason) in [
         (
-            guest(include_str!("../../../support/guests/wasi_http.wat")),
-            "wasi:http",
+            guest(include_str!("../../../support/guests/wasi_keyvalue.wat")),
+            "wasi:keyvalue",
         ),
         (
             guest(include_str!("../../../support/guests/wrong_version.wat")),

@@ -6,6 +6,7 @@
 
 mod census;
 mod classify;
+pub(crate) mod describe;
 mod leftovers;
 mod saved;
 mod spared;

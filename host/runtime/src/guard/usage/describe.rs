@@ -1,0 +1,78 @@
+//! Describes one object that the catalog does not list, by the rules of the breakdown.
+
+use std::time::Duration;
+
+use aedile_clock::SharedClock;
+use aedile_state::{ObjectId, State};
+use aedile_storage::{StorageError, Store};
+use humantime::format_duration;
+
+use super::LinkIndex;
+use super::classify::{Class, Classifier, Object};
+use crate::capability::orphans::ages;
+use crate::control::compat::require_confirmed;
+use crate::model::orphan::Orphan;
+
+/// Says what an issued object is that is neither live, reserved nor marked, and what its deletion
+/// waits for. `now` is the database's time. Reads every live composite.
+///
+/// # Errors
+/// The store cannot tell whether it has the object.
+pub async fn describe_uncatalogued(
+    (state, now): (&State, i64),
+    store: &Store,
+    id: ObjectId,
+    grace: Duration,
+    clock: &SharedClock,
+) -> Result<String, StorageError> {
+    let Some(stored) = store.head(id.0).await? else {
+        return Ok(
+            "it is gone: it is not in the catalog, the destroyed queue or the store".to_owned(),
+        );
+    };
+    let rules = Classifier::load(state.clone(), LinkIndex::default(), now, store, clock).await;
+    let mut object = [Object {
+        id,
+        size: stored.size,
+        class: rules.classify(id),
+    }];
+    rules.apply_stream_holds(&mut object).await;
+    Ok(match object[0].class {
+        Class::Part(composite) => {
+            format!("it is a part of the live composite {composite}, and cannot be deleted")
+        }
+        Class::Held => "it is not in the catalog, but a hold protects it".to_owned(),
+        Class::Destroyed => {
+            "it is a part of a destroyed composite, and is deleted with it".to_owned()
+        }
+        Class::Parked => "it is a part of a parked composite; see `aedile parked list`".to_owned(),
+        Class::Orphan => format!(
+            "it is an orphan: nothing refers to it; {}",
+            waits_for(state, id, now, grace)
+        ),
+        Class::Disputed => {
+            "it is kept until the dialect is known, which decides whether it is live".to_owned()
+        }
+        _ => "it is kept because an unreadable live composite may link it".to_owned(),
+    })
+}
+
+fn waits_for(state: &State, id: ObjectId, now: i64, grace: Duration) -> String {
+    if let Err(reason) = require_confirmed(state) {
+        return reason;
+    }
+    let mut orphan = [Orphan::new(id, 0)];
+    ages::age(state, &mut orphan, |_| false, now, grace);
+    let left = grace.saturating_sub(Duration::from_secs(orphan[0].age.counted.as_secs()));
+    let (grace, plugin) = (format_duration(grace), "the plugin `orphans`");
+    if left.is_zero() {
+        format!("{plugin} can delete it in its next sweep")
+    } else if orphan[0].age.first_seen == now {
+        format!("{plugin} can delete it {grace} after a sweep has seen it")
+    } else {
+        format!(
+            "{plugin} can delete it in {}, when its grace period of {grace} ends",
+            format_duration(left)
+        )
+    }
+}
