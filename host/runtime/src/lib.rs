@@ -95,12 +95,13 @@ pub use source::{PluginSettings, Problem, ScheduleSettings};
 /// Shared between Aedile's crates. Not a stable interface.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::capability::backup::chain::{Chain, File, group, list, nonce, outdated};
+    pub use crate::capability::backup::chain::{Chain, File, group, list, outdated};
     pub use crate::capability::backup::file::{
         GENERATION_KEY, Header, counters, decode, encode_snapshot, generation,
     };
     pub use crate::guard::store::record::KEY as STORE_KEY;
     pub use crate::guard::usage::describe::describe_uncatalogued;
+    pub use crate::model::entropy::nonce;
 }
 
 // Released names.

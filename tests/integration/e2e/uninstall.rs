@@ -1,5 +1,7 @@
 //! `aedile uninstall` and `aedile plugin prune --purge`.
 
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
+
 use std::fs;
 
 use aedile_state::{Command, Dialect};

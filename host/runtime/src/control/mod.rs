@@ -55,7 +55,6 @@ pub use read::{Damage, Damaged, Revision, before, first_number, history, latest,
 pub use record::{Action, LimitChanges, ModuleRef, Record, Schedule, StoredModule};
 pub use rollback::is_healthy;
 pub(crate) use run_now::check_input;
-pub(crate) use run_now::nonce;
 pub use run_now::{RunRequest, ask_for_run, ask_for_tick, run_now, run_requests};
 pub use settings::{
     RecordError, check_lease, check_named_lease_allowed, check_prefix, grant_command,

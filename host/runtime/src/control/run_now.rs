@@ -1,7 +1,5 @@
 //! Requests to run a plugin now.
 
-use std::sync::atomic::{AtomicU64, Ordering};
-
 use aedile_clock::SharedClock;
 use aedile_log::Log;
 use aedile_state::{Command, State};
@@ -9,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{ControlError, Current, PREFIX, VERSION, is_name};
 use crate::control::confirm::write_keys;
+use crate::model::entropy::nonce;
 
 const MAX_INPUT_BYTES: usize = 16 << 10;
 
@@ -104,15 +103,6 @@ pub(crate) fn check_input(text: &str) -> Result<(), String> {
     parsed
         .map(drop)
         .map_err(|error| format!("the input is not JSON ({error}); a string needs double quotes"))
-}
-
-/// Distinguishes requests made in the same millisecond.
-pub(crate) fn nonce(clock: &SharedClock) -> u64 {
-    static COUNT: AtomicU64 = AtomicU64::new(0);
-    let count = COUNT.fetch_add(1, Ordering::Relaxed);
-    let nanos = u64::from(clock.boot().since_boot().subsec_nanos());
-    let low = nanos.wrapping_add(count) & u64::from(u32::MAX);
-    (u64::from(std::process::id()) << 32) | low
 }
 
 /// Pending requests, ordered by plugin and age. An unreadable value counts as a request,

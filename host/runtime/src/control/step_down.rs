@@ -10,9 +10,9 @@ use aedile_log::Log;
 use aedile_state::{Command, State};
 use serde::{Deserialize, Serialize};
 
-use super::run_now::nonce;
 use super::{ControlError, VERSION};
 use crate::control::confirm::write_keys;
+use crate::model::entropy::nonce;
 
 /// Key prefix of the requests.
 const PREFIX: &str = "aedile/lease/step-down/";

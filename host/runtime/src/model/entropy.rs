@@ -1,8 +1,15 @@
-//! Non-cryptographic randomness for jitter and seeds.
+//! Non-cryptographic randomness for jitter, seeds and names.
 
 use std::hash::{BuildHasher, Hasher};
 use std::sync::Mutex;
 use std::time::Duration;
+
+/// A random number that makes a new key unique.
+pub fn nonce(clock: &aedile_clock::SharedClock) -> u64 {
+    let mut bytes = [0; 8];
+    clock.random(&mut bytes);
+    u64::from_be_bytes(bytes)
+}
 
 /// A small generator (SplitMix64) that a test can seed.
 #[derive(Debug)]

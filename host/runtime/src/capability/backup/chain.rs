@@ -92,13 +92,6 @@ impl Chain {
     }
 }
 
-/// A random number for a new name.
-pub fn nonce(clock: &aedile_clock::SharedClock) -> u64 {
-    let mut bytes = [0; 8];
-    clock.random(&mut bytes);
-    u64::from_be_bytes(bytes)
-}
-
 /// Lists the archive's chains, oldest first.
 ///
 /// # Errors

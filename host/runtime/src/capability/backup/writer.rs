@@ -313,7 +313,7 @@ impl Listed {
             .and_then(|file| file.map_err(|error| error.to_string()));
         let bytes = encoded.map_err(Failure::Other)?;
 
-        let nonce = chain::nonce(backend.clock());
+        let nonce = crate::model::entropy::nonce(backend.clock());
         if first == 0 {
             let last = self
                 .chains

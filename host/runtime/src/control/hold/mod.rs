@@ -26,8 +26,9 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use self::index::HoldIndex;
 pub(crate) use self::lost::LostHolds;
+use crate::control::ControlError;
 use crate::control::confirm::write_keys;
-use crate::control::{ControlError, nonce};
+use crate::model::entropy::nonce;
 
 /// The key prefix of holds.
 pub const PREFIX: &str = "aedile/hold/";

@@ -7,8 +7,9 @@ use aedile_log::Log;
 use aedile_state::{ObjectId, State};
 
 use super::{Asked, Parked, Request};
+use crate::control::ControlError;
 use crate::control::confirm::write_keys;
-use crate::control::{ControlError, nonce};
+use crate::model::entropy::nonce;
 
 /// Maximum number of ids listed in an error.
 const MAX_LISTED: usize = 20;
