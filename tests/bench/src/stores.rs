@@ -1,11 +1,11 @@
 //! Stores for delete benchmarks: a local directory, and an S3 server on dedicated threads.
 
 use std::path::Path;
-use std::sync::Once;
 use std::time::Duration;
 
 use aedile_storage::{Credentials, Store, StoreOptions, object_key};
 use aedile_tests_support::s3::{ACCESS_KEY_ID, S3Server, SECRET_ACCESS_KEY};
+use aedile_tests_support::scratch::memory_dir;
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use object_store::ObjectStore as _;
 use object_store::aws::{AmazonS3, AmazonS3Builder};
@@ -15,23 +15,6 @@ use crate::Context;
 
 /// The contents of every object.
 pub(crate) const BYTES: &[u8] = b"the bytes of an object, more than the last forty-eight of them";
-
-/// A filesystem in memory, and the free bytes that the largest store needs there.
-const MEMORY: &str = "/dev/shm";
-const MEMORY_NEEDED: u64 = 256 << 20;
-
-/// A temporary directory whose speed does not depend on a disk. Warns and falls back to the
-/// default location if there is none.
-pub(crate) fn memory_dir() -> std::io::Result<TempDir> {
-    static WARNING: Once = Once::new();
-    if rustix::fs::statvfs(MEMORY).is_ok_and(|fs| fs.f_bavail * fs.f_frsize >= MEMORY_NEEDED) {
-        return tempfile::tempdir_in(MEMORY);
-    }
-    WARNING.call_once(|| {
-        eprintln!("warning: {MEMORY} is missing or too small; for repeatable results, set TMPDIR to a RAM disk");
-    });
-    tempfile::tempdir()
-}
 
 /// A local directory.
 pub(crate) struct Files {

@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use aedile_log::{Answer, Log, LogOptions};
 use aedile_state::{Changes, Command, Value, codec};
-use aedile_tests_support::databases::{Database, Kind, Raw};
+use aedile_tests_support::certificates::Certificates;
+use aedile_tests_support::databases::{Cluster, Database, Kind, Raw};
 use aedile_tests_support::for_each_database;
 use aedile_tests_support::logs::{
     BOUND, clock, create_stream, id, literal, open, prepare, propose, register, until,
@@ -19,6 +20,9 @@ const PROPOSERS: usize = 32;
 
 /// The proposers continue until the poller has read the log this often.
 const MIN_LOOKS: usize = 20;
+
+/// The snapshots that a run waits for must have been seen long before this row.
+const MAX_ROWS: u64 = 50_000;
 
 /// How long they propose. `AEDILE_LONG=1` runs the whole time of the project's
 /// own bound, 12 s.
@@ -143,11 +147,18 @@ async fn race(kind: Kind, every: u64, tail: u64) {
         .collect();
     let due = if every > 64 { 1 } else { 3 };
     let least = clock().boot() + span();
-    until("time and snapshots have passed", async || {
-        let passed = clock().boot() >= least && moved.load(Ordering::SeqCst) >= due;
-        passed.then_some(())
-    })
-    .await;
+    // Only each row has a timeout, so a slow machine merely takes longer.
+    while clock().boot() < least || moved.load(Ordering::SeqCst) < due {
+        let index = first.view().index;
+        assert!(
+            index < MAX_ROWS || moved.load(Ordering::SeqCst) >= due,
+            "no snapshots"
+        );
+        until("another row", async || {
+            (first.view().index > index).then_some(())
+        })
+        .await;
+    }
     stop.store(true, Ordering::SeqCst);
     let mut told = Told::default();
     let mut least = usize::MAX;
@@ -288,7 +299,17 @@ async fn sqlx_4335_a_large_row_finds_its_place_beside_a_steady_writer(kind: Kind
     const PACE: Duration = Duration::from_millis(10);
     const LARGE: usize = 10;
     let database = Database::create(kind).await.unwrap();
-    let url = database.url();
+    let tls = match kind {
+        Kind::Postgres => {
+            let mut server = Cluster::start().await.unwrap();
+            server.enable_tls(&Certificates::generate()).await.unwrap();
+            Some(server)
+        }
+        Kind::Sqlite | Kind::Mariadb => None,
+    };
+    let url = tls.as_ref().map_or(database.url(), |server| {
+        format!("{}?sslmode=require", server.maintenance_url())
+    });
     let steady = open(&url, LogOptions::default()).await.unwrap();
     let log = open(&url, LogOptions::default()).await.unwrap();
     let put = |key: &str, bytes: usize| Command::PutKv {

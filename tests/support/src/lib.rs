@@ -35,6 +35,7 @@ pub mod records;
 pub mod registry;
 pub mod runs;
 pub mod s3;
+pub mod scratch;
 pub mod signer;
 pub mod stores;
 pub mod tools;

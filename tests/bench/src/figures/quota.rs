@@ -28,7 +28,7 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
 }
 
 async fn drain(context: &Context, queue: &Queue, numbers: &Numbers) -> anyhow::Result<Report> {
-    let dir = crate::stores::memory_dir()?;
+    let dir = aedile_tests_support::scratch::memory_dir()?;
     let url = database::with_snapshot(&dir.path().join("meta.db"), &queue.payload).await?;
     let place = Place {
         url: url.expose(),

@@ -110,7 +110,7 @@ impl Cluster {
         make: impl FnOnce(Option<User>, &Path) -> Command,
     ) -> Result<Self, DatabaseError> {
         let user = User::other_than_root();
-        let directory = TempDir::with_prefix(format!("aedile-{kind:?}-"))?;
+        let directory = crate::scratch::memory_dir()?;
         if let Some(user) = user {
             std::os::unix::fs::chown(directory.path(), Some(user.uid), Some(user.gid))?;
         }
@@ -220,6 +220,7 @@ impl Cluster {
                 format!("--pid-file={directory}/pid"),
                 format!("--port={port}"),
                 "--bind-address=127.0.0.1".to_owned(),
+                "--character-set-server=utf8mb4".to_owned(),
                 "--innodb-flush-log-at-trx-commit=0".to_owned(),
                 format!("--max-connections={}", self.connections),
             ],

@@ -1,6 +1,9 @@
 //! The database servers that tests share. In order of preference: the server named in the
-//! environment, one on the default local port, or a private one.
+//! environment, one on the default local port, or a private one. [`with_servers`] prefers a private
+//! one to the default port, because it does not wait for a disk and has no other clients.
 
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt as _;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -46,12 +49,12 @@ impl Server {
         if let Some(server) = shared.upgrade() {
             return Ok(server);
         }
-        let server = Arc::new(Self::find(kind).await?);
+        let server = Arc::new(Self::find(kind, false).await?);
         *shared = Arc::downgrade(&server);
         Ok(server)
     }
 
-    async fn find(kind: Kind) -> Result<Self, DatabaseError> {
+    async fn find(kind: Kind, prefers_private: bool) -> Result<Self, DatabaseError> {
         let (variable, usual) = match kind {
             Kind::Mariadb => (MARIADB, USUAL_MARIADB),
             Kind::Postgres | Kind::Sqlite => (POSTGRES, USUAL_POSTGRES),
@@ -62,13 +65,17 @@ impl Server {
                 answers(&url).await.map_err(wrong)?;
                 (url, None)
             }
-            Err(_) if answers(usual).await.is_ok() => (usual.to_owned(), None),
+            Err(_) if !prefers_private && answers(usual).await.is_ok() => (usual.to_owned(), None),
             Err(_) => {
                 let cluster = match kind {
-                    Kind::Mariadb => Cluster::mariadb().await?,
-                    Kind::Postgres | Kind::Sqlite => Cluster::start().await?,
+                    Kind::Mariadb => Cluster::mariadb().await,
+                    Kind::Postgres | Kind::Sqlite => Cluster::start().await,
                 };
-                (cluster.url(kind.maintenance()), Some(cluster))
+                match cluster {
+                    Ok(cluster) => (cluster.url(kind.maintenance()), Some(cluster)),
+                    Err(_) if answers(usual).await.is_ok() => (usual.to_owned(), None),
+                    Err(error) => return Err(error),
+                }
             }
         };
         let base = url::Url::parse(&url)
@@ -160,7 +167,7 @@ impl Server {
     }
 }
 
-/// Runs a command whose tests all share one server of each kind.
+/// Runs a command whose tests all share one server of each kind, and keep their files in memory.
 ///
 /// # Errors
 /// A server cannot be started, or the command fails.
@@ -171,12 +178,15 @@ pub fn with_servers(command: &mut std::process::Command) -> std::io::Result<()> 
     let mut servers = Vec::new();
     for (kind, variable) in [(Kind::Postgres, POSTGRES), (Kind::Mariadb, MARIADB)] {
         let server = runtime
-            .block_on(Server::shared(kind))
+            .block_on(Server::find(kind, true))
             .map_err(std::io::Error::other)?;
         command.env(variable, server.base.as_str());
         servers.push(server);
     }
-    match command.status()? {
+    let scratch = crate::scratch::memory_dir()?;
+    // Servers and some nodes run as another user.
+    std::fs::set_permissions(&scratch, Permissions::from_mode(0o1777))?;
+    match command.env("TMPDIR", scratch.path()).status()? {
         status if status.success() => Ok(()),
         status => Err(std::io::Error::other(format!(
             "the command failed: {status}"
