@@ -16,6 +16,7 @@ use object_store::client::{
     HttpService,
 };
 
+use crate::leftovers::{self, Kind, Leftovers};
 use crate::objects::Content;
 use crate::world::{Lost, Nanos, Port, Server, World};
 
@@ -31,7 +32,9 @@ const WHEN: &str = "Fri, 15 Jan 2027 08:00:00 GMT";
 pub(crate) struct Bucket {
     objects: BTreeMap<String, Bytes>,
     data: BTreeSet<u64>,
-    /// How many data objects anyone has deleted.
+    /// `None` unless the bucket is versioned.
+    pub(crate) leftovers: Option<Leftovers>,
+    /// How many data objects, versions and uploads anyone has removed.
     pub(crate) deleted: u64,
     /// How many delete requests Aedile nodes have sent.
     pub(crate) delete_requests: u64,
@@ -73,6 +76,13 @@ impl Quota {
 }
 
 impl Bucket {
+    pub(crate) fn new(is_versioned: bool) -> Self {
+        Self {
+            leftovers: is_versioned.then(Leftovers::default),
+            ..Self::default()
+        }
+    }
+
     pub(crate) fn has(&self, id: u64) -> bool {
         self.data.contains(&id)
     }
@@ -118,6 +128,27 @@ struct Asked {
     body: Bytes,
 }
 
+impl Asked {
+    fn field(&self, name: &str) -> Option<String> {
+        let mut fields = self
+            .query
+            .split('&')
+            .map(|it| it.split_once('=').unwrap_or((it, "")));
+        let (_, value) = fields.find(|(of, _)| *of == name)?;
+        Some(value.replace("%2F", "/"))
+    }
+
+    /// The upload or version of a data object that the request removes.
+    fn leftover(&self) -> Option<(Kind, u64, u64)> {
+        let (KeyKind::Data(id), &Method::DELETE) = (key_kind(&self.key), &self.method) else {
+            return None;
+        };
+        let names = [(Kind::Upload, "uploadId"), (Kind::Version, "versionId")];
+        let number = |(kind, name)| Some((kind, id, self.field(name)?.parse().ok()?));
+        names.into_iter().find_map(number)
+    }
+}
+
 /// An S3 response: status, additional headers and body.
 type Answered = (StatusCode, Vec<(&'static str, String)>, Bytes);
 
@@ -134,7 +165,15 @@ fn ok(body: impl Into<Bytes>) -> Answered {
 impl World {
     /// Stores a data object or a composite.
     pub(crate) fn upload(&mut self, id: u64, content: Content) {
-        self.bucket.put(object_key(id), content.encode());
+        let bytes = content.encode();
+        if let Some(leftovers) = &mut self.bucket.leftovers {
+            // An earlier attempt was interrupted.
+            if self.random.in_thousand(100) {
+                leftovers.add(Kind::Upload, id, Some(bytes.len()), self.now);
+            }
+            leftovers.add(Kind::Version, id, Some(bytes.len()), self.now);
+        }
+        self.bucket.put(object_key(id), bytes);
         self.truth.uploaded(id, content);
     }
 
@@ -157,6 +196,13 @@ impl World {
             self.fired("store throttles");
             return refused(503, "SlowDown");
         }
+        if let (Some((kind, id, number)), Some(all)) =
+            (asked.leftover(), &mut self.bucket.leftovers)
+        {
+            self.bucket.deleted += u64::from(all.remove(kind, id, number));
+            self.note("removed", &(id, number));
+            return (StatusCode::NO_CONTENT, Vec::new(), Bytes::new());
+        }
         match asked.method {
             Method::POST => self.delete_many(&asked.body),
             Method::DELETE => match self.delete_key(&asked.key) {
@@ -167,7 +213,11 @@ impl World {
                 self.bucket.put(asked.key.clone(), asked.body.clone());
                 (StatusCode::OK, tagged(), Bytes::new())
             }
-            _ if asked.key.is_empty() => ok(self.list(&asked.query)),
+            _ if asked.key.is_empty() => {
+                let date = leftovers::date(self.now).format("%a, %d %b %Y %H:%M:%S GMT");
+                let headers = vec![("date", date.to_string())];
+                (StatusCode::OK, headers, self.list(asked).into())
+            }
             _ => self.read(asked),
         }
     }
@@ -200,6 +250,9 @@ impl World {
         if let KeyKind::Data(id) = key_kind(key) {
             *self.bucket.delete_attempts.entry(id).or_default() += 1;
             self.truth.deleted(id);
+            if let Some(leftovers) = &mut self.bucket.leftovers {
+                leftovers.add(Kind::Version, id, None, self.now);
+            }
             self.note("deleted", &id);
         }
         self.bucket.remove(key);
@@ -265,13 +318,19 @@ impl World {
     }
 
     /// Lists the keys after `start-after`. A simulated bucket always fits in one page.
-    fn list(&self, query: &str) -> String {
-        let field = |name: &str| {
-            let fields = query.split('&').filter_map(|field| field.split_once('='));
-            let mut found = fields.filter(|(of, _)| *of == name);
-            found.next().map(|(_, value)| value.replace("%2F", "/"))
-        };
+    fn list(&self, asked: &Asked) -> String {
+        let field = |name| asked.field(name);
         let prefix = field("prefix").unwrap_or_default();
+        if let Some(leftovers) = &self.bucket.leftovers {
+            let after = field("key-marker").unwrap_or_default();
+            if field("versioning").is_some() {
+                return "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>".to_owned();
+            } else if field("uploads").is_some() {
+                return leftovers.list(Kind::Upload, &prefix, &after);
+            } else if field("versions").is_some() {
+                return leftovers.list(Kind::Version, &prefix, &after);
+            }
+        }
         let after = field("start-after").unwrap_or_default();
         let most = field("max-keys").and_then(|most| most.parse().ok());
         let mut answer = String::from("<ListBucketResult>");
@@ -334,7 +393,11 @@ impl HttpService for Wire {
             body: Bytes::new(),
         };
         asked.body = body(request.into_body()).await;
-        if matches!(asked.method, Method::POST | Method::DELETE) {
+        if let Some((kind, id, number)) = asked.leftover() {
+            let mut world = self.0.shared.lock();
+            world.sends_delete(self.0.machine);
+            world.check_removal(self.0.machine, kind, id, number);
+        } else if matches!(asked.method, Method::POST | Method::DELETE) {
             let mut world = self.0.shared.lock();
             world.sends_delete(self.0.machine);
             world.bucket.delete_requests += 1;

@@ -18,7 +18,7 @@ use crate::run::{Outcome, run};
 
 /// Events that must occur in a long campaign, so that no invariant holds merely because it
 /// was never exercised.
-pub const KINDS: [&str; 41] = [
+pub const KINDS: [&str; 44] = [
     "PicoMQ's cleaner ran alongside Aedile's",
     "a PicoMQ node took a lease that stood",
     "PicoMQ's lease was reserved",
@@ -32,6 +32,9 @@ pub const KINDS: [&str; 41] = [
     "a trimmed object was destroyed",
     "an object was held",
     "an orphan was deleted",
+    "an upload was aborted",
+    "a version was purged",
+    "a key expired",
     "retention trimmed a stream",
     "a broken plugin was deployed",
     "a broken plugin was taken back",

@@ -8,6 +8,7 @@ mod cluster;
 mod database;
 mod faults;
 mod leases;
+mod leftovers;
 mod machine;
 mod native;
 mod node;

@@ -11,7 +11,9 @@ use aedile_lease::simulation::internal::route;
 use aedile_lease::{Keeper, LeaseOptions};
 use aedile_log::simulation::{Failure, FollowUp, Reply, Statement};
 use aedile_log::{Log, LogOptions, Verification};
-use aedile_runtime::{Builtin, Observer, OrphanOptions, Parts, Retries, Runtime, RuntimeOptions};
+use aedile_runtime::{
+    Builtin, Observer, OrphanOptions, Parts, Retries, Runtime, RuntimeOptions, Services,
+};
 use aedile_storage::{Credentials, HttpClient, StorageUri, Store, StoreOptions};
 use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
@@ -20,11 +22,20 @@ use crate::bucket::{FOREIGN, Wire};
 use crate::leases::LeaseLink;
 use crate::operator::deployable;
 use crate::plan::{Module, ORPHAN_GRACE, Plan};
-use crate::topics;
+use crate::protections::{SESSION_TTL, SESSIONS};
 use crate::world::{Port, Server, World};
+use crate::{leftovers, topics};
 
 /// The optional plugins that [`Plan::jobs`] enables.
-const JOBS: [&str; 4] = ["orphans", "retention", "scrub", "trimmed"];
+const JOBS: [&str; 7] = [
+    "kv-ttl",
+    "multipart",
+    "orphans",
+    "retention",
+    "scrub",
+    "trimmed",
+    "versions",
+];
 
 /// A node's configuration.
 #[derive(Clone, Debug)]
@@ -68,6 +79,11 @@ fn builtins(plan: &Plan) -> Vec<Builtin> {
             settings.schedule.jitter = Some(Duration::from_secs(1));
         }
         match name {
+            "kv-ttl" => {
+                let ttl = format!("{}s", SESSION_TTL.as_secs());
+                settings.config = serde_json::json!({"rules": [{"prefix": SESSIONS, "ttl": ttl}]});
+                settings.kv_prefixes = vec![SESSIONS.to_owned()];
+            }
             "retention" => settings.config = topics::retention_rules(),
             "scrub" => settings.config = serde_json::json!({"objects-per-tick": 5}),
             _ => {}
@@ -305,7 +321,10 @@ async fn start(
         keeper,
         store,
     };
-    let handle = Runtime::start(options, parts).await.ok()?;
+    let mut services = Services::default();
+    services.upload_grace = Some(leftovers::GRACE);
+    services.version_grace = Some(leftovers::GRACE);
+    let handle = Runtime::start_with(options, parts, services).await.ok()?;
     let runtime = handle.observer();
     window.show(Some(Seen { log, runtime }));
     Some(handle)

@@ -79,7 +79,7 @@ pub struct Plan {
     /// Whether PicoMQ's cleaner deletes but never finishes a pass, so that only Aedile can drain
     /// the queue.
     pub stuck: bool,
-    /// Whether `orphans`, `trimmed`, `scrub` and `retention` are enabled.
+    /// Whether all optional plugins are enabled, on a versioned bucket.
     pub jobs: bool,
     /// Whether `trimmed` and `scrub` run under leases of their own.
     pub named_leases: bool,

@@ -13,17 +13,22 @@ use crate::world::{Nanos, World, nanos};
 
 const HOLDS: &str = "aedile/hold/";
 
+/// The keys that `kv-ttl` expires, and their time-to-live.
+pub(crate) const SESSIONS: &str = "sessions/";
+pub(crate) const SESSION_TTL: Duration = Duration::from_secs(10);
+
 /// How long a request can follow the read of the log that approved it.
 const CHECK_TO_SEND: Duration = Duration::from_millis(100);
 /// The same on a machine whose replies are delayed. Its lease bounds the time.
 const CHECK_TO_SEND_DISTURBED: Duration = Duration::from_secs(10);
 
-/// When each current hold and mark appeared in the log.
+/// When each current hold, mark and session key appeared in the log.
 #[derive(Debug, Default)]
 pub(crate) struct Protections {
     pub(crate) min_age: Duration,
     holds: BTreeMap<String, Nanos>,
     marks: BTreeMap<u64, Nanos>,
+    pub(crate) sessions: BTreeMap<String, Nanos>,
     /// The streams that a retention rule allows Aedile to trim.
     pub(crate) expendable: BTreeSet<u64>,
     /// Whether a node has used the wrong bucket, where `scrub` rightly finds losses.
@@ -33,12 +38,14 @@ pub(crate) struct Protections {
 impl Protections {
     /// Follows the state after a row.
     pub(crate) fn update(&mut self, state: &Machine, now: Nanos) {
-        let keys = state.kv().range(HOLDS.to_owned()..).map(|(key, _)| key);
-        let keys = keys.take_while(|key| key.starts_with(HOLDS));
         let since = |known: Option<&Nanos>| known.copied().unwrap_or(now);
-        self.holds = keys
-            .map(|key| (key.clone(), since(self.holds.get(key))))
-            .collect();
+        for (prefix, known) in [(HOLDS, &mut self.holds), (SESSIONS, &mut self.sessions)] {
+            let keys = state.kv().range(prefix.to_owned()..).map(|(key, _)| key);
+            let keys = keys.take_while(|key| key.starts_with(prefix));
+            *known = keys
+                .map(|key| (key.clone(), since(known.get(key))))
+                .collect();
+        }
         let marks = state.destroyed().into_iter();
         self.marks = marks
             .map(|(id, _)| (id, since(self.marks.get(&id))))
@@ -66,11 +73,7 @@ impl World {
         if self.truth.state().is_live(id) || self.truth.state().is_reserved(id) {
             return;
         }
-        let delay = match self.now < self.machines[machine].disturbed_until {
-            true => CHECK_TO_SEND_DISTURBED,
-            false => CHECK_TO_SEND,
-        };
-        let checked = self.now.saturating_sub(nanos(delay));
+        let checked = self.approved_at(machine);
         let (truth, protections) = (&self.truth, &self.truth.protections);
         let marked = protections
             .marks
@@ -94,6 +97,15 @@ impl World {
             .fail(|| format!("machine {machine} deletes object {id}, which {why}"));
     }
 
+    /// The earliest time of the state by which a machine can have approved a request that it sends now.
+    pub(crate) fn approved_at(&self, machine: usize) -> Nanos {
+        let delay = match self.now < self.machines[machine].disturbed_until {
+            true => CHECK_TO_SEND_DISTURBED,
+            false => CHECK_TO_SEND,
+        };
+        self.now.saturating_sub(nanos(delay))
+    }
+
     /// Records which protections a state exercises.
     pub(crate) fn note_protections(&mut self) {
         let marks = self.truth.state().destroyed();
@@ -109,7 +121,7 @@ impl World {
 
 impl Truth {
     /// Names a hold that has protected the object since `since` or longer.
-    fn hold_on(&self, id: u64, since: Nanos, bucket: &Bucket) -> Option<String> {
+    pub(crate) fn hold_on(&self, id: u64, since: Nanos, bucket: &Bucket) -> Option<String> {
         // PicoMQ's cleaner may have deleted a held composite, whose parts are then unknown.
         let links = |composite: &u64| {
             let parts = self.composites.get(composite);
@@ -135,7 +147,7 @@ impl Truth {
     }
 
     /// Returns why Aedile must not append this command, if it must not.
-    pub(crate) fn forbids(&self, command: &Command) -> Option<String> {
+    pub(crate) fn forbids(&self, command: &Command, now: Nanos) -> Option<String> {
         match command {
             Command::TrimStream { node_id, .. } | Command::DeleteStream { node_id, .. }
                 if *node_id == NODE.0 && self.state().dialect() >= Dialect::Proposer =>
@@ -151,6 +163,12 @@ impl Truth {
             } => {
                 let readable = source_object_ids.iter().find(|id| !self.is_trimmed(**id));
                 readable.map(|id| format!("destroys object {id}, which has readable records"))
+            }
+            Command::DeleteKv { key } => {
+                let age = Duration::from_nanos(now - self.protections.sessions.get(key)?);
+                // The database's clock has whole milliseconds.
+                (age + Duration::from_millis(1) < SESSION_TTL)
+                    .then(|| format!("deletes {key} after only {age:?}"))
             }
             Command::PutKv { key, value } if key.starts_with("aedile/kv/scrub/found/") => {
                 let finding: serde_json::Value = serde_json::from_slice(value).ok()?;

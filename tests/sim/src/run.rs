@@ -269,8 +269,16 @@ impl Run {
             return None;
         }
         let (trimmed, orphans) = (world.truth.trimmed(), world.truth.orphans(&world.bucket));
-        (!trimmed.is_empty() || !orphans.is_empty())
-            .then(|| format!("the trimmed objects {trimmed:?} and the orphans {orphans:?} remain"))
+        let (leftovers, keys) = (
+            world.removable_leftovers(),
+            &world.truth.protections.sessions,
+        );
+        (trimmed.len() + orphans.len() + leftovers.len() + keys.len() > 0).then(|| {
+            format!(
+                "the trimmed objects {trimmed:?}, the orphans {orphans:?}, {leftovers:?} and the \
+                 keys {keys:?} remain"
+            )
+        })
     }
 
     /// Returns the reason why the cluster has not converged, or `None` if it has.

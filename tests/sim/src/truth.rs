@@ -13,7 +13,7 @@ use crate::bucket::Bucket;
 use crate::clock::{EPOCH_MS, YEAR_MS};
 use crate::objects::Content;
 use crate::plan::Plan;
-use crate::protections::Protections;
+use crate::protections::{Protections, SESSIONS};
 use crate::world::{Nanos, World, nanos};
 
 /// How far apart the rows of two concurrent decisions can land without faults.
@@ -137,7 +137,7 @@ impl Truth {
             }
             self.judge(index, row, bucket, ours);
             if ours {
-                events.extend(self.judge_ours(index, row));
+                events.extend(self.judge_ours(index, row, now));
             }
             let before = self.idle.then(|| self.machine.clone());
             // `judge` has already reported any decoding error.
@@ -161,7 +161,7 @@ impl Truth {
     }
 
     /// Checks that an Aedile node sends only the commands that it may.
-    fn judge_ours(&mut self, index: u64, row: &[u8]) -> Vec<&'static str> {
+    fn judge_ours(&mut self, index: u64, row: &[u8], now: Nanos) -> Vec<&'static str> {
         let mut events = Vec::new();
         for entry in decode_entries(self.machine.dialect(), row).unwrap_or_default() {
             let Action::Common(command) = &entry.action else {
@@ -169,7 +169,7 @@ impl Truth {
                 continue;
             };
             // After lost commits, a node can act on a stream whose id has been issued again.
-            if let Some(why) = self.forbids(command).filter(|_| self.past.is_empty()) {
+            if let Some(why) = self.forbids(command, now).filter(|_| self.past.is_empty()) {
                 self.fail(|| format!("row {index} {why}"));
             }
             let fenced = entry
@@ -179,6 +179,7 @@ impl Truth {
             events.extend(match command {
                 Command::TrimStream { .. } => Some("retention trimmed a stream"),
                 Command::CompactStreamObject { .. } => Some("a trimmed object was destroyed"),
+                Command::DeleteKv { key } if key.starts_with(SESSIONS) => Some("a key expired"),
                 _ => None,
             });
         }
@@ -211,6 +212,7 @@ impl Truth {
                     }
                     continue;
                 }
+                Command::DeleteKv { key } if key.starts_with(SESSIONS) => continue,
                 Command::PutKv { key, .. }
                 | Command::PutKvIfAbsent { key, .. }
                 | Command::DeleteKv { key }

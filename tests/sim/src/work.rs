@@ -11,6 +11,7 @@ use aedile_state::{
 use crate::native::{Broken, NODE, Native};
 use crate::objects::Content;
 use crate::plan::ORPHAN_GRACE;
+use crate::protections::SESSIONS;
 use crate::random::Random;
 use crate::topics::{self, Purpose};
 
@@ -45,6 +46,7 @@ impl Native {
                 6..=8 => self.commit_set(&open, random).await?,
                 4 | 9 => self.link(&state, &stream, random).await?,
                 10 => self.trim(&stream, random).await?,
+                11 if self.plan.jobs => self.put_session(random).await?,
                 _ => self.commit(&stream, random).await?,
             }
         }
@@ -54,6 +56,13 @@ impl Native {
         let outcomes = self.propose(&[command]).await?;
         let outcome = outcomes.and_then(|outcomes| outcomes.into_iter().next());
         Ok(outcome.and_then(Result::ok).map(|applied| applied.value))
+    }
+
+    /// Writes a new key that `kv-ttl` must expire.
+    async fn put_session(&self, random: &mut Random) -> Result<(), Broken> {
+        let key = format!("{SESSIONS}{}", random.below(u64::MAX));
+        let value = b"open".to_vec();
+        self.one(Command::PutKv { key, value }).await.map(drop)
     }
 
     /// Reopens a stream from before the node's restart, or opens a new one.

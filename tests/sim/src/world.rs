@@ -157,7 +157,7 @@ impl World {
             queue: BTreeMap::new(),
             sequence: 0,
             database: Database::default(),
-            bucket: Bucket::default(),
+            bucket: Bucket::new(plan.jobs),
             truth: Truth::new(plan),
             random: random.fork(),
             machines: Vec::new(),

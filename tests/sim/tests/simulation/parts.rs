@@ -101,6 +101,8 @@ fn holds_and_the_undelete_window_delay_parts() {
 #[test]
 fn parts_wait_for_the_dialect_to_be_verified() {
     let mut sim = Sim::start(Plan::quiet(Dialect::Retention));
+    // PicoMQ's own next snapshot would verify it.
+    sim.stall_picomq();
     sim.commit(3);
     let (stream, parts) = sim.commit(2);
     sim.link(stream, &parts);

@@ -226,6 +226,7 @@ fn only_a_new_schedule_cancels_a_run_that_is_due() {
 #[test]
 fn a_destructive_plugin_ticks_as_soon_as_the_dialect_is_verified() {
     let mut sim = crate::cluster();
+    sim.stall_picomq();
     sim.commit(3);
     let grants = ["commands.put-kv", "storage.delete-orphan"];
     let code = aedile_tests_support::guests::modules::noter("sweeper", "ran", "yes");
