@@ -14,7 +14,7 @@ use serde_json::Value;
 
 use crate::{Cluster, Error, Report};
 
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A revision's state on a node, with an explanation.
@@ -80,6 +80,11 @@ impl Rollout {
 pub fn plugin<'a>(status: &'a Value, name: &str) -> Option<&'a Value> {
     let mut plugins = status["plugins"].as_array()?.iter();
     plugins.find(|plugin| plugin["name"] == name)
+}
+
+/// A plugin's status on a node that has a version of it loaded.
+pub(crate) fn loaded<'a>(node: &'a NodeRecord, name: &str) -> Option<&'a Value> {
+    plugin(&node.status, name).filter(|plugin| plugin["state"] != "absent")
 }
 
 /// The nodes that are running at `now`, according to their heartbeats.

@@ -14,8 +14,13 @@ use crate::model::status::{Role, Status, StopFile, WantedState};
 use crate::node::context::NodeContext;
 use crate::node::status::StatusBuilder;
 
-/// Minimum time between heartbeats.
+/// The usual minimum time between heartbeats.
 const MIN_INTERVAL: Duration = Duration::from_secs(2);
+/// How many changes of the [`Summary`] are reported without that pause, so that an operator who
+/// waits for a rollout does not wait for the heartbeat too.
+const BURST: u32 = 8;
+/// Changes within this time share a heartbeat.
+const COALESCE: Duration = Duration::from_millis(50);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Writes a heartbeat periodically, and soon after the role, the plugins or their activity change.
@@ -23,6 +28,8 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) struct Heartbeat {
     context: Arc<NodeContext>,
     last: Option<BootInstant>,
+    /// When the early heartbeats so far would have ended at one per [`MIN_INTERVAL`].
+    paced_until: BootInstant,
     written: Option<Summary>,
     reported: BTreeMap<String, Activity>,
     /// Consecutive failed writes.
@@ -57,6 +64,7 @@ impl Heartbeat {
         Self {
             context,
             last: None,
+            paced_until: BootInstant::default(),
             written: None,
             reported: BTreeMap::new(),
             failures: 0,
@@ -71,12 +79,23 @@ impl Heartbeat {
         while !stop.is_cancelled() {
             self.write_lease_history().await;
             self.beat_if_due().await;
+            let clock = &self.context.deps.clock;
+            let changed = async {
+                tokio::select! {
+                    biased;
+                    () = changes.another() => {}
+                    () = leadership.another() => {}
+                }
+                clock.sleep(COALESCE).await;
+            };
+            // A change that had to wait is reported as soon as the pause has ended.
+            let pause = MIN_INTERVAL.saturating_sub(self.since_last());
+            let pause = if pause.is_zero() { MIN_INTERVAL } else { pause };
             tokio::select! {
                 biased;
                 () = stop.cancelled() => break,
-                () = changes.another() => {}
-                () = leadership.another() => {}
-                () = self.context.deps.clock.sleep(MIN_INTERVAL) => {}
+                () = changed => {}
+                () = clock.sleep(pause) => {}
             }
         }
         self.write_lease_history().await;
@@ -92,17 +111,26 @@ impl Heartbeat {
             .await;
     }
 
+    fn since_last(&self) -> Duration {
+        let now = self.context.deps.clock.boot();
+        self.last.map_or(Duration::MAX, |last| now.since(last))
+    }
+
     async fn beat_if_due(&mut self) {
-        let since = self.last.map_or(Duration::MAX, |last| {
-            self.context.deps.clock.boot().since(last)
-        });
-        if since < MIN_INTERVAL {
+        let (since, now) = (self.since_last(), self.context.deps.clock.boot());
+        let is_early = since < MIN_INTERVAL;
+        if is_early && self.paced_until.since(now) >= MIN_INTERVAL * BURST {
             return;
         }
         let status = StatusBuilder::new(&self.context).build();
         let due = since >= due_after(self.failures, self.context.deps.options.heartbeat);
-        let changed = self.written.as_ref() != Some(&summarize(&status)) || self.has_new_activity();
-        if due || (self.failures == 0 && changed) {
+        let changed = self.written.as_ref() != Some(&summarize(&status))
+            || (!is_early && self.has_new_activity());
+        if (due && !is_early) || (self.failures == 0 && changed) {
+            // Only early heartbeats use up the burst, so steady activity does not.
+            if is_early {
+                self.paced_until = self.paced_until.max(now) + MIN_INTERVAL;
+            }
             self.beat(status).await;
             self.check_clock().await;
         }
