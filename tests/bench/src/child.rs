@@ -32,6 +32,8 @@ pub enum Task {
     Plugins,
     /// Sweep a store for orphans.
     Sweep,
+    /// Sweep a store and delete all its orphans.
+    DeleteOrphans,
     /// Measure a store, as `aedile usage` does.
     Usage,
     /// List a store's keys without processing them.
@@ -114,8 +116,9 @@ pub async fn run(task: Task, input: &str) -> anyhow::Result<()> {
             let resident = resident("VmRSS")?.saturating_sub(before);
             (seconds, plugins.len(), resident)
         }
-        Task::Sweep => {
-            let listed = node::sweep(&clock, serde_json::from_str(input)?).await?;
+        Task::Sweep | Task::DeleteOrphans => {
+            let deletes = task == Task::DeleteOrphans;
+            let listed = node::sweep(&clock, serde_json::from_str(input)?, deletes).await?;
             (clock.boot().since(start).as_secs_f64(), listed, 0)
         }
         Task::Usage => {

@@ -13,13 +13,13 @@ use aedile_runtime::bench::Ticks;
 use aedile_runtime::{Parts, RuntimeOptions};
 use aedile_state::{Command, CompactRequest, NOOP, ObjectId};
 use aedile_storage::{DeleteOutcome, Store};
+use aedile_tests_support::scratch::memory_dir;
 use anyhow::Context as _;
 use cleaner::{Cleaner, Config};
 use tokio_util::sync::CancellationToken;
 
 use crate::measure::rate;
 use crate::native::Native;
-use crate::stores::memory_dir;
 use crate::world::{EPOCH, NODE, NOW, World};
 use crate::{Context, database};
 
@@ -71,6 +71,18 @@ impl Module {
         store: Store,
         clock: &SharedClock,
     ) -> anyhow::Result<Ticks> {
+        self.begin_with(RuntimeOptions::default(), url, store, clock)
+            .await
+    }
+
+    /// Like [`Module::begin`], with other options.
+    pub(crate) async fn begin_with(
+        &self,
+        options: RuntimeOptions,
+        url: &MetaUrl,
+        store: Store,
+        clock: &SharedClock,
+    ) -> anyhow::Result<Ticks> {
         // A node reads this setting when it starts, not in its first tick.
         store.deletes_free_space().await;
         let parts = Parts {
@@ -80,7 +92,7 @@ impl Module {
             keeper: Keeper::start(LeaseOptions::new(url.expose(), "bench"), clock.clone())?,
             store,
         };
-        Ok(Ticks::begin(RuntimeOptions::default(), parts, WAIT).await?)
+        Ok(Ticks::begin(options, parts, WAIT).await?)
     }
 
     /// Runs one tick and returns whether work remains.

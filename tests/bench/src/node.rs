@@ -5,9 +5,10 @@ use std::num::NonZeroU32;
 use std::time::Duration;
 
 use aedile_clock::SharedClock;
+use aedile_engine::wit::DeleteOutcome;
 use aedile_log::{MetaUrl, Reader};
-use aedile_runtime::OrphanOptions;
 use aedile_runtime::usage::Scan;
+use aedile_runtime::{OrphanOptions, RuntimeOptions};
 use aedile_storage::{Credentials, StorageUri, Store, StoreOptions};
 use aedile_tests_support::s3::{ACCESS_KEY_ID, SECRET_ACCESS_KEY};
 use anyhow::Context as _;
@@ -49,25 +50,46 @@ impl Place {
 }
 
 /// Runs one orphan sweep through the host functions that the plugin calls. Returns the number
-/// of keys listed.
-pub(crate) async fn sweep(clock: &SharedClock, place: Place) -> anyhow::Result<usize> {
+/// of keys listed. With `deletes` it has no grace period, and every orphan must go.
+pub(crate) async fn sweep(
+    clock: &SharedClock,
+    place: Place,
+    deletes: bool,
+) -> anyhow::Result<usize> {
+    let mut options = RuntimeOptions::default();
+    if deletes {
+        (options.orphans.grace, options.orphans.breaker_percent) = (Duration::ZERO, 100);
+    }
     let module = Module::load(clock).await?;
     let ticks = module
-        .begin(&place.url()?, place.store(clock)?, clock)
+        .begin_with(options, &place.url()?, place.store(clock)?, clock)
         .await?;
     let (mut host, _) = ticks.host("orphans").await?;
+    let mut deleted = 0;
     let listed = loop {
-        let sweep = match host.find_orphans().await {
-            Ok(answer) => answer.map_err(|error| anyhow::anyhow!("{error:?}"))?,
-            Err(fatal) => anyhow::bail!("{fatal}"),
-        };
-        if sweep.complete {
+        let sweep = answer(host.find_orphans().await)?;
+        if !sweep.ripe.is_empty() {
+            let outcomes = answer(host.delete_orphan(sweep.ripe).await)?;
+            let gone = outcomes
+                .iter()
+                .filter(|it| matches!(it, DeleteOutcome::Deleted));
+            deleted += gone.count() as u64;
+        } else if sweep.complete {
+            let expected = if deletes { sweep.candidates } else { 0 };
+            anyhow::ensure!(deleted == expected, "{deleted} of {expected} were deleted");
             break sweep.listed;
         }
     };
     drop(host);
     ticks.end().await;
     Ok(usize::try_from(listed)?)
+}
+
+fn answer<T>(call: aedile_engine::Call<T>) -> anyhow::Result<T> {
+    match call {
+        Ok(answer) => answer.map_err(|error| anyhow::anyhow!("{error:?}")),
+        Err(fatal) => anyhow::bail!("{fatal}"),
+    }
 }
 
 /// Measures the store and returns the number of objects.

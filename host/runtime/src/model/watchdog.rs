@@ -14,7 +14,7 @@ use aedile_clock::{BootInstant, SharedClock};
 
 use super::lock;
 
-/// How long a task may go unpolled, apart from its plugin's time limits. It exceeds the timeouts
+/// How long a task may make no progress, apart from its plugin's time limits. It exceeds the timeouts
 /// of the database, the store and the compiler.
 pub(crate) const STALL_LIMIT: Duration = Duration::from_secs(90);
 

@@ -5,9 +5,11 @@ use std::time::Duration;
 use aedile_state::{Command, ObjectId, State};
 use proptest::prelude::*;
 
+use crate::capability::orphans::ages;
+use crate::capability::orphans::inspection::Inspection;
 use crate::control;
 use crate::control::hold;
-use crate::guard::{notes_age, ripe};
+use crate::guard::ripe;
 
 fn number() -> impl Strategy<Value = i64> {
     prop_oneof![
@@ -72,7 +74,8 @@ proptest! {
         // No mark was ever handed out, so there is none that could be old enough.
         prop_assert!(ripe(&state, now, grace) <= state.next_mark_seq());
         let mut orphans = [1, 7].map(|id| crate::model::orphan::Orphan::new(ObjectId(id), 1));
-        notes_age(&state, &mut orphans, |_| false, now, grace);
+        ages::age(&state, &mut orphans, &Inspection::default(), now, grace);
+        prop_assert_eq!(ages::age_of(&state, ObjectId(7), now, grace), None);
         prop_assert_eq!(orphans[1].age.counted, Duration::ZERO);
         prop_assert_eq!(control::run_requests(&state).len(), 1);
         prop_assert_eq!(control::step_downs(&state).len(), 1);

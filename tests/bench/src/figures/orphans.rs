@@ -8,9 +8,10 @@ use crate::numbers::Numbers;
 use crate::{Bar, Context, Figure, Samples, Unit, database, world};
 
 pub(super) const ABOUT: &str = "In a sweep, a new leader lists every key, checks it against two \
-views, reads the indexes of up to 1,250,000 orphans and records the result, \
-through the host functions that the plugin calls. All but 16 objects are orphans, which is its \
-worst case; later sweeps of a term read only new orphans. It takes minutes, so it runs once. \
+views and records the result, through the host functions that the plugin calls. All but 16 objects \
+are orphans, which is its worst case. The first sweep also reads the indexes of up to 1,250,000 \
+orphans, with one request each; later ones read only new orphans. The last sweep of the smaller \
+store has no grace period and deletes them all. The first and last run once. \
 `usage` runs on that catalog, where it reads 2000 indexes, and on one in which every \
 object is live. It lists eight key ranges at a time, while the sweep and the baseline list one \
 page after another. Its memory is the peak above that of a process that only loads the catalog. \
@@ -29,12 +30,17 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
     let some = context.size(1_000_000, 100_000, 2_000);
     let many = context.size(10_000_000, 1_000_000, 3_000);
     let rounds = context.rounds.div_ceil(2);
-    let mut figures = measure(context, some, rounds).await?;
-    figures.extend(measure(context, many, rounds).await?);
+    let mut figures = measure(context, some, rounds, true).await?;
+    figures.extend(measure(context, many, rounds, false).await?);
     Ok(figures)
 }
 
-async fn measure(context: &Context, keys: usize, rounds: usize) -> anyhow::Result<Vec<Figure>> {
+async fn measure(
+    context: &Context,
+    keys: usize,
+    rounds: usize,
+    deletes: bool,
+) -> anyhow::Result<Vec<Figure>> {
     let numbers = Numbers::start(keys as u64, Duration::ZERO, None, &context.clock).await?;
     let dir = tempfile::tempdir()?;
     let create = async |name: &str, payload: &[u8]| {
@@ -51,6 +57,18 @@ async fn measure(context: &Context, keys: usize, rounds: usize) -> anyhow::Resul
     // A sweep writes its result, so it needs its own database.
     let fresh = create("swept", &payload).await?;
 
+    let spawn = async |task, url: &String| {
+        let place = Place {
+            url: url.clone(),
+            storage: numbers.uri(),
+            rate: None,
+        };
+        let report = child::spawn(&context.binary, task, &serde_json::to_string(&place)?).await?;
+        anyhow::ensure!(report.objects == keys, "{} keys", report.objects);
+        Ok(report)
+    };
+
+    let mut sweeps = vec![("first sweep", vec![spawn(Task::Sweep, &fresh).await?])];
     let mut reports: [Vec<Report>; 4] = Default::default();
     for round in 0..rounds {
         let tasks = [
@@ -60,31 +78,28 @@ async fn measure(context: &Context, keys: usize, rounds: usize) -> anyhow::Resul
             (Task::Usage, &live),
         ];
         let mut order: Vec<_> = tasks.into_iter().zip(&mut reports).collect();
-        order.drain(..round.min(1));
         if round % 2 == 1 {
             order.reverse();
         }
         for ((task, url), reports) in order {
-            let place = Place {
-                url: url.clone(),
-                storage: numbers.uri(),
-                rate: None,
-            };
-            let report =
-                child::spawn(&context.binary, task, &serde_json::to_string(&place)?).await?;
-            anyhow::ensure!(report.objects == keys, "{} keys", report.objects);
-            reports.push(report);
+            reports.push(spawn(task, url).await?);
         }
     }
+    let last = match deletes {
+        true => Some(spawn(Task::DeleteOrphans, &fresh).await?),
+        false => None,
+    };
 
-    let [sweep, of_orphaned, listing, of_live] = reports;
+    let [later, of_orphaned, listing, of_live] = reports;
+    sweeps.push(("later sweep", later));
+    sweeps.extend(last.map(|report| ("sweep and delete", vec![report])));
     let seconds = |reports: &[Report]| {
         reports
             .iter()
             .map(|report| report.seconds)
             .collect::<Samples>()
     };
-    let time = |what, reports, bar| {
+    let time = |what, reports: &[Report], bar| {
         Figure::new(what, Unit::Seconds, seconds(reports))
             .beside("listing only", seconds(&listing))
             .must(bar)
@@ -94,14 +109,12 @@ async fn measure(context: &Context, keys: usize, rounds: usize) -> anyhow::Resul
         Figure::new(what, Unit::Mebibytes, reports.iter().map(above).collect())
             .must(Bar::AtMost(MIB, ""))
     };
-    let mut figures = vec![
-        time(
-            format!("sweep, {keys} keys"),
-            &sweep,
-            Bar::AtMost(SECONDS, ""),
-        ),
-        memory(format!("sweep, {keys} keys: peak memory"), &sweep, 0),
-    ];
+    let mut figures = Vec::new();
+    for (which, reports) in &sweeps {
+        let what = format!("{which}, {keys} keys");
+        figures.push(time(what.clone(), reports, Bar::AtMost(SECONDS, "")));
+        figures.push(memory(format!("{what}: peak memory"), reports, 0));
+    }
     for (kind, url, reports) in [
         ("orphaned", &orphaned, &of_orphaned),
         ("live", &live, &of_live),

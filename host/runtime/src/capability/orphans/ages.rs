@@ -10,7 +10,8 @@ use std::time::Duration;
 use aedile_state::{Command, ObjectId, State};
 use serde::{Deserialize, Serialize};
 
-use super::cohort::{Cohort, MAX_IDS};
+use super::cohort::{Cohort, MAX_IDS, fingerprint};
+use super::inspection::{Candidate, Inspection};
 use crate::model::orphan::{Age, Orphan};
 
 const CLOCK: &str = "aedile/orphans/clock";
@@ -31,6 +32,22 @@ struct Clock {
     at: i64,
 }
 
+impl Clock {
+    fn read(state: &State) -> Option<Self> {
+        serde_json::from_slice(state.kv_get(CLOCK)?).ok()
+    }
+
+    /// Decodes a record. An unparsable or future-dated one restarts its objects' ages.
+    fn date(self, value: &[u8]) -> Option<(Cohort, Age)> {
+        let cohort = Cohort::decode(value).filter(|it| (0..=self.counted).contains(&it.since))?;
+        let age = Age {
+            first_seen: cohort.first_seen,
+            counted: millis(self.counted - cohort.since),
+        };
+        Some((cohort, age))
+    }
+}
+
 /// The result of updating the ages.
 #[derive(Debug, Default)]
 pub(crate) struct Aged {
@@ -41,31 +58,24 @@ pub(crate) struct Aged {
 }
 
 /// Sets the ages of `orphans`, which are sorted by id, after a complete sweep. Drops the records of
-/// objects that are no longer orphans or are `exempt`, and adds new ones unless the grace period is
-/// zero.
+/// objects that are no longer orphans, and adds new ones unless the grace period is zero.
 pub(crate) fn age(
     state: &State,
     orphans: &mut [Orphan],
-    exempt: impl Fn(ObjectId) -> bool,
+    inspection: &Inspection,
     now: i64,
     grace: Duration,
 ) -> Aged {
     let mut aged = Aged::default();
-    let before = state
-        .kv_get(CLOCK)
-        .and_then(|value| serde_json::from_slice::<Clock>(value).ok());
+    let before = Clock::read(state);
     let clock = advance(before, now, grace, &mut aged);
+    // If the catalog catches up with an object, its grace period starts only then.
+    let exempt = |id| inspection.uncommitted.contains_key(&id);
+    let expendable = |ids: &[u64]| sized(ids, &inspection.expendable).map_or(0, fingerprint);
 
     let (mut noted, mut is_recorded) = (0, vec![false; orphans.len()]);
     for (key, value) in state.kv_scan(SEEN, None) {
-        // An unparsable or future-dated record restarts its objects' ages.
-        let cohort =
-            Cohort::decode(value).filter(|cohort| (0..=clock.counted).contains(&cohort.since));
-        let updated = cohort.and_then(|mut cohort| {
-            let age = Age {
-                first_seen: cohort.first_seen,
-                counted: millis(clock.counted - cohort.since),
-            };
+        let updated = clock.date(value).and_then(|(mut cohort, age)| {
             cohort.ids.retain(|&id| {
                 let found = orphans.binary_search_by_key(&id, |orphan| orphan.id.0);
                 let Some(at) = found.ok().filter(|_| !exempt(ObjectId(id))) else {
@@ -79,6 +89,7 @@ pub(crate) fn age(
                 }
                 true
             });
+            cohort.expendable = expendable(&cohort.ids);
             (!cohort.ids.is_empty()).then(|| cohort.encode())
         });
         noted += updated.as_ref().map_or(0, |value| key.len() + value.len());
@@ -105,6 +116,7 @@ pub(crate) fn age(
             first_seen: now,
             since: clock.counted,
             ids: ids.to_vec(),
+            expendable: expendable(ids),
         }
         .encode();
         if noted + key.len() + value.len() > MAX_BYTES {
@@ -124,6 +136,35 @@ pub(crate) fn age(
         _ => aged.commands.push(put(CLOCK.to_owned(), &clock)),
     }
     aged
+}
+
+/// The age that a sweep at `now` would give an orphan, if an earlier one has recorded it.
+pub(crate) fn age_of(state: &State, id: ObjectId, now: i64, grace: Duration) -> Option<Duration> {
+    let clock = advance(Clock::read(state), now, grace, &mut Aged::default());
+    let cohorts = state.kv_scan(SEEN, None);
+    let cohorts = cohorts.filter_map(|(_, value)| clock.date(value));
+    let own = cohorts.filter(|(cohort, _)| cohort.ids.binary_search(&id.0).is_ok());
+    own.map(|(_, age)| age.counted).min()
+}
+
+/// Those of the sorted `candidates` that a sweep of any term has found expendable, sorted. If
+/// one object of a record is missing or has another size, none of that record's is included.
+pub(super) fn expendable(state: &State, candidates: &[Candidate]) -> Vec<Candidate> {
+    let cohorts = state.kv_scan(SEEN, None);
+    let cohorts = cohorts.filter_map(|(_, value)| Cohort::decode(value));
+    let unchanged = cohorts.filter_map(|cohort| {
+        let objects = sized(&cohort.ids, candidates).filter(|_| cohort.expendable != 0)?;
+        (fingerprint(objects.iter().copied()) == cohort.expendable).then_some(objects)
+    });
+    let mut all = Vec::from_iter(unchanged.flatten());
+    all.sort_unstable();
+    all
+}
+
+/// Looks up all `ids` in the sorted `objects`.
+fn sized(ids: &[u64], objects: &[Candidate]) -> Option<Vec<Candidate>> {
+    let find = |id| Some(objects[objects.binary_search_by_key(id, |(id, _)| id.0).ok()?]);
+    ids.iter().map(find).collect()
 }
 
 /// Advances the logical clock.
@@ -147,15 +188,20 @@ fn advance(before: Option<Clock>, now: i64, grace: Duration, aged: &mut Aged) ->
     }
 }
 
-/// Returns the commands that remove deleted objects from the records.
-pub(crate) fn forget(state: &State, is_gone: impl Fn(ObjectId) -> bool) -> Vec<Command> {
+/// Returns the commands that remove deleted objects from the records. `gone` gives their sizes.
+pub(super) fn forget(state: &State, gone: impl Fn(ObjectId) -> Option<u64>) -> Vec<Command> {
     let mut commands = Vec::new();
     let mut left = false;
     for (key, value) in state.kv_scan(SEEN, None) {
         let Some(mut cohort) = Cohort::decode(value) else {
             continue;
         };
-        cohort.ids.retain(|&id| !is_gone(ObjectId(id)));
+        let deleted = |&id: &u64| Some((ObjectId(id), gone(ObjectId(id))?));
+        if cohort.expendable != 0 {
+            let share = fingerprint(cohort.ids.iter().filter_map(deleted));
+            cohort.expendable = cohort.expendable.wrapping_sub(share);
+        }
+        cohort.ids.retain(|id| deleted(id).is_none());
         left |= !cohort.ids.is_empty();
         commands.extend(replace(
             key,
@@ -223,7 +269,9 @@ mod tests {
     impl Notes {
         fn sweep(&mut self, ids: &[u64], now: i64, grace: Duration) -> Swept {
             let mut orphans: Vec<_> = ids.iter().map(|&id| Orphan::new(ObjectId(id), 1)).collect();
-            let Aged { commands, skipped } = age(&self.0, &mut orphans, |_| false, now, grace);
+            let mut inspection = Inspection::default();
+            inspection.expendable = listed(ids);
+            let Aged { commands, skipped } = age(&self.0, &mut orphans, &inspection, now, grace);
             self.apply(&commands);
             let ages = orphans
                 .iter()
@@ -243,12 +291,46 @@ mod tests {
         }
     }
 
+    fn listed(ids: &[u64]) -> Vec<Candidate> {
+        ids.iter().map(|&id| (ObjectId(id), 1)).collect()
+    }
+
+    #[test]
+    fn verdicts_are_kept_while_ids_and_sizes_stay_the_same() {
+        let mut notes = Notes::default();
+        notes.sweep(&[1, 2, 3], START, DAY);
+        notes.sweep(&[1, 2, 3, 7], START + HOUR, DAY);
+        let known = |notes: &Notes, objects: &[Candidate]| expendable(&notes.0, objects);
+        let mut all = listed(&[1, 2, 3, 7, 8]);
+        assert_eq!(known(&notes, &all), listed(&[1, 2, 3, 7]));
+        assert_eq!(known(&notes, &listed(&[1, 3, 7])), listed(&[7]));
+        all[1].1 = 2;
+        assert_eq!(known(&notes, &all), listed(&[7]));
+
+        notes.apply(&forget(&notes.0, |id| (id.0 == 2).then_some(1)));
+        assert_eq!(known(&notes, &listed(&[1, 3, 7])), listed(&[1, 3, 7]));
+        let hours = |id| age_of(&notes.0, ObjectId(id), START + HOUR, DAY);
+        assert_eq!(
+            [1, 7, 2].map(hours),
+            [Some(millis(HOUR)), Some(millis(0)), None]
+        );
+    }
+
+    #[test]
+    fn an_unread_orphan_ages_without_a_verdict() {
+        let (mut notes, mut orphans) = (Notes::default(), [Orphan::new(ObjectId(1), 1)]);
+        notes.apply(&age(&notes.0, &mut orphans, &Inspection::default(), START, DAY).commands);
+        assert_eq!(expendable(&notes.0, &listed(&[1])), []);
+        assert_eq!(hours(&notes.sweep(&[1], START + HOUR, DAY), 1), 1);
+        assert_eq!(expendable(&notes.0, &listed(&[1])), listed(&[1]));
+    }
+
     fn hours(aged: &Swept, id: u64) -> u64 {
         aged.ages[&ObjectId(id)].counted.as_secs() / 3600
     }
 
     #[test]
-    fn ages_run_from_the_first_sweep_and_a_known_object_begins_anew() {
+    fn ages_run_from_the_first_sweep_and_a_known_object_starts_again() {
         let mut notes = Notes::default();
         let first = notes.sweep(&[1, 2], START, DAY);
         assert_eq!((hours(&first, 1), first.commands.len()), (0, 2));
@@ -313,11 +395,11 @@ mod tests {
         let without: Vec<u64> = all.iter().copied().filter(|&id| id != 75_000).collect();
         let aged = notes.sweep(&without, START, DAY);
         assert_eq!(aged.commands.len(), 1);
-        let commands = forget(&notes.0, |id| id.0 < 100_000);
+        let commands = forget(&notes.0, |id| (id.0 < 100_000).then_some(1));
         assert_eq!(commands.len(), 2);
         notes.apply(&commands);
         assert_eq!(noted(&notes.0).len(), 2, "a chunk and the clock");
-        let commands = forget(&notes.0, |_| true);
+        let commands = forget(&notes.0, |_| Some(1));
         notes.apply(&commands);
         assert!(noted(&notes.0).is_empty());
     }
@@ -330,6 +412,7 @@ mod tests {
             first_seen: 0,
             since: HOUR,
             ids: vec![2],
+            expendable: 0,
         };
         let garbled = Command::PutKv {
             key: format!("{SEEN}x"),
@@ -356,6 +439,7 @@ mod tests {
             first_seen: 5,
             since: -10 * HOUR,
             ids: vec![1],
+            expendable: 0,
         };
         notes.apply(&[Command::PutKv {
             key: format!("{SEEN}z"),

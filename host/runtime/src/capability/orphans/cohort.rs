@@ -1,10 +1,13 @@
 //! The stored form of a set of orphans that one sweep saw for the first time.
 //!
-//! It is a version byte, two little-endian times, and the differences between ascending ids as
-//! LEB128, compressed with zstd. Earlier releases wrote JSON, and restart the ages of a record that
-//! they cannot read.
+//! It is a version byte, two times and a fingerprint in little-endian order, and the differences
+//! between ascending ids as LEB128, compressed with zstd. Earlier releases wrote JSON, and restart
+//! the ages of a record that they cannot read.
 
 use serde::Deserialize;
+
+use super::inspection::Candidate;
+use crate::model::entropy::mix;
 
 const VERSION: u8 = 2;
 /// Maximum ids per record.
@@ -21,6 +24,16 @@ pub(super) struct Cohort {
     pub(super) since: i64,
     /// Ascending.
     pub(super) ids: Vec<u64>,
+    /// The [`fingerprint`] of the objects if all their indexes showed them to be expendable, or
+    /// else 0.
+    #[serde(skip)]
+    pub(super) expendable: u64,
+}
+
+/// Sums up ids and sizes, so that an object that has been replaced is read again.
+pub(super) fn fingerprint(objects: impl IntoIterator<Item = Candidate>) -> u64 {
+    let terms = objects.into_iter().map(|(id, size)| mix(mix(!id.0) ^ size));
+    terms.fold(0, u64::wrapping_add)
 }
 
 impl Cohort {
@@ -40,6 +53,7 @@ impl Cohort {
             &[VERSION][..],
             &self.first_seen.to_le_bytes(),
             &self.since.to_le_bytes(),
+            &self.expendable.to_le_bytes(),
             &packed,
         ]
         .concat()
@@ -52,7 +66,8 @@ impl Cohort {
             return Some(cohort);
         };
         let (first_seen, rest) = rest.split_first_chunk()?;
-        let (since, packed) = rest.split_first_chunk()?;
+        let (since, rest) = rest.split_first_chunk()?;
+        let (expendable, packed) = rest.split_first_chunk()?;
         let gaps = zstd::bulk::decompress(packed, MAX_IDS * MAX_ID_BYTES).ok()?;
         let (mut ids, mut id, mut shift) = (Vec::new(), 0_u64, 0);
         for byte in gaps {
@@ -67,6 +82,7 @@ impl Cohort {
             first_seen: i64::from_le_bytes(*first_seen),
             since: i64::from_le_bytes(*since),
             ids,
+            expendable: u64::from_le_bytes(*expendable),
         })
     }
 }
@@ -81,6 +97,7 @@ mod tests {
             first_seen: 7,
             since: 3,
             ids: vec![0, 127, 300, u64::MAX],
+            expendable: 9,
         };
         let encoded = cohort.encode();
         let released = format!(
@@ -88,7 +105,11 @@ mod tests {
             u64::MAX
         );
         assert_eq!(Cohort::decode(&encoded), Some(cohort.clone()));
-        assert_eq!(Cohort::decode(released.as_bytes()), Some(cohort));
+        let unread = Cohort {
+            expendable: 0,
+            ..cohort
+        };
+        assert_eq!(Cohort::decode(released.as_bytes()), Some(unread));
         for length in 0..encoded.len() {
             assert!(Cohort::decode(&encoded[..length]).is_none_or(|cut| cut.ids.is_empty()));
         }

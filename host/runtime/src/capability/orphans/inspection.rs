@@ -13,7 +13,7 @@ pub(super) type Candidate = (ObjectId, u64);
 
 /// The verdicts on one sweep's candidates.
 #[derive(Debug, Default)]
-pub(super) struct Inspection {
+pub(crate) struct Inspection {
     /// How many candidates have been judged.
     done: usize,
     /// Sorted.
@@ -54,8 +54,8 @@ impl Inspection {
         reasons.chain(self.unread.clone()).collect()
     }
 
-    /// Judges further candidates, which are sorted, with at most `limit` reads. Those that an earlier sweep found
-    /// `expendable` need none.
+    /// Judges further candidates, which are sorted, with at most `limit` reads. Those that an
+    /// earlier sweep found `expendable` need none.
     pub(super) async fn advance(
         &mut self,
         guards: &Guards<impl Backend>,

@@ -9,7 +9,7 @@ pub(crate) mod ages;
 mod calls;
 mod cohort;
 mod found;
-mod inspection;
+pub(crate) mod inspection;
 pub(crate) mod judge;
 #[cfg(test)]
 mod tests;
@@ -294,9 +294,9 @@ impl OrphanSweeper {
             let view = guards.backend.latest();
             let (mut commands, any_gone) = {
                 let last = lock(&self.last);
-                let is_gone = |id| last.at(Stage::Gone, id).is_some();
+                let gone = |id| Some(last.at(Stage::Gone, id)?.size);
                 (
-                    ages::forget(&view.state, is_gone),
+                    ages::forget(&view.state, gone),
                     last.iter().any(|(stage, _)| stage == Stage::Gone),
                 )
             };
@@ -346,6 +346,10 @@ impl OrphanSweeper {
             if listing.cursor.is_complete() {
                 listing.kept.sort_unstable();
                 listing.kept.dedup_by_key(|(id, _)| *id);
+                let mut expendable = lock(&self.expendable);
+                if expendable.is_empty() {
+                    *expendable = Arc::new(ages::expendable(&listing.before.state, &listing.kept));
+                }
                 return Ok(true);
             }
         }
@@ -409,9 +413,7 @@ impl OrphanSweeper {
         let grace = self.options.grace;
         let inspection = &mut listing.inspection;
         inspection.retain(|id| orphans.binary_search_by_key(id, |orphan| orphan.id).is_ok());
-        // If the catalog catches up with an object, its grace period starts only then.
-        let exempt = |id| inspection.uncommitted.contains_key(&id);
-        let mut aged = ages::age(&after.state, &mut orphans, exempt, now, grace);
+        let mut aged = ages::age(&after.state, &mut orphans, inspection, now, grace);
         aged.commands
             .extend(Uncommitted::record(&after.state, &inspection.uncommitted));
         if !aged.skipped.is_zero() {

@@ -376,7 +376,7 @@ async fn ravel_1880_a_listing_that_fails_takes_nothing_and_changes_no_figure() {
     assert_eq!((portion.found.candidates, portion.eligible.len()), (8, 0));
     let before = guards.orphans.found();
     assert!(before.is_some());
-    let first = step(&guards).await.expect("it begins anew");
+    let first = step(&guards).await.expect("it starts again");
     assert!(!first.complete);
     let away = site.dir.path().with_extension("away");
     std::fs::rename(site.dir.path(), &away).expect("moved");

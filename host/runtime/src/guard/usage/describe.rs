@@ -11,7 +11,6 @@ use super::LinkIndex;
 use super::classify::{Class, Classifier, Object};
 use crate::capability::orphans::ages;
 use crate::control::compat::require_confirmed;
-use crate::model::orphan::Orphan;
 
 /// Says what an issued object is that is neither live, reserved nor marked, and what its deletion
 /// waits for. `now` is the database's time. Reads every live composite.
@@ -61,13 +60,12 @@ fn waits_for(state: &State, id: ObjectId, now: i64, grace: Duration) -> String {
     if let Err(reason) = require_confirmed(state) {
         return reason;
     }
-    let mut orphan = [Orphan::new(id, 0)];
-    ages::age(state, &mut orphan, |_| false, now, grace);
-    let left = grace.saturating_sub(Duration::from_secs(orphan[0].age.counted.as_secs()));
+    let age = ages::age_of(state, id, now, grace);
+    let left = grace.saturating_sub(Duration::from_secs(age.unwrap_or_default().as_secs()));
     let (grace, plugin) = (format_duration(grace), "the plugin `orphans`");
     if left.is_zero() {
         format!("{plugin} can delete it in its next sweep")
-    } else if orphan[0].age.first_seen == now {
+    } else if age.is_none() {
         format!("{plugin} can delete it {grace} after a sweep has seen it")
     } else {
         format!(

@@ -90,6 +90,30 @@ async fn only_orphans_whose_records_the_catalog_has_are_eligible() {
 }
 
 #[tokio::test]
+async fn a_new_leader_reads_an_orphan_again_only_if_it_was_replaced() {
+    let mut site = Site::new();
+    let orphan = site.orphan(&upload(site.world.stream, 0, 30));
+    let first = site.guards(OrphanOptions::default());
+    sweep(&first).await;
+    site.world.state = first.backend.latest().state.clone();
+
+    // A sweep that may read one index per call needs a call for each that it reads.
+    let others = site.abandoned(1);
+    let mut second = site.guards(at_once());
+    second.orphans.bounds.indexes = 1;
+    let portion = step(&second).await.expect("a step");
+    assert_eq!(portion.eligible, [others[0], orphan]);
+
+    let ahead = [
+        &upload(site.world.stream, 0, 31)[..27],
+        &upload(site.world.stream, 0, 31),
+    ]
+    .concat();
+    site.put(&object_key(orphan.0), &ahead);
+    assert_eq!(site.sweep_once().await, others);
+}
+
+#[tokio::test]
 async fn an_orphan_whose_records_are_recovered_becomes_eligible() {
     let mut site = Site::new();
     let orphan = site.orphan(&upload(site.world.stream, 0, 40));
