@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use aedile_log::{Change, LogError, Reader, Trace};
 use aedile_runtime::explain::{Aside, Explained, ObjectHistory, explain};
-use aedile_runtime::internal::describe_uncatalogued;
+use aedile_runtime::internal::{describe_uncatalogued, undelete_time_left};
 use aedile_runtime::parked::Parked;
 use aedile_runtime::plan::LeftObject;
 use aedile_runtime::runs::deletions;
@@ -38,16 +38,15 @@ impl Cluster {
         let id = object(wanted)?;
         let reader = self.reader().await?;
         let found = read(&reader, id).await;
-        let nodes = Nodes::read(&reader).await;
         reader.close().await;
-        let (mut explained, trace, now) = found?;
+        let (mut explained, trace, nodes, now) = found?;
         match self.store() {
             Ok(store) => {
                 let state = &trace.view.state;
                 explained.inspect(state, &store).await;
                 let unlisted = ObjectState::of(state, id) == ObjectState::default();
                 if unlisted && id < state.next_object_id() && explained.aside.is_none() {
-                    let grace = leader_grace(&nodes?).unwrap_or(self.orphans.grace);
+                    let grace = leader_grace(&nodes).unwrap_or(self.orphans.grace);
                     match describe_uncatalogued((state, now), &store, id, grace, &self.clock).await
                     {
                         Ok(answer) => explained.answer = answer,
@@ -123,11 +122,12 @@ fn object(wanted: &str) -> Result<ObjectId, Error> {
 async fn read(
     reader: &Reader,
     id: ObjectId,
-) -> Result<(Explained, Trace<ObjectState>, i64), LogError> {
+) -> Result<(Explained, Trace<ObjectState>, Nodes, i64), LogError> {
     let now = reader.database_now().await?.0;
     let trace = reader.trace(|state| ObjectState::of(state, id)).await?;
-    let nodes = reader.nodes().await?;
-    let nodes = nodes.into_iter().map(|node| NodeReport::new(node, now));
+    let records = reader.nodes().await?;
+    let configs = Nodes::new(&records, now);
+    let nodes = records.into_iter().map(|node| NodeReport::new(node, now));
     let running = nodes
         .filter(|node| !node.gone)
         .filter_map(|node| node.status);
@@ -143,8 +143,19 @@ async fn read(
             waits: true,
         });
     }
-    let explained = explain(&trace.view, id, of);
-    Ok((explained, trace, now))
+    let window = of.window.map(|it| Duration::from_millis(it.min_age_ms));
+    let mut explained = explain(&trace.view, id, of);
+    let is_in_use = explained.live.is_some() || explained.reserved_until.is_some();
+    if let (Some(window), Some(mark)) = (window, &explained.mark)
+        && explained.young
+        && explained.held.is_none()
+        && !is_in_use
+    {
+        let left = undelete_time_left(&trace.view.state, mark.place, now, window);
+        let left = Duration::from_secs(left.as_secs().max(1));
+        explained.answer += &format!(", in about {}", humantime::format_duration(left));
+    }
+    Ok((explained, trace, configs, now))
 }
 
 /// Collects what the running nodes report about an object.

@@ -262,7 +262,7 @@ mod tests {
             shown(follower.merge(heartbeat(1, 6..9, Some(5)), vec![])),
             ""
         );
-        // A restarted node numbers its lines anew.
+        // A restarted node numbers its lines from the start.
         assert_eq!(
             shown(follower.merge(heartbeat(2, 1..2, None), vec![])),
             "-1 1"

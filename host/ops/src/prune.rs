@@ -24,8 +24,7 @@ impl Cluster {
             let nodes = local::live_nodes(&log).await?;
             let running = nodes
                 .iter()
-                .filter_map(|node| rollout::plugin(&node.status, name))
-                .filter(|plugin| plugin["state"] != "absent")
+                .filter_map(|node| rollout::loaded(node, name))
                 // Falling back to the built-in module takes a complete history.
                 .map(|plugin| plugin["revision"].as_u64().unwrap_or(1))
                 .min();

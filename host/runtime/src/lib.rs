@@ -99,8 +99,11 @@ pub mod internal {
     pub use crate::capability::backup::file::{
         GENERATION_KEY, Header, counters, decode, encode_snapshot, generation,
     };
+    pub use crate::control::prune::delete_keys;
+    pub use crate::guard::keys::PLUGINS as PLUGIN_KEYS;
     pub use crate::guard::store::record::KEY as STORE_KEY;
     pub use crate::guard::usage::describe::describe_uncatalogued;
+    pub use crate::guard::window::undelete_time_left;
     pub use crate::model::entropy::nonce;
 }
 

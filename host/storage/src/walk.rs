@@ -181,7 +181,7 @@ mod tests {
             }
             assert_eq!(walk.next(&root).expect("it can be read"), None);
         }
-        assert!(!Walk::new("", None).continues("", None), "it begins anew");
+        assert!(!Walk::new("", None).continues("", None), "it starts again");
         let walk = Walk::new("b/c", None);
         assert!(walk.wanted("b/") && !walk.wanted("bc/"), "it is not read");
     }

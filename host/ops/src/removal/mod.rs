@@ -5,11 +5,11 @@ mod uninstall;
 
 use std::time::Duration;
 
-use aedile_log::{Answer, Log, Reader, View};
+use aedile_log::{Log, Reader, View};
 use aedile_runtime::RuntimeOptions;
-use aedile_runtime::control::ControlError;
 use aedile_runtime::guard::{StoreVerdict, verify_store_with_reader};
-use aedile_state::{Command, State};
+use aedile_runtime::internal::delete_keys;
+use aedile_state::State;
 use aedile_storage::internal::own_key;
 use aedile_storage::{FileError, FileKey, Store, Stored};
 use futures_util::future::try_join_all;
@@ -110,13 +110,7 @@ impl Selection {
         }
         for keys in self.keys.chunks(BATCH) {
             check().await?;
-            let deletes = keys.iter().cloned().map(|key| Command::DeleteKv { key });
-            let answers = log.propose(deletes.collect()).await?;
-            let done =
-                |answer: &Answer| matches!(answer, Answer::Applied(_) | Answer::Redundant(_));
-            if !answers.iter().all(done) {
-                return Err(ControlError::Request.into());
-            }
+            delete_keys(log, keys).await?;
         }
         Ok(())
     }

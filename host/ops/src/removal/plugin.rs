@@ -2,6 +2,7 @@
 
 use aedile_log::{Log, Reader};
 use aedile_runtime::control::{self, Prune};
+use aedile_runtime::internal::PLUGIN_KEYS;
 use aedile_state::State;
 use aedile_storage::{FileKey, MODULE_PREFIX, Stored};
 
@@ -47,7 +48,7 @@ impl Cluster {
         let prune = Prune::plan(&view.state, name, None, None)?;
         require_removed(log, name).await?;
         let mut selection = Selection::default();
-        selection.add_keys(&view.state, &format!("aedile/kv/{name}/"));
+        selection.add_keys(&view.state, &format!("{PLUGIN_KEYS}{name}/"));
         let files = FileKey::prefix_of(name).map_err(file_error)?;
         selection.add_files(&store, &files, |_| true).await?;
 
@@ -84,9 +85,10 @@ async fn require_removed(log: &Log, name: &str) -> Result<(), Error> {
     let latest = control::latest(&log.view().state, name).and_then(Result::ok);
     let reason = if !latest.is_some_and(|revision| revision.record.removed) {
         format!("it is not removed; first run `aedile plugin remove {name}`")
-    } else if let Some(node) = nodes.iter().find(|node| {
-        rollout::plugin(&node.status, name).is_some_and(|plugin| plugin["state"] != "absent")
-    }) {
+    } else if let Some(node) = nodes
+        .iter()
+        .find(|node| rollout::loaded(node, name).is_some())
+    {
         format!("node {} still has it loaded", node.node)
     } else {
         return Ok(());

@@ -2,6 +2,7 @@
 
 use aedile_lease::{Freezer, RESERVED};
 use aedile_log::{Reader, View, internal};
+use aedile_runtime::internal::PLUGIN_KEYS;
 use aedile_runtime::parked::ParkedList;
 use aedile_runtime::{LeaseStatus, hold};
 use aedile_storage::internal::OWN_PREFIX;
@@ -127,7 +128,7 @@ async fn require_unused(reader: &Reader, view: &View) -> Result<Vec<LeaseStatus>
 
 fn warnings(view: &View) -> Vec<String> {
     let parked = ParkedList::of(&view.state).parked.len() as u64;
-    let plugin_keys = view.state.kv_scan("aedile/kv/", None).count() as u64;
+    let plugin_keys = view.state.kv_scan(PLUGIN_KEYS, None).count() as u64;
     [
         (
             parked,

@@ -29,7 +29,7 @@ pub(crate) mod lease_history;
 mod local;
 mod node_config;
 pub mod parked;
-mod prune;
+pub(crate) mod prune;
 mod read;
 mod record;
 pub(crate) mod rollback;

@@ -103,12 +103,20 @@ impl Prune {
             value: b"1".to_vec(),
         }];
         confirm(log, marker).await?;
-        for keys in self.keys.chunks(BATCH) {
-            let deletes = keys.iter().cloned().map(|key| Command::DeleteKv { key });
-            confirm(log, deletes.collect()).await?;
-        }
-        Ok(())
+        delete_keys(log, &self.keys).await
     }
+}
+
+/// Deletes keys in order.
+///
+/// # Errors
+/// A write failed or was not confirmed.
+pub async fn delete_keys(log: &Log, keys: &[String]) -> Result<(), ControlError> {
+    for keys in keys.chunks(BATCH) {
+        let deletes = keys.iter().cloned().map(|key| Command::DeleteKv { key });
+        confirm(log, deletes.collect()).await?;
+    }
+    Ok(())
 }
 
 async fn confirm(log: &Log, commands: Vec<Command>) -> Result<(), ControlError> {

@@ -5,7 +5,7 @@ use aedile_clock::{Mutant, mutant};
 /// The control range: Aedile's own keys.
 const CONTROL: &str = "aedile/";
 /// The part of it where plugins have their keys.
-const PLUGINS: &str = "aedile/kv/";
+pub const PLUGINS: &str = "aedile/kv/";
 /// Longest key that is proposed, in bytes.
 const MAX_KEY_BYTES: usize = 1024;
 

@@ -14,7 +14,7 @@ pub(crate) mod holds;
 mod judge;
 #[cfg(test)]
 mod judge_tests;
-mod keys;
+pub(crate) mod keys;
 mod ledger;
 
 mod link_cache;
@@ -28,7 +28,7 @@ mod term;
 #[cfg(test)]
 pub(crate) mod testing;
 pub mod usage;
-mod window;
+pub(crate) mod window;
 
 use std::collections::{HashMap, HashSet};
 
@@ -46,8 +46,6 @@ pub use store::{
 };
 
 pub(crate) use crate::capability::orphans::OrphanSweeper;
-#[cfg(test)]
-pub(crate) use crate::capability::orphans::ages::age as notes_age;
 pub(crate) use delete::deferred::{DeferReason, DeferredDeletes, RetryPolicy};
 pub(crate) use delete::{CallLimit, Deletion, NOT_SENT, Refusal};
 pub(crate) use guards::{Guards, Item, item};

@@ -74,6 +74,14 @@ impl Checkpoints {
         ripe.map(|(place, _)| *place).max().unwrap_or(0)
     }
 
+    fn time_left(&self, mark: u64, now: i64, window: Duration) -> Duration {
+        let dated = self.marks.iter().find(|(place, _)| *place > mark);
+        let age = dated.map_or(0, |(_, since)| {
+            self.clock(now, millis(window)).saturating_sub(*since)
+        });
+        window.saturating_sub(Duration::from_millis(u64::try_from(age).unwrap_or(0)))
+    }
+
     /// The updated record, given the next mark's sequence number. `None` if no write is
     /// needed yet.
     fn after(&self, next: u64, now: i64, window: i64) -> Option<Self> {
@@ -111,6 +119,12 @@ pub(crate) fn ripe(state: &State, now: i64, window: Duration) -> u64 {
         return u64::MAX;
     }
     Checkpoints::read(state).cutoff(now, millis(window))
+}
+
+/// How much longer the mark with this sequence number stays in the window, at database time
+/// `now`. A mark that no checkpoint has dated yet has all of it left.
+pub fn undelete_time_left(state: &State, mark: u64, now: i64, window: Duration) -> Duration {
+    Checkpoints::read(state).time_left(mark, now, window)
 }
 
 /// The window of one term.
@@ -262,6 +276,15 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn time_left_counts_from_the_first_checkpoint_after_the_mark() {
+        let (start, window) = (1_800_000_000_000, Duration::from_millis(WINDOW as u64));
+        let first = Checkpoints::default().after(2, start, WINDOW).expect("due");
+        let second = first.after(3, start + 1000, WINDOW).expect("due");
+        let left = |mark| second.time_left(mark, start + 1500, window).as_millis();
+        assert_eq!([1, 2, 3].map(left), [4900, 5900, 6400]);
     }
 
     #[test]
