@@ -28,7 +28,7 @@ them. Only root should be able to read that file, so use `sudo aedile status`.
 
 Durations need a unit: `500ms`, `10s`, `1m`, `24h`, `7d`. A boolean flag without a value
 means `true`. An empty variable counts as unset.
-[connections.md](connections.md#values) has the full syntax of values.
+[values.md](values.md) has the full syntax of values.
 ";
 
 const REST: &str = "

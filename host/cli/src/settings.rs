@@ -183,10 +183,10 @@ settings! {
         "Send trims to this PicoMQ stream listener [default: append them to the log]",
         "Any node of this database's cluster, as in http://pico:4437. A node does not notice a \
          trim that reaches only the log. Plugins also need it to read records and to delete \
-         streams by name. See docs/connections.md.";
+         streams by name. See docs/picomq-api.md.";
     PICOMQ_TOKEN = "picomq-token", "AEDILE_PICOMQ_TOKEN", Some("TOKEN"), file: false, secret: true,
         scope: Node, heading: "PicoMQ",
-        "Bearer token for --picomq-url; docs/connections.md lists its permissions",
+        "Bearer token for --picomq-url; docs/picomq-api.md lists its permissions",
         "Pass it in the environment, not on the command line. It is never printed.";
     PICOMQ_CA = "picomq-ca", "AEDILE_PICOMQ_CA", Some("FILE"), file: true, secret: false,
         scope: Node, heading: "PicoMQ",
