@@ -139,7 +139,7 @@ function backup({ plugins, now }) {
   return h('article', { class: 'panel tile', id: 'backup' },
     h('h3', null, 'Backup'),
     at === null
-      ? h('p', { class: 'figure missing' }, latest?.state === 'disabled' ? 'Disabled' : 'None yet')
+      ? h('p', { class: 'figure missing' }, latest?.state === 'disabled' ? 'Disabled' : 'Not reported yet')
       : [h('p', { class: 'figure' }, bytes(figures.bytes ?? 0)),
         h('p', { class: stale ? 'sub warn' : 'sub', title: moment(at) }, `Current ${ago(at, now)}`)],
     figures.failing === 1 && h('p', { class: 'sub warn' }, 'Failing; the leader’s log says why'));
