@@ -3,6 +3,7 @@
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::Path;
+use std::time::Duration;
 
 use aedile_engine::{CompileOptions, Engine, EngineOptions, Grants};
 use aedile_runtime::Role;
@@ -21,9 +22,11 @@ pub(super) const ABOUT: &str = "The modules are those of `plugin new`. A cold co
 a new engine with an empty cache directory; a cached load does so with that directory. `plugin set` \
 is the whole command, until the node runs the new configuration. Each swap deploys a module with \
 another digest to one `aedile run` process, and waits for a tick. Memory is that process's resident \
-size above what it had before the first deploy.";
+size above what it had before the first deploy. After the removal it is read three seconds later, \
+because the leader keeps the previous set of plugins for a second.";
 
 const NAME: &str = "job";
+const AFTER_REMOVAL: Duration = Duration::from_secs(3);
 
 pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
     if context.scale == Scale::Toy {
@@ -102,6 +105,7 @@ async fn measure(context: &Context, title: &str, module: &Module) -> anyhow::Res
         set.push(context.since(began).as_secs_f64() * 1e3);
     }
     plugin("remove job --wait");
+    context.clock.sleep(AFTER_REMOVAL).await;
     let removed = resident(&node)? - idle;
 
     let timed = |what, samples, most| {

@@ -12,7 +12,7 @@ use aedile_tests_support::evidence::Found;
 const SEEDS: u64 = 60;
 
 /// The results of runs with at least this many seeds are recorded.
-const LONG: u64 = 10_000;
+const LONG: u64 = 2000;
 
 #[test]
 fn random_faults_violate_no_invariant() {
