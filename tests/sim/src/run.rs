@@ -10,7 +10,7 @@ use aedile_runtime::Role;
 use crate::cluster::{Cluster, Order};
 use crate::node;
 use crate::plan::{Fault, ORPHAN_GRACE, Plan};
-use crate::world::{Link, Nanos, World, nanos};
+use crate::world::{LOST, Link, Nanos, World, nanos};
 
 /// The interval between inspections of the nodes.
 const LOOK: Duration = Duration::from_secs(1);
@@ -106,12 +106,15 @@ impl Run {
 
     /// Checks that an idle cluster makes no redundant writes and keeps its leader.
     fn stay_idle(&mut self) -> Result<(), String> {
-        let (idle, before, epoch) = {
+        let (idle, recovered, epoch) = {
             let mut world = self.cluster.shared.lock();
             world.truth.idle = true;
             let epoch = world.lease(&world.row).epoch;
-            (world.now + nanos(IDLE), world.database.heartbeats, epoch)
+            (world.now + nanos(IDLE), world.healed + nanos(LOST), epoch)
         };
+        // Until then a lost request can still fail a tick, which is news for a heartbeat.
+        self.watch(idle, |run| run.cluster.shared.lock().now >= recovered)?;
+        let before = self.cluster.shared.lock().database.heartbeats;
         self.watch(idle, |_| false)?;
         let mut world = self.cluster.shared.lock();
         world.truth.idle = false;
