@@ -3,7 +3,7 @@
 //! The time of the last completed run is stored in the replicated map, so the next leader
 //! can detect missed runs. One tick makes up for any number of them.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use aedile_clock::UnixMillis;
@@ -109,37 +109,47 @@ pub(crate) async fn begin<B: Backend>(guards: &Guards<B>, loaded: &LoadedPlugin,
     }
 }
 
+/// The origin of each directory and built-in plugin, by name. It keeps no module in memory.
+pub(super) type LocalPlugins = BTreeMap<String, String>;
+
+fn local(set: &PluginSet) -> impl Iterator<Item = &LoadedPlugin> {
+    let plugins = set.plugins.values().map(AsRef::as_ref);
+    plugins.filter(|it: &&LoadedPlugin| it.revision.is_none() && !it.canary_only)
+}
+
+pub(super) fn local_plugins(set: &PluginSet) -> LocalPlugins {
+    let entry = |it: &LoadedPlugin| (it.name().to_owned(), it.origin.clone());
+    local(set).map(entry).collect()
+}
+
 /// Records that directory and built-in plugins are disabled, removed or no longer on a cron
 /// schedule, so that they do not make up for that time later. For a deployed plugin, its
 /// revisions show this. Returns whether everything is recorded.
 pub(super) async fn suspend_inactive<B: Backend>(
     guards: &Guards<B>,
-    before: &PluginSet,
+    before: &LocalPlugins,
     now: &PluginSet,
 ) -> bool {
     // A plugin that is merely absent or fails to load here may be running on the next leader.
-    let is_removed = |loaded: &&Arc<LoadedPlugin>| {
-        let is_own = |problem: &Problem| {
-            problem.origin == loaded.origin || problem.plugin.as_deref() == Some(loaded.name())
-        };
-        !now.plugins.contains_key(loaded.name()) && !now.problems.iter().any(is_own)
+    let is_removed = |&(name, origin): &(&String, &String)| {
+        let is_own = |it: &Problem| it.origin == *origin || it.plugin.as_ref() == Some(name);
+        !now.plugins.contains_key(name) && !now.problems.iter().any(is_own)
     };
-    let removed = before.plugins.values().filter(is_removed);
-    let present = now.plugins.values().map(|it| (it, it.settings.enabled));
+    let removed = before
+        .iter()
+        .filter(is_removed)
+        .map(|(name, _)| (&**name, None));
+    let present = local(now).map(|it| (it.name(), it.settings.enabled.then_some(&it.timetable)));
     let (view, mut commands) = (guards.backend.latest(), Vec::new());
-    for (loaded, is_active) in present.chain(removed.map(|it| (it, false))) {
-        let name = loaded.name();
-        if loaded.revision.is_some() || loaded.canary_only {
-            continue;
-        }
-        let follows_cron = is_active && matches!(loaded.timetable, Timetable::Cron(_));
+    for (name, timetable) in present.chain(removed) {
+        let follows_cron = matches!(timetable, Some(Timetable::Cron(_)));
         if !follows_cron && recorded_schedule(&view.state, name).is_some_and(|it| !it.is_empty()) {
             commands.push(Command::PutKv {
                 key: format!("{SCHEDULE_PREFIX}{name}"),
                 value: Vec::new(),
             });
         }
-        if !is_active {
+        if timetable.is_none() {
             commands.extend(last_run::forget(&view.state, name));
         }
     }

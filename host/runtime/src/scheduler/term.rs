@@ -109,7 +109,7 @@ async fn caught_up(term: &TermContext) -> bool {
 /// retries unreadable composites. Under the shared lease it also records clock jumps, updates
 /// parked objects and suspends the schedules of disabled plugins. It reads the cached view, so an idle round makes no queries.
 async fn housekeeping(term: &TermContext, set: watch::Receiver<Arc<PluginSet>>) {
-    let mut before = set.borrow().clone();
+    let mut before = cron::local_plugins(&set.borrow());
     let mut next_report = term.clock.boot();
     while !term.soft.is_cancelled() {
         if term.clock.boot() >= next_report && log_reclaimed(&term.guards) {
@@ -127,7 +127,7 @@ async fn housekeeping(term: &TermContext, set: watch::Receiver<Arc<PluginSet>>) 
             kept = kept.and(update_parked(&term.guards).await);
             let now = set.borrow().clone();
             if cron::suspend_inactive(&term.guards, &before, &now).await {
-                before = now;
+                before = cron::local_plugins(&now);
             }
         }
         match kept {

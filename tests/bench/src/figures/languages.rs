@@ -22,8 +22,7 @@ pub(super) const ABOUT: &str = "The modules are those of `plugin new`. A cold co
 a new engine with an empty cache directory; a cached load does so with that directory. `plugin set` \
 is the whole command, until the node runs the new configuration. Each swap deploys a module with \
 another digest to one `aedile run` process, and waits for a tick. Memory is that process's resident \
-size above what it had before the first deploy. After the removal it is read three seconds later, \
-because the leader keeps the previous set of plugins for a second.";
+size above what it had before the first deploy. After the removal it is read three seconds later.";
 
 const NAME: &str = "job";
 const AFTER_REMOVAL: Duration = Duration::from_secs(3);
