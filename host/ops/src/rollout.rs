@@ -14,7 +14,9 @@ use serde_json::Value;
 
 use crate::{Cluster, Error, Report};
 
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// A wait polls after a twentieth of the time that it has lasted, within these limits.
+const MIN_POLL: Duration = Duration::from_millis(50);
+const MAX_POLL: Duration = Duration::from_secs(1);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A revision's state on a node, with an explanation.
@@ -243,10 +245,14 @@ pub async fn wait(cluster: &Cluster, report: &Report, timeout: Duration) -> Resu
             let nodes = crate::local::live_nodes(&log).await?;
             let fate = follow(&log.catch_up(CATCH_UP_TIMEOUT).await?.state, report, number);
             let (rollout, pending) = assess(fate, report, &nodes, deadline);
-            if !pending || cluster.clock.boot().since(started) >= timeout {
+            let waited = cluster.clock.boot().since(started);
+            if !pending || waited >= timeout {
                 return Ok(rollout);
             }
-            cluster.clock.sleep(POLL_INTERVAL).await;
+            cluster
+                .clock
+                .sleep((waited / 20).clamp(MIN_POLL, MAX_POLL))
+                .await;
         }
     }
     .await;
