@@ -106,16 +106,16 @@ impl Run {
 
     /// Checks that an idle cluster makes no redundant writes and keeps its leader.
     fn stay_idle(&mut self) -> Result<(), String> {
-        let (idle, recovered, epoch) = {
+        let (recovered, epoch) = {
             let mut world = self.cluster.shared.lock();
             world.truth.idle = true;
             let epoch = world.lease(&world.row).epoch;
-            (world.now + nanos(IDLE), world.healed + nanos(LOST), epoch)
+            (world.now.max(world.healed + nanos(LOST)), epoch)
         };
         // Until then a lost request can still fail a tick, which is news for a heartbeat.
-        self.watch(idle, |run| run.cluster.shared.lock().now >= recovered)?;
+        self.watch(recovered, |_| false)?;
         let before = self.cluster.shared.lock().database.heartbeats;
-        self.watch(idle, |_| false)?;
+        self.watch(recovered + nanos(IDLE), |_| false)?;
         let mut world = self.cluster.shared.lock();
         world.truth.idle = false;
         // Allow each node one regular heartbeat and one for a recent change. A further
