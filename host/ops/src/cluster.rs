@@ -156,7 +156,7 @@ impl Cluster {
             ModuleRef::Stored(stored) => Some(self.fetch(stored).await?),
         };
         if let Some(module) = module {
-            deploy::revalidate(&self.engine()?, module, &report.record).await?;
+            deploy::revalidate(self, module, &report.record).await?;
         }
         if settings.config.is_some() {
             standby::configure(self, editor, &mut report).await?;

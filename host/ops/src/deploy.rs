@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use aedile_clock::Workers;
 use aedile_engine::{Engine, EngineOptions, Grant, Inspection, Plugin};
 use aedile_runtime::control::{self, Action, ModuleRef, Record, StoredModule};
 use aedile_runtime::{Candidate, Plan, PlanParts, PluginSettings, PreflightError, RuntimeOptions};
@@ -146,7 +147,7 @@ impl Upload {
     async fn first_tick(&self, cluster: &Cluster, record: &Record) -> Result<Plan, Error> {
         let candidate = Candidate {
             bytes: self.request.module[..].into(),
-            settings: check_manifest(&self.inspection, record).await?,
+            settings: check_manifest(&self.inspection, record, cluster.clock.workers()).await?,
         };
         let options = RuntimeOptions {
             orphans: cluster.orphans,
@@ -207,7 +208,11 @@ fn adopt(mut record: Record, before: Option<&Record>) -> Record {
 }
 
 /// Checks a record against the module's initial memory and configuration schema.
-async fn check_manifest(module: &Inspection, record: &Record) -> Result<PluginSettings, Error> {
+async fn check_manifest(
+    module: &Inspection,
+    record: &Record,
+    workers: Workers,
+) -> Result<PluginSettings, Error> {
     let name = format!("`{}`", module.manifest.name);
     let settings = record.settings().map_err(Error::refused(&name))?;
     let (needed, limit) = (module.minimum_memory, settings.limits.memory as u64);
@@ -222,7 +227,8 @@ async fn check_manifest(module: &Inspection, record: &Record) -> Result<PluginSe
     }
     if let Some(schema) = module.manifest.config_schema.clone() {
         let config = record.config.clone();
-        tokio::task::spawn_blocking(move || schema::check(&schema, &config))
+        workers
+            .run(move || schema::check(&schema, &config))
             .await
             .map_err(|error| Error::Backend(error.into()))?
             .map_err(Error::refused(&name))?;
@@ -232,12 +238,13 @@ async fn check_manifest(module: &Inspection, record: &Record) -> Result<PluginSe
 
 /// Checks new settings against the module that is already deployed.
 pub(crate) async fn revalidate(
-    engine: &Engine,
+    cluster: &Cluster,
     module: Vec<u8>,
     record: &Record,
 ) -> Result<(), Error> {
+    let engine = cluster.engine()?;
     let inspection = engine.inspect(&module)?;
-    let settings = check_manifest(&inspection, record).await?;
+    let settings = check_manifest(&inspection, record, cluster.clock.workers()).await?;
     let grants = inspection.manifest.grants.into_iter().collect();
     let valid = validate_config(&engine.load(module, &grants).await?, &settings).await;
     valid.map_err(Error::refused(&format!("`{}`", inspection.manifest.name)))

@@ -152,7 +152,7 @@ pub(crate) async fn follow(
 ) {
     loop {
         let path = path.clone();
-        let read = tokio::task::spawn_blocking(move || StopList::read(&path)).await;
+        let read = clock.workers().run(move || StopList::read(&path)).await;
         if let Ok(now) = read {
             stops.send_if_modified(|before| {
                 let changed = **before != now;

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use aedile_clock::{BootInstant, SharedClock};
+use aedile_clock::{BootInstant, SharedClock, Workers};
 use aedile_engine::Engine;
 use aedile_supply::Trust;
 use tokio_util::task::AbortOnDropHandle;
@@ -128,7 +128,7 @@ impl Directory {
         let now = clock.boot();
         let path = self.path.clone();
         let list = move || Ok((fingerprint_all(&path)?, SettingsFile::unused(&path)));
-        let (found, unused) = match blocking(list).await {
+        let (found, unused) = match blocking(clock.workers(), list).await {
             Ok(found) => found,
             Err(error) => {
                 let problem = Problem {
@@ -180,7 +180,10 @@ impl Directory {
                     continue;
                 }
             }
-            if !file.start(&path, stamp, engine, &self.trust).await {
+            if !file
+                .start(&path, stamp, engine, &self.trust, clock.workers())
+                .await
+            {
                 // The file changed while it was being read.
                 file.pending = None;
                 result.unsettled = true;
@@ -286,10 +289,11 @@ impl File {
         stamp: PluginFingerprint,
         engine: &Engine,
         trust: &Trust,
+        workers: Workers,
     ) -> bool {
         let module = path.to_owned();
         let signed = !trust.keys().is_empty();
-        let content = match blocking(move || read(&module, signed)).await {
+        let content = match blocking(workers, move || read(&module, signed)).await {
             Ok((_, again)) if again != stamp => return false,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return false,
             read => read.map(|(content, _)| content),
@@ -478,9 +482,11 @@ fn read(module: &Path, signed: bool) -> io::Result<(Content, PluginFingerprint)>
 }
 
 async fn blocking<T: Send + 'static>(
+    workers: Workers,
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
-    tokio::task::spawn_blocking(work)
+    workers
+        .run(work)
         .await
         .unwrap_or_else(|error| Err(io::Error::other(error)))
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aedile_clock::{SharedClock, watch};
+use aedile_clock::{SharedClock, Workers, watch};
 use aedile_engine::Engine;
 use aedile_log::View;
 use aedile_state::State;
@@ -250,9 +250,10 @@ impl Sources {
         path: Option<std::path::PathBuf>,
     ) {
         let event = Arc::new(Notify::new());
-        // Without file events, polling still finds every change.
+        // Without file events, polling still finds every change. They need a thread.
         let _watcher = path
             .as_deref()
+            .filter(|_| self.clock.workers() == Workers::Threads)
             .and_then(|path| watch_directory(path, event.clone()));
         let mut next_scan = self.clock.boot() + self.rescan;
         // Pick up rows applied since `open`.
