@@ -36,6 +36,8 @@ pub struct Cluster {
     pub orphans: OrphanOptions,
     /// The nodes' `--version-grace`, for the command that [`Cluster::usage`] suggests.
     pub version_grace: Option<Duration>,
+    /// The same for `--wal-version-grace`.
+    pub wal_version_grace: Option<Duration>,
     /// The limits on validating and compiling a module.
     pub engine: EngineOptions,
     /// Where modules are compiled and cached.
@@ -56,6 +58,7 @@ impl Cluster {
             trust: Trust::default(),
             orphans: OrphanOptions::default(),
             version_grace: None,
+            wal_version_grace: None,
             engine: EngineOptions::default(),
             compile: Default::default(),
             clock: Arc::new(SystemClock),

@@ -13,7 +13,13 @@ use aedile_state::State;
 use crate::{Error, format, rollout};
 
 /// Settings that protect data only if every node that can lead has the same value.
-const SHARED: [&str; 4] = ["min-age", "orphan-grace", "upload-grace", "version-grace"];
+const SHARED: [&str; 5] = [
+    "min-age",
+    "orphan-grace",
+    "upload-grace",
+    "version-grace",
+    "wal-version-grace",
+];
 
 /// The running nodes of a cluster, with their configurations.
 #[derive(Debug, Default)]

@@ -18,6 +18,7 @@ pub(super) fn usage() -> Command {
         s::ORPHAN_BREAKER_COUNT,
         s::ORPHAN_BREAKER_PERCENT,
         s::VERSION_GRACE,
+        s::WAL_VERSION_GRACE,
     ];
     named("usage", &settings)
         .mut_arg(s::EVERY.name, |arg| {

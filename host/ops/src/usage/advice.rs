@@ -13,6 +13,8 @@ use crate::{Cluster, rollout};
 
 /// Suggested if none is configured. It is long because a purge cannot be undone.
 const VERSION_GRACE: Duration = Duration::from_hours(365 * 24);
+/// The same for versions of the write-ahead log, which no restore reads.
+const WAL_VERSION_GRACE: Duration = Duration::from_hours(24);
 
 pub(super) struct Advisor<'a> {
     cluster: &'a Cluster,
@@ -71,7 +73,8 @@ impl<'a> Advisor<'a> {
                 if category == Category::NoncurrentVersions && usage.wal_version_bytes > 0 {
                     if let Some(command) = found.command.as_mut().filter(|_| self.nodes.is_empty())
                     {
-                        command.push_str(" --wal-version-grace 1d");
+                        let grace = self.cluster.wal_version_grace.unwrap_or(WAL_VERSION_GRACE);
+                        *command += &format!(" --wal-version-grace {}", duration_argument(grace));
                     }
                     usage.notes.push(format!(
                         "{} of the noncurrent versions are from PicoMQ's write-ahead log; only nodes \

@@ -28,6 +28,7 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
     let in_force = in_force(config).await?;
     cluster.orphans = in_force.config.orphans()?;
     cluster.version_grace = in_force.config.grace(settings::VERSION_GRACE)?;
+    cluster.wal_version_grace = in_force.config.grace(settings::WAL_VERSION_GRACE)?;
     let mut scan = Scan::default();
     if config.switch(settings::EVERY)? {
         scan.streams = usize::MAX;
@@ -64,12 +65,13 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
 async fn in_force(config: &Config) -> anyhow::Result<InForce> {
     let mut services = Services::default();
     services.version_grace = config.grace(settings::VERSION_GRACE)?;
+    services.wal_version_grace = config.grace(settings::WAL_VERSION_GRACE)?;
     let mut own = services.node_config(&RuntimeOptions {
         orphans: config.orphans()?,
         ..RuntimeOptions::default()
     });
     own.values
-        .retain(|name, _| name.starts_with("orphan-") || name == settings::VERSION_GRACE.name);
+        .retain(|name, _| name.starts_with("orphan-") || name.ends_with("version-grace"));
     let reader = commands::reader(config, &commands::clock()).await?;
     let in_force = InForce::read(config, &own, &reader).await;
     reader.close().await;
