@@ -47,7 +47,9 @@ impl Cluster {
                 let unlisted = ObjectState::of(state, id) == ObjectState::default();
                 if unlisted && id < state.next_object_id() && explained.aside.is_none() {
                     let grace = leader_grace(&nodes).unwrap_or(self.orphans.grace);
-                    match describe_uncatalogued((state, now), &store, id, grace, &self.clock).await
+                    let leader = nodes.leader().map(|(node, _)| &node.status);
+                    let sweep = (grace, leader.and_then(|it| it["orphans"]["held"].as_str()));
+                    match describe_uncatalogued((state, now), &store, id, sweep, &self.clock).await
                     {
                         Ok(answer) => explained.answer = answer,
                         Err(error) => tracing::warn!("the store was not consulted: {error}"),

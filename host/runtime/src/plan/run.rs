@@ -248,7 +248,7 @@ fn orphans(guards: &Guards<Dry>) -> Option<PlannedOrphans> {
         Some(_) if !guards.backend.latest().state.is_dialect_confirmed() => {
             "waits for the dialect to be verified".to_owned()
         }
-        Some(_) => "held".to_owned(),
+        Some(_) => "blocked by the circuit breaker".to_owned(),
         None if counted < grace => format!(
             "orphaned for {} of the {} grace period",
             humantime::format_duration(Duration::from_secs(counted.as_secs())),

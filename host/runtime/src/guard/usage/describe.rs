@@ -13,7 +13,8 @@ use crate::capability::orphans::ages;
 use crate::control::compat::require_confirmed;
 
 /// Says what an issued object is that is neither live, reserved nor marked, and what its deletion
-/// waits for. `now` is the database's time. Reads every live composite.
+/// waits for. `now` is the database's time, and `blocked` the leader's reason to delete no orphan.
+/// Reads every live composite.
 ///
 /// # Errors
 /// The store cannot tell whether it has the object.
@@ -21,7 +22,7 @@ pub async fn describe_uncatalogued(
     (state, now): (&State, i64),
     store: &Store,
     id: ObjectId,
-    grace: Duration,
+    (grace, blocked): (Duration, Option<&str>),
     clock: &SharedClock,
 ) -> Result<String, StorageError> {
     let Some(stored) = store.head(id.0).await? else {
@@ -47,7 +48,10 @@ pub async fn describe_uncatalogued(
         Class::Parked => "it is a part of a parked composite; see `aedile parked list`".to_owned(),
         Class::Orphan => format!(
             "it is an orphan: nothing refers to it; {}",
-            waits_for(state, id, now, grace)
+            blocked.map_or_else(
+                || waits_for(state, id, now, grace),
+                |it| format!("its deletion is blocked: {it}")
+            )
         ),
         Class::Disputed => {
             "it is kept until the dialect is known, which decides whether it is live".to_owned()
