@@ -103,7 +103,8 @@ async fn require_unused(reader: &Reader, view: &View) -> Result<Vec<LeaseStatus>
     let running = Vec::from_iter(rollout::live(&nodes, now).map(|node| node.node.as_str()));
     if !running.is_empty() {
         return refuse(format!(
-            "stop these Aedile nodes first: {}",
+            "stop these Aedile nodes first: {}; a node that was killed counts as running until it \
+             has missed three heartbeats",
             running.join(", ")
         ));
     }
