@@ -13,7 +13,7 @@ demo:
 TEST = cargo test --workspace --no-fail-fast
 UNIT = --lib --exclude 'aedile-bench-*'
 FAST = --test conformance --test bounded --test memory --test repository
-EXPLORATION = --test model --test simulation
+EXPLORATION = --test model --test simulation --test scenarios
 CONTRACT = --test contract
 INTEGRATION = --test engine --test isolation --test compile --test admin \
 	--test e2e --test cli --test service

@@ -28,7 +28,7 @@
 //! | `cluster_cache`, `history`, `state` | Data behind the responses |
 //! | `ready`, [`metrics`], `monitor` | Probes, metrics and the tasks that collect their data |
 //! | `middleware`, `openapi`, `api` | Authentication, request limits, and the routes with their description |
-//! | `server`, `waiting` | Connections, and probes before the node has started |
+//! | `server`, `waiting`, `simulation` | Connections, probes before the node has started, and the API without a socket |
 
 mod api;
 mod assets;
@@ -45,6 +45,8 @@ mod program;
 mod ready;
 mod response;
 mod server;
+#[cfg(feature = "simulation")]
+mod simulation;
 mod state;
 mod waiting;
 mod write_timeout;
@@ -55,3 +57,10 @@ pub use options::{AdminError, AdminOptions, Token};
 pub use program::Program;
 pub use server::{Admin, Listener};
 pub use waiting::{Part, Waiting};
+
+/// Unstable: only for Aedile's simulator.
+#[cfg(feature = "simulation")]
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::simulation::{Api, record_on_this_thread};
+}

@@ -76,21 +76,8 @@ impl Listener {
         let clock = observer.clock().clone();
         let stop = CancellationToken::new();
         let tasks = TaskTracker::new();
-        let app = Arc::new(AppState::new(observer, self.options.clone(), stop.clone()));
-        // Sample now so that the first response already has backlog data.
-        monitor::sample(&app);
-        tasks.spawn(monitor::follow_node(app.clone()));
-        tasks.spawn(monitor::follow_database(app.clone()));
-        tasks.spawn({
-            let app = app.clone();
-            async move {
-                let probes = app.observer.follow_store();
-                app.stop.run_until_cancelled(probes).await;
-            }
-        });
-        tasks.spawn(api::events::follow(app.clone()));
-        tasks.spawn(api::run_scans(app.clone()));
-        self.spawn(api::router(app), clock, stop, tasks)
+        let router = start(observer, self.options.clone(), &stop, &tasks);
+        self.spawn(router, clock, stop, tasks)
     }
 
     /// Serves `app` without starting the background tasks.
@@ -121,6 +108,30 @@ impl Listener {
             tasks,
         }
     }
+}
+
+/// Starts the tasks that collect the node's data, and returns the routes that serve it.
+pub(crate) fn start(
+    observer: Observer,
+    options: AdminOptions,
+    stop: &CancellationToken,
+    tasks: &TaskTracker,
+) -> Router {
+    let app = Arc::new(AppState::new(observer, options, stop.clone()));
+    // Sample now so that the first response already has backlog data.
+    monitor::sample(&app);
+    tasks.spawn(monitor::follow_node(app.clone()));
+    tasks.spawn(monitor::follow_database(app.clone()));
+    tasks.spawn({
+        let app = app.clone();
+        async move {
+            let probes = app.observer.follow_store();
+            app.stop.run_until_cancelled(probes).await;
+        }
+    });
+    tasks.spawn(api::events::follow(app.clone()));
+    tasks.spawn(api::run_scans(app.clone()));
+    api::router(app)
 }
 
 /// A running admin server. Dropping it starts a shutdown without waiting for it.

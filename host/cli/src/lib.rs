@@ -20,11 +20,21 @@ mod project;
 mod secrets;
 pub mod settings;
 mod signals;
+#[cfg(feature = "simulation")]
+mod simulation;
 mod templates;
 mod traces;
 mod version;
 
+/// Unstable: only for Aedile's simulator.
+#[cfg(feature = "simulation")]
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::simulation::{Process, execute};
+}
+
 use std::path::{Path, PathBuf};
+use std::pin::Pin;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -55,10 +65,7 @@ pub fn main() -> ExitCode {
         Ok(matches) => execute(&matches),
         Err(error) => Ok(usage(&error)),
     };
-    let mut exit = ended.unwrap_or_else(|error| {
-        report(&error);
-        exit::class(&error)
-    });
+    let mut exit = ended.unwrap_or_else(|error| fail(&error));
     if let Some(error) = output::write_error() {
         report(&error);
         if exit == Exit::Ok {
@@ -81,6 +88,12 @@ fn usage(error: &clap::Error) -> Exit {
     }
     output::written(printed);
     Exit::Ok
+}
+
+/// Reports the error that ended a command, and returns its exit code.
+fn fail(error: &anyhow::Error) -> Exit {
+    report(error);
+    exit::class(error)
 }
 
 /// Prints an error and its causes, one per line, skipping causes that were already quoted.
@@ -138,71 +151,79 @@ fn execute(matches: &ArgMatches) -> anyhow::Result<Exit> {
 
 async fn run(path: &[&str], leaf: &ArgMatches, config: &Config) -> anyhow::Result<Exit> {
     match path {
-        ["run"] => commands::run::run(config, leaf).await,
-        ["usage"] => commands::usage::run(config).await,
-        ["plan"] => commands::plan::run(config).await,
-        ["check"] => commands::check::run(config).await,
-        ["status"] => commands::status::run(config).await,
-        ["runs"] => commands::runs::list(config).await,
-        ["runs", "show"] => commands::runs::show(config, text(leaf, "run")).await,
-        ["explain"] => commands::explain::run(config, text(leaf, "object")).await,
-        ["log", "clear-divergence"] => commands::log::clear(config).await,
-        ["log", "convert"] => commands::dialect::convert(config).await,
-        ["lease", "ls"] => commands::lease::ls(config).await,
-        ["lease", "show"] => commands::lease::show(config, leaf).await,
-        ["lease", "history"] => commands::lease::history(config, leaf).await,
-        ["lease", "freeze"] => commands::lease::freeze(config).await,
-        ["lease", "unfreeze"] => commands::lease::unfreeze(config).await,
-        ["lease", "step-down"] => commands::lease::step_down(config, leaf).await,
-        ["parked", "list"] => commands::parked::list(config).await,
-        ["parked", "retry"] => commands::parked::retry(config, leaf).await,
-        ["parked", "forget"] => commands::parked::forget(config, leaf).await,
-        ["hold", "list"] => commands::hold::list(config).await,
-        ["hold", "add"] => commands::hold::add(config, text(leaf, "target")).await,
-        ["hold", "rm"] => commands::hold::remove(config, text(leaf, "target")).await,
-        ["store", "confirm"] => commands::confirm::store(config).await,
-        ["backup", action] => commands::recovery::backup::run(config, *action == "verify").await,
-        ["restore"] => commands::recovery::restore::run(config).await,
+        ["run"] => boxed(|| commands::run::run(config, leaf)).await,
+        ["usage"] => boxed(|| commands::usage::run(config)).await,
+        ["plan"] => boxed(|| commands::plan::run(config)).await,
+        ["check"] => boxed(|| commands::check::run(config)).await,
+        ["status"] => boxed(|| commands::status::run(config)).await,
+        ["runs"] => boxed(|| commands::runs::list(config)).await,
+        ["runs", "show"] => boxed(|| commands::runs::show(config, text(leaf, "run"))).await,
+        ["explain"] => boxed(|| commands::explain::run(config, text(leaf, "object"))).await,
+        ["log", "clear-divergence"] => boxed(|| commands::log::clear(config)).await,
+        ["log", "convert"] => boxed(|| commands::dialect::convert(config)).await,
+        ["lease", "ls"] => boxed(|| commands::lease::ls(config)).await,
+        ["lease", "show"] => boxed(|| commands::lease::show(config, leaf)).await,
+        ["lease", "history"] => boxed(|| commands::lease::history(config, leaf)).await,
+        ["lease", "freeze"] => boxed(|| commands::lease::freeze(config)).await,
+        ["lease", "unfreeze"] => boxed(|| commands::lease::unfreeze(config)).await,
+        ["lease", "step-down"] => boxed(|| commands::lease::step_down(config, leaf)).await,
+        ["parked", "list"] => boxed(|| commands::parked::list(config)).await,
+        ["parked", "retry"] => boxed(|| commands::parked::retry(config, leaf)).await,
+        ["parked", "forget"] => boxed(|| commands::parked::forget(config, leaf)).await,
+        ["hold", "list"] => boxed(|| commands::hold::list(config)).await,
+        ["hold", "add"] => boxed(|| commands::hold::add(config, text(leaf, "target"))).await,
+        ["hold", "rm"] => boxed(|| commands::hold::remove(config, text(leaf, "target"))).await,
+        ["store", "confirm"] => boxed(|| commands::confirm::store(config)).await,
+        ["backup", action] => {
+            boxed(|| commands::recovery::backup::run(config, *action == "verify")).await
+        }
+        ["restore"] => boxed(|| commands::recovery::restore::run(config)).await,
         ["undelete"] => match leaf.get_one::<String>("name") {
-            Some(name) => commands::recovery::undelete::run(config, name).await,
-            None => commands::recovery::undelete::list(config).await,
+            Some(name) => boxed(|| commands::recovery::undelete::run(config, name)).await,
+            None => boxed(|| commands::recovery::undelete::list(config)).await,
         },
-        ["uninstall"] => commands::uninstall::run(config).await,
-        ["clock", "accept"] => commands::confirm::clock(config).await,
-        ["plugin", "list"] => commands::plugin::list(config).await,
+        ["uninstall"] => boxed(|| commands::uninstall::run(config)).await,
+        ["clock", "accept"] => boxed(|| commands::confirm::clock(config)).await,
+        ["plugin", "list"] => boxed(|| commands::plugin::list(config)).await,
         ["plugin", "inspect"] => {
             let file = leaf.get_one::<PathBuf>("file").cloned().unwrap_or_default();
-            commands::plugin::inspect(config, &file).await
+            boxed(|| commands::plugin::inspect(config, &file)).await
         }
         ["plugin", "new"] => commands::author::new(config, text(leaf, "name")),
-        ["plugin", "build"] => commands::author::build(config, path_of(leaf)).await,
-        ["plugin", "dev"] => commands::author::dev(config, leaf, path_of(leaf)).await,
-        ["plugin", "check"] => commands::author::check(config, leaf, path_of(leaf)).await,
-        ["plugin", "test"] => commands::author::test(config, leaf, path_of(leaf)).await,
-        ["plugin", "bench"] => commands::author::bench(config, leaf, path_of(leaf)).await,
-        ["state", "export"] => commands::author::export(config, path_of(leaf)).await,
-        ["plugin", "export"] => commands::control::export(config, leaf).await,
-        ["plugin", "verify"] => commands::supply::verify(config, leaf).await,
-        ["plugin", "push"] => commands::supply::push(config, leaf).await,
-        ["plugin", "pull"] => commands::supply::pull(config, leaf).await,
-        ["plugin", "show"] => commands::control::show(config, leaf).await,
-        ["plugin", "history"] => commands::control::history(config, leaf).await,
-        ["plugin", "prune"] => commands::control::prune(config, leaf).await,
-        ["plugin", "diff"] => commands::control::diff(config, leaf).await,
-        ["plugin", "logs"] => commands::control::logs(config, leaf).await,
-        ["plugin", "run"] => commands::control::run(config, leaf).await,
-        ["plugin", action] => commands::control::change(config, leaf, action).await,
-        ["state"] => commands::state::run(config).await,
-        ["bench", "log"] => commands::bench::log(config).await,
-        ["bench", "lease"] => commands::bench::lease(config).await,
-        ["bench", "storage"] => commands::bench::storage(config).await,
-        ["demo"] => demo::run(config).await,
-        ["probe"] => commands::probe::run(config, leaf).await,
+        ["plugin", "build"] => boxed(|| commands::author::build(config, path_of(leaf))).await,
+        ["plugin", "dev"] => boxed(|| commands::author::dev(config, leaf, path_of(leaf))).await,
+        ["plugin", "check"] => boxed(|| commands::author::check(config, leaf, path_of(leaf))).await,
+        ["plugin", "test"] => boxed(|| commands::author::test(config, leaf, path_of(leaf))).await,
+        ["plugin", "bench"] => boxed(|| commands::author::bench(config, leaf, path_of(leaf))).await,
+        ["state", "export"] => boxed(|| commands::author::export(config, path_of(leaf))).await,
+        ["plugin", "export"] => boxed(|| commands::control::export(config, leaf)).await,
+        ["plugin", "verify"] => boxed(|| commands::supply::verify(config, leaf)).await,
+        ["plugin", "push"] => boxed(|| commands::supply::push(config, leaf)).await,
+        ["plugin", "pull"] => boxed(|| commands::supply::pull(config, leaf)).await,
+        ["plugin", "show"] => boxed(|| commands::control::show(config, leaf)).await,
+        ["plugin", "history"] => boxed(|| commands::control::history(config, leaf)).await,
+        ["plugin", "prune"] => boxed(|| commands::control::prune(config, leaf)).await,
+        ["plugin", "diff"] => boxed(|| commands::control::diff(config, leaf)).await,
+        ["plugin", "logs"] => boxed(|| commands::control::logs(config, leaf)).await,
+        ["plugin", "run"] => boxed(|| commands::control::run(config, leaf)).await,
+        ["plugin", action] => boxed(|| commands::control::change(config, leaf, action)).await,
+        ["state"] => boxed(|| commands::state::run(config)).await,
+        ["bench", "log"] => boxed(|| commands::bench::log(config)).await,
+        ["bench", "lease"] => boxed(|| commands::bench::lease(config)).await,
+        ["bench", "storage"] => boxed(|| commands::bench::storage(config)).await,
+        ["demo"] => boxed(|| demo::run(config)).await,
+        ["probe"] => boxed(|| commands::probe::run(config, leaf)).await,
         _ => anyhow::bail!(
             "internal error: no handler for command `{}`",
             path.join(" ")
         ),
     }
+}
+
+/// Creates a future in a stack frame of its own. Without optimisation, the futures of all commands
+/// would otherwise take 1.5 MiB of the frame of [`run`].
+fn boxed<F>(make: impl FnOnce() -> F) -> Pin<Box<F>> {
+    Box::pin(make())
 }
 
 fn demo_role(path: &[&str]) -> Option<demo::Role> {

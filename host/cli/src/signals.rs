@@ -12,6 +12,10 @@ use crate::output::stderr;
 /// Its thread lives as long as the process, so that it works during shutdown and when the main
 /// runtime is blocked.
 pub(crate) fn stop_token() -> std::io::Result<CancellationToken> {
+    #[cfg(feature = "simulation")]
+    if let Some(process) = crate::simulation::process() {
+        return Ok(process.stop());
+    }
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_io()
         .build()?;

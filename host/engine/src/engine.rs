@@ -51,6 +51,17 @@ pub(crate) struct Shared {
     pub(crate) background: Background,
 }
 
+#[cfg(feature = "simulation")]
+thread_local! {
+    static ROUTED: std::cell::RefCell<Option<Engine>> = const { std::cell::RefCell::new(None) };
+}
+
+/// Sets or removes an engine that replaces those that this thread creates, each with its own clock.
+#[cfg(feature = "simulation")]
+pub fn route(engine: Option<Engine>) {
+    ROUTED.set(engine);
+}
+
 impl fmt::Debug for Engine {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Engine")
@@ -78,6 +89,10 @@ impl Engine {
         compile: CompileOptions,
         clock: SharedClock,
     ) -> Result<Self, EngineError> {
+        #[cfg(feature = "simulation")]
+        if let Some(engine) = ROUTED.with_borrow(Clone::clone) {
+            return Ok(engine.with_clock(clock));
+        }
         let threads = |wasm: &_| Ok((Some(Ticker::start(wasm)?), Background::start()?));
         Self::build(options, compile, clock, threads)
     }

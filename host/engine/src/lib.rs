@@ -96,3 +96,10 @@ pub const TRACES: &str = "traces";
 
 /// The version of the `aedile:maintenance` package that this host supports.
 pub const SERVED: &str = "aedile:maintenance@0.1.0";
+
+/// Unstable: only for Aedile's simulator.
+#[cfg(feature = "simulation")]
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::engine::route;
+}

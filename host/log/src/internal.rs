@@ -8,6 +8,9 @@ use aedile_state::{Action, Command, Entry};
 use crate::store::{self, Access, Store};
 use crate::{Log, LogError, LogOptions, MetaUrl, Reader, schema};
 
+#[cfg(feature = "simulation")]
+pub use crate::store::simulated::route;
+
 /// How often a read starts again because a snapshot has replaced its rows.
 const ATTEMPTS: usize = 10;
 

@@ -13,6 +13,9 @@ pub use crate::plugin_files::{ARCHIVE_PREFIX, OWN_PREFIX};
 use crate::store::Backend;
 use crate::{Composite, FileError, FileKey, ObjectIndex, StorageError, Store, Stored, object_key};
 
+#[cfg(feature = "simulation")]
+pub use crate::simulation::route;
+
 /// The key of a file in the metadata archive.
 ///
 /// # Errors

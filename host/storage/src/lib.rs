@@ -64,6 +64,8 @@ mod rotation;
 mod s3;
 #[cfg(test)]
 mod service_tests;
+#[cfg(feature = "simulation")]
+mod simulation;
 mod store;
 mod transport;
 mod uri;

@@ -81,6 +81,8 @@ impl Store {
         clock: SharedClock,
     ) -> Result<Self, StorageError> {
         options.validate()?;
+        #[cfg(feature = "simulation")]
+        let options = crate::simulation::routed(options);
         let limiter = AdaptiveLimiter::new(options.keys_per_second);
         let backend = match uri.place() {
             Target::File(path) => Backend::File(Arc::new(FileStore::open(path)?)),

@@ -1,17 +1,10 @@
 //! Records a node's metrics and replays them through the Prometheus rule engine.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
-use aedile_tests_support::environment::BOUND;
 use aedile_tests_support::tools::{passes, program, root, text};
-use aedile_tests_support::wait::clock;
 use serde_json::{Value, json};
 
-use crate::Client;
-
-/// Real time between scrapes.
-const PAUSE: Duration = Duration::from_millis(250);
 /// The alerting rules under test.
 const RULES: &str = "examples/monitoring/alerts.yaml";
 /// Gauges that measure how long a condition has lasted, and so grow while it persists.
@@ -25,8 +18,8 @@ const AFTER: u32 = 4 * 3600;
 
 /// Recorded scrapes of one node.
 ///
-/// Samples are taken in quick succession but replayed at a realistic scrape interval, so
-/// the rules are tested with their real durations and thresholds.
+/// The replay extends the last one for hours, so the rules are tested with their real durations
+/// and thresholds.
 #[derive(Debug)]
 pub struct Recording {
     rules: String,
@@ -47,35 +40,12 @@ impl Recording {
         }
     }
 
-    /// Scrapes the node until the recording satisfies `done`.
+    /// Adds one scrape of `/metrics`.
     ///
     /// # Panics
-    /// If that does not happen in time.
-    pub async fn scrape_until(&mut self, client: &Client, done: impl Fn(&Self) -> bool) {
-        let start = clock().boot();
-        loop {
-            self.scrape(client).await;
-            if done(self) {
-                return;
-            }
-            let waited = clock().boot().since(start);
-            assert!(
-                waited < BOUND,
-                "timed out after {BOUND:?}: {}",
-                self.summary()
-            );
-            clock().sleep(PAUSE).await;
-        }
-    }
-
-    /// Scrapes the node once.
-    ///
-    /// # Panics
-    /// If the node does not return valid metrics.
-    pub async fn scrape(&mut self, client: &Client) {
-        let page = client.ask("GET", "/metrics", &[], None).await;
-        assert_eq!(page.status, 200, "{}", page.body);
-        for line in page.body.lines().filter(|line| !line.starts_with('#')) {
+    /// If a value is not a number.
+    pub fn add(&mut self, page: &str) {
+        for line in page.lines().filter(|line| !line.starts_with('#')) {
             let Some((series, value)) = line.rsplit_once(' ') else {
                 continue;
             };
@@ -108,7 +78,7 @@ impl Recording {
     }
 
     /// The last value of each series, for failure messages.
-    fn summary(&self) -> String {
+    pub fn summary(&self) -> String {
         let all = self.series.keys().filter(|key| !key.contains("_bucket"));
         all.map(|key| format!("\n{key} {:?}", self.last(key)))
             .collect()

@@ -3,13 +3,13 @@
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 mod access;
-mod alerts;
 mod api;
 mod browser;
 mod cost;
 mod disk_full;
 mod fuzz;
 mod monitoring;
+mod prometheus;
 mod schema;
 mod starting;
 mod step_down;

@@ -1,25 +1,15 @@
 //! A simulated S3 service that stores only uploads. It computes responses from object ids, so that
 //! benchmarks measure the client.
 
-use std::collections::BTreeMap;
-use std::convert::Infallible;
-use std::fmt::Write as _;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use aedile_clock::SharedClock;
-use aedile_storage::object_key;
-use aedile_tests_support::s3::{Quota, REGION};
-use futures_util::StreamExt as _;
-use hyper::body::Incoming;
-use hyper::header::{CONTENT_LENGTH, CONTENT_RANGE, ETAG, LAST_MODIFIED};
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper::{Method, Request, Response};
-use hyper_util::rt::TokioIo;
-use s3s::Body;
+use aedile_storage::{KeyKind, key_kind, object_key};
+use aedile_tests_s3::{Objects, Quota, Request, Response};
+use aedile_tests_support::s3::REGION;
 use tokio::net::TcpListener;
 
 /// The contents of every object.
@@ -46,7 +36,7 @@ struct Inner {
     rejected: AtomicU64,
     /// Requests for the contents of data objects.
     reads: AtomicU64,
-    uploads: Mutex<BTreeMap<String, Vec<u8>>>,
+    uploads: Mutex<Objects>,
 }
 
 impl Numbers {
@@ -62,7 +52,7 @@ impl Numbers {
         let inner = Arc::new(Inner {
             objects,
             latency,
-            quota: quota.map(|keys| Mutex::new(Quota::new(keys, clock.boot()))),
+            quota: quota.map(|keys| Mutex::new(Quota::new(keys))),
             clock: clock.clone(),
             deletes: AtomicU64::new(0),
             rejected: AtomicU64::new(0),
@@ -81,7 +71,10 @@ impl Numbers {
             .spawn(TcpListener::bind((Ipv4Addr::LOCALHOST, 0)))
             .await??;
         let address = listener.local_addr()?;
-        runtime.spawn(serve(listener, inner.clone()));
+        let service = inner.clone();
+        runtime.spawn(aedile_tests_s3::listen(listener, move |request| {
+            service.clone().serve(request)
+        }));
         Ok(Self {
             address,
             inner,
@@ -119,175 +112,57 @@ impl Drop for Numbers {
     }
 }
 
-async fn serve(listener: TcpListener, inner: Arc<Inner>) {
-    while let Ok((stream, _)) = listener.accept().await {
-        let _ = stream.set_nodelay(true);
-        let inner = inner.clone();
-        tokio::spawn(async move {
-            let service = service_fn(move |request| answer(inner.clone(), request));
-            // A client disconnect is not a server error.
-            let _ = http1::Builder::new()
-                .serve_connection(TokioIo::new(stream), service)
-                .await;
-        });
-    }
-}
-
-async fn answer(
-    inner: Arc<Inner>,
-    request: Request<Incoming>,
-) -> Result<Response<Body>, Infallible> {
-    if !inner.latency.is_zero() {
-        inner.clock.sleep(inner.latency).await;
-    }
-    let uri = request.uri().clone();
-    let query = uri.query().unwrap_or_default();
-    let (method, key) = (
-        request.method().clone(),
-        uri.path().trim_start_matches("/numbers/"),
-    );
-    let upload = inner.uploads().get(key).cloned();
-    Ok(match method {
-        Method::GET if query.contains("list-type=2") => text(200, inner.page(query)),
-        Method::GET if query.contains("versioning") => {
-            text(200, "<VersioningConfiguration/>".to_owned())
-        }
-        Method::GET if query.contains("uploads") => {
-            text(200, "<ListMultipartUploadsResult/>".to_owned())
-        }
-        Method::POST => inner.delete(&String::from_utf8_lossy(&body(request).await)),
-        Method::PUT => {
-            let bytes = body(request).await;
-            inner.uploads().insert(key.to_owned(), bytes);
-            let mut response = text(200, String::new());
-            response
-                .headers_mut()
-                .insert(ETAG, hyper::header::HeaderValue::from_static("\"1\""));
-            response
-        }
-        Method::GET | Method::HEAD if upload.is_some() || inner.has(uri.path()) => {
-            inner.reads.fetch_add(
-                u64::from(upload.is_none() && method == Method::GET),
-                Ordering::Relaxed,
-            );
-            let bytes = upload.unwrap_or_else(|| BYTES.into());
-            let size = bytes.len();
-            let ranged = request.headers().contains_key("range");
-            let mut response = Response::new(match method {
-                Method::HEAD => Body::empty(),
-                _ => Body::from(bytes),
-            });
-            let headers = response.headers_mut();
-            headers.insert(CONTENT_LENGTH, size.into());
-            headers.insert(ETAG, hyper::header::HeaderValue::from_static("\"1\""));
-            let then = "Fri, 15 Jan 2027 08:00:00 GMT";
-            headers.insert(LAST_MODIFIED, hyper::header::HeaderValue::from_static(then));
-            if ranged && let Ok(range) = format!("bytes 0-{}/{size}", size - 1).parse() {
-                headers.insert(CONTENT_RANGE, range);
-                *response.status_mut() = hyper::StatusCode::PARTIAL_CONTENT;
-            }
-            response
-        }
-        _ => text(404, "<Error><Code>NoSuchKey</Code></Error>".to_owned()),
-    })
-}
-
-async fn body(request: Request<Incoming>) -> Vec<u8> {
-    let (mut whole, mut body) = (Vec::new(), Body::from(request.into_body()));
-    while let Some(Ok(part)) = body.next().await {
-        whole.extend_from_slice(&part);
-    }
-    whole
-}
-
-fn text(status: u16, body: String) -> Response<Body> {
-    let mut response = Response::new(Body::from(body));
-    *response.status_mut() =
-        hyper::StatusCode::from_u16(status).unwrap_or(hyper::StatusCode::INTERNAL_SERVER_ERROR);
-    response
-}
-
 impl Inner {
-    fn has(&self, path: &str) -> bool {
-        let id = path
-            .rsplit_once("/DEFAULT/")
-            .map(|(_, id)| id.parse::<u64>());
-        matches!(id, Some(Ok(id)) if id < self.objects)
-    }
-
-    fn uploads(&self) -> std::sync::MutexGuard<'_, BTreeMap<String, Vec<u8>>> {
+    fn uploads(&self) -> MutexGuard<'_, Objects> {
         self.uploads.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The keys after the one that the query names. Only uploads can be listed by prefix.
-    fn page(&self, query: &str) -> String {
-        let field = |name| {
-            let value = query.split('&').find_map(|pair| pair.strip_prefix(name));
-            value.unwrap_or_default().replace("%2F", "/")
-        };
-        let (prefix, after) = (
-            field("prefix="),
-            field("start-after=").max(field("continuation-token=")),
-        );
-        // Uploads begin with `aedile/`, which follows the keys that begin with `aedf`.
-        let digits = after.replace("aedile", "aedfffff");
-        let digits = digits
-            .get(..DIGITS as usize)
-            .and_then(|digits| u32::from_str_radix(digits, 16).ok());
-        let ids = ids(self.objects, digits).take(if prefix.is_empty() { PAGE } else { 0 });
-        let mut keys: Vec<_> = ids.map(|id| (object_key(id), BYTES.len())).collect();
-        for (key, bytes) in self
-            .uploads()
-            .iter()
-            .filter(|(key, _)| **key > after && key.starts_with(&prefix))
+    async fn serve(self: Arc<Self>, request: Request) -> Response {
+        if !self.latency.is_zero() {
+            self.clock.sleep(self.latency).await;
+        }
+        let is_data = matches!(key_kind(&request.key), KeyKind::Data(id) if id < self.objects);
+        if request.is_delete() {
+            self.delete(&request)
+        } else if request.field("list-type").is_some()
+            && request.field("prefix").is_none_or(|it| it.is_empty())
         {
-            keys.insert(
-                keys.partition_point(|(other, _)| other < key),
-                (key.clone(), bytes.len()),
-            );
+            self.list_all(&request)
+        } else if is_data && request.method != "PUT" {
+            self.reads
+                .fetch_add((request.method == "GET").into(), Ordering::Relaxed);
+            Response::object(&request, Some(&BYTES.into()))
+        } else {
+            self.uploads().serve(&request)
         }
-        let mut xml = String::with_capacity(PAGE * 160);
-        xml.push_str("<ListBucketResult xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\">");
-        for (key, size) in keys.iter().take(PAGE) {
-            let _ = write!(
-                xml,
-                "<Contents><Key>{key}</Key><LastModified>2027-01-15T08:00:00.000Z</LastModified>\
-                 <ETag>&quot;1&quot;</ETag><Size>{size}</Size></Contents>"
-            );
-        }
-        if let Some((last, _)) = keys.get(PAGE - 1) {
-            let _ = write!(
-                xml,
-                "<IsTruncated>true</IsTruncated><NextContinuationToken>{last}</NextContinuationToken>"
-            );
-        }
-        xml.push_str("</ListBucketResult>");
-        xml
     }
 
-    fn delete(&self, sent: &str) -> Response<Body> {
-        let keys: Vec<&str> = sent
-            .split("<Key>")
-            .skip(1)
-            .filter_map(|rest| Some(rest.split_once("</Key>")?.0))
-            .collect();
+    /// A listing without a prefix. One with a prefix finds only uploads.
+    fn list_all(&self, request: &Request) -> Response {
+        // Uploads begin with `aedile/`, which follows the keys that begin with `aedf`.
+        let after = request.listed_after().replace("aedile", "aedfffff");
+        let digits = after.get(..DIGITS as usize);
+        let digits = digits.and_then(|digits| u32::from_str_radix(digits, 16).ok());
+        let ids = ids(self.objects, digits).take(PAGE + 1);
+        let mut keys: Vec<_> = ids.map(|id| (object_key(id), BYTES.len())).collect();
+        for (key, size) in self.uploads().listed(request) {
+            let at = keys.partition_point(|(other, _)| other < key);
+            keys.insert(at, (key.clone(), size));
+        }
+        Response::listing(request, PAGE, keys)
+    }
+
+    fn delete(&self, request: &Request) -> Response {
         self.deletes.fetch_add(1, Ordering::Relaxed);
-        let now = self.clock.boot();
-        let granted = self.quota.as_ref().is_none_or(|quota| {
+        let admitted = self.quota.as_ref().is_none_or(|quota| {
             let mut quota = quota.lock().unwrap_or_else(PoisonError::into_inner);
-            quota.grants(keys.len(), now)
+            quota.admits(request.keys.len(), self.clock.boot().since_boot())
         });
-        if !granted {
+        if !admitted {
             self.rejected.fetch_add(1, Ordering::Relaxed);
-            return text(503, "<Error><Code>SlowDown</Code></Error>".to_owned());
+            return Response::error(503, "SlowDown");
         }
-        let mut xml = String::with_capacity(keys.len() * 64);
-        xml.push_str("<DeleteResult xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\">");
-        for key in keys {
-            let _ = write!(xml, "<Deleted><Key>{key}</Key></Deleted>");
-        }
-        xml.push_str("</DeleteResult>");
-        text(200, xml)
+        Response::deleted(request, |_| None)
     }
 }
 

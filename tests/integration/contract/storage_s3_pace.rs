@@ -281,7 +281,7 @@ async fn a_slow_service_does_not_lower_the_rate() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn icechunk_2408_a_burst_beyond_the_quota_is_deleted_completely() {
     let (server, store) = with(0..0).await;
-    server.faults().set_quota(1_000.0, system().boot());
+    server.faults().set_quota(1_000.0);
     let outcomes = store.delete(&ids(0..6_000), &OPEN).await;
     assert_eq!(deleted(&outcomes), 6_000);
     let requests = server.faults().requests();

@@ -1,15 +1,13 @@
-//! Settings files, `plugin run --wait`, `logs`, `promote`, and built-ins enabled by command.
+//! How commands find and apply a plugin's settings file.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::fs;
 use std::process::Command;
 
-use aedile_tests_support::binary::{self, Node};
+use aedile_tests_support::binary::{self};
 use aedile_tests_support::databases::Kind;
-use aedile_tests_support::environment::{BOUND, Environment, logged};
-use aedile_tests_support::nodes::{key, node};
-use aedile_tests_support::operator::{Module, Operator};
-use aedile_tests_support::wait::until;
+use aedile_tests_support::environment::Environment;
+use aedile_tests_support::operator::Module;
 use serde_json::{Value, json};
 
 const SETTINGS: &str = "grants = ['commands.put-kv']\nconfig.from = 'file'\n";
@@ -96,19 +94,6 @@ async fn every_command_finds_the_same_settings_file() {
     shell.module("night-watch.wasm", "1.0.0");
     fs::remove_file(shell.0.dir().join("night_watch.toml")).unwrap();
     assert!(shell.ok("test night_watch.wasm")["settings_file"].is_null());
-
-    shell.module("plugins/night_watch.wasm", "1.0.0");
-    shell.write("plugins/night-watch.toml", SETTINGS);
-    shell.write("plugins/nightwatch.toml", SETTINGS);
-    let directory = shell.0.dir().join("plugins");
-    let node = shell
-        .0
-        .node("a", &["--plugin-dir", directory.to_str().unwrap()]);
-    let operator = Operator::new(&shell.0).await;
-    operator.key(&key("night-watch", "1.0.0"), true).await;
-    logged(&node, "night-watch.toml").await;
-    logged(&node, "nightwatch.toml").await;
-    operator.close().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -158,103 +143,6 @@ async fn a_settings_file_cannot_deploy_destructive_permissions() {
         );
         assert_eq!(record["kv_prefixes"], json!(["tmp/"]));
     }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn run_waits_for_its_tick_and_logs_follows_it() {
-    let shell = Shell::new().await;
-    let operator = Operator::new(&shell.0).await;
-    let broken = Module::dying("broken", "1.0.0", "out of range");
-    operator
-        .deploy(&broken, |record| record.schedule.on_demand = true)
-        .await;
-    operator.close().await;
-    shell.ok("deploy night_watch.wasm --grant commands.put-kv --on-demand");
-    assert_eq!(
-        shell.plugin(6, "run expiry --wait 100ms").0["outcome"],
-        "timed-out"
-    );
-    shell.reports(2, "logs nothing", "no plugin `nothing`");
-    let follow = shell.command("logs night-watch --follow >&2");
-    let mut follower = Node::of(follow, "follower", shell.0.dir());
-    let _node = node(&shell.0, "a");
-
-    let runs = ["run night-watch --wait", "run --wait night-watch"]
-        .map(|line| shell.ok(line)["run"].take());
-    assert_eq!(runs[0]["outcome"], "done");
-    assert!(runs[0]["id"].as_i64() < runs[1]["id"].as_i64());
-    assert_eq!(shell.ok("logs night-watch")["runs"], json!(runs));
-    let (failed, _) = shell.plugin(6, "run broken --wait");
-    assert_eq!(failed["outcome"], "failed");
-    assert_eq!(failed["run"]["log"][0]["text"], "out of range");
-
-    let expected = format!("{}\n{}\n", runs[0], runs[1]);
-    until("each run once", BOUND, async || {
-        (follower.log() == expected).then_some(())
-    })
-    .await;
-    assert_eq!(follower.stop(), Some(0));
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn promote_makes_the_canary_live() {
-    let shell = Shell::new().await;
-    let (_node, operator) = (node(&shell.0, "a"), Operator::new(&shell.0).await);
-    shell.ok("deploy night_watch.wasm --grant commands.put-kv");
-    shell.reports(2, "promote night-watch", "no canary");
-    shell.module("night_watch.wasm", "2.0.0");
-    shell.ok("deploy night_watch.wasm --canary 10000");
-    shell.plugin(11, "promote night-watch --if-revision 1");
-    assert_eq!(shell.ok("promote night-watch")["record"]["of"], 2);
-    operator.key(&key("night-watch", "2.0.0"), true).await;
-    assert_eq!(shell.ok("promote night-watch")["outcome"], "unchanged");
-    operator.close().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn kv_ttl_and_retention_are_configured_and_enabled_by_command() {
-    let shell = Shell::new().await;
-    let (_node, operator) = (node(&shell.0, "a"), Operator::new(&shell.0).await);
-    let put = |key: &str| aedile_state::Command::PutKvIfAbsent {
-        key: key.to_owned(),
-        value: vec![1],
-    };
-    operator
-        .log()
-        .propose(vec![put("tmp/a"), put("kept/a")])
-        .await
-        .unwrap();
-    for (name, rule) in [
-        ("kv-ttl", json!({"prefix": "tmp/", "ttl": "1ms"})),
-        ("retention", json!({"streams": "/logs/", "max-age": "7d"})),
-    ] {
-        shell.reports(2, &format!("enable {name}"), "--plugin-config");
-        let set = |rule| format!("set {name} --plugin-config '{}'", json!({"rules": [rule]}));
-        shell.plugin(6, &set(json!({})));
-        assert_eq!(shell.ok(&set(rule))["record"]["enabled"], false);
-    }
-    shell.ok("grant kv-ttl kv-prefix=tmp/");
-    shell.ok("enable kv-ttl");
-    shell.ok("enable retention");
-    operator.key("tmp/a", false).await;
-    operator.key("kept/a", true).await;
-    assert_eq!(shell.ok("run retention --wait")["run"]["outcome"], "done");
-
-    // A revision that relied on the node's configuration does not start without it.
-    let action = aedile_runtime::control::Action::Set;
-    let mut local = operator.newest("retention").await.unwrap().record;
-    local.version.clear();
-    operator
-        .revise("retention", action, |record| *record = local)
-        .await;
-    let refused = |status: &aedile_runtime::Status| {
-        status
-            .problems
-            .iter()
-            .any(|problem| problem.text.contains("not enabled"))
-    };
-    operator.any("the revision is refused", refused).await;
-    operator.close().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

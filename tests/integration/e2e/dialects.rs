@@ -71,7 +71,7 @@ async fn a_wrong_guess_between_proposer_and_retention_deletes_no_live_object() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_command_works_on_every_dialect() {
+async fn every_dialect_is_exported_for_a_plugin_test() {
     for &dialect in Dialect::ALL {
         let mut pico = Picomq::new(Kind::Sqlite, dialect, 6).await;
         pico.destroy(&[4, 5]).await;
@@ -80,37 +80,15 @@ async fn every_command_works_on_every_dialect() {
             .await;
         let status = pico.json(&format!("status --dialect {dialect}"));
         assert_eq!(status["dialect"]["name"], dialect.name());
-        assert_says(
-            &pico.aedile(0, "check"),
-            "not verified against a snapshot yet",
-        );
-        pico.aedile(0, "hold add 5");
-        assert_says(&pico.aedile(0, "plan"), "40000000/DEFAULT/4");
+        let module = Module::noter("noter", "0.1.0", "version", "1");
+        std::fs::write(pico.dir().join("noter.wasm"), &module.bytes).unwrap();
         pico.aedile(0, "state export DIR/state");
-        let mut node = pico.node("anna", &[]);
-        for version in ["0.1.0", "0.2.0"] {
-            let module = Module::noter("noter", version, "version", version);
-            std::fs::write(pico.dir().join("noter.wasm"), &module.bytes).unwrap();
-            pico.aedile(0, "plugin deploy DIR/noter.wasm --grant commands.put-kv");
-            until(
-                "the new version ticks and the queue drains",
-                BOUND,
-                async || {
-                    let state = pico.state().await;
-                    (state.kv_get("aedile/kv/noter/version") == Some(version.as_bytes())
-                        && state.counts().marks == 1)
-                        .then_some(())
-                },
-            )
-            .await;
-        }
-        assert_eq!(node.stop(), Some(0));
         assert_says(
             &pico.aedile(0, "plugin test DIR/noter.wasm --state DIR/state"),
             "noter/version",
         );
-        assert_says(&pico.aedile(0, "explain 4"), "by Aedile, 1 mark cleaned");
-        assert_eq!(pico.stored(6), [0, 1, 2, 3, 5]);
+        pico.aedile(0, "run --until-idle");
+        assert_eq!(pico.stored(6), [0, 1, 2, 3]);
         pico.accepted_after(last).await;
     }
 }

@@ -8,21 +8,22 @@ use std::process::{Child, Command, Stdio};
 
 use aedile_storage::object_key;
 use aedile_tests_support::databases::Kind;
-use aedile_tests_support::environment::{BOUND, Environment, drained, logged};
-use aedile_tests_support::guests::guest;
-use aedile_tests_support::wait::until;
+use aedile_tests_support::environment::Environment;
 use aedile_tests_support::{binary, catalog};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::{Value, json};
 
+aedile_tests_support::for_each_database!(runs_and_objects_are_explained);
+
 async fn runs_and_objects_are_explained(kind: Kind) {
     let env = Environment::new(kind, 4, 30).await;
-    let mut raw = env.raw().await;
-    let mut node = env.node("anna", &[]);
-    drained(&mut raw, BOUND).await;
-    assert_eq!(node.stop(), Some(0));
-    let url = env.url();
+    let (url, storage) = (env.url(), env.storage());
+    let place = ["--meta-url", url, "--storage", &storage];
+    binary::run_for(
+        0,
+        &[["run", "--until-idle", "--node", "anna"], place].concat(),
+    );
 
     let runs = binary::json_for(
         0,
@@ -88,22 +89,6 @@ async fn runs_and_objects_are_explained(kind: Kind) {
     let text = binary::run_for(0, &["explain", &live, "--meta-url", url]);
     assert!(text.contains("it is live"), "{text}");
     binary::run_for(2, &["explain", "x/DEFAULT/46", "--meta-url", url]);
-    raw.close().await.unwrap();
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn runs_and_objects_are_explained_on_sqlite() {
-    runs_and_objects_are_explained(Kind::Sqlite).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn runs_and_objects_are_explained_on_postgres() {
-    runs_and_objects_are_explained(Kind::Postgres).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn runs_and_objects_are_explained_on_mariadb() {
-    runs_and_objects_are_explained(Kind::Mariadb).await;
 }
 
 fn interrupt(child: &Child) {
@@ -209,54 +194,4 @@ fn children(script: &Child) -> Pid {
         .output();
     let found = String::from_utf8(found.unwrap().stdout).unwrap();
     Pid::from_raw(found.trim().parse().unwrap())
-}
-
-/// A plugin breaks, then the storage, while nothing waits that would stumble over it.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn failures_appear_in_the_log_and_the_status() {
-    let env = Environment::new(Kind::Sqlite, 4, 0).await;
-    let plugins = env.dir().join("plugins");
-    std::fs::create_dir(&plugins).unwrap();
-    let more = ["--admin=127.0.0.1:0", "--heartbeat=1s", "--plugin-dir"];
-    let more = [&more[..], &[plugins.to_str().unwrap()]].concat();
-    let mut node = env.node("anna", &more);
-    let tells = async |what: &str| {
-        let status = ["status", "--meta-url", env.url()];
-        let told = async || {
-            binary::unwrapped(&binary::run_for(0, &status))
-                .contains(what)
-                .then_some(())
-        };
-        until(&format!("the status says {what:?}"), BOUND, told).await;
-    };
-
-    let module = guest("trap_in_tick");
-    std::fs::write(plugins.join(".incoming"), module).unwrap();
-    let name = "trap_in_tick.wasm";
-    std::fs::rename(plugins.join(".incoming"), plugins.join(name)).unwrap();
-    logged(&node, "plugin is failing").await;
-    tells("unreachable").await;
-
-    let away = env.dir().join("away");
-    std::fs::rename(env.objects(), &away).unwrap();
-    logged(&node, "the storage cannot be used").await;
-    tells("does not exist").await;
-    std::fs::rename(&away, env.objects()).unwrap();
-    logged(&node, "the storage can be used again").await;
-    assert_eq!(node.stop(), Some(0));
-}
-
-/// By default it has the machine's name, as the first one has.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn duplicate_node_name_is_reported() {
-    let env = Environment::new(Kind::Sqlite, 1, 0).await;
-    let _first = env.node("anna", &["--heartbeat", "1s"]);
-    let mut raw = env.raw().await;
-    until("its row", BOUND, async || {
-        raw.texts("SELECT node FROM aedile_node").await.ok()?.pop()
-    })
-    .await;
-    // Both append to one log file. Which of them notices depends on who writes the row last.
-    let second = env.node("anna", &["--heartbeat", "1s"]);
-    logged(&second, "another process is also running as node anna").await;
 }

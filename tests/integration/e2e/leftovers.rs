@@ -9,12 +9,12 @@ use aedile_storage::LeftoverKind::{Upload, Version};
 use aedile_storage::{
     Leftover, LeftoverKind, LeftoverPage, StorageUri, Store, StoreOptions, object_key,
 };
-use aedile_tests_support::binary::{self, Node};
+use aedile_tests_support::binary::{self};
+use aedile_tests_support::catalog;
 use aedile_tests_support::databases::Kind;
-use aedile_tests_support::environment::{BOUND, Environment, leader};
+use aedile_tests_support::environment::{BOUND, Environment};
 use aedile_tests_support::moto::Moto;
 use aedile_tests_support::wait::{clock, until};
-use aedile_tests_support::{catalog, inspect};
 use serde_json::Value;
 
 const KEYS: [(&str, &str); 2] = [
@@ -218,6 +218,12 @@ async fn wal_versions_need_their_own_grace_and_a_purged_delete_counts_once() {
     bucket.outlast_grace().await;
     let usage = bucket.aedile(0, "usage");
     assert_eq!(usage["wal_version_bytes"], catalog::content(&deleted).len());
+    let usage = bucket.aedile(0, "usage --wal-version-grace 30d");
+    let command = usage["categories"]["noncurrent_versions"]["command"].as_str();
+    assert!(
+        command.unwrap().ends_with("--wal-version-grace 30d"),
+        "{usage}"
+    );
 
     let data = "--enable versions --version-grace 1s";
     bucket.aedile(0, &format!("run --until-idle {data}"));
@@ -341,54 +347,6 @@ async fn an_unsuitable_store_or_setting_is_named_and_nothing_is_purged() {
     bucket.server.send("DELETE", &object_key(0), b"").await;
     bucket.fails(&pass, "aedile store confirm");
     assert_eq!(bucket.keys(Version).await, [0, 2].map(object_key).into());
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn both_jobs_finish_after_the_leader_is_killed() {
-    let bucket = Bucket::new(12).await;
-    bucket.set_versioning("Enabled").await;
-    for id in &bucket.env.catalog.marked {
-        bucket.server.begin_upload(&object_key(*id)).await;
-    }
-    bucket.aedile(0, "run --until-idle");
-    bucket.outlast_grace().await;
-    let (config, current) = (bucket.config(), bucket.current().await);
-    let start = |name, rate| {
-        let args = ["--config", &config, "--admin", "off", "--delete-rate", rate];
-        let args: Vec<_> = args.into_iter().chain(BOTH.split(' ')).collect();
-        Node::start_with(name, bucket.env.dir(), &args, &KEYS)
-    };
-    let mut raw = bucket.env.raw().await;
-    let mut first = start("a", "2");
-    leader(&mut raw, &[&first], BOUND).await;
-    let _second = start("b", "1000");
-    let remaining = async || {
-        [
-            bucket.keys(Upload).await.len(),
-            bucket.keys(Version).await.len(),
-        ]
-    };
-    until("both scans are under way", BOUND, async || {
-        let state = inspect::state(&mut raw).await;
-        state.kv_get("aedile/kv/multipart/progress")?;
-        state.kv_get("aedile/kv/versions/progress")?;
-        remaining()
-            .await
-            .iter()
-            .all(|count| *count < 12)
-            .then_some(())
-    })
-    .await;
-    first.crash();
-    assert!(
-        !remaining().await.contains(&0),
-        "a scan ended before the kill"
-    );
-    until("both scans finish", BOUND, async || {
-        (remaining().await == [0, 0]).then_some(())
-    })
-    .await;
-    assert_eq!(bucket.current().await, current);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -5,10 +5,10 @@
 use std::path::Path;
 
 use aedile_storage::object_key;
-use aedile_tests_support::binary::{self, Node};
+use aedile_tests_support::binary::{self};
 use aedile_tests_support::captured::Captured;
 use aedile_tests_support::databases::Kind;
-use aedile_tests_support::environment::{BOUND, Environment, drained, logged};
+use aedile_tests_support::environment::Environment;
 use aedile_tests_support::{catalog, checksums, inspect};
 use serde_json::Value;
 
@@ -96,34 +96,6 @@ async fn totals_skip_absent_objects_and_count_snapshot_marks_as_unknown() {
         .map(reclaimed)
         .collect();
     assert_eq!(runs, [[0, 4], [bytes, 19]]);
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn deletes_repeated_after_a_crash_are_counted_once() {
-    let (env, server) = on_server(60, 30).await;
-    let (uri, before) = (server.uri(), stored(&server.folder()));
-    let args = ["--meta-url", env.url(), "--storage", &uri];
-    let start = |name| Node::start_with(name, env.dir(), &args, &server.environment());
-    let mut first = start("a");
-    logged(&first, "reclaimed storage").await;
-
-    let (mut raw, faults) = (env.raw().await, server.faults());
-    faults.hold_deletes();
-    let sent = faults.requests().bulk;
-    catalog::destroyed(&mut raw, &env.catalog.live[..20]).await;
-    faults.until(|requests| requests.bulk > sent).await;
-    first.crash();
-    // The store completes the request, but its reply reaches nobody.
-    for &id in &env.catalog.live[..20] {
-        std::fs::remove_file(server.folder().join(object_key(id))).unwrap();
-    }
-    faults.let_deletes_go();
-    let mut second = start("b");
-    drained(&mut raw, BOUND).await;
-    assert_eq!(second.stop(), Some(0));
-
-    let truth = removed(before, &server.folder());
-    assert_eq!((reclaimed(&status(env.url())), truth[1]), (truth, 50));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

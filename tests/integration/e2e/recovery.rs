@@ -11,10 +11,8 @@ use aedile_state::{Command, Dialect, NodeId, Registry, State, StreamId, StreamSt
 use aedile_storage::object_key;
 use aedile_tests_support::captured::{Captured, fixture};
 use aedile_tests_support::databases::Kind;
-use aedile_tests_support::environment::BOUND;
 use aedile_tests_support::moto::Moto;
 use aedile_tests_support::picomq::{NODE, Picomq, assert_says};
-use aedile_tests_support::wait::until;
 use aedile_tests_support::{binary, catalog, inspect, records};
 use serde_json::{Value, json};
 
@@ -312,15 +310,9 @@ async fn outdated_database_fails_the_check_and_is_saved_before_it_is_replaced() 
 }
 
 #[tokio::test]
-async fn restore_refuses_a_running_cluster_and_a_foreign_archive() {
+async fn restore_refuses_a_foreign_archive() {
     let cluster = Picomq::new(Kind::Sqlite, Dialect::Base, 3).await;
-    let mut node = cluster.node("anna", &["--admin", "off"]);
-    until("a backup", BOUND, async || {
-        cluster.json("backup list")["chains"].get(0).map(drop)
-    })
-    .await;
-    assert_says(&cluster.aedile(2, "restore --yes"), "still running");
-    assert_eq!(node.stop(), Some(0));
+    cluster.aedile(0, PASS);
 
     let mut other = lost(Kind::Sqlite).await;
     fs::remove_dir_all(archive(&other)).unwrap();
@@ -334,18 +326,6 @@ async fn restore_refuses_a_running_cluster_and_a_foreign_archive() {
     }
     assert_says(&other.aedile(5, "restore --yes"), "another cluster");
     assert_eq!(other.last().await, 0);
-}
-
-#[tokio::test]
-async fn unwritable_archive_is_a_warning() {
-    let cluster = Picomq::new(Kind::Sqlite, Dialect::Base, 3).await;
-    fs::write(cluster.dir().join("objects/aedile"), "not a folder").unwrap();
-    assert_says(&cluster.aedile(0, PASS), "not being backed up");
-    let _node = cluster.node("anna", &["--admin", "off"]);
-    until("the status shows it", BOUND, async || {
-        (cluster.json("status")["backup"]["failing"] == true).then_some(())
-    })
-    .await;
 }
 
 #[tokio::test]

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use aedile_storage::object_key;
 use aedile_tests_support::databases::Kind;
-use aedile_tests_support::environment::{BOUND, Environment, drained};
+use aedile_tests_support::environment::Environment;
 use aedile_tests_support::tools::{passes, program, text};
 use aedile_tests_support::{binary, catalog, inspect};
 
@@ -25,10 +25,10 @@ async fn an_older_backup_brings_back_marks_and_loses_what_was_deleted_since() {
     as_written(&env, "pg_dump ");
     let lost: BTreeSet<u64> = env.catalog.live[..3].iter().copied().collect();
     let mut raw = env.raw().await;
-    let mut node = env.node("before", &[]);
     catalog::destroyed(&mut raw, &env.catalog.live[..3]).await;
-    drained(&mut raw, BOUND).await;
-    assert_eq!(node.stop(), Some(0));
+    let storage = env.storage();
+    let place = ["--meta-url", env.url(), "--storage", &storage];
+    binary::run_for(0, &[&["run", "--until-idle"], &place[..]].concat());
     raw.close().await.unwrap();
     let there = |id: &u64| env.objects().join(object_key(*id)).exists();
     assert!(!lost.iter().any(there));
@@ -39,8 +39,6 @@ async fn an_older_backup_brings_back_marks_and_loses_what_was_deleted_since() {
     assert_eq!(inspect::marks(&restored).len(), 4);
     assert!(lost.is_subset(&inspect::live(&restored)));
     // The marks that came back find no bytes and go; nothing else does.
-    let storage = env.storage();
-    let place = ["--meta-url", env.url(), "--storage", &storage];
     let pass = ["run", "--until-idle", "--enable", "scrub"];
     let output = binary::run(&[&pass[..], &place].concat());
     let said = String::from_utf8_lossy(&output.stderr).into_owned();

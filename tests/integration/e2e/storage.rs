@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use aedile_state::Dialect;
 use aedile_storage::{Credentials, DeleteOutcome, Store, StoreOptions, object_key};
-use aedile_tests_support::binary::{self, Node};
+use aedile_tests_support::binary::{self};
 use aedile_tests_support::captured::Captured;
 use aedile_tests_support::databases::Kind;
-use aedile_tests_support::environment::{BOUND, Environment, drained, leader, logged};
+use aedile_tests_support::environment::Environment;
 use aedile_tests_support::picomq::{Picomq, assert_says};
 use aedile_tests_support::s3::{self, ACCESS_KEY_ID, S3Server, SECRET_ACCESS_KEY};
-use aedile_tests_support::wait::{clock, until};
+use aedile_tests_support::wait::clock;
 use aedile_tests_support::{catalog, checksums, inspect};
 
 /// A environment whose bytes are on a server.
@@ -143,109 +143,6 @@ async fn a_slow_store_does_not_keep_the_queue_from_moving() {
     // One after another, the deletes alone would take longer.
     assert!(took < latency * 3000, "{took:?}");
     assert!(after.bulk - before.bulk <= 10 && after.single == before.single);
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_store_that_refuses_is_waited_for() {
-    let (env, server) = on_server(40, 0).await;
-    let uri = server.uri();
-    let args = [
-        "--meta-url",
-        env.url(),
-        "--storage",
-        &uri,
-        "--heartbeat",
-        "1s",
-    ];
-    let a = Node::start_with("a", env.dir(), &args, &server.environment());
-    let mut raw = env.raw().await;
-    leader(&mut raw, &[&a], BOUND).await;
-    logged(&a, "leading").await;
-    server
-        .faults()
-        .refuse(s3::Kind::Any, 403, "AccessDenied", usize::MAX);
-    let marked = &env.catalog.live[20..];
-    catalog::destroyed(&mut raw, marked).await;
-    let index = raw.last().await.unwrap();
-    // It tries, more than once, and says so.
-    until("it tries again", BOUND, async || {
-        (server.faults().requests().faulted >= 3).then_some(())
-    })
-    .await;
-    until("it says what is wrong", BOUND, async || {
-        let status = raw.texts("SELECT status FROM aedile_node").await.ok()?;
-        let status = status.first()?.to_lowercase();
-        (status.contains("denied") || status.contains("403")).then_some(())
-    })
-    .await;
-    assert_eq!(raw.last().await.unwrap(), index, "something was cleaned");
-    assert!(marked.iter().all(|&id| server.holds(&object_key(id))));
-
-    server.faults().clear();
-    let took = drained(&mut raw, BOUND).await;
-    println!("drained {took:?} after the store had stopped refusing");
-    assert!(marked.iter().all(|&id| !server.holds(&object_key(id))));
-    assert!(
-        env.catalog.live[..20]
-            .iter()
-            .all(|&id| server.holds(&object_key(id)))
-    );
-}
-
-/// automq#1060: a timer began the same deletion again while it ran. Here one request
-/// outlasts several intervals of the plugin that asks.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn automq_1060_a_delete_that_outlasts_the_interval_is_asked_for_once() {
-    const INTERVAL: Duration = Duration::from_secs(1);
-    let (env, server) = on_server(40, 0).await;
-    let uri = server.uri();
-    let args = ["--meta-url", env.url(), "--storage", &uri];
-    let a = Node::start_with("a", env.dir(), &args, &server.environment());
-    let mut raw = env.raw().await;
-    leader(&mut raw, &[&a], BOUND).await;
-    logged(&a, "leading").await;
-    let before = server.faults().requests().bulk;
-    server.faults().hold_deletes();
-    let marked = &env.catalog.live[20..];
-    catalog::destroyed(&mut raw, marked).await;
-    server.faults().until(|now| now.bulk > before).await;
-    clock().sleep(3 * INTERVAL).await;
-    assert_eq!(server.faults().bulk_in_flight(), 1);
-    server.faults().let_deletes_go();
-    drained(&mut raw, BOUND).await;
-    let asked = server.faults().asked();
-    for &id in marked {
-        let times = asked.get(&object_key(id));
-        assert_eq!(times, Some(&1), "object {id}: {asked:?}");
-    }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn versioned_bucket_is_reported_by_check_log_and_status() {
-    let (env, server) = on_server(16, 0).await;
-    server.faults().set_versioning("Enabled");
-    let uri = server.uri();
-    let place = ["--meta-url", env.url(), "--storage", &uri];
-    let check = [&["check", "--json"], &place[..]].concat();
-    let found = binary::json_with(0, &check, &server.environment());
-    let warned = |part: &str| {
-        let items = found["items"].as_array().unwrap();
-        items
-            .iter()
-            .any(|item| item["state"] == "warn" && item["text"].as_str().unwrap().contains(part))
-    };
-    assert!(warned("deletes free no space"), "{found}");
-    let node = [&place[..], &["--heartbeat", "1s"]].concat();
-    let a = Node::start_with("a", env.dir(), &node, &server.environment());
-    logged(&a, "deletes free no space").await;
-    let status = ["status", "--meta-url", env.url()];
-    until("status says it", BOUND, async || {
-        let text = binary::unwrapped(&binary::run_for(0, &status));
-        text.contains("keeps versions").then_some(())
-    })
-    .await;
-    let requests = server.faults().requests();
-    assert_eq!((requests.bulk, requests.single), (0, 0), "a marker is left");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

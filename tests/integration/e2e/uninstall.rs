@@ -74,7 +74,7 @@ async fn uninstall_leaves_only_what_picomq_wrote(kind: Kind) {
 aedile_tests_support::for_each_database!(uninstall_leaves_only_what_picomq_wrote);
 
 #[tokio::test(flavor = "multi_thread")]
-async fn uninstall_refuses_a_running_node_and_the_files_of_another_database() {
+async fn uninstall_refuses_the_files_of_another_database() {
     let mut pico = Picomq::new(Kind::Sqlite, Dialect::Base, 2).await;
     let files = deploy(&mut pico, "notes").await;
     let mut lost = Picomq::empty(Kind::Sqlite, Dialect::Base).await;
@@ -85,15 +85,6 @@ async fn uninstall_refuses_a_running_node_and_the_files_of_another_database() {
         "nothing was removed",
     );
     assert!(files.iter().all(|file| file.exists()));
-
-    let node = pico.node("anna", &[]);
-    aedile_tests_support::environment::leader(
-        &mut pico.raw,
-        &[&node],
-        aedile_tests_support::environment::BOUND,
-    )
-    .await;
-    assert_says(&pico.aedile(2, "uninstall --yes"), "anna");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -8,16 +8,14 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
 
 use aedile_state::Dialect::{Base, Kafka, Proposer, Retention};
-use aedile_state::{Command, StreamId};
 use aedile_storage::object_key;
-use aedile_tests_support::binary::{self, Node};
+use aedile_tests_support::binary::{self};
 use aedile_tests_support::captured::{Captured, fixture};
 use aedile_tests_support::databases::Kind;
-use aedile_tests_support::environment::{BOUND, Environment};
-use aedile_tests_support::picomq::{NODE, Picomq, assert_says};
-use aedile_tests_support::wait::until;
+use aedile_tests_support::environment::Environment;
+use aedile_tests_support::picomq::{Picomq, assert_says};
 use aedile_tests_support::{inspect, mock_api};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 /// Bytes and objects by category.
 #[derive(Debug, Default)]
@@ -102,12 +100,10 @@ impl Place {
         )
     }
 
-    fn variables(&self) -> [(&str, &str); 8] {
+    fn variables(&self) -> [(&str, &str); 6] {
         [
             ("AEDILE_META_URL", &self.0),
             ("AEDILE_STORAGE", &self.1),
-            ("AEDILE_ADMIN", "off"),
-            ("AEDILE_HEARTBEAT", "1s"),
             ("AEDILE_ORPHAN_GRACE", "0s"),
             ("AEDILE_VERSION_GRACE", "1s"),
             ("AWS_ACCESS_KEY_ID", "test"),
@@ -130,33 +126,19 @@ impl Place {
         usage
     }
 
-    /// Runs the command printed for a category, and waits until it has deleted what it promised.
-    pub(crate) async fn reclaim(&self, category: &str, expected: &str) {
+    /// Runs the command printed for a category, and asserts that it has deleted what it promised.
+    #[track_caller]
+    pub(crate) fn reclaim(&self, category: &str, expected: &str) {
         let before = self.usage(0)["categories"][category].take();
         assert_eq!(before["command"], expected, "{before}");
-        let logs = tempfile::tempdir().unwrap();
-        let mut node = None;
-        for step in expected.split(" && ") {
-            let line = step.strip_prefix("aedile ").unwrap();
-            if line.starts_with("run") && !line.contains("--until-idle") {
-                let flags: Vec<_> = line.split(' ').skip(1).collect();
-                node = Some(Node::start_with(
-                    "a",
-                    logs.path(),
-                    &flags,
-                    &self.variables(),
-                ));
-            } else {
-                self.run(0, line);
-            }
-        }
+        self.run(0, expected.strip_prefix("aedile ").unwrap());
         let left =
             before["bytes"].as_u64().unwrap() - before["reclaimable_bytes"].as_u64().unwrap();
-        until(expected, BOUND, async || {
-            (self.usage(0)["categories"][category]["bytes"] == left).then_some(())
-        })
-        .await;
-        assert!(node.is_none_or(|mut node| node.stop() == Some(0)));
+        assert_eq!(
+            self.usage(0)["categories"][category]["bytes"],
+            left,
+            "{expected}"
+        );
     }
 }
 
@@ -323,85 +305,4 @@ async fn a_read_only_role_is_enough() {
         if id < 2 { "live" } else { "awaiting_deletion" }
     })
     .assert_equals(&usage);
-}
-
-/// Objects 0 and 1 are trimmed, 2 is live, 3 parked, 4 destroyed and 5 orphaned.
-async fn wasteful_cluster() -> Picomq {
-    let mut pico = Picomq::new(Kind::Sqlite, Base, 6).await;
-    pico.destroy(&[5]).await;
-    pico.clean().await;
-    pico.upload(5, b"an orphan");
-    pico.destroy(&[3, 4]).await;
-    let parked = json!({"version": 1, "reasons": ["denied"], "objects": [[3, 0, 0, 13]]});
-    pico.send(vec![
-        Command::PutKv {
-            key: "aedile/parked/chunk/00000000".to_owned(),
-            value: parked.to_string().into_bytes(),
-        },
-        Command::TrimStream {
-            node: NODE.node,
-            node_epoch: NODE.epoch,
-            stream: StreamId(0),
-            epoch: 1,
-            new_start_offset: 2,
-        },
-    ])
-    .await;
-    pico
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_printed_commands_work_without_a_node() {
-    let pico = wasteful_cluster().await;
-    let place = Place::of(&pico);
-    place
-        .reclaim(
-            "parked",
-            "aedile parked retry --all && aedile run --until-idle",
-        )
-        .await;
-    place
-        .reclaim("live", "aedile run --until-idle --enable trimmed")
-        .await;
-    place
-        .reclaim("orphaned", "aedile run --enable orphans")
-        .await;
-    assert_eq!(pico.stored(6), [2]);
-
-    let mut pico = Picomq::new(Kind::Sqlite, Base, 2).await;
-    pico.destroy(&[1]).await;
-    let place = Place::of(&pico);
-    place.run(0, "plugin disable cleaner");
-    let lead = "UPDATE meta_lease SET holder = 'node-1-1', expires_at_ms = 4000000000000";
-    pico.raw.run(lead).await.unwrap();
-    place
-        .reclaim(
-            "awaiting_deletion",
-            "aedile plugin enable cleaner && aedile run --until-idle --take-over",
-        )
-        .await;
-    assert_eq!(pico.stored(2), [0]);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_printed_commands_work_with_a_running_node() {
-    let pico = wasteful_cluster().await;
-    let place = Place::of(&pico);
-    let _node = Node::start_with("a", pico.dir(), &[], &place.variables());
-    until("the node is known", BOUND, async || {
-        let command = place.usage(0)["categories"]["live"]["command"].take();
-        (command == "aedile plugin enable trimmed" && !pico.path(4).exists()).then_some(())
-    })
-    .await;
-    place.reclaim("live", "aedile plugin enable trimmed").await;
-    place.reclaim("parked", "aedile parked retry --all").await;
-    place
-        .reclaim("orphaned", "aedile plugin enable orphans")
-        .await;
-    pico.upload(5, b"another orphan");
-    place.reclaim("orphaned", "aedile plugin run orphans").await;
-    until("only live data is left", BOUND, async || {
-        (pico.stored(6) == [2]).then_some(())
-    })
-    .await;
 }

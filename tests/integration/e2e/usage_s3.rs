@@ -153,27 +153,21 @@ async fn versions_and_uploads_are_counted_or_reported_as_denied() {
 
     let place = Place(bucket.env.url().to_owned(), bucket.server.uri());
     bucket.count.assert_equals(&place.usage(0));
-    place
-        .reclaim("awaiting_deletion", "aedile run --until-idle")
-        .await;
-    place
-        .reclaim(
-            "incomplete_uploads",
-            "aedile run --until-idle --enable multipart",
-        )
-        .await;
+    place.reclaim("awaiting_deletion", "aedile run --until-idle");
+    place.reclaim(
+        "incomplete_uploads",
+        "aedile run --until-idle --enable multipart",
+    );
     // The store reports its time in whole seconds.
     let end = clock().unix().0 + 2000;
     until("the grace period ends", BOUND, async || {
         (clock().unix().0 > end).then_some(())
     })
     .await;
-    place
-        .reclaim(
-            "noncurrent_versions",
-            "aedile run --until-idle --enable versions --version-grace 1s",
-        )
-        .await;
+    place.reclaim(
+        "noncurrent_versions",
+        "aedile run --until-idle --enable versions --version-grace 1s",
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

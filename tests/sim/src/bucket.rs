@@ -1,36 +1,33 @@
-//! An in-memory object store that returns S3 responses without using a socket. The
-//! production client talks to it, including request signing and XML parsing.
+//! The object store: the fake S3 service with faults, versions and invariants. The production
+//! client talks to it, including request signing and XML parsing.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write as _;
-use std::future::poll_fn;
-use std::pin::Pin;
 
-use aedile_storage::{KeyKind, key_kind, object_key};
-use async_trait::async_trait;
-use bytes::{Bytes, BytesMut};
-use http::{Method, StatusCode};
-use hyper::body::Body as _;
-use object_store::client::{
-    HttpError, HttpErrorKind, HttpRequest, HttpRequestBody, HttpResponse, HttpResponseBody,
-    HttpService,
-};
+use aedile_storage::{HttpClient, KeyKind, key_kind, object_key};
+use aedile_tests_s3::{Objects, Quota, Request, Response};
+use bytes::Bytes;
+use http::Method;
 
 use crate::leftovers::{self, Kind, Leftovers};
 use crate::objects::Content;
-use crate::world::{Lost, Nanos, Port, Server, World};
+use crate::world::{Port, Server, World};
 
+/// The cluster's bucket.
+pub const OWN: &str = "bucket";
 /// The bucket of another cluster.
-pub(crate) const FOREIGN: &str = "foreign";
+pub const FOREIGN: &str = "foreign";
 /// The number of objects in the other cluster's bucket.
 const FOREIGN_OBJECTS: u64 = 40;
 
-const WHEN: &str = "Fri, 15 Jan 2027 08:00:00 GMT";
+/// The storage URI of a bucket. No request reaches its endpoint.
+pub fn uri(bucket: &str) -> String {
+    format!("-2@s3://{bucket}?region=none&endpoint=http://127.0.0.1:1&pathStyle=true")
+}
 
 /// The stored objects and the store's active faults.
 #[derive(Debug, Default)]
 pub(crate) struct Bucket {
-    objects: BTreeMap<String, Bytes>,
+    objects: Objects,
     data: BTreeSet<u64>,
     /// `None` unless the bucket is versioned.
     pub(crate) leftovers: Option<Leftovers>,
@@ -40,7 +37,7 @@ pub(crate) struct Bucket {
     pub(crate) delete_requests: u64,
     /// How often each data object's delete has reached the store.
     pub(crate) delete_attempts: BTreeMap<u64, u32>,
-    /// Limits the rate of deletes.
+    /// Limits the rate of bulk deletes.
     pub(crate) quota: Option<Quota>,
     /// Throttled requests per thousand.
     pub(crate) throttles: u64,
@@ -48,31 +45,12 @@ pub(crate) struct Bucket {
     pub(crate) refuses: u64,
     /// Whether every request fails.
     pub(crate) down: bool,
+    /// Requests for keys with this prefix get status 403 with this code.
+    pub(crate) denied: Option<(&'static str, &'static str)>,
     /// Whether the nodes are configured with [`FOREIGN`] instead of this bucket.
     pub(crate) misconfigured: bool,
-}
-
-/// A token bucket that holds one second's deletes.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Quota {
-    pub(crate) keys_per_second: u64,
-    /// When the bucket is full again.
-    pub(crate) full_at: Nanos,
-    /// The number of requests that it has refused.
-    pub(crate) refused: u64,
-}
-
-impl Quota {
-    fn admits(&mut self, keys: u64, now: Nanos) -> bool {
-        const SECOND: Nanos = 1_000_000_000;
-        let full_at = self.full_at.max(now) + keys * SECOND / self.keys_per_second;
-        let admitted = full_at <= now + SECOND;
-        match admitted {
-            true => self.full_at = full_at,
-            false => self.refused += 1,
-        }
-        admitted
-    }
+    /// Whether this bucket's name leads to [`FOREIGN`].
+    pub(crate) replaced: bool,
 }
 
 impl Bucket {
@@ -93,21 +71,21 @@ impl Bucket {
     }
 
     pub(crate) fn get(&self, key: &str) -> Option<&Bytes> {
-        self.objects.get(key)
+        self.objects.keys.get(key)
     }
 
     pub(crate) fn put(&mut self, key: String, bytes: Bytes) {
         if let KeyKind::Data(id) = key_kind(&key) {
             self.data.insert(id);
         }
-        self.objects.insert(key, bytes);
+        self.objects.keys.insert(key, bytes);
     }
 
-    fn remove(&mut self, key: &str) -> bool {
+    fn remove(&mut self, key: &str) {
         if let KeyKind::Data(id) = key_kind(key) {
             self.deleted += u64::from(self.data.remove(&id));
         }
-        self.objects.remove(key).is_some()
+        self.objects.keys.remove(key);
     }
 
     /// Ends throttling, per-key errors and any outage.
@@ -116,50 +94,42 @@ impl Bucket {
         self.refuses = 0;
         self.down = false;
     }
-}
 
-/// A parsed S3 request.
-#[derive(Clone, Debug)]
-struct Asked {
-    method: Method,
-    key: String,
-    query: String,
-    range: Option<String>,
-    body: Bytes,
-}
-
-impl Asked {
-    fn field(&self, name: &str) -> Option<String> {
-        let mut fields = self
-            .query
-            .split('&')
-            .map(|it| it.split_once('=').unwrap_or((it, "")));
-        let (_, value) = fields.find(|(of, _)| *of == name)?;
-        Some(value.replace("%2F", "/"))
-    }
-
-    /// The upload or version of a data object that the request removes.
-    fn leftover(&self) -> Option<(Kind, u64, u64)> {
-        let (KeyKind::Data(id), &Method::DELETE) = (key_kind(&self.key), &self.method) else {
-            return None;
+    fn read(&self, request: &Request) -> Response {
+        let Some(leftovers) = self.leftovers.as_ref().filter(|_| request.key.is_empty()) else {
+            return self.objects.read(request);
         };
-        let names = [(Kind::Upload, "uploadId"), (Kind::Version, "versionId")];
-        let number = |(kind, name)| Some((kind, id, self.field(name)?.parse().ok()?));
-        names.into_iter().find_map(number)
+        let [prefix, after] =
+            ["prefix", "key-marker"].map(|it| request.field(it).unwrap_or_default());
+        if request.field("versioning").is_some() {
+            Response::ok(
+                "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>",
+            )
+        } else if request.field("uploads").is_some() {
+            Response::ok(leftovers.list(Kind::Upload, &prefix, &after))
+        } else if request.field("versions").is_some() {
+            Response::ok(leftovers.list(Kind::Version, &prefix, &after))
+        } else {
+            self.objects.read(request)
+        }
     }
 }
 
-/// An S3 response: status, additional headers and body.
-type Answered = (StatusCode, Vec<(&'static str, String)>, Bytes);
-
-fn refused(status: u16, code: &str) -> Answered {
-    let body = format!("<Error><Code>{code}</Code><Message>simulated</Message></Error>");
-    let status = StatusCode::from_u16(status).unwrap_or_default();
-    (status, Vec::new(), body.into())
+/// The upload or version of a data object that a request removes.
+fn leftover(request: &Request) -> Option<(Kind, u64, u64)> {
+    let (KeyKind::Data(id), &Method::DELETE) = (key_kind(&request.key), &request.method) else {
+        return None;
+    };
+    let names = [(Kind::Upload, "uploadId"), (Kind::Version, "versionId")];
+    let number = |(kind, name)| Some((kind, id, request.field(name)?.parse().ok()?));
+    names.into_iter().find_map(number)
 }
 
-fn ok(body: impl Into<Bytes>) -> Answered {
-    (StatusCode::OK, Vec::new(), body.into())
+/// Whether a delete only tests the permission, with a key that nothing is stored under.
+fn is_probe(request: &Request) -> bool {
+    let keys = [object_key(u64::MAX), "aedile/probe/bulk-delete".to_owned()];
+    keys.into_iter()
+        .any(|key| request.key == key || request.keys == [key])
 }
 
 impl World {
@@ -186,47 +156,50 @@ impl World {
         deleted
     }
 
-    /// Serve a request.
-    fn serve(&mut self, asked: &Asked) -> Answered {
+    fn serve(&mut self, request: &Request) -> Response {
         if self.bucket.down {
             self.fired("store down");
-            return refused(500, "InternalError");
+            return Response::error(500, "InternalError");
+        }
+        if let Some((prefix, code)) = self.bucket.denied
+            && request.key.starts_with(prefix)
+        {
+            self.fired("store denies");
+            return Response::error(403, code);
         }
         if self.random.in_thousand(self.bucket.throttles) {
             self.fired("store throttles");
-            return refused(503, "SlowDown");
+            return Response::error(503, "SlowDown");
         }
         if let (Some((kind, id, number)), Some(all)) =
-            (asked.leftover(), &mut self.bucket.leftovers)
+            (leftover(request), &mut self.bucket.leftovers)
         {
             self.bucket.deleted += u64::from(all.remove(kind, id, number));
             self.note("removed", &(id, number));
-            return (StatusCode::NO_CONTENT, Vec::new(), Bytes::new());
+            return Response::status(204, "");
         }
-        match asked.method {
-            Method::POST => self.delete_many(&asked.body),
-            Method::DELETE => match self.delete_key(&asked.key) {
-                None => (StatusCode::NO_CONTENT, Vec::new(), Bytes::new()),
-                Some(code) => refused(if code == "AccessDenied" { 403 } else { 503 }, code),
-            },
-            Method::PUT => {
-                self.bucket.put(asked.key.clone(), asked.body.clone());
-                (StatusCode::OK, tagged(), Bytes::new())
-            }
-            _ if asked.key.is_empty() => {
-                let date = leftovers::date(self.now).format("%a, %d %b %Y %H:%M:%S GMT");
-                let headers = vec![("date", date.to_string())];
-                (StatusCode::OK, headers, self.list(asked).into())
-            }
-            _ => self.read(asked),
+        let now = std::time::Duration::from_nanos(self.now);
+        if let Some(quota) = &mut self.bucket.quota
+            && !quota.admits(request.keys.len(), now)
+        {
+            return Response::error(503, "SlowDown");
+        }
+        if request.is_delete() {
+            Response::deleted(request, |key| self.delete_key(key))
+        } else if request.method == Method::PUT {
+            self.bucket.put(request.key.clone(), request.body.clone());
+            Response::stored()
+        } else {
+            let date = leftovers::date(self.now).format("%a, %d %b %Y %H:%M:%S GMT");
+            self.bucket.read(request).with("date", date.to_string())
         }
     }
 
-    /// Serve a request for the other cluster's bucket, whose objects are all live.
-    fn serve_foreign(&mut self, asked: &Asked) -> Answered {
+    /// Serves a request for the other cluster's bucket, whose objects are all live.
+    fn serve_foreign(&mut self, request: &Request) -> Response {
         self.fired("a node used a foreign bucket");
         self.truth.protections.saw_foreign_bucket = true;
-        if matches!(asked.method, Method::POST | Method::DELETE) {
+        if request.is_delete() && !is_probe(request) {
             self.truth
                 .fail(|| "a delete was sent to another cluster's bucket".to_owned());
         }
@@ -235,9 +208,9 @@ impl World {
         for id in 0..FOREIGN_OBJECTS {
             self.bucket.put(object_key(id), bytes.clone());
         }
-        let answered = self.serve(asked);
+        let response = self.serve(request);
         self.bucket = own;
-        answered
+        response
     }
 
     /// Deletes one key, or returns the error code if a per-key fault is injected.
@@ -259,181 +232,41 @@ impl World {
         None
     }
 
-    fn delete_many(&mut self, body: &[u8]) -> Answered {
-        let body = String::from_utf8_lossy(body);
-        let (count, now) = (keys(&body).count() as u64, self.now);
-        if self
-            .bucket
-            .quota
-            .as_mut()
-            .is_some_and(|quota| !quota.admits(count, now))
-        {
-            return refused(503, "SlowDown");
-        }
-        let mut answer = String::from("<DeleteResult>");
-        for key in keys(&body) {
-            // Writing to a string does not fail.
-            let _ = match self.delete_key(key) {
-                None => write!(answer, "<Deleted><Key>{key}</Key></Deleted>"),
-                Some(code) => write!(
-                    answer,
-                    "<Error><Key>{key}</Key><Code>{code}</Code><Message>simulated</Message></Error>"
-                ),
-            };
-        }
-        answer.push_str("</DeleteResult>");
-        ok(answer)
-    }
-
-    fn read(&self, asked: &Asked) -> Answered {
-        let Some(object) = self.bucket.objects.get(&asked.key) else {
-            return refused(404, "NoSuchKey");
-        };
-        let mut headers = tagged();
-        let size = object.len();
-        if asked.method == Method::HEAD {
-            headers.push(("content-length", size.to_string()));
-            return (StatusCode::OK, headers, Bytes::new());
-        }
-        let range = asked.range.as_deref().and_then(|range| {
-            let (from, to) = range.strip_prefix("bytes=")?.split_once('-')?;
-            Some(match from.parse::<usize>() {
-                Ok(from) => (
-                    from,
-                    to.parse::<usize>().map_or(size, |to| to + 1).min(size),
-                ),
-                Err(_) => (size.saturating_sub(to.parse().ok()?), size),
-            })
-        });
-        let Some((from, to)) = range else {
-            headers.push(("content-length", size.to_string()));
-            return (StatusCode::OK, headers, object.clone());
-        };
-        if from >= size {
-            return refused(416, "InvalidRange");
-        }
-        headers.push(("content-length", (to - from).to_string()));
-        headers.push(("content-range", format!("bytes {from}-{}/{size}", to - 1)));
-        (StatusCode::PARTIAL_CONTENT, headers, object.slice(from..to))
-    }
-
-    /// Lists the keys after `start-after`. A simulated bucket always fits in one page.
-    fn list(&self, asked: &Asked) -> String {
-        let field = |name| asked.field(name);
-        let prefix = field("prefix").unwrap_or_default();
-        if let Some(leftovers) = &self.bucket.leftovers {
-            let after = field("key-marker").unwrap_or_default();
-            if field("versioning").is_some() {
-                return "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>".to_owned();
-            } else if field("uploads").is_some() {
-                return leftovers.list(Kind::Upload, &prefix, &after);
-            } else if field("versions").is_some() {
-                return leftovers.list(Kind::Version, &prefix, &after);
+    /// Checks a request as a machine sends it.
+    fn check_request(&mut self, machine: usize, request: &Request) {
+        if let Some((kind, id, number)) = leftover(request) {
+            self.sends_delete(machine);
+            self.check_removal(machine, kind, id, number);
+        } else if request.is_delete() {
+            self.bucket.delete_requests += 1;
+            if !is_probe(request) {
+                self.sends_delete(machine);
             }
-        }
-        let after = field("start-after").unwrap_or_default();
-        let most = field("max-keys").and_then(|most| most.parse().ok());
-        let mut answer = String::from("<ListBucketResult>");
-        let keys = self.bucket.objects.range(after.clone()..);
-        let keys = keys.filter(|(key, _)| **key != after && key.starts_with(&prefix));
-        for (key, object) in keys.take(most.unwrap_or(1000)) {
-            // Writing to a string does not fail.
-            let _ = write!(
-                answer,
-                "<Contents><Key>{key}</Key><LastModified>2027-01-15T08:00:00.000Z</LastModified>\
-                 <ETag>\"1\"</ETag><Size>{}</Size></Contents>",
-                object.len()
-            );
-        }
-        answer.push_str("<IsTruncated>false</IsTruncated></ListBucketResult>");
-        answer
-    }
-}
-
-/// The keys in the body of a bulk delete.
-fn keys(body: &str) -> impl Iterator<Item = &str> {
-    let parts = body.split("<Key>").skip(1);
-    parts.filter_map(|part| part.split('<').next())
-}
-
-fn tagged() -> Vec<(&'static str, String)> {
-    vec![
-        ("etag", "\"1\"".to_owned()),
-        ("last-modified", WHEN.to_owned()),
-    ]
-}
-
-/// The HTTP transport from one machine to the bucket.
-#[derive(Debug)]
-pub(crate) struct Wire(pub(crate) Port);
-
-#[derive(Debug, thiserror::Error)]
-#[error("the connection was lost")]
-struct Broken;
-
-#[async_trait]
-impl HttpService for Wire {
-    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let path = request.uri().path().trim_start_matches('/');
-        // Path style: the bucket's name comes first.
-        let key = path.split_once('/').map_or("", |(_, key)| key);
-        let serve = if path.starts_with(FOREIGN) {
-            World::serve_foreign
-        } else {
-            World::serve
-        };
-        let range = request.headers().get("range");
-        let mut asked = Asked {
-            method: request.method().clone(),
-            key: key.to_owned(),
-            query: request.uri().query().unwrap_or_default().to_owned(),
-            range: range
-                .and_then(|range| range.to_str().ok())
-                .map(str::to_owned),
-            body: Bytes::new(),
-        };
-        asked.body = body(request.into_body()).await;
-        if let Some((kind, id, number)) = asked.leftover() {
-            let mut world = self.0.shared.lock();
-            world.sends_delete(self.0.machine);
-            world.check_removal(self.0.machine, kind, id, number);
-        } else if matches!(asked.method, Method::POST | Method::DELETE) {
-            let mut world = self.0.shared.lock();
-            world.sends_delete(self.0.machine);
-            world.bucket.delete_requests += 1;
-            let body = String::from_utf8_lossy(&asked.body);
-            for key in keys(&body).chain([&*asked.key]) {
+            for key in request.keys.iter().chain([&request.key]) {
                 if let KeyKind::Data(id) = key_kind(key) {
-                    world.check_protections(self.0.machine, id);
+                    self.check_protections(machine, id);
                 }
             }
         }
-        let answered = self
-            .0
-            .ask(Server::Bucket, move |world| serve(world, &asked))
-            .await;
-        let (status, headers, body) =
-            answered.map_err(|Lost| HttpError::new(HttpErrorKind::Interrupted, Broken))?;
-        let mut response = http::Response::new(HttpResponseBody::from(body));
-        *response.status_mut() = status;
-        for (name, value) in headers {
-            if let Ok(value) = value.parse() {
-                response.headers_mut().insert(name, value);
-            }
-        }
-        Ok(response)
     }
 }
 
-/// Collects the request body, because a module upload arrives in several frames.
-async fn body(mut body: HttpRequestBody) -> Bytes {
-    let mut whole = BytesMut::new();
-    while let Some(Ok(frame)) = poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await {
-        if let Ok(part) = frame.into_data() {
-            whole.extend_from_slice(&part);
+/// An HTTP client that sends each request from the machine that `port` returns.
+pub(crate) fn transport(port: impl Fn() -> Port + Send + Sync + 'static) -> HttpClient {
+    aedile_tests_s3::client(move |request| {
+        let port = port();
+        port.shared.lock().check_request(port.machine, &request);
+        let serve =
+            move |world: &mut World| match request.bucket == FOREIGN || world.bucket.replaced {
+                true => world.serve_foreign(&request),
+                false => world.serve(&request),
+            };
+        async move {
+            port.ask(Server::Bucket, serve)
+                .await
+                .unwrap_or(Response::DISCONNECT)
         }
-    }
-    whole.freeze()
+    })
 }
 
 impl Port {

@@ -1,5 +1,6 @@
 //! The machines of a simulated cluster, and the loop that drives them.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,7 +10,7 @@ use aedile_lease::simulation::internal::route;
 use tokio_util::sync::CancellationToken;
 
 use crate::clock::{MachineClock, Reading};
-use crate::machine::Up;
+use crate::machine::{Turn, Up};
 use crate::node::{self, Config, Window};
 use crate::plan::Plan;
 use crate::random::Random;
@@ -38,7 +39,7 @@ pub(crate) struct Host {
     pub(crate) down: bool,
     pub(crate) clock: SharedClock,
     pub(crate) window: Window,
-    stop: CancellationToken,
+    pub(crate) stop: CancellationToken,
 }
 
 impl Host {
@@ -55,7 +56,9 @@ pub(crate) struct Cluster {
     pub(crate) plan: Plan,
     pub(crate) shared: Arc<Shared>,
     pub(crate) hosts: Vec<Host>,
-    engine: Arc<Engine>,
+    pub(crate) engine: Arc<Engine>,
+    /// The database URLs of the programs that a script has launched.
+    pub(crate) routes: BTreeSet<String>,
     random: Random,
     /// Whether the operator has confirmed that the store belongs to this cluster.
     pub(crate) confirmed: bool,
@@ -67,6 +70,12 @@ impl Drop for Cluster {
             host.crash();
             route(&node::url(machine), None);
         }
+        for url in &self.routes {
+            route(url, None);
+            aedile_log::internal::route(url, None);
+        }
+        aedile_storage::internal::route(None);
+        aedile_engine::internal::route(None);
     }
 }
 
@@ -124,6 +133,7 @@ impl Cluster {
             plan,
             engine,
             random,
+            routes: BTreeSet::new(),
             confirmed: false,
         }
     }
@@ -173,12 +183,14 @@ impl Cluster {
                 continue;
             }
             host.ready = false;
-            let mut strayed = false;
-            let begun = ticks::begun(machine, || {
-                strayed = host.up.as_ref().is_some_and(|up| !up.run());
-            });
-            if strayed {
-                return Err(format!("machine {machine} ran something on another thread"));
+            let mut turn = None;
+            let begun = ticks::begun(machine, || turn = host.up.as_mut().map(Up::run));
+            match turn {
+                Some(Turn::Strayed) => {
+                    return Err(format!("machine {machine} ran something on another thread"));
+                }
+                Some(Turn::Exited) => host.crash(),
+                Some(Turn::Blocked) | None => {}
             }
             for plugin in begun {
                 self.shared.lock().begins_tick(machine, &plugin);
@@ -201,8 +213,8 @@ impl Cluster {
         }
     }
 
-    fn boot(&mut self, machine: usize) {
-        let (seed, port) = (self.random.draw(), self.port(machine));
+    /// Makes a machine ready for a new process, and returns the number of that.
+    pub(crate) fn reset(&mut self, machine: usize) -> u64 {
         let host = &mut self.hosts[machine];
         host.crash();
         let start = self.shared.lock().boots(machine);
@@ -210,6 +222,13 @@ impl Cluster {
         host.stop = CancellationToken::new();
         host.ready = true;
         host.down = false;
+        start
+    }
+
+    fn boot(&mut self, machine: usize) {
+        let (seed, port) = (self.random.draw(), self.port(machine));
+        let start = self.reset(machine);
+        let host = &mut self.hosts[machine];
         let (clock, stop, plan) = (host.clock.clone(), host.stop.clone(), self.plan.clone());
         host.up = Some(if machine == plan.nodes {
             Up::boot(native::run(port, clock, plan, seed, stop))

@@ -5,11 +5,13 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use aedile_clock::UnixMillis;
-use aedile_lease::LeaseName;
 use aedile_lease::protocol::{Claim, Request, Row};
 use aedile_lease::simulation::internal::Call;
+use aedile_lease::{LeaseName, frozen_by};
 use aedile_log::simulation::{Failure, Reply, Statement, Term};
-use aedile_log::{DivergenceRecord, LeaseRecord, PICOMQ_LEASE, RunRecord, Verification};
+use aedile_log::{
+    DivergenceRecord, LeaseRecord, NodeRecord, PICOMQ_LEASE, RunRecord, Verification,
+};
 use imbl::OrdMap;
 
 /// The maximum number of commits by which a standby can lag.
@@ -65,6 +67,18 @@ impl Tables {
             .collect()
     }
 
+    /// Frees a lease behind its holder's back.
+    pub(crate) fn free(&mut self, name: &LeaseName) {
+        let epoch = self.lease(name).epoch;
+        self.leases.insert(
+            name.clone(),
+            Lease {
+                epoch,
+                ..Lease::default()
+            },
+        );
+    }
+
     pub(crate) fn snapshot_index(&self) -> Option<u64> {
         self.snapshot.as_ref().map(|(index, _)| *index)
     }
@@ -89,6 +103,8 @@ pub(crate) struct Database {
     pub(crate) off_ms: i64,
     /// The number of heartbeats that nodes have written.
     pub(crate) heartbeats: u64,
+    /// Each node's last heartbeat.
+    pub(crate) nodes: BTreeMap<String, NodeRecord>,
     /// The run history, oldest first.
     pub(crate) runs: Vec<RunRecord>,
 }
@@ -230,12 +246,18 @@ impl Database {
             }
             Statement::Now => Reply::Time(now),
             Statement::Leases => Reply::Leases(self.tables.lease_records()),
-            Statement::Heartbeat(_) => {
+            Statement::Heartbeat(record) => {
+                let record = NodeRecord {
+                    seen: UnixMillis(now),
+                    ..record.clone()
+                };
+                self.nodes.insert(record.node.clone(), record);
                 self.heartbeats += 1;
                 Reply::Done
             }
             Statement::Run(run) => {
-                self.runs.push(run.clone());
+                let id = self.runs.len() as i64 + 1;
+                self.runs.push(RunRecord { id, ..run.clone() });
                 Reply::Done
             }
             Statement::NoteDivergence(record) => {
@@ -254,6 +276,31 @@ impl Database {
 
     /// Executes a lease request with the semantics of the production SQL statements.
     pub(crate) fn lease(
+        &mut self,
+        call: &Call,
+        now: i64,
+    ) -> Result<Option<Row>, aedile_lease::simulation::Failure> {
+        let elections = [LeaseName::Shared, LeaseName::own_row()];
+        let rows = elections.iter().map(|name| self.tables.lease(name));
+        let mut freezes = rows.filter(|it| frozen_by(&it.holder).is_some() && it.expires_ms >= now);
+        // A freeze of either row applies to all named leases.
+        match (
+            freezes.next().filter(|_| !elections.contains(&call.lease)),
+            &call.request,
+        ) {
+            (Some(_), Request::Acquire { .. } | Request::Renew { .. }) => Ok(None),
+            (Some(freeze), Request::Read | Request::Seed { .. }) => {
+                Ok(self.row(call, now)?.map(|row| Row {
+                    holder: freeze.holder,
+                    expires_at_ms: freeze.expires_ms,
+                    ..row
+                }))
+            }
+            _ => self.row(call, now),
+        }
+    }
+
+    fn row(
         &mut self,
         call: &Call,
         now: i64,

@@ -8,7 +8,7 @@ use crate::plan::Fault;
 use crate::world::{LOST, Link, Server, World, nanos};
 
 impl World {
-    fn link_mut(&mut self, machine: usize, server: Server) -> &mut Link {
+    pub(crate) fn link_mut(&mut self, machine: usize, server: Server) -> &mut Link {
         let machine = &mut self.machines[machine];
         match server {
             Server::Database => &mut machine.database,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use aedile_lease::protocol::{Request, Row};
 use aedile_lease::simulation::Failure;
 use aedile_lease::simulation::internal::{Call, Server as LeaseServer};
-use aedile_lease::{LeaseName, RESERVED};
+use aedile_lease::{LeaseName, RESERVED, frozen_by};
 use async_trait::async_trait;
 
 use crate::database::Lease;
@@ -80,6 +80,7 @@ impl World {
                 self.fired("PicoMQ's lease was reserved");
                 self.released(machine, &call.lease);
             }
+            Request::Acquire { .. } if frozen_by(&call.holder).is_some() => self.revoked(),
             Request::Acquire { .. } => {
                 self.holders.insert(call.holder.clone(), process);
                 self.took(machine, &call.lease, &before);
@@ -115,14 +116,18 @@ impl World {
         if epoch != before.epoch {
             self.fired("a PicoMQ node took the lease");
             if replaced.is_some_and(|machine| !self.machines[machine].relocated) {
-                // This node's wall clock is ahead. The previous holder still believes that
-                // its lease is valid, so suspend the authority checks.
+                // This node's wall clock is ahead.
                 self.fired("a PicoMQ node took a lease that stood");
-                self.unjudged = self.now + nanos(Duration::from_secs(12));
+                self.revoked();
             }
             self.took(self.native, &LeaseName::Shared, &before);
         }
         Some(epoch)
+    }
+
+    /// Suspends the checks of authority until a holder must have noticed that its lease is gone.
+    pub(crate) fn revoked(&mut self) {
+        self.unjudged = self.now + nanos(Duration::from_secs(12));
     }
 
     /// Records and checks a lease acquisition, which starts a new epoch.
@@ -188,7 +193,11 @@ impl World {
 
     fn needs_lease(&mut self, machine: usize, plugin: &str, what: &str) {
         let name = self.required(machine, plugin);
-        if self.now < self.unjudged || self.holder_of(&name) == Some(machine) {
+        // An operator's dry runs and removals need no lease.
+        if machine > self.native
+            || self.now < self.unjudged
+            || self.holder_of(&name) == Some(machine)
+        {
             return;
         }
         let (lease, now) = (self.lease(&name), self.database_ms());

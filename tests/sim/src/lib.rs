@@ -1,7 +1,7 @@
 //! Deterministic simulation of a whole cluster on one thread, driven by one seed. See
 //! `README.md`.
 
-mod bucket;
+pub mod bucket;
 pub mod campaign;
 mod clock;
 mod cluster;
@@ -9,6 +9,7 @@ mod database;
 mod faults;
 mod leases;
 mod leftovers;
+mod logs;
 mod machine;
 mod native;
 mod node;

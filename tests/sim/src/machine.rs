@@ -6,8 +6,9 @@
 use std::future::{Future, poll_fn};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::task::Poll;
+use std::task::{Context, Poll, Wake, Waker};
 
+use futures_util::future::LocalBoxFuture;
 use futures_util::task::AtomicWaker;
 use tokio::runtime::{Builder, Runtime};
 
@@ -16,20 +17,51 @@ use tokio::runtime::{Builder, Runtime};
 struct Idle {
     now: AtomicBool,
     waker: AtomicWaker,
+    /// Whether the main function must be polled.
+    woken: AtomicBool,
     /// Whether work ran on another thread, which makes the run impossible to reproduce.
     strayed: AtomicBool,
 }
 
+impl Wake for Idle {
+    fn wake(self: Arc<Self>) {
+        self.woken.store(true, Relaxed);
+        self.waker.wake();
+    }
+}
+
+/// How a machine's turn has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Turn {
+    /// All its tasks are blocked.
+    Blocked,
+    /// Its main function has returned.
+    Exited,
+    /// It ran something on another thread.
+    Strayed,
+}
+
 /// A machine that is up.
-#[derive(Debug)]
 pub(crate) struct Up {
     runtime: Runtime,
     idle: Arc<Idle>,
+    main: Option<LocalBoxFuture<'static, ()>>,
 }
 
 impl Up {
+    /// Starts a machine that stays up after `program` has ended.
     pub(crate) fn boot(program: impl Future<Output = ()> + Send + 'static) -> Self {
-        let idle = Arc::new(Idle::default());
+        let up = Self::with_main(None);
+        up.spawn(program);
+        up
+    }
+
+    /// Starts a machine whose tasks end with `main`, as those of a process do.
+    pub(crate) fn with_main(main: Option<LocalBoxFuture<'static, ()>>) -> Self {
+        let idle = Arc::new(Idle {
+            woken: AtomicBool::new(main.is_some()),
+            ..Idle::default()
+        });
         let (parked, strayed) = (idle.clone(), idle.clone());
         let runtime = Builder::new_current_thread()
             .on_thread_park(move || {
@@ -39,21 +71,49 @@ impl Up {
             .on_thread_start(move || strayed.strayed.store(true, Relaxed))
             .build()
             .expect("a runtime without timers and sockets needs nothing");
-        runtime.spawn(program);
-        Self { runtime, idle }
+        Self {
+            runtime,
+            idle,
+            main,
+        }
     }
 
-    /// Runs until all tasks are blocked. Returns whether all work stayed on this thread.
-    pub(crate) fn run(&self) -> bool {
-        let idle = &self.idle;
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.runtime.spawn(task);
+    }
+
+    /// Runs until all tasks are blocked.
+    pub(crate) fn run(&mut self) -> Turn {
+        let Self {
+            runtime,
+            idle,
+            main,
+        } = self;
         idle.now.store(false, Relaxed);
-        self.runtime.block_on(poll_fn(|context| {
-            if idle.now.load(Relaxed) {
-                return Poll::Ready(());
-            }
+        let turn = runtime.block_on(poll_fn(|context| {
             idle.waker.register(context.waker());
-            Poll::Pending
+            if let Some(main) = main.as_mut().filter(|_| idle.woken.swap(false, Relaxed)) {
+                idle.now.store(false, Relaxed);
+                let waker = Waker::from(idle.clone());
+                let polled = main.as_mut().poll(&mut Context::from_waker(&waker));
+                return polled.map(|()| Turn::Exited);
+            }
+            match idle.now.load(Relaxed) {
+                true => Poll::Ready(Turn::Blocked),
+                false => Poll::Pending,
+            }
         }));
-        !idle.strayed.load(Relaxed)
+        match idle.strayed.load(Relaxed) {
+            true => Turn::Strayed,
+            false => turn,
+        }
+    }
+}
+
+impl Drop for Up {
+    fn drop(&mut self) {
+        // Destructors may spawn tasks.
+        let _entered = self.runtime.enter();
+        self.main = None;
     }
 }

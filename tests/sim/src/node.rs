@@ -10,15 +10,15 @@ use aedile_engine::{Engine, EngineOptions};
 use aedile_lease::simulation::internal::route;
 use aedile_lease::{Keeper, LeaseOptions};
 use aedile_log::simulation::{Failure, FollowUp, Reply, Statement};
-use aedile_log::{Log, LogOptions, Verification};
+use aedile_log::{Log, LogOptions, NodeRecord, RunRecord, Verification};
 use aedile_runtime::{
     Builtin, Observer, OrphanOptions, Parts, Retries, Runtime, RuntimeOptions, Services,
 };
-use aedile_storage::{Credentials, HttpClient, StorageUri, Store, StoreOptions};
+use aedile_storage::{Credentials, Store, StoreOptions};
 use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
-use crate::bucket::{FOREIGN, Wire};
+use crate::bucket::{self, FOREIGN, OWN};
 use crate::leases::LeaseLink;
 use crate::operator::deployable;
 use crate::plan::{Module, ORPHAN_GRACE, Plan};
@@ -116,7 +116,7 @@ impl Window {
         self.show(None);
     }
 
-    fn show(&self, seen: Option<Seen>) {
+    pub(crate) fn show(&self, seen: Option<Seen>) {
         let before = std::mem::replace(
             &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner),
             seen,
@@ -208,6 +208,22 @@ impl aedile_log::simulation::Database for LogLink {
         };
         let written = self.0.ask(Server::Database, write).await;
         written.unwrap_or(Err(Failure::Lost))
+    }
+
+    async fn nodes(&self) -> Result<Vec<NodeRecord>, Failure> {
+        let read = |world: &mut World| world.database.nodes.values().cloned().collect();
+        self.0
+            .ask(Server::Database, read)
+            .await
+            .map_err(|_| Failure::Lost)
+    }
+
+    async fn history(&self) -> Result<Vec<RunRecord>, Failure> {
+        let read = |world: &mut World| world.database.runs.clone();
+        self.0
+            .ask(Server::Database, read)
+            .await
+            .map_err(|_| Failure::Lost)
     }
 }
 
@@ -340,11 +356,10 @@ pub(crate) async fn log(port: &Port, clock: &SharedClock, options: LogOptions) -
 /// Creates the production S3 client with the simulated transport.
 pub(crate) fn store(port: &Port, clock: &SharedClock) -> Option<Store> {
     let misconfigured = port.shared.lock().bucket.misconfigured;
-    let bucket = if misconfigured { FOREIGN } else { "bucket" };
-    let uri: StorageUri =
-        format!("-2@s3://{bucket}?region=none&endpoint=http://127.0.0.1:1&pathStyle=true")
-            .parse()
-            .ok()?;
+    let uri = bucket::uri(if misconfigured { FOREIGN } else { OWN })
+        .parse()
+        .ok()?;
+    let port = port.clone();
     let options = StoreOptions {
         read_retries: 0,
         request_timeout: Duration::from_secs(3),
@@ -353,7 +368,7 @@ pub(crate) fn store(port: &Port, clock: &SharedClock) -> Option<Store> {
             secret_access_key: "simulated".to_owned(),
             session_token: None,
         }),
-        http: Some(HttpClient::new(Wire(port.clone()))),
+        http: Some(bucket::transport(move || port.clone())),
         ..StoreOptions::default()
     };
     Store::open(&uri, options, clock.clone()).ok()

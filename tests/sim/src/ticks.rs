@@ -9,9 +9,9 @@ use std::fmt::Debug;
 use std::sync::Once;
 
 use aedile_engine::TRACES;
-use tracing::Subscriber;
 use tracing::field::Field;
 use tracing::span::{Attributes, Id};
+use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::Layer;
 use tracing_subscriber::filter::filter_fn;
 use tracing_subscriber::layer::{Context, SubscriberExt as _};
@@ -39,6 +39,10 @@ impl<S: Subscriber> Layer<S> for Ticks {
         RUNNING.with_borrow_mut(|running| running.insert(id.into_u64(), (MACHINE.get(), plugin)));
     }
 
+    fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
+        crate::logs::record(machine(), event);
+    }
+
     fn on_close(&self, id: Id, _: Context<'_, S>) {
         RUNNING.with_borrow_mut(|running| running.remove(&id.into_u64()));
     }
@@ -48,10 +52,18 @@ impl<S: Subscriber> Layer<S> for Ticks {
 pub(crate) fn listen() {
     static LISTENS: Once = Once::new();
     LISTENS.call_once(|| {
-        let ticks = filter_fn(|span| span.target() == TRACES && span.name() == "tick");
-        let subscriber = tracing_subscriber::registry().with(ticks).with(Ticks);
+        let wanted = filter_fn(|it| match it.is_span() {
+            true => it.target() == TRACES && it.name() == "tick",
+            false => it.target().starts_with("aedile") && *it.level() <= Level::INFO,
+        });
+        let subscriber = tracing_subscriber::registry().with(wanted).with(Ticks);
         tracing::subscriber::set_global_default(subscriber).expect("nobody else listens");
     });
+}
+
+/// The machine that is running.
+pub(crate) fn machine() -> usize {
+    MACHINE.get()
 }
 
 /// Runs `act` on behalf of `machine` and returns the plugins whose ticks it started.

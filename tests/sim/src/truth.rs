@@ -41,6 +41,8 @@ pub(crate) struct Truth {
     /// Objects that a failover may have revived. They are allowed to be missing from the
     /// store.
     excused: BTreeSet<u64>,
+    /// Objects whose marks an operator gives up, leaving their bytes.
+    pub(crate) given_up: BTreeSet<u64>,
     /// Objects deleted by a PicoMQ node.
     undone: BTreeSet<u64>,
     /// Whether the cluster is in the idle phase, where every Aedile row must change the
@@ -223,7 +225,7 @@ impl Truth {
                 }
                 _ => continue,
             };
-            for id in object_ids {
+            for id in Vec::from_iter(object_ids.iter().filter(|id| !self.given_up.contains(id))) {
                 let goes = matches!(
                     self.machine.mark(*id),
                     Some(Operation::Delete | Operation::DeepDelete)

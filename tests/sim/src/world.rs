@@ -58,6 +58,8 @@ pub struct Link {
     pub cut: bool,
     /// The maximum additional delay.
     pub slow: Duration,
+    /// The fixed delay of every reply.
+    pub latency: Duration,
     /// Round trips per thousand that suffer a fault, such as a lost request or reply.
     pub lossy: u64,
 }
@@ -285,7 +287,7 @@ impl World {
                 false => own + self.random.between(Duration::ZERO, link.slow),
             }
         };
-        let (there, back) = (way(), way());
+        let (there, back) = (way(), way() + link.latency);
         if !link.slow.is_zero() {
             self.fired("slow");
         }

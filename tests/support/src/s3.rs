@@ -8,7 +8,6 @@ mod faults;
 mod half;
 mod listing;
 mod objects;
-mod quota;
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -28,7 +27,6 @@ use tokio::task::JoinSet;
 use tokio_util::task::AbortOnDropHandle;
 
 pub use faults::{BulkBody, Faults, Kind, Refusal, Requests};
-pub use quota::Quota;
 
 /// The server's only access key.
 pub const ACCESS_KEY_ID: &str = "AKIAIOSFODNN7EXAMPLE";
@@ -136,14 +134,6 @@ impl S3Server {
 
     fn path(&self, key: &str) -> PathBuf {
         self.folder().join(key)
-    }
-
-    /// Removes the bucket and its contents.
-    ///
-    /// # Errors
-    /// The directory cannot be removed.
-    pub fn remove_bucket(&self) -> io::Result<()> {
-        std::fs::remove_dir_all(self.root.path().join(&self.bucket))
     }
 
     /// Closes all connections and stops accepting new ones.

@@ -34,7 +34,7 @@ const ADMIN: Layers = &[
     &["openapi"],
     &["api"],
     &["server"],
-    &["waiting"],
+    &["waiting", "simulation"],
 ];
 
 /// The top-level module whose rules apply to a path. A capability's folder spans several.

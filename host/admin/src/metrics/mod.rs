@@ -25,30 +25,48 @@ static RECORDER: OnceLock<Option<PrometheusHandle>> = OnceLock::new();
 /// If the program has already installed a recorder, `/metrics` shows only the values that
 /// are read at scrape time.
 pub fn record() {
-    RECORDER.get_or_init(|| {
-        let mut builder = PrometheusBuilder::new();
-        for metric in TABLE.iter().filter(|metric| !metric.buckets.is_empty()) {
-            let name = Matcher::Full(metric.name.to_owned());
-            match builder.set_buckets_for_metric(name, metric.buckets) {
-                Ok(with) => builder = with,
-                Err(error) => {
-                    tracing::warn!(%error, metric = metric.name, "invalid histogram buckets");
-                    return None;
-                }
-            }
+    RECORDER.get_or_init(|| match builder()?.install_recorder() {
+        Ok(handle) => {
+            describe();
+            init_alert_counters();
+            Some(handle)
         }
-        match builder.install_recorder() {
-            Ok(handle) => {
-                describe();
-                init_alert_counters();
-                Some(handle)
-            }
-            Err(error) => {
-                tracing::debug!(%error, "another metrics recorder is already installed");
-                None
-            }
+        Err(error) => {
+            tracing::debug!(%error, "another metrics recorder is already installed");
+            None
         }
     });
+}
+
+fn builder() -> Option<PrometheusBuilder> {
+    let mut builder = PrometheusBuilder::new();
+    for metric in TABLE.iter().filter(|metric| !metric.buckets.is_empty()) {
+        let name = Matcher::Full(metric.name.to_owned());
+        match builder.set_buckets_for_metric(name, metric.buckets) {
+            Ok(with) => builder = with,
+            Err(error) => {
+                tracing::warn!(%error, metric = metric.name, "invalid histogram buckets");
+                return None;
+            }
+        }
+    }
+    Some(builder)
+}
+
+#[cfg(feature = "simulation")]
+thread_local! {
+    static LOCAL: std::cell::RefCell<Option<PrometheusHandle>> = const { std::cell::RefCell::new(None) };
+}
+
+/// Installs a recorder for this thread.
+#[cfg(feature = "simulation")]
+pub(crate) fn record_locally() -> Option<metrics::LocalRecorderGuard<'static>> {
+    let recorder = Box::leak(Box::new(builder()?.build_recorder()));
+    LOCAL.set(Some(recorder.handle()));
+    let guard = metrics::set_default_local_recorder(recorder);
+    describe();
+    init_alert_counters();
+    Some(guard)
 }
 
 fn describe() {
@@ -70,8 +88,12 @@ fn init_alert_counters() {
     metrics::counter!("aedile_stderr_dropped_lines_total").increment(0);
 }
 
-fn recorder() -> Option<&'static PrometheusHandle> {
-    RECORDER.get().and_then(Option::as_ref)
+fn recorder() -> Option<PrometheusHandle> {
+    #[cfg(feature = "simulation")]
+    if let Some(local) = LOCAL.with_borrow(Clone::clone) {
+        return Some(local);
+    }
+    RECORDER.get()?.clone()
 }
 
 /// Drains buffered samples, which would otherwise accumulate between scrapes.
@@ -94,6 +116,6 @@ pub(crate) fn count_rejection(reason: &'static str) {
 
 /// Renders all metrics in the Prometheus text format.
 pub(crate) fn render(app: &AppState) -> String {
-    let counted = recorder().map(PrometheusHandle::render);
+    let counted = recorder().as_ref().map(PrometheusHandle::render);
     state::render(app, counted.unwrap_or_default())
 }

@@ -46,6 +46,10 @@ const LISTED: usize = 20;
 
 /// The machine's clock.
 pub(crate) fn clock() -> SharedClock {
+    #[cfg(feature = "simulation")]
+    if let Some(process) = crate::simulation::process() {
+        return process.clock();
+    }
     Arc::new(SystemClock)
 }
 
@@ -69,6 +73,7 @@ async fn read_state(config: &Config) -> anyhow::Result<State> {
 fn database(config: &Config) -> anyhow::Result<Cluster> {
     let mut cluster = Cluster::new(config.meta_url()?);
     cluster.dialect = dialect::options(config)?;
+    cluster.clock = clock();
     Ok(cluster)
 }
 

@@ -25,6 +25,7 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
     let in_force = InForce::read(config, &own, &reader).await;
     reader.close().await;
     let mut node = Node::new("plan", url.clone(), storage.clone());
+    node.clock = crate::commands::clock();
     node.runtime = runtime_options(&in_force.config)?;
     node.services = in_force.config.services()?;
     node.engine = config.engine()?;

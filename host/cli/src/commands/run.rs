@@ -10,7 +10,7 @@ use std::time::Duration;
 use aedile_admin::Listener;
 use aedile_ops::{Logins, Node};
 use aedile_runtime::plan::LeftObject;
-use aedile_runtime::{Outcome, Parts, Reclaimed, Runtime, RuntimeOptions};
+use aedile_runtime::{Observer, Outcome, Parts, Reclaimed, Runtime, RuntimeOptions};
 use aedile_storage::StoreOptions;
 use tokio::signal::unix::Signal;
 use tokio_util::sync::CancellationToken;
@@ -27,6 +27,7 @@ pub(crate) fn node(config: &Config) -> anyhow::Result<Node> {
     let runtime = runtime_options(config)?;
     let mut node = Node::new(&runtime.node, url, storage);
     node.runtime = runtime;
+    node.clock = commands::clock();
     node.store = StoreOptions {
         keys_per_second: config.delete_rate()?,
         ..config.store()
@@ -69,8 +70,7 @@ pub(crate) fn runtime_options(config: &Config) -> anyhow::Result<RuntimeOptions>
 /// Runs until a signal, until nothing is left to do, or until a login stays refused.
 pub(crate) async fn run(config: &Config, leaf: &clap::ArgMatches) -> anyhow::Result<Exit> {
     let stop = signals::stop_token()?;
-    let mut hangup = signals::notifications()?;
-    let watchdog = watchdog::Watchdog::start(stop.clone())?;
+    let mut supervision = Supervision::start(&stop)?;
     version::warn_if_unguarded();
     for (name, meant) in misspelt_variables() {
         tracing::warn!("unknown environment variable {name} is ignored; did you mean {meant}?");
@@ -78,7 +78,7 @@ pub(crate) async fn run(config: &Config, leaf: &clap::ArgMatches) -> anyhow::Res
     let mut reloaded = None;
     loop {
         let config = reloaded.as_ref().unwrap_or(config);
-        let error = match serve(config, leaf, &stop, &mut hangup, &watchdog).await? {
+        let error = match serve(config, leaf, &stop, &mut supervision).await? {
             End::Finished(exit) => return Ok(exit),
             End::LoginRefused(error) => error,
         };
@@ -89,6 +89,36 @@ pub(crate) async fn run(config: &Config, leaf: &clap::ArgMatches) -> anyhow::Res
                 reloaded = Some(new);
             }
             _ => return Err(error.into()),
+        }
+    }
+}
+
+/// The signals and the watchdog of a node's process. A simulated one has neither.
+#[derive(Default)]
+struct Supervision {
+    hangup: Option<Signal>,
+    watchdog: Option<watchdog::Watchdog>,
+}
+
+impl Supervision {
+    fn start(stop: &CancellationToken) -> std::io::Result<Self> {
+        #[cfg(feature = "simulation")]
+        if crate::simulation::process().is_some() {
+            return Ok(Self::default());
+        }
+        Ok(Self {
+            hangup: Some(signals::notifications()?),
+            watchdog: Some(watchdog::Watchdog::start(stop.clone())?),
+        })
+    }
+
+    fn watch(&self, node: &Observer) {
+        #[cfg(feature = "simulation")]
+        if let Some(process) = crate::simulation::process() {
+            process.started(node);
+        }
+        if let Some(watchdog) = &self.watchdog {
+            watchdog.watch(node);
         }
     }
 }
@@ -104,8 +134,7 @@ async fn serve(
     config: &Config,
     leaf: &clap::ArgMatches,
     stop: &CancellationToken,
-    hangup: &mut Signal,
-    watchdog: &watchdog::Watchdog,
+    supervision: &mut Supervision,
 ) -> anyhow::Result<End> {
     let until_idle = config.switch(settings::UNTIL_IDLE)?;
     let wait = config.wait()?;
@@ -135,12 +164,14 @@ async fn serve(
     );
     if until_idle {
         let opened = tokio::select! {
+            biased;
             opened = setup.open() => opened?,
             () = stop.cancelled() => return Ok(End::Finished(Exit::Stopped)),
         };
         let (logins, stop) = (Logins::new(&setup.url, &opened), stop.child_token());
         let mut pass = Box::pin(pass(setup, opened, wait, stop.clone(), json));
         return tokio::select! {
+            biased;
             exit = &mut pass => exit.map(End::Finished),
             error = logins.until_refused(None) => {
                 stop.cancel();
@@ -149,19 +180,22 @@ async fn serve(
         };
     }
     let (opened, listener) = tokio::select! {
+            biased;
         opened = start::open_with_retry(&setup, listener) => opened?,
         () = stop.cancelled() => return Ok(End::Finished(Exit::Ok)),
     };
     let (node, heartbeat) = (setup.runtime.node.clone(), setup.runtime.heartbeat);
     let logins = Logins::new(&setup.url, &opened);
-    let reload = reload::follow(leaf, config, setup.services.http.clone(), hangup);
+    let access = setup.services.http.clone();
     let handle = Runtime::start_with(setup.runtime, opened, setup.services).await?;
     let observer = handle.observer();
-    watchdog.watch(&observer);
+    supervision.watch(&observer);
+    let reload = reload::follow(leaf, config, access, supervision.hangup.as_mut());
     let duplicate_name = duplicate_name::watch(&observer, &node, heartbeat);
     let admin = listener.map(|listener| listener.serve(observer.clone()));
     let mut status = handle.watch();
     let end = tokio::select! {
+            biased;
         () = stop.cancelled() => Some(End::Finished(Exit::Ok)),
         // The status channel closes if the runtime stops unexpectedly.
         () = async { while status.changed().await.is_ok() {} } => None,

@@ -76,6 +76,11 @@ impl Config {
         let named = values
             .get(settings::CONFIG.name)
             .map(|(path, _)| PathBuf::from(path));
+        #[cfg(feature = "simulation")]
+        if let Some(process) = crate::simulation::process() {
+            let values = crate::simulation::settings(&*process, values);
+            return Self::with_file(values, named, Path::new(""), ServiceFiles::default);
+        }
         Self::with_file(values, named, Path::new(file::DEFAULT), ServiceFiles::read)
     }
 

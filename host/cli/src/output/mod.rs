@@ -9,7 +9,7 @@ pub(crate) mod table;
 pub(crate) mod wrap;
 
 use std::cell::RefCell;
-use std::io::{self, Write};
+use std::io::{self, IsTerminal as _, Write};
 use std::sync::OnceLock;
 
 pub(crate) use aedile_ops::format;
@@ -58,14 +58,31 @@ pub(crate) fn line(text: &str) {
         None => true,
     });
     if printed {
-        written(writeln!(io::stdout(), "{text}"));
+        print(&text);
     }
 }
 
 /// Prints a line of streaming output. Returns `false` once the output is closed.
 pub(crate) fn follow(text: &str) -> bool {
-    let text = escape::controls(text, Style::stdout);
+    print(&escape::controls(text, Style::stdout))
+}
+
+fn print(text: &str) -> bool {
+    #[cfg(feature = "simulation")]
+    if let Some(process) = crate::simulation::process() {
+        process.stdout(text);
+        return true;
+    }
     written(writeln!(io::stdout(), "{text}"))
+}
+
+/// Whether standard output is a terminal.
+pub(crate) fn is_terminal() -> bool {
+    #[cfg(feature = "simulation")]
+    if crate::simulation::process().is_some() {
+        return false;
+    }
+    io::stdout().is_terminal()
 }
 
 /// Runs `print` and captures its lines.

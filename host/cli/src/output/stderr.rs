@@ -122,6 +122,10 @@ pub(super) fn raw(text: String) {
 /// Prints a line, with secrets masked and control characters escaped.
 pub(crate) fn line(text: &str) {
     let masked = secrets::mask(text);
+    #[cfg(feature = "simulation")]
+    if let Some(process) = crate::simulation::process() {
+        return process.stderr(&masked);
+    }
     raw(format!("{}\n", escape::controls(&masked, Style::stderr)));
 }
 

@@ -18,6 +18,10 @@ pub(crate) struct Style {
 impl Style {
     /// For standard output.
     pub(crate) fn stdout() -> Self {
+        #[cfg(feature = "simulation")]
+        if crate::simulation::process().is_some() {
+            return Self::default();
+        }
         Self {
             on: AutoStream::choice(&std::io::stdout()) != ColorChoice::Never,
         }

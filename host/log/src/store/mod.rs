@@ -266,6 +266,10 @@ pub(crate) async fn connect(
     options: &LogOptions,
     clock: &SharedClock,
 ) -> Result<Arc<dyn Store>, LogError> {
+    #[cfg(feature = "simulation")]
+    if let Some(store) = simulated::routed(url, options, clock) {
+        return Ok(store);
+    }
     Ok(match url.backend() {
         Backend::Sqlite => Arc::new(sqlite::Sqlite::connect(url, access, options, clock).await?),
         Backend::Postgres => {

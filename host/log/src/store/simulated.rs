@@ -1,5 +1,7 @@
 //! A backend for simulations. Store methods become [`Statement`]s with the usual timeouts.
 
+use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,7 +11,7 @@ use async_trait::async_trait;
 use super::{
     Append, AppendContext, AppendError, Bounds, Fetch, Position, Row, Store, Timeouts, Tip,
 };
-use crate::records::{DivergenceRecord, LeaseRecord, NodeRecord, RunRecord};
+use crate::records::{DivergenceRecord, LeaseRecord, NodeRecord, OF_LEASE, RunRecord};
 use crate::schema::Table;
 use crate::{Fence, Log, LogError, LogOptions, MetaUrl, Verification};
 
@@ -152,6 +154,38 @@ pub trait Database: Send + Sync + 'static {
     async fn set_verification(&self, _: Option<Verification>) -> Result<(), Failure> {
         Ok(())
     }
+
+    /// Reads each node's last heartbeat. By default none is kept.
+    async fn nodes(&self) -> Result<Vec<NodeRecord>, Failure> {
+        Ok(Vec::new())
+    }
+
+    /// Reads all runs and lease terms, oldest first. By default none is kept.
+    async fn history(&self) -> Result<Vec<RunRecord>, Failure> {
+        Ok(Vec::new())
+    }
+}
+
+thread_local! {
+    static DATABASES: RefCell<BTreeMap<String, Arc<dyn Database>>> = RefCell::default();
+}
+
+/// Sets or removes the database that answers for `url` on this thread.
+pub fn route(url: &str, database: Option<Arc<dyn Database>>) {
+    DATABASES.with_borrow_mut(|databases| match database {
+        Some(database) => databases.insert(url.to_owned(), database),
+        None => databases.remove(url),
+    });
+}
+
+/// Connects to the database that [`route`] has set for `url`, if any.
+pub(super) fn routed(
+    url: &MetaUrl,
+    options: &LogOptions,
+    clock: &SharedClock,
+) -> Option<Arc<dyn Store>> {
+    let database = DATABASES.with_borrow(|databases| databases.get(&url.expose()).cloned())?;
+    Some(Simulated::connect(database, options, clock))
 }
 
 /// Opens a log on a simulated database.
@@ -177,12 +211,8 @@ pub async fn open_with(
     clock: SharedClock,
 ) -> Result<Log, LogError> {
     let url: MetaUrl = URL.parse()?;
-    let store = Simulated {
-        database,
-        timeouts: Timeouts::of(&options),
-        clock: clock.clone(),
-    };
-    Log::start(&url, Arc::new(store), options, dialect, clock).await
+    let store = Simulated::connect(database, &options, &clock);
+    Log::start(&url, store, options, dialect, clock).await
 }
 
 struct Simulated {
@@ -239,6 +269,29 @@ fn appended(first: u64, reply: Reply) -> Result<Append, AppendError> {
 }
 
 impl Simulated {
+    fn connect(
+        database: Arc<dyn Database>,
+        options: &LogOptions,
+        clock: &SharedClock,
+    ) -> Arc<dyn Store> {
+        Arc::new(Self {
+            database,
+            timeouts: Timeouts::of(options),
+            clock: clock.clone(),
+        })
+    }
+
+    /// The newest records of the history that are `wanted`, newest first.
+    async fn newest(
+        &self,
+        limit: u32,
+        wanted: impl Fn(&RunRecord) -> bool,
+    ) -> Result<Vec<RunRecord>, LogError> {
+        let history = self.bounded(self.timeouts.small, self.database.history());
+        let newest_first = history.await?.into_iter().rev();
+        Ok(newest_first.filter(wanted).take(limit as usize).collect())
+    }
+
     /// Waits for the reply to an append.
     async fn await_append<T>(
         &self,
@@ -411,15 +464,18 @@ impl Store for Simulated {
     }
 
     async fn nodes(&self) -> Result<Vec<NodeRecord>, LogError> {
-        Ok(Vec::new())
+        self.bounded(self.timeouts.small, self.database.nodes())
+            .await
     }
 
-    async fn runs(&self, _: i64, _: u32) -> Result<Vec<RunRecord>, LogError> {
-        Ok(Vec::new())
+    async fn runs(&self, before: i64, limit: u32) -> Result<Vec<RunRecord>, LogError> {
+        let is_run = |run: &RunRecord| run.id < before && !run.plugin.starts_with(OF_LEASE);
+        self.newest(limit, is_run).await
     }
 
-    async fn terms(&self, _: u32) -> Result<Vec<RunRecord>, LogError> {
-        Ok(Vec::new())
+    async fn terms(&self, limit: u32) -> Result<Vec<RunRecord>, LogError> {
+        self.newest(limit, |run| run.plugin.starts_with(OF_LEASE))
+            .await
     }
 
     async fn leases(&self) -> Result<Vec<LeaseRecord>, LogError> {

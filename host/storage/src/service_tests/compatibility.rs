@@ -1,6 +1,6 @@
 //! Differences between S3 services: addressing, paging, bulk deletes, directory buckets.
 
-use super::reads::{entry, field};
+use super::reads::entry;
 use super::*;
 use crate::DeleteAccess;
 
@@ -10,13 +10,13 @@ const SESSION: &str = "<CreateSessionResult><Credentials><SessionToken>t</Sessio
     <Expiration>2099-01-01T00:00:00Z</Expiration></Credentials></CreateSessionResult>";
 
 /// A listing response. An empty token marks a page that is truncated but has no token.
-fn page<'a>(keys: impl IntoIterator<Item = &'a str>, token: Option<&str>) -> Option<Reply> {
+fn page<'a>(keys: impl IntoIterator<Item = &'a str>, token: Option<&str>) -> Response {
     let mut body: String = keys.into_iter().map(entry).collect();
     if let Some(token) = token {
         body += "<IsTruncated>true</IsTruncated>";
         body += &format!("<NextContinuationToken>{token}</NextContinuationToken>");
     }
-    Reply::ok(format!("<ListBucketResult>{body}</ListBucketResult>"))
+    Response::ok(format!("<ListBucketResult>{body}</ListBucketResult>"))
 }
 
 async fn list(place: &Fixture, prefix: &str, after: Option<&str>, limit: usize) -> Vec<String> {
@@ -36,7 +36,7 @@ async fn the_addressing_style_is_detected_once() {
         ("b.localhost", "b.localhost/b", 2),
     ] {
         let place = Fixture::new(move |asked| match asked.method {
-            _ if asked.address != served => Reply::error(404, "NoSuchKey"),
+            _ if asked.address != served => Response::error(404, "NoSuchKey"),
             Method::GET => page([], None),
             _ => confirm(asked, &[]),
         })
@@ -54,8 +54,8 @@ async fn the_addressing_style_is_detected_once() {
 
 #[tokio::test]
 async fn no_object_is_absent_while_the_style_is_unknown() {
-    let place =
-        Fixture::new(|_| Reply::error(404, "NoSuchKey")).at("s3://b?endpoint=http://localhost:1");
+    let place = Fixture::new(|_| Response::error(404, "NoSuchKey"))
+        .at("s3://b?endpoint=http://localhost:1");
     assert!(place.run(place.store.head(1)).await.is_err());
     assert!(matches!(
         place.delete(&[1]).await[0],
@@ -72,8 +72,8 @@ async fn no_object_is_absent_while_the_style_is_unknown() {
 #[tokio::test]
 async fn detecting_the_style_needs_no_permission_to_list() {
     let place = Fixture::new(|asked| match asked.method {
-        _ if asked.address != "b.localhost/" => Reply::error(403, "SecondLevelDomainForbidden"),
-        Method::GET => Reply::error(403, "AccessDenied"),
+        _ if asked.address != "b.localhost/" => Response::error(403, "SecondLevelDomainForbidden"),
+        Method::GET => Response::error(403, "AccessDenied"),
         _ => confirm(asked, &[]),
     })
     .at("s3://b?endpoint=http://localhost:1");
@@ -83,8 +83,9 @@ async fn detecting_the_style_needs_no_permission_to_list() {
 #[tokio::test]
 async fn short_and_empty_pages_do_not_end_a_listing() {
     let place = Fixture::new(|asked| {
-        let position =
-            field(&asked.query, "start-after").or(field(&asked.query, "continuation-token"));
+        let position = asked
+            .field("start-after")
+            .or(asked.field("continuation-token"));
         match position.as_deref() {
             None | Some("a") => page([], Some("1")),
             Some("1") => page(["b"], Some("2")),
@@ -108,7 +109,7 @@ async fn any_refusal_of_bulk_deletes_falls_back_to_single_deletes() {
         (500, "InternalError", 4),
     ] {
         let place = Fixture::new(move |asked| match asked.method {
-            Method::POST => Reply::error(status, code),
+            Method::POST => Response::error(status, code),
             _ => confirm(asked, &[]),
         });
         for _ in 0..failed_calls {
@@ -127,7 +128,7 @@ async fn any_refusal_of_bulk_deletes_falls_back_to_single_deletes() {
 
 #[tokio::test]
 async fn an_outage_is_not_flooded_with_single_deletes() {
-    let place = Fixture::new(|_| Reply::error(500, "InternalError"));
+    let place = Fixture::new(|_| Response::error(500, "InternalError"));
     for _ in 0..10 {
         place.delete(&[1, 2, 3, 4, 5]).await;
         assert!(place.asked().len() <= 2);
@@ -140,11 +141,15 @@ async fn a_directory_bucket_is_listed_in_order() {
     let mut expected = keys.clone();
     expected.sort();
     let place = Fixture::new(move |asked| {
-        assert_eq!(field(&asked.query, "start-after"), None);
-        assert!(field(&asked.query, "prefix").is_none_or(|prefix| prefix.ends_with('/')));
+        assert_eq!(asked.field("start-after"), None);
+        assert!(
+            asked
+                .field("prefix")
+                .is_none_or(|prefix| prefix.ends_with('/'))
+        );
         let keys = keys.iter().map(String::as_str);
-        match field(&asked.query, "continuation-token") {
-            _ if asked.query == "session" => Reply::ok(SESSION),
+        match asked.field("continuation-token") {
+            _ if asked.query == "session" => Response::ok(SESSION),
             None => page(keys.take(12), Some("rest")),
             Some(_) => page(keys.skip(12), None),
         }
@@ -165,7 +170,7 @@ async fn a_directory_bucket_is_listed_in_order() {
 async fn a_session_response_does_not_confirm_a_delete() {
     for (session, allowed) in [(SESSION, true), ("garbled", false)] {
         let place = Fixture::new(move |asked| match asked.method {
-            Method::GET => Reply::ok(session),
+            Method::GET => Response::ok(session),
             _ => confirm(asked, &[]),
         })
         .at(EXPRESS);
@@ -177,7 +182,7 @@ async fn a_session_response_does_not_confirm_a_delete() {
 #[tokio::test]
 async fn preflight_deletes_nothing_unless_versioning_is_known_to_be_off() {
     let enabled = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
-    for response in [Reply::ok(enabled), Reply::error(403, "AccessDenied")] {
+    for response in [Response::ok(enabled), Response::error(403, "AccessDenied")] {
         let place = Fixture::new(move |_| response.clone());
         let (_, access) = place.run(place.store.preflight()).await;
         assert!(matches!(access, DeleteAccess::Unverified(_)), "{access:?}");

@@ -96,8 +96,8 @@ async fn a_refused_request_is_charged_to_no_object() {
     ];
     for (status, code, means, requests) in table {
         let place = Fixture::new(move |asked| match asked.method {
-            Method::POST if status == 0 => None,
-            Method::POST => Reply::error(status, code),
+            Method::POST if status == 0 => Response::DISCONNECT,
+            Method::POST => Response::error(status, code),
             _ => confirm(asked, &[]),
         });
         let outcomes = place.delete(&[1, 2]).await;
@@ -122,7 +122,7 @@ async fn a_malformed_response_falls_back_to_single_deletes() {
         "<DeleteResult><Deleted><Key>x</Key></Deleted></DeleteResult>",
     ] {
         let place = Fixture::new(move |asked| match asked.method {
-            Method::POST => Reply::ok(body),
+            Method::POST => Response::ok(body),
             _ => confirm(asked, &[(2, "AccessDenied")]),
         });
         let outcomes = place.delete(&[1, 2, 3]).await;
@@ -136,7 +136,7 @@ async fn a_malformed_response_falls_back_to_single_deletes() {
 #[tokio::test]
 async fn a_service_that_takes_fewer_keys_gets_fewer() {
     let place = Fixture::new(|asked| match asked.keys.len() {
-        101.. => Reply::error(400, "MalformedXML"),
+        101.. => Response::error(400, "MalformedXML"),
         _ => confirm(asked, &[]),
     });
     assert_all_deleted(&place, 250).await;
@@ -151,7 +151,7 @@ async fn a_service_that_takes_fewer_keys_gets_fewer() {
 async fn a_service_that_takes_no_keys_at_all_is_not_asked_for_ever() {
     for (count, bulks) in [(100, 1), (101, 3)] {
         let place = Fixture::new(|asked| match asked.method {
-            Method::POST => Reply::error(400, "MalformedXML"),
+            Method::POST => Response::error(400, "MalformedXML"),
             _ => confirm(asked, &[]),
         });
         assert_all_deleted(&place, count).await;
@@ -164,7 +164,7 @@ async fn a_service_that_takes_no_keys_at_all_is_not_asked_for_ever() {
 #[tokio::test]
 async fn single_deletes_use_higher_concurrency() {
     let place = Fixture::with(options(1, 10), |asked| match asked.method {
-        Method::POST => Reply::error(501, "NotImplemented"),
+        Method::POST => Response::error(501, "NotImplemented"),
         _ => confirm(asked, &[]),
     });
     assert_all_deleted(&place, 30).await;
@@ -177,8 +177,8 @@ async fn single_deletes_use_higher_concurrency() {
 async fn a_bulk_delete_that_hangs_takes_no_place_of_objects_that_go_alone() {
     // Each of the first forty is retried individually.
     let place = Fixture::with(options(2, 40), |asked| match asked.keys.first() {
-        Some(_) if asked.keys.contains(&object_key(0)) => Reply::error(403, "AccessDenied"),
-        Some(_) => Reply::status(NEVER, ""),
+        Some(_) if asked.keys.contains(&object_key(0)) => Response::error(403, "AccessDenied"),
+        Some(_) => Response::status(NEVER, ""),
         None => confirm(asked, &[]),
     });
     let ids: Vec<u64> = (0..80).collect();
@@ -205,8 +205,8 @@ async fn a_throttled_object_is_sent_three_times_with_rests() {
     );
     // The same applies to single-object deletes.
     let alone = Fixture::new(|asked| match asked.method {
-        Method::POST => Reply::error(501, "NotImplemented"),
-        _ => Reply::error(503, "SlowDown"),
+        Method::POST => Response::error(501, "NotImplemented"),
+        _ => Response::error(503, "SlowDown"),
     });
     assert_eq!(alone.delete(&[1]).await, [DeleteOutcome::Throttled]);
     assert_eq!(alone.asked().len(), 4);
@@ -214,7 +214,7 @@ async fn a_throttled_object_is_sent_three_times_with_rests() {
 
 #[tokio::test]
 async fn a_store_that_takes_nothing_is_left_alone() {
-    let place = Fixture::with(options(1, 10), |_| Reply::error(503, "SlowDown"));
+    let place = Fixture::with(options(1, 10), |_| Response::error(503, "SlowDown"));
     let ids: Vec<u64> = (0..1000).collect();
     let outcomes = place.delete(&ids).await;
     assert!(
@@ -230,7 +230,7 @@ async fn a_store_that_throttles_is_asked_for_less_and_it_is_told() {
     let busy = AtomicUsize::new(0);
     let place = Fixture::with(options(4, 100), move |asked| {
         match busy.fetch_add(1, Ordering::Relaxed) {
-            9 => Reply::error(503, "SlowDown"),
+            9 => Response::error(503, "SlowDown"),
             _ => confirm(asked, &[]),
         }
     });
@@ -277,8 +277,8 @@ async fn a_request_ends_with_its_time_and_with_the_gates() {
         for (gate, expected) in [(3600, 15_000), (2, 2_000)] {
             let hangs = method.clone();
             let place = Fixture::new(move |asked| match asked.method == hangs {
-                true => Reply::status(NEVER, ""),
-                false => Reply::error(501, "NotImplemented"),
+                true => Response::status(NEVER, ""),
+                false => Response::error(501, "NotImplemented"),
             });
             let begun = place.service.clock.boot();
             let gate = || Some(Duration::from_secs(gate));
@@ -301,12 +301,12 @@ async fn bytes_that_stay_under_a_marker_are_told() {
                 "<DeleteMarker>true</DeleteMarker>"
             };
             let said = format!("<Deleted><Key>{key}</Key>{marker}</Deleted>");
-            let mut says = Reply::ok(format!("<DeleteResult>{said}</DeleteResult>"))?;
+            let mut says = Response::ok(format!("<DeleteResult>{said}</DeleteResult>"));
             if by_header {
                 says.headers
                     .push(("x-amz-delete-marker", "true".to_owned()));
             }
-            Some(says)
+            says
         });
         assert!(!place.store.traits().versioned);
         assert_eq!(place.delete(&[1]).await, [GONE]);
@@ -332,14 +332,14 @@ async fn a_detected_limitation_is_logged_once() {
         let place = Fixture::with(options(4, 200), move |asked| {
             let begins = answered.fetch_add(1, Ordering::Relaxed) < 8;
             if !begins && asked.keys.len() > 100 && status != 200 {
-                return Reply::error(status, code);
+                return Response::error(status, code);
             }
-            let mut says = confirm(asked, &[])?;
+            let mut says = confirm(asked, &[]);
             if !begins && status == 200 {
                 let marker = ("x-amz-delete-marker", "true".to_owned());
                 says.headers.push(marker);
             }
-            Some(says)
+            says
         });
         assert_all_deleted(&place, 2400).await;
         (&*file).rewind().unwrap();
@@ -356,7 +356,7 @@ struct Deadline {
     ends_call: bool,
 }
 
-#[async_trait]
+#[async_trait::async_trait]
 impl crate::DeleteCheck for Deadline {
     async fn approve(&mut self, ids: &[u64], _: bool) -> Option<Vec<u64>> {
         let early = self.clock.boot() < self.at;

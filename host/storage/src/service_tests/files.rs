@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Fixture, Reply};
+use super::{Fixture, Response};
 use crate::{CopySource, FileKey};
 
 #[tokio::test]
@@ -20,12 +20,12 @@ async fn a_copy_counts_only_if_the_response_body_confirms_it() {
         ("\n \n", Some("does not confirm the copy")),
     ] {
         let fixture = Fixture::new(move |asked| {
-            let mut reply = Reply::ok(if asked.method == "PUT" { body } else { "data" })?;
+            let mut reply = Response::ok(if asked.method == "PUT" { body } else { "data" });
             reply.headers = vec![("content-length", reply.body.len().to_string())];
             if asked.method == "HEAD" {
                 reply.headers.push(("etag", "1".to_owned()));
             }
-            Some(reply)
+            reply
         });
         let target = FileKey::new("archive", "latest").unwrap();
         let gate = || Some(Duration::from_secs(60));
@@ -42,7 +42,7 @@ async fn a_copy_counts_only_if_the_response_body_confirms_it() {
 
 #[tokio::test]
 async fn an_error_document_fails_any_write_whatever_its_status() {
-    let fixture = Fixture::new(|_| Reply::error(200, "AccessDenied"));
+    let fixture = Fixture::new(|_| Response::error(200, "AccessDenied"));
     let key = FileKey::new("archive", "latest").unwrap();
     let gate = || Some(Duration::from_secs(60));
     let put = fixture.store.put_file(&key, "data".into(), &gate);

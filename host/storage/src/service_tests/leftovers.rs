@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use aedile_clock::UnixMillis;
 
-use super::{Fixture, Reply};
+use super::{Fixture, Response};
 use crate::LeftoverKind::{Upload, Version};
 use crate::{DeleteOutcome, Leftover, LeftoverKind, StorageError, StoreOptions, object_key};
 
@@ -19,8 +19,8 @@ fn version(key: &str, id: &str, current: bool) -> String {
     )
 }
 
-fn page(content: &str) -> Option<Reply> {
-    Reply::ok(format!(
+fn page(content: &str) -> Response {
+    Response::ok(format!(
         "<ListVersionsResult>{content}</ListVersionsResult>"
     ))
 }
@@ -64,8 +64,8 @@ async fn an_incomplete_or_endless_listing_is_an_error() {
         page(&good.replace("2020", "0001")),
         page("<IsTruncated>true</IsTruncated>"),
         page(MORE),
-        Reply::ok(format!("<ListVersionsResult>{good}")),
-        Reply::ok("<html/>"),
+        Response::ok(format!("<ListVersionsResult>{good}")),
+        Response::ok("<html/>"),
     ] {
         let fixture = Fixture::new(move |_| reply.clone());
         let result = fixture.run(fixture.store.leftovers_of(Version, 1)).await;
@@ -80,11 +80,11 @@ async fn an_incomplete_or_endless_listing_is_an_error() {
 async fn a_refused_listing_names_its_cause() {
     for (reply, cause) in [
         (
-            Reply::error(403, "AccessDenied"),
+            Response::error(403, "AccessDenied"),
             "s3:ListBucketMultipartUploads",
         ),
-        (Reply::error(501, "NotImplemented"), "does not support"),
-        (Reply::ok("<ListBucketResult/>"), "does not support"),
+        (Response::error(501, "NotImplemented"), "does not support"),
+        (Response::ok("<ListBucketResult/>"), "does not support"),
     ] {
         let fixture = Fixture::new(move |_| reply.clone());
         let error = fixture
@@ -99,7 +99,7 @@ async fn a_refused_listing_names_its_cause() {
 async fn an_uploads_size_is_summed_over_pages() {
     let fixture = Fixture::new(|request| {
         let first = request.query.contains("part-number-marker=0");
-        Reply::ok(format!(
+        Response::ok(format!(
             "<ListPartsResult><IsTruncated>{first}</IsTruncated><Part><Size>5</Size></Part>\
              <NextPartNumberMarker>1</NextPartNumberMarker></ListPartsResult>"
         ))
@@ -115,7 +115,7 @@ async fn an_uploads_size_is_summed_over_pages() {
 
 #[tokio::test]
 async fn no_removal_is_sent_for_current_or_foreign_data_or_through_a_closed_gate() {
-    let fixture = Fixture::new(|_| Reply::status(204, ""));
+    let fixture = Fixture::new(|_| Response::status(204, ""));
     for entry in [
         Leftover {
             id: String::new(),
@@ -150,7 +150,7 @@ async fn removals_respect_the_delete_rate() {
         keys_per_second: NonZeroU32::new(10),
         ..StoreOptions::default()
     };
-    let fixture = Fixture::with(options, |_| Reply::error(404, "NoSuchUpload"));
+    let fixture = Fixture::with(options, |_| Response::error(404, "NoSuchUpload"));
     for _ in 0..3 {
         assert_eq!(
             fixture
@@ -184,16 +184,16 @@ async fn an_upload_without_a_start_is_dated_by_its_first_part() {
                     object_key(id)
                 )
             };
-            Reply::ok(format!(
+            Response::ok(format!(
                 "<ListMultipartUploadsResult>{}{}</ListMultipartUploadsResult>",
                 upload(1),
                 upload(2)
             ))
         }
-        key if *key == object_key(1) => Reply::ok(
+        key if *key == object_key(1) => Response::ok(
             "<ListPartsResult><Part><LastModified>1970-01-01T00:00:07Z</LastModified></Part></ListPartsResult>",
         ),
-        _ => Reply::ok("<ListPartsResult/>"),
+        _ => Response::ok("<ListPartsResult/>"),
     });
     let page = fixture.run(fixture.store.leftovers(Upload, None, 9)).await;
     let entries = page.unwrap().entries.into_iter();
@@ -205,7 +205,7 @@ async fn an_upload_without_a_start_is_dated_by_its_first_part() {
 
 #[tokio::test]
 async fn no_request_is_presigned_or_sent_for_another_key() {
-    let fixture = Fixture::new(|_| Reply::error(404, "NoSuchUpload"));
+    let fixture = Fixture::new(|_| Response::error(404, "NoSuchUpload"));
     let mut upload = entry(Upload);
     let outcome = fixture
         .run(fixture.store.remove_leftover(&upload, &open))

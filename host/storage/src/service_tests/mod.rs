@@ -9,175 +9,82 @@ mod modules;
 mod reads;
 mod retries;
 
-use std::collections::BTreeMap;
-use std::convert::Infallible;
+use std::ops::Deref;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use aedile_clock::{Clock as _, ManualClock, UnixMillis};
-use async_trait::async_trait;
-use http::{Method, StatusCode};
-use http_body_util::BodyExt as _;
-use object_store::client::{
-    HttpClient, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpResponseBody, HttpService,
-};
+use aedile_tests_s3::{Objects, Request, Response};
+use http::Method;
 
-use crate::{Credentials, DeleteOutcome, StorageUri, Store, StoreOptions, object_key};
+use crate::{Credentials, DeleteOutcome, HttpClient, StorageUri, Store, StoreOptions, object_key};
 
 /// The service's latency.
 const LATENCY: Duration = Duration::from_millis(10);
 
 /// A pseudo-status that makes the request hang.
-const NEVER: u16 = 0;
+const NEVER: u16 = 1;
 
 /// A request received by the service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Received {
-    method: Method,
-    /// Host and path.
-    address: String,
-    key: String,
-    query: String,
-    range: String,
-    body: Vec<u8>,
-    /// The keys of a bulk delete.
-    keys: Vec<String>,
+    request: Request,
     /// Milliseconds since the first request.
     at: u64,
+    /// The other requests that were in flight.
     others: usize,
 }
 
-/// A scripted response. A handler returns `None` to break the connection.
-#[derive(Clone, Debug, Default)]
-struct Reply {
-    status: u16,
-    headers: Vec<(&'static str, String)>,
-    body: Vec<u8>,
-}
+impl Deref for Received {
+    type Target = Request;
 
-impl Reply {
-    fn ok(body: impl Into<String>) -> Option<Self> {
-        Self::status(200, body)
-    }
-
-    fn status(status: u16, body: impl Into<String>) -> Option<Self> {
-        Some(Self {
-            status,
-            headers: Vec::new(),
-            body: body.into().into_bytes(),
-        })
-    }
-
-    fn error(status: u16, code: &str) -> Option<Self> {
-        Self::status(status, format!("<Error><Code>{code}</Code></Error>"))
+    fn deref(&self) -> &Request {
+        &self.request
     }
 }
 
-/// Confirms each key of a bulk delete, except those listed in `errors`.
-fn confirm(asked: &Received, errors: &[(u64, &str)]) -> Option<Reply> {
-    let errors: BTreeMap<String, &str> = errors
-        .iter()
-        .map(|(id, code)| (object_key(*id), *code))
-        .collect();
-    if asked.method == Method::DELETE {
-        return match errors.get(&asked.key) {
-            Some(code) => Reply::error(403, code),
-            None => Reply::status(204, ""),
-        };
-    }
-    let said = asked.keys.iter().map(|key| match errors.get(key) {
-        Some(code) => format!("<Error><Key>{key}</Key><Code>{code}</Code></Error>"),
-        None => format!("<Deleted><Key>{key}</Key></Deleted>"),
-    });
-    let said: String = said.collect();
-    Reply::ok(format!("<DeleteResult>{said}</DeleteResult>"))
+/// Confirms each key of a delete, except those listed in `errors`.
+fn confirm(request: &Request, errors: &[(u64, &str)]) -> Response {
+    let error = |key: &str| errors.iter().find(|(id, _)| object_key(*id) == key);
+    Response::deleted(request, |key| error(key).map(|(_, code)| *code))
 }
 
-type Response = Box<dyn Fn(&Received) -> Option<Reply> + Send + Sync>;
-
+/// Records requests and answers them after [`LATENCY`].
 struct Service {
-    answer: Response,
+    answer: Box<dyn Fn(&Received) -> Response + Send + Sync>,
     clock: ManualClock,
     asked: Mutex<Vec<Received>>,
-    on_their_way: Mutex<usize>,
+    /// Each request in flight holds a clone.
+    in_flight: Arc<()>,
 }
 
-impl std::fmt::Debug for Service {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Service").finish_non_exhaustive()
+impl Service {
+    fn client(self: &Arc<Self>) -> HttpClient {
+        let service = self.clone();
+        aedile_tests_s3::client(move |request| service.clone().serve(request))
+    }
+
+    async fn serve(self: Arc<Self>, request: Request) -> Response {
+        let (now, others) = (self.clock.boot(), Arc::strong_count(&self.in_flight) - 1);
+        let _in_flight = self.in_flight.clone();
+        let at = u64::try_from(now.since_boot().as_millis()).unwrap();
+        let received = Received {
+            request,
+            at,
+            others,
+        };
+        lock(&self.asked).push(received.clone());
+        self.clock.sleep_until(now + LATENCY).await;
+        let response = (self.answer)(&received);
+        if response.status == NEVER {
+            std::future::pending::<()>().await;
+        }
+        response
     }
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-#[derive(Debug, thiserror::Error)]
-#[error("cut off")]
-struct CutOff;
-
-#[derive(Debug)]
-struct RecordingClient(Arc<Service>);
-
-/// Counts a request as in flight until dropped.
-struct InFlight(Arc<Service>);
-
-impl Drop for InFlight {
-    fn drop(&mut self) {
-        *lock(&self.0.on_their_way) -= 1;
-    }
-}
-
-#[async_trait]
-impl HttpService for RecordingClient {
-    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let service = &self.0;
-        let (request, body) = request.into_parts();
-        let body = body.collect().await?.to_bytes();
-        let text = String::from_utf8_lossy(&body);
-        let keys = text.split("<Key>").skip(1);
-        let path = request.uri.path();
-        let range = request.headers.get("range");
-        let now = service.clock.boot();
-        let asked = {
-            let mut on_their_way = lock(&service.on_their_way);
-            *on_their_way += 1;
-            Received {
-                method: request.method,
-                address: format!("{}{path}", request.uri.host().unwrap()),
-                key: path.strip_prefix("/b/").unwrap_or_default().to_owned(),
-                query: request.uri.query().unwrap_or_default().to_owned(),
-                range: range.map_or("", |range| range.to_str().unwrap()).to_owned(),
-                keys: keys
-                    .map(|key| key.split('<').next().unwrap_or_default().to_owned())
-                    .collect(),
-                body: body.to_vec(),
-                at: u64::try_from(now.since_boot().as_millis()).unwrap(),
-                others: *on_their_way - 1,
-            }
-        };
-        let _on_its_way = InFlight(service.clone());
-        lock(&service.asked).push(asked.clone());
-        service.clock.sleep_until(now + LATENCY).await;
-        let says = (service.answer)(&asked)
-            .ok_or_else(|| HttpError::new(HttpErrorKind::Interrupted, CutOff))?;
-        if says.status == NEVER {
-            std::future::pending::<()>().await;
-        }
-        let mut response = http::Response::new(in_two_parts(says.body));
-        *response.status_mut() = StatusCode::from_u16(says.status).unwrap();
-        for (name, value) in says.headers {
-            response.headers_mut().insert(name, value.parse().unwrap());
-        }
-        Ok(response)
-    }
-}
-
-fn in_two_parts(mut body: Vec<u8>) -> HttpResponseBody {
-    let second = body.split_off(body.len() / 2);
-    let parts = [body, second].map(Ok::<_, Infallible>);
-    let body = reqwest::Body::wrap_stream(futures_util::stream::iter(parts));
-    HttpResponseBody::new(body.map_err(|error| HttpError::new(HttpErrorKind::Unknown, error)))
 }
 
 /// A store, its mock service and their shared clock.
@@ -193,7 +100,7 @@ impl Fixture {
             .map(|name| (name.to_owned(), "dummy".to_owned()));
         let uri = uri.parse::<StorageUri>().unwrap().with_variables(keys);
         let options = StoreOptions {
-            http: Some(HttpClient::new(RecordingClient(self.service.clone()))),
+            http: Some(self.service.client()),
             read_retries: 0,
             ..StoreOptions::default()
         };
@@ -201,13 +108,13 @@ impl Fixture {
         Self { store, ..self }
     }
 
-    fn new(answer: impl Fn(&Received) -> Option<Reply> + Send + Sync + 'static) -> Self {
+    fn new(answer: impl Fn(&Received) -> Response + Send + Sync + 'static) -> Self {
         Self::with(StoreOptions::default(), answer)
     }
 
     fn with(
         options: StoreOptions,
-        answer: impl Fn(&Received) -> Option<Reply> + Send + Sync + 'static,
+        answer: impl Fn(&Received) -> Response + Send + Sync + 'static,
     ) -> Self {
         let credentials = Credentials {
             access_key_id: "id".to_owned(),
@@ -222,18 +129,18 @@ impl Fixture {
     fn with_credentials(
         credentials: Option<Credentials>,
         options: StoreOptions,
-        answer: impl Fn(&Received) -> Option<Reply> + Send + Sync + 'static,
+        answer: impl Fn(&Received) -> Response + Send + Sync + 'static,
     ) -> Self {
         let clock = ManualClock::new(UnixMillis(1_800_000_000_000));
         let service = Arc::new(Service {
             answer: Box::new(answer),
             clock: clock.clone(),
             asked: Mutex::default(),
-            on_their_way: Mutex::default(),
+            in_flight: Arc::default(),
         });
         let options = StoreOptions {
             credentials,
-            http: Some(HttpClient::new(RecordingClient(service.clone()))),
+            http: Some(service.client()),
             ..options
         };
         let uri = "-2@s3://b?region=r&endpoint=http://127.0.0.1:1&pathStyle=true";

@@ -2,23 +2,13 @@
 
 use bytes::Bytes;
 
-use super::reads::serve;
 use super::*;
 use crate::{MODULE_BYTES, ModuleDigest, ModuleError};
 
 /// A mock bucket that stores uploads.
 fn bucket() -> Fixture {
-    let objects: Mutex<BTreeMap<String, Vec<u8>>> = Mutex::default();
-    Fixture::new(move |asked| {
-        let mut objects = lock(&objects);
-        if asked.method != Method::PUT {
-            return serve(&objects, 1000, asked);
-        }
-        objects.insert(asked.key.clone(), asked.body.clone());
-        let mut says = Reply::ok("")?;
-        says.headers.push(("etag", "\"1\"".to_owned()));
-        Some(says)
-    })
+    let objects = Mutex::new(Objects::default());
+    Fixture::new(move |asked| lock(&objects).serve(asked))
 }
 
 #[tokio::test]
@@ -62,8 +52,8 @@ async fn a_module_that_is_too_large_is_not_asked_for() {
 #[tokio::test]
 async fn a_module_that_is_not_taken_is_not_written() {
     let place = Fixture::new(|asked| match asked.method {
-        Method::PUT => Reply::error(403, "AccessDenied"),
-        _ => Reply::error(404, "NoSuchKey"),
+        Method::PUT => Response::error(403, "AccessDenied"),
+        _ => Response::error(404, "NoSuchKey"),
     });
     let put = place.store.put_module(Bytes::from_static(b"module"));
     let error = place.run(put).await.unwrap_err();

@@ -1,92 +1,15 @@
 use super::*;
 use crate::{Composite, Contents, Found, Location, StorageError, Versioning, composite};
 
-const WHEN: &str = "Wed, 21 Oct 2026 07:28:00 GMT";
-
-/// Objects by key, as S3 serves them: whole, in part, and in lists of at most `page`.
-pub(super) fn serve(
-    objects: &BTreeMap<String, Vec<u8>>,
-    page: usize,
-    asked: &Received,
-) -> Option<Reply> {
-    if asked.key.is_empty() {
-        return Reply::ok(list(objects, page, &asked.query));
-    }
-    let Some(object) = objects.get(&asked.key) else {
-        return Reply::error(404, "NoSuchKey");
-    };
-    let size = object.len();
-    let (from, to) = match asked
-        .range
-        .strip_prefix("bytes=")
-        .and_then(|it| it.split_once('-'))
-    {
-        None => (0, size),
-        Some(("", last)) => (size - last.parse::<usize>().unwrap().min(size), size),
-        Some((from, to)) => (
-            from.parse().unwrap(),
-            to.parse::<usize>().unwrap().min(size.saturating_sub(1)) + 1,
-        ),
-    };
-    if !asked.range.is_empty() && from >= size {
-        return Reply::error(416, "InvalidRange");
-    }
-    let mut headers = vec![
-        ("etag", "\"1\"".to_owned()),
-        ("last-modified", WHEN.to_owned()),
-        ("content-length", (to - from).to_string()),
-    ];
-    if !asked.range.is_empty() {
-        headers.push(("content-range", format!("bytes {from}-{}/{size}", to - 1)));
-    }
-    Some(Reply {
-        status: if asked.range.is_empty() { 200 } else { 206 },
-        headers,
-        body: match asked.method {
-            Method::HEAD => Vec::new(),
-            _ => object[from..to].to_vec(),
-        },
-    })
-}
-
-/// The value of a query parameter.
-pub(super) fn field(query: &str, name: &str) -> Option<String> {
-    let fields = url::form_urlencoded::parse(query.as_bytes());
-    let mut found = fields.filter(|(of, _)| of == name);
-    found.next().map(|(_, value)| value.into_owned())
-}
-
-fn list(objects: &BTreeMap<String, Vec<u8>>, page: usize, query: &str) -> String {
-    let field = |name| field(query, name);
-    let prefix = field("prefix").unwrap_or_default();
-    let after = field("continuation-token").or(field("start-after"));
-    let most = field("max-keys").map_or(1000, |most| most.parse().unwrap());
-    let keys = objects.iter().filter(|(key, _)| {
-        key.starts_with(&prefix) && after.as_ref().is_none_or(|after| *key > after)
-    });
-    let keys: Vec<_> = keys.collect();
-    let shown = &keys[..keys.len().min(page).min(most)];
-    let mut answer = String::from("<ListBucketResult>");
-    for (key, object) in shown {
-        let size = object.len();
-        answer += &format!(
-            "<Contents><Key>{key}</Key><LastModified>2026-10-21T07:28:00.000Z</LastModified>\
-             <ETag>\"1\"</ETag><Size>{size}</Size></Contents>"
-        );
-    }
-    if shown.len() < keys.len() {
-        let last = shown.last().unwrap().0;
-        answer += &format!("<NextContinuationToken>{last}</NextContinuationToken>");
-    }
-    answer + "</ListBucketResult>"
+fn bucket(objects: &[(String, &[u8])], page: usize) -> Objects {
+    let entry = |(key, bytes): &(String, &[u8])| (key.clone(), bytes.to_vec().into());
+    let keys = objects.iter().map(entry).collect();
+    Objects { keys, page }
 }
 
 fn holding(objects: &[(String, &[u8])], page: usize) -> Fixture {
-    let objects = objects
-        .iter()
-        .map(|(key, bytes)| (key.clone(), bytes.to_vec()));
-    let objects: BTreeMap<String, Vec<u8>> = objects.collect();
-    Fixture::new(move |asked| serve(&objects, page, asked))
+    let objects = bucket(objects, page);
+    Fixture::new(move |asked| objects.read(asked))
 }
 
 #[tokio::test]
@@ -95,7 +18,7 @@ async fn an_object_is_read_in_part_and_found_or_not() {
         &[(object_key(7), b"0123456789"), (object_key(8), b"")],
         1000,
     );
-    let (store, when) = (&place.store, UnixMillis(1_792_567_680_000));
+    let (store, when) = (&place.store, UnixMillis(1_800_000_000_000));
     let found = place.run(store.head(7)).await.unwrap().unwrap();
     assert_eq!((found.id, found.size, found.modified), (Some(7), 10, when));
     assert_eq!(place.run(store.head(9)).await.unwrap(), None);
@@ -134,7 +57,7 @@ async fn an_object_that_shrinks_while_it_is_read_has_no_contents() {
             // The footer is requested first.
             let first = asked.range.starts_with("bytes=-");
             let bytes = &object[..if first { object.len() } else { left }];
-            serve(&[(object_key(1), bytes.to_vec())].into(), 1000, asked)
+            Response::object(asked, Some(&bytes.to_vec().into()))
         });
         let found = place.run(place.store.contents(1)).await.unwrap();
         assert_eq!(matches!(found, Contents::Streams(_)), whole, "{found:?}");
@@ -150,7 +73,7 @@ async fn an_object_that_changes_while_it_is_read_has_no_links() {
             if changes && !asked.range.starts_with("bytes=-") {
                 bytes.push(0);
             }
-            serve(&[(object_key(1), bytes)].into(), 1000, asked)
+            Response::object(asked, Some(&bytes.into()))
         });
         let links = place.run(place.store.links(1)).await.unwrap();
         assert_eq!(links == Composite::Links(vec![7, 8]), whole, "{links:?}");
@@ -182,7 +105,7 @@ async fn a_refused_read_says_what_is_wrong() {
         (
             1,
             "",
-            |error| matches!(error, StorageError::Unreachable { reason, .. } if reason.ends_with("cut off")),
+            |error| matches!(error, StorageError::Unreachable { reason, .. } if reason.ends_with("the connection was lost")),
         ),
     ];
     for (status, code, means) in table {
@@ -191,8 +114,8 @@ async fn a_refused_read_says_what_is_wrong() {
             ..StoreOptions::default()
         };
         let place = Fixture::with(options, move |_| match status {
-            1 => None,
-            _ => Reply::error(status, code),
+            1 => Response::DISCONNECT,
+            _ => Response::error(status, code),
         });
         let store = &place.store;
         let errors = [
@@ -213,7 +136,7 @@ async fn a_refused_read_says_what_is_wrong() {
 #[tokio::test]
 async fn a_denied_head_does_not_mean_absent() {
     for (status, absent) in [(404, true), (403, false), (400, false)] {
-        let place = Fixture::new(move |_| Reply::status(status, ""));
+        let place = Fixture::new(move |_| Response::status(status, ""));
         let found = place.run(place.store.head(1)).await;
         assert_eq!(found.is_ok(), absent, "{status}");
         // Likewise, only one specific response means that the bucket is missing.
@@ -223,8 +146,8 @@ async fn a_denied_head_does_not_mean_absent() {
     }
     // HEAD is allowed but GET is denied.
     let place = Fixture::new(|asked| match asked.method {
-        Method::HEAD => serve(&[(object_key(1), vec![0; 9])].into(), 1000, asked),
-        _ => Reply::error(403, "AccessDenied"),
+        Method::HEAD => Response::object(asked, Some(&vec![0; 9].into())),
+        _ => Response::error(403, "AccessDenied"),
     });
     assert!(place.run(place.store.read(1, 0, 5)).await.is_err());
 }
@@ -235,11 +158,11 @@ async fn a_read_is_tried_again_and_not_for_ever() {
         read_retries: 1,
         ..StoreOptions::default()
     };
-    let place = Fixture::with(options, |_| Reply::error(500, "InternalError"));
+    let place = Fixture::with(options, |_| Response::error(500, "InternalError"));
     assert!(place.run(place.store.head(1)).await.is_err());
     assert_eq!(place.asked().len(), 2);
 
-    let place = Fixture::new(|_| Reply::status(NEVER, ""));
+    let place = Fixture::new(|_| Response::status(NEVER, ""));
     let begun = place.service.clock.boot();
     let error = place.run(place.store.head(1)).await.unwrap_err();
     assert!(matches!(error, StorageError::Unreachable { .. }), "{error}");
@@ -266,7 +189,7 @@ async fn a_listing_goes_on_from_page_to_page() {
     assert!(some.iter().map(|found| &found.key).eq(&keys[4..16]));
     // Each page requests only the remaining number of keys.
     let asked = place.asked();
-    let most = |at: usize| field(&asked[at].query, "max-keys");
+    let most = |at: usize| asked[at].field("max-keys");
     assert_eq!(
         (most(0).as_deref(), most(1).as_deref()),
         (Some("12"), Some("2"))
@@ -292,7 +215,7 @@ async fn a_listing_out_of_order_is_refused() {
         entry("b"),
         entry("a")
     );
-    let place = Fixture::new(move |_| Reply::ok(body.clone()));
+    let place = Fixture::new(move |_| Response::ok(body.clone()));
     let error = place.run(place.store.list("", None, 5)).await.unwrap_err();
     assert!(error.to_string().contains("in order"), "{error}");
 }
@@ -304,7 +227,7 @@ async fn a_listing_that_cannot_go_on_is_refused() {
         "<ListBucketResult>{}<IsTruncated>true</IsTruncated></ListBucketResult>",
         entry("a")
     );
-    let place = Fixture::new(move |_| Reply::ok(body.clone()));
+    let place = Fixture::new(move |_| Response::ok(body.clone()));
     let wanted = place.run(place.store.list("", None, 1)).await.unwrap();
     assert_eq!(wanted.len(), 1);
     let error = place.run(place.store.list("", None, 2)).await.unwrap_err();
@@ -313,7 +236,7 @@ async fn a_listing_that_cannot_go_on_is_refused() {
 
 #[tokio::test]
 async fn an_invalid_listing_is_not_an_empty_bucket() {
-    let place = Fixture::new(|_| Reply::ok("<html>log in</html>"));
+    let place = Fixture::new(|_| Response::ok("<html>log in</html>"));
     let error = place.run(place.store.check()).await.unwrap_err();
     assert!(error.to_string().contains("ListBucketResult"), "{error}");
 }
@@ -322,21 +245,16 @@ async fn an_invalid_listing_is_not_an_empty_bucket() {
 async fn a_look_tells_whether_it_is_empty_and_its_clock() {
     for empty in [true, false] {
         let objects = [(object_key(1), &b"1"[..])];
-        let kept: BTreeMap<_, _> = objects[usize::from(empty)..]
-            .iter()
-            .map(|(key, bytes)| (key.clone(), bytes.to_vec()))
-            .collect();
+        let kept = bucket(&objects[usize::from(empty)..], 1000);
         let place = Fixture::new(move |asked| {
-            let mut says = serve(&kept, 1000, asked)?;
             let now = std::time::UNIX_EPOCH + Duration::from_secs(1_800_000_060);
-            says.headers.push(("date", httpdate::fmt_http_date(now)));
-            Some(says)
+            kept.read(asked).with("date", httpdate::fmt_http_date(now))
         });
         let report = place.run(place.store.check()).await.unwrap();
         assert_eq!(report.empty, empty);
         // A minute ahead, seen in the middle of the request.
         assert_eq!(report.clock_offset_ms, Some(59_995));
-        let most = field(&place.asked()[0].query, "max-keys");
+        let most = place.asked()[0].field("max-keys");
         assert_eq!(most.as_deref(), Some("1"));
         let Location::Bucket { bucket, endpoint } = report.location else {
             panic!("a bucket");
@@ -344,7 +262,7 @@ async fn a_look_tells_whether_it_is_empty_and_its_clock() {
         assert_eq!((&*bucket, &*endpoint), ("b", "http://127.0.0.1:1"));
     }
     // Some services report a missing bucket with a bare 404.
-    let place = Fixture::new(|_| Reply::status(404, ""));
+    let place = Fixture::new(|_| Response::status(404, ""));
     let error = place.run(place.store.check()).await.unwrap_err();
     assert!(
         matches!(error, StorageError::MissingBucket { .. }),
@@ -371,13 +289,13 @@ async fn what_a_bucket_is_like_is_asked_first() {
             let document = versions(status);
             let place = Fixture::new(move |asked| {
                 if asked.query.contains("versioning") {
-                    return Reply::ok(document.clone());
+                    return Response::ok(document.clone());
                 }
                 if asked.query.contains("object-lock") && lock.is_empty() {
-                    return Reply::error(404, "ObjectLockConfigurationNotFoundError");
+                    return Response::error(404, "ObjectLockConfigurationNotFoundError");
                 }
                 if asked.query.contains("object-lock") {
-                    return Reply::ok(format!(
+                    return Response::ok(format!(
                         "<ObjectLockConfiguration><ObjectLockEnabled>{lock}</ObjectLockEnabled>\
                          </ObjectLockConfiguration>"
                     ));
@@ -408,9 +326,9 @@ async fn a_service_without_bulk_deletes_is_found_out_before_anything_is_deleted(
         (200, "", Some(true)),
     ] {
         let place = Fixture::new(move |asked| match asked.method {
-            Method::GET => Reply::ok("<ListBucketResult/>"),
+            Method::GET => Response::ok("<ListBucketResult/>"),
             _ if status == 200 => confirm(asked, &[]),
-            _ => Reply::error(status, code),
+            _ => Response::error(status, code),
         });
         let probe = place.run(place.store.probe()).await.unwrap();
         let found = match knows {
@@ -430,14 +348,16 @@ async fn a_service_without_bulk_deletes_is_found_out_before_anything_is_deleted(
 
 #[tokio::test]
 async fn a_denied_probe_is_unknown() {
-    let place = Fixture::new(|_| Reply::error(403, "AccessDenied"));
+    let place = Fixture::new(|_| Response::error(403, "AccessDenied"));
     let probe = place.run(place.store.probe()).await.unwrap();
     let why = || "HTTP 403 AccessDenied".to_owned();
     assert_eq!(probe.versioning, Versioning::Unknown(why()));
     assert_eq!(probe.object_lock, Found::Unknown(why()));
-    let place = Fixture::new(|_| None);
+    let place = Fixture::new(|_| Response::DISCONNECT);
     let probe = place.run(place.store.probe()).await.unwrap();
-    assert!(matches!(&probe.bulk_delete, Found::Unknown(why) if why.ends_with("cut off")));
+    assert!(
+        matches!(&probe.bulk_delete, Found::Unknown(why) if why.ends_with("the connection was lost"))
+    );
     assert_eq!(probe.object_lock, probe.bulk_delete);
 }
 
@@ -447,7 +367,7 @@ async fn a_denied_probe_is_unknown() {
 async fn without_credentials_nothing_is_absent_and_no_bucket_missing() {
     for status in [404, 500] {
         let place = Fixture::with_credentials(None, StoreOptions::default(), move |_| {
-            Reply::status(status, "")
+            Response::status(status, "")
         });
         let outcomes = place.delete(&[1, 2]).await;
         for outcome in outcomes {
@@ -466,18 +386,18 @@ async fn without_credentials_nothing_is_absent_and_no_bucket_missing() {
             let permanent = matches!(error, StorageError::Denied { .. });
             assert_eq!(permanent, status == 404, "{error}");
         }
-        assert!(place.asked().iter().all(|asked| asked.key.is_empty()));
+        assert!(place.asked().iter().all(|asked| asked.bucket != "b"));
     }
     // A successful response without credentials is a different error.
     let options = StoreOptions::default();
-    let place = Fixture::with_credentials(None, options, |_| Reply::ok("{}"));
+    let place = Fixture::with_credentials(None, options, |_| Response::ok("{}"));
     let error = place.run(place.store.head(1)).await.unwrap_err();
     assert!(!error.to_string().contains("HTTP 200"), "{error}");
 }
 
 #[tokio::test]
 async fn a_service_that_hangs_is_not_asked_for_all_of_many() {
-    let place = Fixture::new(|_| Reply::status(NEVER, ""));
+    let place = Fixture::new(|_| Response::status(NEVER, ""));
     let ids: Vec<u64> = (0..1000).collect();
     let found = place.run(place.store.head_many(&ids, 4)).await;
     assert!(found.iter().map(|(id, _)| id).eq(&ids));
@@ -487,7 +407,7 @@ async fn a_service_that_hangs_is_not_asked_for_all_of_many() {
 
 #[tokio::test]
 async fn a_service_that_is_slow_is_asked_for_all_of_many() {
-    let place = Fixture::new(|_| Reply::status(404, ""));
+    let place = Fixture::new(|_| Response::status(404, ""));
     let ids: Vec<u64> = (0..1000).collect();
     let found = place.run(place.store.head_many(&ids, 1)).await;
     assert!(found.iter().all(|(_, found)| found.is_ok()));

@@ -10,7 +10,8 @@ const ROLE: &str = r#"{"AccessKeyId": "a", "SecretAccessKey": "s", "Token": "t",
 
 /// A status, an error code and whether the failure is temporary. Status 1 breaks the connection.
 const FAILURES: [(u16, &str, bool); 12] = [
-    (1, "", true),
+    // The status of `Response::DISCONNECT`.
+    (0, "", true),
     (400, "IDPCommunicationError", true),
     (400, "Throttling", true),
     (400, "RequestTimeout", true),
@@ -35,9 +36,9 @@ async fn a_credential_request_is_retried_after_a_temporary_failure() {
                 failed.swap(true, Ordering::Relaxed),
             ) {
                 (false, _) => confirm(request, &[]),
-                (true, false) => Reply::status(status, body).filter(|_| status != 1),
-                (true, true) if request.address.ends_with("/role") => Reply::ok(ROLE),
-                (true, true) => Reply::ok("role"),
+                (true, false) => Response::status(status, body),
+                (true, true) if request.address.ends_with("/role") => Response::ok(ROLE),
+                (true, true) => Response::ok("role"),
             }
         });
         let deleted = fixture.delete(&[1]).await == [DeleteOutcome::Deleted];
@@ -48,7 +49,7 @@ async fn a_credential_request_is_retried_after_a_temporary_failure() {
 #[tokio::test]
 async fn a_bucket_request_is_judged_and_retried_alike() {
     for (status, code, temporary) in FAILURES {
-        let fixture = Fixture::new(move |_| Reply::error(status, code).filter(|_| status != 1));
+        let fixture = Fixture::new(move |_| Response::error(status, code));
         let listed = fixture.run(fixture.store.leftovers(Upload, None, 1)).await;
         let expected = if temporary { 3 } else { 1 };
         assert_eq!(

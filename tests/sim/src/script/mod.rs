@@ -1,7 +1,10 @@
 //! Scripted scenarios in virtual time. PicoMQ has no workload unless it is asked to, and the
 //! invariants are checked throughout.
 
+mod picomq;
+mod programs;
 mod recovery;
+mod servers;
 
 use std::future::Future;
 use std::sync::{Arc, mpsc};
@@ -12,21 +15,17 @@ use aedile_engine::Engine;
 use aedile_log::{Log, RunRecord};
 use aedile_runtime::control::{self, Action, ModuleRef, Record, Revision, StoredModule};
 use aedile_runtime::{PluginStatus, Role, Status, WantedState};
-use aedile_state::{
-    Command, CommitRequest, CommitStreamObject, CompactRequest, Entry, NOOP, ObjectId, Operation,
-    Sender, State, StreamId, codec,
-};
+use aedile_state::{Command, ObjectId, State};
 use aedile_storage::MODULE_PREFIX;
 use aedile_tests_support::guests::modules::Module;
 
-use crate::bucket::Quota;
 use crate::cluster::{Cluster, Order};
 use crate::machine::Up;
-use crate::native::NODE;
-use crate::objects::Content;
 use crate::plan::{Fault, Plan};
 use crate::world::{Port, nanos};
-use crate::{node, operator, work};
+use crate::{node, operator};
+
+pub use programs::Machine;
 
 /// The operator's identity in revisions and requests.
 pub const OPERATOR: &str = "operator@test";
@@ -52,13 +51,35 @@ impl std::fmt::Debug for Sim {
 impl Sim {
     /// Starts the cluster, and waits until a node leads.
     pub fn start(plan: Plan) -> Self {
-        let told = std::env::var_os("AEDILE_SIM_TOLD").is_some();
-        let mut sim = Self(Cluster::new(plan, ENGINE.with(Arc::clone), told));
-        sim.0.shared.lock().resting = true;
+        let mut sim = Self::new(plan);
         // PicoMQ notices a take-over only at its next renewal.
         sim.advance(Duration::from_secs(8));
         sim.leader();
         sim
+    }
+
+    /// A cluster in which nothing runs yet, not even PicoMQ.
+    pub fn stopped(plan: Plan) -> Self {
+        let sim = Self::new(plan);
+        sim.0.shared.lock().orders.clear();
+        sim
+    }
+
+    fn new(plan: Plan) -> Self {
+        let told = std::env::var_os("AEDILE_SIM_TOLD").is_some();
+        let sim = Self(Cluster::new(plan, ENGINE.with(Arc::clone), told));
+        sim.0.shared.lock().resting = true;
+        sim
+    }
+
+    /// PicoMQ's machine.
+    pub fn picomq(&self) -> usize {
+        self.0.plan.nodes
+    }
+
+    /// The operator's machine.
+    pub fn operator(&self) -> usize {
+        self.0.plan.nodes + 1
     }
 
     /// Lets time pass.
@@ -90,24 +111,6 @@ impl Sim {
     /// Starts a fault.
     pub fn inject(&mut self, fault: Fault) {
         self.0.shared.lock().befall(fault);
-    }
-
-    /// Makes the store throttle bulk deletes beyond this rate.
-    pub fn limit_deletes(&mut self, keys_per_second: u64) {
-        self.0.shared.lock().bucket.quota = Some(Quota {
-            keys_per_second,
-            full_at: 0,
-            refused: 0,
-        });
-    }
-
-    /// Changes the bytes under a key in the store.
-    #[track_caller]
-    pub fn alter(&mut self, key: &str, change: impl FnOnce(&mut Vec<u8>)) {
-        let bucket = &mut self.0.shared.lock().bucket;
-        let mut bytes = bucket.get(key).expect("a stored key").to_vec();
-        change(&mut bytes);
-        bucket.put(key.to_owned(), bytes.into());
     }
 
     /// Kills a machine's process.
@@ -276,7 +279,7 @@ impl Sim {
         limit: Duration,
         task: impl FnOnce(Port, SharedClock) -> F + Send + 'static,
     ) -> Option<T> {
-        let machine = self.0.plan.nodes + 1;
+        let machine = self.operator();
         let (port, (result, received)) = (self.0.port(machine), mpsc::channel());
         let host = &mut self.0.hosts[machine];
         let clock = host.clock.clone();
@@ -369,235 +372,5 @@ impl Sim {
             Ok(control::WriteOutcome::Written { number }) => number,
             other => panic!("the revision was not written: {other:?}"),
         }
-    }
-}
-
-/// What PicoMQ does. Each step takes no time.
-impl Sim {
-    /// Appends the commands that `build` makes for PicoMQ's current epoch. They must be accepted.
-    #[track_caller]
-    fn append(&mut self, build: impl FnOnce(i64) -> Vec<Command>) {
-        let mut state = self.state();
-        let epoch = state.node(NODE).expect("PicoMQ has registered").epoch;
-        let entry = |command| Entry::new(command, Some(Sender { node: NODE, epoch }));
-        let entries: Vec<_> = build(epoch).into_iter().map(entry).collect();
-        let row = codec::encode_row(state.dialect(), &entries).expect("a valid row");
-        let outcomes = state.apply_row(&row).expect("a valid row");
-        assert!(outcomes.iter().all(Result::is_ok), "{outcomes:?}");
-        let (mut world, row) = (self.0.shared.lock(), Arc::<[u8]>::from(row));
-        let index = world.truth.index() + 1;
-        assert!(world.database.insert(index, row.clone()));
-        world.landed(index, &[row], false);
-    }
-
-    /// Stores a snapshot, and leaves the nodes time to compare it with their state.
-    pub fn verify_dialect(&mut self) {
-        {
-            let mut world = self.0.shared.lock();
-            let (index, payload) = (world.truth.index(), world.truth.state().snapshot());
-            assert!(world.database.store_snapshot(index, payload.into()));
-        }
-        self.advance(Duration::from_secs(5));
-    }
-
-    /// Opens a stream, and commits objects of one offset each.
-    #[track_caller]
-    pub fn commit(&mut self, count: u32) -> (StreamId, Vec<ObjectId>) {
-        let (state, now_ms) = (self.state(), self.now().0);
-        let (stream, first) = (state.next_stream_id(), state.next_object_id().0);
-        let upload = |offset: u64| {
-            let content = Content::of(stream.0, offset..offset + 1);
-            let object_size = content.size();
-            self.0.shared.lock().upload(first + offset, content);
-            CommitStreamObject {
-                object: ObjectId(first + offset),
-                object_size,
-                stream,
-                start_offset: offset,
-                end_offset: offset + 1,
-                attributes: 0,
-            }
-        };
-        let stream_objects: Vec<_> = (0..count.into()).map(upload).collect();
-        let ids = stream_objects.iter().map(|it| it.object).collect();
-        let node = NODE;
-        self.append(|node_epoch| {
-            let request = CommitRequest {
-                stream_objects,
-                ..work::nothing()
-            };
-            vec![
-                Command::CreateStream { node, node_epoch },
-                Command::OpenStream {
-                    node,
-                    node_epoch,
-                    stream,
-                    epoch: 0,
-                },
-                Command::PrepareObject {
-                    node,
-                    node_epoch,
-                    count,
-                    ttl_ms: 1000,
-                    now_ms,
-                },
-                Command::CommitStreamSetObject {
-                    node,
-                    node_epoch,
-                    now_ms,
-                    request,
-                },
-            ]
-        });
-        (stream, ids)
-    }
-
-    /// Moves a stream's start offset.
-    #[track_caller]
-    pub fn trim(&mut self, stream: StreamId, new_start_offset: u64) {
-        self.append(|node_epoch| {
-            vec![Command::TrimStream {
-                node: NODE,
-                node_epoch,
-                stream,
-                epoch: 0,
-                new_start_offset,
-            }]
-        });
-    }
-
-    /// Closes and deletes a stream.
-    #[track_caller]
-    pub fn delete(&mut self, stream: StreamId) {
-        let (node, epoch) = (NODE, 0);
-        self.append(|node_epoch| {
-            vec![
-                Command::CloseStream {
-                    node,
-                    node_epoch,
-                    stream,
-                    epoch,
-                },
-                Command::DeleteStream {
-                    node,
-                    node_epoch,
-                    stream,
-                    epoch,
-                },
-            ]
-        });
-    }
-
-    /// Marks objects of an untrimmed stream for deletion, with their parts.
-    #[track_caller]
-    pub fn destroy(&mut self, stream: StreamId, ids: &[ObjectId]) {
-        let is_composite =
-            |id: &ObjectId| self.0.shared.lock().truth.composites.contains_key(&id.0);
-        let operations = ids.iter().map(|id| match is_composite(id) {
-            true => Operation::DeepDelete,
-            false => Operation::Delete,
-        });
-        let mut request = replacement(stream, ids);
-        request.operations = operations.collect();
-        self.compact(request);
-    }
-
-    /// Replaces all objects of a stream with a composite that links them.
-    #[track_caller]
-    pub fn link(&mut self, stream: StreamId, ids: &[ObjectId]) -> ObjectId {
-        self.replace_with_composite(replacement(stream, ids), ids)
-    }
-
-    /// Replaces a composite with another that links these parts, as a merge does.
-    #[track_caller]
-    pub fn relink(
-        &mut self,
-        stream: StreamId,
-        composite: ObjectId,
-        parts: &[ObjectId],
-    ) -> ObjectId {
-        self.replace_with_composite(removal(stream, composite), parts)
-    }
-
-    /// Marks a composite as a trim does, whatever its offsets are.
-    #[track_caller]
-    pub fn destroy_without_parts(&mut self, stream: StreamId, composite: ObjectId) {
-        self.compact(removal(stream, composite));
-    }
-
-    #[track_caller]
-    fn replace_with_composite(&mut self, request: CompactRequest, ids: &[ObjectId]) -> ObjectId {
-        let stream = request.stream;
-        let (object, now_ms) = (self.state().next_object_id(), self.now().0);
-        self.append(|node_epoch| {
-            vec![Command::PrepareObject {
-                node: NODE,
-                node_epoch,
-                count: 1,
-                ttl_ms: 1000,
-                now_ms,
-            }]
-        });
-        let content = Content {
-            links: ids.iter().map(|id| id.0).collect(),
-            ..Content::of(stream.0, 0..ids.len() as u64)
-        };
-        let request = CompactRequest {
-            object,
-            object_size: content.size(),
-            end_offset: ids.len() as u64,
-            attributes: work::COMPOSITE,
-            ..request
-        };
-        self.0.shared.lock().upload(object.0, content);
-        self.compact(request);
-        object
-    }
-
-    /// Deletes a marked object as PicoMQ's cleaner does, without its parts, and leaves its mark.
-    pub fn remove(&mut self, id: ObjectId) {
-        assert!(self.0.shared.lock().native_delete(id.0));
-    }
-
-    #[track_caller]
-    fn compact(&mut self, mut request: CompactRequest) {
-        let now_ms = self.now().0;
-        let start = self
-            .state()
-            .stream(request.stream)
-            .map(|it| it.start_offset);
-        request.start_offset = start.expect("a stream");
-        request.end_offset = request.end_offset.max(request.start_offset);
-        self.append(|node_epoch| {
-            vec![Command::CompactStreamObject {
-                node: NODE,
-                node_epoch,
-                now_ms,
-                request,
-            }]
-        });
-    }
-}
-
-/// A compaction that replaces objects with nothing and keeps their data.
-fn replacement(stream: StreamId, sources: &[ObjectId]) -> CompactRequest {
-    CompactRequest {
-        object: NOOP,
-        object_size: 0,
-        stream,
-        stream_epoch: 0,
-        start_offset: 0,
-        end_offset: 0,
-        attributes: 0,
-        sources: sources.to_vec(),
-        operations: vec![Operation::KeepData; sources.len()],
-    }
-}
-
-/// A compaction that marks a composite for a plain delete.
-fn removal(stream: StreamId, composite: ObjectId) -> CompactRequest {
-    CompactRequest {
-        operations: vec![Operation::Delete],
-        ..replacement(stream, &[composite])
     }
 }

@@ -30,6 +30,13 @@ impl Sim {
     pub fn name(&mut self, stream: StreamId) {
         let dialect = self.0.plan.dialect;
         self.append(|_| topics::register(dialect, stream, Purpose::Logs));
+        self.0
+            .shared
+            .lock()
+            .truth
+            .protections
+            .expendable
+            .insert(stream.0);
     }
 
     /// Removes a stream's name and then deletes it, as PicoMQ does.

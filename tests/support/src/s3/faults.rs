@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use aedile_clock::{BootInstant, SharedClock};
+use aedile_tests_s3::Quota;
 use hyper::body::Incoming;
 use hyper::{Method, Request, Response};
 use s3s::Body;
@@ -13,7 +14,6 @@ use s3s::service::S3Service;
 use tokio::sync::Notify;
 
 use super::half::half;
-use super::quota::Quota;
 use crate::logs::{BOUND, clock};
 
 /// Kinds of request.
@@ -90,13 +90,6 @@ pub struct Faults {
     changed: Notify,
 }
 
-/// Where a delete is blocked.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stage {
-    Request,
-    Response,
-}
-
 #[derive(Debug, Default)]
 struct State {
     /// The error code to return for each undeletable key.
@@ -106,7 +99,7 @@ struct State {
     refusals: Vec<(Kind, Refusal, usize)>,
     drops: usize,
     halves: usize,
-    held: Option<Stage>,
+    holds_deletes: bool,
     latency: Duration,
     bulk_body: Option<BulkBody>,
     quota: Option<Quota>,
@@ -118,7 +111,6 @@ struct State {
     requests: Requests,
     asked: HashMap<String, usize>,
     bulk_sizes: Vec<usize>,
-    bulk_in_flight: usize,
     arrivals: Vec<usize>,
 }
 
@@ -153,8 +145,8 @@ impl Faults {
     }
 
     /// Limits deletes to `keys_per_second`, with a burst allowance of one second.
-    pub fn set_quota(&self, keys_per_second: f64, now: BootInstant) {
-        self.state().quota = Some(Quota::new(keys_per_second, now));
+    pub fn set_quota(&self, keys_per_second: f64) {
+        self.state().quota = Some(Quota::new(keys_per_second));
     }
 
     /// Sets the versioning status that the bucket reports.
@@ -207,17 +199,12 @@ impl Faults {
 
     /// Blocks incoming deletes until [`Faults::let_deletes_go`].
     pub fn hold_deletes(&self) {
-        self.state().held = Some(Stage::Request);
-    }
-
-    /// Executes deletes, but blocks their responses until [`Faults::let_deletes_go`].
-    pub fn hold_delete_responses(&self) {
-        self.state().held = Some(Stage::Response);
+        self.state().holds_deletes = true;
     }
 
     /// Releases blocked deletes and stops blocking new ones.
     pub fn let_deletes_go(&self) {
-        self.state().held = None;
+        self.state().holds_deletes = false;
         self.changed.notify_waiters();
     }
 
@@ -227,11 +214,9 @@ impl Faults {
         let requests = state.requests;
         let asked = std::mem::take(&mut state.asked);
         let bulk_sizes = std::mem::take(&mut state.bulk_sizes);
-        let bulk_in_flight = state.bulk_in_flight;
         let arrivals = std::mem::take(&mut state.arrivals);
         *state = State {
             requests,
-            bulk_in_flight,
             arrivals,
             asked,
             bulk_sizes,
@@ -249,13 +234,6 @@ impl Faults {
         let waited = self.changed_until(|| wanted(&self.requests()));
         let waited = clock().timeout(BOUND, waited).await;
         assert!(waited.is_ok(), "it stays at {:?}", self.requests());
-    }
-
-    async fn while_held(&self, kind: Kind, stage: Stage) {
-        if matches!(kind, Kind::Bulk | Kind::Single) {
-            self.changed_until(|| self.state().held != Some(stage))
-                .await;
-        }
     }
 
     async fn changed_until(&self, done: impl Fn() -> bool) {
@@ -277,11 +255,6 @@ impl Faults {
     /// The number of deletes of each key, single or bulk, that reached the object layer.
     pub fn asked(&self) -> HashMap<String, usize> {
         self.state().asked.clone()
-    }
-
-    /// The number of bulk deletes in flight.
-    pub fn bulk_in_flight(&self) -> usize {
-        self.state().bulk_in_flight
     }
 
     /// The number of requests in flight when each delete arrived, including that delete.
@@ -315,7 +288,7 @@ impl Faults {
         let granted = state
             .quota
             .as_mut()
-            .is_none_or(|quota| quota.grants(keys, now));
+            .is_none_or(|quota| quota.admits(keys, now.since_boot()));
         if granted {
             state.requests.granted += keys;
         } else {
@@ -348,7 +321,6 @@ impl Faults {
 
     fn seen(&self, kind: Kind, md5: bool) -> (Duration, Option<Refusal>) {
         let mut state = self.state();
-        state.bulk_in_flight += usize::from(kind == Kind::Bulk);
         if matches!(kind, Kind::Bulk | Kind::Single) {
             let at_once = state.requests.in_flight + 1;
             state.arrivals.push(at_once);
@@ -425,14 +397,12 @@ impl std::error::Error for Cut {}
 /// Tracks a request in flight, and counts it as abandoned if dropped before the response.
 struct InFlight<'a> {
     faults: &'a Faults,
-    kind: Kind,
     answered: bool,
 }
 
 impl Drop for InFlight<'_> {
     fn drop(&mut self) {
         let mut state = self.faults.state();
-        state.bulk_in_flight -= usize::from(self.kind == Kind::Bulk);
         state.requests.in_flight -= 1;
         state.requests.abandoned += usize::from(!self.answered);
         self.faults.changed.notify_waiters();
@@ -449,20 +419,20 @@ pub(super) async fn answer(
     let (latency, refusal) = faults.seen(kind, request.headers().contains_key("content-md5"));
     let mut in_flight = InFlight {
         faults: &faults,
-        kind,
         answered: false,
     };
     if !latency.is_zero() {
         clock.sleep(latency).await;
     }
-    faults.while_held(kind, Stage::Request).await;
+    if matches!(kind, Kind::Bulk | Kind::Single) {
+        faults.changed_until(|| !faults.state().holds_deletes).await;
+    }
     let setting = faults.state().setting_body.filter(|_| kind == Kind::Any);
     let answer = match (refusal, setting) {
         (Some(refusal), _) => Ok(refused(&refusal)),
         (None, Some(body)) => Ok(Response::new(Body::from(body.to_owned()))),
         (None, None) => serve(service, &faults, kind, request).await,
     };
-    faults.while_held(kind, Stage::Response).await;
     in_flight.answered = true;
     answer
 }

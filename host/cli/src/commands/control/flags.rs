@@ -1,6 +1,6 @@
 //! Translates flags into requests, and request errors back into flag names.
 
-use std::io::{IsTerminal as _, Read as _};
+use std::io::Read as _;
 use std::path::Path;
 use std::str::FromStr;
 use std::time::Duration;
@@ -59,7 +59,7 @@ pub(super) fn author(config: &Config) -> anyhow::Result<Author> {
 
 /// How long to wait for the nodes.
 pub(super) fn wait(config: &Config) -> Result<Duration, ConfigError> {
-    let default = std::io::stdout().is_terminal().then_some(TERMINAL_WAIT);
+    let default = crate::output::is_terminal().then_some(TERMINAL_WAIT);
     let given = config.duration(settings::WAIT, Duration::ZERO, MAX_WAIT)?;
     Ok(given.or(default).unwrap_or_default())
 }

@@ -36,8 +36,7 @@ fn name(leaf: &ArgMatches) -> Result<&str, aedile_ops::Error> {
 /// The configured cluster. The settings for new modules are parsed only if `change` has one,
 /// so that an unreadable key file cannot block a rollback.
 pub(crate) fn cluster(config: &Config, change: Option<&Change>) -> anyhow::Result<Cluster> {
-    let mut cluster = Cluster::new(config.meta_url()?);
-    cluster.dialect = commands::dialect::options(config)?;
+    let mut cluster = commands::database(config)?;
     cluster.builtins = builtins::configured_leniently(config);
     if let Some(Change::Deploy(_) | Change::Import(_) | Change::Set(..)) = change {
         cluster.engine = config.engine()?;

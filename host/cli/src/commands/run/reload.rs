@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::path::Path;
 use std::time::Duration;
 
+use aedile_clock::Workers;
 use aedile_runtime::HttpAccess;
 use clap::ArgMatches;
 use tokio::signal::unix::Signal;
@@ -18,7 +19,7 @@ pub(super) async fn follow(
     leaf: &ArgMatches,
     config: &Config,
     access: HttpAccess,
-    hangup: &mut Signal,
+    mut hangup: Option<&mut Signal>,
 ) -> Infallible {
     let (clock, file) = (commands::clock(), config.file());
     let mut entries = config.text(settings::HTTP_ALLOW).map(str::to_owned);
@@ -27,10 +28,10 @@ pub(super) async fn follow(
     loop {
         let signalled = tokio::select! {
             biased;
-            Some(()) = hangup.recv() => true,
+            Some(()) = async { hangup.as_mut()?.recv().await } => true,
             () = clock.sleep(POLL) => false,
         };
-        let before = std::mem::replace(&mut seen, contents(file).await);
+        let before = std::mem::replace(&mut seen, contents(file, clock.workers()).await);
         if !signalled && (seen != before || seen == loaded) {
             continue;
         }
@@ -58,12 +59,12 @@ pub(super) async fn follow(
     }
 }
 
-async fn contents(file: Option<&Path>) -> Option<String> {
+async fn contents(file: Option<&Path>, workers: Workers) -> Option<String> {
     let file = file?.to_owned();
     // Reading a pipe could block forever.
     let read = move || {
         file.is_file()
             .then(|| aedile_supply::file::read_text(&file).ok())?
     };
-    tokio::task::spawn_blocking(read).await.ok()?
+    workers.run(read).await.ok()?
 }

@@ -1,0 +1,47 @@
+//! What the log, the status and other commands say about running nodes.
+
+use aedile_state::Dialect::Base;
+use aedile_tests_sim::plan::Fault;
+use aedile_tests_support::guests::guest;
+use aedile_tests_support::picomq::assert_says;
+
+use crate::cluster::{Cluster, secs};
+
+#[test]
+fn failures_appear_in_the_log_and_the_status() {
+    let mut cluster = Cluster::new(Base, 4);
+    std::fs::create_dir(cluster.path("plugins")).unwrap();
+    let node = cluster.leading("anna", "--plugin-dir DIR/plugins");
+    cluster.write("plugins/trap_in_tick.wasm", guest("trap_in_tick"));
+    cluster.logged(&node, "plugin is failing");
+    cluster.prints("status", "unreachable");
+
+    // No work is waiting that would run into the outage.
+    cluster.inject(Fault::Down(secs(120)));
+    cluster.logged(&node, "the storage cannot be used");
+    cluster.prints("status", "InternalError");
+    cluster.logged(&node, "the storage can be used again");
+    cluster.terminate(&node);
+}
+
+#[test]
+fn duplicate_node_name_is_reported() {
+    let mut cluster = Cluster::new(Base, 1);
+    let nodes = [(); 2].map(|()| cluster.node("anna", ""));
+    // Which of them notices depends on who writes the row last.
+    cluster.until("a warning", |cluster| {
+        let mut logs = nodes.iter().map(|node| cluster.log(node.machine));
+        logs.any(|log| log.contains("another process is also running as node anna"))
+    });
+}
+
+#[test]
+fn restore_and_uninstall_refuse_a_running_cluster() {
+    let mut cluster = Cluster::new(Base, 3);
+    cluster.leading("anna", "");
+    cluster.until("a backup", |it| {
+        it.json(0, "backup list")["chains"].get(0).is_some()
+    });
+    assert_says(&cluster.aedile(2, "restore --yes"), "still running");
+    assert_says(&cluster.aedile(2, "uninstall --yes"), "anna");
+}

@@ -1,0 +1,117 @@
+//! `usage`, `plan` and `explain` agree, and the commands that they print reclaim what they promise.
+
+use aedile_state::Dialect::Base;
+use aedile_tests_sim::plan::Plan;
+use aedile_tests_support::picomq::assert_says;
+use serde_json::{Value, json};
+
+use crate::cluster::{Cluster, STREAM, plan, secs};
+
+/// Objects 0 and 1 are trimmed, 2 is live, 3 parked, 4 destroyed and 5 orphaned.
+fn wasteful() -> Cluster {
+    let mut cluster = Cluster::new(Base, 5);
+    cluster
+        .variables
+        .insert("AEDILE_ORPHAN_GRACE", "0s".to_owned());
+    cluster.abandon(STREAM, 0..1);
+    cluster.mark([3, 4]);
+    let parked = json!({"version": 1, "reasons": ["denied"], "objects": [[3, 0, 0, 13]]});
+    cluster.put("aedile/parked/chunk/00000000", &parked.to_string());
+    cluster.trim(STREAM, 2);
+    cluster
+}
+
+fn category(cluster: &mut Cluster, name: &str) -> Value {
+    cluster.json(0, "usage")["categories"][name].take()
+}
+
+/// Runs the command that is printed for a category, and waits for the promised result.
+#[track_caller]
+fn reclaim(cluster: &mut Cluster, name: &str, expected: &str) {
+    let before = category(cluster, name);
+    assert_eq!(before["command"], expected, "{before}");
+    let mut node = None;
+    for step in expected.split(" && ") {
+        let line = step.strip_prefix("aedile ").unwrap();
+        match line
+            .strip_prefix("run ")
+            .filter(|flags| !flags.contains("--until-idle"))
+        {
+            Some(flags) => node = Some(cluster.node("a", flags)),
+            None => drop(cluster.aedile(0, line)),
+        }
+    }
+    let left = before["bytes"].as_u64().unwrap() - before["reclaimable_bytes"].as_u64().unwrap();
+    cluster.until(expected, |cluster| category(cluster, name)["bytes"] == left);
+    if let Some(node) = node {
+        cluster.terminate(&node);
+    }
+}
+
+#[test]
+fn printed_commands_work_without_a_node() {
+    let mut cluster = wasteful();
+    reclaim(
+        &mut cluster,
+        "parked",
+        "aedile parked retry --all && aedile run --until-idle",
+    );
+    reclaim(
+        &mut cluster,
+        "live",
+        "aedile run --until-idle --enable trimmed",
+    );
+    reclaim(&mut cluster, "orphaned", "aedile run --enable orphans");
+    assert_eq!(cluster.stored_below(6), [2]);
+}
+
+#[test]
+fn printed_command_enables_the_cleaner_and_takes_over() {
+    let mut cluster = Cluster::with(
+        Plan {
+            stock: true,
+            ..plan(Base)
+        },
+        2,
+    );
+    cluster.mark([1]);
+    cluster.aedile(0, "plugin disable cleaner");
+    let command = "aedile plugin enable cleaner && aedile run --until-idle --take-over";
+    reclaim(&mut cluster, "awaiting_deletion", command);
+    assert_eq!(cluster.stored_below(2), [0]);
+}
+
+#[test]
+fn printed_commands_work_with_a_running_node() {
+    let mut cluster = wasteful();
+    cluster.leading("a", "");
+    cluster.wait_for_marks(&[3]);
+    reclaim(&mut cluster, "live", "aedile plugin enable trimmed");
+    reclaim(&mut cluster, "parked", "aedile parked retry --all");
+    reclaim(&mut cluster, "orphaned", "aedile plugin enable orphans");
+    cluster.abandon(STREAM, 0..1);
+    reclaim(&mut cluster, "orphaned", "aedile plugin run orphans");
+    cluster.until("only live data is left", |it| it.stored_below(7) == [2]);
+}
+
+#[test]
+fn every_command_says_that_the_breaker_blocks_an_orphan() {
+    let mut cluster = Cluster::new(Base, 2);
+    for _ in 0..3 {
+        cluster.abandon(STREAM, 0..1);
+    }
+    cluster.leading(
+        "a",
+        "--enable orphans --orphan-grace 1m --orphan-breaker-count 1",
+    );
+    cluster.advance(secs(70));
+    let approve = r#"plugin run orphans --input '{"approve": 3}'"#;
+    for command in ["usage", "plan", "explain 2", "plugin run orphans --wait"] {
+        assert_says(&cluster.aedile(0, command), approve);
+    }
+    let kept = &cluster.json(0, "plan")["orphans"]["orphans"][0];
+    assert_eq!(kept["reason"], "blocked by the circuit breaker");
+    assert_eq!(cluster.stored_below(5).len(), 5);
+    cluster.aedile(0, r#"plugin run orphans --wait --input {"approve":3}"#);
+    assert_eq!(cluster.stored_below(5), [0, 1]);
+}
