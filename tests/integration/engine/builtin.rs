@@ -1,8 +1,10 @@
 //! The plugins that ship, against a host in memory.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
+use aedile_clock::{ManualClock, UnixMillis};
 use aedile_engine::wit::{Level, Mark, Operation};
 use aedile_engine::{Grants, Kind, Plugin, TickEnd};
 use aedile_tests_support::guests::{Double, Trial, engine};
@@ -96,7 +98,11 @@ async fn cleaner_drains_the_queue_bytes_before_catalog() {
 /// that cannot finish the queue returns early, and the next one continues.
 #[tokio::test]
 async fn loki_20547_a_backlog_longer_than_a_tick_is_worked_off() {
-    let mut trial = ready("cleaner").await;
+    let clock = ManualClock::new(UnixMillis(0));
+    let (engine, grants) = (engine().with_clock(Arc::new(clock.clone())), Grants::all());
+    let plugin = engine.load(module("cleaner"), &grants).await;
+    let mut trial = Trial::with(plugin.expect("it loads"));
+    trial.limits.cpu = Duration::from_secs(2);
     trial.limits.wall = Duration::from_secs(2);
     trial.config = r#"{"chunk":10}"#.to_owned();
     let mark = |id| Mark {
@@ -106,7 +112,7 @@ async fn loki_20547_a_backlog_longer_than_a_tick_is_worked_off() {
     };
     let mut host = Double {
         marks: (0..1500).map(mark).collect(),
-        delete_takes: Duration::from_millis(20),
+        delete_takes: Some((clock, Duration::from_millis(20))),
         ..Double::default()
     };
     let mut ticks = 0;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use aedile_clock::{SharedClock, SystemClock};
+use aedile_clock::{ManualClock, SharedClock, SystemClock};
 use aedile_engine::wit::{
     Answer, Compaction, Counts, DeleteOutcome, HostError, KvEntry, Level, Mark, Node, Object,
     Operation, Put, Reservation, Stored, Stream, StreamAt, StreamCursor, StreamObject, Sweep,
@@ -58,8 +58,8 @@ pub struct Double {
     pub ids: Vec<u64>,
     /// The key-value map.
     pub kv: BTreeMap<String, Vec<u8>>,
-    /// The latency of a delete call, regardless of its size.
-    pub delete_takes: Duration,
+    /// A clock that each delete call advances, and by how much.
+    pub delete_takes: Option<(ManualClock, Duration)>,
     /// The ids of deleted objects.
     pub deleted: BTreeSet<u64>,
     /// The number of deletes that found the object already absent.
@@ -280,9 +280,8 @@ impl Host for Double {
 
     async fn delete(&mut self, ids: Vec<u64>) -> Call<Vec<DeleteOutcome>> {
         self.calls += 1;
-        if !self.delete_takes.is_zero() {
-            let clock: SharedClock = Arc::new(SystemClock);
-            clock.sleep(self.delete_takes).await;
+        if let Some((clock, latency)) = &self.delete_takes {
+            clock.advance(*latency);
         }
         let outcomes = ids
             .iter()
