@@ -19,7 +19,7 @@ use aedile_storage::{Contents, StorageError, Store};
 use super::links::LinkState;
 use super::{Item, LinkIndex, READ_CONCURRENCY, item, term};
 use crate::backend::{Backend, BackendError};
-use crate::control::hold::{Hold, HoldIndex, Holds, holds, release};
+use crate::control::hold::{HoldIndex, Holds, holds, release};
 use crate::model::lock;
 
 /// Interval between checks for expired holds.
@@ -268,19 +268,25 @@ impl HoldFilter {
 
     /// Releases expired holds.
     pub(super) async fn release_expired(&self, backend: &impl Backend) -> Result<(), BackendError> {
-        let timed = |hold: &Hold| hold.until.is_some();
-        let holds = holds(&backend.latest().state);
-        if !holds.iter().any(timed) || !self.is_release_due(backend.clock().boot()) {
+        let cached = holds(&backend.latest().state);
+        let Some(first_expiry) = cached.iter().filter_map(|hold| hold.until).min() else {
+            return Ok(());
+        };
+        if !self.is_release_due(backend.clock().boot()) {
             return Ok(());
         }
         term::check_lease(backend)?;
         let now = backend.now().await?.0;
-        let over = |hold: &&Hold| hold.until.is_some_and(|until| until <= now);
-        let over: Vec<&Hold> = holds.iter().filter(over).collect();
+        if now < first_expiry {
+            return Ok(());
+        }
+        // The holder of every lease does this, so another may have since the last poll.
+        let mut over = holds(&backend.fresh().await?.state);
+        over.retain(|hold| hold.until.is_some_and(|until| until <= now));
         if over.is_empty() {
             return Ok(());
         }
-        let ends = over.iter().map(|hold| release(hold)).collect();
+        let ends = over.iter().map(release).collect();
         let answers = term::propose(backend, "aedile", ends).await?;
         let answered = over.iter().zip(answers.iter().map(item));
         for (hold, _) in answered.filter(|(_, item)| *item == Item::Applied) {

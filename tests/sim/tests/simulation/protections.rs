@@ -77,6 +77,28 @@ fn hold_ends_although_a_query_has_timed_out_during_the_term() {
 }
 
 #[test]
+fn holders_of_several_leases_release_an_expired_hold_once() {
+    for seed in 0..6 {
+        let mut sim = Sim::start(Plan {
+            seed,
+            jobs: true,
+            named_leases: true,
+            ..sole_cleaner()
+        });
+        let (stream, _) = sim.commit(1);
+        hold_for_a_minute(&mut sim, stream);
+        let key = hold::holds(&sim.state()).remove(0).key;
+        let placed = sim.rows().len();
+        sim.advance(secs(75));
+        let rows = sim.rows().split_off(placed);
+        let releases = rows
+            .iter()
+            .filter(|row| row.windows(key.len()).any(|bytes| bytes == key.as_bytes()));
+        assert_eq!(releases.count(), 1, "seed {seed}");
+    }
+}
+
+#[test]
 fn age_of_a_mark_survives_a_handover() {
     let window = secs(60);
     let mut sim = Sim::start(Plan {
