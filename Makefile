@@ -111,11 +111,13 @@ chaos:
 	@.ci/setup test
 	$(TEST) --test e2e -- --include-ignored --nocapture --test-threads 1 chaos:: handovers::
 
+# An injected bug is inert until a test enables it, so one build serves both commands.
+SIMULATE = cargo test --target-dir target/fault-injection --release -p aedile-tests-sim --features mutants
 simulation: export AEDILE_SIM_SEEDS ?= 2000
+simulation: export RUSTFLAGS += --cfg aedile_fault_injection
 simulation:
-	cargo test --release -p aedile-tests-sim --test simulation -- --nocapture
-	AEDILE_SIM_SEEDS= RUSTFLAGS="$$RUSTFLAGS --cfg aedile_fault_injection" \
-		cargo test --target-dir target/fault-injection --release -p aedile-tests-sim --features mutants --test mutants
+	AEDILE_SIM_SEEDS= $(SIMULATE) --test mutants
+	$(SIMULATE) --test simulation -- --nocapture
 
 conformance:
 	$(TEST) --test conformance -- --nocapture
