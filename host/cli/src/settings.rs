@@ -214,7 +214,7 @@ settings! {
         scope: Pass, heading: "Deletion",
         "Number of orphans above which the circuit breaker can trip [default: 1000]",
         "If a sweep exceeds both this count and --orphan-breaker-percent of the stored data \
-         objects, it deletes nothing until you raise one of the limits.";
+         objects, it deletes nothing until you approve it or raise a limit.";
     ORPHAN_BREAKER_PERCENT = "orphan-breaker-percent", "AEDILE_ORPHAN_BREAKER_PERCENT", Some("PERCENT"), file: true, secret: false,
         scope: Pass, heading: "Deletion",
         "Percentage of orphans above which the circuit breaker can trip [default: 10]",
