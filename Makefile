@@ -117,7 +117,7 @@ simulation: export AEDILE_SIM_SEEDS ?= 2000
 simulation: export RUSTFLAGS += --cfg aedile_fault_injection
 simulation:
 	AEDILE_SIM_SEEDS= $(SIMULATE) --test mutants
-	$(SIMULATE) --test simulation -- --nocapture
+	$(SIMULATE) --test simulation -- --nocapture seeds::
 
 conformance:
 	$(TEST) --test conformance -- --nocapture
