@@ -180,7 +180,7 @@ async fn serve(
         };
     }
     let (opened, listener) = tokio::select! {
-            biased;
+        biased;
         opened = start::open_with_retry(&setup, listener) => opened?,
         () = stop.cancelled() => return Ok(End::Finished(Exit::Ok)),
     };
@@ -195,7 +195,7 @@ async fn serve(
     let admin = listener.map(|listener| listener.serve(observer.clone()));
     let mut status = handle.watch();
     let end = tokio::select! {
-            biased;
+        biased;
         () = stop.cancelled() => Some(End::Finished(Exit::Ok)),
         // The status channel closes if the runtime stops unexpectedly.
         () = async { while status.changed().await.is_ok() {} } => None,
