@@ -64,7 +64,7 @@ impl Sim {
         self.0.shared.lock().link_mut(machine, server).latency = latency;
     }
 
-    /// How often an event of [`World::fired`](crate::world::World::fired) has occurred.
+    /// How often the simulated world has recorded this event.
     pub fn count(&self, event: &str) -> u64 {
         self.0.shared.lock().fired.get(event).copied().unwrap_or(0)
     }
