@@ -113,7 +113,7 @@ impl World {
         self.failovers += 1;
         let last = self.database.tables.last();
         self.truth.forgotten(last, &self.bucket);
-        self.unjudged = self.now + nanos(Duration::from_secs(12));
+        self.revoked();
         // PicoMQ nodes do not detect lost commits, so an operator restarts them.
         self.orders.push(Order::Boot(self.native));
     }
