@@ -27,7 +27,12 @@ REEXPORTS = [
     (r"^wasmtime::runtime::component::.*::", "wasmtime::component::"),
 ]
 # rustdoc does not say whether an `async fn` is `Send`. All but these are.
-NOT_SEND = {"<aedile_runtime::Runtime>::run_until_idle", "<aedile_runtime::Runtime>::run_until_idle_with"}
+NOT_SEND = {
+    "<aedile_ops::Cluster>::purge",
+    "<aedile_ops::Cluster>::uninstall",
+    "<aedile_runtime::Runtime>::run_until_idle",
+    "<aedile_runtime::Runtime>::run_until_idle_with",
+}
 # Exported only for fault injection.
 TEST_ONLY = {"aedile_clock::choose"}
 UNSTABLE_TRAITS = {"ComposeSchema", "Freeze", "StructuralPartialEq", "TrivialClone", "UnsafeUnpin"}
