@@ -1,7 +1,7 @@
 # Aedile container image: docker build -t aedile .
 #
 # The image contains the binary, the C library and CA certificates, but no shell.
-# It runs as user 65532 and writes no files.
+# It runs as user 65532 and writes only its cache of compiled plugins.
 
 FROM rust:1.95-slim-bookworm AS build
 WORKDIR /src

@@ -1,78 +1,92 @@
 # docs/testing.md describes each target.
 
-.PHONY: demo check test test-fast test-integration test-ecosystem test-install \
-	test-binaries contract-tests process-tests background-tests compute-tests guest-tests \
-	advisories chaos simulation conformance plugins generated fuzz mutants bench bench-quick
+.PHONY: demo test test-all check test-services test-integration test-ecosystem \
+	test-install test-binaries contract-tests process-tests background-tests compute-tests \
+	guest-tests advisories chaos simulation conformance plugins generated fuzz mutants bench bench-quick
 
 demo:
-	@.ci/setup build
-	cargo run --quiet -p aedile -- demo
+	cargo run -- demo
 
-# Every command selects the whole workspace, so that all share one set of features and nothing
-# is compiled twice. A lint in xtask checks that each test binary is in one of these lists.
-TEST = cargo test --workspace --no-fail-fast
+# `make test-all` uses `thorough`, which optimises Cranelift and the simulator.
+TEST_PROFILE = dev
+# The whole workspace has the same features as its default members, so nothing is compiled twice.
+# A lint in xtask checks that each test binary is in one of these lists.
+TEST = cargo test --workspace --no-fail-fast --profile $(TEST_PROFILE)
 UNIT = --lib --exclude 'aedile-bench-*'
-FAST = --test conformance --test bounded --test memory --test repository
-EXPLORATION = --test model --test simulation --test scenarios
+BASIC = --test conformance --test engine --test scenarios --test simulation
+COMPUTE = --test bounded --test memory --test repository --test model
 CONTRACT = --test contract
-INTEGRATION = --test engine --test isolation --test compile --test admin \
-	--test e2e --test cli --test service
+CLI = --test cli
+INTEGRATION = --test isolation --test compile --test admin --test e2e --test service
 SLOW = --test examples --test runs
+# Tests that need a server or a tool are marked `#[ignore]`. Only `make chaos` runs `chaos::`.
+EVERY = --include-ignored --skip chaos::
 # The modules of `admin` and `e2e` that need a browser or deployment tools.
 ECOSYSTEM = browser:: monitoring:: containers:: install:: schema::generated
 GUESTS = --manifest-path plugins/Cargo.toml
 TARGET_DIR = $(abspath $(or $(CARGO_TARGET_DIR),target))
+BIN_DIR = $(TARGET_DIR)/$(patsubst dev,debug,$(TEST_PROFILE))
 PHASE = .ci/timing.sh phase
 TIMED = --config 'target."cfg(all())".runner = ["$(CURDIR)/.ci/timing.sh", "tests"]'
-# .ci/run has other phases, and so resets and reports the times itself.
-TIMING_REPORT = .ci/timing.sh
 # With the binary named, tests do not wait for cargo's lock. MAKEFLAGS would limit cargo to one job.
-REAL_TIME = AEDILE_TEST_BINARY=$${AEDILE_TEST_BINARY:-$(TARGET_DIR)/debug/aedile} MAKEFLAGS= \
-	$(TARGET_DIR)/debug/xtask servers
+REAL_TIME = AEDILE_TEST_BINARY=$${AEDILE_TEST_BINARY:-$(BIN_DIR)/aedile} MAKEFLAGS= \
+	$(BIN_DIR)/xtask servers
 
 # Most tests wait for servers and clocks more than they compute.
-test test-fast test-integration test-ecosystem: export RUST_TEST_THREADS ?= $(shell echo $$((4 * $$(getconf _NPROCESSORS_ONLN))))
+test test-services test-integration test-ecosystem: export RUST_TEST_THREADS ?= $(shell echo $$((4 * $$(getconf _NPROCESSORS_ONLN))))
 
-test-fast: export AEDILE_SIM_SEEDS ?= 12
-test-fast:
-	$(TEST) $(UNIT) $(FAST) --test simulation
-	$(TEST) --test contract -- ::sqlite::
+# These values fail any test that uses a database server without being marked `#[ignore]`.
+test: export AEDILE_TEST_POSTGRES_URL = unavailable-in-make-test
+test: export AEDILE_TEST_MARIADB_URL = unavailable-in-make-test
+test: export AEDILE_SIM_SEEDS = 4
+test:
+	cargo test --no-fail-fast --profile $(TEST_PROFILE)
+	@echo 'Passed. Left to `make test-all`: PostgreSQL, MariaDB, S3 and registry contracts, end-to-end'
+	@echo 'and API tests, model checks, more seeds, guest languages, the browser, packaging and linters.'
+
+test-all: TEST_PROFILE = thorough
+test-all: export AEDILE_SIM_SEEDS ?= 200
+test-all:
+	@.ci/timing.sh reset
+	$(PHASE) 'install tools' .ci/setup test
+	$(PHASE) compile $(MAKE) test-binaries TEST_PROFILE=$(TEST_PROFILE)
+	MAKEFLAGS= $(PHASE) 'make test' $(MAKE) test TEST_PROFILE=$(TEST_PROFILE)
+	$(PHASE) 'real-time and background work' $(MAKE) test-services TEST_PROFILE=$(TEST_PROFILE)
+	$(MAKE) test-ecosystem TEST_PROFILE=$(TEST_PROFILE)
+
+# Work that only computes runs at the lowest priority while the other tests wait.
+test-services: test-binaries
+	$(MAKE) --jobs 2 --keep-going -o test-binaries test-integration background-tests
 
 test-integration: test-binaries
 	@.ci/setup test
-	$(REAL_TIME) $(MAKE) --jobs 2 --keep-going --output-sync contract-tests process-tests
+	$(REAL_TIME) $(MAKE) --jobs 2 --keep-going --output-sync contract-tests process-tests TEST_PROFILE=$(TEST_PROFILE)
 
 contract-tests:
-	MAKEFLAGS= $(PHASE) '  contracts' $(TEST) $(TIMED) $(CONTRACT)
+	MAKEFLAGS= $(PHASE) '  contracts' $(TEST) $(TIMED) $(BASIC) $(CONTRACT) $(CLI) -- --ignored
+	MAKEFLAGS= $(PHASE) '  units of every package' $(TEST) $(TIMED) $(UNIT) -- $(EVERY)
 
 process-tests:
-	MAKEFLAGS= $(PHASE) '  unit, API and end-to-end tests' $(TEST) $(TIMED) $(UNIT) $(INTEGRATION) -- $(addprefix --skip ,$(ECOSYSTEM))
+	MAKEFLAGS= $(PHASE) '  API and end-to-end tests' $(TEST) $(TIMED) $(INTEGRATION) -- $(EVERY) $(addprefix --skip ,$(ECOSYSTEM))
 
 test-ecosystem: test-binaries
 	@.ci/setup test
-	$(PHASE) 'browser and deployment files' env $(REAL_TIME) $(TEST) $(TIMED) --test admin --test e2e -- $(ECOSYSTEM)
-	$(PHASE) 'guest languages and benchmarks' env $(REAL_TIME) $(TEST) $(TIMED) $(SLOW)
+	$(PHASE) 'browser and deployment files' env $(REAL_TIME) $(TEST) $(TIMED) --test admin --test e2e -- $(EVERY) $(ECOSYSTEM)
+	$(PHASE) 'guest languages and benchmarks' env $(REAL_TIME) $(TEST) $(TIMED) $(SLOW) -- $(EVERY)
 	$(PHASE) packaging tests/packages/build.sh
-
-# Work that only computes runs at the lowest priority while the other tests wait. ALSO names
-# further targets to run that way.
-test: test-binaries
-	@.ci/setup test
-	@$(TIMING_REPORT) reset
-	$(PHASE) 'real-time and background work' $(MAKE) --jobs 2 --keep-going -o test-binaries test-integration background-tests
-	@$(TIMING_REPORT) report
 
 test-binaries:
 	@.ci/setup build
-	$(TEST) --no-run $(UNIT) $(FAST) $(EXPLORATION) $(CONTRACT) $(INTEGRATION) $(SLOW)
+	$(TEST) --no-run $(UNIT) $(BASIC) $(COMPUTE) $(CONTRACT) $(CLI) $(INTEGRATION) $(SLOW)
 
 background-tests:
-	status=0; for target in compute-tests $(ALSO) guest-tests; do \
-		MAKEFLAGS= $(PHASE) "  $$target" nice -n 19 make $$target || status=1; \
+	status=0; for target in compute-tests check guest-tests; do \
+		MAKEFLAGS= $(PHASE) "  $$target" nice -n 19 make $$target TEST_PROFILE=$(TEST_PROFILE) || status=1; \
 	done >$(TARGET_DIR)/background.log 2>&1; cat $(TARGET_DIR)/background.log; exit $$status
 
 compute-tests:
-	$(TEST) $(TIMED) $(FAST) $(EXPLORATION)
+	$(TEST) $(TIMED) $(COMPUTE)
+	$(TEST) $(TIMED) --test simulation -- seeds::random_
 	$(TEST) --doc
 
 guest-tests:
@@ -97,6 +111,7 @@ check:
 	cargo fmt --all --check
 	cargo fmt --all --check $(GUESTS)
 	cargo clippy --workspace --all-targets -- -D warnings
+	cargo clippy --workspace $(INTEGRATION) -- -D warnings
 	cargo clippy $(GUESTS) --all-targets --features kv-ttl/next -- -D warnings
 	cargo doc --workspace --no-deps $(UNIT)
 	cargo doc $(GUESTS) --no-deps -p aedile-plugin

@@ -19,8 +19,12 @@ services:
       # AEDILE_TAKE_OVER: "true"
       AEDILE_ADMIN: 0.0.0.0:7460
       AEDILE_ADMIN_TOKEN: "${AEDILE_ADMIN_TOKEN:?make one with openssl rand -hex 16}"
+      AEDILE_CACHE_DIR: /home/nonroot/cache
       AWS_ACCESS_KEY_ID: picomq
       AWS_SECRET_ACCESS_KEY: picomq-secret
+    volumes:
+      # A new volume takes its owner from the image, whose user owns this directory.
+      - cache:/home/nonroot
     ports:
       - target: 7460
         published: "7460-7461"
@@ -65,5 +69,6 @@ services:
       - storage:/data
 
 volumes:
+  cache:
   database:
   storage:

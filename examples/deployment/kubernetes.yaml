@@ -43,7 +43,7 @@ spec:
               app.kubernetes.io/name: aedile
       containers:
         - name: aedile
-          image: registry.example/aedile:0.1.1
+          image: registry.example/aedile:0.1.2
           # Pre-release PicoMQ also needs --take-over: see docs/compatibility.md.
           args: ["run"]
           # The database URL and password, the admin token and the storage credentials.
@@ -57,6 +57,12 @@ spec:
               value: 0.0.0.0:7460
             - name: AEDILE_LOG_FORMAT
               value: json
+            # A subdirectory, because every user can write to the root of an emptyDir.
+            - name: AEDILE_CACHE_DIR
+              value: /var/cache/aedile/code
+          volumeMounts:
+            - name: cache
+              mountPath: /var/cache/aedile
           ports:
             - name: admin
               containerPort: 7460
@@ -90,6 +96,11 @@ spec:
             readOnlyRootFilesystem: true
             capabilities:
               drop: ["ALL"]
+      volumes:
+        # Compiled plugins take up to 512 MiB.
+        - name: cache
+          emptyDir:
+            sizeLimit: 1Gi
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget

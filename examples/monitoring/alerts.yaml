@@ -177,6 +177,14 @@ groups:
         annotations:
           summary: The metadata is not being backed up
           runbook: docs/runbook.md#aedilebackupstale
+      - alert: AedilePartsBlocked
+        expr: max(aedile_parts_blocked) == 1
+        for: 15m
+        labels:
+          severity: warn
+        annotations:
+          summary: Leaked parts are due but cannot be deleted
+          runbook: docs/runbook.md#aedilepartsblocked
       - alert: AedileUncommittedRecords
         expr: max(aedile_uncommitted_objects) > 0
         labels:

@@ -24,6 +24,8 @@ const FILES: &[(&str, &str, &str)] = files! {
     "/assets/dom.js", SCRIPT, "dom.js";
     "/assets/groups.js", SCRIPT, "groups.js";
     "/assets/operations.js", SCRIPT, "operations.js";
+    "/assets/plugin.js", SCRIPT, "plugin.js";
+    "/assets/requested.js", SCRIPT, "requested.js";
     "/assets/storage.js", SCRIPT, "storage.js";
     "/assets/tasks.js", SCRIPT, "tasks.js";
     "/assets/text.js", SCRIPT, "text.js";

@@ -151,7 +151,10 @@ fn is_task(request: &Request) -> bool {
     match path.split('/').next() {
         Some("deploy" | "import" | "plan" | "check" | "backups" | "undelete") => true,
         Some("objects") => last == "explain",
-        Some("plugins") => ["set", "grant", "revoke", "reset", "remove", "export"].contains(&last),
+        Some("plugins") => [
+            "set", "rollback", "grant", "revoke", "reset", "remove", "export",
+        ]
+        .contains(&last),
         _ => false,
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_log::{Log, LogError};
-use aedile_runtime::{LeaseStatus, ReclaimedTotals};
+use aedile_runtime::{LeaseStatus, ReclaimedTotals, Status};
 
 use crate::cluster_cache::ClusterCache;
 use crate::history::Point;
@@ -17,6 +17,8 @@ const MAX_RUNS: u32 = 200;
 const SHARED: &str = "shared";
 /// Time limit for one poll.
 const POLL_TIMEOUT: Duration = Duration::from_secs(5);
+/// The time for the leader to apply a change and report it.
+const REPORT_DELAY: Duration = Duration::from_secs(2);
 
 /// Samples the backlog and the leadership state.
 pub(crate) fn sample(app: &AppState) {
@@ -70,6 +72,7 @@ pub(crate) async fn follow_node(app: Arc<AppState>) {
 pub(crate) async fn follow_database(app: Arc<AppState>) {
     let log = app.observer.log().clone();
     let work = async {
+        let mut known = epochs_and_revisions(&app.observer.status());
         loop {
             let result = app.clock.timeout(POLL_TIMEOUT, poll(&app, &log)).await;
             let error = match result {
@@ -90,7 +93,10 @@ pub(crate) async fn follow_database(app: Arc<AppState>) {
                 app.cache
                     .send_modify(|cache| Arc::make_mut(cache).failed(error));
             }
-            app.clock.sleep(app.options.ask).await;
+            let _ = app
+                .clock
+                .timeout(app.options.ask, follow_changes(&app, &log, &mut known))
+                .await;
         }
     };
     tokio::select! {
@@ -98,6 +104,45 @@ pub(crate) async fn follow_database(app: Arc<AppState>) {
         () = app.stop.cancelled() => {}
         () = work => {}
     }
+}
+
+/// The epochs and revisions that a node knows. A change outdates the cached heartbeats.
+fn epochs_and_revisions(status: &Status) -> Vec<u64> {
+    let epochs = status.named_leases.iter().map(|lease| lease.epoch);
+    let wanted = status.plugins.iter().filter_map(|it| it.wanted.as_ref());
+    let revisions = wanted.map(|wanted| wanted.number);
+    epochs.chain([status.epoch]).chain(revisions).collect()
+}
+
+/// Between two polls, reads the heartbeats, leases and runs after each new leader or revision.
+async fn follow_changes(app: &AppState, log: &Log, known: &mut Vec<u64>) {
+    let mut changes = app.observer.changes();
+    loop {
+        let current = epochs_and_revisions(&changes.borrow_and_update());
+        if current == *known {
+            changes.another().await;
+            continue;
+        }
+        app.clock.sleep(REPORT_DELAY).await;
+        // The next poll reports a failure.
+        let _ = refresh_nodes(app, log).await;
+        *known = current;
+    }
+}
+
+async fn refresh_nodes(app: &AppState, log: &Log) -> Result<(), LogError> {
+    let now = log.database_now().await?.0;
+    let leases = log.records().leases().await?.into_iter();
+    let nodes = log.records().nodes().await?;
+    let runs = log.records().runs(MAX_RUNS).await?;
+    app.cache.send_modify(|cache| {
+        let cache = Arc::make_mut(cache);
+        cache.now = now;
+        cache.nodes = nodes;
+        cache.runs = runs.into_iter().map(Arc::new).collect();
+        cache.leases = leases.map(|row| LeaseStatus::new(row, now)).collect();
+    });
+    Ok(())
 }
 
 async fn poll(app: &AppState, log: &Log) -> Result<ClusterCache, LogError> {

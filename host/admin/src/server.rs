@@ -309,6 +309,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs a second loopback address")]
     async fn one_peer_cannot_use_all_connections() {
         let clock: SharedClock = Arc::new(SystemClock);
         let options = AdminOptions {

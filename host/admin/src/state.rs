@@ -5,7 +5,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use aedile_clock::{SharedClock, watch};
-use aedile_runtime::Observer;
+use aedile_runtime::internal::{ClusterPlugin, cluster_plugins};
+use aedile_runtime::{Observer, Status};
 use bytes::Bytes;
 use governor::{DefaultDirectRateLimiter, Quota, RateLimiter};
 use tokio::sync::Semaphore;
@@ -88,6 +89,12 @@ impl AppState {
 
     pub(crate) fn cache(&self) -> Arc<ClusterCache> {
         self.cache.borrow().clone()
+    }
+
+    /// The cluster's plugins, given this node's current status.
+    pub(crate) fn plugins(&self, own: &Status) -> Vec<ClusterPlugin> {
+        let cache = self.cache();
+        cluster_plugins(Some(own), &cache.nodes, &cache.leases, cache.now)
     }
 
     /// Log rows seen by the last poll but not yet applied; `None` before the first poll.

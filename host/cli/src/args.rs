@@ -6,6 +6,7 @@ mod confirm;
 mod control;
 mod inspect;
 mod install;
+mod keys;
 mod recovery;
 mod supply;
 mod wait;

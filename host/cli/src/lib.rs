@@ -42,6 +42,7 @@ use aedile_engine::compiler_process;
 use clap::ArgMatches;
 use clap::error::ErrorKind;
 
+use crate::commands::control::requested;
 use crate::config::Config;
 use crate::exit::Exit;
 use crate::output::stderr;
@@ -157,6 +158,12 @@ async fn run(path: &[&str], leaf: &ArgMatches, config: &Config) -> anyhow::Resul
         ["check"] => boxed(|| commands::check::run(config)).await,
         ["status"] => boxed(|| commands::status::run(config)).await,
         ["runs"] => boxed(|| commands::runs::list(config)).await,
+        ["runs", "requested"] => boxed(|| requested::list(config)).await,
+        ["runs", "cancel"] => boxed(|| requested::cancel(config, text(leaf, "run"))).await,
+        ["runs", "repeat"] => boxed(|| requested::repeat(config, text(leaf, "run"))).await,
+        ["runs", "show"] if aedile_ops::runs::is_id(text(leaf, "run")) => {
+            boxed(|| requested::show(config, text(leaf, "run"))).await
+        }
         ["runs", "show"] => boxed(|| commands::runs::show(config, text(leaf, "run"))).await,
         ["explain"] => boxed(|| commands::explain::run(config, text(leaf, "object"))).await,
         ["log", "clear-divergence"] => boxed(|| commands::log::clear(config)).await,
@@ -203,9 +210,10 @@ async fn run(path: &[&str], leaf: &ArgMatches, config: &Config) -> anyhow::Resul
         ["plugin", "show"] => boxed(|| commands::control::show(config, leaf)).await,
         ["plugin", "history"] => boxed(|| commands::control::history(config, leaf)).await,
         ["plugin", "prune"] => boxed(|| commands::control::prune(config, leaf)).await,
+        ["plugin", "keys", action] => boxed(|| commands::control::keys(config, leaf, action)).await,
         ["plugin", "diff"] => boxed(|| commands::control::diff(config, leaf)).await,
         ["plugin", "logs"] => boxed(|| commands::control::logs(config, leaf)).await,
-        ["plugin", "run"] => boxed(|| commands::control::run(config, leaf)).await,
+        ["plugin", "run"] => boxed(|| requested::run(config, leaf)).await,
         ["plugin", action] => boxed(|| commands::control::change(config, leaf, action)).await,
         ["state"] => boxed(|| commands::state::run(config)).await,
         ["bench", "log"] => boxed(|| commands::bench::log(config)).await,

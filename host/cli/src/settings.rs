@@ -120,8 +120,8 @@ settings! {
          file must be owned by Aedile's user or root, and be writable only by its owner.";
     ROLL_BACK_AFTER = "roll-back-after", "AEDILE_ROLL_BACK_AFTER", Some("FAILURES"), file: true, secret: false,
         scope: Node, heading: "Plugins",
-        "Roll back a new revision after this many failed ticks [default: 3]",
-        "0 to 1000; 0 disables automatic rollback. A revision that has had a successful tick is \
+        "Roll back a new revision after this many failed ticks in a row [default: 3]",
+        "0 to 1000; 0 disables automatic rollback. A revision that has completed work is \
          never rolled back automatically.";
     COMPILE_TIMEOUT = "compile-timeout", "AEDILE_COMPILE_TIMEOUT", Some("DURATION"), file: true, secret: false,
         scope: Pass, heading: "Plugins",
@@ -378,7 +378,7 @@ settings! {
         "";
     INPUT = "input", "AEDILE_INPUT", Some("JSON"), file: false, secret: false,
         "Value for this run, which needs the grant run.input",
-        "Up to 16 KiB. It is stored in the metadata until the run ends, so it must not be a secret.";
+        "Up to 16 KiB. It is stored in the metadata and the run history, so it must not be a secret.";
     WAL = "wal", "AEDILE_WAL", Some("BUCKET-ID@URI"), file: false, secret: true,
         "The store of the write-ahead log, if PicoMQ has --wal [default: --storage]",
         "Falls back to PICO_WAL.";
@@ -447,6 +447,9 @@ settings! {
     REVISION = "to", "AEDILE_TO", Some("REVISION"), file: false, secret: false,
         "Revision to restore [default: the latest one that differs from the current one]",
         "A revision number from `aedile plugin history`.";
+    FORCE = "force", "AEDILE_FORCE", None, file: false, secret: false,
+        "Roll back without the preflight",
+        "A module still never runs on state with a newer version than it knows.";
     KEEP_LAST = "keep-last", "AEDILE_KEEP_LAST", Some("COUNT"), file: false, secret: false,
         "Number of revisions to keep [default: 10, or 1 of a removed plugin]",
         "At least 1. Older revisions are also kept while a node or a rollback needs them.";

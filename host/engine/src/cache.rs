@@ -15,6 +15,7 @@ const CAPACITY: usize = 16;
 /// A compiled and linked module.
 pub(crate) struct CompiledModule {
     pub(crate) inspection: Inspection,
+    pub(crate) state_version: u32,
     pub(crate) pre: PluginPre<Context>,
 }
 

@@ -98,13 +98,13 @@ impl Engine {
     }
 
     /// Creates a deterministic engine without threads, for simulation. A plugin that makes
-    /// no host calls is never interrupted.
+    /// no host calls is never interrupted. It uses the default disk cache.
     ///
     /// # Errors
     /// See [`Engine::new`].
     #[cfg(feature = "simulation")]
     pub fn uninterrupted(options: EngineOptions, clock: SharedClock) -> Result<Self, EngineError> {
-        Self::build(options, CompileOptions::NONE, clock, |_| {
+        Self::build(options, CompileOptions::default(), clock, |_| {
             Ok((None, Background::none()))
         })
     }
@@ -175,11 +175,24 @@ impl Engine {
     /// Fails if the module is invalid or exceeds the [`EngineOptions`]. The operator's
     /// grants are not checked.
     pub fn inspect(&self, bytes: &[u8]) -> Result<Inspection, LoadError> {
+        self.describe(bytes).map(|(inspection, _)| inspection)
+    }
+
+    /// Reads a module's [state version](Plugin::state_version) without compiling it.
+    ///
+    /// # Errors
+    /// See [`Engine::inspect`].
+    pub fn state_version(&self, bytes: &[u8]) -> Result<u32, LoadError> {
+        self.describe(bytes).map(|(_, version)| version)
+    }
+
+    fn describe(&self, bytes: &[u8]) -> Result<(Inspection, u32), LoadError> {
         let digest = load::digest(bytes);
         if let Some(cached) = self.shared.modules.get(&digest) {
-            return Ok(cached.inspection.clone());
+            return Ok((cached.inspection.clone(), cached.state_version));
         }
-        load::validate(bytes, digest, &self.shared.options).map(|validated| validated.inspection)
+        let validated = load::validate(bytes, digest, &self.shared.options)?;
+        Ok((validated.inspection, validated.state_version))
     }
 
     /// Validates, compiles and links a module without running any of its code. Recently
@@ -198,6 +211,7 @@ impl Engine {
         Ok(Plugin::new(
             self.shared.clone(),
             module.inspection.clone(),
+            module.state_version,
             Code::Ready(module),
         ))
     }
@@ -208,9 +222,14 @@ impl Engine {
     /// # Errors
     /// See [`Engine::inspect`].
     pub fn load_deferred(&self, bytes: Arc<[u8]>) -> Result<Plugin, LoadError> {
-        let inspection = self.inspect(&bytes)?;
+        let (inspection, state_version) = self.describe(&bytes)?;
         let code = Code::Deferred(bytes, OnceLock::new());
-        Ok(Plugin::new(self.shared.clone(), inspection, code))
+        Ok(Plugin::new(
+            self.shared.clone(),
+            inspection,
+            state_version,
+            code,
+        ))
     }
 }
 
@@ -291,8 +310,11 @@ fn build(
         .instantiate_pre(&component)
         .and_then(PluginPre::new)
         .map_err(|error| load::mismatch(&error))?;
-    let inspection = validated.inspection;
-    Ok(Arc::new(CompiledModule { inspection, pre }))
+    Ok(Arc::new(CompiledModule {
+        inspection: validated.inspection,
+        state_version: validated.state_version,
+        pre,
+    }))
 }
 
 pub(crate) fn config(count_fuel: bool) -> wasmtime::Config {

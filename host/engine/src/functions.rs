@@ -78,7 +78,7 @@ pub(crate) const FUNCTIONS: &[(&str, Access)] = &[
     ("versions.scan", Access::Function),
     ("versions.purge", Access::Destructive),
     ("backup.write", Access::Function),
-    ("backup.prune", Access::Function),
+    ("backup.prune", Access::Destructive),
     ("run.input", Access::Function),
     ("records.read", Access::Function),
     ("nodes.status", Access::Function),

@@ -66,7 +66,7 @@ impl Grant {
     }
 
     /// Whether the grant can remove live data from the catalog, move it, or delete unmarked
-    /// objects. Operators should give such grants explicitly.
+    /// objects or backups. Operators should give such grants explicitly.
     pub fn destructive(&self) -> bool {
         let mut rows = FUNCTIONS.iter().copied();
         rows.any(|row| row.1 == Access::Destructive && Self::of_row(row) == Some(*self))
@@ -216,7 +216,8 @@ mod tests {
                 "streams.delete",
                 "streams.delete-at",
                 "uploads.abort",
-                "versions.purge"
+                "versions.purge",
+                "backup.prune"
             ]
         );
     }

@@ -84,6 +84,8 @@ struct Raw {
     schedule: RawSchedule,
     #[serde(default)]
     config_schema: Option<serde_json::Value>,
+    #[serde(default)]
+    state_version: Option<serde_json::Value>,
 }
 
 #[derive(Deserialize)]
@@ -100,6 +102,11 @@ impl Manifest {
     /// # Errors
     /// Returns the first problem found, naming its field.
     pub fn parse(bytes: &[u8]) -> Result<Self, ManifestError> {
+        Self::parse_with_state_version(bytes).map(|(manifest, _)| manifest)
+    }
+
+    /// Also returns `state-version`, because this struct is exhaustive and cannot gain a field.
+    pub(crate) fn parse_with_state_version(bytes: &[u8]) -> Result<(Self, u32), ManifestError> {
         if bytes.len() > MAX_BYTES {
             return Err(ManifestError::TooLarge(bytes.len()));
         }
@@ -125,14 +132,22 @@ impl Manifest {
             Some(text) => duration("schedule.jitter", text)?,
             None => Duration::ZERO,
         };
-        Ok(Self {
+        let state_version = raw
+            .state_version
+            .map_or(Ok(0), u32::deserialize)
+            .map_err(|_| {
+                let reason = format!("it must be a whole number from 0 to {}", u32::MAX);
+                invalid_field("state-version", reason)
+            })?;
+        let manifest = Self {
             name: raw.name,
             version: raw.version,
             description: crate::text::sanitize(&raw.description),
             grants,
             schedule: Schedule { interval, jitter },
             config_schema: raw.config_schema,
-        })
+        };
+        Ok((manifest, state_version))
     }
 }
 
@@ -291,6 +306,9 @@ mod tests {
             ("5m", "99999999999999999999d", "`schedule.interval`"),
             ("250ms", "400d", "`schedule.jitter`"),
             ("\"5m\"", "5", "invalid type"),
+            ("{", r#"{"state-version": -1,"#, "`state-version`"),
+            ("{", r#"{"state-version": "2","#, "`state-version`"),
+            ("{", r#"{"state-version": 4294967296,"#, "`state-version`"),
             ("{", "[", "manifest is invalid"),
         ] {
             let text = GOOD.replacen(old, new, 1);

@@ -28,6 +28,7 @@ pub struct Plugin {
 struct Inner {
     shared: Arc<Shared>,
     inspection: Inspection,
+    state_version: u32,
     code: Code,
     /// Whether the last tick was CPU-heavy. The next one then starts on the background pool,
     /// instead of first blocking a thread that other plugins need.
@@ -51,11 +52,17 @@ impl fmt::Debug for Plugin {
 }
 
 impl Plugin {
-    pub(crate) fn new(shared: Arc<Shared>, inspection: Inspection, code: Code) -> Self {
+    pub(crate) fn new(
+        shared: Arc<Shared>,
+        inspection: Inspection,
+        state_version: u32,
+        code: Code,
+    ) -> Self {
         Self {
             inner: Arc::new(Inner {
                 shared,
                 inspection,
+                state_version,
                 code,
                 was_long: AtomicBool::new(false),
             }),
@@ -88,6 +95,12 @@ impl Plugin {
     /// The plugin's manifest.
     pub fn manifest(&self) -> &Manifest {
         &self.inner.inspection.manifest
+    }
+
+    /// The manifest's `state-version`: the newest format of its stored state that the plugin
+    /// knows. 0 if it declares none.
+    pub fn state_version(&self) -> u32 {
+        self.inner.state_version
     }
 
     /// SHA-256 of the bytes it was loaded from, in lower-case hex.

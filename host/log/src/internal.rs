@@ -6,7 +6,7 @@ use aedile_clock::SharedClock;
 use aedile_state::{Action, Command, Entry};
 
 use crate::store::{self, Access, Store};
-use crate::{Log, LogError, LogOptions, MetaUrl, Reader, schema};
+use crate::{Log, LogError, LogOptions, MetaUrl, Reader, RunRecord, schema};
 
 #[cfg(feature = "simulation")]
 pub use crate::store::simulated::route;
@@ -83,6 +83,44 @@ impl StoredLog {
                 log.rows.push(payload);
             }
         }
+    }
+}
+
+/// The prefix of [`RunRecord::plugin`] in the outcomes of requested runs, followed by the plugin's
+/// name. They are kept apart from the plugin's runs, which would soon displace them.
+pub const OF_REQUEST: &str = "request:";
+
+/// A query for the outcomes of requested runs, newest first.
+#[derive(Clone, Copy, Debug)]
+pub struct RequestRows<'a> {
+    /// Only those of this plugin. It must be a valid name.
+    pub plugin: Option<&'a str>,
+    /// Only those with this valid id, which is stored as [`RunRecord::digest`].
+    pub id: Option<&'a str>,
+    /// The maximum number of rows.
+    pub limit: u32,
+}
+
+impl RequestRows<'_> {
+    /// Reads through a log client.
+    ///
+    /// # Errors
+    /// The database fails.
+    pub async fn of_log(self, log: &Log) -> Result<Vec<RunRecord>, LogError> {
+        log.store().requests(self).await
+    }
+
+    /// Reads through a read-only connection. A missing table counts as empty.
+    ///
+    /// # Errors
+    /// The database fails.
+    pub async fn of_reader(self, reader: &Reader) -> Result<Vec<RunRecord>, LogError> {
+        if !reader.present("aedile_run").await? {
+            return Ok(Vec::new());
+        }
+        reader
+            .read(|store| async move { store.requests(self).await })
+            .await
     }
 }
 

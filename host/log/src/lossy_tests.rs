@@ -13,6 +13,7 @@ use async_trait::async_trait;
 use sqlx::{Connection as _, SqliteConnection};
 use tempfile::TempDir;
 
+use crate::internal::RequestRows;
 use crate::records::{DivergenceRecord, LeaseRecord, NodeRecord, RunRecord};
 use crate::schema::Table;
 use crate::store::{self, Access, Append, AppendError, Fetch, Position, Row, Store, Tip};
@@ -212,6 +213,9 @@ impl Store for Lossy {
     }
     async fn runs(&self, before: i64, limit: u32) -> Result<Vec<RunRecord>, LogError> {
         self.inner.runs(before, limit).await
+    }
+    async fn requests(&self, wanted: RequestRows<'_>) -> Result<Vec<RunRecord>, LogError> {
+        self.inner.requests(wanted).await
     }
     async fn terms(&self, limit: u32) -> Result<Vec<RunRecord>, LogError> {
         self.inner.terms(limit).await

@@ -215,7 +215,7 @@ impl Reader {
         }
     }
 
-    async fn present(&self, name: &str) -> Result<bool, LogError> {
+    pub(crate) async fn present(&self, name: &str) -> Result<bool, LogError> {
         Ok(self
             .tables()
             .await?

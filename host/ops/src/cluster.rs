@@ -112,6 +112,9 @@ impl Cluster {
                 Step::Install(upload) => upload.draft(self, &editor).await?,
                 Step::Set(settings) => self.draft_settings(&editor, settings).await?,
                 Step::Reset => self.draft_reset(&editor)?,
+                Step::Edit(crate::Edit::Rollback(to)) if self.storage.is_some() => {
+                    Box::pin(crate::rollback::with_preflight(self, &editor, *to)).await?
+                }
                 Step::Edit(edit) => editor.draft_edit(edit)?,
             };
             // A built-in plugin's first revision would displace a file that uses its name.
@@ -298,13 +301,13 @@ impl Cluster {
         Store::open(uri, StoreOptions::default(), self.clock.clone()).map_err(Error::from)
     }
 
-    async fn fetch(&self, stored: &StoredModule) -> Result<Vec<u8>, Error> {
+    pub(crate) async fn fetch(&self, stored: &StoredModule) -> Result<Vec<u8>, Error> {
         let digest = stored.digest.parse()?;
         Ok(self.store()?.module(&digest, stored.size).await?.to_vec())
     }
 
     /// Also finds the built-in plugins that the configuration leaves unloaded.
-    fn builtin_module(&self, name: &str) -> Option<&[u8]> {
+    pub(crate) fn builtin_module(&self, name: &str) -> Option<&[u8]> {
         match self.builtins.iter().find(|builtin| builtin.name == name) {
             Some(builtin) => Some(&builtin.bytes),
             None => aedile_builtins::find(name).map(|plugin| plugin.bytes),

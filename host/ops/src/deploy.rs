@@ -6,9 +6,10 @@ use std::sync::Arc;
 use aedile_clock::Workers;
 use aedile_engine::{Engine, EngineOptions, Grant, Inspection, Plugin};
 use aedile_runtime::control::{self, Action, ModuleRef, Record, StoredModule};
+use aedile_runtime::internal::{state_version, waiting_runs};
 use aedile_runtime::{Candidate, Plan, PlanParts, PluginSettings, PreflightError, RuntimeOptions};
 use aedile_storage::Store;
-use aedile_supply::{Bundle, SupplyError, Verdict, check_signature_text, sha256_hex};
+use aedile_supply::{Bundle, SupplyError, Trust, Verdict, check_signature_text, sha256_hex};
 
 use crate::file_settings::{self, FileSettings};
 use crate::report::added_destructive;
@@ -67,6 +68,34 @@ impl Upload {
         })
     }
 
+    /// A module that an earlier revision ran.
+    pub(crate) async fn restore(
+        cluster: &Cluster,
+        name: &str,
+        module: &ModuleRef,
+    ) -> Result<Self, Error> {
+        let mut cluster = cluster.clone();
+        let mut request = Deploy::new([], format!("`{name}`"));
+        match module {
+            ModuleRef::Stored(stored) => {
+                request.module = cluster.fetch(stored).await?;
+                request.signature.clone_from(&stored.signature);
+            }
+            ModuleRef::Embedded => {
+                let unknown = || Error::Invalid(format!("`{name}` is not built into this binary"));
+                request.module = cluster.builtin_module(name).ok_or_else(unknown)?.to_vec();
+                // A built-in module needs no signature.
+                cluster.trust = Trust::default();
+            }
+        }
+        Self::new(&cluster, request, None)
+    }
+
+    /// The grants that the manifest requests.
+    pub(crate) fn requested(&self) -> &[Grant] {
+        &self.inspection.manifest.grants
+    }
+
     pub(crate) fn name(&self) -> &str {
         &self.inspection.manifest.name
     }
@@ -91,9 +120,18 @@ impl Upload {
         report.needs_approval = Some(missing.iter().map(ToString::to_string).collect());
         report.settings_file = file.map(|file| file.path.display().to_string());
         report.first_tick = Some(plan);
+        report.waiting_runs = Some(waiting_runs(&editor.log.view().state, name) as u64);
         report.requested.clone_from(requested);
         report.destructive = added_destructive(before, &report.record);
         report.destructive.retain(|grant| requested.contains(grant));
+        let stored = state_version(&editor.log.view().state, name);
+        let version = self.engine.state_version(&self.request.module)?;
+        if version > stored && before.is_some() {
+            report.notes.push(format!(
+                "its first live tick raises the state version from {stored} to {version}; after \
+                 that, no rollback starts an older module until you convert the state"
+            ));
+        }
         if let Some(imported) = &self.imported {
             report.notes.push(format!("signature {}", self.verdict));
             let mut withheld = imported.grants.clone();
@@ -144,7 +182,11 @@ impl Upload {
         Ok(record)
     }
 
-    async fn first_tick(&self, cluster: &Cluster, record: &Record) -> Result<Plan, Error> {
+    pub(crate) async fn first_tick(
+        &self,
+        cluster: &Cluster,
+        record: &Record,
+    ) -> Result<Plan, Error> {
         let candidate = Candidate {
             bytes: self.request.module[..].into(),
             settings: check_manifest(&self.inspection, record, cluster.clock.workers()).await?,

@@ -4,11 +4,12 @@ use aedile_clock::SharedClock;
 use aedile_log::Log;
 use aedile_runtime::PluginSettings;
 use aedile_runtime::control::{
-    self, Action, ChangeError, ControlError, Current, Record, WriteOutcome,
+    self, Action, ChangeError, ControlError, Current, Record, RequestedRun, WriteOutcome,
 };
+use aedile_runtime::internal::{record_cancellations, submit_run, waiting_runs};
 
 use crate::report::added_destructive;
-use crate::{Author, Conflict, Edit, Error, Outcome, Report, local};
+use crate::{Author, Conflict, Edit, Error, Outcome, Report, local, rollback};
 
 /// Checks the syntax of a plugin name.
 ///
@@ -26,7 +27,7 @@ pub struct Editor<'a> {
     pub(crate) log: &'a Log,
     pub(crate) name: &'a str,
     author: &'a Author,
-    defaults: Option<Record>,
+    pub(crate) defaults: Option<Record>,
 }
 
 impl<'a> Editor<'a> {
@@ -76,6 +77,18 @@ impl<'a> Editor<'a> {
         clock: &SharedClock,
         input: Option<&str>,
     ) -> Result<i64, Error> {
+        Ok(self.submit_run(clock, input).await?.at)
+    }
+
+    /// [`Editor::request_run`], returning the run's record with its id.
+    ///
+    /// # Errors
+    /// The same, including a full queue.
+    pub async fn submit_run(
+        &self,
+        clock: &SharedClock,
+        input: Option<&str>,
+    ) -> Result<RequestedRun, Error> {
         let mut current = self.current()?;
         let deployed = current.previous > 0 && current.removed.is_none();
         let runs_locally = match &current.record {
@@ -90,15 +103,11 @@ impl<'a> Editor<'a> {
                 Vec::new(),
             ));
         }
-        let grants = &existing(&current, self.name)?.grants;
-        // Only the nodes know the grants of a plugin file.
-        if input.is_some() && !runs_locally && !grants.iter().any(|grant| grant == "run.input") {
-            return Err(Error::Invalid(format!(
-                "`{}` would ignore the input, because it lacks the grant run.input",
-                self.name
-            )));
+        existing(&current, self.name)?;
+        if let Some(input) = input {
+            crate::input::check(self, input).await?;
         }
-        Ok(control::ask_for_run(
+        Ok(submit_run(
             self.log,
             clock,
             &current,
@@ -116,7 +125,7 @@ impl<'a> Editor<'a> {
         Ok(current)
     }
 
-    fn check_revision(&self, latest: u64) -> Result<(), Error> {
+    pub(crate) fn check_revision(&self, latest: u64) -> Result<(), Error> {
         match self.author.if_revision {
             Some(expected) if expected != latest => Err(Error::Stale {
                 plugin: self.name.to_owned(),
@@ -180,17 +189,8 @@ impl<'a> Editor<'a> {
                 record.kv_prefixes.retain(|old| !prefixes.contains(old));
                 Ok(())
             }),
-            Edit::Rollback(to) => {
-                let back = control::prepare_rollback(&self.log.view().state, self.name, *to)?;
-                self.check_revision(back.previous)?;
-                // A rollback must work even if the latest revision is unreadable.
-                let previous = self.current().ok().and_then(|current| current.record);
-                let record = self.attribute(back.record, Action::Rollback);
-                Ok(Report {
-                    notes: back.notes,
-                    ..Report::draft(self.name, back.previous, previous, record)
-                })
-            }
+            Edit::Rollback(to) => rollback::without_preflight(self, *to),
+            Edit::ForceRollback(to) => rollback::forced(self, *to),
             Edit::Promote => self.draft_promotion(),
             Edit::Remove => self.draft_removal(),
         }
@@ -227,6 +227,10 @@ impl<'a> Editor<'a> {
         let mut record = self.attribute(previous.clone(), Action::Remove);
         (record.removed, record.canary) = (true, 0);
         let mut report = Report::draft(name, current.previous, Some(previous), record);
+        if let waiting @ 1.. = waiting_runs(&self.log.view().state, name) {
+            let runs = crate::format::count(waiting as u64, "requested run");
+            report.notes.push(format!("the removal cancels {runs}"));
+        }
         if self.defaults.is_some() || aedile_builtins::find(name).is_some() {
             report.notes.push(format!(
                 "{name} is built in: each node reverts to its own module and configuration"
@@ -258,6 +262,11 @@ impl<'a> Editor<'a> {
                 })));
             }
         };
+        if report.record.action == Action::Remove
+            && let Err(error) = Box::pin(record_cancellations(self.log, self.name)).await
+        {
+            tracing::warn!(%error, "the plugin's requested runs will not start; the leader records their cancellation");
+        }
         Ok(report)
     }
 }

@@ -45,6 +45,12 @@ pub enum Error {
         /// The leases that exist.
         known: Vec<String>,
     },
+    /// No requested run has this id.
+    #[error("there is no requested run `{}`; `aedile runs requested` lists the last 1000 of each plugin", id.escape_debug())]
+    UnknownRun {
+        /// The id in the request.
+        id: String,
+    },
     /// The log cannot be read, so it is unknown whether a freeze would be safe.
     #[error("nothing was frozen, because PicoMQ may need its lease for failover: {0}")]
     NotFrozen(#[source] LogError),
@@ -106,7 +112,9 @@ impl Error {
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::Setting { .. } | Self::Invalid(_) | Self::NoStorage => ErrorKind::Invalid,
-            Self::Precondition(_) | Self::UnknownLease { .. } => ErrorKind::Invalid,
+            Self::Precondition(_) | Self::UnknownLease { .. } | Self::UnknownRun { .. } => {
+                ErrorKind::Invalid
+            }
             Self::Unsafe(_) => ErrorKind::Storage,
             Self::NotFrozen(error) => ErrorKind::of(error).unwrap_or(ErrorKind::Internal),
             Self::Refused { source, .. } => ErrorKind::of(&**source).unwrap_or(ErrorKind::Plugin),

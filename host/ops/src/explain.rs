@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use aedile_log::{Change, LogError, Reader, Trace};
 use aedile_runtime::explain::{Aside, Explained, ObjectHistory, explain};
+use aedile_runtime::internal::Heartbeat;
 use aedile_runtime::internal::{describe_uncatalogued, undelete_time_left};
 use aedile_runtime::parked::Parked;
 use aedile_runtime::plan::LeftObject;
@@ -47,8 +48,10 @@ impl Cluster {
                 let unlisted = ObjectState::of(state, id) == ObjectState::default();
                 if unlisted && id < state.next_object_id() && explained.aside.is_none() {
                     let grace = leader_grace(&nodes).unwrap_or(self.orphans.grace);
-                    let leader = nodes.leader().map(|(node, _)| &node.status);
-                    let sweep = (grace, leader.and_then(|it| it["orphans"]["held"].as_str()));
+                    let held = nodes
+                        .leader()
+                        .and_then(|(node, _)| Heartbeat::of(node).status.orphans?.held);
+                    let sweep = (grace, held.as_deref());
                     match describe_uncatalogued((state, now), &store, id, sweep, &self.clock).await
                     {
                         Ok(answer) => explained.answer = answer,

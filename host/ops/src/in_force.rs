@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 use aedile_engine::value;
 use aedile_log::{NodeRecord, Reader};
 use aedile_runtime::control::{self, NodeConfig, Record, Revision};
-use aedile_runtime::{Builtin, PluginSettings};
+use aedile_runtime::internal::Heartbeat;
+use aedile_runtime::{Builtin, PluginSettings, Role};
 use aedile_state::State;
 
 use crate::{Error, format, rollout};
@@ -64,8 +65,8 @@ impl Nodes {
     /// heartbeat expires, so the highest epoch wins.
     pub(crate) fn leader(&self) -> Option<&(NodeRecord, NodeConfig)> {
         self.contenders().max_by_key(|(node, _)| {
-            let status = &node.status;
-            (status["role"] == "holder", status["epoch"].as_u64())
+            let status = Heartbeat::of(node).status;
+            (status.role == Role::Holder, status.epoch)
         })
     }
 

@@ -6,9 +6,11 @@ use std::time::Duration;
 use aedile_clock::SharedClock;
 use aedile_log::{Log, NodeRecord};
 use aedile_runtime::control::ChangeError;
+use aedile_runtime::internal::Heartbeat;
+use aedile_runtime::{PluginState, Role};
 
 use crate::Error;
-use crate::rollout::{live, plugin};
+use crate::rollout::live;
 
 /// How long a node can take to report a file that it has just loaded.
 const REPORT_DELAY: Duration = Duration::from_secs(3);
@@ -41,28 +43,32 @@ pub(crate) async fn live_nodes(log: &Log) -> Result<Vec<NodeRecord>, Error> {
 
 fn find(nodes: &[NodeRecord], name: &str) -> Result<bool, ChangeError> {
     let refuse = |reason: String| Err(ChangeError::Refused(format!("`{name}` {reason}")));
-    let enabled = |node: &&NodeRecord| {
-        plugin(&node.status, name).is_some_and(|plugin| plugin["state"] != "disabled")
+    let nodes: Vec<Heartbeat> = nodes.iter().map(Heartbeat::of).collect();
+    let enabled = |node: &&Heartbeat| {
+        node.plugin(name)
+            .is_some_and(|plugin| plugin.state != PluginState::Disabled)
     };
     if let Some(owner) = nodes.iter().find(enabled) {
-        let shared = plugin(&owner.status, name).is_some_and(|plugin| plugin["lease"].is_null());
+        let shared = owner
+            .plugin(name)
+            .is_some_and(|plugin| plugin.lease.is_none());
         // A crashed leader looks live until its heartbeat expires.
-        let leaders = nodes.iter().filter(|node| node.status["role"] == "holder");
-        return match leaders.max_by_key(|node| node.status["epoch"].as_u64()) {
+        let leaders = nodes.iter().filter(|node| node.status.role == Role::Holder);
+        return match leaders.max_by_key(|node| node.status.epoch) {
             Some(leader) if shared && !enabled(&leader) => refuse(format!(
                 "is enabled on node {}, but not on the leader, {}; add it there",
-                owner.node, leader.node
+                owner.status.node, leader.status.node
             )),
             _ => Ok(true),
         };
     }
-    for NodeRecord { node, status, .. } in nodes {
-        let mut problems = status["problems"].as_array().into_iter().flatten();
-        if let Some(problem) = problems.find(|problem| problem["plugin"] == name) {
-            let text = problem["text"].as_str().unwrap_or_default();
-            return refuse(format!("failed to load on node {node}: {text}"));
+    for heartbeat in &nodes {
+        let node = &heartbeat.status.node;
+        let mut problems = heartbeat.status.problems.iter();
+        if let Some(problem) = problems.find(|problem| problem.plugin.as_deref() == Some(name)) {
+            return refuse(format!("failed to load on node {node}: {}", problem.text));
         }
-        if plugin(status, name).is_some() {
+        if heartbeat.plugin(name).is_some() {
             return refuse(format!(
                 "is disabled on node {node}; set `enabled = true` in its settings there"
             ));

@@ -26,7 +26,7 @@ impl Cluster {
                 .iter()
                 .filter_map(|node| rollout::loaded(node, name))
                 // Falling back to the built-in module takes a complete history.
-                .map(|plugin| plugin["revision"].as_u64().unwrap_or(1))
+                .map(|plugin| plugin.revision.unwrap_or(1))
                 .min();
             let prune = Prune::plan(&log.view().state, name, keep, running)?;
             if !dry_run {

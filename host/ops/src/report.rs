@@ -54,6 +54,10 @@ pub struct Report {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub first_tick: Option<Plan>,
+    /// Deploy and import: the unfinished requested runs, which the new module will serve.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub waiting_runs: Option<u64>,
     /// Deploy and import: the grants that the module's manifest requests.
     #[serde(skip)]
     pub requested: Vec<Grant>,
@@ -92,6 +96,7 @@ impl Report {
             follows: Some(follows),
             previous: Some(previous),
             first_tick: None,
+            waiting_runs: None,
             requested: Vec::new(),
             destructive: Vec::new(),
             settings_file: None,

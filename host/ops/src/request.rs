@@ -57,11 +57,14 @@ pub enum Edit {
     /// Remove permissions.
     Revoke(Grants),
     /// Restore this revision, or by default the previous one. Revoked grants stay revoked.
+    /// [`Cluster`](crate::Cluster) first checks it like a deploy, if it has the object store.
     Rollback(Option<u64>),
     /// Make the canary the live version without waiting for its remaining ticks.
     Promote,
     /// Remove the plugin, keeping its history and keys.
     Remove,
+    /// [`Edit::Rollback`] without its checks.
+    ForceRollback(Option<u64>),
 }
 
 /// A module to deploy. The plugin keeps its existing grants and settings.

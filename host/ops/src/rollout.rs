@@ -1,13 +1,14 @@
 //! Tracks a revision's progress on the live nodes.
 //!
-//! Node status is read as untyped JSON because nodes may run another version. A node that
-//! does not report a field counts as still waiting.
+//! A node of another version that does not report a readable state counts as still waiting.
 
 use std::time::Duration;
 
 use aedile_log::NodeRecord;
 use aedile_runtime::control::{self, Action, Revision};
+use aedile_runtime::internal::Heartbeat;
 use aedile_runtime::status::is_gone;
+use aedile_runtime::{PluginState, PluginStatus, Role, WantedState};
 use aedile_state::State;
 use serde::Serialize;
 use serde_json::Value;
@@ -17,7 +18,7 @@ use crate::{Cluster, Error, Report};
 /// A wait polls after a twentieth of the time that it has lasted, within these limits.
 const MIN_POLL: Duration = Duration::from_millis(50);
 const MAX_POLL: Duration = Duration::from_secs(1);
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
+pub(crate) const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A revision's state on a node, with an explanation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -78,22 +79,25 @@ impl Rollout {
     }
 }
 
-/// Finds a plugin in a node's status.
+/// Finds a plugin in a node's status, as the node wrote it.
 pub fn plugin<'a>(status: &'a Value, name: &str) -> Option<&'a Value> {
     let mut plugins = status["plugins"].as_array()?.iter();
     plugins.find(|plugin| plugin["name"] == name)
 }
 
 /// A plugin's status on a node that has a version of it loaded.
-pub(crate) fn loaded<'a>(node: &'a NodeRecord, name: &str) -> Option<&'a Value> {
-    plugin(&node.status, name).filter(|plugin| plugin["state"] != "absent")
+pub(crate) fn loaded(node: &NodeRecord, name: &str) -> Option<PluginStatus> {
+    Heartbeat::of(node)
+        .plugin(name)
+        .filter(|plugin| plugin.state != PluginState::Absent)
+        .cloned()
 }
 
 /// The nodes that are running at `now`, according to their heartbeats.
 pub fn live(nodes: &[NodeRecord], now: i64) -> impl Iterator<Item = &NodeRecord> {
-    nodes
-        .iter()
-        .filter(move |record| !is_gone(record, now) && record.status["role"] != "stopped")
+    nodes.iter().filter(move |record| {
+        !is_gone(record, now) && Heartbeat::of(record).status.role != Role::Stopped
+    })
 }
 
 /// Refuses a name that a file in a live node's plugin directory uses.
@@ -101,12 +105,15 @@ pub(crate) async fn check_name_is_free(cluster: &Cluster, name: &str) -> Result<
     let reader = cluster.reader().await?;
     let (now, nodes) = (reader.database_now().await, reader.nodes().await);
     reader.close().await;
-    for NodeRecord { node, status, .. } in live(&nodes?, now?.0) {
-        let problems = status["problems"].as_array().into_iter().flatten();
-        let file = plugin(status, name)
+    for heartbeat in live(&nodes?, now?.0).map(Heartbeat::of) {
+        let node = &heartbeat.status.node;
+        let problems = heartbeat.status.problems.iter();
+        let failed = problems.filter(|problem| problem.plugin.as_deref() == Some(name));
+        let file = heartbeat
+            .plugin(name)
+            .map(|plugin| &plugin.origin)
             .into_iter()
-            .chain(problems.filter(|problem| problem["plugin"] == name))
-            .filter_map(|entry| entry["origin"].as_str())
+            .chain(failed.map(|problem| &problem.origin))
             .find(|origin| origin.ends_with(".wasm"));
         if let Some(file) = file {
             return Err(Error::Invalid(format!(
@@ -118,24 +125,33 @@ pub(crate) async fn check_name_is_free(cluster: &Cluster, name: &str) -> Result<
     Ok(())
 }
 
-fn progress(status: &Value, name: &str, number: u64, removed: bool) -> Progress {
-    let plugin = plugin(status, name).unwrap_or(&Value::Null);
-    let wanted = &plugin["wanted"];
-    let text = |key: &str| wanted[key].as_str().unwrap_or_default().to_owned();
-    match wanted["number"].as_u64() {
-        None if removed && plugin["revision"].is_null() => Progress::Done("gone".to_owned()),
-        None => Progress::Waiting("has not reported the revision yet".to_owned()),
-        Some(seen) if seen < number => Progress::Waiting(format!("at revision {seen}")),
-        Some(seen) if seen > number => Progress::Done(format!("already at revision {seen}")),
-        Some(_) => match text("state").as_str() {
-            "running" if plugin["state"] == "disabled" => Progress::Done("disabled".to_owned()),
-            "running" => Progress::Done("runs it".to_owned()),
-            "canary" => Progress::Done("runs it as a canary".to_owned()),
-            "needs-approval" => Progress::Refused(format!("needs approval: {}", text("command"))),
-            "refused" => Progress::Refused(text("reason")),
-            "retrying" => Progress::Waiting(text("reason")),
-            state => Progress::Waiting(state.to_owned()),
-        },
+fn progress(plugin: Option<&PluginStatus>, number: u64, removed: bool) -> Progress {
+    let Some(PluginStatus {
+        wanted: Some(wanted),
+        state,
+        ..
+    }) = plugin
+    else {
+        if removed && plugin.is_none_or(|plugin| plugin.revision.is_none()) {
+            return Progress::Done("gone".to_owned());
+        }
+        return Progress::Waiting("has not reported the revision yet".to_owned());
+    };
+    let seen = wanted.number;
+    match &wanted.state {
+        _ if seen < number => Progress::Waiting(format!("at revision {seen}")),
+        _ if seen > number => Progress::Done(format!("already at revision {seen}")),
+        WantedState::Running if *state == PluginState::Disabled => {
+            Progress::Done("disabled".to_owned())
+        }
+        WantedState::Running => Progress::Done("runs it".to_owned()),
+        WantedState::Canary { .. } => Progress::Done("runs it as a canary".to_owned()),
+        WantedState::NeedsApproval { command, .. } => {
+            Progress::Refused(format!("needs approval: {command}"))
+        }
+        WantedState::Refused { reason } => Progress::Refused(reason.clone()),
+        WantedState::Retrying { reason, .. } => Progress::Waiting(reason.clone()),
+        loading => Progress::Waiting(loading.as_str().to_owned()),
     }
 }
 
@@ -169,27 +185,28 @@ fn follow(state: &State, report: &Report, written: u64) -> (Verdict, u64) {
 }
 
 /// The error of the desired revision in a node's plugin status.
-fn failure(plugin: &Value) -> Option<&str> {
-    let error = plugin["error"].as_str()?;
-    match plugin["wanted"]["state"].as_str()? {
-        "running" => Some(error),
+fn failure(plugin: &PluginStatus) -> Option<&str> {
+    let error = plugin.error.as_deref()?;
+    match plugin.wanted.as_ref()?.state {
+        WantedState::Running => Some(error),
         // Any other error is the live version's.
-        "canary" => error.starts_with("canary ").then_some(error),
+        WantedState::Canary { .. } => error.starts_with("canary ").then_some(error),
         _ => None,
     }
 }
 
 /// Whether a node will tick the desired revision before `deadline`, in Unix milliseconds.
-fn ticks_before(plugin: &Value, deadline: i64) -> bool {
-    let starts_at_once = match plugin["wanted"]["done"].as_u64() {
-        Some(canary_ticks) => canary_ticks == 0,
-        None => (plugin["schedule"].as_str()).is_some_and(|text| text.starts_with("every")),
+fn ticks_before(plugin: &PluginStatus, deadline: i64) -> bool {
+    let starts_at_once = match plugin.wanted.as_ref().map(|wanted| &wanted.state) {
+        Some(WantedState::Canary { done, .. }) => *done == 0,
+        _ => plugin.schedule.starts_with("every"),
     };
-    match plugin["state"].as_str() {
-        Some("running" | "backoff" | "quarantined" | "absent") => true,
-        Some("waiting") => {
-            starts_at_once || plugin["next"].as_i64().is_some_and(|next| next <= deadline)
-        }
+    match plugin.state {
+        PluginState::Running
+        | PluginState::Backoff
+        | PluginState::Quarantined
+        | PluginState::Absent => true,
+        PluginState::Waiting => starts_at_once || plugin.next.is_some_and(|next| next <= deadline),
         _ => false,
     }
 }
@@ -202,12 +219,14 @@ fn assess(
     deadline: i64,
 ) -> (Rollout, bool) {
     let (mut nodes, mut pending) = (Vec::new(), false);
-    for NodeRecord { node, status, .. } in records {
+    for heartbeat in records.iter().map(Heartbeat::of) {
+        let node = &heartbeat.status.node;
+        let plugin = heartbeat.plugin(&report.plugin);
         let progress = match &verdict {
             Verdict::RolledBack(reason) => Progress::Refused(reason.clone()),
-            _ => progress(status, &report.plugin, number, report.record.removed),
+            _ => progress(plugin, number, report.record.removed),
         };
-        match (&progress, &verdict, plugin(status, &report.plugin)) {
+        match (&progress, &verdict, plugin) {
             (Progress::Waiting(_), ..) => pending = true,
             (Progress::Done(_), Verdict::Undecided, Some(plugin)) => {
                 if let Some(error) = failure(plugin) {
@@ -266,16 +285,19 @@ mod tests {
 
     use super::*;
 
-    fn status(wanted: Value) -> Value {
-        json!({"plugins": [
-            {"name": "kv", "wanted": {"number": 9, "state": "running"}},
-            {"name": "kv-ttl", "state": "ready", "revision": 2, "wanted": wanted},
-        ]})
+    fn status(mut wanted: Value) -> PluginStatus {
+        wanted["digest"] = "".into();
+        wanted["version"] = "".into();
+        PluginStatus {
+            revision: Some(2),
+            wanted: serde_json::from_value(wanted).ok(),
+            ..PluginStatus::default()
+        }
     }
 
     #[test]
     fn a_revision_is_done_only_once_the_node_reports_it() {
-        let of = |wanted: Value| progress(&status(wanted), "kv-ttl", 3, false);
+        let of = |wanted: Value| progress(Some(&status(wanted)), 3, false);
         assert!(matches!(of(Value::Null), Progress::Waiting(_)));
         assert!(matches!(
             of(json!({"number": 2, "state": "running"})),
@@ -294,32 +316,25 @@ mod tests {
             Progress::Done(_)
         ));
         assert!(matches!(
-            of(json!({"number": 4, "state": "refused"})),
+            of(json!({"number": 4, "state": "refused", "reason": ""})),
             Progress::Done(_)
         ));
-        let lacking =
-            json!({"number": 3, "state": "needs-approval", "command": "aedile plugin grant"});
+        let lacking = json!({"number": 3, "state": "needs-approval", "missing": [], "command": "aedile plugin grant"});
         assert_eq!(
             of(lacking),
             Progress::Refused("needs approval: aedile plugin grant".to_owned())
         );
         let refused = json!({"number": 3, "state": "refused", "reason": "a flipped byte"});
         assert_eq!(of(refused), Progress::Refused("a flipped byte".to_owned()));
-        assert!(matches!(
-            progress(&json!(null), "kv-ttl", 3, false),
-            Progress::Waiting(_)
-        ));
+        assert!(matches!(progress(None, 3, false), Progress::Waiting(_)));
     }
 
     #[test]
     fn a_removal_is_done_once_the_node_drops_the_plugin() {
         assert!(matches!(
-            progress(&status(Value::Null), "kv-ttl", 3, true),
+            progress(Some(&status(Value::Null)), 3, true),
             Progress::Waiting(_)
         ));
-        assert!(matches!(
-            progress(&json!({"plugins": []}), "kv-ttl", 3, true),
-            Progress::Done(_)
-        ));
+        assert!(matches!(progress(None, 3, true), Progress::Done(_)));
     }
 }

@@ -99,12 +99,27 @@ pub mod internal {
     pub use crate::capability::backup::file::{
         GENERATION_KEY, Header, counters, decode, encode_snapshot, generation,
     };
+    pub use crate::capability::parts::PARTS_BLOCKED;
+    pub use crate::capability::parts::record::recorded_parts;
+    pub use crate::control::cluster_plugins::{ClusterPlugin, RunningSettings, cluster_plugins};
+    pub use crate::control::confirm::write_keys;
+    pub use crate::control::health::knows_state;
     pub use crate::control::prune::delete_keys;
-    pub use crate::guard::keys::PLUGINS as PLUGIN_KEYS;
+    pub use crate::control::requested::finish::{cancel_run, record_cancellations};
+    pub use crate::control::requested::lookup::Tables;
+    pub use crate::control::requested::plugin_of;
+    pub use crate::control::requested::queue::waiting_runs;
+    pub use crate::control::run_now::submit_run;
+    pub use crate::control::state_version::{
+        key as state_version_key, read as state_version, write as put_state_version,
+    };
+    pub use crate::guard::keys::{MAX_KEY_BYTES, PLUGINS as PLUGIN_KEYS};
     pub use crate::guard::store::record::KEY as STORE_KEY;
     pub use crate::guard::usage::describe::describe_uncatalogued;
     pub use crate::guard::window::undelete_time_left;
     pub use crate::model::entropy::nonce;
+    pub use crate::model::heartbeat::{Heartbeat, Permissions};
+    pub use crate::node::observer::own_heartbeat;
 }
 
 // Released names.

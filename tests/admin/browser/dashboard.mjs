@@ -4,6 +4,7 @@
 import { createInterface } from 'node:readline';
 
 import { checkOperations } from './operations.mjs';
+import { checkPluginPage, checkRollback } from './plugin.mjs';
 import { checkStorage } from './storage.mjs';
 
 const { chromium } = await import(process.env.PLAYWRIGHT);
@@ -48,7 +49,7 @@ async function shoot(name) {
 await page.goto(process.env.DASHBOARD);
 await has('#leader', /anna-.* is the leader/);
 await has('#link', 'live');
-await has('#plugin-cleaner', 'ready');
+await has('#plugin-cleaner .chip', /^(waiting|running)$/);
 await has('#run-list', 'cleaner');
 const before = await page.locator('#left').textContent();
 await page.waitForFunction((text) => document.querySelector('#left').textContent !== text, before);
@@ -57,6 +58,7 @@ const cleaned = page.locator('.run', { hasText: 'cleaner' }).first();
 await cleaned.locator('button').click();
 await cleaned.locator('.more', { hasText: /CleanDestroyedObjects: \d+ applied/ }).waitFor();
 await shoot('follower');
+await checkPluginPage({ page, has, shoot, happen });
 
 // A takeover shows without a reload.
 const epoch = await page.locator('#epoch').textContent();
@@ -114,15 +116,26 @@ await confirm('OPS-8');
 await expiry.getByRole('button', { name: 'Disable' }).waitFor();
 await has('#more-expiry', 'OPS-8');
 await expiry.getByRole('button', { name: 'Run now' }).click();
-await page.locator('#who').waitFor();
+for (const [input, error] of [['{', 'as JSON'], ['1', 'would ignore the input']]) {
+  await page.locator('#input').fill(input);
+  await page.locator('#confirm').click();
+  await has('#error', error);
+}
+await page.locator('#input').fill('');
 await confirm();
 const ran = page.locator('.run', { hasText: 'expiry' }).first();
 await ran.locator('button').click();
 await ran.locator('.more', { hasText: 'Requested by' }).filter({ hasText: 'ann' }).waitFor();
+await page.locator('#requested-list').getByRole('button', { name: 'Repeat' }).click();
+await page.locator('#who').waitFor();
+await confirm();
+await page.locator('#requested-list li', { hasText: 'succeeded' }).nth(1).waitFor();
 
 await page.getByRole('link', { name: 'Overview' }).click();
 await checkStorage({ page, has, shoot, happen });
 await checkOperations({ page, has, shoot, happen });
+
+await checkRollback({ page, has, shoot });
 
 // A node that does not answer is not taken for one that does.
 await happen('stop the node');

@@ -137,6 +137,32 @@ async fn every_response_matches_the_openapi_document() {
     }
 }
 
+async fn plugin_keys(client: &aedile_tests_admin::Client) {
+    let keys = "/api/v1/plugins/cleaner/keys";
+    for (action, body, status) in [
+        ("put", json!({"key": "a", "text": "1"}), 200),
+        ("put", json!({"key": "b", "base64": "/wA="}), 200),
+        ("put", json!({"key": "c", "text": "1"}), 200),
+        ("put", json!({"key": "d"}), 400),
+        ("put", json!({"key": "", "text": "1"}), 400),
+        ("delete", json!({"key": "c"}), 200),
+        ("delete", json!({"key": "c"}), 409),
+        ("set-version", json!({"version": 0}), 200),
+    ] {
+        let answer = client.post(&format!("{keys}/{action}"), &body).await;
+        assert_eq!(answer.status, status, "{action} {body}: {}", answer.body);
+    }
+    let page = client.get(&format!("{keys}?after=a")).await;
+    assert_eq!(page["keys"], json!([{"key": "b", "bytes": 2}]));
+    let value = client
+        .post(&format!("{keys}/get"), &json!({"key": "b"}))
+        .await;
+    assert_eq!(
+        value.json(),
+        json!({"key": "b", "text": null, "base64": "/wA="})
+    );
+}
+
 /// Nodes, leases and the lease history appear after a database poll.
 async fn polled_data(client: &aedile_tests_admin::Client) {
     client
@@ -226,6 +252,8 @@ async fn changes(client: &aedile_tests_admin::Client) {
         .await;
     assert_eq!(back.status, 200, "{}", back.body);
 
+    plugin_keys(client).await;
+
     client
         .until("a cleaner that runs", cleaner, |of| {
             of["here"]["state"] != "disabled"
@@ -236,6 +264,7 @@ async fn changes(client: &aedile_tests_admin::Client) {
         (asked.status, &asked.json()["outcome"]),
         (200, &json!("asked"))
     );
+    let id = asked.json()["request"]["id"].as_str().unwrap().to_owned();
     let asked = async || {
         let runs = client.get("/api/v1/runs?plugin=cleaner&limit=1").await;
         let run = runs["runs"][0]["run"].as_str().unwrap();
@@ -243,6 +272,7 @@ async fn changes(client: &aedile_tests_admin::Client) {
         (run["detail"]["asked_by"] == json!(["ann"])).then_some(())
     };
     until("the run that was asked for", BOUND, asked).await;
+    requested_runs(client, &id).await;
 
     let near = client.post("/api/v1/plugins/claener/enable", &by).await;
     assert_eq!(
@@ -456,4 +486,49 @@ async fn a_failed_run_shows_its_error_and_log() {
     let line = "aedile_plugin_ticks_total{plugin=\"broken\",version=\"1.0.0\",outcome=\"trap\"}";
     assert!(reply.body.contains(line), "{}", reply.body);
     operator.close().await;
+}
+
+/// Lists, repeats and cancels a run of the cleaner.
+async fn requested_runs(client: &aedile_tests_admin::Client, id: &str) {
+    let path = |id: &str, verb: &str| format!("/api/v1/requested-runs/{id}{verb}");
+    let who = json!({"who": "ann"});
+    client
+        .until("an outcome", &path(id, ""), |run| {
+            run["state"] == "succeeded"
+        })
+        .await;
+    let listed = client.get("/api/v1/requested-runs?plugin=cleaner").await;
+    assert_eq!(listed["requests"][0]["id"], id);
+    assert_eq!(client.post(&path(id, "/cancel"), &who).await.status, 409);
+    for verb in ["/cancel", "/repeat"] {
+        assert_eq!(
+            client
+                .post(&path("cleaner-0000000000000000", verb), &who)
+                .await
+                .status,
+            404
+        );
+    }
+    // Without a leader the new run stays in the queue.
+    assert_eq!(client.post("/api/v1/lease/freeze", &who).await.status, 200);
+    let repeated = client.post(&path(id, "/repeat"), &who).await.json();
+    let cancel = path(repeated["request"]["id"].as_str().unwrap(), "/cancel");
+    assert_eq!(
+        client.post(&cancel, &who).await.json()["state"],
+        "cancelled"
+    );
+    client
+        .until("no leader", "/api/v1/status", |status| {
+            role(status) != "holder"
+        })
+        .await;
+    assert_eq!(
+        client.post("/api/v1/lease/unfreeze", &who).await.status,
+        200
+    );
+    client
+        .until("a leader", "/api/v1/status", |status| {
+            role(status) == "holder"
+        })
+        .await;
 }

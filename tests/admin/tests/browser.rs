@@ -94,6 +94,7 @@ async fn the_dashboard_shows_what_happens_and_acts_with_the_token() {
         println!("browser: {line}");
         match line.as_str() {
             "crash the leader" => anna.crash(),
+            "deploy a plugin" => deploy_ledger(&operator).await,
             "break a plugin" => {
                 let broken = Module::dying("broken", "1.0.0", "the tape has ended");
                 operator.deploy(&broken, |_| {}).await;
@@ -121,6 +122,25 @@ async fn the_dashboard_shows_what_happens_and_acts_with_the_token() {
     assert!(status.success(), "the browser's steps failed: {status}");
     done_by_the_page(&second).await;
     operator.close().await;
+}
+
+/// Deploys a version that would fail a preflight, and then one that works.
+async fn deploy_ledger(operator: &Operator) {
+    let first = Module::trapping("ledger", "1.0.0");
+    operator
+        .deploy(&first, |record| record.schedule.on_demand = true)
+        .await;
+    let second = Module::noter("ledger", "2.0.0", "<i>cursor</i>", "42");
+    let deploy = operator.deploy(&second, |record| {
+        record.schedule.on_demand = false;
+        record.schedule.interval_ms = Some(3_600_000);
+        record
+            .config
+            .insert("title".to_owned(), "<b>daily</b>".into());
+        record.grants.push("backup.prune".to_owned());
+        record.kv_prefixes.push("reports/".to_owned());
+    });
+    deploy.await;
 }
 
 /// Asserts that the dashboard's actions appear in the revision history.

@@ -2,7 +2,8 @@
 
 use aedile_tests_admin::{Client, TOKEN};
 use aedile_tests_support::databases::Kind;
-use aedile_tests_support::environment::{BOUND, Environment, closed_port};
+use aedile_tests_support::environment::{BOUND, Environment};
+use aedile_tests_support::port::Port;
 use aedile_tests_support::tools::{passes, program, text};
 use aedile_tests_support::wait::until;
 
@@ -40,7 +41,8 @@ async fn prometheus_scrapes_a_node_as_configured_and_raises_an_alert() {
     std::fs::write(&config, format!("{quick}\n{head}\n{targets}\n")).unwrap();
     passes(program("promtool").args(["check", "config"]).arg(&config));
 
-    let address = format!("127.0.0.1:{}", closed_port());
+    let port = Port::reserve().unwrap();
+    let address = port.address();
     let log = std::fs::File::create(dir.join("log")).unwrap();
     let mut server = tokio::process::Command::from(program("prometheus"))
         .arg(format!("--config.file={}", config.display()))

@@ -3,8 +3,9 @@
 use aedile_tests_admin::{Client, TOKEN};
 use aedile_tests_support::binary::{self, Node};
 use aedile_tests_support::databases::{Database, Kind};
-use aedile_tests_support::environment::{BOUND, Environment, closed_port, drained, logged};
+use aedile_tests_support::environment::{BOUND, Environment, drained, logged};
 use aedile_tests_support::for_each_database;
+use aedile_tests_support::port::closed_port;
 use aedile_tests_support::proxy::Proxy;
 use serde_json::json;
 

@@ -62,8 +62,9 @@ impl Numbers {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(2)
             .on_thread_start(|| {
-                let this = Some(rustix::thread::gettid());
-                let _ = rustix::process::setpriority_process(this, 19);
+                // Only Linux gives each thread its own priority.
+                #[cfg(target_os = "linux")]
+                let _ = rustix::process::setpriority_process(Some(rustix::thread::gettid()), 19);
             })
             .enable_all()
             .build()?;

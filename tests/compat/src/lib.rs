@@ -8,3 +8,7 @@ mod release_4f33a1e {
 mod release_c876ba0 {
     include!("../released/c876ba0/host-api.rs.in");
 }
+
+mod release_946db57 {
+    include!("../released/946db57/host-api.rs.in");
+}

@@ -86,7 +86,7 @@ async fn head(api: &Api, end: u64) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn records_are_read_from_the_owner_including_its_write_ahead_log() {
-    let (mut pico, api) = (cluster(Dialect::Base).await, Api::start().await);
+    let (mut pico, api) = (cluster(Dialect::Base).await, Api::start());
     let pair = with_api(&pico, &api).await;
     let ends = served(&pair, json!({"read": [0, 0, 0]}), async {
         api.identify(&mut pico, "/").await;
@@ -139,7 +139,7 @@ async fn records_are_read_from_the_owner_including_its_write_ahead_log() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_conditional_delete_seals_first_and_stops_if_the_stream_has_moved() {
-    let (mut pico, api) = (cluster(Dialect::Base).await, Api::start().await);
+    let (mut pico, api) = (cluster(Dialect::Base).await, Api::start());
     let pair = with_api(&pico, &api).await;
     for (ends, reason) in [
         (json!([[0, 3]]), "ends at offset 4 or later, not at 3"),
@@ -257,11 +257,7 @@ async fn wasi_http_has_the_grant_origins_secrets_and_limits_of_http_send() {
     let refused = engine().load(MODULE.clone(), &others).await;
     assert_eq!(refused.err(), Some(LoadError::NotGranted { grant }));
 
-    let (pico, server, unlisted) = (
-        cluster(Dialect::Base).await,
-        Api::start().await,
-        Api::start().await,
-    );
+    let (pico, server, unlisted) = (cluster(Dialect::Base).await, Api::start(), Api::start());
     let (pair, authority) = with_origin(&pico, &server).await;
     let posted = served(&pair, json!({"post": [0, 200_000, authority]}), async {
         let body = "x".repeat(200_000);
@@ -311,7 +307,7 @@ async fn wasi_http_has_the_grant_origins_secrets_and_limits_of_http_send() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_running_tick_and_all_its_lines_can_be_followed() {
-    let (pico, server) = (cluster(Dialect::Base).await, Api::start().await);
+    let (pico, server) = (cluster(Dialect::Base).await, Api::start());
     let (pair, authority) = with_origin(&pico, &server).await;
     let mut feed = RunFeed::open(&pair.cluster(), NAME).await.unwrap();
     let (mut follower, mut events) = (Follower::default(), Vec::new());

@@ -125,7 +125,7 @@ async fn usage_report() {
 async fn backlog_webhook() {
     let mut pico = Picomq::new(Kind::Sqlite, Dialect::Base, 4).await;
     pico.destroy(&[0, 1, 2]).await;
-    let hook = Api::start().await;
+    let hook = Api::start();
     let origin = hook.url();
     let edits = [
         ("https://hooks.example.com", origin.as_str()),
@@ -212,7 +212,7 @@ async fn stream_reaper() {
         everything,
     )
     .await;
-    let api = Api::start().await;
+    let api = Api::start();
     let services = || {
         let mut services = Services::default();
         services.picomq = Some(PicomqApi::new(&api.url(), Some("dummy-token")).unwrap());
@@ -250,7 +250,7 @@ async fn stream_export() {
         r#"{"a":1}"#,
     )
     .await;
-    let api = Api::start().await;
+    let api = Api::start();
     let services = || {
         let mut services = Services::default();
         services.picomq = Some(PicomqApi::new(&api.url(), Some("dummy-token")).unwrap());

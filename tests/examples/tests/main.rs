@@ -5,4 +5,5 @@ mod capabilities;
 mod contract;
 mod generated;
 mod jobs;
+mod migration;
 mod templates;

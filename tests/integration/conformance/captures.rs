@@ -13,9 +13,7 @@ use aedile_tests_support::conformance::report::Report;
 fn all_captures_conform() {
     let (directory, own) = directory();
     if !own {
-        let dialect =
-            std::env::var("AEDILE_DIALECT").map(|name| name.parse().expect("AEDILE_DIALECT"));
-        conforms(&directory, dialect.unwrap_or_default());
+        conforms(&directory, dialect());
         return;
     }
     let absent = conforms(&directory, Dialect::Base).absent();
@@ -24,6 +22,13 @@ fn all_captures_conform() {
         let report = conforms(&directory.join("dialects").join(dialect.name()), dialect);
         assert_eq!((report.sequences, report.databases), (16, 2), "{dialect}");
     }
+}
+
+/// The dialect of the captures in `AEDILE_FIXTURES`.
+pub(crate) fn dialect() -> Dialect {
+    std::env::var("AEDILE_DIALECT")
+        .map(|name| name.parse().expect("AEDILE_DIALECT"))
+        .unwrap_or_default()
 }
 
 fn conforms(directory: &Path, dialect: Dialect) -> Report {

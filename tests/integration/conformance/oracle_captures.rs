@@ -128,10 +128,23 @@ fn database(name: &str, tables: &Tables) -> usize {
 #[test]
 fn the_oracle_answers_as_picomq_did() {
     let (mut answers, mut snapshots, mut sound, mut corrupt, mut rows) = (0, 0, 0, 0, 0);
-    for capture in captures(&directory().0) {
+    let (directory, own) = directory();
+    let dialect = match crate::captures::dialect() {
+        _ if own => Dialect::Base,
+        aedile_state::Dialect::Kafka => Dialect::Kafka,
+        aedile_state::Dialect::Proposer => Dialect::Proposer,
+        aedile_state::Dialect::Retention => Dialect::Retention,
+        _ => Dialect::Base,
+    };
+    for capture in captures(&directory) {
         match &capture.form {
+            Form::Codec | Form::Sqlite { .. } | Form::Postgres { .. }
+                if dialect != Dialect::Base =>
+            {
+                println!("{}: the oracle reads this form only as base", capture.name);
+            }
             Form::ApplySequence | Form::FuzzSequence => {
-                let compared = sequences(Dialect::Base, &capture.name, &capture.text());
+                let compared = sequences(dialect, &capture.name, &capture.text());
                 answers += compared.0;
                 snapshots += compared.1;
             }
@@ -155,11 +168,14 @@ fn the_oracle_answers_as_picomq_did() {
     println!(
         "{answers} answers, {snapshots} snapshots, {sound} and {corrupt} payloads, {rows} rows"
     );
-    assert!(answers > 10_000 && snapshots > 100, "too few sequences");
-    assert!(
-        sound >= 18 && corrupt >= 20 && rows > 2000,
-        "too few captures"
-    );
+    // `all_captures_conform` refuses another directory that has nothing to check.
+    if own {
+        assert!(answers > 10_000 && snapshots > 100, "too few sequences");
+        assert!(
+            sound >= 18 && corrupt >= 20 && rows > 2000,
+            "too few captures"
+        );
+    }
 }
 
 #[test]

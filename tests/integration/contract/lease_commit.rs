@@ -6,8 +6,8 @@ use aedile_tests_support::for_each_database;
 use aedile_tests_support::leases::{Node, named, row};
 
 // MariaDB looks at every rule in the statement, and none is left for the commit.
-for_each_database!(@one sqlite, Sqlite, uncommitted_acquisition_grants_no_lease);
-for_each_database!(@one postgres, Postgres, uncommitted_acquisition_grants_no_lease);
+for_each_database!(@one sqlite, Sqlite, cfg(test), uncommitted_acquisition_grants_no_lease);
+for_each_database!(@one postgres, Postgres, ignore = "needs PostgreSQL", uncommitted_acquisition_grants_no_lease);
 
 /// The lease's table, with a rule that is looked at when a change is committed:
 /// what makes a commit fail in earnest is a disk that is full.

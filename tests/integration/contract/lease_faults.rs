@@ -36,6 +36,7 @@ async fn until(raw: &mut Raw, what: &str, sql: &str, wanted: impl Fn(&[i64]) -> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn kubernetes_65090_a_black_hole_ends_the_term_in_time() {
     let (database, _raw) = database().await;
     let (proxy, options) = by_proxy(&database, "a").await;
@@ -56,6 +57,7 @@ async fn kubernetes_65090_a_black_hole_ends_the_term_in_time() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn kubernetes_98059_a_stall_shorter_than_the_lease_costs_nothing() {
     let (database, mut raw) = database().await;
     let (proxy, options) = by_proxy(&database, "a").await;
@@ -79,6 +81,7 @@ async fn kubernetes_98059_a_stall_shorter_than_the_lease_costs_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn quartz_847_after_an_outage_nothing_holds_before_it_was_won_again() {
     let (database, _raw) = database().await;
     let (mut proxy, options) = by_proxy(&database, "a").await;
@@ -104,6 +107,7 @@ async fn quartz_847_after_an_outage_nothing_holds_before_it_was_won_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn wolverine_2723_a_connection_that_is_culled_changes_no_leader() {
     let (database, mut raw) = database().await;
     let mut node = Node::start(options(&database.url(), "a"));
@@ -132,6 +136,7 @@ async fn wolverine_2723_a_connection_that_is_culled_changes_no_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn kubernetes_125530_a_follower_whose_connection_is_dead_takes_over_in_time() {
     let (database, _raw) = database().await;
     let mut leader = Node::start(options(&database.url(), "a"));
@@ -150,6 +155,7 @@ async fn kubernetes_125530_a_follower_whose_connection_is_dead_takes_over_in_tim
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn greptimedb_7670_an_acquisition_whose_answer_was_lost_is_taken_up() {
     let (database, mut raw) = database().await;
     let (proxy, mut node) = acquire_without_reply(&database, &mut raw).await;
@@ -199,6 +205,7 @@ async fn acquire_without_reply(database: &Database, raw: &mut Raw) -> (Proxy, No
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn river_286_an_acquisition_under_way_at_the_stop_does_not_stay_held() {
     let (database, mut raw) = database().await;
     let (proxy, node) = acquire_without_reply(&database, &mut raw).await;
@@ -211,6 +218,7 @@ async fn river_286_an_acquisition_under_way_at_the_stop_does_not_stay_held() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn stop_is_bounded_without_replies() {
     let (database, _raw) = database().await;
     let (proxy, options) = by_proxy(&database, "a").await;
@@ -229,6 +237,7 @@ async fn stop_is_bounded_without_replies() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn a_database_that_takes_no_writes_has_the_wrong_role() {
     let (database, mut raw) = database().await;
     let mut node = Node::start(options(&database.url(), "a"));
@@ -263,6 +272,7 @@ async fn a_database_that_takes_no_writes_has_the_wrong_role() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn shedlock_364_a_stricter_default_isolation_changes_nothing() {
     let (database, mut raw) = database().await;
     let name = raw
@@ -305,6 +315,7 @@ fn settled(now: &Leadership) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn fountain_2368_the_sessions_time_zone_changes_nothing() {
     let (database, mut raw) = database().await;
     let name = raw
@@ -329,6 +340,7 @@ async fn fountain_2368_the_sessions_time_zone_changes_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn a_role_that_may_use_the_row_but_not_create_tables_is_enough() {
     let (database, mut raw) = database().await;
     raw.make_tables().await.expect("tables");
@@ -343,6 +355,7 @@ async fn a_role_that_may_use_the_row_but_not_create_tables_is_enough() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn missing_privilege_is_named() {
     let (database, mut raw) = database().await;
     raw.make_tables().await.expect("tables");
@@ -372,6 +385,7 @@ async fn traces(raw: &mut Raw) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn oban_651_a_followers_readings_write_nothing_on_postgres() {
     let cluster = Cluster::start().await.expect("a server of our own");
     let url = cluster.url("postgres");
@@ -443,6 +457,7 @@ async fn a_followers_readings_write_nothing_on_sqlite() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn named_lease_does_not_create_the_shared_table() {
     let (database, mut raw) = database().await;
     let named = aedile_tests_support::leases::named(&database.url(), "a", "job");

@@ -5,6 +5,7 @@ use aedile_tests_support::databases::{Database, Kind};
 use aedile_tests_support::leases::{Node, options, rarely_polling, shared_row};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn oban_847_a_clean_handover_takes_a_moment() {
     const ROUNDS: usize = 60;
     let database = Database::create(Kind::Postgres).await.expect("a database");
@@ -45,6 +46,7 @@ async fn oban_847_a_clean_handover_takes_a_moment() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn vault_2949_a_crash_is_taken_over_when_the_lease_lapses() {
     for kind in [Kind::Sqlite, Kind::Postgres] {
         const ROUNDS: usize = 3;

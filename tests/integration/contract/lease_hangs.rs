@@ -31,6 +31,7 @@ enum Hang {
 
 /// The cases run concurrently because they mostly wait. A long run ends 1,000 terms.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL"]
 async fn an_authority_ends_whatever_hangs() {
     tokio::join!(
         hangs(Hang::Network),

@@ -13,6 +13,7 @@ for_each_database!(sp1_cluster_163_blocked_executor_threads_delay_no_renewal);
 /// renewal leaves behind must then cost neither index entries nor space that
 /// grows without need.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn pgque_61_renewals_under_an_open_snapshot_stay_in_place() {
     let cluster = Cluster::start().await.expect("a server of our own");
     let url = cluster.url("postgres");

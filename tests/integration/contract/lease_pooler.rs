@@ -7,6 +7,7 @@ use aedile_tests_support::databases::{Cluster, Pooler, Raw};
 use aedile_tests_support::leases::{LIMIT, Node, TTL, clock, options, shared_row};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PgBouncer"]
 async fn authentik_23876_a_pooler_in_transaction_mode_is_enough() {
     let cluster = Cluster::start().await.expect("a server of our own");
     let mut direct = Raw::connect(&cluster.url("postgres"))

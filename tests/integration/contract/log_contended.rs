@@ -205,6 +205,7 @@ async fn a_distant_client_with_minimal_privileges_is_not_starved(kind: Kind) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PgBouncer"]
 async fn the_database_chooses_indexes_through_a_pooler() {
     let cluster = Cluster::start().await.unwrap();
     let pooler = Pooler::start(&cluster, 2).await.unwrap();
@@ -326,6 +327,7 @@ async fn a_request_that_arrives_after_its_deadline_is_declined(kind: Kind) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL"]
 async fn a_resend_waits_for_an_original_that_is_still_committing() {
     const BLOCKED: &str = "SELECT count(*) FROM pg_stat_activity \
         WHERE datname = current_database() AND wait_event_type = 'Lock'";

@@ -313,6 +313,7 @@ fn hex(bytes: &[u8]) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL"]
 async fn a_snapshot_between_insert_and_check_rolls_the_append_back() {
     let database = Database::create(Kind::Postgres).await.unwrap();
     a_snapshot_comes_between(&database).await;
@@ -410,6 +411,7 @@ async fn an_append_waits_for_one_that_is_under_way_and_lands_behind_it(kind: Kin
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL"]
 async fn no_transaction_stays_open() {
     let database = Database::create(Kind::Postgres).await.unwrap();
     let log = open(&database.url(), lagging()).await.unwrap();
@@ -432,6 +434,7 @@ async fn no_transaction_stays_open() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL"]
 async fn whatever_the_servers_default_isolation_is_the_check_sees_the_snapshot() {
     let database = Database::create(Kind::Postgres).await.unwrap();
     let mut raw = database.raw().await.unwrap();
@@ -570,6 +573,7 @@ async fn a_snapshot_under_the_write_lock_that_an_append_waits_for_sends_it_above
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL"]
 async fn a_snapshot_between_check_and_commit_leaves_the_append_right_behind_it() {
     let database = Database::create(Kind::Postgres).await.unwrap();
     let log = open(&database.url(), patient()).await.unwrap();

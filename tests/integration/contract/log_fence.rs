@@ -226,6 +226,7 @@ async fn a_takeover_waits(raw: &mut Raw) {
 
 /// Once the fence was read, no takeover comes before the row does.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL"]
 async fn a_takeover_after_the_fence_was_read_comes_after_the_row_on_postgres() {
     let (database, log, mut raw) = fresh(Kind::Postgres, patient()).await;
     let (mut watch, mut other) = (database.raw().await.unwrap(), database.raw().await.unwrap());
@@ -257,6 +258,7 @@ async fn a_takeover_after_the_fence_was_read_comes_after_the_row_on_postgres() {
 
 /// Yuzu #4015: a fence that is read in an old view admits the stale holder.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL"]
 async fn yuzu_4015_an_old_view_admits_the_stale_holder_on_postgres() {
     let (database, log, mut raw) = fresh(Kind::Postgres, LogOptions::default()).await;
     let mut weak = database.raw().await.unwrap();

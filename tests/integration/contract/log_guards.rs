@@ -223,6 +223,7 @@ async fn judged_inside_the_insert_it_lands_below_a_snapshot(kind: Kind) {
 
 /// Under REPEATABLE READ the check is answered from before the insert.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL"]
 async fn checked_in_an_old_view_it_lands_below_a_snapshot_on_postgres() {
     let kind = Kind::Postgres;
     let database = Database::create(kind).await.unwrap();

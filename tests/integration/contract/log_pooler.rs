@@ -19,17 +19,20 @@ const CLEAN: &str = "DO $$ BEGIN IF current_setting('statement_timeout') <> '0' 
      RAISE EXCEPTION 'something is left behind'; END IF; END $$";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PgBouncer"]
 async fn a_pooler_that_refuses_settings_is_enough() {
     // Two connections for all: a client meets now one, now the other.
     works(2, "").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PgBouncer"]
 async fn a_pooler_that_drops_settings_is_enough() {
     works(1, "ignore_startup_parameters = extra_float_digits, options").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PgBouncer"]
 async fn what_the_url_sets_is_never_dropped() {
     let cluster = Cluster::start().await.unwrap();
     for setting in ["", "ignore_startup_parameters = options"] {

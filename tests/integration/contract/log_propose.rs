@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use aedile_clock::UnixMillis;
+use aedile_log::internal::{OF_REQUEST, RequestRows};
 use aedile_log::{
     Answer, Log, LogError, LogOptions, NODE_KEPT, NodeRecord, RUNS_KEPT, Reader, RunRecord,
 };
@@ -40,6 +41,7 @@ async fn fresh(kind: Kind) -> (Database, Log) {
 /// With its older method the server takes so long that writers beside it take every
 /// place that a clean of 10 000 marks is sent to.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn large_values_are_compressed_in_little_time_on_postgres() {
     let (database, log) = fresh(Kind::Postgres).await;
     let value = "a value, ".repeat(9_000);
@@ -437,6 +439,33 @@ async fn records_are_kept_within_bounds(kind: Kind) {
         })
         .await
         .unwrap();
+    // Nor are the outcomes of requested runs, which only their own query lists.
+    for (plugin, id) in [("cleaner", "a"), ("cleaner", "b"), ("expiry", "c")] {
+        let outcome = RunRecord {
+            plugin: format!("{OF_REQUEST}{plugin}"),
+            digest: id.to_owned(),
+            ..run.clone()
+        };
+        records.run(&outcome).await.unwrap();
+    }
+    for (plugin, id, expected) in [
+        (None, None, "cba"),
+        (Some("cleaner"), None, "ba"),
+        (Some("cleaner"), Some("a"), "a"),
+    ] {
+        let rows = RequestRows {
+            plugin,
+            id,
+            limit: u32::MAX,
+        }
+        .of_reader(&reader)
+        .await
+        .unwrap();
+        assert_eq!(
+            String::from_iter(rows.into_iter().map(|row| row.digest)),
+            expected
+        );
+    }
     let more = 5;
     for number in 0..u64::from(RUNS_KEPT) + more {
         run.epoch = number;

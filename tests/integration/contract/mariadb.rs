@@ -37,6 +37,7 @@ async fn refused(url: &str) -> LogError {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs MariaDB"]
 async fn a_server_that_is_read_only_has_the_wrong_role_whoever_may_write() {
     let (_cluster, root, mut raw) = server().await;
     raw.run("CREATE USER app IDENTIFIED BY 'app'; GRANT ALL ON meta.* TO app")
@@ -64,6 +65,7 @@ async fn a_server_that_is_read_only_has_the_wrong_role_whoever_may_write() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs MariaDB"]
 async fn whatever_the_servers_defaults_are_a_session_has_its_own() {
     let (_cluster, url, mut raw) = server().await;
     raw.run(
@@ -116,6 +118,7 @@ async fn whatever_the_servers_defaults_are_a_session_has_its_own() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs MariaDB"]
 async fn rights_on_the_tables_are_enough_and_those_that_lack_are_named() {
     let (database, mut raw) = database().await;
     open(&database.url(), LogOptions::default())
@@ -168,6 +171,7 @@ async fn rights_on_the_tables_are_enough_and_those_that_lack_are_named() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs MariaDB"]
 async fn a_snapshot_between_insert_and_check_takes_the_append_out_again() {
     let (database, mut raw) = database().await;
     let mut watch = database.raw().await.unwrap();
@@ -202,6 +206,7 @@ fn ask(log: &Log) -> tokio::task::JoinHandle<aedile_log::Answer> {
 /// While a snapshot is being written, which takes long if it is large, appends
 /// go on: they read which is there without a lock.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs MariaDB"]
 async fn a_snapshot_that_is_being_written_holds_up_no_append() {
     let (database, mut raw) = database().await;
     let log = open(&database.url(), patient()).await.unwrap();
@@ -221,6 +226,7 @@ async fn a_snapshot_that_is_being_written_holds_up_no_append() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs MariaDB"]
 async fn a_refused_append_leaves_no_transaction_open() {
     let (database, mut raw) = database().await;
     let log = open(&database.url(), lagging()).await.unwrap();

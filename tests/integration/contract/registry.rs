@@ -54,6 +54,7 @@ async fn refused(client: &Registry, reference: &OciReference) -> SupplyError {
 }
 
 #[tokio::test]
+#[ignore = "needs an OCI registry"]
 async fn pull_returns_the_pushed_module() {
     let server = Server::start();
     let client = client(options());
@@ -92,6 +93,7 @@ async fn pull_returns_the_pushed_module() {
 }
 
 #[tokio::test]
+#[ignore = "needs an OCI registry"]
 async fn istio_37463_a_tag_that_moves_changes_nothing_that_was_pulled() {
     let server = Server::start();
     let client = client(options());
@@ -138,6 +140,7 @@ fn descriptor(kind: &str) -> Value {
 }
 
 #[tokio::test]
+#[ignore = "needs an OCI registry"]
 async fn higress_4528_a_layout_that_is_not_ours_is_named_by_its_types() {
     let server = Server::start();
     let client = client(options());
@@ -188,6 +191,7 @@ async fn higress_4528_a_layout_that_is_not_ours_is_named_by_its_types() {
 }
 
 #[tokio::test]
+#[ignore = "needs an OCI registry"]
 async fn a_changed_byte_is_found() {
     let server = Server::start();
     let client = client(options());
@@ -225,6 +229,7 @@ async fn a_changed_byte_is_found() {
 }
 
 #[tokio::test]
+#[ignore = "needs an OCI registry"]
 async fn a_module_over_the_limit_is_not_fetched() {
     let server = Server::start();
     let tag = at(&server, "kv-ttl:1");
@@ -244,6 +249,7 @@ async fn a_module_over_the_limit_is_not_fetched() {
 }
 
 #[tokio::test]
+#[ignore = "needs an OCI registry"]
 async fn istio_53279_a_registry_that_is_down_says_so_and_is_worth_a_retry() {
     let mut server = Server::start();
     let client = client(RegistryOptions {
@@ -287,11 +293,13 @@ async fn assert_tls_failure(server: &Server, remedy: &str) {
 }
 
 #[tokio::test]
+#[ignore = "needs an OCI registry"]
 async fn a_plain_http_registry_is_reported_with_the_missing_flag() {
     assert_tls_failure(&Server::start(), "--plain-http").await;
 }
 
 #[tokio::test]
+#[ignore = "needs an OCI registry"]
 async fn an_unknown_ca_is_reported_with_how_to_trust_it() {
     let certificates = Certificates::generate();
     let server = Server::start_with_tls(
@@ -302,6 +310,7 @@ async fn an_unknown_ca_is_reported_with_how_to_trust_it() {
 }
 
 #[tokio::test]
+#[ignore = "needs an OCI registry"]
 async fn a_ca_certificate_used_by_the_server_is_reported_as_invalid() {
     let certificates = Certificates::generate();
     let server = Server::start_with_tls(&certificates.path("ca.crt"), &certificates.path("ca.key"));
@@ -309,6 +318,7 @@ async fn a_ca_certificate_used_by_the_server_is_reported_as_invalid() {
 }
 
 #[tokio::test]
+#[ignore = "needs an OCI registry"]
 async fn an_authenticated_registry_requires_the_password() {
     let server = Server::start_with_users();
     let tag = at(&server, "team/kv-ttl:1");
@@ -349,6 +359,7 @@ async fn an_authenticated_registry_requires_the_password() {
 }
 
 #[tokio::test]
+#[ignore = "needs an OCI registry"]
 async fn a_push_needs_a_tag_and_a_module() {
     let server = Server::start();
     let client = client(options());

@@ -9,6 +9,7 @@ use aedile_tests_support::moto::Moto;
 use aedile_tests_support::stores::{OPEN, open, options};
 
 #[tokio::test]
+#[ignore = "needs Moto"]
 async fn a_file_of_several_parts_appears_whole_or_not_at_all() {
     let (dir, server) = (tempfile::tempdir().unwrap(), Moto::start(None).await);
     for store in [

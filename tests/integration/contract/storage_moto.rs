@@ -22,6 +22,7 @@ async fn all_keys(store: &Store, page: usize) -> Vec<String> {
 }
 
 #[tokio::test]
+#[ignore = "needs Moto"]
 async fn objects_are_read_listed_and_deleted() {
     let server = Moto::start(None).await;
     let store = open(&server.uri(), options());
@@ -50,6 +51,7 @@ async fn objects_are_read_listed_and_deleted() {
 }
 
 #[tokio::test]
+#[ignore = "needs Moto"]
 async fn bucket_settings_are_detected() {
     let server = Moto::start(None).await;
     let store = open(&server.uri(), options());

@@ -7,8 +7,8 @@ use std::path::Path;
 use aedile_tests_support::binary;
 use aedile_tests_support::captured::Captured;
 use aedile_tests_support::databases::{Database, Kind};
-use aedile_tests_support::environment::closed_port;
 use aedile_tests_support::inspect;
+use aedile_tests_support::port::closed_port;
 use aedile_tests_support::s3::{self, S3Server};
 
 /// Run it; demand the exit code and that each part is said.

@@ -47,6 +47,7 @@ async fn code_is_reused_until_it_is_damaged_or_others_can_write_it() {
     fs::remove_file(&entry).unwrap();
     fs::set_permissions(&cache, fs::Permissions::from_mode(0o777)).unwrap();
     assert_says(&plan("DIR/cache"), "another user can write");
-    plan("DIR/large.toml/cache");
+    let warned = plan("DIR/large.toml/cache");
+    assert_eq!(warned.matches("cannot be used").count(), 1, "{warned}");
     assert!(!entry.exists());
 }

@@ -6,9 +6,10 @@ use aedile_state::Dialect;
 use aedile_tests_support::binary::{self, Node};
 use aedile_tests_support::certificates::Certificates;
 use aedile_tests_support::databases::{Cluster, Database, Kind, Pooler, Raw};
-use aedile_tests_support::environment::{BOUND, Environment, closed_port, drained, leader};
+use aedile_tests_support::environment::{BOUND, Environment, drained, leader};
 use aedile_tests_support::for_each_server;
 use aedile_tests_support::picomq::Picomq;
+use aedile_tests_support::port::closed_port;
 use aedile_tests_support::proxy::Proxy;
 use aedile_tests_support::{catalog, inspect};
 

@@ -4,8 +4,9 @@
 
 use aedile_tests_support::certificates::Certificates;
 use aedile_tests_support::databases::Kind;
-use aedile_tests_support::environment::{Environment, closed_port};
+use aedile_tests_support::environment::Environment;
 use aedile_tests_support::moto::Moto;
+use aedile_tests_support::port::closed_port;
 use aedile_tests_support::s3::{self, ACCESS_KEY_ID, S3Server, SECRET_ACCESS_KEY};
 use aedile_tests_support::{binary, catalog};
 

@@ -236,6 +236,9 @@ async fn a_pod_starts_as_its_manifest_says_and_its_probes_are_answered() {
         &store.uri(),
     );
     swap(&mut environment, "AEDILE_ADMIN", ":7460", ":0");
+    let mount = container["volumeMounts"][0]["mountPath"].as_str().unwrap();
+    let volume = dir.path().to_str().unwrap();
+    swap(&mut environment, "AEDILE_CACHE_DIR", mount, volume);
     // What the secret holds, by the command at the head of the file.
     let secret = manifest.split("--from-literal=").skip(1);
     for name in secret.map(|rest| rest.split('=').next().unwrap()) {

@@ -92,7 +92,7 @@ async fn a_delete_reaches_the_owner_once_and_is_confirmed_by_the_log() {
         (Dialect::Retention, "topic/", "topic/tmp.a", 2),
     ] {
         let mut pico = cluster(dialect).await;
-        let (entry, owner) = (Api::start().await, Api::start().await);
+        let (entry, owner) = (Api::start(), Api::start());
         let register = Command::RegisterNode {
             node: NodeId(2),
             node_epoch: 1,
@@ -157,7 +157,7 @@ async fn a_change_to_any_partition_just_before_the_request_stops_the_delete() {
         (vec![create, partition(2, 2)], "has gained stream 2"),
         (vec![prepare, commit_at(&[2], 1)], "has received data"),
     ] {
-        let (mut pico, api) = (cluster(Dialect::Retention).await, Api::start().await);
+        let (mut pico, api) = (cluster(Dialect::Retention).await, Api::start());
         let pass = node(&pico, Dialect::Retention, &api, "--until-idle");
         api.identify(&mut pico, "topic/").await;
         let requests = heads(&api, 2).await;
@@ -171,13 +171,13 @@ async fn a_change_to_any_partition_just_before_the_request_stops_the_delete() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn another_cluster_is_detected_by_the_probe_or_by_a_delete_missing_from_the_log() {
     let (pico, mut twin) = (cluster(Dialect::Base).await, cluster(Dialect::Base).await);
-    let api = Api::start().await;
+    let api = Api::start();
     let pass = node(&pico, Dialect::Base, &api, "--until-idle");
     api.identify(&mut twin, "/").await;
     api.finish(pass).await;
     assert_says(&log(&pico), "another cluster");
 
-    let api = Api::start().await;
+    let api = Api::start();
     let pass = node(&twin, Dialect::Base, &api, "--until-idle");
     api.identify(&mut twin, "/").await;
     api.expect(&["HEAD"]).await.reply(OFFSETS).await;
@@ -191,7 +191,7 @@ async fn another_cluster_is_detected_by_the_probe_or_by_a_delete_missing_from_th
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_plan_makes_the_catalog_checks_and_sends_nothing() {
-    let (mut pico, api) = (cluster(Dialect::Retention).await, Api::start().await);
+    let (mut pico, api) = (cluster(Dialect::Retention).await, Api::start());
     let plan = "plan --plugin-dir DIR --dialect retention";
     assert_says(&pico.aedile(0, plan), "set --picomq-url");
     let plan = format!("{plan} --picomq-url {}", api.url());
@@ -236,7 +236,7 @@ async fn uncommitted_records_or_a_silent_owner_in_any_partition_stop_the_delete(
         (1, &*ahead, "is in use: stream 0 ends at offset 2"),
         (1, "503 Service Unavailable", "answered 503"),
     ] {
-        let (mut pico, api) = (cluster(Dialect::Retention).await, Api::start().await);
+        let (mut pico, api) = (cluster(Dialect::Retention).await, Api::start());
         let pass = node(&pico, Dialect::Retention, &api, "--until-idle");
         api.identify(&mut pico, "topic/").await;
         let mut requests = heads(&api, 2).await;

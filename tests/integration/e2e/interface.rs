@@ -7,9 +7,10 @@ use aedile_tests_support::binary::run_for;
 use serde_json::Value;
 
 /// One line for each item: `KIND NAME: MEMBER MEMBER ...`.
-const RELEASED: [&str; 2] = [
+const RELEASED: [&str; 3] = [
     include_str!("../../compat/released/4f33a1e/interface.txt"),
     include_str!("../../compat/released/c876ba0/interface.txt"),
+    include_str!("../../compat/released/946db57/interface.txt"),
 ];
 const REFERENCE: &str = include_str!("../../../host/cli/reference.toml");
 // Other tests check these two against a running node.

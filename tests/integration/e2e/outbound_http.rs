@@ -159,7 +159,7 @@ fn redirect(status: u16, location: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn secret_headers_are_added_reread_and_hidden_from_the_plugin() {
-    let server = Api::start().await;
+    let server = Api::start();
     let mut calls =
         [INVALID, 401, DENIED, 204, UNAVAILABLE].map(|expected| post(&server, expected));
     calls[0].header = ("Range", "bytes=0-3");
@@ -204,7 +204,7 @@ async fn secret_headers_are_added_reread_and_hidden_from_the_plugin() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn redirects_are_checked_and_carry_no_secret_to_another_origin() {
-    let (first, second, unlisted) = (Api::start().await, Api::start().await, Api::start().await);
+    let (first, second, unlisted) = (Api::start(), Api::start(), Api::start());
     let pico =
         cluster(&[204, UNLISTED, DENIED, LIMIT].map(|expected| post(&first, expected))).await;
     let [a, b] = [&first, &second].map(|server| format!("{} X-Key=env:HOOK_KEY", allow(server)));
@@ -247,7 +247,7 @@ async fn redirects_are_checked_and_carry_no_secret_to_another_origin() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn oversized_endless_stalled_and_missing_responses_are_typed_errors() {
-    let server = Api::start().await;
+    let server = Api::start();
     let expected = [TOO_LARGE, TOO_LARGE, TIMEOUT, UNAVAILABLE];
     let pico = cluster(&expected.map(|expected| post(&server, expected))).await;
     let pass = pass(&pico, &[&allow(&server)]);
@@ -266,8 +266,8 @@ async fn oversized_endless_stalled_and_missing_responses_are_typed_errors() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn invalid_unlisted_and_picomq_requests_are_not_sent() {
-    let (server, unlisted) = (Api::start().await, Api::start().await);
-    let (api, node) = (Api::start().await, Api::start().await);
+    let (server, unlisted) = (Api::start(), Api::start());
+    let (api, node) = (Api::start(), Api::start());
     let mut calls = vec![
         post(&unlisted, UNLISTED),
         post(&api, DENIED),
@@ -312,7 +312,7 @@ async fn invalid_unlisted_and_picomq_requests_are_not_sent() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dry_runs_report_the_request_and_send_nothing() {
-    let (server, other) = (Api::start().await, Api::start().await);
+    let (server, other) = (Api::start(), Api::start());
     let pico = cluster(&[post(&server, 200)]).await;
     let (plan, test) = ("plan --plugin-dir DIR", "plugin test DIR/hook.wasm");
     for command in [&format!("{plan} {}", allow(&server)), test] {
@@ -331,7 +331,7 @@ async fn dry_runs_report_the_request_and_send_nothing() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_admin_listener_is_refused_and_a_request_ends_with_the_lease() {
-    let server = Api::start().await;
+    let server = Api::start();
     let pico = cluster(&[DENIED, 200, 200].map(|expected| post(&server, expected))).await;
     write(
         &pico,
@@ -355,7 +355,7 @@ async fn the_admin_listener_is_refused_and_a_request_ends_with_the_lease() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn origins_are_reloaded_unless_the_file_is_invalid() {
-    let server = Api::start().await;
+    let server = Api::start();
     let call = Call {
         url: server.url(),
         ..post(&server, 200)

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 
 use aedile_tests_support::databases::Kind;
 use aedile_tests_support::environment::{BOUND, Environment, drained, logged};
+use aedile_tests_support::port::Port;
 use aedile_tests_support::wait::until;
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::common::v1::KeyValue;
@@ -24,7 +25,8 @@ struct Got {
 }
 
 /// Take what comes at an address, for as long as the test's process lives.
-fn collect(listener: TcpListener) -> Arc<Mutex<Got>> {
+fn collect(port: &Port) -> Arc<Mutex<Got>> {
+    let listener = TcpListener::bind(port.address()).expect("the port is reserved");
     let got = Arc::new(Mutex::new(Got::default()));
     let all = got.clone();
     std::thread::spawn(move || {
@@ -78,16 +80,11 @@ fn texts(attributes: Vec<KeyValue>) -> BTreeMap<String, String> {
     attributes.into_iter().filter_map(text).collect()
 }
 
-fn free() -> (TcpListener, SocketAddr) {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
-    let address = listener.local_addr().expect("it has one");
-    (listener, address)
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_tick_is_a_span_with_its_host_calls_below_it() {
-    let (listener, address) = free();
-    let got = collect(listener);
+    let port = Port::reserve().expect("a port is free");
+    let address = port.address();
+    let got = collect(&port);
     let env = Environment::new(Kind::Sqlite, 4, 20).await;
     let url = format!("http://user:hunter2-otlp==@{address}");
     let mut node = env.node("a", &["--otlp", &url]);
@@ -136,14 +133,13 @@ async fn a_tick_is_a_span_with_its_host_calls_below_it() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unreachable_collector_is_reported_once() {
-    let (listener, address) = free();
-    drop(listener);
+    let port = Port::reserve().expect("a port is free");
+    let address = port.address();
     let env = Environment::new(Kind::Sqlite, 4, 20).await;
     let mut node = env.node("a", &["--otlp", &format!("http://{address}")]);
     drained(&mut env.raw().await, BOUND).await;
     logged(&node, "cannot send traces").await;
-    let listener = TcpListener::bind(address).expect("the port is still free");
-    let got = collect(listener);
+    let got = collect(&port);
     until("traces", BOUND, async || {
         (!got.lock().expect("nobody panicked").spans.is_empty()).then_some(())
     })

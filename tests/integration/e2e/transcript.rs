@@ -59,6 +59,11 @@ async fn commands_of_c876ba0_keep_their_exit_codes_and_json_fields() {
     replay("c876ba0", 2, "archive.wasm", "archive").await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn commands_of_946db57_keep_their_exit_codes_and_json_fields() {
+    replay("946db57", 3, "echo.wasm", "echo").await;
+}
+
 /// Replays a release's transcript on the fixture of this format, which has this plugin.
 async fn replay(release: &str, format: u32, module: &str, plugin: &str) {
     let dir = tempfile::tempdir().unwrap();

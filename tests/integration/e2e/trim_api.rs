@@ -69,11 +69,7 @@ async fn a_trim_reaches_the_owner_and_a_lost_reply_is_not_retried() {
         (Dialect::Base, "/", "/logs/api "),
         (Dialect::Retention, "topic/", "/logs/api?partition=3 "),
     ] {
-        let (mut pico, entry, owner) = (
-            cluster(dialect).await,
-            Api::start().await,
-            Api::start().await,
-        );
+        let (mut pico, entry, owner) = (cluster(dialect).await, Api::start(), Api::start());
         pico.send(vec![Command::RegisterNode {
             node: NodeId(2),
             node_epoch: 1,
@@ -112,7 +108,7 @@ async fn a_new_hold_or_a_reused_name_stops_the_trim() {
         (hold, "is held"),
         (name("/logs/api", 9), "does not lead to stream 0"),
     ] {
-        let (mut pico, api) = (cluster(Dialect::Base).await, Api::start().await);
+        let (mut pico, api) = (cluster(Dialect::Base).await, Api::start());
         let pass = pass(&pico, &api);
         api.identify(&mut pico, "/").await;
         let head = api.expect(&["HEAD"]).await;
@@ -130,12 +126,12 @@ async fn a_new_hold_or_a_reused_name_stops_the_trim() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nothing_is_trimmed_in_a_twin_cluster_or_under_a_name_prefix() {
     let (mut pico, mut twin) = (cluster(Dialect::Base).await, cluster(Dialect::Base).await);
-    let api = Api::start().await;
+    let api = Api::start();
     let node = pass(&pico, &api);
     api.identify(&mut twin, "/").await;
     assert_ne!(api.finish(node).await, Some(0));
 
-    let api = Api::start().await;
+    let api = Api::start();
     let node = pass(&pico, &api);
     api.identify(&mut pico, "/tenant/").await;
     assert_ne!(api.finish(node).await, Some(0));
@@ -144,12 +140,12 @@ async fn nothing_is_trimmed_in_a_twin_cluster_or_under_a_name_prefix() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn contradictory_offsets_or_a_redirect_elsewhere_stop_the_trim() {
     let mut pico = cluster(Dialect::Base).await;
-    let unregistered = Api::start().await;
+    let unregistered = Api::start();
     for response in [
         OFFSETS.replace("Seq: 0", "Seq: 1"),
         format!("307 Moved\r\nLocation: {}/logs/api", unregistered.url()),
     ] {
-        let api = Api::start().await;
+        let api = Api::start();
         let again = pass(&pico, &api);
         api.identify(&mut pico, "/").await;
         api.expect(&["HEAD"]).await.reply(&response).await;
@@ -161,7 +157,7 @@ async fn contradictory_offsets_or_a_redirect_elsewhere_stop_the_trim() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_trim_through_the_api_is_counted() {
-    let (mut pico, api) = (cluster(Dialect::Base).await, Api::start().await);
+    let (mut pico, api) = (cluster(Dialect::Base).await, Api::start());
     let node = node(&pico, &api, "--admin=127.0.0.1:0");
     api.identify(&mut pico, "/").await;
     api.expect(&["HEAD"]).await.reply(OFFSETS).await;
@@ -186,7 +182,7 @@ async fn trimming_through_the_log_warns() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_closed_stream_is_trimmed_after_its_owner_reopens_it() {
     for (dialect, prefix) in [(Dialect::Kafka, "/"), (Dialect::Retention, "topic/")] {
-        let (mut pico, api) = (cluster(dialect).await, Api::start().await);
+        let (mut pico, api) = (cluster(dialect).await, Api::start());
         let (node, node_epoch, stream) = (NODE.node, NODE.epoch, StreamId(0));
         pico.send(vec![Command::CloseStream {
             node,

@@ -3,8 +3,11 @@
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use std::fs;
+use std::io::Write as _;
+use std::process::Stdio;
 
 use aedile_state::{Command, Dialect};
+use aedile_tests_support::binary;
 use aedile_tests_support::databases::Kind;
 use aedile_tests_support::guests::modules::Module;
 use aedile_tests_support::picomq::{Picomq, assert_says};
@@ -104,6 +107,7 @@ async fn purging_a_removed_plugin_spares_the_others() {
         [&preview["purged"]["keys"], &preview["purged"]["files"]],
         [1, 2]
     );
+    assert_eq!(preview["files"], json!(["aedile/data/notes/out/report"]));
     assert!(gone.iter().all(|file| file.exists()));
     assert_eq!(
         pico.json("plugin prune notes --purge")["purged"],
@@ -115,4 +119,43 @@ async fn purging_a_removed_plugin_spares_the_others() {
         keys(&mut pico, "aedile/kv/").await,
         ["aedile/kv/notes-two/k"]
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn purge_asks_first_on_a_terminal() {
+    let mut pico = Picomq::new(Kind::Sqlite, Dialect::Base, 2).await;
+    let [_, file] = deploy(&mut pico, "notes").await;
+    pico.aedile(0, "plugin remove notes");
+    let purge = |flags: &str, answer: &str| {
+        let line = format!(
+            "{} plugin prune notes --purge {flags}",
+            binary::path().display()
+        );
+        let mut child = binary::unconfigured("script")
+            .args(["--quiet", "--return", "--command", &line, "/dev/null"])
+            .env("AEDILE_META_URL", pico.url())
+            .env(
+                "AEDILE_STORAGE",
+                format!("-2@file://{}/objects", pico.dir().display()),
+            )
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()
+            .expect("script is needed (Debian and Ubuntu: apt install bsdutils)");
+        writeln!(child.stdin.as_ref().unwrap(), "{answer}").unwrap();
+        // Closing the input would end the session.
+        let _input = child.stdin.take();
+        let output = child.wait_with_output().unwrap();
+        (
+            output.status.code(),
+            String::from_utf8(output.stdout).unwrap(),
+        )
+    };
+    for (answer, code) in [("", 2), ("no", 2), ("y", 0)] {
+        let (status, shown) = purge("", answer);
+        assert_eq!(status, Some(code), "{shown}");
+        assert_says(&shown, "aedile/data/notes/out/report");
+        assert_eq!(file.exists(), code != 0);
+    }
+    assert_eq!(purge("--yes", "no").0, Some(0));
 }

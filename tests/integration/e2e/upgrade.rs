@@ -1,5 +1,5 @@
-//! Data written by Aedile 4f33a1e (format version 1) and c876ba0 (format version 2) opens whole
-//! and keeps working.
+//! Data written by Aedile 4f33a1e (format version 1), c876ba0 (2) and 946db57 (3) opens whole and
+//! keeps working.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::path::Path;
@@ -180,4 +180,49 @@ async fn exports_and_plugins_of_format_2_work_on_the_newest_dialect() {
     );
     pico.aedile(0, "plugin import DIR/old/bundle");
     assert_says(&pico.json("plan")["plugins"].to_string(), "archive");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_database_of_format_3_keeps_its_archive_orphan_ages_and_run_input() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    unpack(3, dir);
+    let url = format!("sqlite:{}/meta.db", dir.display());
+    let commands = [
+        "hold list",
+        "runs",
+        "lease history",
+        "plugin history archive",
+        "plugin history echo",
+    ];
+    assert_outputs_kept(dir, &url, &commands);
+    let storage = format!("-2@file://{}/objects", dir.display());
+    let aedile = |url: &str, line: &str| {
+        let args: Vec<_> = line.split(' ').chain(["--json"]).collect();
+        let place = [("AEDILE_META_URL", url), ("AEDILE_STORAGE", &*storage)];
+        json_with(0, &args, &place)
+    };
+    let recorded =
+        |name| serde_json::from_slice::<Value>(&std::fs::read(dir.join(name)).unwrap()).unwrap();
+    assert_superset(&aedile(&url, "backup list"), &recorded("backup-list.json"));
+    let empty = format!("sqlite:{}/empty.db", dir.display());
+    let (preview, then) = (aedile(&empty, "restore"), recorded("restore.json"));
+    assert_superset(&preview["base"], &then["base"]);
+    assert_superset(&preview["streams"], &then["streams"]);
+
+    // A grace period that started again would keep the orphan.
+    aedile(&url, "store confirm");
+    let pass = aedile(&url, "run --until-idle --orphan-grace 1m");
+    assert_eq!(pass["totals"]["deleted"], 1, "{pass}");
+    let reader = Reader::open(&url.parse().unwrap(), &wait::clock()).await;
+    let reader = reader.unwrap();
+    let state = reader.view().await.unwrap().state;
+    reader.close().await;
+    let input = state.kv_get("aedile/kv/echo/input").unwrap();
+    assert_eq!(input, br#"{"from":"946db57"}"#);
+    assert_eq!(state.counts().marks, 1, "the hold is kept");
+
+    let bundle = dir.join("bundle");
+    aedile(&url, "plugin remove echo");
+    aedile(&url, &format!("plugin import {}", bundle.display()));
 }

@@ -45,6 +45,7 @@ const LOST: &[&str] = &["AedileHeldDataLost"];
 const JUMPED: &[&str] = &["AedileClockJumped", "AedileClockOff"];
 const BREAKER: &[&str] = &["AedileOrphanBreaker"];
 const BACKUP: &[&str] = &["AedileBackupStale"];
+const PARTS: &[&str] = &["AedilePartsBlocked"];
 const UNCOMMITTED: &[&str] = &["AedileUncommittedRecords"];
 const TWO_LEADERS: &[&str] = &["AedileTwoLead"];
 
@@ -129,7 +130,7 @@ impl Monitored {
     }
 }
 
-fn serve(cluster: &mut Cluster, name: &str, flags: &str) -> (Process, Api) {
+pub(crate) fn serve(cluster: &mut Cluster, name: &str, flags: &str) -> (Process, Api) {
     let node = cluster.node(name, flags);
     let options = AdminOptions {
         token: Some(Token::new(TOKEN).unwrap()),
@@ -176,6 +177,7 @@ fn every_alert_has_a_test() {
         JUMPED,
         BREAKER,
         BACKUP,
+        PARTS,
         UNCOMMITTED,
     ]
     .concat();
@@ -407,4 +409,27 @@ fn unwritable_archive_raises_an_alert() {
     let mut node = Monitored::start(cluster, "");
     node.until(|samples| leads(samples) && samples.last("aedile_backup_failing") == Some(1.0));
     node.samples.raises(BACKUP);
+}
+
+#[test]
+fn blocked_parts_raise_an_alert_and_parts_in_the_trash_do_not() {
+    let mut node = Monitored::start(Cluster::new(Base, 1), "");
+    let [(deleted, _), (trimmed, composite)] = [(); 2].map(|()| {
+        let (stream, parts) = node.cluster.commit(2);
+        (stream, node.cluster.link(stream, &parts))
+    });
+    node.until(leads);
+    node.scrape();
+    node.cluster.delete(deleted);
+    (0..4).for_each(|_| node.scrape());
+    assert_eq!(node.samples.last("aedile_parts_blocked"), Some(0.0));
+
+    // No live object is left to identify the store.
+    node.cluster.delete(STREAM);
+    node.cluster.trim(trimmed, 2);
+    node.cluster.destroy_without_parts(trimmed, composite);
+    node.until(|samples| samples.last("aedile_parts_blocked") == Some(1.0));
+    node.cluster
+        .prints("status", "leaked parts cannot be deleted");
+    node.samples.raises(PARTS);
 }

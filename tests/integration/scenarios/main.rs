@@ -3,8 +3,10 @@
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 mod alerts;
+mod approvals;
 mod authoring;
 mod cluster;
+mod cluster_view;
 mod coexistence;
 mod deploy;
 mod dialects;
@@ -13,6 +15,9 @@ mod leases;
 mod lifecycle;
 mod parked;
 mod plugin_files;
+mod plugin_state;
+mod requested;
+mod rollbacks;
 mod settings;
 mod status;
 mod store;

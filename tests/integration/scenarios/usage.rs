@@ -115,3 +115,17 @@ fn every_command_says_that_the_breaker_blocks_an_orphan() {
     cluster.aedile(0, r#"plugin run orphans --wait --input {"approve":3}"#);
     assert_eq!(cluster.stored_below(5), [0, 1]);
 }
+
+#[test]
+fn usage_and_explain_show_the_trash() {
+    let mut cluster = Cluster::new(aedile_state::Dialect::Base, 3);
+    let (stream, parts) = cluster.commit(2);
+    cluster.link(stream, &parts);
+    cluster.leading("anna", "");
+    cluster.wait_for_key("aedile/composites");
+    cluster.delete(stream);
+    cluster.advance(std::time::Duration::from_secs(90));
+    let notes = cluster.json(0, "usage")["notes"].to_string();
+    assert!(notes.contains("the trash has 2 of"), "{notes}");
+    cluster.prints(&format!("explain {}", parts[0].0), "trash");
+}

@@ -65,6 +65,61 @@ pub const KINDS: [&str; 44] = [
     "wall clock steps",
 ];
 
+/// The same for [`Suite::Commands`].
+const COMMAND_KINDS: [&str; 13] = [
+    "a leader promoted a canary",
+    "a leader rolled back",
+    "a plugin was redeployed",
+    "a removal cancelled a request",
+    "a request failed",
+    "a request succeeded",
+    "a request succeeded in a later attempt",
+    "a request used all its attempts",
+    "a running request was cancelled",
+    "a waiting request was cancelled",
+    "the leases were frozen",
+    "the operator promoted a canary",
+    "the operator rolled back",
+];
+
+/// A family of plans.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Suite {
+    /// [`Plan::of`].
+    #[default]
+    Faults,
+    /// [`Plan::with_commands`].
+    Commands,
+}
+
+impl Suite {
+    /// All suites.
+    pub const ALL: [Self; 2] = [Self::Faults, Self::Commands];
+
+    /// The beginning of its test's name.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Faults => "random_faults",
+            Self::Commands => "random_commands",
+        }
+    }
+
+    /// A seed's plan.
+    pub fn plan(self, seed: u64) -> Plan {
+        match self {
+            Self::Faults => Plan::of(seed),
+            Self::Commands => Plan::with_commands(seed),
+        }
+    }
+
+    fn kinds(self) -> &'static [&'static str] {
+        match self {
+            Self::Faults => &KINDS,
+            Self::Commands => &COMMAND_KINDS,
+        }
+    }
+}
+
 /// Campaigns with at least this many seeds must cover all of [`KINDS`].
 const MANY: u64 = 1000;
 
@@ -88,8 +143,8 @@ pub fn number(name: &str) -> Option<u64> {
 const KEEP: &str = "AEDILE_SIM_KEEP";
 
 /// Returns the seed's plan, limited to the faults listed in [`KEEP`] if that is set.
-fn plan(seed: u64) -> Plan {
-    let plan = Plan::of(seed);
+fn plan(suite: Suite, seed: u64) -> Plan {
+    let plan = suite.plan(seed);
     let Ok(kept) = std::env::var(KEEP) else {
         return plan;
     };
@@ -102,21 +157,22 @@ fn plan(seed: u64) -> Plan {
 }
 
 /// Returns the shell command that reproduces a plan.
-fn again(plan: &Plan) -> String {
+fn again(suite: Suite, plan: &Plan) -> String {
     let kept = plan.kept.as_ref().map(|kept| {
         let kept: Vec<String> = kept.iter().map(ToString::to_string).collect();
         format!(" {KEEP}={}", kept.join(","))
     });
     format!(
-        "AEDILE_SIM_SEED={}{} cargo test --workspace --test simulation -- --nocapture random_faults",
+        "AEDILE_SIM_SEED={}{} cargo test --workspace --test simulation -- --nocapture {}",
         plan.seed,
-        kept.unwrap_or_default()
+        kept.unwrap_or_default(),
+        suite.name()
     )
 }
 
 /// Minimises a failing plan by removing faults as long as it still fails: half of them at a
 /// time at first, then smaller groups.
-fn shrink(plan: Plan, violation: (Duration, String)) -> (Plan, (Duration, String)) {
+fn shrink(suite: Suite, plan: Plan, violation: (Duration, String)) -> (Plan, (Duration, String)) {
     let all: Vec<usize> = (0..plan.faults.len()).collect();
     let seed = plan.seed;
     let mut kept = plan.kept.clone().unwrap_or(all);
@@ -128,7 +184,7 @@ fn shrink(plan: Plan, violation: (Duration, String)) -> (Plan, (Duration, String
         while start < kept.len() {
             let mut fewer = kept.clone();
             fewer.drain(start..(start + size).min(kept.len()));
-            let plan = Plan::of(seed).keep(&fewer);
+            let plan = suite.plan(seed).keep(&fewer);
             if let Some(violation) = run(&plan, false).violation {
                 found = (plan, violation);
                 kept = fewer;
@@ -147,6 +203,8 @@ fn shrink(plan: Plan, violation: (Duration, String)) -> (Plan, (Duration, String
 /// Which seeds to run, and in how many processes.
 #[derive(Clone, Copy, Debug)]
 pub struct Campaign {
+    /// The plans to run.
+    pub suite: Suite,
     /// The first seed.
     pub first: u64,
     /// The number of seeds.
@@ -158,6 +216,7 @@ pub struct Campaign {
 /// The results of a campaign.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Ended {
+    suite: Suite,
     /// The number of seeds run.
     pub seeds: u64,
     /// The elapsed real time.
@@ -172,12 +231,13 @@ impl Campaign {
     /// Reads the first seed from `AEDILE_SIM_SEED`, the seed count from `AEDILE_SIM_SEEDS`
     /// and the process count from `AEDILE_SIM_PROCESSES`. The seed count defaults to 1 if a
     /// first seed is set, and to `seeds` otherwise.
-    pub fn from_environment(seeds: u64) -> Self {
+    pub fn from_environment(suite: Suite, seeds: u64) -> Self {
         let first = number("AEDILE_SIM_SEED");
         let alone = first.map(|_| 1);
         let processes = number("AEDILE_SIM_PROCESSES").and_then(|all| all.try_into().ok());
         let cores = || thread::available_parallelism().map_or(1, |cores| cores.get());
         Self {
+            suite,
             first: first.unwrap_or(1),
             seeds: number("AEDILE_SIM_SEEDS").or(alone).unwrap_or(seeds),
             processes: processes.unwrap_or_else(cores).max(1),
@@ -193,6 +253,7 @@ impl Campaign {
         let began = SystemClock.boot();
         let spawn = |share: usize| {
             Command::new(binary)
+                .arg(self.suite.name())
                 .args([self.first + share as u64, self.first + self.seeds].map(|n| n.to_string()))
                 .arg(self.processes.to_string())
                 .stdout(Stdio::piped())
@@ -200,7 +261,10 @@ impl Campaign {
                 .expect("a process")
         };
         let shares: Vec<_> = (0..self.processes).map(spawn).collect();
-        let mut ended = Ended::default();
+        let mut ended = Ended {
+            suite: self.suite,
+            ..Ended::default()
+        };
         for share in shares {
             let output = share.wait_with_output().expect("its words");
             let told = serde_json::from_slice(&output.stdout);
@@ -212,14 +276,17 @@ impl Campaign {
 }
 
 /// Runs every `step`th seed in `first..end`.
-pub fn share(first: u64, end: u64, step: usize) -> Ended {
+pub fn share(suite: Suite, first: u64, end: u64, step: usize) -> Ended {
     let told = std::env::var_os("AEDILE_SIM_TOLD").is_some();
-    let mut ended = Ended::default();
+    let mut ended = Ended {
+        suite,
+        ..Ended::default()
+    };
     for seed in (first..end).step_by(step) {
         if told {
             eprintln!("seed {seed}");
         }
-        ended.add(seed, run(&plan(seed), told));
+        ended.add(seed, run(&plan(suite, seed), told));
         if ended.failures.len() >= ENOUGH {
             break;
         }
@@ -257,7 +324,12 @@ impl Ended {
 
     /// Returns the [`KINDS`] that never occurred. Always empty for a short campaign.
     pub fn lacking(&self) -> Vec<&'static str> {
-        let kinds = KINDS.into_iter().filter(|_| self.seeds >= MANY);
+        let kinds = self
+            .suite
+            .kinds()
+            .iter()
+            .copied()
+            .filter(|_| self.seeds >= MANY);
         kinds
             .filter(|kind| !self.fired.contains_key(*kind))
             .collect()
@@ -268,13 +340,13 @@ impl Ended {
     pub fn advice(&self) -> String {
         let mut lines = Vec::new();
         for (place, (seed, violation)) in self.failures.iter().enumerate() {
-            let mut found = (plan(*seed), violation.clone());
+            let mut found = (plan(self.suite, *seed), violation.clone());
             if place == 0 {
-                found = shrink(found.0, found.1);
+                found = shrink(self.suite, found.0, found.1);
             }
             let (plan, (at, what)) = found;
             lines.push(format!("{what}, after {:.3} s:", at.as_secs_f64()));
-            lines.push(again(&plan));
+            lines.push(again(self.suite, &plan));
         }
         lines.join("\n")
     }

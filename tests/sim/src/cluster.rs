@@ -10,12 +10,13 @@ use aedile_lease::simulation::internal::route;
 use tokio_util::sync::CancellationToken;
 
 use crate::clock::{MachineClock, Reading};
+use crate::leases::LeaseLink;
 use crate::machine::{Turn, Up};
-use crate::node::{self, Config, Window};
+use crate::node::{self, Config, LogLink, Window};
 use crate::plan::Plan;
 use crate::random::Random;
 use crate::world::{Event, Link, Machine, Nanos, Port, Shared, World};
-use crate::{native, operator, ticks};
+use crate::{bucket, commands, native, operator, ticks};
 
 /// A lifecycle command for the machine with the given index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -225,15 +226,35 @@ impl Cluster {
         start
     }
 
+    /// Lets a machine's process reach the simulated database at `url`, the store and the engine.
+    pub(crate) fn route(&mut self, machine: usize, start: u64, url: &str) {
+        let port = self.port(machine);
+        let shared = self.shared.clone();
+        self.routes.insert(url.to_owned());
+        aedile_log::internal::route(url, Some(Arc::new(LogLink(port.clone()))));
+        route(url, Some(Arc::new(LeaseLink { port, start })));
+        aedile_storage::internal::route(Some(bucket::transport(move || Port {
+            shared: shared.clone(),
+            machine: ticks::machine(),
+        })));
+        aedile_engine::internal::route(Some(Engine::clone(&self.engine)));
+    }
+
     fn boot(&mut self, machine: usize) {
         let (seed, port) = (self.random.draw(), self.port(machine));
         let start = self.reset(machine);
+        if machine > self.plan.nodes && self.plan.setup.is_some() {
+            self.route(machine, start, &node::url(machine));
+        }
         let host = &mut self.hosts[machine];
         let (clock, stop, plan) = (host.clock.clone(), host.stop.clone(), self.plan.clone());
         host.up = Some(if machine == plan.nodes {
             Up::boot(native::run(port, clock, plan, seed, stop))
         } else if machine > plan.nodes {
-            Up::boot(operator::run(port, clock, plan.faults))
+            match plan.setup {
+                Some(setup) => Up::boot(commands::run(port, clock, setup)),
+                None => Up::boot(operator::run(port, clock, plan.faults)),
+            }
         } else {
             let config = Config {
                 name: node::name(machine),

@@ -41,7 +41,7 @@ impl Tables {
         self.leases.get(name).cloned().unwrap_or_default()
     }
 
-    fn lease_records(&self) -> Vec<LeaseRecord> {
+    pub(crate) fn lease_records(&self) -> Vec<LeaseRecord> {
         let has_own_row = self.leases.contains_key(&LeaseName::own_row());
         let named = self
             .leases

@@ -97,7 +97,7 @@ impl World {
                 self.after(long, |world| world.database.off_ms -= YEAR_MS);
             }
             // The operator's machine schedules these itself.
-            Fault::Deploy(_) | Fault::Hold(..) => {}
+            Fault::Deploy(_) | Fault::Hold(..) | Fault::Command(..) => {}
             Fault::Down(long) => {
                 self.bucket.down = true;
                 self.after(long, |world| world.bucket.down = false);

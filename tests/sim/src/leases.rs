@@ -179,6 +179,9 @@ impl World {
     /// Checks that an Aedile machine holds a plugin's lease when it starts a tick.
     pub(crate) fn begins_tick(&mut self, machine: usize, plugin: &str) {
         self.needs_lease(machine, plugin, "begins a tick");
+        if machine < self.native {
+            self.with_model(|model| model.tick_began(machine, plugin));
+        }
     }
 
     /// Checks that an Aedile machine has no ticks under a lease when it releases it.

@@ -5,6 +5,7 @@ pub mod bucket;
 pub mod campaign;
 mod clock;
 mod cluster;
+pub mod commands;
 mod database;
 mod faults;
 mod leases;

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use aedile_clock::{ManualClock, SharedClock, UnixMillis};
-use aedile_engine::{Engine, EngineOptions};
+use aedile_engine::{Engine, EngineOptions, Plugin};
 use aedile_lease::simulation::internal::route;
 use aedile_lease::{Keeper, LeaseOptions};
 use aedile_log::simulation::{Failure, FollowUp, Reply, Statement};
@@ -19,6 +19,7 @@ use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
 use crate::bucket::{self, FOREIGN, OWN};
+use crate::commands;
 use crate::leases::LeaseLink;
 use crate::operator::deployable;
 use crate::plan::{Module, ORPHAN_GRACE, Plan};
@@ -90,6 +91,11 @@ fn builtins(plan: &Plan) -> Vec<Builtin> {
         }
     });
     builtins.retain(|builtin| builtin.settings.enabled);
+    if let Some(setup) = &plan.setup {
+        // Without a workload the others would only cost time.
+        builtins.retain(|builtin| builtin.name == "expiry");
+        builtins.extend(setup.builtins());
+    }
     builtins
 }
 
@@ -135,8 +141,9 @@ pub(crate) fn engine() -> Arc<Engine> {
 
 /// Returns the engine for all seeds in this process, which has compiled all of their modules.
 pub(crate) fn shared_engine() -> &'static Arc<Engine> {
-    static ENGINE: OnceLock<Arc<Engine>> = OnceLock::new();
-    ENGINE.get_or_init(|| {
+    // The plugins keep their modules in the engine's cache.
+    static ENGINE: OnceLock<(Arc<Engine>, Vec<Plugin>)> = OnceLock::new();
+    let (engine, _) = ENGINE.get_or_init(|| {
         let engine = engine();
         let runtime = tokio::runtime::Builder::new_current_thread()
             .build()
@@ -150,14 +157,17 @@ pub(crate) fn shared_engine() -> &'static Arc<Engine> {
         let deployed = deployed.map(|module| &deployable(module).bytes[..]);
         let builtins = JOBS.iter().chain(&["backup", "cleaner", "expiry", "parts"]);
         let builtins = builtins.filter_map(|name| Some(aedile_builtins::find(name)?.bytes));
-        for module in deployed.into_iter().chain(builtins) {
+        let mut plugins = Vec::new();
+        let probes = commands::modules().values().map(Vec::as_slice);
+        for module in deployed.into_iter().chain(builtins).chain(probes) {
             let manifest = engine.inspect(module).expect("a plugin").manifest;
             let grants = manifest.grants.into_iter().collect();
             let loaded = runtime.block_on(engine.load(module, &grants));
-            loaded.expect("it compiles");
+            plugins.push(loaded.expect("it compiles"));
         }
-        engine
-    })
+        (engine, plugins)
+    });
+    engine
 }
 
 /// The log client's connection to the simulated database.
@@ -239,6 +249,7 @@ impl World {
             (Statement::Append { first, rows, .. }, Ok(Reply::Landed(..))) => {
                 let node = machine < self.native;
                 self.landed(*first, rows, node);
+                self.observe_rows(machine, rows);
                 if node && rows.iter().any(|row| takes_back(row)) {
                     self.fired("a broken plugin was taken back");
                 }
@@ -248,6 +259,7 @@ impl World {
             (Statement::Heartbeat(_), Ok(_)) => self.note("heartbeat", &machine),
             (Statement::Run(run), Ok(_)) => {
                 self.note("run", &(&run.plugin, &run.node, &run.outcome, &run.summary));
+                self.with_model(|model| model.recorded(run));
             }
             (Statement::StoreSnapshot { index, payload, .. }, Ok(Reply::Told(true))) => {
                 self.truth.snapshot(*index, payload);
@@ -312,7 +324,12 @@ async fn start(
         let confirmed = aedile_runtime::guard::confirm_store(&log, &store, Default::default());
         confirmed.await.ok()?;
     }
-    let options = RuntimeOptions {
+    let plugin_dir = port
+        .shared
+        .lock()
+        .with_model(|model| model.directory().to_owned());
+    let mut options = RuntimeOptions {
+        plugin_dir,
         node: config.name.clone(),
         builtins: builtins(plan),
         min_age: plan.min_age,
@@ -338,8 +355,13 @@ async fn start(
         store,
     };
     let mut services = Services::default();
+    services.trash = Some(crate::plan::TRASH);
     services.upload_grace = Some(leftovers::GRACE);
     services.version_grace = Some(leftovers::GRACE);
+    if plan.setup.is_some() {
+        options.reject_wait = Duration::from_secs(5);
+        services.standby = aedile_builtins::standby();
+    }
     let handle = Runtime::start_with(options, parts, services).await.ok()?;
     let runtime = handle.observer();
     window.show(Some(Seen { log, runtime }));

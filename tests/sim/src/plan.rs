@@ -4,11 +4,14 @@ use std::time::Duration;
 
 use aedile_state::Dialect;
 
+use crate::commands::{self, Command, Plugin, Setup};
 use crate::random::Random;
 use crate::world::Server;
 
 /// The grace period of orphans.
 pub(crate) const ORPHAN_GRACE: Duration = aedile_runtime::OrphanOptions::SHORTEST_GRACE;
+/// How long the parts of a deleted stream are kept without an undelete window.
+pub const TRASH: Duration = Duration::from_secs(40);
 
 /// A fault injected into a machine or a server.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -47,6 +50,8 @@ pub enum Fault {
     Deploy(Module),
     /// An operator holds a live object or, if the flag is set, a stream, for this long.
     Hold(bool, Duration),
+    /// An operator issues a command. The plan needs a [`Setup`].
+    Command(Plugin, Command),
 }
 
 /// A module that the operator can deploy.
@@ -98,6 +103,8 @@ pub struct Plan {
     pub trouble: Duration,
     /// The faults and their start times.
     pub faults: Vec<(Duration, Fault)>,
+    /// The configuration of the plugins that commands manage, if the plan has commands.
+    pub setup: Option<Setup>,
     /// The indices of `faults` in the seed's full plan, if some faults were removed.
     pub kept: Option<Vec<usize>>,
 }
@@ -141,6 +148,7 @@ impl Plan {
             restarts: random.in_thousand(300),
             trouble,
             faults: Vec::new(),
+            setup: None,
             kept: None,
         };
         // Only one seed in eight may lose commits, because few invariants hold afterwards.
@@ -149,6 +157,45 @@ impl Plan {
         while at < trouble {
             plan.faults.push((at, plan.fault(&mut random, forgets)));
             at += random.between(Duration::from_millis(200), Duration::from_secs(5));
+        }
+        plan
+    }
+
+    /// Generates a plan in which an operator issues commands, during the faults and after them.
+    pub fn with_commands(seed: u64) -> Self {
+        let mut random = Random::new(seed ^ 0x0c0f_fee5);
+        let mut plan = Self::of(seed);
+        plan.jobs = false;
+        plan.named_leases = false;
+        plan.take_over |= !plan.needs_leader();
+        plan.trouble = plan.trouble.min(Duration::from_secs(30));
+        // Lost commits would take the operator's commands with them. Holds and hostile plugins
+        // need the workload, which these plans omit.
+        plan.faults.retain(|(at, fault)| {
+            *at < plan.trouble
+                && !matches!(
+                    fault,
+                    Fault::FailOver(_) | Fault::Deploy(_) | Fault::Hold(..)
+                )
+        });
+        for fault in [Fault::Lossy, Fault::Slow] {
+            let at = random.between(Duration::ZERO, plan.trouble);
+            let length = random.between(Duration::ZERO, Duration::from_secs(5));
+            plan.faults
+                .push((at, fault(plan.nodes + 1, Server::Database, length)));
+        }
+        if plan.restarts {
+            // The model must know of every restart.
+            plan.restarts = false;
+            for node in 0..plan.nodes {
+                plan.faults
+                    .push((plan.trouble, Fault::Crash(node, Duration::from_millis(50))));
+            }
+        }
+        plan.setup = Some(Setup::random(&mut random));
+        let end = plan.trouble + Duration::from_secs(30);
+        for (at, plugin, command) in commands::schedule(&mut random, end) {
+            plan.faults.push((at, Fault::Command(plugin, command)));
         }
         plan
     }
@@ -170,6 +217,7 @@ impl Plan {
             restarts: false,
             trouble: Duration::ZERO,
             faults: Vec::new(),
+            setup: None,
             kept: None,
         }
     }

@@ -8,6 +8,7 @@ use aedile_tests_oracle::{Command, Dialect, Machine, Operation};
 
 use crate::bucket::Bucket;
 use crate::native::NODE;
+use crate::plan::TRASH;
 use crate::truth::Truth;
 use crate::world::{Nanos, World, nanos};
 
@@ -28,6 +29,9 @@ pub(crate) struct Protections {
     pub(crate) min_age: Duration,
     holds: BTreeMap<String, Nanos>,
     marks: BTreeMap<u64, Nanos>,
+    live_composites: Vec<u64>,
+    /// Until when each part of a destroyed composite is in the trash or the undelete window.
+    parts: BTreeMap<u64, Nanos>,
     pub(crate) sessions: BTreeMap<String, Nanos>,
     /// The streams that a retention rule allows Aedile to trim.
     pub(crate) expendable: BTreeSet<u64>,
@@ -85,6 +89,12 @@ impl World {
             format!("is protected by the hold on {hold}")
         } else if let Some(age) = age.filter(|age| *age < protections.min_age) {
             format!("was marked only {age:?} ago")
+        } else if protections
+            .parts
+            .get(&id)
+            .is_some_and(|end| self.now < *end)
+        {
+            "is a part in the trash or within the undelete window".to_owned()
         } else if truth.is_uncommitted(id) {
             "has uncommitted records".to_owned()
         } else {
@@ -120,12 +130,37 @@ impl World {
 }
 
 impl Truth {
+    /// Dates the parts of the composites that the last rows have destroyed.
+    pub(crate) fn follow_composites(&mut self, now: Nanos) {
+        let all = self.composites.keys().copied();
+        let live = all.filter(|id| self.state().is_live(*id)).collect();
+        for id in std::mem::replace(&mut self.protections.live_composites, live) {
+            let state = self.state();
+            if state.is_live(id) || state.mark(id) == Some(Operation::DeepDelete) {
+                continue;
+            }
+            let mut ranges = self.ranges.get(&id).into_iter().flatten();
+            let is_deleted = ranges.any(|(stream, _)| state.offsets(*stream).is_none());
+            let delay = match self.protections.min_age {
+                Duration::ZERO if is_deleted => TRASH,
+                window => window,
+            };
+            // The database's clock has whole milliseconds.
+            let end = now + nanos(delay.saturating_sub(Duration::from_millis(1)));
+            let parts = self.composites.get(&id).into_iter().flatten();
+            self.protections
+                .parts
+                .extend(parts.map(|part| (*part, end)));
+        }
+    }
+
     /// Names a hold that has protected the object since `since` or longer.
     pub(crate) fn hold_on(&self, id: u64, since: Nanos, bucket: &Bucket) -> Option<String> {
-        // PicoMQ's cleaner may have deleted a held composite, whose parts are then unknown.
         let links = |composite: &u64| {
             let parts = self.composites.get(composite);
-            bucket.has(*composite) && parts.is_some_and(|parts| parts.contains(&id))
+            // Once PicoMQ's cleaner has deleted the composite, a part's own mark may be obeyed.
+            let is_known = bucket.has(*composite) || self.state().mark(id).is_none();
+            is_known && parts.is_some_and(|parts| parts.contains(&id))
         };
         let mut objects = self.protections.held("object", since);
         if let Some(held) = objects.find(|held| *held == id || links(held)) {

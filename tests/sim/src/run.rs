@@ -5,7 +5,8 @@ use std::time::Duration;
 use aedile_lease::LeaseName;
 use aedile_log::LogHealth;
 use aedile_log::simulation::Statement;
-use aedile_runtime::Role;
+use aedile_runtime::internal::cluster_plugins;
+use aedile_runtime::{LeaseStatus, Role};
 
 use crate::cluster::{Cluster, Order};
 use crate::node;
@@ -17,6 +18,9 @@ const LOOK: Duration = Duration::from_secs(1);
 
 /// The time allowed for the cluster to converge after the fault phase.
 const SETTLE: Duration = Duration::from_secs(90);
+
+/// The further time allowed for commands, and for requests that use all their attempts.
+const SETTLE_COMMANDS: Duration = Duration::from_secs(300);
 
 /// How long the cluster must stay idle once no work remains.
 const IDLE: Duration = Duration::from_secs(8);
@@ -60,7 +64,10 @@ impl Run {
         self.watch(end, |_| false)?;
         self.heal();
         // The last orphan appears when a hold or a reservation ends, and then has to age.
-        let settle = SETTLE + ORPHAN_GRACE * 2 * u32::from(self.cluster.plan.jobs);
+        let mut settle = SETTLE + ORPHAN_GRACE * 2 * u32::from(self.cluster.plan.jobs);
+        if self.cluster.plan.setup.is_some() {
+            settle += SETTLE_COMMANDS;
+        }
         let settled = self.cluster.shared.lock().now + nanos(settle);
         let mut calm = 0;
         self.watch(settled, |run| {
@@ -75,7 +82,10 @@ impl Run {
         if let Some(left) = self.unsettled() {
             return Err(format!("{settle:?} after the last fault {left}"));
         }
-        self.stay_idle()?;
+        // Probe plugins are never idle.
+        if self.cluster.plan.setup.is_none() {
+            self.stay_idle()?;
+        }
         self.take_over()
     }
 
@@ -349,6 +359,34 @@ impl Run {
                 None => return Some(format!("node {machine} is not up")),
             }
         }
-        None
+        self.unsettled_commands()
+    }
+
+    /// Returns what the operator's commands have yet to bring about.
+    fn unsettled_commands(&self) -> Option<String> {
+        self.cluster.plan.setup.as_ref()?;
+        let nodes = self
+            .cluster
+            .hosts
+            .iter()
+            .filter_map(|host| host.window.look());
+        let statuses: Vec<_> = nodes.map(|seen| seen.runtime.status()).collect();
+        let world = self.cluster.shared.lock();
+        let now = world.database_ms();
+        let heartbeats: Vec<_> = world.database.nodes.values().cloned().collect();
+        let leases = world.database.tables.lease_records().into_iter();
+        let leases: Vec<_> = leases.map(|row| LeaseStatus::new(row, now)).collect();
+        // As the admin API computes it.
+        let account = |own| {
+            let plugins = cluster_plugins(Some(own), &heartbeats, &leases, now).into_iter();
+            plugins.map(|plugin| plugin.status).collect()
+        };
+        let accounts: Vec<_> = statuses.iter().map(account).collect();
+        world.model.as_ref()?.unsettled(&accounts).or_else(|| {
+            let mut keys = world.truth.state().kv().keys();
+            let left =
+                keys.find(|key| key.contains("/run/") || key.starts_with("aedile/plugin-run/"))?;
+            Some(format!("the key {left} of a finished request remains"))
+        })
     }
 }

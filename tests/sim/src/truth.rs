@@ -62,6 +62,7 @@ impl World {
         let truth = &mut self.truth;
         let events = truth.landed(first, rows, &self.bucket, ours, self.now);
         truth.protections.update(&truth.machine, self.now);
+        truth.follow_composites(self.now);
         truth.unconfirmed.retain(|id| !truth.machine.is_live(*id));
         self.note_protections();
         events.into_iter().for_each(|event| self.fired(event));

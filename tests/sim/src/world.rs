@@ -15,6 +15,7 @@ use aedile_runtime::compat::LeasePolicy;
 use crate::bucket::Bucket;
 use crate::clock::Reading;
 use crate::cluster::Order;
+use crate::commands::Model;
 use crate::database::Database;
 use crate::plan::Plan;
 use crate::random::Random;
@@ -96,6 +97,8 @@ pub struct World {
     pub(crate) database: Database,
     pub(crate) bucket: Bucket,
     pub(crate) truth: Truth,
+    /// What the operator has asked for, in a plan with commands.
+    pub(crate) model: Option<Model>,
     /// How often each kind of fault took effect.
     pub fired: BTreeMap<&'static str, u64>,
     pub(crate) wakes: Vec<(usize, Waker)>,
@@ -161,13 +164,14 @@ impl World {
             database: Database::default(),
             bucket: Bucket::new(plan.jobs),
             truth: Truth::new(plan),
+            model: plan.setup.as_ref().map(|setup| Model::new(plan, setup)),
             random: random.fork(),
             machines: Vec::new(),
             fired: BTreeMap::new(),
             wakes: Vec::new(),
             trace: Fnv(0xcbf2_9ce4_8422_2325),
             told: false,
-            resting: false,
+            resting: plan.setup.is_some(),
             stalled: false,
             failovers: 0,
             unjudged: 0,

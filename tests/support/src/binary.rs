@@ -6,8 +6,8 @@ use std::process::{Child, Command, Output, Stdio};
 use std::sync::OnceLock;
 
 use nix::sys::signal::{Signal, kill};
-use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid};
 use nix::unistd::Pid;
+use rustix::process::{WaitId, WaitIdOptions, waitid};
 use serde_json::Value;
 
 /// The environment variable that overrides the binary under test.
@@ -32,21 +32,20 @@ pub fn path() -> &'static Path {
                 build.env_remove(name);
             }
         }
+        // target/<profile>/deps/<test>
+        let test = std::env::current_exe().expect("a test knows its own path");
+        let directory = test.ancestors().nth(2).expect("the profile's directory");
+        let profile = directory.file_name().filter(|name| *name != "debug");
         let status = build
-            // Use the same features as `cargo test --workspace`. Building the package alone
-            // would compile Wasmtime a second time.
+            // Use the same features and profile as this test, so that nothing is compiled twice.
             .args(["build", "--quiet", "--workspace", "--bin", "aedile"])
+            .arg("--profile")
+            .arg(profile.unwrap_or("dev".as_ref()))
             .current_dir(env!("CARGO_MANIFEST_DIR"))
             .status()
             .expect("cargo can be started");
         assert!(status.success(), "the aedile binary must build");
-        // target/<profile>/deps/<test> → target/<profile>/aedile
-        let test = std::env::current_exe().expect("a test knows its own path");
-        let path = test
-            .ancestors()
-            .nth(2)
-            .expect("a test lies two folders deep")
-            .join("aedile");
+        let path = directory.join("aedile");
         assert!(path.is_file(), "{} is missing", path.display());
         path
     })
@@ -166,6 +165,8 @@ impl Node {
         command
             .args(["run", "--node", name])
             .args(args)
+            // Nodes of concurrent tests must not compete for the default port.
+            .env("AEDILE_ADMIN", "127.0.0.1:0")
             .envs(variables.iter().copied());
         Self::of(command, name, dir)
     }
@@ -208,11 +209,12 @@ impl Node {
     /// send requests and take locks.
     pub fn pause(&self) {
         self.signal(Signal::SIGSTOP);
-        // `WNOWAIT` leaves an exit status for `Child` to collect.
-        let events = WaitPidFlag::WSTOPPED | WaitPidFlag::WEXITED | WaitPidFlag::WNOWAIT;
-        let status = waitid(Id::Pid(self.pid()), events);
+        // `NOWAIT` leaves an exit status for `Child` to collect.
+        let events = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
+        let pid = rustix::process::Pid::from_child(&self.child);
+        let status = waitid(WaitId::Pid(pid), events);
         assert!(
-            matches!(status, Ok(WaitStatus::Stopped(..))),
+            matches!(&status, Ok(Some(status)) if status.stopped()),
             "{} did not pause: {status:?}",
             self.name
         );

@@ -1,8 +1,9 @@
 //! An isolated database for each test, on real SQLite, PostgreSQL and MariaDB.
 //!
 //! A SQLite database is a file in a temporary directory. The others are created on the server
-//! that [`Server::shared`] finds or starts, and removed on drop. Tests are never skipped:
-//! without a server, a test fails and says what to install.
+//! that [`Server::shared`] finds or starts, and removed on drop. Plain `cargo test` lists
+//! the tests that need a server as ignored. When one is run without its server, it fails and says
+//! what to install.
 
 mod binaries;
 mod cluster;
@@ -273,14 +274,15 @@ fn unique(prefix: &str) -> String {
 #[macro_export]
 macro_rules! for_each_database {
     ($($name:ident),+ $(,)?) => {
-        $crate::for_each_database!(@one sqlite, Sqlite, $($name),+);
-        $crate::for_each_database!(@one postgres, Postgres, $($name),+);
-        $crate::for_each_database!(@one mariadb, Mariadb, $($name),+);
+        $crate::for_each_database!(@one sqlite, Sqlite, cfg(test), $($name),+);
+        $crate::for_each_database!(@one postgres, Postgres, ignore = "needs PostgreSQL", $($name),+);
+        $crate::for_each_database!(@one mariadb, Mariadb, ignore = "needs MariaDB", $($name),+);
     };
-    (@one $module:ident, $kind:ident, $($name:ident),+) => {
+    (@one $module:ident, $kind:ident, $needs:meta, $($name:ident),+) => {
         mod $module {
             $(
                 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+                #[$needs]
                 async fn $name() {
                     super::$name($crate::databases::Kind::$kind).await;
                 }
@@ -294,7 +296,7 @@ macro_rules! for_each_database {
 #[macro_export]
 macro_rules! for_each_server {
     ($($name:ident),+ $(,)?) => {
-        $crate::for_each_database!(@one on_postgres, Postgres, $($name),+);
-        $crate::for_each_database!(@one on_mariadb, Mariadb, $($name),+);
+        $crate::for_each_database!(@one on_postgres, Postgres, ignore = "needs PostgreSQL", $($name),+);
+        $crate::for_each_database!(@one on_mariadb, Mariadb, ignore = "needs MariaDB", $($name),+);
     };
 }

@@ -18,12 +18,6 @@ pub const BOUND: Duration = Duration::from_secs(60);
 /// term, so a test must allow for that at any point. All other tests use the default TTL.
 pub const SHORT_TTL: &str = "2s";
 
-/// Finds a closed port on 127.0.0.1 by binding a free one and releasing it.
-pub fn closed_port() -> u16 {
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port is free");
-    listener.local_addr().expect("it has an address").port()
-}
-
 /// A database, a directory for logs, and one for objects.
 #[derive(Debug)]
 pub struct Environment {

@@ -2,7 +2,7 @@
 //!
 //! | Modules | Purpose |
 //! |---|---|
-//! | [`databases`], [`s3`], [`moto`], [`registry`], [`signer`], [`mock_api`], [`proxy`] | Servers on loopback |
+//! | [`databases`], [`s3`], [`moto`], [`registry`], [`signer`], [`mock_api`], [`proxy`], [`port`] | Servers on loopback |
 //! | [`catalog`], [`picomq`], [`captured`], [`environment`] | Clusters to test on |
 //! | [`guests`] | Plugins, most of them hostile |
 //! | [`binary`], [`nodes`], [`operator`], [`plugin_cli`], [`chaos`] | Processes |
@@ -29,6 +29,7 @@ pub mod nodes;
 pub mod operator;
 pub mod picomq;
 pub mod plugin_cli;
+pub mod port;
 pub mod privilege;
 pub mod proxy;
 pub mod records;

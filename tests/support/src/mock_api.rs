@@ -7,6 +7,7 @@ use tokio::net::{TcpListener, TcpStream};
 use crate::binary::Node;
 use crate::environment::BOUND;
 use crate::picomq::{Picomq, assert_says};
+use crate::port::Port;
 use crate::wait::{clock, until};
 
 /// The server. A test receives and answers each request itself.
@@ -22,9 +23,11 @@ pub struct Request {
 }
 
 impl Api {
-    /// Listens on a free port.
-    pub async fn start() -> Self {
-        Self(TcpListener::bind("127.0.0.1:0").await.expect("a port"))
+    /// Listens on a port that stays reserved until the process ends, because a node may send
+    /// requests after its test has dropped the server.
+    pub fn start() -> Self {
+        let port = Box::leak(Box::new(Port::reserve().expect("a port")));
+        Self(port.listen().expect("the port is reserved"))
     }
 
     /// The server's origin.

@@ -1,7 +1,6 @@
 //! A TCP proxy on loopback that delays, withholds or drops a database's traffic.
 
 use std::io;
-use std::net::Ipv4Addr;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -15,6 +14,7 @@ use tokio::task::JoinSet;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::databases::Database;
+use crate::port::Port;
 
 /// Which part of an append to drop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,7 +78,7 @@ struct Faults {
 /// the proxy closes every connection.
 #[derive(Debug)]
 pub struct Proxy {
-    port: u16,
+    port: Port,
     faults: Arc<Faults>,
     task: Option<AbortOnDropHandle<()>>,
 }
@@ -101,7 +101,7 @@ impl Proxy {
         let proxy =
             Self::with_delay(database.address().ok_or_else(no_server)?, round_trip / 2).await?;
         let url = database
-            .url_by("127.0.0.1", proxy.port)
+            .url_by("127.0.0.1", proxy.port())
             .ok_or_else(no_server)?;
         Ok((proxy, url))
     }
@@ -114,7 +114,7 @@ impl Proxy {
             ..Faults::default()
         });
         let mut proxy = Self {
-            port: 0,
+            port: Port::reserve()?,
             faults,
             task: None,
         };
@@ -133,10 +133,9 @@ impl Proxy {
     /// Listens again after [`Proxy::refuse`], on the same port.
     ///
     /// # Errors
-    /// The port was taken meanwhile.
+    /// The proxy is already listening.
     pub async fn accept(&mut self) -> io::Result<()> {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, self.port)).await?;
-        self.port = listener.local_addr()?.port();
+        let listener = self.port.listen()?;
         self.open();
         let task = tokio::spawn(serve(listener, self.faults.clone()));
         self.task = Some(AbortOnDropHandle::new(task));
@@ -177,7 +176,7 @@ impl Proxy {
 
     /// The proxy's port on 127.0.0.1.
     pub fn port(&self) -> u16 {
-        self.port
+        self.port.number()
     }
 
     /// Routes new connections to another server, as a DNS change would.

@@ -8,6 +8,8 @@ use std::process::{Child, Command, Stdio};
 
 use tempfile::TempDir;
 
+use crate::port::Port;
+
 /// The only user of a registry that requires authentication.
 pub const USER: &str = "anna";
 /// The user's password.
@@ -24,6 +26,8 @@ pub struct Registry {
     process: Child,
     address: String,
     directory: TempDir,
+    /// Keeps the address unreachable after [`Registry::stop`].
+    _port: Port,
 }
 
 impl Registry {
@@ -60,9 +64,11 @@ impl Registry {
     fn with(more: &str) -> Self {
         let directory = tempfile::tempdir().expect("a directory");
         let dir = directory.path().display().to_string();
+        let port = Port::reserve().expect("a port is free");
+        let address = port.address().to_string();
         let config = format!(
             "version: 0.1\nlog:\n  level: info\nstorage:\n  filesystem:\n    rootdirectory: {dir}/data\n\
-             http:\n  addr: 127.0.0.1:0\n  secret: tests\n{}",
+             http:\n  addr: {address}\n  secret: tests\n{}",
             more.replace("{dir}", &dir)
         );
         let path = directory.path().join("config.yml");
@@ -79,21 +85,17 @@ impl Registry {
             .expect("the registry can be started");
         let mut lines = BufReader::new(process.stderr.take().expect("piped"));
         let mut log = String::new();
-        let address = loop {
-            let from = log.len();
+        while !log.contains("listening on ") {
             let read = lines.read_line(&mut log).expect("its log is UTF-8");
             assert!(read > 0, "the registry ended: {log}");
-            if let Some((_, rest)) = log[from..].split_once("listening on ") {
-                let address = rest.split(['"', ',', ' ', '\n']).next().unwrap_or_default();
-                break address.to_owned();
-            }
-        };
+        }
         // Drain the output, because a full pipe would block the registry.
         std::thread::spawn(move || std::io::copy(&mut lines, &mut std::io::sink()));
         Self {
             process,
             address,
             directory,
+            _port: port,
         }
     }
 

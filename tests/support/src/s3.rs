@@ -10,7 +10,7 @@ mod listing;
 mod objects;
 
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,6 +26,8 @@ use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio_util::task::AbortOnDropHandle;
 
+use crate::port::Port;
+
 pub use faults::{BulkBody, Faults, Kind, Refusal, Requests};
 
 /// The server's only access key.
@@ -38,7 +40,7 @@ pub const REGION: &str = "us-east-1";
 /// A running server with one bucket.
 #[derive(Debug)]
 pub struct S3Server {
-    address: SocketAddr,
+    port: Port,
     bucket: String,
     root: TempDir,
     faults: Arc<Faults>,
@@ -67,11 +69,11 @@ impl S3Server {
         let objects = objects::Objects::new(files, root.path(), Arc::clone(&faults), clock);
         let mut builder = S3ServiceBuilder::new(objects);
         builder.set_auth(SimpleAuth::from_single(ACCESS_KEY_ID, SECRET_ACCESS_KEY));
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
-        let address = listener.local_addr()?;
+        let port = Port::reserve()?;
+        let listener = port.listen()?;
         let task = tokio::spawn(serve(listener, builder.build(), Arc::clone(&faults)));
         Ok(Self {
-            address,
+            port,
             bucket: bucket.to_owned(),
             root,
             faults,
@@ -86,7 +88,7 @@ impl S3Server {
 
     /// The listening address.
     pub fn address(&self) -> SocketAddr {
-        self.address
+        self.port.address()
     }
 
     /// The bucket as a storage URI.
@@ -98,7 +100,7 @@ impl S3Server {
     pub fn uri_of(&self, bucket: &str) -> String {
         format!(
             "-2@s3://{bucket}?region={REGION}&endpoint=http://{}&pathStyle=true",
-            self.address
+            self.address()
         )
     }
 

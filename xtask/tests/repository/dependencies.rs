@@ -233,6 +233,40 @@ fn plugins_do_not_depend_on_host_crates() {
     }
 }
 
+/// The packages from a registry that a selection builds, each with its features.
+fn features(selection: &[&str]) -> BTreeSet<(String, String)> {
+    let output = Command::new(env!("CARGO"))
+        .args(["tree", "--locked", "--prefix", "none", "-f", "{p}|{f}|"])
+        .args(selection)
+        .current_dir(root())
+        .output()
+        .expect("cargo runs");
+    assert!(output.status.success(), "{output:?}");
+    let tree = String::from_utf8(output.stdout).expect("UTF-8");
+    let rows = tree.lines().filter_map(|line| {
+        let mut columns = line.split('|').map(str::to_owned);
+        columns.next().zip(columns.next())
+    });
+    rows.filter(|(package, _)| !package.contains("(/"))
+        .collect()
+}
+
+/// A dependency whose features differ is compiled twice, with everything that depends on it.
+#[test]
+fn running_and_testing_share_one_build_of_each_dependency() {
+    let run = features(&["-e", "normal,build"]);
+    assert!(run.iter().any(|(name, _)| name.starts_with("wasmtime v")));
+    for selection in [&[][..], &["--workspace"]] {
+        let tests = features(&[&["-e", "normal,build,dev"], selection].concat());
+        let differing: Vec<_> = run.difference(&tests).collect();
+        assert!(
+            differing.is_empty(),
+            "`cargo test {}` adds features to these; enable them in tests/features: {differing:?}",
+            selection.join(" ")
+        );
+    }
+}
+
 /// The Makefile selects test binaries by name, so an unlisted one would never run.
 #[test]
 fn every_test_binary_belongs_to_a_tier() {

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use aedile_ops::task::Failure;
-use aedile_ops::{Author, Edit, Editor, Error, Outcome};
+use aedile_ops::task::{Failure, Task};
+use aedile_ops::{Author, Change, Edit, Editor, Error, Outcome};
 use aedile_runtime::control;
 use axum::extract::State;
 use serde::{Deserialize, Serialize};
@@ -16,7 +16,7 @@ use crate::state::AppState;
 
 const DEFAULT_AUTHOR: &str = "admin API";
 
-// `enable` and `disable` accept this body too, and ignore `to`.
+// `enable` and `disable` accept this body too, and ignore `to` and `force`.
 /// A rollback to an earlier revision.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -34,20 +34,9 @@ pub(super) struct EditRequest {
     /// The revision to restore; by default the one that ran before the latest.
     #[schema(nullable = false)]
     to: Option<u64>,
-}
-
-/// A request for an immediate tick.
-#[derive(Debug, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub(super) struct RunNow {
-    /// Any value of up to 16 KiB, for a plugin with the grant `run.input`.
-    input: Option<serde_json::Value>,
-    /// The name to record in the history: 1 to 128 characters.
-    #[schema(nullable = false)]
-    who: Option<String>,
-    /// The latest revision that you have seen. If another is the latest, nothing is written.
-    #[schema(nullable = false)]
-    revision: Option<u64>,
+    /// Skip the preflight, which checks the revision like a deploy.
+    #[serde(default)]
+    force: bool,
 }
 
 /// The result of an action.
@@ -113,6 +102,7 @@ impl From<Error> for Problem {
         match error {
             Error::Control(error) => error.into(),
             Error::Precondition(_) => Self::conflict(message),
+            Error::UnknownRun { .. } => Self::new(404, "unknown-run", message),
             Error::UnknownLease { name, known } => {
                 Self::new(404, "unknown-lease", message).near(near(&name, &known))
             }
@@ -121,7 +111,11 @@ impl From<Error> for Problem {
     }
 }
 
-fn editor<'a>(app: &'a AppState, name: &'a str, author: &'a Author) -> Result<Editor<'a>, Problem> {
+pub(super) fn editor<'a>(
+    app: &'a AppState,
+    name: &'a str,
+    author: &'a Author,
+) -> Result<Editor<'a>, Problem> {
     require_plugin(app, name)?;
     let defaults = app.observer.by_itself(name);
     Ok(Editor::new(app.observer.log(), name, author, defaults)?)
@@ -160,17 +154,19 @@ pub(super) async fn disable(
 pub(super) async fn rollback(
     State(app): App,
     Name(name): Name,
-    Json(body): Json<EditRequest>,
+    Json(mut body): Json<EditRequest>,
 ) -> ApiResult {
-    apply(&app, &name, Edit::Rollback(body.to), body).await
-}
-
-/// `POST /api/v1/plugins/{plugin}/run`.
-pub(super) async fn run(State(app): App, Name(name): Name, Json(body): Json<RunNow>) -> ApiResult {
-    let author = author(body.who, String::new(), body.revision)?;
-    let editor = editor(&app, &name, &author)?;
-    let input = body.input.map(|input| input.to_string());
-    editor.request_run(&app.clock, input.as_deref()).await?;
-    let note = "the leader runs the plugin within seconds";
-    Ok(Done::with_note("asked", note.to_owned()))
+    if !body.force {
+        if app.options.program.is_none() {
+            return apply(&app, &name, Edit::Rollback(body.to), body).await;
+        }
+        require_plugin(&app, &name)?;
+        let back = control::prepare_rollback(&app.observer.log().view().state, &name, body.to)?;
+        // Only the rollback that passed the preflight may be written.
+        body.revision.get_or_insert(back.previous);
+        let author = author(body.who.clone(), body.why.clone(), body.revision)?;
+        let change = Change::Edit(name.clone(), Edit::Rollback(body.to));
+        super::tasks::run(&app, Task::DryRun(change, author)).await?;
+    }
+    apply(&app, &name, Edit::ForceRollback(body.to), body).await
 }

@@ -5,6 +5,7 @@ mod divergence;
 pub(crate) mod events;
 mod explain;
 mod holds;
+mod keys;
 
 mod lease;
 mod name;
@@ -13,6 +14,7 @@ mod plugins;
 
 mod read;
 mod recovery;
+mod requested;
 mod routes;
 mod run_detail;
 mod runs;

@@ -1,10 +1,11 @@
-//! Plugin revisions and plugin status on this node.
+//! Plugin revisions and status.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use aedile_runtime::PluginStatus;
 use aedile_runtime::control::{self, Damaged, Record};
+use aedile_runtime::internal::{ClusterPlugin, Heartbeat, RunningSettings, own_heartbeat};
 use axum::extract::State;
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -44,7 +45,7 @@ impl From<Result<control::Revision, Damaged>> for Revision {
     }
 }
 
-/// A plugin's desired revision and its status on this node.
+/// A plugin's desired revision and its status.
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct Plugin {
     plugin: String,
@@ -54,6 +55,39 @@ pub(super) struct Plugin {
     /// The status on this node; null if the node does not have the plugin.
     #[schema(required)]
     here: Option<PluginStatus>,
+    /// The status on the holder of its lease; null if no running node has the plugin.
+    #[schema(required)]
+    cluster: Option<ClusterPlugin>,
+    /// The settings on that node; null if it has not loaded the plugin or does not report them.
+    #[schema(required)]
+    settings: Option<RunningSettings>,
+    /// Whether the running revision has yet to complete any work.
+    on_probation: bool,
+}
+
+/// Describes the plugins whose names are `wanted`.
+fn describe(app: &AppState, wanted: impl Fn(&str) -> bool) -> Vec<Plugin> {
+    let state = &app.observer.log().view().state;
+    let own = own_heartbeat(&app.observer);
+    let others: Vec<_> = app.cache().nodes.iter().map(Heartbeat::of).collect();
+    let running = app.plugins(&own.status);
+    let mut names = BTreeSet::from_iter(control::names(state));
+    names.extend(running.iter().map(|plugin| plugin.status.name.clone()));
+    names.retain(|name| wanted(name));
+    let plugins = names.into_iter().map(|name| {
+        let cluster = running.iter().find(|plugin| plugin.status.name == name);
+        let mut nodes = [&own].into_iter().chain(&others);
+        let node = cluster.and_then(|plugin| nodes.find(|it| it.status.node == plugin.node));
+        Plugin {
+            newest: control::latest(state, &name).map(Revision::from),
+            here: own.plugin(&name).cloned(),
+            cluster: cluster.cloned(),
+            settings: node.and_then(|node| RunningSettings::of(state, node, &name)),
+            on_probation: cluster.is_some_and(|plugin| plugin.is_on_probation(state)),
+            plugin: name,
+        }
+    });
+    plugins.collect()
 }
 
 /// All plugins.
@@ -64,22 +98,8 @@ pub(super) struct Plugins {
 
 /// `GET /api/v1/plugins`.
 pub(super) async fn list(State(app): State<Arc<AppState>>) -> Json<Plugins> {
-    let state = app.observer.log().view().state.clone();
-    let mut here = app.observer.status().plugins;
-    let names: BTreeSet<String> = control::names(&state)
-        .into_iter()
-        .chain(here.iter().map(|plugin| plugin.name.clone()))
-        .collect();
-    let plugins = names.into_iter().map(|name| Plugin {
-        newest: control::latest(&state, &name).map(Revision::from),
-        here: here
-            .iter()
-            .position(|plugin| plugin.name == name)
-            .map(|at| here.swap_remove(at)),
-        plugin: name,
-    });
     Json(Plugins {
-        plugins: plugins.collect(),
+        plugins: describe(&app, |_| true),
     })
 }
 
@@ -88,14 +108,8 @@ pub(super) async fn one(
     State(app): State<Arc<AppState>>,
     Name(name): Name,
 ) -> Result<Json<Plugin>, Problem> {
-    let state = app.observer.log().view().state.clone();
-    require_plugin(&app, &name)?;
-    let status = app.observer.status();
-    Ok(Json(Plugin {
-        newest: control::latest(&state, &name).map(Revision::from),
-        here: status.plugins.into_iter().find(|here| here.name == name),
-        plugin: name,
-    }))
+    let found = describe(&app, |known| known == name).pop();
+    found.map(Json).ok_or_else(|| unknown(&name, names(&app)))
 }
 
 /// The revisions of a plugin.
@@ -123,12 +137,21 @@ pub(super) async fn history(
 
 /// Fails with 404 and spelling suggestions if the plugin does not exist.
 pub(super) fn require_plugin(app: &AppState, name: &str) -> Result<(), Problem> {
-    let mut names = control::names(&app.observer.log().view().state);
-    let here = app.observer.status().plugins;
-    names.extend(here.into_iter().map(|plugin| plugin.name));
+    let names = names(app);
     if names.iter().any(|known| known == name) {
         return Ok(());
     }
+    Err(unknown(name, names))
+}
+
+fn names(app: &AppState) -> Vec<String> {
+    let mut names = control::names(&app.observer.log().view().state);
+    let running = app.plugins(&app.observer.status());
+    names.extend(running.into_iter().map(|plugin| plugin.status.name));
+    names
+}
+
+fn unknown(name: &str, mut names: Vec<String>) -> Problem {
     names.sort();
     names.dedup();
     let near = near(name, &names);
@@ -138,7 +161,7 @@ pub(super) fn require_plugin(app: &AppState, name: &str) -> Result<(), Problem> 
     };
     let name: String = name.chars().take(64).collect();
     let text = format!("unknown plugin `{}`{hint}", name.escape_debug());
-    Err(Problem::new(404, "unknown-plugin", text).near(near))
+    Problem::new(404, "unknown-plugin", text).near(near)
 }
 
 pub(super) fn near(name: &str, names: &[String]) -> Vec<String> {

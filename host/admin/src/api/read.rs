@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use aedile_runtime::activity::{self, Running};
 use aedile_runtime::compat::DialectStatus;
+use aedile_runtime::internal::ClusterPlugin;
 use aedile_runtime::{Counted, LeaseStatus, ReclaimedTotals, Role, Status, runs, status::is_gone};
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
@@ -69,6 +70,8 @@ pub(crate) struct Overview {
     /// Unix milliseconds by this node's clock.
     now: i64,
     node: Status,
+    /// Each plugin as the holder of its lease reports it.
+    plugins: Vec<ClusterPlugin>,
     leader: Leader,
     reclaimed: ReclaimedTotals,
     #[schema(inline)]
@@ -109,6 +112,7 @@ pub(crate) fn overview(app: &AppState) -> Overview {
     running.extend(app.observer.running());
     Overview {
         now: app.clock.unix().0,
+        plugins: app.plugins(&node),
         leader,
         reclaimed: ReclaimedTotals::new(&app.observer.log().view().state),
         dialect: app.observer.dialect(),

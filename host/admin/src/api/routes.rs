@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use aedile_ops::Report;
+use aedile_ops::keys::{KeyList, KeyValue};
 use aedile_ops::recovery::{Backups, DeletedStreams, Undelete, UndeleteReport};
+use aedile_ops::runs::RequestedRun;
 use aedile_ops::task::{Checked, Explanation, Exported};
 use aedile_runtime::Counted;
 use aedile_runtime::explain::Explained;
@@ -13,10 +15,10 @@ use axum::handler::Handler;
 use axum::routing::{MethodRouter, get, post};
 
 use super::actions::Done;
-use super::events;
 use super::tasks::{ChangeRequest, Empty};
 use super::{
-    actions, divergence, explain, holds, lease, parked, plugins, read, recovery, runs, tasks, usage,
+    actions, divergence, events, explain, holds, keys, lease, parked, plugins, read, recovery,
+    requested, runs, tasks, usage,
 };
 use crate::openapi::Operation as Op;
 use crate::ready::{Alive, Ready};
@@ -48,9 +50,17 @@ fn route<T: 'static>(
 
 /// All endpoints except the dashboard's files.
 pub(crate) fn routes() -> impl Iterator<Item = Route> {
-    [cluster(), objects(), plugins(), leases(), recovery()]
-        .into_iter()
-        .flatten()
+    [
+        cluster(),
+        objects(),
+        plugins(),
+        keys(),
+        requested_runs(),
+        leases(),
+        recovery(),
+    ]
+    .into_iter()
+    .flatten()
 }
 
 fn cluster() -> Vec<Route> {
@@ -280,13 +290,16 @@ fn plugins() -> Vec<Route> {
             "/api/v1/plugins/{plugin}/rollback",
             actions::rollback,
             Op::post::<actions::EditRequest, Done>("rollback", "Restore an earlier revision")
-                .errors(&[404, 409]),
+                .errors(&[404, 409, 422]),
         ),
         route(
             "/api/v1/plugins/{plugin}/run",
-            actions::run,
-            Op::post::<actions::RunNow, Done>("runNow", "Run a tick now on the leader")
-                .errors(&[404, 409]),
+            requested::run,
+            Op::post::<requested::RunNow, requested::QueuedRun>(
+                "runNow",
+                "Request a run on the leader",
+            )
+            .errors(&[404, 409]),
         ),
         route(
             "/api/v1/plugins/{plugin}/set",
@@ -338,6 +351,77 @@ fn plugins() -> Vec<Route> {
             tasks::import.layer(module_limit),
             Op::post::<tasks::Import, Report>("import", "Deploy an exported plugin")
                 .errors(&[409, 422]),
+        ),
+    ]
+}
+
+fn keys() -> Vec<Route> {
+    vec![
+        route(
+            "/api/v1/plugins/{plugin}/keys",
+            keys::list,
+            Op::get::<KeyList>("keys", "List a plugin's keys and its state version")
+                .query::<keys::KeysQuery>()
+                .errors(&[404]),
+        ),
+        route(
+            "/api/v1/plugins/{plugin}/keys/get",
+            keys::get,
+            Op::post::<keys::KeyName, KeyValue>("getKey", "Read a plugin's key")
+                .errors(&[404, 409]),
+        ),
+        route(
+            "/api/v1/plugins/{plugin}/keys/put",
+            keys::put,
+            Op::post::<keys::PutKey, Done>("putKey", "Create or replace a plugin's key")
+                .errors(&[404, 409]),
+        ),
+        route(
+            "/api/v1/plugins/{plugin}/keys/delete",
+            keys::delete,
+            Op::post::<keys::KeyName, Done>("deleteKey", "Delete a plugin's key")
+                .errors(&[404, 409]),
+        ),
+        route(
+            "/api/v1/plugins/{plugin}/keys/set-version",
+            keys::set_version,
+            Op::post::<keys::StateVersion, Done>(
+                "setStateVersion",
+                "Declare the version of converted state",
+            )
+            .errors(&[404, 409]),
+        ),
+    ]
+}
+
+fn requested_runs() -> Vec<Route> {
+    vec![
+        route(
+            "/api/v1/requested-runs",
+            requested::list,
+            Op::get::<requested::RequestedRuns>("requestedRuns", "List requested runs")
+                .query::<requested::RequestedQuery>(),
+        ),
+        route(
+            "/api/v1/requested-runs/{request}",
+            requested::one,
+            Op::get::<RequestedRun>("requestedRun", "Get a requested run's state and result")
+                .errors(&[404]),
+        ),
+        route(
+            "/api/v1/requested-runs/{request}/cancel",
+            requested::cancel,
+            Op::post::<requested::CancelRun, RequestedRun>("cancelRun", "Cancel a requested run")
+                .errors(&[404, 409]),
+        ),
+        route(
+            "/api/v1/requested-runs/{request}/repeat",
+            requested::repeat,
+            Op::post::<requested::RepeatRun, requested::QueuedRun>(
+                "repeatRun",
+                "Request a new run with the same input",
+            )
+            .errors(&[404, 409]),
         ),
     ]
 }

@@ -27,6 +27,8 @@ pub(super) struct Detail {
     revision: u64,
     /// Who requested the run.
     asked_by: Vec<String>,
+    /// The IDs of the requested runs that it served.
+    requests: Vec<String>,
     /// Command counts by result.
     answers: BTreeMap<String, u64>,
     /// Command counts by command type and result.

@@ -23,6 +23,16 @@ const DEFAULT_LIMIT: usize = 50;
 /// Maximum number of runs in a response.
 const MAX_LIMIT: usize = 1000;
 
+/// Validates the parameter `limit`.
+pub(super) fn limit(given: Option<usize>) -> Result<usize, Problem> {
+    match given.unwrap_or(DEFAULT_LIMIT) {
+        limit @ 1..=MAX_LIMIT => Ok(limit),
+        _ => Err(Problem::bad(format!(
+            "`limit` must be between 1 and {MAX_LIMIT}"
+        ))),
+    }
+}
+
 /// Every run that this node knows of, newest first.
 pub(super) fn all(app: &AppState) -> Vec<Arc<RunRecord>> {
     let mut seen = HashSet::new();
@@ -94,12 +104,7 @@ pub(super) async fn list(
     query: Result<Query<RunsQuery>, QueryRejection>,
 ) -> Result<Json<Runs>, Problem> {
     let Query(query) = query?;
-    let limit = query.limit.unwrap_or(DEFAULT_LIMIT);
-    if !(1..=MAX_LIMIT).contains(&limit) {
-        return Err(Problem::bad(format!(
-            "`limit` must be between 1 and {MAX_LIMIT}"
-        )));
-    }
+    let limit = limit(query.limit)?;
     let runs = all(&app);
     let choice = Choice {
         plugin: query.plugin,

@@ -213,7 +213,7 @@ async fn apply(app: &AppState, change: Change, author: Author, dry_run: bool) ->
     run(app, task(change, author)).await
 }
 
-fn decode(text: String, field: &str) -> Result<Vec<u8>, Problem> {
+pub(super) fn decode(text: String, field: &str) -> Result<Vec<u8>, Problem> {
     let bytes = BASE64_STANDARD.decode(text);
     bytes.map_err(|error| Problem::bad(format!("`{field}` is not valid base64: {error}")))
 }

@@ -1,7 +1,8 @@
 // Asks the node, keeps what it says, and draws the page when that changes.
 
 import { confirm, toast, token } from './dialog.js';
-import { draw } from './dom.js';
+import { draw, h } from './dom.js';
+import { createRequested } from './requested.js';
 import { createTasks } from './tasks.js';
 import { now, page, top } from './view.js';
 
@@ -31,6 +32,7 @@ const state = {
   leasesAt: 0,
   open: new Set(),
   history: new Map(),
+  settings: new Map(),
   details: new Map(),
   token: sessionStorage.getItem('token'),
 };
@@ -109,8 +111,10 @@ const loadLeases = () => quietly((async () => {
   show();
 })());
 
-const loadHistory = (name) => quietly((async () => {
+const loadPlugin = (name) => quietly((async () => {
   state.history.set(name, (await ask(`plugins/${name}/history`)).revisions);
+  const [plugin, keys] = await Promise.all([ask(`plugins/${name}`), ask(`plugins/${name}/keys`)]);
+  state.settings.set(name, { plugin, keys });
   show();
 })());
 
@@ -123,9 +127,10 @@ function loadAll() {
 }
 
 function loadPage() {
+  act.requested.load(state.plugin);
   if (state.page === 'operations') act.tasks.load();
   else loadRuns();
-  if (state.plugin) loadHistory(state.plugin);
+  if (state.plugin) loadPlugin(state.plugin);
 }
 
 // Pages are `#/`, `#/operations` and `#/plugins/NAME`. Other fragments are anchors.
@@ -164,16 +169,20 @@ async function unlock() {
 }
 
 const QUESTIONS = {
-  run: (name) => [`Run ${name} now?`, 'The leader will run the next tick immediately.', 'Run now'],
   enable: (name) => [`Enable ${name}?`, 'The plugin will resume running on the leader.', 'Enable'],
   disable: (name) => [`Disable ${name}?`, 'The plugin will stop on all nodes until you enable it again. A tick in progress finishes first.', 'Disable'],
   rollback: (name, to) => [`Roll back ${name} to revision ${to}?`, 'This restores the module, configuration, schedule and limits of that revision. Grants revoked since then stay revoked.', 'Roll back'],
 };
 
+const FORCE = h('label', { class: 'check' }, h('input', { type: 'checkbox', name: 'force' }), 'Force: skip the preflight');
+
 const authorize = async () => Boolean(state.token) || unlock();
 
+const api = { get: ask, post: change, authorize, show, now: () => now(state) + (state.overview.clock_offset_ms ?? 0) };
+
 const act = {
-  tasks: createTasks({ get: ask, post: change, authorize, show, now: () => now(state) + (state.overview.clock_offset_ms ?? 0) }),
+  tasks: createTasks(api),
+  requested: createRequested(api),
   unlock,
   lock() {
     sessionStorage.removeItem('token');
@@ -184,11 +193,12 @@ const act = {
   async change(name, what, revision, to) {
     if (!(await authorize())) return;
     const [title, text, button] = QUESTIONS[what](name, to);
-    const done = await confirm({ title, text, button, reason: what !== 'run' }, (by) =>
-      change(`plugins/${name}/${what}`, { ...by, revision, ...(to && { to }) }));
+    const fields = what === 'rollback' ? [FORCE] : [];
+    const done = await confirm({ title, text, button, fields }, ({ force, ...by }) =>
+      change(`plugins/${name}/${what}`, { ...by, revision, ...(to && { to, force: Boolean(force) }) }));
     if (!done) return;
     toast([done.outcome === 'unchanged' ? 'No change was needed.' : `${button}: done.`, ...done.notes].join(' '));
-    loadHistory(name);
+    loadPlugin(name);
   },
   async measure() {
     if (!(await authorize())) return;
@@ -236,8 +246,10 @@ const act = {
   },
 };
 
+const revisions = (overview) => overview?.plugins.map(({ status }) => status.revision).join();
+
 function heard(overview) {
-  const news = overview.last_run !== state.overview?.last_run;
+  const news = overview.last_run !== state.overview?.last_run || revisions(overview) !== revisions(state.overview);
   const again = state.link !== 'live';
   state.overview = overview;
   state.at = performance.now();
@@ -297,6 +309,7 @@ regularly(loadNodes, 15_000);
 regularly(loadLeases, 15_000);
 regularly(loadPage, 15_000);
 regularly(() => act.tasks.slots.parked.value?.requests.length && act.tasks.load(), 1000);
+regularly(() => act.requested.hasUnfinished() && act.requested.load(state.plugin), 1000);
 window.onhashchange = route;
 route();
 connect();

@@ -163,6 +163,7 @@ const deploy = ({ tasks }) =>
       h('button', { disabled: tasks.slots.review.busy }, 'Review')),
     result(tasks.slots.review, (review) => [
       h('p', null, h('strong', null, `${review.plugin} ${review.record.version}`), ` with grants: ${review.record.grants.join(', ') || 'none'}`),
+      review.waiting_runs ? warning(`This module will serve ${count(review.waiting_runs, 'waiting requested run')}.`) : null,
       review.first_tick && [h('h3', null, 'First tick'), planned(review.first_tick)],
       review.needs_approval?.length
         ? warning(`The module also needs ${review.needs_approval.join(', ')}. If you trust it, add these grants and review it again.`)

@@ -40,6 +40,7 @@ import { count, number } from './text.js';
  * @typedef {object} Review The dry run of a deploy.
  * @property {string} plugin
  * @property {number} [follows]
+ * @property {number} [waiting_runs]
  * @property {string[]} [needs_approval]
  * @property {{version: string, grants: string[]}} record
  * @property {Plan} [first_tick]

@@ -4,6 +4,7 @@ import { BYTES, curve } from './chart.js';
 import { h } from './dom.js';
 import { groupRuns } from './groups.js';
 import { operations } from './operations.js';
+import { pluginCards } from './plugin.js';
 import { freed, storage } from './storage.js';
 import { ago, bytes, clock, count, moment, number, span } from './text.js';
 
@@ -20,14 +21,14 @@ const ROLES = {
 };
 
 const PLUGINS = {
-  ready: ['calm', 'ready', 'Loaded; runs on the leader.'],
+  ready: ['warn', 'not running', 'Loaded, but no leader reports running it.'],
   waiting: ['good', 'waiting', 'Waiting for the next tick.'],
   running: ['good', 'running', 'A tick is in progress.'],
   backoff: ['warn', 'failed', 'The last tick failed and will be retried.'],
   quarantined: ['bad', 'quarantined', 'Paused after too many consecutive failures.'],
   disabled: ['calm', 'disabled', 'Disabled by an operator.'],
-  stopped: ['warn', 'stopped here', 'Listed in the stop file of this node.'],
-  absent: ['warn', 'not running', 'The desired revision is not loaded on this node.'],
+  stopped: ['warn', 'stopped', 'Listed in the stop file of the reporting node.'],
+  absent: ['warn', 'not running', 'The desired revision is not loaded.'],
 };
 
 const OUTCOMES = {
@@ -121,6 +122,13 @@ function lease(s) {
         check.name, !check.ok && h('span', null, check.reason ?? 'not ready')))));
 }
 
+// The status of the node that runs a plugin. Only it knows what that plugin's work has found.
+function runner(s, name) {
+  const report = s.overview.plugins.find(({ status }) => status.name === name);
+  const other = report?.leads && report.seen !== null && s.nodes?.nodes.find(({ node }) => node === report.node);
+  return other?.status ?? s.overview.node;
+}
+
 function concerns(s) {
   const { node } = s.overview;
   const lines = [];
@@ -129,7 +137,7 @@ function concerns(s) {
   if (node.store_suspect) add('bad', 'Storage', node.store_suspect);
   for (const held of s.overview.lost_holds) add('bad', 'Hold', `${held} has disappeared from the store`);
   if (s.overview.dialect.restriction) add('warn', 'Dialect', s.overview.dialect.restriction);
-  for (const plugin of node.plugins) {
+  for (const { node: where, status: plugin } of s.overview.plugins) {
     if (plugin.failures > 0) {
       add(plugin.state === 'quarantined' ? 'bad' : 'warn', plugin.name,
         `${count(plugin.failures, 'failure')} in a row: ${plugin.error ?? 'no reason given'}`);
@@ -137,7 +145,7 @@ function concerns(s) {
     const wanted = plugin.wanted;
     if (wanted?.state === 'needs-approval') {
       add('warn', plugin.name, `revision ${wanted.number} needs grants: ${wanted.command}`);
-    } else if (wanted?.reason) add('warn', plugin.name, `revision ${wanted.number} cannot run on this node: ${wanted.reason}`);
+    } else if (wanted?.reason) add('warn', plugin.name, `revision ${wanted.number} cannot run on ${where}: ${wanted.reason}`);
     const back = plugin.rolled_back_from;
     if (back) add('warn', plugin.name, `revision ${back.number} was rolled back by ${back.by}: ${back.why}`);
   }
@@ -149,17 +157,25 @@ function concerns(s) {
   if (node.stop_file) {
     add('warn', 'Stop file', node.stop_file.problem ?? `${node.stop_file.path} stops ${node.stop_file.plugins.join(', ')}`);
   }
-  if (node.orphans?.held) add('warn', 'Orphans', `deletion suspended: ${node.orphans.held}`);
+  const leader = runner(s, 'cleaner');
+  if (leader !== node) {
+    if (leader.store_suspect) add('bad', `Storage on ${leader.node}`, leader.store_suspect);
+    for (const problem of leader.problems.filter(({ text }) => node.problems.every((own) => own.text !== text))) {
+      add('warn', `${problem.plugin ?? problem.origin} on ${leader.node}`, problem.text);
+    }
+  }
+  const { orphans } = runner(s, 'orphans');
+  if (orphans?.held) add('warn', 'Orphans', `deletion suspended: ${orphans.held}`);
   for (const [reason, marks] of node.parked_reasons) add('warn', 'Parked', `${count(marks, 'object')}: ${reason}`);
-  const conflict = node.conflicts[0];
+  const conflict = leader.conflicts[0];
   if (conflict) {
-    add('warn', 'Conflicts', `${count(node.backlog.conflicts, 'mark')}; object ${conflict.id}: ${conflict.reason}`);
+    add('warn', 'Conflicts', `${count(leader.backlog.conflicts, 'mark')}; object ${conflict.id}: ${conflict.reason}`);
   }
   for (const note of node.store_notes) add('calm', 'Storage', note);
   return h('section', { class: 'panel concerns', 'aria-labelledby': 'concerns' },
     h('h2', { id: 'concerns' }, 'Needs attention'),
     lines.length === 0
-      ? h('p', { class: 'calm' }, 'No problems on this node.')
+      ? h('p', { class: 'calm' }, 'No problems.')
       : h('ul', null, lines.map(([kind, title, text], at) =>
         h('li', { key: `${at}`, class: kind }, h('strong', null, title), h('span', null, text)))));
 }
@@ -193,7 +209,9 @@ function results(s, act) {
 }
 
 function backlog(s, act) {
-  const { backlog: waits, orphans } = s.overview.node;
+  const { conflicts, backed_off } = runner(s, 'cleaner').backlog;
+  const waits = { ...s.overview.node.backlog, conflicts, backed_off };
+  const { orphans } = runner(s, 'orphans');
   const oldest = s.overview.oldest_ms;
   const aside = (point) => point.parked + point.conflicts + point.backed_off;
   return h('section', { 'aria-labelledby': 'backlog' },
@@ -224,13 +242,22 @@ function backlog(s, act) {
       })));
 }
 
-function history(s, act, plugin) {
+function reporter(s, { node, leads, seen }) {
+  const age = seen !== null && ago(seen, now(s) + (s.overview.clock_offset_ms ?? 0));
+  return `${node}${leads ? '' : ' (not the leader)'}${age ? `, ${age}` : ''}`;
+}
+
+function history(s, act, report) {
+  const plugin = report.status;
   const revisions = s.history.get(plugin.name);
   const limits = plugin.limits;
   return h('div', { class: 'more', id: `more-${plugin.name}` },
     h('dl', { class: 'facts' },
       h('div', null, h('dt', null, 'Module'), h('dd', null, h('code', { title: plugin.digest }, plugin.digest.slice(0, 12) || '–'))),
       h('div', null, h('dt', null, 'Source'), h('dd', null, plugin.origin || '–')),
+      h('div', null, h('dt', null, 'Reported by'), h('dd', null, reporter(s, report))),
+      h('div', null, h('dt', null, 'Schedule'), h('dd', null, plugin.schedule || '–')),
+      s.settings.get(plugin.name)?.plugin.on_probation && h('div', null, h('dt', null, 'Probation'), h('dd', null, 'until a tick completes work')),
       h('div', null, h('dt', null, 'Ticks'), h('dd', null, `${number(plugin.ticks)}, ${number(plugin.failed)} failed`)),
       h('div', null, h('dt', null, 'Memory'), h('dd', null, `${bytes(plugin.last?.peak_memory ?? 0)} of ${bytes(limits.memory)}`)),
       h('div', null, h('dt', null, 'CPU time'), h('dd', null, `${span(plugin.last?.cpu_ms ?? 0)} of ${span(limits.cpu_ms)}`))),
@@ -257,9 +284,11 @@ function history(s, act, plugin) {
 
 const next = (ms) => (ms < 1000 ? 'next in a moment' : `next in ${span(ms)}`);
 
-function plugin(s, act, of) {
+function plugin(s, act, report) {
+  const of = report.status;
   const [kind, word, title] = PLUGINS[of.state] ?? ['calm', of.state];
-  const newest = of.wanted?.number ?? 0;
+  // This node reads a new revision sooner than the leader's report of it.
+  const newest = s.overview.node.plugins.find(({ name }) => name === of.name)?.wanted?.number ?? 0;
   const act1 = (what) => () => act.change(of.name, what, newest);
   return h('li', { key: of.name, id: `plugin-${of.name}`, class: 'plugin' },
     h('div', { class: 'row' },
@@ -269,21 +298,22 @@ function plugin(s, act, of) {
       h('p', { class: 'last' }, of.last
         ? [h('span', { class: 'when' }, ago(of.last.started, now(s))), ' ',
           h('span', { class: of.failures > 0 ? 'bad' : null }, of.last.summary || of.last.outcome)]
-        : 'no tick on this node yet'),
-      h('p', { class: 'next' }, of.next ? next(of.next - now(s)) : of.schedule),
+        : of.state !== 'disabled' && `no tick on ${report.node} yet`),
+      h('p', { class: 'next' }, of.next > now(s) ? next(of.next - now(s)) : of.schedule),
       s.overview.writes && h('div', { class: 'acts' },
-        h('button', { onclick: act1('run'), disabled: of.state === 'disabled' }, 'Run now'),
+        h('button', { onclick: () => act.requested.start(of.name, newest), disabled: of.state === 'disabled' }, 'Run now'),
         of.state === 'disabled'
           ? h('button', { onclick: act1('enable') }, 'Enable')
           : h('button', { onclick: act1('disable') }, 'Disable'))),
-    s.plugin && history(s, act, of));
+    s.plugin && history(s, act, report));
 }
 
 function plugins(s, act) {
+  const reporters = new Set(s.overview.plugins.map((report) => reporter(s, report)));
   return h('section', { 'aria-labelledby': 'plugins' },
     h('div', { class: 'head' }, h('h2', { id: 'plugins' }, 'Plugins'),
-      h('span', { class: 'calm' }, `status on ${s.overview.node.node}`)),
-    h('ul', { class: 'panel list' }, s.overview.node.plugins.map((of) => plugin(s, act, of))));
+      h('span', { class: 'calm' }, `reported by ${[...reporters].join('; ')}`)),
+    h('ul', { class: 'panel list' }, s.overview.plugins.map((of) => plugin(s, act, of))));
 }
 
 const tallied = (of) => Object.entries(of).map(([word, times]) => `${number(times)} ${word}`).join(', ');
@@ -370,7 +400,7 @@ function runningRow(run) {
 }
 
 function runs(s, act) {
-  const names = s.overview.node.plugins.map((of) => of.name);
+  const names = s.overview.plugins.map(({ status }) => status.name);
   const running = s.overview.running.filter((run) => !s.filter.failed && [run.plugin, ''].includes(s.plugin ?? s.filter.plugin));
   return h('section', { 'aria-labelledby': 'runs' },
     h('div', { class: 'head' }, h('h2', { id: 'runs' }, 'Runs'),
@@ -438,10 +468,12 @@ function named(s) {
 }
 
 function pluginPage(s, act) {
-  const found = s.overview.node.plugins.find(({ name }) => name === s.plugin);
+  const found = s.overview.plugins.find(({ status }) => status.name === s.plugin);
   const lines = s.runs.flatMap(({ run }) => [...s.details.get(run)?.detail.log ?? []].reverse()).slice(0, 50).reverse();
   return [
-    h('ul', { class: 'panel list' }, found ? plugin(s, act, found) : h('li', { class: 'calm none' }, `${s.plugin} is not loaded on this node.`)),
+    h('ul', { class: 'panel list' }, found ? plugin(s, act, found) : h('li', { class: 'calm none' }, `${s.plugin} is not loaded on any node.`)),
+    s.settings.has(s.plugin) && pluginCards(s.settings.get(s.plugin)),
+    act.requested.view(s.overview),
     h('section', { 'aria-labelledby': 'log' },
       h('div', { class: 'head' }, h('h2', { id: 'log' }, 'Recent log')),
       h('ol', { class: 'panel log', id: 'plugin-log' }, lines.length > 0 ? lines.map(logLine) : h('li', { class: 'calm' }, 'The latest runs logged nothing.'))),

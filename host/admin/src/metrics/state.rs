@@ -6,6 +6,7 @@ use aedile_engine::series;
 use aedile_log::LogHealth;
 use aedile_ops::recovery::{BACKUP_PLUGIN, BackupStatus};
 use aedile_runtime::control::Uncommitted;
+use aedile_runtime::internal::PARTS_BLOCKED;
 use aedile_runtime::{PluginState, PluginStatus, ReclaimedTotals, Role};
 
 use super::page::Page;
@@ -237,6 +238,9 @@ fn backlog(app: &AppState, status: &aedile_runtime::Status, page: &mut Page) {
     ] {
         page.one(name, value);
     }
+    let mut notes = status.store_notes.iter();
+    let is_blocked = notes.any(|note| note.starts_with(PARTS_BLOCKED));
+    page.one("aedile_parts_blocked", flag(is_blocked));
     if let Some(orphans) = &status.orphans {
         page.one("aedile_orphan_objects", orphans.orphans as f64);
         page.one("aedile_orphan_bytes", orphans.bytes as f64);

@@ -415,6 +415,11 @@ pub const TABLE: &[Metric] = &[
         "1 if the last sweep found so many orphans that it deleted none.",
     ),
     gauge(
+        "aedile_parts_blocked",
+        &[],
+        "1 if leaked parts are due but cannot be deleted.",
+    ),
+    gauge(
         "aedile_backup_age_seconds",
         &[],
         "Time since the archive last had every change. Only on the node that writes it.",

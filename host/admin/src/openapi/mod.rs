@@ -166,6 +166,7 @@ fn path_parameter(segment: &str) -> Option<Value> {
     let text = match name {
         "object" => "The object ID.",
         "run" => "The run ID, as listed by /api/v1/runs.",
+        "request" => "The ID of a requested run.",
         "target" => {
             "An object ID (`46`), a stream ID (`stream:7`) or a percent-encoded stream name \
              (`stream:%2Forders`)."

@@ -7,7 +7,7 @@ use super::wait::DEFAULT_WAIT;
 use crate::settings::{self as s, Setting};
 
 /// The subcommands of `aedile plugin`.
-pub(super) fn commands() -> [Command; 16] {
+pub(super) fn commands() -> [Command; 17] {
     [
         deploy(),
         show(),
@@ -25,6 +25,7 @@ pub(super) fn commands() -> [Command; 16] {
         reset(),
         remove(),
         prune(),
+        super::keys::command(),
     ]
 }
 
@@ -34,7 +35,7 @@ fn change(name: &'static str, more: &[Setting]) -> Command {
     named(name, &CHANGE).args(s::args(more))
 }
 
-fn plugin() -> Arg {
+pub(super) fn plugin() -> Arg {
     Arg::new("name")
         .value_name("NAME")
         .required(true)
@@ -247,19 +248,34 @@ fn revoke() -> Command {
 }
 
 fn rollback() -> Command {
-    change("rollback", &[s::REVISION])
-        .arg(plugin())
-        .arg(wait())
-        .about("Restore an earlier revision of a plugin")
-        .long_about(
-            "Restore an earlier revision's module, configuration, schedule and limits as a new \
-             revision. Revoked grants are not restored, and a disabled plugin stays disabled.",
-        )
-        .after_long_help(
-            "Examples:\n  \
+    change(
+        "rollback",
+        &[
+            s::REVISION,
+            s::FORCE,
+            s::DRY_RUN,
+            s::STORAGE,
+            s::COMPILE_TIMEOUT,
+            s::CACHE_DIR,
+            s::TRUSTED_KEYS,
+            s::REQUIRE_SIGNATURE,
+        ],
+    )
+    .arg(plugin())
+    .arg(wait())
+    .about("Restore an earlier revision of a plugin")
+    .long_about(
+        "Restore an earlier revision's module, configuration, schedule and limits as a new \
+             revision. Revoked grants are not restored, and a disabled plugin stays disabled.\n\n\
+             With --storage, the revision first gets the preflight of a deploy, including a dry \
+             run of one tick; exits 6 if that fails. Aedile never undoes the rollback, even if the \
+             restored revision fails.",
+    )
+    .after_long_help(
+        "Examples:\n  \
              aedile plugin rollback kv-ttl\n  \
              aedile plugin rollback kv-ttl --to 3 --why \"deletes too early\"",
-        )
+    )
 }
 
 fn promote() -> Command {
@@ -275,20 +291,24 @@ fn promote() -> Command {
         .after_long_help("Example:\n  aedile plugin promote kv-ttl --if-revision 4")
 }
 
-fn run() -> Command {
-    let wait = wait()
+/// How long to wait for a requested run.
+pub(super) fn wait_for_run() -> Arg {
+    wait()
         .hide_env(true)
         .help("Wait for the last tick, by default for up to 2m, and print the log and result")
-        .long_help(None::<&str>);
+        .long_help(None::<&str>)
+}
+
+fn run() -> Command {
     named("run", &[s::META_URL, s::INPUT, s::WHO, s::JSON])
         .arg(plugin())
-        .arg(wait)
+        .arg(wait_for_run())
         .about("Run a plugin now on the leader")
         .long_about(
             "Run a plugin now. The request is stored in the metadata, and the current or next \
              leader handles it within seconds. Pending requests without an input are combined.\n\n\
-             With --wait, exits 6 if the tick fails or does not finish in time. A timeout does \
-             not withdraw the request.",
+             The run gets an id for `aedile runs show`, `cancel` and `repeat`. With --wait, exits 6 \
+             if it fails, is cancelled or does not finish in time. A timeout does not withdraw it.",
         )
         .after_long_help("Example:\n  aedile plugin run kv-ttl --wait")
 }
@@ -325,7 +345,8 @@ fn remove() -> Command {
         .arg(wait())
         .about("Remove a plugin from all nodes, keeping its history")
         .long_about(
-            "Remove a deployed plugin from all nodes, keeping its history and its keys. A \
+            "Remove a deployed plugin from all nodes, keeping its history and its keys. Its \
+             requested runs are cancelled. A \
              built-in plugin reverts to each node's own module and configuration; to stop it, \
              use `disable`.",
         )
@@ -338,10 +359,13 @@ fn prune() -> Command {
         s::STORAGE,
         s::KEEP_LAST,
         s::PURGE,
+        s::YES,
+        s::EVERY,
         s::DRY_RUN,
         s::JSON,
     ];
     named("prune", &flags)
+        .mut_arg(s::YES.name, |arg| arg.help("Purge without asking").long_help(None))
         .mut_arg(s::PURGE.name, |arg| {
             arg.help("Also delete a removed plugin's keys and files, and all unused modules")
                 .long_help(None)
@@ -350,7 +374,8 @@ fn prune() -> Command {
         .about("Delete a plugin's oldest revisions")
         .long_about(
             "Permanently delete a plugin's oldest revisions from the replicated state. Revision \
-             numbers are never reused. The plugin's keys, files and modules are kept without --purge.",
+             numbers are never reused. The plugin's keys, files and modules are kept without --purge.\n\n\
+             On a terminal, --purge lists what it would delete and asks first. Exits 2 if you decline.",
         )
         .after_long_help("Example:\n  aedile plugin prune kv-ttl --keep-last 5")
 }

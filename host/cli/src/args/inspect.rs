@@ -2,6 +2,7 @@
 
 use clap::{Arg, Command};
 
+use super::control::wait_for_run;
 use super::named;
 use crate::settings as s;
 
@@ -52,7 +53,7 @@ pub(super) fn runs() -> Command {
             s::JSON,
         ],
     )
-    .about("List recent plugin runs, or show one in detail")
+    .about("List and show plugin runs, or cancel and repeat requested ones")
     .long_about(
         "List ticks that did work or failed on any node, newest first. Consecutive ticks of one \
          plugin form one run. The last 1000 runs of each plugin are kept.",
@@ -71,10 +72,36 @@ pub(super) fn runs() -> Command {
                 Arg::new("run")
                     .value_name("ID")
                     .required(true)
-                    .help("Run number from `aedile runs`, or run id from the admin API"),
+                    .help("Run number from `aedile runs`, or the id of a run or requested run"),
             )
+            .arg(wait_for_run())
             .after_long_help("Example:\n  aedile runs show 1204"),
     )
+    .subcommands(requested_runs())
+}
+
+fn requested_runs() -> [Command; 3] {
+    let id = Arg::new("run")
+        .value_name("ID")
+        .required(true)
+        .help("Id from `aedile plugin run` or `aedile runs requested`");
+    [
+        named("requested", &[s::META_URL, s::OF_PLUGIN, s::EVERY, s::JSON])
+            .about("List requested runs: the queue, then the latest outcomes")
+            .after_long_help("Example:\n  aedile runs requested --plugin stream-export"),
+        named("cancel", &[s::META_URL, s::WHO, s::WHY, s::JSON])
+            .arg(id.clone())
+            .about("Cancel a requested run")
+            .long_about(
+                "Cancel a requested run. A tick in progress ends first, and may complete the run. \
+                 Nothing is undone. Exits 2 if the run is unknown, has succeeded or has failed.",
+            )
+            .after_long_help("Example:\n  aedile runs cancel scrub-5c1e0a9d37b2f648"),
+        named("repeat", &[s::META_URL, s::WHO, s::JSON])
+            .args([id, wait_for_run()])
+            .about("Request a new run with the input of one that has ended")
+            .after_long_help("Example:\n  aedile runs repeat scrub-5c1e0a9d37b2f648 --wait"),
+    ]
 }
 
 /// `aedile explain`.

@@ -1,4 +1,4 @@
-//! The optional value of `--wait` in `aedile plugin` commands.
+//! The optional value of `--wait` in `aedile plugin` and `aedile runs` commands.
 
 use std::ffi::{OsStr, OsString};
 
@@ -10,7 +10,10 @@ pub(super) const DEFAULT_WAIT: &str = "2m";
 /// Gives `--wait` its default value where an operand follows, as in `plugin deploy --wait FILE`.
 /// The parser would otherwise take the operand as the value.
 pub(crate) fn resolve_bare_wait(mut arguments: Vec<OsString>) -> Vec<OsString> {
-    if arguments.get(1).is_none_or(|command| command != "plugin") {
+    if arguments
+        .get(1)
+        .is_none_or(|command| command != "plugin" && command != "runs")
+    {
         return arguments;
     }
     for at in 2..arguments.len() - 1 {

@@ -1,7 +1,7 @@
 //! The dialect settings and `aedile log convert`.
 
 use aedile_log::DialectOptions;
-use aedile_runtime::status::is_gone;
+use aedile_ops::rollout;
 use aedile_state::{Dialect, NodeId};
 
 use crate::commands::{self, control::refused};
@@ -40,10 +40,7 @@ pub(crate) async fn convert(config: &Config) -> anyhow::Result<Exit> {
     let (now, nodes) = (reader.database_now().await, reader.nodes().await);
     reader.close().await;
     let now = now?.0;
-    if let Some(node) = nodes?
-        .iter()
-        .find(|node| node.status["role"] != "stopped" && !is_gone(node, now))
-    {
+    if let Some(node) = rollout::live(&nodes?, now).next() {
         return Err(refused(format!(
             "node {} is running; stop every Aedile node before converting",
             node.node

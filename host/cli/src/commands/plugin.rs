@@ -146,10 +146,14 @@ pub(crate) async fn inspect(config: &Config, file: &Path) -> anyhow::Result<Exit
     let bytes = bytes(file)?;
     let found =
         supply::inspect(&bytes).with_context(|| format!("{} is refused", file.display()))?;
+    let engine = Engine::new(EngineOptions::default(), commands::clock())?;
+    let state_version = engine.state_version(&bytes)?;
     if json {
-        output::json(&as_json(&found))?;
+        let mut document = as_json(&found);
+        document["state_version"] = state_version.into();
+        output::json(&document)?;
     } else {
-        print(&found);
+        print(&found, state_version);
     }
     Ok(Exit::Ok)
 }
@@ -195,7 +199,7 @@ fn destructive(found: &Inspection) -> Vec<Grant> {
     imports.filter(Grant::destructive).collect()
 }
 
-fn print(found: &Inspection) {
+fn print(found: &Inspection, state_version: u32) {
     let style = Style::stdout();
     let manifest = &found.manifest;
     output::line(&style.bold(&format!("{} {}", manifest.name, manifest.version)));
@@ -214,6 +218,9 @@ fn print(found: &Inspection) {
         "memory    {} initially",
         format::bytes(found.minimum_memory)
     ));
+    if state_version > 0 {
+        output::line(&format!("state     version {state_version}"));
+    }
     let schedule = &manifest.schedule;
     output::line(&format!(
         "schedule  every {}, with up to {} of jitter",

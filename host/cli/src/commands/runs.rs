@@ -247,6 +247,9 @@ fn print_one(run: &RunRecord, now: i64) {
     for who in detail["asked_by"].as_array().into_iter().flatten() {
         output::line(&format!("asked by  {}", who.as_str().unwrap_or_default()));
     }
+    for id in detail["requests"].as_array().into_iter().flatten() {
+        output::line(&format!("request   {}", id.as_str().unwrap_or_default()));
+    }
     print_commands(detail, style);
     print_storage(detail, style);
     print_log(detail, style);

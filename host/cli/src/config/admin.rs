@@ -64,7 +64,7 @@ impl Config {
     pub(crate) fn admin_address(&self) -> Result<Option<SocketAddr>, ConfigError> {
         match self.text(settings::ADMIN) {
             None => Ok(Some(AdminOptions::default().listen)),
-            Some("off" | "false" | "no") => Ok(None),
+            Some(text) if aedile_engine::value::boolean(text) == Ok(false) => Ok(None),
             Some(text) => text.parse().map(Some).map_err(|_| {
                 self.invalid(
                     settings::ADMIN,

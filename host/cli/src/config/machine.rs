@@ -28,6 +28,8 @@ pub(super) struct ServiceFiles {
     pub(super) variables: Variables,
     /// A message for each file that exists but cannot be read.
     pub(super) unread: Vec<String>,
+    /// A message for each line of the credentials file that has no effect.
+    pub(super) warnings: Vec<String>,
 }
 
 /// Environment variables. `Debug` shows only their names.
@@ -77,6 +79,12 @@ impl ServiceFiles {
     fn read_credentials(&mut self, path: &Path, text: &str) {
         let others = &mut self.variables.0;
         for (line, text) in (1..).zip(text.lines()) {
+            if let Some(reason) = ignored(text) {
+                let place = format!("{}:{line}", path.display());
+                self.warnings
+                    .push(format!("{place}: this line is ignored: {reason}"));
+                continue;
+            }
             // An empty variable counts as one that is not set.
             let Some((name, value)) = variable(text).filter(|(_, value)| !value.is_empty()) else {
                 continue;
@@ -93,9 +101,38 @@ impl ServiceFiles {
         }
         let keys = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"];
         if !keys.iter().all(|key| others.contains_key(*key)) {
+            if let Some(only) = keys.iter().find(|key| others.contains_key(**key)) {
+                self.warnings.push(format!(
+                    "{}: {only} is ignored: set both {}",
+                    path.display(),
+                    keys.join(" and ")
+                ));
+            }
             others.retain(|name, _| !keys.contains(&name.as_str()));
         }
     }
+}
+
+/// Why a line has no effect. It never quotes the line, which may hold a secret.
+///
+/// Accepting what systemd ignores would give commands other settings than the service has.
+fn ignored(line: &str) -> Option<String> {
+    let line = line.trim();
+    if line.is_empty() || line.starts_with(['#', ';']) {
+        return None;
+    }
+    if line.split_whitespace().next() == Some("export") {
+        return Some("remove `export`, which systemd does not accept".to_owned());
+    }
+    let is_name = |name: &str| name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
+    let Some((name, _)) = variable(line).filter(|(name, _)| is_name(name)) else {
+        return Some("write it as NAME=value".to_owned());
+    };
+    let known = settings::ALL.iter().map(|setting| setting.env);
+    if !name.to_uppercase().starts_with("AEDILE") || known.clone().any(|known| known == name) {
+        return None;
+    }
+    file::nearest(name, known).map(|meant| format!("did you mean {meant}?"))
 }
 
 /// The variable that a line sets, as systemd reads it in an `EnvironmentFile=`.
@@ -155,6 +192,29 @@ mod tests {
         }
         for line in ["", "# A=b", "; A=b", "A"] {
             assert_eq!(variable(line), None, "{line}");
+        }
+    }
+
+    #[test]
+    fn line_without_effect_is_reported_without_its_value() {
+        for (text, remedy) in [
+            ("export AEDILE_MIN_AGE=hunter2", "credentials:1: this line"),
+            ("\nexport\tA=hunter2", "credentials:2: this line"),
+            ("AEDILE_MIN_AGE: hunter2", "NAME=value"),
+            ("meta-url = hunter2", "NAME=value"),
+            ("AEDILE_MINAGE=hunter2", "did you mean AEDILE_MIN_AGE?"),
+            ("AWS_SECRET_ACCESS_KEY=hunter2", "set both"),
+        ] {
+            let mut machine = ServiceFiles::default();
+            machine.read_credentials(Path::new("credentials"), text);
+            let [warning] = &machine.warnings[..] else {
+                panic!("{text}: {:?}", machine.warnings);
+            };
+            assert!(warning.contains(remedy), "{warning}");
+            assert!(!warning.contains("hunter2"), "{warning}");
+        }
+        for line in ["", "# export A=b", "AEDILE_MIN_AGE=1h", "PGPASSWORD=a b"] {
+            assert_eq!(ignored(line), None, "{line}");
         }
     }
 

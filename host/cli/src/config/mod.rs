@@ -7,6 +7,7 @@ mod admin;
 mod error;
 mod file;
 mod machine;
+mod path;
 mod picomq;
 mod source;
 mod supply;
@@ -73,9 +74,11 @@ impl Config {
                 values.insert(setting.name, (text, source));
             }
         }
-        let named = values
-            .get(settings::CONFIG.name)
-            .map(|(path, _)| PathBuf::from(path));
+        let named = values.get(settings::CONFIG.name).map(|(text, _)| {
+            path::expand_home(text)
+                .unwrap_or_else(|_| text.clone())
+                .into()
+        });
         #[cfg(feature = "simulation")]
         if let Some(process) = crate::simulation::process() {
             let values = crate::simulation::settings(&*process, values);
@@ -105,13 +108,14 @@ impl Config {
             plugins: file.plugins,
             file: path,
             variables: machine.variables,
-            file_warnings: file.warnings,
+            file_warnings: [file.warnings, machine.warnings].concat(),
             unread: machine.unread,
         };
         // As for the service itself, its environment overrides its file.
         config.values.extend(machine.values);
         config.values.extend(values);
         config.fall_back_to_picomq();
+        config.expand_paths()?;
         for setting in settings::ALL.iter().filter(|setting| setting.secret) {
             if let Some(text) = config.text(*setting) {
                 if [
@@ -285,6 +289,10 @@ impl Config {
         services.upload_grace = self.grace(settings::UPLOAD_GRACE)?;
         services.version_grace = self.grace(settings::VERSION_GRACE)?;
         services.wal_version_grace = self.grace(settings::WAL_VERSION_GRACE)?;
+        // An explicit window, even of zero, replaces the trash.
+        if self.text(settings::MIN_AGE).is_some() {
+            services.trash = Some(Duration::ZERO);
+        }
         services.append_bytes = self.append_bytes()?;
         let file_bytes = self.text(settings::FILE_BYTES).map(value::size).transpose();
         services.file_bytes =
@@ -352,7 +360,11 @@ impl Config {
         let mut options = aedile_engine::CompileOptions::default();
         options.program = machine::own_executable();
         if let Some(dir) = self.text(settings::CACHE_DIR) {
-            options.cache_dir = (dir != "off").then(|| dir.into());
+            match value::boolean(dir) {
+                Ok(true) => {}
+                Ok(false) => options.cache_dir = None,
+                Err(_) => options.cache_dir = Some(dir.into()),
+            }
         }
         options
     }

@@ -40,6 +40,19 @@ fn a_flag_wins_over_the_file_and_the_file_over_the_default() {
 }
 
 #[test]
+fn a_switch_is_not_taken_for_the_name_of_the_cache() {
+    let dir = |value: &str| {
+        let config = load(&[], Some(&format!("cache-dir = {value}"))).unwrap();
+        config.compile().cache_dir
+    };
+    for off in ["'off'", "'OFF'", "'no'", "false"] {
+        assert_eq!(dir(off), None, "{off}");
+    }
+    assert_eq!(dir("true"), load(&[], None).unwrap().compile().cache_dir);
+    assert_eq!(dir("'./off'"), Some("./off".into()));
+}
+
+#[test]
 fn a_delete_rate_is_taken_from_flag_and_file() {
     let rate = |arguments: &[&str], file| {
         let rate = load(arguments, file).unwrap().delete_rate().unwrap();

@@ -85,6 +85,27 @@ pub(crate) fn is_terminal() -> bool {
     io::stdout().is_terminal()
 }
 
+/// Writes bytes unchanged, except to a terminal, where they become a line of escaped text.
+pub(crate) fn bytes(value: &[u8]) {
+    if is_terminal() {
+        return match std::str::from_utf8(value) {
+            Ok(text) => line(text),
+            Err(_) => line(&value.escape_ascii().to_string()),
+        };
+    }
+    let mut stdout = io::stdout();
+    written(stdout.write_all(value).and_then(|()| stdout.flush()));
+}
+
+/// Whether a person can read a question on standard error and answer it.
+pub(crate) fn is_interactive() -> bool {
+    #[cfg(feature = "simulation")]
+    if crate::simulation::process().is_some() {
+        return false;
+    }
+    io::stdin().is_terminal() && io::stderr().is_terminal()
+}
+
 /// Runs `print` and captures its lines.
 pub(crate) fn lines(print: impl FnOnce()) -> Vec<String> {
     CAPTURED.set(Some(Vec::new()));

@@ -8,12 +8,13 @@ use std::process::{Command, Output, Stdio};
 
 use tempfile::TempDir;
 
-/// The binary in an empty environment and directory. The folder `etc` in it stands for
-/// `/etc/aedile`.
+/// The binary in an empty directory, with only the compile cache in its environment. The folder
+/// `etc` stands for `/etc/aedile`.
 pub(crate) fn aedile(directory: &Path) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_aedile"));
     command
         .env_clear()
+        .envs(std::env::vars_os().filter(|(name, _)| name == "CACHE_DIRECTORY"))
         .env("CONFIGURATION_DIRECTORY", directory.join("etc"))
         .current_dir(directory)
         .stdin(Stdio::null());

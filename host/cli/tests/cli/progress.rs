@@ -33,6 +33,7 @@ fn shows(cluster: &Cluster, arguments: &str, what: &str) {
 }
 
 #[test]
+#[ignore = "needs `script` from util-linux"]
 fn waiting_for_the_database_shows_progress_without_colour() {
     let cluster = Cluster::unpack("node-a");
     // Accepts connections but never responds.
@@ -55,6 +56,7 @@ fn waiting_for_the_database_shows_progress_without_colour() {
 }
 
 #[test]
+#[ignore = "needs `script` from util-linux"]
 fn waiting_for_the_nodes_shows_progress() {
     let cluster = Cluster::unpack("node-a");
     cluster.run(&["run", "--until-idle"]).exits(0);

@@ -18,6 +18,12 @@ pub const COMMAND: &str = "compile-module";
 const MEMORY_BYTES: u64 = 4 << 30;
 const CPU_SECONDS: u64 = 3600;
 
+/// The child's memory limit. It must fail before its container runs out, because Kubernetes then
+/// kills every process in it. A tenth is left for the node to grow meanwhile.
+fn memory_bytes() -> u64 {
+    super::cgroup::available_bytes().map_or(MEMORY_BYTES, |bytes| MEMORY_BYTES.min(bytes / 10 * 9))
+}
+
 /// Returns `None` if no process can be started.
 pub(super) fn compile(
     program: &Path,
@@ -45,9 +51,9 @@ pub(super) fn compile(
             sanitize(&String::from_utf8_lossy(&output.stdout))
         }
         Ok(output) => format!(
-            "the compiler ended with {}; it may need more than the {} GiB that it can use",
+            "the compiler ended with {}; it may need more than the {} MiB that it can use",
             output.status,
-            MEMORY_BYTES >> 30
+            memory_bytes() >> 20
         ),
         Err(error) => error.to_string(),
     };
@@ -77,7 +83,10 @@ pub fn serve() -> ExitCode {
 
 /// Makes this process give way to its parent. A sandbox may deny any of it.
 fn restrict() {
-    for (resource, most) in [(Resource::Data, MEMORY_BYTES), (Resource::Cpu, CPU_SECONDS)] {
+    for (resource, most) in [
+        (Resource::Data, memory_bytes()),
+        (Resource::Cpu, CPU_SECONDS),
+    ] {
         let limit = getrlimit(resource);
         let current = Some(limit.current.unwrap_or(most).min(most));
         let _ = setrlimit(resource, Rlimit { current, ..limit });

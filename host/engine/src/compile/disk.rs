@@ -5,7 +5,7 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Once, OnceLock};
 
 use rustix::fs::{Timespec, Timestamps, UTIME_NOW};
 use sha2::{Digest as _, Sha256};
@@ -57,19 +57,25 @@ impl DiskCache {
     }
 
     fn open(&self) -> bool {
-        let directory = self.dir.display();
         match create(&self.dir).and_then(|()| self.dir.metadata()) {
             Ok(metadata) if is_private(&metadata) => return true,
-            Ok(_) => tracing::warn!(
-                %directory,
-                "the cache of compiled plugins is refused, because another user can write to it"
-            ),
-            Err(error) => {
-                tracing::debug!(%directory, %error, "running without a cache of compiled plugins")
-            }
+            Ok(_) => warn_unusable(&self.dir, "another user can write to it"),
+            Err(error) => warn_unusable(&self.dir, &error.to_string()),
         }
         false
     }
+}
+
+/// Warns once per process, which may have several engines.
+fn warn_unusable(dir: &Path, reason: &str) {
+    static WARNING: Once = Once::new();
+    WARNING.call_once(|| {
+        tracing::warn!(
+            "the cache of compiled plugins in {} cannot be used: {reason}; plugins are compiled \
+             at every start, so set --cache-dir to a private, writable directory or to off",
+            dir.display()
+        );
+    });
 }
 
 fn create(dir: &Path) -> io::Result<()> {
@@ -119,7 +125,7 @@ impl Entry<'_> {
                 .map_err(io::Error::from)
         };
         if let Err(error) = write() {
-            tracing::debug!(%error, "the compiled plugin was not cached");
+            warn_unusable(self.dir, &error.to_string());
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Turns a validated component into native code: from the disk cache, in a child process, or here.
 
+mod cgroup;
 pub(crate) mod child;
 mod disk;
 

@@ -56,6 +56,7 @@ pub struct Inspection {
 /// A module that passed validation.
 pub(crate) struct Validated<'a> {
     pub(crate) inspection: Inspection,
+    pub(crate) state_version: u32,
     pub(crate) component: Cow<'a, [u8]>,
 }
 
@@ -97,9 +98,9 @@ pub(crate) fn validate<'a>(
         }
     };
     let world = world::check(scan.as_ref().unwrap_or(&uploaded))?;
-    let manifest = match uploaded.manifests.as_slice() {
+    let (manifest, state_version) = match uploaded.manifests.as_slice() {
         [] => Err(ManifestError::Missing),
-        [one] => Manifest::parse(one),
+        [one] => Manifest::parse_with_state_version(one),
         several => Err(ManifestError::Several(several.len())),
     }?;
     if let Some(grant) = world
@@ -122,6 +123,7 @@ pub(crate) fn validate<'a>(
     };
     Ok(Validated {
         inspection,
+        state_version,
         component,
     })
 }

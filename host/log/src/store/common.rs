@@ -16,6 +16,7 @@ use super::{
     Append, AppendError, Bounds, FETCH_BYTES, Fetch, Position, Row, Store, Timeouts, Tip, classify,
     fault, rows,
 };
+use crate::internal::{OF_REQUEST, RequestRows};
 use crate::records::{
     DivergenceRecord, LeaseRecord, NODE_KEPT, NodeRecord, PICOMQ_LEASE, RUNS_KEPT, RunRecord,
 };
@@ -401,12 +402,25 @@ where
     }
 
     async fn runs(&self, before: i64, limit: u32) -> Result<Vec<RunRecord>, LogError> {
-        const SQL: &str = "SELECT * FROM aedile_run WHERE id < $1 AND plugin NOT LIKE 'lease:%' \
+        const SQL: &str = "SELECT * FROM aedile_run WHERE id < $1 AND plugin NOT LIKE '%:%' \
              ORDER BY id DESC LIMIT $2";
         let values = [Value::Integer(before), i64::from(limit).into()];
         fetch_rows!(self, small, SQL, &values)
             .and_then(|found| found.iter().map(rows::run).collect())
             .map_err(self.client().fail("accessing the run history"))
+    }
+
+    async fn requests(&self, wanted: RequestRows<'_>) -> Result<Vec<RunRecord>, LogError> {
+        const SQL: &str = "SELECT * FROM aedile_run WHERE plugin LIKE $1 AND digest LIKE $2 \
+             ORDER BY id DESC LIMIT $3";
+        let values = [
+            Value::Text(format!("{OF_REQUEST}{}", wanted.plugin.unwrap_or("%"))),
+            Value::Text(wanted.id.unwrap_or("%").to_owned()),
+            i64::from(wanted.limit).into(),
+        ];
+        fetch_rows!(self, small, SQL, &values)
+            .and_then(|found| found.iter().map(rows::run).collect())
+            .map_err(self.client().fail("reading requested runs"))
     }
 
     async fn terms(&self, limit: u32) -> Result<Vec<RunRecord>, LogError> {

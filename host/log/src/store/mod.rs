@@ -13,12 +13,14 @@ mod sqlite;
 mod sqlite_file;
 mod statement;
 
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_clock::{SharedClock, UnixMillis};
 use async_trait::async_trait;
 
+use crate::internal::RequestRows;
 use crate::records::{DivergenceRecord, LeaseRecord, NodeRecord, RunRecord};
 use crate::schema::Table;
 use crate::url::Backend;
@@ -217,6 +219,9 @@ pub(crate) trait Store: Send + Sync {
     /// The runs with an id below `before`, newest first.
     async fn runs(&self, before: i64, limit: u32) -> Result<Vec<RunRecord>, LogError>;
 
+    /// Outcomes of requested runs, newest first.
+    async fn requests(&self, wanted: RequestRows<'_>) -> Result<Vec<RunRecord>, LogError>;
+
     /// The newest records of terms, newest first.
     async fn terms(&self, limit: u32) -> Result<Vec<RunRecord>, LogError>;
 
@@ -259,23 +264,33 @@ pub(crate) trait Store: Send + Sync {
     async fn close(&self);
 }
 
-/// Connect to the database that a URL names.
-pub(crate) async fn connect(
-    url: &MetaUrl,
+type Connecting<'a> = Pin<Box<dyn Future<Output = Result<Arc<dyn Store>, LogError>> + Send + 'a>>;
+
+/// Connect to the database that a URL names. The future is boxed so that it is compiled once, and
+/// not again in each calling crate.
+#[inline(never)]
+pub(crate) fn connect<'a>(
+    url: &'a MetaUrl,
     access: Access,
-    options: &LogOptions,
-    clock: &SharedClock,
-) -> Result<Arc<dyn Store>, LogError> {
-    #[cfg(feature = "simulation")]
-    if let Some(store) = simulated::routed(url, options, clock) {
-        return Ok(store);
-    }
-    Ok(match url.backend() {
-        Backend::Sqlite => Arc::new(sqlite::Sqlite::connect(url, access, options, clock).await?),
-        Backend::Postgres => {
-            Arc::new(postgres::Postgres::connect(url, access, options, clock).await?)
+    options: &'a LogOptions,
+    clock: &'a SharedClock,
+) -> Connecting<'a> {
+    Box::pin(async move {
+        #[cfg(feature = "simulation")]
+        if let Some(store) = simulated::routed(url, options, clock) {
+            return Ok(store);
         }
-        Backend::Mariadb => Arc::new(mariadb::Mariadb::connect(url, access, options, clock).await?),
+        Ok(match url.backend() {
+            Backend::Sqlite => {
+                Arc::new(sqlite::Sqlite::connect(url, access, options, clock).await?)
+            }
+            Backend::Postgres => {
+                Arc::new(postgres::Postgres::connect(url, access, options, clock).await?)
+            }
+            Backend::Mariadb => {
+                Arc::new(mariadb::Mariadb::connect(url, access, options, clock).await?)
+            }
+        })
     })
 }
 

@@ -11,6 +11,7 @@ use async_trait::async_trait;
 use super::{
     Append, AppendContext, AppendError, Bounds, Fetch, Position, Row, Store, Timeouts, Tip,
 };
+use crate::internal::{OF_REQUEST, RequestRows};
 use crate::records::{DivergenceRecord, LeaseRecord, NodeRecord, OF_LEASE, RunRecord};
 use crate::schema::Table;
 use crate::{Fence, Log, LogError, LogOptions, MetaUrl, Verification};
@@ -469,8 +470,17 @@ impl Store for Simulated {
     }
 
     async fn runs(&self, before: i64, limit: u32) -> Result<Vec<RunRecord>, LogError> {
-        let is_run = |run: &RunRecord| run.id < before && !run.plugin.starts_with(OF_LEASE);
+        let is_run = |run: &RunRecord| run.id < before && !run.plugin.contains(':');
         self.newest(limit, is_run).await
+    }
+
+    async fn requests(&self, wanted: RequestRows<'_>) -> Result<Vec<RunRecord>, LogError> {
+        let is_wanted = |row: &RunRecord| {
+            let plugin = row.plugin.strip_prefix(OF_REQUEST);
+            plugin.is_some_and(|plugin| wanted.plugin.is_none_or(|name| name == plugin))
+                && wanted.id.is_none_or(|id| id == row.digest)
+        };
+        self.newest(wanted.limit, is_wanted).await
     }
 
     async fn terms(&self, limit: u32) -> Result<Vec<RunRecord>, LogError> {

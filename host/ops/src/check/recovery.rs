@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use aedile_log::{Reader, View};
 use aedile_runtime::compat::LeasePolicy;
+use aedile_runtime::internal::Heartbeat;
 use aedile_runtime::internal::{self as archive, Chain};
 use aedile_storage::internal::ARCHIVE_PREFIX;
 use aedile_storage::{KeyKind, Listing, StorageError, Store, key_kind};
@@ -88,11 +89,8 @@ pub(super) async fn check(
     }
     let nodes = Nodes::read(reader).await.unwrap_or_default();
     let window = nodes.leader().map_or(node.runtime.min_age, |(leader, _)| {
-        Duration::from_millis(
-            leader.status["undelete_window"]["min_age_ms"]
-                .as_u64()
-                .unwrap_or(0),
-        )
+        let window = Heartbeat::of(leader).status.undelete_window;
+        Duration::from_millis(window.unwrap_or_default().min_age_ms)
     });
     let (reach, fix) = reach(
         LeasePolicy::of(state.dialect()),

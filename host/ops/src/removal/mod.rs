@@ -15,6 +15,7 @@ use aedile_storage::{FileError, FileKey, Store, Stored};
 use futures_util::future::try_join_all;
 use serde::Serialize;
 
+pub use self::plugin::Purge;
 pub use self::uninstall::{Uninstall, Uninstalled};
 use crate::Error;
 
@@ -49,10 +50,14 @@ struct Selection {
 impl Selection {
     fn add_keys(&mut self, state: &State, prefix: &str) {
         for (key, value) in state.kv_scan(prefix, None) {
-            self.keys.push(key.to_owned());
-            self.totals.keys += 1;
-            self.totals.key_bytes += (key.len() + value.len()) as u64;
+            self.add_key(key, value);
         }
+    }
+
+    fn add_key(&mut self, key: &str, value: &[u8]) {
+        self.keys.push(key.to_owned());
+        self.totals.keys += 1;
+        self.totals.key_bytes += (key.len() + value.len()) as u64;
     }
 
     async fn add_files(
@@ -64,7 +69,9 @@ impl Selection {
         let mut after = None;
         loop {
             let mut page = store.list(prefix, after.as_deref(), PAGE).await?;
-            for file in page.iter().filter(|file| wanted(file)) {
+            // Consoles and file gateways create empty folder markers, which are not Aedile's.
+            let files = page.iter().filter(|file| !file.key.ends_with('/'));
+            for file in files.filter(|file| wanted(file)) {
                 self.files.push(own_key(&file.key).map_err(file_error)?);
                 self.totals.files += 1;
                 self.totals.file_bytes = self.totals.file_bytes.saturating_add(file.size);

@@ -2,7 +2,7 @@
 
 use aedile_log::{Log, Reader};
 use aedile_runtime::control::{self, Prune};
-use aedile_runtime::internal::PLUGIN_KEYS;
+use aedile_runtime::internal::{PLUGIN_KEYS, state_version_key};
 use aedile_state::State;
 use aedile_storage::{FileKey, MODULE_PREFIX, Stored};
 
@@ -12,7 +12,35 @@ use crate::{Cluster, Error, check_name, local, rollout};
 /// A deploy stores its module before its revision, so a new module may be about to be used.
 const MODULE_GRACE_MS: i64 = 3_600_000;
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Mode {
+    Preview,
+    Delete,
+}
+
+/// What purging a plugin deletes.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Purge {
+    /// Its revisions.
+    pub history: Prune,
+    /// The totals of its keys and files, and of the unused modules.
+    pub removed: Removed,
+    /// Its keys in the metadata.
+    pub keys: Vec<String>,
+    /// The files that it wrote to the store, which may be the only copy of their data.
+    pub files: Vec<String>,
+}
+
 impl Cluster {
+    /// Lists what [`Cluster::purge`] would delete.
+    ///
+    /// # Errors
+    /// As for [`Cluster::purge`].
+    pub async fn preview_purge(&self, name: &str) -> Result<Purge, Error> {
+        self.run_purge(name, Mode::Preview).await
+    }
+
     /// Deletes a removed plugin's history, keys and files, and all modules that no revision uses.
     /// With `dry_run` it only reports them.
     ///
@@ -20,6 +48,12 @@ impl Cluster {
     /// The plugin is built in, is not removed or still runs; the store is not this cluster's; or
     /// the database or the store fails. Purging again finishes the job.
     pub async fn purge(&self, name: &str, dry_run: bool) -> Result<(Prune, Removed), Error> {
+        let mode = if dry_run { Mode::Preview } else { Mode::Delete };
+        let purge = self.run_purge(name, mode).await?;
+        Ok((purge.history, purge.removed))
+    }
+
+    async fn run_purge(&self, name: &str, mode: Mode) -> Result<Purge, Error> {
         if aedile_builtins::find(check_name(name)?).is_some() {
             return Err(Error::Invalid(format!(
                 "cannot purge `{name}`: a built-in plugin returns to its configuration when it is removed"
@@ -28,7 +62,7 @@ impl Cluster {
         let reader = self.reader().await?;
         let result = async {
             let log = self.open_log().await?;
-            let result = self.purge_with(&reader, &log, name, dry_run).await;
+            let result = self.purge_with(&reader, &log, name, mode).await;
             log.close().await;
             result
         }
@@ -42,15 +76,25 @@ impl Cluster {
         reader: &Reader,
         log: &Log,
         name: &str,
-        dry_run: bool,
-    ) -> Result<(Prune, Removed), Error> {
+        mode: Mode,
+    ) -> Result<Purge, Error> {
         let (store, view) = (self.store()?, log.view());
         let prune = Prune::plan(&view.state, name, None, None)?;
         require_removed(log, name).await?;
         let mut selection = Selection::default();
         selection.add_keys(&view.state, &format!("{PLUGIN_KEYS}{name}/"));
+        // Deleted last, so that it guards whatever an interrupted purge leaves.
+        let version_key = state_version_key(name);
+        if let Some(value) = view.state.kv_get(&version_key) {
+            selection.add_key(&version_key, value);
+        }
         let files = FileKey::prefix_of(name).map_err(file_error)?;
         selection.add_files(&store, &files, |_| true).await?;
+        let files = selection
+            .files
+            .iter()
+            .map(|file| file.as_str().to_owned())
+            .collect();
 
         let (now, own) = (
             log.database_now().await?.0,
@@ -71,12 +115,17 @@ impl Cluster {
             .add_files(&store, MODULE_PREFIX, is_unused)
             .await?;
         selection.verify(reader, &view, &store).await?;
-        if !dry_run {
+        if mode == Mode::Delete {
             let check = async || require_removed(log, name).await;
             selection.remove(log, Some(&store), check).await?;
             prune.apply(log).await?;
         }
-        Ok((prune, selection.totals))
+        Ok(Purge {
+            history: prune,
+            removed: selection.totals,
+            keys: selection.keys,
+            files,
+        })
     }
 }
 

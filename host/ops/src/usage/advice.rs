@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use aedile_log::{LogError, NodeRecord, Reader};
 use aedile_runtime::compat::{LeasePolicy, picomq_lease};
+use aedile_runtime::internal::Heartbeat;
 use aedile_runtime::{LeaseStatus, control};
+use aedile_runtime::{PluginState, Role};
 use aedile_state::State;
 
 use super::{Category, Usage};
@@ -51,7 +53,7 @@ impl<'a> Advisor<'a> {
             .into_iter()
             .map(|row| LeaseStatus::new(row, now))
             .collect();
-        let eligible = |node: &&NodeRecord| node.status["role"] != "ineligible";
+        let eligible = |node: &&NodeRecord| Heartbeat::of(node).status.role != Role::Ineligible;
         Ok(Self {
             cluster,
             state,
@@ -197,6 +199,7 @@ impl<'a> Advisor<'a> {
 }
 
 fn runs(node: &NodeRecord, plugin: &str) -> bool {
-    let mut plugins = node.status["plugins"].as_array().into_iter().flatten();
-    plugins.any(|status| status["name"] == plugin && status["state"] != "disabled")
+    Heartbeat::of(node)
+        .plugin(plugin)
+        .is_some_and(|it| it.state != PluginState::Disabled)
 }

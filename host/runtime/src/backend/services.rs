@@ -9,6 +9,9 @@ use crate::capability::streams::PicomqApi;
 use crate::control::{NodeConfig, builtin_record};
 use crate::model::options::{Builtin, RuntimeOptions};
 
+/// How long the leaked parts of a deleted stream are kept by default.
+pub(crate) const DEFAULT_TRASH: Duration = Duration::from_hours(24);
+
 /// Optional outside services. The default has none.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
@@ -32,6 +35,9 @@ pub struct Services {
     /// The total size that one plugin's files may have. `None` means 100 GiB for a plugin that can
     /// compose files, and no limit for others.
     pub file_bytes: Option<u64>,
+    /// How long the leaked parts of a deleted stream are kept if [`RuntimeOptions::min_age`] is
+    /// zero. `None` means 24 hours.
+    pub trash: Option<Duration>,
     /// Set in dry runs that may lack the nodes' settings, where an absent one is no error.
     pub(crate) assume_configured: bool,
     /// Built-in modules that are loaded only for a revision that configures them; their own
@@ -93,6 +99,14 @@ impl Services {
     /// The default is far longer than the one hour for which PicoMQ reserves an object id.
     pub(crate) fn upload_grace(&self) -> Duration {
         self.upload_grace.unwrap_or(Duration::from_hours(24))
+    }
+
+    /// An undelete `window` replaces the trash.
+    pub(crate) fn trash(&self, window: Duration) -> Duration {
+        if !window.is_zero() {
+            return window;
+        }
+        self.trash.unwrap_or(DEFAULT_TRASH)
     }
 
     pub(crate) fn outbound(&self, state: &State) -> Outbound {

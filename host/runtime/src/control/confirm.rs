@@ -9,7 +9,10 @@ use aedile_state::{Command, State};
 use super::ControlError;
 
 /// Appends key writes, and fails unless each is known to have taken effect.
-pub(super) async fn write_keys(log: &Log, commands: Vec<Command>) -> Result<(), ControlError> {
+///
+/// # Errors
+/// A write failed or was not confirmed.
+pub async fn write_keys(log: &Log, commands: Vec<Command>) -> Result<(), ControlError> {
     let before = log.view();
     let answers = log.propose(commands.clone()).await?;
     let after = log.view();

@@ -9,7 +9,7 @@
 //! # Keys below [`PREFIX`]
 //! - `<name>/rev/NNNNNNNNNN`: a [`Record`] as JSON, numbered consecutively from 1. It
 //!   contains the complete settings after the change.
-//! - `<name>/run/…`: a [`RunRequest`]. The leader deletes the key and runs a tick.
+//! - `<name>/run/…`: a [`RunRequest`], which is deleted once its [`RequestedRun`] has ended.
 //!
 //! [`StepDown`] requests are stored below `aedile/lease/`.
 //!
@@ -20,10 +20,12 @@
 //! [`write()`].
 
 mod change;
+pub(crate) mod cluster_plugins;
 pub mod compat;
-mod confirm;
+pub(crate) mod confirm;
 pub mod explain;
 mod freeze;
+pub(crate) mod health;
 pub mod hold;
 pub(crate) mod lease_history;
 mod local;
@@ -32,9 +34,11 @@ pub mod parked;
 pub(crate) mod prune;
 mod read;
 mod record;
+pub(crate) mod requested;
 pub(crate) mod rollback;
-mod run_now;
+pub(crate) mod run_now;
 mod settings;
+pub(crate) mod state_version;
 mod step_down;
 pub(crate) mod stop_file;
 pub(crate) mod uncommitted;
@@ -48,12 +52,13 @@ pub use change::{
     prepare_rollback, unreadable,
 };
 pub use freeze::{freeze, freeze_scope, freezer_for, unfreeze};
+pub use health::is_healthy;
 pub use local::uses_local_settings;
 pub use node_config::NodeConfig;
 pub use prune::Prune;
 pub use read::{Damage, Damaged, Revision, before, first_number, history, latest, names, revision};
 pub use record::{Action, LimitChanges, ModuleRef, Record, Schedule, StoredModule};
-pub use rollback::is_healthy;
+pub use requested::{RequestedRun, RunState};
 pub(crate) use run_now::check_input;
 pub use run_now::{RunRequest, ask_for_run, ask_for_tick, run_now, run_requests};
 pub use settings::{

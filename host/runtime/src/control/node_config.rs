@@ -6,9 +6,9 @@ use aedile_log::NodeRecord;
 use serde::{Deserialize, Serialize};
 
 use super::Record;
+use crate::model::heartbeat::Heartbeat;
+use crate::model::status::Role;
 
-/// The field of a heartbeat's status.
-const FIELD: &str = "config";
 /// Larger plugin settings are left out, because MariaDB limits a heartbeat to 64 KiB.
 const MAX_REPORTED_BYTES: usize = 8 << 10;
 
@@ -29,23 +29,27 @@ pub struct NodeConfig {
 impl NodeConfig {
     /// Reads a heartbeat. Version 0.1.0 reports only its undelete window.
     pub fn reported(node: &NodeRecord) -> Self {
-        Self::deserialize(&node.status[FIELD]).unwrap_or_else(|_| {
-            let min_age = node.status["undelete_window"]["min_age_ms"].as_u64();
-            let min_age = format!("{}ms", min_age.unwrap_or(0));
+        Self::in_heartbeat(&Heartbeat::of(node))
+    }
+
+    pub(super) fn in_heartbeat(heartbeat: &Heartbeat) -> Self {
+        Self::deserialize(&heartbeat.config).unwrap_or_else(|_| {
+            let window = heartbeat.status.undelete_window.unwrap_or_default();
+            let min_age = format!("{}ms", window.min_age_ms);
             Self {
-                contends: node.status["role"] != "ineligible",
+                contends: heartbeat.status.role != Role::Ineligible,
                 values: [("min-age".to_owned(), Some(min_age))].into(),
                 plugins: BTreeMap::new(),
             }
         })
     }
 
-    /// Adds the configuration to a heartbeat's status.
-    pub(crate) fn report(mut self, status: &mut serde_json::Value) {
+    /// Encodes the configuration for a heartbeat.
+    pub(crate) fn report(mut self) -> serde_json::Value {
         for settings in self.plugins.values_mut() {
             settings
                 .take_if(|record| serde_json::json!(record).to_string().len() > MAX_REPORTED_BYTES);
         }
-        status[FIELD] = serde_json::json!(self);
+        serde_json::json!(self)
     }
 }

@@ -11,8 +11,10 @@ use aedile_log::{Answer, Log};
 use aedile_state::{Command, State};
 use serde::Serialize;
 
+use super::health::{HEALTHY_PREFIX, has_passed_probation};
 use super::read::{PRUNED_PREFIX, first_number};
-use super::rollback::{HEALTHY_PREFIX, is_automatic_rollback, is_healthy, rollback_target};
+use super::requested::finish::record_cancellations;
+use super::rollback::{is_automatic_rollback, rollback_target};
 use super::{Action, ChangeError, ControlError, PREFIX, Revision, history, latest, unreadable};
 
 /// Revisions kept by default, unless the plugin was removed.
@@ -97,6 +99,8 @@ impl Prune {
         if self.keys.is_empty() {
             return Ok(());
         }
+        // A removal cancels requests only for as long as its revision exists.
+        record_cancellations(log, &self.plugin).await?;
         // The number is in the key, so that a concurrent prune cannot lower it.
         let marker = vec![Command::PutKv {
             key: format!("{PRUNED_PREFIX}{}/{:010}", self.plugin, self.first),
@@ -132,14 +136,14 @@ async fn confirm(log: &Log, commands: Vec<Command>) -> Result<(), ControlError> 
 /// The oldest revision that a rollback of `newest` or its successor could restore.
 fn oldest_needed(state: &State, name: &str, newest: &Revision) -> u64 {
     let previous = newest.number - 1;
-    if newest.record.removed || is_healthy(state, name, newest.number) {
+    if newest.record.removed || has_passed_probation(state, name, newest.number) {
         // The status describes the revision that was rolled back.
         let rolled_back = is_automatic_rollback(&newest.record);
         return if rolled_back { previous } else { newest.number };
     }
     let all: Vec<Revision> = history(state, name).into_iter().flatten().collect();
     let since_removal = || all.iter().rev().take_while(|old| !old.record.removed);
-    let healthy = since_removal().find(|old| is_healthy(state, name, old.number));
+    let healthy = since_removal().find(|old| has_passed_probation(state, name, old.number));
     let live = since_removal().find(|old| old.record.canary == 0);
     [
         healthy.map(|old| old.number),

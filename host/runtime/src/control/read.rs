@@ -116,18 +116,22 @@ pub fn before(state: &State, name: &str, number: u64) -> Option<Revision> {
     let find = |number: u64| all.iter().find(|revision| revision.number == number);
     let current = find(number)?;
     let mut origin = current;
-    while let Some(earlier) = origin.record.of.filter(|&of| of < origin.number) {
-        origin = match find(earlier) {
-            Some(revision) => revision,
-            None if origin.record.action == Action::Rollback => return None,
-            // Later changes inherit `of`, which may refer to a pruned revision.
-            None => break,
-        };
+    // Later changes inherit `of`, but are no copy of that revision.
+    while origin.record.action == Action::Rollback
+        && let Some(earlier) = origin.record.of.filter(|&of| of < origin.number)
+    {
+        origin = find(earlier)?;
     }
+    let undone: Vec<_> = all
+        .iter()
+        .filter(|it| it.record.action == Action::Rollback && it.number <= number)
+        .map(|it| it.record.of.unwrap_or(0).saturating_add(1)..it.number)
+        .collect();
     all.iter()
         .rev()
         .filter(|revision| revision.number < origin.number)
         .filter(|revision| !revision.record.removed && revision.record.canary == 0)
+        .filter(|revision| !undone.iter().any(|range| range.contains(&revision.number)))
         .find(|revision| {
             !current
                 .record

@@ -1,91 +1,137 @@
-//! Health markers of revisions, and the choice of an automatic rollback's target.
+//! Which revisions must not run again, and the choice of an automatic rollback's target.
 
 use std::collections::BTreeSet;
 
+use aedile_engine::Grant;
 use aedile_state::State;
 
+use crate::control::health::{has_passed_probation, is_healthy, knows_state};
 use crate::control::{self, Action, ModuleRef, Record, Revision};
 
 /// Prefix of the author of automatic revisions. The node name follows.
 pub(crate) const AUTOMATIC_AUTHOR: &str = "aedile@";
 
-/// Key prefix of the markers of healthy revisions.
-pub(super) const HEALTHY_PREFIX: &str = "aedile/plugin-good/";
-
 /// How many revisions to search for a rollback target.
 const DEPTH: u64 = 1000;
 
-pub(crate) fn healthy_key(name: &str, number: u64) -> String {
-    format!("{HEALTHY_PREFIX}{name}/{number:010}")
-}
-
-/// Whether a revision has had a successful tick, which rules out its automatic rollback.
-pub fn is_healthy(state: &State, name: &str, number: u64) -> bool {
-    state.kv_get(&healthy_key(name, number)).is_some()
+/// Whether later revisions have rolled back, removed or disabled the `running` one. `None` stands
+/// for a plugin without a revision. Such a version must not tick while its successor loads.
+pub(crate) fn is_withdrawn(state: &State, name: &str, running: Option<u64>) -> bool {
+    let start = control::first_number(state, name).max(running.unwrap_or(0) + 1);
+    let is_running = |record: &Record| {
+        let own = running.and_then(|number| control::revision(state, name, number)?.ok());
+        own.is_some_and(|own| own.record.same_setting(record))
+    };
+    let disables = |record: &Record| !record.enabled && !record.removed;
+    if running.is_none() {
+        return matches!(control::latest(state, name), Some(Ok(it)) if disables(&it.record));
+    }
+    let mut disabled = false;
+    for later in (start..).map_while(|number| control::revision(state, name, number)) {
+        disabled = false;
+        if let Ok(Revision { record, .. }) = later {
+            // The rollback of a canary restores the version that is still running.
+            if record.removed || (record.action == Action::Rollback && !is_running(&record)) {
+                return true;
+            }
+            disabled = disables(&record);
+        }
+    }
+    disabled
 }
 
 /// Chooses the target of an automatic rollback. In order of preference: the latest healthy
-/// revision, the latest enabled revision that was not itself rolled back, or the built-in
-/// module, whose grants are `builtin`.
+/// revision, the latest enabled revision, or the built-in module, whose grants are `builtin`.
 ///
-/// A target never restores a grant or prefix that an operator has since revoked.
+/// A target was not itself rolled back, knows the stored state, and has no grant or prefix that an
+/// operator has since revoked. It never precedes an operator's rollback or removal.
 pub(crate) fn rollback_target(
     state: &State,
     name: &str,
     bad: &Revision,
     builtin: Option<&[String]>,
 ) -> Option<Record> {
+    let mut target = find_target(state, name, bad, builtin)?;
+    target.enabled = true;
+    // Probation can last for weeks. By then, old rules could delete data that must now be kept.
+    let was_accepted = is_healthy(state, name, bad.number) || is_automatic_rollback(&bad.record);
+    let mut grants = bad.record.grants.iter().chain(&target.grants);
+    let destructive = grants.any(|name| name.parse().is_ok_and(|it: Grant| it.destructive()));
+    if was_accepted && destructive && target.config != bad.record.config {
+        return None;
+    }
+    Some(target)
+}
+
+fn find_target(
+    state: &State,
+    name: &str,
+    bad: &Revision,
+    builtin: Option<&[String]>,
+) -> Option<Record> {
+    let knows_state = knows_state(state, name);
     let mut rights = Rights::default();
-    rights.visit(&bad.record);
-    let mut fallback: Option<Revision> = None;
-    let mut rolled_back = false;
+    let is_canary = bad.record.canary > 0;
+    let mut fallback = None;
+    let mut failed = vec![without_canary(bad)];
+    let mut precedes_rollback = false;
+    // Automatic rollbacks have undone the revisions above this one.
+    let mut ceiling = bad.number;
     // Pruned revisions may have revoked a grant of the built-in module.
-    let mut complete = control::first_number(state, name) == 1;
-    for number in (1..bad.number)
-        .rev()
-        .take(usize::try_from(DEPTH).unwrap_or(usize::MAX))
-    {
+    let mut complete = control::first_number(state, name) == 1 && bad.number <= DEPTH;
+    for number in (bad.number.saturating_sub(DEPTH)..=bad.number).rev() {
         let Some(Ok(revision)) = control::revision(state, name, number) else {
             continue;
         };
         let record = &revision.record;
         let automatic = is_automatic_rollback(record);
-        if record.removed && automatic {
-            // An earlier rollback went to the built-in module, so the search ends there.
-            complete = true;
+        if record.removed {
+            // An automatic removal is a rollback to the built-in module. After any removal, that
+            // module stays live during a canary.
+            complete = automatic || is_canary;
             break;
         }
-        if record.removed {
-            // Never go back past a removal.
-            return fallback.map(|revision| back_to(&revision));
-        }
         rights.visit(record);
-        let skip = std::mem::replace(&mut rolled_back, automatic);
-        let eligible = record.enabled
-            && record.canary == 0
-            && !rights.exceeded_by(record)
-            && !record.same_setting(&without_canary(bad));
-        if !eligible || skip {
+        if std::mem::replace(&mut precedes_rollback, automatic) {
+            failed.push(without_canary(&revision));
+        }
+        if number > ceiling {
             continue;
         }
-        if is_healthy(state, name, number) {
-            return Some(back_to(&revision));
+        if record.same_setting(&bad.record) && has_passed_probation(state, name, number) {
+            // These settings have worked, for example before the plugin was disabled for a while.
+            return fallback;
         }
-        if fallback.is_none() {
-            fallback = Some(revision);
+        let manual = record.action == Action::Rollback && !automatic;
+        // The version that is live during a canary may have been written while disabled.
+        let eligible = (record.enabled || is_canary)
+            && record.canary == 0
+            && knows_state(&record.module)
+            && !rights.exceeded_by(record)
+            && !failed.iter().any(|failed| record.same_setting(failed));
+        if eligible {
+            if manual || is_healthy(state, name, number) {
+                return Some(back_to(&revision));
+            }
+            fallback.get_or_insert_with(|| back_to(&revision));
+        }
+        if manual {
+            return fallback;
+        }
+        if automatic {
+            ceiling = record.of.unwrap_or(0);
         }
     }
-    if let Some(fallback) = fallback {
-        return Some(back_to(&fallback));
+    if fallback.is_some() {
+        return fallback;
     }
-    builtin
-        .filter(|wants| complete && rights.allow(wants))
-        .map(|_| {
-            let mut record = Record::new(Action::Rollback, ModuleRef::Embedded, String::new());
-            // A removal makes each node use its local settings again.
-            record.removed = true;
-            record
-        })
+    if !(complete && rights.allow(builtin?) && knows_state(&ModuleRef::Embedded)) {
+        return None;
+    }
+    let mut record = Record::new(Action::Rollback, ModuleRef::Embedded, String::new());
+    // A removal makes each node use its local settings again.
+    record.removed = true;
+    Some(record)
 }
 
 /// Tracks revoked grants and prefixes while walking from the latest revision to older ones.
@@ -168,6 +214,7 @@ mod tests {
     use aedile_state::Command;
 
     use super::*;
+    use crate::control::health::healthy_key;
     use crate::control::{StoredModule, revision_key};
 
     /// The grant that the built-in module requests.
@@ -250,6 +297,30 @@ mod tests {
         assert_eq!(history.of(), Some(4));
     }
 
+    #[test]
+    fn settings_that_have_worked_are_not_rolled_back_after_a_pause() {
+        let mut history = History::default();
+        history.add('a', true, |_| {});
+        history.add('b', true, |_| {});
+        history.add('b', false, |record| record.enabled = false);
+        history.add('b', false, |_| {});
+        assert_eq!(history.rollback_target(true), None);
+    }
+
+    #[test]
+    fn a_late_rollback_never_restores_old_destructive_rules() {
+        let mut history = History::default();
+        for (days, good) in [(1, true), (30, false)] {
+            history.add('a', good, |record| {
+                record.grants.push("commands.trim-stream".to_owned());
+                record.config.insert("days".to_owned(), days.into());
+            });
+        }
+        assert_eq!(history.of(), Some(1));
+        history.put(healthy_key("kv", 2), r#"{"idle":true}"#.to_owned());
+        assert_eq!(history.of(), None);
+    }
+
     /// Otherwise a second bad revision would stay in place and stop all cleaning.
     #[test]
     fn repeated_failures_each_roll_back_to_the_builtin() {
@@ -322,7 +393,7 @@ mod tests {
         history.add('b', false, |_| {});
         assert_eq!(history.rollback_target(true), None);
         let mut history = History::default();
-        history.add('a', true, |_| {});
+        history.add('a', false, |_| {});
         history.add('a', false, |record| record.who = "another".to_owned());
         assert_eq!(history.rollback_target(false), None);
         let back = history.rollback_target(true).expect("what is built in");

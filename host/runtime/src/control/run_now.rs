@@ -3,9 +3,9 @@
 use aedile_clock::SharedClock;
 use aedile_log::Log;
 use aedile_state::{Command, State};
-use serde::{Deserialize, Serialize};
 
-use super::{ControlError, Current, PREFIX, VERSION, is_name};
+use super::requested::queue::{self, Pending, StoredRequest};
+use super::{ControlError, Current, RequestedRun, RunState, VERSION};
 use crate::control::confirm::write_keys;
 use crate::model::entropy::nonce;
 
@@ -24,39 +24,29 @@ pub struct RunRequest {
     pub at_ms: i64,
 }
 
-#[derive(Serialize, Deserialize)]
-struct StoredRequest {
-    v: u64,
-    who: String,
-    at_ms: i64,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    input: Option<String>,
-}
-
 /// The command that queues a run request. `nonce` distinguishes requests made in the same
 /// millisecond.
 pub fn run_now(plugin: &str, who: &str, at_ms: i64, nonce: u64) -> Command {
-    request(plugin, who, (at_ms, nonce), None)
+    request(plugin, who, at_ms, nonce).enqueue()
 }
 
-fn request(plugin: &str, who: &str, (at_ms, nonce): (i64, u64), input: Option<&str>) -> Command {
+fn request(plugin: &str, who: &str, at_ms: i64, nonce: u64) -> Pending {
     let stored = StoredRequest {
-        input: input.map(str::to_owned),
         v: VERSION,
         who: who.to_owned(),
         at_ms,
+        input: None,
+        revision: None,
     };
-    Command::PutKvIfAbsent {
-        key: format!("{PREFIX}{plugin}/run/{:020}-{nonce:016x}", at_ms.max(0)),
-        value: serde_json::to_vec(&stored).unwrap_or_default(),
-    }
+    let key = format!("{}{:020}-{nonce:016x}", queue::prefix(plugin), at_ms.max(0));
+    Pending::new(plugin, key, stored)
 }
 
 /// Asks the leader to tick a plugin immediately. Returns the time of the request, in Unix
 /// milliseconds by the database clock.
 ///
 /// # Errors
-/// The plugin is unknown or disabled, or the log write fails.
+/// The plugin is unknown or disabled, its queue is full, or the log write fails.
 pub async fn ask_for_tick(
     log: &Log,
     clock: &SharedClock,
@@ -79,6 +69,21 @@ pub async fn ask_for_run(
     who: &str,
     input: Option<&str>,
 ) -> Result<i64, ControlError> {
+    Ok(submit_run(log, clock, current, name, who, input).await?.at)
+}
+
+/// [`ask_for_run`], returning the run's record.
+///
+/// # Errors
+/// The same.
+pub async fn submit_run(
+    log: &Log,
+    clock: &SharedClock,
+    current: &Current,
+    name: &str,
+    who: &str,
+    input: Option<&str>,
+) -> Result<RequestedRun, ControlError> {
     if let Some(Err(reason)) = input.map(check_input) {
         return Err(ControlError::Change(super::ChangeError::Refused(reason)));
     }
@@ -88,8 +93,12 @@ pub async fn ask_for_run(
         ))));
     }
     let at = log.database_now().await?.0;
-    write_keys(log, vec![request(name, who, (at, nonce(clock)), input)]).await?;
-    Ok(at)
+    queue::check_room(&log.view().state, name)?;
+    let mut request = request(name, who, at, nonce(clock));
+    request.stored.input = input.map(str::to_owned);
+    request.stored.revision = Some(current.previous);
+    write_keys(log, vec![request.enqueue()]).await?;
+    Ok(request.record(RunState::Waiting, None))
 }
 
 pub(crate) fn check_input(text: &str) -> Result<(), String> {
@@ -108,25 +117,14 @@ pub(crate) fn check_input(text: &str) -> Result<(), String> {
 /// Pending requests, ordered by plugin and age. An unreadable value counts as a request,
 /// because an extra tick is harmless.
 pub fn run_requests(state: &State) -> Vec<RunRequest> {
-    state
-        .kv_scan(PREFIX, None)
-        .filter_map(|(key, value)| {
-            let (plugin, rest) = key.strip_prefix(PREFIX)?.split_once('/')?;
-            if !is_name(plugin) || !rest.starts_with("run/") {
-                return None;
-            }
-            let stored = serde_json::from_slice(value).unwrap_or(StoredRequest {
-                v: VERSION,
-                who: String::new(),
-                at_ms: 0,
-                input: None,
-            });
-            Some(RunRequest {
-                key: key.to_owned(),
-                plugin: plugin.to_owned(),
-                who: stored.who,
-                at_ms: stored.at_ms,
-            })
+    queue::plugins(state)
+        .into_iter()
+        .flat_map(|plugin| queue::pending(state, plugin))
+        .map(|request| RunRequest {
+            key: request.key,
+            plugin: request.plugin,
+            who: request.stored.who,
+            at_ms: request.stored.at_ms,
         })
         .collect()
 }

@@ -22,6 +22,7 @@ use crate::backend::{Backend, BackendError};
 use crate::capability::backup::writer::ArchiveWriter;
 use crate::capability::bucket::quota::FileTotals;
 use crate::capability::parts::LeakedParts;
+use crate::control::hold::Holds;
 use crate::control::parked::ParkedIndex;
 use crate::model::entropy::Entropy;
 
@@ -170,6 +171,7 @@ impl<B: Backend> Guards<B> {
     /// An object must then pass the checks in both. That is enough: a new composite links only
     /// objects that were live, reserved, unallocated or linked by a live composite just before.
     pub(crate) async fn final_views(&self) -> Result<(Option<Arc<View>>, Arc<View>), BackendError> {
+        self.parts.preload(self).await;
         let mut linked: Option<Arc<View>> = None;
         for round in 0..ROUNDS {
             self.authority()?;
@@ -222,6 +224,11 @@ impl<B: Backend> Guards<B> {
     /// Verifies the store at the start of a pass. Returns `true` if it is refused.
     pub(crate) async fn is_store_refused(&self) -> Result<bool, BackendError> {
         self.trust.is_refused(&self.backend).await
+    }
+
+    /// The holds in `state`.
+    pub(crate) fn holds(&self, state: &State) -> Arc<Holds> {
+        self.holds.of(state)
     }
 
     /// The holds in `state` and the current cutoff of the undelete window.

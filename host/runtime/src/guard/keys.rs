@@ -7,7 +7,7 @@ const CONTROL: &str = "aedile/";
 /// The part of it where plugins have their keys.
 pub const PLUGINS: &str = "aedile/kv/";
 /// Longest key that is proposed, in bytes.
-const MAX_KEY_BYTES: usize = 1024;
+pub const MAX_KEY_BYTES: usize = 1024;
 
 /// The rule for one plugin.
 #[derive(Clone, Debug)]

@@ -23,6 +23,7 @@ mod links;
 mod links_tests;
 
 mod parking;
+mod protection;
 pub(crate) mod store;
 mod term;
 #[cfg(test)]
@@ -51,6 +52,7 @@ pub(crate) use delete::{CallLimit, Deletion, NOT_SENT, Refusal};
 pub(crate) use guards::{Guards, Item, item};
 pub(crate) use keys::KeyRule;
 pub(crate) use parking::update_parked;
+pub(crate) use protection::{Protection, Protections};
 pub(crate) use store::StoreTrust;
 pub(crate) use store::record::confirmed_at;
 pub(crate) use window::{Window, ripe};

@@ -7,10 +7,8 @@ use std::collections::BTreeMap;
 
 use aedile_log::{NodeRecord, RunRecord};
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
-/// The field of a heartbeat's status that has each plugin's [`Activity`].
-pub(crate) const HEARTBEAT_FIELD: &str = "activity";
+use crate::model::heartbeat::Heartbeat;
 
 /// A node reports a run in progress every few seconds. After this long, it has probably crashed.
 const STALE_AFTER_MS: i64 = 15_000;
@@ -97,13 +95,13 @@ impl Activity {
     /// The activity in a heartbeat, by plugin. `now` is the database's time.
     pub fn reported(node: &NodeRecord, now: i64) -> BTreeMap<String, Self> {
         let is_fresh = now.saturating_sub(node.seen.0) < STALE_AFTER_MS;
-        let parse = |(plugin, value): (&String, &Value)| {
-            let mut activity = Self::deserialize(value).ok()?;
-            activity.running.take_if(|_| !is_fresh);
-            Some((plugin.clone(), activity))
-        };
-        let plugins = node.status[HEARTBEAT_FIELD].as_object();
-        plugins.into_iter().flatten().filter_map(parse).collect()
+        let mut reported = Heartbeat::of(node).activity;
+        if !is_fresh {
+            for activity in reported.values_mut() {
+                activity.running = None;
+            }
+        }
+        reported
     }
 }
 

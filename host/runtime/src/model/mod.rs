@@ -4,6 +4,7 @@ pub mod activity;
 pub(crate) mod counted;
 pub(crate) mod entropy;
 pub(crate) mod error;
+pub(crate) mod heartbeat;
 pub(crate) mod options;
 pub(crate) mod orphan;
 pub(crate) mod plan;

@@ -109,7 +109,7 @@ pub struct RuntimeOptions {
     pub reject_wait: Duration,
     /// The backoff schedule for failed deletions.
     pub retries: Retries,
-    /// Roll back a new revision after this many failed ticks without a success; 0 disables
+    /// Roll back a new revision on probation after this many failed ticks in a row; 0 disables
     /// automatic rollback. Up to 1000; default 3.
     pub roll_back_after: u32,
     /// Path of the stop file. While the file exists, the plugins it lists do not tick on

@@ -2,10 +2,10 @@
 
 use aedile_log::RunRecord;
 use aedile_state::ObjectId;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 /// One entry in a plugin's run history.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Run {
     /// Run id, in the form `plugin.epoch.started.node`.

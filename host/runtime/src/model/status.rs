@@ -4,6 +4,7 @@ use aedile_lease::{Frozen, frozen_by, is_native};
 use aedile_log::{LeaseRecord, Log, LogError, NodeRecord};
 use serde::{Deserialize, Serialize};
 
+use crate::model::heartbeat::Heartbeat;
 use crate::model::report::{LeftObject, ParkedProblem, Problem};
 
 /// A node's role in the election for a lease.
@@ -468,9 +469,11 @@ const MIN_SILENCE_MS: i64 = 10_000;
 /// Whether a node has missed three heartbeats and is presumed dead. `now` is the database
 /// time in Unix milliseconds.
 pub fn is_gone(record: &NodeRecord, now: i64) -> bool {
-    // Read only this field: another version may use a different format for the rest.
-    let heartbeat = record.status["heartbeat_ms"].as_i64();
-    let silence = heartbeat.unwrap_or(DEFAULT_HEARTBEAT_MS).saturating_mul(3);
+    let interval = match Heartbeat::of(record).status.heartbeat_ms {
+        0 => DEFAULT_HEARTBEAT_MS,
+        reported => i64::try_from(reported).unwrap_or(i64::MAX),
+    };
+    let silence = interval.saturating_mul(3);
     now.saturating_sub(record.seen.0) > silence.max(MIN_SILENCE_MS)
 }
 

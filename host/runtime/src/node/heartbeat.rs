@@ -8,9 +8,10 @@ use aedile_clock::BootInstant;
 use aedile_log::NodeRecord;
 use tokio_util::sync::CancellationToken;
 
-use crate::model::activity::{self, Activity};
+use crate::model::activity::Activity;
 use crate::model::error::chain;
-use crate::model::status::{Role, Status, StopFile, WantedState};
+use crate::model::heartbeat::{Heartbeat, Permissions};
+use crate::model::status::{PluginState, Role, Status, StopFile, WantedState};
 use crate::node::context::NodeContext;
 use crate::node::status::StatusBuilder;
 
@@ -25,7 +26,7 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Writes a heartbeat periodically, and soon after the role, the plugins or their activity change.
 #[derive(Debug)]
-pub(crate) struct Heartbeat {
+pub(crate) struct HeartbeatWriter {
     context: Arc<NodeContext>,
     last: Option<BootInstant>,
     /// When the early heartbeats so far would have ended at one per [`MIN_INTERVAL`].
@@ -54,12 +55,15 @@ struct PluginSummary {
     name: String,
     digest: String,
     healthy: bool,
+    quarantined: bool,
+    has_ticked: bool,
+    disabled: bool,
     canary_ticks: u32,
     revision: Option<u64>,
     desired: Option<(u64, &'static str)>,
 }
 
-impl Heartbeat {
+impl HeartbeatWriter {
     pub(crate) fn new(context: Arc<NodeContext>) -> Self {
         Self {
             context,
@@ -170,26 +174,22 @@ impl Heartbeat {
     async fn beat(&mut self, status: Status) {
         self.last = Some(self.context.deps.clock.boot());
         self.written = Some(summarize(&status));
-        let mut text = match serde_json::to_value(&status) {
+        let heartbeat = compose(&self.context, status);
+        let text = match serde_json::to_value(&heartbeat) {
             Ok(text) => text,
             Err(error) => {
                 tracing::warn!(%error, "failed to serialize the heartbeat");
                 return;
             }
         };
-        let deps = &self.context.deps;
-        deps.services.node_config(&deps.options).report(&mut text);
-        self.reported = self.context.plugins.health.activities.report();
-        if !self.reported.is_empty() {
-            text[activity::HEARTBEAT_FIELD] = serde_json::json!(self.reported);
-        }
+        self.reported = heartbeat.activity;
         let record = NodeRecord {
             node: self.context.deps.options.node.clone(),
             started: self.context.started,
             // The database fills in its own time.
             seen: self.context.deps.clock.unix(),
             version: self.context.deps.options.version.clone(),
-            applied_index: status.applied_index,
+            applied_index: heartbeat.status.applied_index,
             status: text,
         };
         let records = self.context.deps.log.records();
@@ -212,6 +212,27 @@ impl Heartbeat {
     }
 }
 
+/// The node's heartbeat with this status.
+pub(super) fn compose(context: &NodeContext, status: Status) -> Heartbeat {
+    let set = context.plugins.set.borrow().clone();
+    let local = set.plugins.iter().filter(|(_, it)| it.revision.is_none());
+    let permissions = local.map(|(name, loaded)| {
+        let grants = loaded.manifest().grants.iter();
+        let permissions = Permissions {
+            grants: grants.map(ToString::to_string).collect(),
+            kv_prefixes: loaded.settings.kv_prefixes.clone(),
+        };
+        (name.clone(), permissions)
+    });
+    let deps = &context.deps;
+    Heartbeat {
+        status,
+        config: deps.services.node_config(&deps.options).report(),
+        activity: context.plugins.health.activities.report(),
+        permissions: permissions.collect(),
+    }
+}
+
 /// The delay until the next heartbeat. Failures are retried early, with exponential
 /// backoff.
 fn due_after(failures: u32, heartbeat: Duration) -> Duration {
@@ -226,6 +247,9 @@ fn summarize(status: &Status) -> Summary {
         name: plugin.name.clone(),
         digest: plugin.digest.clone(),
         healthy: plugin.error.is_none(),
+        quarantined: plugin.state == PluginState::Quarantined,
+        has_ticked: plugin.last.is_some(),
+        disabled: plugin.state == PluginState::Disabled,
         canary_ticks: match plugin.wanted.as_ref().map(|wanted| &wanted.state) {
             Some(WantedState::Canary { done, .. }) => *done,
             _ => 0,

@@ -14,6 +14,7 @@ use crate::control::compat::DialectStatus;
 use crate::control::hold::Target;
 use crate::control::{self, Record};
 use crate::model::activity::Running;
+use crate::model::heartbeat::Heartbeat;
 use crate::model::status::{Status, UndeleteWindow};
 use crate::node::context::NodeContext;
 use crate::node::status::StatusBuilder;
@@ -173,4 +174,9 @@ impl Observer {
             deps.clock.sleep(STORE_CHECK_INTERVAL).await;
         }
     }
+}
+
+/// The heartbeat that the node would write now.
+pub fn own_heartbeat(observer: &Observer) -> Heartbeat {
+    super::heartbeat::compose(&observer.context, observer.status())
 }

@@ -17,7 +17,7 @@ use crate::model::report::{Outcome, PassTotals};
 use crate::node::context::NodeContext;
 use crate::node::election::Election;
 use crate::node::lease_state::{PICOMQ_HOLDER_HINT, frozen_message};
-use crate::scheduler::{LeaderIdentity, RunRecorder, drain, left_over};
+use crate::scheduler::{LeaderIdentity, RunRecorder, drain, left_over, serve_requests};
 
 /// Acquire the lease, drain, release.
 pub(crate) async fn run(
@@ -215,16 +215,26 @@ async fn lead(
             }
         }
     }
+    let recorder = || {
+        let (log, clock) = (context.deps.log.clone(), context.deps.clock.clone());
+        RunRecorder::new(log, clock, identity.clone(), context.plugins.health.clone())
+    };
+    let interrupted = |_| {
+        if stop.is_cancelled() {
+            RuntimeError::Stopped
+        } else {
+            RuntimeError::LeaseLost
+        }
+    };
+    let served = Box::pin(serve_requests(guards, &set, &identity, control, recorder()));
+    let served = served.await.map_err(interrupted)?;
     let until = context.deps.log.view().state.next_mark_seq();
-    let mut ticks = 0;
+    let mut ticks = served.ticks;
     let mut runs = std::collections::HashMap::new();
     let drained = drain(guards, &set, &identity, control, async |loaded, ticked| {
         ticks += 1;
         runs.entry(loaded.name().to_owned())
-            .or_insert_with(|| {
-                let (log, clock) = (context.deps.log.clone(), context.deps.clock.clone());
-                RunRecorder::new(log, clock, identity.clone(), context.plugins.health.clone())
-            })
+            .or_insert_with(recorder)
             .note(loaded, ticked)
             .await;
     })
@@ -233,9 +243,7 @@ async fn lead(
     let over = guards.backend.stop.is_cancelled() && !stop.is_cancelled();
     let result = match drained {
         Ok(_) if over => return Err(RuntimeError::LeaseLost),
-        Ok(result) => result,
-        Err(_) if stop.is_cancelled() => return Err(RuntimeError::Stopped),
-        Err(_) => return Err(RuntimeError::LeaseLost),
+        drained => drained.map_err(interrupted)?,
     };
     let counters = &guards.counters;
     let view = context.deps.log.view();
@@ -253,6 +261,7 @@ async fn lead(
     let plugins: Vec<(String, String)> = result
         .into_iter()
         .filter_map(|result| Some((result.loaded.name().to_owned(), result.failure?)))
+        .chain(served.failures)
         .chain(
             set.problems
                 .iter()
@@ -264,6 +273,12 @@ async fn lead(
                 format!("orphan deletion is blocked: {reason}"),
             )
         }))
+        .chain(
+            guards
+                .parts
+                .blocked()
+                .map(|text| ("parts".to_owned(), text)),
+        )
         .collect();
     let store_suspect = guards.store_problem(&view.state);
     let nothing = left.parked.is_empty()

@@ -11,6 +11,8 @@ use aedile_log::LogError;
 use crate::control::compat::picomq_lease;
 use crate::guard::{StoreVerdict, verify_store};
 use crate::model::error::RuntimeError;
+use crate::model::heartbeat::Heartbeat;
+use crate::model::status::Role;
 use crate::model::status::{is_gone, lease_statuses};
 use crate::node::context::NodeContext;
 use crate::node::store_health::StoreAccess;
@@ -136,9 +138,10 @@ async fn has_successor(context: &NodeContext, takes_over: bool) -> Result<bool, 
         .await?
         .iter()
         .any(|peer| {
+            let status = Heartbeat::of(peer).status;
             peer.node != context.deps.options.node
                 && !is_gone(peer, now)
-                && matches!(peer.status["role"].as_str(), Some("follower" | "holder"))
-                && peer.status["store_suspect"].is_null()
+                && matches!(status.role, Role::Follower | Role::Holder)
+                && status.store_suspect.is_none()
         }))
 }

@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::model::status::Status;
 use crate::node::context::NodeContext;
-use crate::node::heartbeat::Heartbeat;
+use crate::node::heartbeat::HeartbeatWriter;
 use crate::node::leader::{EndCause, Leader, POLL_INTERVAL};
 use crate::node::named_leases::NamedLeases;
 use crate::node::status::StatusBuilder;
@@ -58,7 +58,8 @@ impl Supervisor {
         let mut set = self.context.plugins.set.subscribe();
         let mut stops = self.context.plugins.stops.subscribe();
         let shutdown = CancellationToken::new();
-        let heartbeat = tokio::spawn(Heartbeat::new(self.context.clone()).run(shutdown.clone()));
+        let heartbeat =
+            tokio::spawn(HeartbeatWriter::new(self.context.clone()).run(shutdown.clone()));
         let (context, takes_over) = (self.context.clone(), self.takes_over);
         if takes_over {
             context

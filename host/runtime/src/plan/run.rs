@@ -6,6 +6,7 @@ use std::time::Duration;
 use aedile_engine::{Control, Engine};
 use aedile_log::{Reader, View};
 use aedile_storage::{Store, object_key};
+use futures_util::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 
 use super::{Plan, PlanTotals, PlannedOrphan, PlannedOrphans, PlannedTicks};
@@ -92,51 +93,54 @@ pub(super) async fn close(reader: Arc<Reader>) {
     }
 }
 
-async fn dry_run(
+#[inline(never)]
+fn dry_run<'a>(
     view: View,
-    options: &RuntimeOptions,
-    services: &Services,
+    options: &'a RuntimeOptions,
+    services: &'a Services,
     clock: aedile_clock::SharedClock,
     engine: Arc<Engine>,
-    reader: &Arc<Reader>,
+    reader: &'a Arc<Reader>,
     store: Store,
-) -> Result<WithReclaimed<Plan>, RuntimeError> {
-    let run = DryRun::begin(
-        view,
-        options,
-        services,
-        clock.clone(),
-        reader,
-        store.clone(),
-    )
-    .await?;
-    let origin = DeploySource {
-        state: &run.guards.backend.latest().state,
-        store,
-        standby: &services.standby,
-        bound: load_timeout(&engine),
-        follows: false,
-    };
-    let (_, mut set) = Sources::open(options, engine, clock, origin).await?;
-    // A live pass on this node would skip these too.
-    let stops = stop_file::read(options.stop_file.as_deref());
-    set.plugins.retain(|name, _| !stops.stops(name));
-    let result = drain(&run.guards, &set, &run.identity, control, async |_, _| {})
-        .await
-        .map_err(|_| RuntimeError::LeaseLost)?;
-    let guards = run.guards.clone();
-    let mut report = run.end(&result);
-    report.problems = set.problems;
-    // The ledger of a dry run has only the removals that need no mark.
-    let mut reclaimed = guards.ledger.take_report();
-    let marked = report
-        .deletes
-        .iter()
-        .filter(|delete| delete.operation != "orphan" && delete.bytes.is_some())
-        .map(|delete| Reclaimed::object(delete.bytes))
-        .sum();
-    reclaimed += guards.freed_by(marked).await;
-    Ok(WithReclaimed { report, reclaimed })
+) -> BoxFuture<'a, Result<WithReclaimed<Plan>, RuntimeError>> {
+    Box::pin(async move {
+        let run = DryRun::begin(
+            view,
+            options,
+            services,
+            clock.clone(),
+            reader,
+            store.clone(),
+        )
+        .await?;
+        let origin = DeploySource {
+            state: &run.guards.backend.latest().state,
+            store,
+            standby: &services.standby,
+            bound: load_timeout(&engine),
+            follows: false,
+        };
+        let (_, mut set) = Sources::open(options, engine, clock, origin).await?;
+        // A live pass on this node would skip these too.
+        let stops = stop_file::read(options.stop_file.as_deref());
+        set.plugins.retain(|name, _| !stops.stops(name));
+        let result = drain(&run.guards, &set, &run.identity, control, async |_, _| {})
+            .await
+            .map_err(|_| RuntimeError::LeaseLost)?;
+        let guards = run.guards.clone();
+        let mut report = run.end(&result);
+        report.problems = set.problems;
+        // The ledger of a dry run has only the removals that need no mark.
+        let mut reclaimed = guards.ledger.take_report();
+        let marked = report
+            .deletes
+            .iter()
+            .filter(|delete| delete.operation != "orphan" && delete.bytes.is_some())
+            .map(|delete| Reclaimed::object(delete.bytes))
+            .sum();
+        reclaimed += guards.freed_by(marked).await;
+        Ok(WithReclaimed { report, reclaimed })
+    })
 }
 
 /// A dry run needs no lease, so only resource limits interrupt its ticks.

@@ -15,7 +15,7 @@ use crate::source::{LoadedPlugin, PluginSet};
 /// A pass gives up on a plugin after this many ticks.
 const MAX_TICKS: u64 = 100_000;
 /// The same, if only the plugin says that its ticks do work.
-const MAX_UNSEEN_TICKS: u64 = 10_000;
+pub(super) const MAX_UNSEEN_TICKS: u64 = 10_000;
 /// One plugin can create work for another, so all run in rounds. The limit stops two
 /// plugins from feeding each other forever.
 const MAX_ROUNDS: usize = 8;

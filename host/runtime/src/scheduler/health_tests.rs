@@ -51,7 +51,7 @@ async fn a_superseded_success_does_not_count_for_the_next_revision() {
     let (health, [one, two]) = overtaken().await;
     let good = TickResult::for_test("", None, false);
     health.ended(&one, &good, &entropy());
-    assert_eq!(health.judge(&one, &good, 2), Verdict::Healthy);
+    assert_eq!(health.judge(&one, &good, 2), Verdict::Idle);
     let bad = TickResult::for_test("why", Some(Failure::Fault), false);
     assert_eq!(health.judge(&two, &bad, 2), Verdict::Undecided);
     assert_eq!(

@@ -10,12 +10,13 @@ use tokio_util::sync::CancellationToken;
 use super::activity::RunTracker;
 use super::canary::{self, Step};
 use super::probation::{self, RevisionWriter, Verdict};
-use super::requests::Requests;
+use super::requests::{Admission, QueueOwner, Requests};
 use super::term::GRACE;
 use super::tick::tick_with;
 use super::{RunRecorder, TermContext, TickResult, cron, last_run};
 use crate::backend::Backend as _;
-use crate::control::is_healthy;
+use crate::control::health::has_passed_probation;
+use crate::control::rollback::is_withdrawn;
 use crate::control::stop_file::StopList;
 use crate::model::schedule::{Failure, Interval};
 use crate::model::timetable::{Cron, Timetable};
@@ -103,23 +104,24 @@ async fn tick_until_stopped(
         due: Due::OnRequest,
         canary_due: None,
         done: None,
-        requests: Requests::default(),
+        requests: Requests::new(QueueOwner::of(&term), name.clone()),
         awaits_dialect: false,
         tracker: term.health.activities.track(&name, &term.identity.node),
         term: term.clone(),
         name: name.clone(),
     };
     loop {
-        let Some(loaded) = set.borrow_and_update().plugins.get(&name).cloned() else {
-            return;
+        let plugins = set.borrow_and_update().clone();
+        let Some(loaded) = plugins.plugins.get(&name).cloned() else {
+            break;
         };
         if loaded.settings.lease != term.lease {
             // The plugin has moved to another lease.
-            return;
+            break;
         }
         if !loaded.settings.enabled {
             // Disabled, and the term has not cancelled this task yet.
-            return;
+            break;
         }
         let same = current
             .as_ref()
@@ -140,16 +142,31 @@ async fn tick_until_stopped(
             task.begin(&loaded).await;
             current = Some(loaded.clone());
         }
-        let stopped = stops.borrow_and_update().stops(&name);
-        if stopped {
-            task.tracker.interrupt();
-        }
+        let stopped = stops.borrow_and_update().stops(&name)
+            || is_withdrawn(&term.guards.backend.latest().state, &name, loaded.revision);
         let state = views.borrow_and_update().state.clone();
-        let requested = !stopped && task.requests.admit(&state, &name);
         task.follow_dialect(&loaded, state.is_dialect_confirmed());
         drop(state);
+        let admission = match stopped {
+            true if task.requests.is_serving() => Admission::Ended,
+            true => Admission::Unchanged,
+            false => Box::pin(task.requests.admit(&loaded, &plugins)).await,
+        };
+        drop(plugins);
+        if stopped || admission == Admission::Ended {
+            task.interrupt().await;
+        }
+        if admission == Admission::Ended {
+            if stop.is_cancelled() || term.guards.backend.authority().is_none() {
+                break;
+            }
+            // The tick that was due would have continued the run without its input.
+            task.resume(&loaded).await;
+            continue;
+        }
+        let requested = admission == Admission::Started;
         if !requested {
-            let wake = task.next_wake(&loaded);
+            let wake = task.next_wake(&loaded, admission);
             let due = async {
                 match wake {
                     Some(time) if !stopped => term.clock.sleep_until(time).await,
@@ -158,15 +175,15 @@ async fn tick_until_stopped(
             };
             tokio::select! {
                 biased;
-                () = stop.cancelled() => return,
-                () = term.guards.backend.authority.ended() => return,
+                () = stop.cancelled() => break,
+                () = term.guards.backend.authority.ended() => break,
                 changed = set.changed() => match changed {
                     Ok(()) => continue,
-                    Err(_) => return,
+                    Err(_) => break,
                 },
                 changed = stops.changed() => match changed {
                     Ok(()) => continue,
-                    Err(_) => return,
+                    Err(_) => break,
                 },
                 () = due => {}
                 // Shows the watchdog that this task is only idle.
@@ -174,20 +191,24 @@ async fn tick_until_stopped(
                 // Under load a new view is always ready, so views are polled last.
                 changed = views.changed(), if !stopped => match changed {
                     Ok(()) => continue,
-                    Err(_) => return,
+                    Err(_) => break,
                 },
             }
         }
         if stop.is_cancelled() || !term.guards.backend.authority.holds() {
-            return;
+            break;
         }
 
         let canary_is_due = task.canary_due.map(|time| time <= term.clock.boot());
+        let is_paused = matches!(admission, Admission::Paused(_));
+        if is_paused && canary_is_due != Some(true) {
+            continue;
+        }
         if !requested && canary_is_due != Some(true) && matches!(task.due, Due::Recheck(_)) {
             task.resume(&loaded).await;
             continue;
         }
-        let was_due = task.is_due();
+        let was_due = !is_paused && task.is_due();
         if let Some(canary) = &loaded.canary {
             if requested || canary_is_due.unwrap_or(was_due) {
                 task.canary_tick(&loaded, canary, &stop).await;
@@ -196,7 +217,8 @@ async fn tick_until_stopped(
                 continue;
             }
             if loaded.canary_only {
-                task.requests.answer(&term.guards, &name).await;
+                // A dry run does not serve a request.
+                task.requests.postpone(Duration::ZERO).await;
                 let entropy = &term.guards.entropy;
                 let wait = loaded.timetable.wait(Duration::ZERO, entropy);
                 task.complete_run(&loaded, None, was_due).await;
@@ -206,7 +228,7 @@ async fn tick_until_stopped(
         }
         term.health.began(&loaded);
         let (mut ticked, halted) = task.tick(&loaded, &stop, &mut stops).await;
-        ticked.asked = task.requests.authors();
+        task.requests.attribute(&mut ticked);
         // A run with an input does not stand in for a scheduled one.
         let was_due = was_due && task.requests.input().is_none();
         let took_us = ticked.took.as_micros() as u64;
@@ -222,21 +244,39 @@ async fn tick_until_stopped(
         if complete {
             task.complete_run(&loaded, Some(&ticked), was_due).await;
         }
-        task.runs.note(&loaded, &ticked).await;
+        let run = task.runs.note(&loaded, &ticked).await;
         if ticked.end.lost && !halted {
-            return;
+            break;
         }
-        if !ticked.is_under_way() {
-            task.requests.answer(&term.guards, &name).await;
+        // A tick that was told to stop has not finished its run.
+        let was_stopped = stop.is_cancelled() || stops.borrow().stops(&name);
+        if !(ticked.end.lost || (ticked.continues() && was_stopped)) {
+            Box::pin(task.requests.ticked(&ticked, run)).await;
         }
         task.judge(&loaded, &ticked).await;
+        if !ticked.requests.is_empty()
+            && (ticked.end.lost || matches!(ticked.end.failure, Some(Failure::Retry(_))))
+        {
+            // The queue repeats a requested run, with its input.
+            task.interrupt().await;
+            task.resume(&loaded).await;
+            continue;
+        }
         let retry = task.probation_backoff(&loaded, &ticked, wait);
         let continues = retry.is_some() || ticked.continues() || (was_due && !complete);
         task.schedule_next(&loaded, retry.or(wait), continues).await;
     }
+    task.interrupt().await;
 }
 
 impl PluginTask {
+    /// Records the current run so far, and returns its requests to the queue.
+    async fn interrupt(&mut self) {
+        self.tracker.interrupt();
+        self.runs.flush().await;
+        self.requests.release().await;
+    }
+
     fn is_due(&self) -> bool {
         matches!(self.due, Due::At(time) | Due::Slot(time, _) if time <= self.term.clock.boot())
     }
@@ -256,7 +296,7 @@ impl PluginTask {
     }
 
     /// When the plugin or its canary next needs attention.
-    fn next_wake(&mut self, loaded: &LoadedPlugin) -> Option<BootInstant> {
+    fn next_wake(&mut self, loaded: &LoadedPlugin, admission: Admission) -> Option<BootInstant> {
         let term = &self.term;
         let follows_live = loaded.canary.is_some() && self.canary_due.is_none();
         // The canary may be the fix for the live version, so it does not share its backoff.
@@ -264,13 +304,16 @@ impl PluginTask {
             let wait = loaded.timetable.wait(Duration::ZERO, &term.guards.entropy);
             self.canary_due = wait.map(|wait| term.clock.boot() + wait);
         }
-        self.due.time().into_iter().chain(self.canary_due).min()
+        let live = match admission {
+            Admission::Paused(until) => Some(until),
+            _ => self.due.time(),
+        };
+        live.into_iter().chain(self.canary_due).min()
     }
 
     /// Schedules the first tick of a version. A canary starts at once on any schedule.
     async fn begin(&mut self, loaded: &LoadedPlugin) {
-        self.requests.restart();
-        self.tracker.interrupt();
+        self.interrupt().await;
         self.canary_due = loaded.canary.as_ref().map(|_| self.term.clock.boot());
         self.resume(loaded).await;
         self.due = match (self.term.health.not_before(&self.name), self.due) {
@@ -310,9 +353,7 @@ impl PluginTask {
         let last = last_run::read(&term.guards.backend.latest().state, loaded);
         if let Some(last) = last {
             // The previous leader may have stopped between its two writes.
-            if let Some(revision) = loaded.revision {
-                probation::mark_healthy(&term.guards, &self.name, revision).await;
-            }
+            probation::mark_healthy(&term.guards, loaded, Verdict::Idle).await;
             let now = self.now().await?;
             if last_run::is_plausible(last, now) {
                 let elapsed = u64::try_from(now.0.saturating_sub(last.0)).unwrap_or(0);
@@ -402,7 +443,7 @@ impl PluginTask {
     ) -> Option<Duration> {
         let (term, revision, wait) = (&self.term, loaded.revision?, wait?.min(PROBATION_BACKOFF));
         let shortened = matches!(ticked.end.failure, Some(Failure::Reject | Failure::Fault))
-            && !is_healthy(&term.guards.backend.latest().state, &self.name, revision)
+            && !has_passed_probation(&term.guards.backend.latest().state, &self.name, revision)
             && term
                 .health
                 .shorten_backoff(&self.name, wait, term.roll_back_after);
@@ -412,7 +453,7 @@ impl PluginTask {
     /// Runs one tick. If the stop file lists the plugin meanwhile, the tick is asked to end
     /// and then interrupted. Also returns whether it was interrupted.
     async fn tick(
-        &self,
+        &mut self,
         loaded: &LoadedPlugin,
         stop: &CancellationToken,
         stops: &mut watch::Receiver<Arc<StopList>>,
@@ -422,10 +463,16 @@ impl PluginTask {
         let halt = CancellationToken::new();
         let control = term.control(&soft, &halt);
         let ticking = tick_with(&term.guards, loaded, &term.identity, control, |host| {
+            // Catching up with the log may just have revealed this.
+            if is_withdrawn(&host.view.state, &self.name, loaded.revision) {
+                halt.cancel();
+            }
             host.input = self.requests.input();
             self.tracker
                 .tick_began(&loaded.manifest().version.to_string(), &host.notes);
         });
+        tokio::pin!(ticking);
+        let ticking = self.runs.during(ticking);
         tokio::pin!(ticking);
         let ticked = tokio::select! {
             biased;
@@ -500,10 +547,12 @@ impl PluginTask {
         let term = &self.term;
         match term.health.judge(loaded, ticked, term.roll_back_after) {
             Verdict::Undecided => {}
-            Verdict::Healthy => probation::mark_healthy(&term.guards, &self.name, revision).await,
+            verdict @ (Verdict::Idle | Verdict::Healthy) => {
+                probation::mark_healthy(&term.guards, loaded, verdict).await;
+            }
             Verdict::Failed(error) => {
                 let state = term.guards.backend.log.view().state.clone();
-                if !is_healthy(&state, &self.name, revision) {
+                if !has_passed_probation(&state, &self.name, revision) {
                     self.revision_writer().roll_back(revision, &error).await;
                 }
             }

@@ -1,28 +1,30 @@
 //! Probation and automatic rollback of new revisions.
 //!
-//! The first successful tick marks a revision as healthy for the whole cluster. Later
-//! failures only cause backoff and quarantine. If its first ticks all fail, the leader
-//! writes a rollback revision.
+//! A revision is on probation until a successful tick does work. If several ticks in a row fail
+//! before that, the leader writes a rollback revision. Later failures only cause backoff and
+//! quarantine.
 
 use aedile_clock::{Mutant, mutant};
 use aedile_log::Answer;
-use aedile_state::Command;
 
 use super::TickResult;
 use crate::backend::{Backend, BackendError};
-use crate::control::rollback::{
-    AUTOMATIC_AUTHOR, back_to, healthy_key, is_automatic_rollback, rollback_target,
-};
-use crate::control::{self, Action, Record, Revision, WriteOutcome, is_healthy};
+use crate::control::health::Marker;
+use crate::control::rollback::{AUTOMATIC_AUTHOR, back_to, rollback_target};
+use crate::control::{self, Action, Record, Revision, WriteOutcome};
 use crate::guard::Guards;
 use crate::model::schedule::Failure;
+use crate::source::LoadedPlugin;
 
 /// The state of a revision's probation after a tick.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     Undecided,
+    /// The tick succeeded, but had nothing to do.
+    Idle,
+    /// The tick completed work.
     Healthy,
-    /// Its first ticks all failed, the last one with this error.
+    /// Too many ticks in a row failed, the last one with this error.
     Failed(String),
 }
 
@@ -39,10 +41,14 @@ impl Probation {
         !self.good && self.failures < after
     }
 
-    /// Records a tick. The revision is bad once it fails `after` times without a success.
+    /// Records a tick. The revision is bad once it fails `after` times in a row on probation.
     pub(crate) fn judge(&mut self, ticked: &TickResult, after: u32) -> Verdict {
         match ticked.end.failure {
             None if ticked.end.lost => Verdict::Undecided,
+            None if !ticked.did_work() => {
+                self.failures = 0;
+                Verdict::Idle
+            }
             None => {
                 self.good = true;
                 Verdict::Healthy
@@ -61,20 +67,29 @@ impl Probation {
     }
 }
 
-/// Marks a revision as healthy, unless it already is.
-pub(crate) async fn mark_healthy<B: Backend>(guards: &Guards<B>, name: &str, number: u64) {
-    if is_healthy(&guards.backend.latest().state, name, number) {
+/// Records the verdict of a successful tick for the whole cluster, unless it is known.
+pub(crate) async fn mark_healthy<B: Backend>(
+    guards: &Guards<B>,
+    loaded: &LoadedPlugin,
+    verdict: Verdict,
+) {
+    let Some(number) = loaded.revision else {
         return;
-    }
-    let mark = Command::PutKvIfAbsent {
-        key: healthy_key(name, number),
-        value: b"1".to_vec(),
+    };
+    let name = loaded.name();
+    let marker = Marker {
+        idle: verdict != Verdict::Healthy,
+        state_version: loaded.plugin.state_version(),
+    };
+    let Some(mark) = marker.write(&guards.backend.latest().state, name, number) else {
+        return;
     };
     match guards.propose("aedile", vec![mark]).await {
         Ok(answers) if !answers.contains(&Answer::Unknown) => {
             tracing::info!(
                 plugin = name,
                 revision = number,
+                on_probation = marker.idle,
                 "revision marked as healthy"
             );
         }
@@ -107,18 +122,14 @@ impl RevisionWriter<'_> {
         let Some(bad) = self.newest(number) else {
             return;
         };
-        // Never roll back an automatic rollback: two revisions could alternate forever.
-        if is_automatic_rollback(&bad.record) {
-            return;
-        }
         let state = self.log.view().state.clone();
         let Some(record) = rollback_target(&state, self.name, &bad, self.builtin) else {
             tracing::error!(
                 plugin = self.name,
                 revision = number,
                 error = why,
-                "new revision is failing and cannot be rolled back: there is no eligible \
-                 target without revoked grants; deploy a fix or disable the plugin"
+                "new revision is failing and cannot be rolled back: no earlier revision is safe \
+                 to restore; deploy a fix or disable the plugin"
             );
             return;
         };
@@ -160,10 +171,17 @@ mod tests {
     }
 
     #[test]
-    fn only_failures_before_the_first_good_tick_count() {
-        let (good, bad) = (tick(None, false), tick(Some(Failure::Fault), false));
+    fn only_consecutive_failures_before_the_first_work_count() {
+        let idle = tick(None, false);
+        let good = TickResult {
+            done: 1,
+            ..idle.clone()
+        };
+        let bad = tick(Some(Failure::Fault), false);
         let throttled = tick(Some(Failure::Retry(std::time::Duration::ZERO)), false);
         let mut probation = Probation::default();
+        assert_eq!(probation.judge(&bad, 3), Verdict::Undecided);
+        assert_eq!(probation.judge(&idle, 3), Verdict::Idle);
         assert_eq!(probation.judge(&bad, 3), Verdict::Undecided);
         assert_eq!(probation.judge(&throttled, 3), Verdict::Undecided);
         assert_eq!(probation.judge(&tick(None, true), 3), Verdict::Undecided);

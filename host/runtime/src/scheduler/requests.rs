@@ -1,128 +1,393 @@
-//! Handles operators' run and step-down requests.
+//! Serves one plugin's [requested runs](crate::control::requested), in their order.
 //!
-//! A run request is deleted only after the run's last tick, so a crash cannot lose it. The next
-//! leader then continues the run, perhaps repeating a tick, which commands are designed to tolerate.
+//! A request gets its outcome only after its last tick, so a crash cannot lose it. The next leader
+//! continues the run, perhaps repeating a tick, which commands are designed to tolerate.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
 
-use aedile_log::Answer;
+use aedile_clock::{BootInstant, SharedClock, UnixMillis};
+use aedile_log::{Answer, Log};
 use aedile_state::{Command, State};
+use async_trait::async_trait;
+use tokio_util::sync::CancellationToken;
 
-use crate::backend::{Backend, BackendError};
-use crate::control::{self, StepDown};
+use super::request_sweep::FILE_REMOVED;
+use super::{TermContext, TickResult};
+use crate::backend::{Backend as _, Live};
+use crate::control::requested::finish::{KeyWriter, decide};
+use crate::control::requested::lookup::Tables;
+use crate::control::requested::queue::{self, Claim, Pending};
+use crate::control::requested::{RequestedRun, RunState};
+use crate::control::{self, ControlError, SHARED_LEASE};
 use crate::guard::Guards;
+use crate::model::runs::Run;
+use crate::model::schedule::Failure;
+use crate::model::status::WantedState;
+use crate::source::{LoadedPlugin, PluginSet};
 
 /// Maximum number of requests that one tick serves.
-const MAX_REQUESTS: usize = 100;
+const MAX_COMBINED: usize = 100;
+/// Attempts in a row without a successful tick after which a request fails.
+const MAX_ATTEMPTS: u32 = 7;
+/// The delay before the second attempt, which then doubles, and before repeating a query.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// The longest delay that a plugin can ask for.
+const MAX_DELAY: Duration = Duration::from_secs(300);
 
-/// Tracks the run requests of one plugin.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Requests {
-    /// Requests that were served but are not deleted yet, so that they do not run twice.
-    answered: BTreeSet<String>,
-    /// The requests of the current run, by key, with their authors.
-    serving: BTreeMap<String, String>,
-    input: Option<String>,
+/// How long a failing write is repeated.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// What the queue asks of the plugin's task.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Admission {
+    /// Nothing: keep to the schedule, or continue the current run.
+    Unchanged,
+    /// Tick now.
+    Started,
+    /// Do not tick before this time.
+    Paused(BootInstant),
+    /// The current run has ended without another tick.
+    Ended,
 }
 
-/// Takes the step-down request for this term, if any. It is deleted first, so that no
-/// successor acts on it.
-pub(super) async fn step_down<B: Backend>(
-    guards: &Guards<B>,
-    lease: Option<&str>,
-    epoch: u64,
-) -> Option<StepDown> {
-    let mut asked = control::step_downs(&guards.backend.latest().state);
-    asked.retain(|request| request.lease.as_deref() == lease);
-    if asked.is_empty() {
-        return None;
+/// The requests that one plugin's task is running.
+#[derive(Debug)]
+pub(super) struct Requests {
+    owner: QueueOwner,
+    plugin: String,
+    /// One request with an input, or any number without.
+    serving: Vec<Pending>,
+    /// The last retry time that was waited for, by the database's clock and by this node's.
+    backoff: Option<(i64, BootInstant)>,
+}
+
+/// The term of a node or of a single pass, as far as the queues need it.
+#[derive(Clone, Debug)]
+pub(super) struct QueueOwner {
+    pub(super) guards: Arc<Guards<Live>>,
+    pub(super) clock: SharedClock,
+    /// The named lease; `None` for the shared lease.
+    pub(super) lease: Option<String>,
+    pub(super) epoch: u64,
+    /// Cancelled when the term is to end.
+    pub(super) stop: CancellationToken,
+}
+
+impl QueueOwner {
+    pub(super) fn of(term: &TermContext) -> Self {
+        Self {
+            guards: term.guards.clone(),
+            clock: term.clock.clone(),
+            lease: term.lease.clone(),
+            epoch: term.identity.epoch,
+            stop: term.soft.clone(),
+        }
     }
-    let remove = asked.iter().map(|request| Command::DeleteKv {
-        key: request.key.clone(),
-    });
-    match guards.propose("aedile", remove.collect()).await {
-        Ok(answers) if !answers.contains(&Answer::Unknown) => {}
-        // The next round retries.
-        _ => return None,
+}
+
+#[async_trait]
+impl KeyWriter for QueueOwner {
+    fn log(&self) -> &Log {
+        &self.guards.backend.log
     }
-    // Requests for earlier terms are obsolete.
-    let now = asked.into_iter().filter(|request| request.epoch == epoch);
-    let request = now.max_by_key(|request| request.cool_down)?;
-    tracing::warn!(
-        lease = lease.unwrap_or(control::SHARED_LEASE),
-        who = request.who,
-        cool_down = ?request.cool_down,
-        "stepping down at an operator's request"
-    );
-    Some(request)
+
+    async fn append(&self, commands: Vec<Command>) -> Result<Vec<Answer>, ControlError> {
+        let answers = self.guards.propose("aedile", commands).await;
+        answers.map_err(|_| ControlError::Request)
+    }
 }
 
 impl Requests {
-    /// Adds waiting requests to the current run, and returns whether there were any. A request
-    /// with an input has a run to itself.
-    pub(crate) fn admit(&mut self, state: &State, name: &str) -> bool {
-        self.answered.retain(|key| state.kv_get(key).is_some());
-        let (prefix, before) = (
-            format!("{}{name}/run/", control::PREFIX),
-            self.serving.len(),
-        );
-        for (key, value) in state.kv_scan(&prefix, None) {
-            if self.answered.contains(key) || self.serving.contains_key(key) {
-                continue;
-            }
-            let form: serde_json::Value = serde_json::from_slice(value).unwrap_or_default();
-            let input = form["input"].as_str().map(str::to_owned);
-            let has_input = input.is_some() || self.input.is_some();
-            if self.serving.len() >= MAX_REQUESTS || has_input && !self.serving.is_empty() {
-                break;
-            }
-            self.input = input;
-            self.serving.insert(
-                key.to_owned(),
-                form["who"].as_str().unwrap_or("somebody").to_owned(),
-            );
+    pub(super) fn new(owner: QueueOwner, plugin: String) -> Self {
+        Self {
+            owner,
+            plugin,
+            serving: Vec::new(),
+            backoff: None,
         }
-        self.serving.len() > before
     }
 
-    /// Makes the current run's requests wait again, so that a new version continues it at once.
-    pub(crate) fn restart(&mut self) {
-        self.serving.clear();
-        self.input = None;
-    }
-
-    /// Who asked for the current run.
-    pub(crate) fn authors(&self) -> Vec<String> {
-        self.serving.values().cloned().collect()
+    /// Whether a requested run is in progress.
+    pub(super) fn is_serving(&self) -> bool {
+        !self.serving.is_empty()
     }
 
     /// The current run's input.
-    pub(crate) fn input(&self) -> Option<String> {
-        self.input.clone()
+    pub(super) fn input(&self) -> Option<String> {
+        self.serving.first()?.stored.input.clone()
     }
 
-    /// Ends the current run, and deletes its requests.
-    pub(crate) async fn answer<B: Backend>(&mut self, guards: &Guards<B>, name: &str) {
-        self.input = None;
-        let keys: Vec<String> = std::mem::take(&mut self.serving).into_keys().collect();
-        if keys.is_empty() {
-            return;
-        }
-        self.answered.extend(keys.iter().cloned());
-        let remove = keys
-            .into_iter()
-            .map(|key| Command::DeleteKv { key })
-            .collect();
-        match guards.propose("aedile", remove).await {
-            Ok(answers) if !answers.contains(&Answer::Unknown) => {}
-            Err(BackendError::LeaseLost) => {}
-            Ok(_) => tracing::warn!(
-                plugin = name,
-                "the log did not confirm the removal of a run request"
-            ),
-            Err(BackendError::Unavailable(reason)) => {
-                tracing::warn!(plugin = name, %reason, "failed to remove a completed run request");
-            }
+    /// Names the current run's requests and their authors in a tick's result.
+    pub(super) fn attribute(&self, ticked: &mut TickResult) {
+        for request in &self.serving {
+            ticked.asked.push(request.stored.who.clone());
+            ticked.requests.push(request.id.clone());
         }
     }
+
+    /// Claims the requests that are due, and ends those of the current run that cannot go on.
+    pub(super) async fn admit(&mut self, loaded: &LoadedPlugin, set: &PluginSet) -> Admission {
+        let mut next = self.next(loaded, set);
+        let mut admission = Admission::Unchanged;
+        if !next.is_empty() {
+            if self.serving.is_empty()
+                && let Some(until) = self.pause(&next).await
+            {
+                return Admission::Paused(until);
+            }
+            let exhausted = next.extract_if(.., |request| is_exhausted(request));
+            self.decide(exhausted.map(|request| give_up(&request)).collect())
+                .await;
+            for request in &mut next {
+                request.progress.attempts = request.progress.attempts.saturating_add(1);
+                request.progress.unsuccessful += 1;
+                request.progress.retry_at = None;
+                request.progress.claim = Some(self.claim());
+            }
+            if !self.save(&next).await {
+                return Admission::Paused(self.owner.clock.boot() + RETRY_DELAY);
+            }
+            self.serving.append(&mut next);
+            admission = Admission::Started;
+        } else if self.serving.is_empty() {
+            return admission;
+        }
+        // This view includes the claims, so it has every cancellation that did not see them.
+        let view = self.owner.log().view();
+        let mut outcomes = Vec::new();
+        self.serving
+            .retain(|request| request.is_queued(&view.state));
+        self.serving.retain(|request| {
+            if let Some(reason) = cancellation(request, &view.state, set) {
+                outcomes.push(request.record(RunState::Cancelled, Some(reason)));
+            } else if request.stored.input.is_some() && !reads_input(loaded) {
+                let version = &loaded.manifest().version;
+                let reason = format!(
+                    "version {version} would ignore the input: it does not request run.input"
+                );
+                outcomes.push(request.record(RunState::Failed, Some(reason)));
+            } else {
+                return true;
+            }
+            false
+        });
+        self.decide(outcomes).await;
+        if self.serving.is_empty() {
+            Admission::Ended
+        } else {
+            admission
+        }
+    }
+
+    /// The waiting requests that can start a run, or join the current one.
+    fn next(&self, loaded: &LoadedPlugin, set: &PluginSet) -> Vec<Pending> {
+        let state = &self.owner.log().view().state;
+        let mut next: Vec<Pending> = Vec::new();
+        for request in queue::pending(state, &self.plugin) {
+            // Nobody else ends a request that an earlier task of this term has claimed.
+            let is_cancelled = request.progress.claim != Some(self.claim())
+                && cancellation(&request, state, set).is_some();
+            if is_cancelled || self.serving.iter().any(|served| served.key == request.key) {
+                continue;
+            }
+            let first = self.serving.first().or(next.first());
+            let combines =
+                first.is_none_or(|it| it.stored.input.is_none() && request.stored.input.is_none());
+            if !combines || self.serving.len() + next.len() >= MAX_COMBINED {
+                break;
+            }
+            next.push(request);
+        }
+        if !next.is_empty() && is_being_replaced(loaded, set, state) {
+            next.clear();
+        }
+        next
+    }
+
+    /// Until when these requests must wait, for their backoff or for the holder of the plugin's
+    /// previous lease.
+    async fn pause(&mut self, next: &[Pending]) -> Option<BootInstant> {
+        let clock = &self.owner.clock;
+        let own = self.claim().lease;
+        let mut claims = next
+            .iter()
+            .filter_map(|request| request.progress.claim.as_ref());
+        if claims.any(|claim| claim.lease != own) {
+            let leases = Tables::Log(self.owner.log()).leases_for(next).await;
+            if !leases.is_ok_and(|leases| next.iter().all(|it| !it.is_running(&leases))) {
+                return Some(clock.boot() + RETRY_DELAY);
+            }
+        }
+        // `None` is the minimum: a new request does not wait for one that it is combined with.
+        let retry_at = next
+            .iter()
+            .map(|request| request.progress.retry_at)
+            .min()??;
+        if self.backoff.is_none_or(|(known, _)| known != retry_at) {
+            let left = u64::try_from(retry_at.saturating_sub(self.now().await.0)).unwrap_or(0);
+            self.backoff = Some((
+                retry_at,
+                clock.boot() + Duration::from_millis(left).min(MAX_DELAY),
+            ));
+        }
+        self.backoff
+            .map(|(_, until)| until)
+            .filter(|until| *until > clock.boot())
+    }
+
+    /// Applies a tick to the current run. `run` is the history entry that the tick completed.
+    pub(super) async fn ticked(&mut self, ticked: &TickResult, run: Option<Run>) {
+        if self.serving.is_empty() {
+            return;
+        }
+        if run.is_some() {
+            for request in &mut self.serving {
+                request.progress.last_run.clone_from(&run);
+            }
+        }
+        match ticked.end.failure {
+            Some(Failure::Retry(after)) => self.postpone(after).await,
+            Some(Failure::Reject | Failure::Fault) => self.end(RunState::Failed).await,
+            None if !ticked.is_under_way() => self.end(RunState::Succeeded).await,
+            None if self
+                .serving
+                .iter()
+                .any(|request| request.progress.unsuccessful > 0) =>
+            {
+                for request in &mut self.serving {
+                    request.progress.unsuccessful = 0;
+                }
+                self.save(&self.serving).await;
+            }
+            None => {}
+        }
+    }
+
+    /// Ends the current run.
+    async fn end(&mut self, state: RunState) {
+        let served = std::mem::take(&mut self.serving);
+        let outcomes = served.iter().map(|it| it.record(state, None));
+        self.decide(outcomes.collect()).await;
+    }
+
+    /// Ends the current attempt. The next one, if any is left, waits at least `after`.
+    pub(super) async fn postpone(&mut self, after: Duration) {
+        let mut served = std::mem::take(&mut self.serving);
+        let exhausted = served.extract_if(.., |request| is_exhausted(request));
+        self.decide(exhausted.map(|request| give_up(&request)).collect())
+            .await;
+        let now = self.now().await;
+        for request in &mut served {
+            let backoff = RETRY_DELAY * (1 << request.progress.unsuccessful.saturating_sub(1));
+            let delay = backoff.max(after).min(MAX_DELAY);
+            request.progress.retry_at = Some(now.0 + delay.as_millis() as i64);
+            request.progress.claim = None;
+        }
+        self.save(&served).await;
+    }
+
+    /// Returns the current run to the queue, for another version or leader to continue.
+    pub(super) async fn release(&mut self) {
+        let mut served = std::mem::take(&mut self.serving);
+        for request in &mut served {
+            request.progress.unsuccessful = request.progress.unsuccessful.saturating_sub(1);
+            request.progress.claim = None;
+        }
+        self.save(&served).await;
+    }
+
+    fn claim(&self) -> Claim {
+        Claim {
+            lease: self
+                .owner
+                .lease
+                .as_deref()
+                .unwrap_or(SHARED_LEASE)
+                .to_owned(),
+            epoch: self.owner.epoch,
+        }
+    }
+
+    /// The database's time or, failing that, this node's.
+    async fn now(&self) -> UnixMillis {
+        let time = self.owner.guards.backend.time().await;
+        time.map_or_else(|_| self.owner.clock.unix(), |time| time.now)
+    }
+
+    async fn decide(&self, outcomes: Vec<RequestedRun>) {
+        if !outcomes.is_empty() {
+            let now = self.now().await;
+            self.persist(outcomes.into_iter().map(|it| decide(it, now)).collect())
+                .await;
+        }
+    }
+
+    async fn save(&self, requests: &[Pending]) -> bool {
+        self.persist(requests.iter().map(Pending::save_progress).collect())
+            .await
+    }
+
+    /// Repeats a write until it is confirmed. Returns false if the term ends first. A term that cannot
+    /// write must end, because that alone frees its claims.
+    async fn persist(&self, commands: Vec<Command>) -> bool {
+        let owner = &self.owner;
+        let deadline = owner.clock.boot() + WRITE_TIMEOUT;
+        while owner.write(commands.clone()).await.is_err() {
+            if owner.clock.boot() >= deadline {
+                owner.guards.backend.stop.cancel();
+            }
+            tokio::select! {
+                biased;
+                () = owner.stop.cancelled() => return false,
+                () = owner.guards.backend.over() => return false,
+                () = owner.clock.sleep(RETRY_DELAY) => {}
+            }
+            tracing::warn!(
+                plugin = self.plugin,
+                "failed to update a requested run; retrying"
+            );
+        }
+        true
+    }
+}
+
+fn is_exhausted(request: &Pending) -> bool {
+    request.progress.unsuccessful >= MAX_ATTEMPTS
+}
+
+fn give_up(request: &Pending) -> RequestedRun {
+    let reason = format!("gave up after {MAX_ATTEMPTS} attempts without a successful tick");
+    request.record(RunState::Failed, Some(reason))
+}
+
+fn cancellation(request: &Pending, state: &State, set: &PluginSet) -> Option<String> {
+    let is_orphaned = set.orphaned_requests.contains(&request.key);
+    request
+        .cancellation(state)
+        .or_else(|| is_orphaned.then(|| FILE_REMOVED.to_owned()))
+}
+
+/// Whether an input has any effect. The host itself reads the approval of an orphan sweep.
+fn reads_input(loaded: &LoadedPlugin) -> bool {
+    let mut grants = loaded.manifest().grants.iter().map(ToString::to_string);
+    grants.any(|grant| grant == "run.input" || grant == "storage.find-orphans")
+}
+
+/// Whether this node has yet to try the latest revision. A run that is requested after a change
+/// is meant for the changed plugin.
+fn is_being_replaced(loaded: &LoadedPlugin, set: &PluginSet, state: &State) -> bool {
+    let Some(Ok(latest)) = control::latest(state, loaded.name()) else {
+        return false;
+    };
+    if latest.record.removed {
+        return loaded.revision.is_some();
+    }
+    set.deployed.get(loaded.name()).is_none_or(|deployed| {
+        deployed.wanted.number < latest.number
+            || matches!(
+                deployed.wanted.state,
+                WantedState::Fetching | WantedState::Compiling
+            )
+    })
 }

@@ -1,8 +1,10 @@
 //! Writes the run history: ticks that did work or failed.
 //!
-//! Back-to-back ticks that drain a backlog are merged into one run, which is written when
-//! the streak ends or reaches a time limit.
+//! Short back-to-back ticks that drain a backlog are merged into one run, which is written when
+//! the streak ends, is interrupted or reaches a time limit. A long tick neither waits for the next
+//! nor delays those before it.
 
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,10 +15,13 @@ use super::{LeaderIdentity, PluginHealthRegistry, TickResult};
 use crate::host::notes::TickRecord;
 use crate::model::error::chain;
 use crate::model::reclaimed::Reclaimed;
+use crate::model::runs::Run;
 use crate::source::{Canary, LoadedPlugin};
 
 /// Longest streak that one record covers.
 const MAX_STREAK: Duration = Duration::from_secs(5);
+/// A tick of this length is a run by itself.
+const LONG_TICK: Duration = Duration::from_secs(1);
 /// A record that takes longer to write is dropped.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -36,6 +41,11 @@ struct Streak {
     summary: String,
     /// Who requested any of the ticks.
     asked: Vec<String>,
+    /// The requests that all of the ticks served.
+    request_ids: Vec<String>,
+    revision: Option<u64>,
+    peak_memory: usize,
+    log_dropped: u64,
 }
 
 impl Streak {
@@ -44,6 +54,7 @@ impl Streak {
         let cpu_ms = u64::try_from(ticked.cpu.as_millis()).unwrap_or(u64::MAX);
         for (sum, more) in [
             (&mut self.ticks, 1),
+            (&mut self.log_dropped, ticked.usage.log_dropped),
             (&mut self.done, ticked.done),
             (&mut self.failed, ticked.failed),
             (&mut self.effects, ticked.effects),
@@ -55,6 +66,7 @@ impl Streak {
         if ticked.should_record() || !ticked.end.text.is_empty() {
             self.summary.clone_from(&ticked.end.text);
         }
+        self.peak_memory = self.peak_memory.max(ticked.peak_memory);
         self.reclaimed += ticked.reclaimed;
         self.noted.add(&ticked.noted);
         let new = Vec::from_iter(
@@ -75,7 +87,8 @@ pub(crate) struct RunRecorder {
     clock: SharedClock,
     identity: Arc<LeaderIdentity>,
     health: Arc<PluginHealthRegistry>,
-    streak: Option<Streak>,
+    /// The unwritten ticks, and the record of the last of them.
+    streak: Option<(Streak, RunRecord)>,
 }
 
 impl RunRecorder {
@@ -94,24 +107,56 @@ impl RunRecorder {
         }
     }
 
-    /// Adds a tick to the streak, and writes the run if it is complete.
-    pub(crate) async fn note(&mut self, loaded: &LoadedPlugin, ticked: &TickResult) {
+    /// Adds a tick to the streak. If that completes a run, writes and returns it.
+    pub(crate) async fn note(&mut self, loaded: &LoadedPlugin, ticked: &TickResult) -> Option<Run> {
+        if self
+            .streak
+            .as_ref()
+            .is_some_and(|(streak, _)| streak.request_ids != ticked.requests)
+        {
+            self.flush().await;
+        }
         if self.streak.is_none() && !ticked.should_record() {
-            return;
+            return None;
         }
-        let streak = self.streak.get_or_insert(Streak {
-            began: self.clock.boot(),
-            started: ticked.started,
-            ..Streak::default()
-        });
-        streak.add(ticked);
-        let long = self.clock.boot().since(streak.began) >= MAX_STREAK;
-        if ticked.is_under_way() && !long {
-            return;
-        }
-        let Some(streak) = self.streak.take() else {
-            return;
+        let mut streak = match self.streak.take() {
+            Some((streak, _)) => streak,
+            None => Streak {
+                began: self.clock.boot(),
+                started: ticked.started,
+                revision: loaded.revision,
+                request_ids: ticked.requests.clone(),
+                ..Streak::default()
+            },
         };
+        streak.add(ticked);
+        let is_long =
+            ticked.took >= LONG_TICK || self.clock.boot().since(streak.began) >= MAX_STREAK;
+        let record = RunRecord {
+            outcome: ticked.end.outcome.to_owned(),
+            ..self.record(loaded)
+        };
+        self.streak = Some((streak, record));
+        if ticked.is_under_way() && !is_long {
+            return None;
+        }
+        self.flush().await
+    }
+
+    /// Awaits a tick. If it turns out to be long, the ticks before it are written meanwhile.
+    pub(super) async fn during<T>(&mut self, mut tick: Pin<&mut impl Future<Output = T>>) -> T {
+        if self.streak.is_none() {
+            return tick.await;
+        }
+        match self.clock.timeout(LONG_TICK, &mut tick).await {
+            Ok(ticked) => ticked,
+            Err(_) => tokio::join!(tick, self.flush()).0,
+        }
+    }
+
+    /// Writes and returns the streak, if there is one.
+    pub(super) async fn flush(&mut self) -> Option<Run> {
+        let (streak, record) = self.streak.take()?;
         let mut detail = serde_json::json!({
             "ticks": streak.ticks,
             "done": streak.done,
@@ -120,24 +165,26 @@ impl RunRecorder {
             "reclaimed": streak.reclaimed,
             "cpu_ms": streak.cpu_ms,
             "storage_requests": streak.requests,
-            "peak_memory": ticked.peak_memory,
-            "log_dropped": ticked.usage.log_dropped,
+            "peak_memory": streak.peak_memory,
+            "log_dropped": streak.log_dropped,
         });
         streak.noted.write_detail(&mut detail);
         if !streak.asked.is_empty() {
             detail["asked_by"] = streak.asked.into();
+            detail["requests"] = streak.request_ids.into();
         }
-        if let Some(revision) = loaded.revision {
+        if let Some(revision) = streak.revision {
             detail["revision"] = revision.into();
         }
         let record = RunRecord {
             started: streak.started,
-            outcome: ticked.end.outcome.to_owned(),
             summary: streak.summary,
             detail,
-            ..self.record(loaded)
+            ..record
         };
-        self.write(loaded, record).await;
+        let run = Run::new(&record);
+        self.write(record).await;
+        Some(run)
     }
 
     /// Records a canary's differences or its final result.
@@ -149,7 +196,7 @@ impl RunRecorder {
             detail: serde_json::json!({ "revision": canary.revision }),
             ..self.record(loaded)
         };
-        self.write(loaded, record).await;
+        self.write(record).await;
     }
 
     fn record(&self, loaded: &LoadedPlugin) -> RunRecord {
@@ -169,7 +216,7 @@ impl RunRecorder {
         }
     }
 
-    async fn write(&self, loaded: &LoadedPlugin, record: RunRecord) {
+    async fn write(&self, record: RunRecord) {
         self.health.record_run(record.clone());
         let records = self.log.records();
         let error = match self
@@ -181,7 +228,7 @@ impl RunRecorder {
             Ok(Err(error)) => chain(&error),
             Err(elapsed) => elapsed.to_string(),
         };
-        tracing::warn!(plugin = loaded.name(), %error, "failed to record a run");
+        tracing::warn!(plugin = record.plugin, %error, "failed to record a run");
     }
 }
 

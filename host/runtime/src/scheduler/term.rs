@@ -9,7 +9,9 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use super::plugin_task::run_plugin;
-use super::requests::step_down;
+use super::request_sweep::sweep_requests;
+use super::requests::QueueOwner;
+use super::step_down::step_down;
 use super::{LeaderIdentity, PluginHealthRegistry, cron};
 use crate::backend::{Backend as _, BackendError, Live};
 use crate::control::StepDown;
@@ -179,7 +181,9 @@ async fn run(term: &Arc<TermContext>, set: &mut watch::Receiver<Arc<PluginSet>>)
         let (term, set) = (term.clone(), set.clone());
         async move {
             let watched = term.watchdog.register("housekeeping");
-            watched.run(housekeeping(&term, set)).await;
+            let owner = QueueOwner::of(&term);
+            let sweep = Box::pin(sweep_requests(&owner, set.clone()));
+            tokio::join!(watched.run(housekeeping(&term, set)), sweep);
         }
     });
     loop {

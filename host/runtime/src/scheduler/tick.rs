@@ -7,13 +7,15 @@ use std::time::Duration;
 
 use aedile_clock::UnixMillis;
 use aedile_engine::{Control, Grant, Host, TRACES, TickEnd, TickInput, Usage};
-use aedile_log::View;
+use aedile_log::{Answer, View};
 use tracing::field::Empty;
 use tracing::{Instrument as _, Span};
 
 use crate::backend::{Backend, BackendError};
 use crate::capability::bucket::quota::file_bytes;
 use crate::capability::http::HTTP_REQUEST;
+use crate::control::rollback::is_withdrawn;
+use crate::control::state_version;
 use crate::guard::{Guards, KeyRule};
 use crate::host::notes::{TickRecord, TickRecorder};
 use crate::host::{KvQuota, PluginHost};
@@ -39,6 +41,8 @@ pub(crate) struct TickResult {
     pub(crate) now: Option<UnixMillis>,
     /// Who requested the tick; empty for a scheduled tick.
     pub(crate) asked: Vec<String>,
+    /// The ids of those requests.
+    pub(crate) requests: Vec<String>,
     pub(crate) took: Duration,
     pub(crate) end: TickOutcome,
     pub(crate) more: bool,
@@ -81,6 +85,7 @@ impl TickResult {
             started,
             now: None,
             asked: Vec::new(),
+            requests: Vec::new(),
             took: Duration::ZERO,
             end: describe(end),
             more: false,
@@ -139,16 +144,18 @@ impl TickResult {
         }
     }
 
-    /// Whether the tick belongs in the run history.
-    pub(crate) fn should_record(&self) -> bool {
+    /// Whether the host or the plugin says that the tick did something.
+    pub(crate) fn did_work(&self) -> bool {
         self.effects > 0
             || !self.reclaimed.is_empty()
             || self.noted.has_command(HTTP_REQUEST)
             || self.noted.has_answer("applied")
             || self.done > 0
-            || self.failed > 0
-            || self.end.failure.is_some()
-            || !self.asked.is_empty()
+    }
+
+    /// Whether the tick belongs in the run history.
+    pub(crate) fn should_record(&self) -> bool {
+        self.did_work() || self.failed > 0 || self.end.failure.is_some() || !self.asked.is_empty()
     }
 }
 
@@ -245,12 +252,21 @@ pub(crate) async fn tick_seeded<B: Backend + std::fmt::Debug>(
 ) -> TickResult {
     let clock = guards.backend.clock().clone();
     let (began, started) = (clock.boot(), clock.unix());
-    let now = if can_act_on_age(loaded) {
-        guards.backend.now().await
-    } else {
-        guards.backend.time().await.map(|time| time.now)
+    if let Err(reason) =
+        state_version::check(&view.state, loaded.name(), loaded.plugin.state_version())
+    {
+        return TickResult::ended(started, &TickEnd::Reject { reason });
+    }
+    let now = async {
+        let now = if can_act_on_age(loaded) {
+            guards.backend.now().await?
+        } else {
+            guards.backend.time().await?.now
+        };
+        raise_state_version(guards, loaded, &view).await?;
+        Ok(now)
     };
-    let now = match now {
+    let now = match now.await {
         Ok(now) => now,
         Err(error) => {
             return TickResult {
@@ -321,6 +337,34 @@ pub(crate) async fn tick_seeded<B: Backend + std::fmt::Debug>(
         ticked.more = report.more;
     }
     ticked
+}
+
+/// Records the module's state version before the module can write state of that version.
+async fn raise_state_version<B: Backend>(
+    guards: &Guards<B>,
+    loaded: &LoadedPlugin,
+    view: &View,
+) -> Result<(), BackendError> {
+    let name = loaded.name();
+    let version = loaded.plugin.state_version();
+    if guards.backend.is_dry_run() || state_version::read(&view.state, name) >= version {
+        return Ok(());
+    }
+    // A version that was just rolled back must not lock out the restored one.
+    if is_withdrawn(&view.state, name, loaded.revision) {
+        return Err(BackendError::LeaseLost);
+    }
+    let write = state_version::write(name, version);
+    match guards.propose("aedile", vec![write]).await?[..] {
+        [Answer::Applied(_) | Answer::Redundant(_)] => {
+            tracing::info!(plugin = name, version, "raised the state version");
+            Ok(())
+        }
+        [Answer::FencedOut(_)] => Err(BackendError::LeaseLost),
+        _ => Err(BackendError::Unavailable(
+            "the log did not confirm the plugin's state version".to_owned(),
+        )),
+    }
 }
 
 /// Whether a wrong time could make the plugin do harm. Reading cannot, and nor can

@@ -1,6 +1,6 @@
 //! Keeps the set of plugins up to date while the runtime runs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,6 +19,7 @@ use super::deployed::{Deployed, Deployments, RevisionLoader};
 use super::directory::Directory;
 use super::load::{GrantSource, LoadedPlugin, load};
 use crate::backend::PluginLookup;
+use crate::control::requested::queue;
 use crate::model::error::RuntimeError;
 use crate::model::options::{Builtin, RuntimeOptions};
 
@@ -58,6 +59,8 @@ pub(crate) struct PluginSet {
     pub(crate) deployed: BTreeMap<String, Deployed>,
     /// The built-in plugins and their grants.
     pub(crate) builtins: Arc<BTreeMap<String, Vec<String>>>,
+    /// The keys of the requests that were queued when this node saw their plugin's file disappear.
+    pub(crate) orphaned_requests: BTreeSet<String>,
 }
 
 impl PluginLookup for watch::Receiver<Arc<PluginSet>> {
@@ -117,7 +120,7 @@ impl Sources {
                 .filter(|grant| loaded.settings.enabled && grant.destructive())
                 .map(ToString::to_string)
                 // A default is no cause for a warning.
-                .filter(|grant| grant != "storage.reclaim-parts")
+                .filter(|grant| grant != "storage.reclaim-parts" && grant != "backup.prune")
                 .collect();
             if !destructive.is_empty() {
                 tracing::warn!(
@@ -237,6 +240,7 @@ impl Sources {
             problems,
             deployed: self.deployed.status(),
             builtins: self.builtin_grants.clone(),
+            orphaned_requests: BTreeSet::new(),
         }
     }
 
@@ -268,11 +272,11 @@ impl Sources {
             tokio::select! {
                 biased;
                 () = stop.cancelled() => return,
-                () = loaded => self.publish(&set),
+                () = loaded => self.publish(&set, &views),
                 () = event.notified() => next_scan = self.clock.boot(),
                 () = self.clock.sleep_until(next_scan) => {}
                 // Under load a new view is always ready, so views are polled last.
-                () = self.deployed.progress() => self.publish(&set),
+                () = self.deployed.progress() => self.publish(&set, &views),
                 changed = views.changed() => {
                     if changed.is_err() {
                         stop.cancelled().await;
@@ -280,7 +284,7 @@ impl Sources {
                     }
                     let view = views.borrow_and_update().clone();
                     self.deployed.refresh(&view.state);
-                    self.publish(&set);
+                    self.publish(&set, &views);
                     tokio::select! {
                         biased;
                         () = stop.cancelled() => return,
@@ -303,14 +307,16 @@ impl Sources {
             };
             next_scan = self.clock.boot() + wait;
             if seen.changed {
-                self.publish(&set);
+                self.publish(&set, &views);
             }
         }
     }
 
     /// Publishes the set if it has changed.
-    fn publish(&mut self, set: &watch::Sender<Arc<PluginSet>>) {
-        let next = self.set();
+    fn publish(&mut self, set: &watch::Sender<Arc<PluginSet>>, views: &watch::Receiver<Arc<View>>) {
+        let mut next = self.set();
+        let view = views.borrow().clone();
+        next.orphaned_requests = set.borrow().orphaned_by(&next, &view.state);
         set.send_if_modified(|now| {
             let changed = !now.same(&next);
             if changed {
@@ -322,8 +328,34 @@ impl Sources {
 }
 
 impl PluginSet {
+    /// Whether this node has the plugin, even if it cannot load it.
+    pub(crate) fn has(&self, name: &str) -> bool {
+        self.plugins.contains_key(name)
+            || self
+                .problems
+                .iter()
+                .any(|it| it.plugin.as_deref() == Some(name))
+    }
+
+    /// The requests that are orphaned once `next` replaces this set.
+    fn orphaned_by(&self, next: &Self, state: &State) -> BTreeSet<String> {
+        let mut keys = self.orphaned_requests.clone();
+        keys.retain(|key| state.kv_get(key).is_some());
+        for (name, loaded) in &self.plugins {
+            let is_file = loaded.revision.is_none() && !self.builtins.contains_key(name);
+            if is_file
+                && !next.has(name)
+                && next.problems.iter().all(|it| it.origin != loaded.origin)
+            {
+                keys.extend(queue::keys(state, name));
+            }
+        }
+        keys
+    }
+
     fn same(&self, other: &Self) -> bool {
         self.problems == other.problems
+            && self.orphaned_requests == other.orphaned_requests
             && self.deployed == other.deployed
             && self.plugins.len() == other.plugins.len()
             && self

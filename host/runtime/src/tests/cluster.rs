@@ -5,11 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_clock::{SharedClock, SystemClock};
-use aedile_engine::{Engine, EngineOptions};
+use aedile_engine::Engine;
 use aedile_lease::{Keeper, LeaseOptions};
 use aedile_log::{Log, LogOptions, MetaUrl, Reader};
 use aedile_state::{Command, ObjectId};
 use aedile_storage::{StorageUri, Store, StoreOptions, object_key};
+use aedile_tests_support::guests::new_engine;
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
 
@@ -38,7 +39,7 @@ impl Cluster {
             std::fs::create_dir(dir.path().join(name)).expect("a directory");
         }
         let clock: SharedClock = Arc::new(SystemClock);
-        let engine = Engine::new(EngineOptions::default(), clock.clone()).expect("an engine");
+        let engine = new_engine();
         Self {
             dir,
             clock,
@@ -262,8 +263,7 @@ pub(crate) async fn kv_ttl() -> Arc<LoadedPlugin> {
 
 /// A module, loaded with the grants of its manifest.
 pub(super) async fn builtin(module: &[u8], config: serde_json::Value) -> Arc<LoadedPlugin> {
-    let clock: SharedClock = Arc::new(SystemClock);
-    let engine = Engine::new(EngineOptions::default(), clock).expect("an engine");
+    let engine = new_engine();
     let settings = PluginSettings {
         config,
         ..PluginSettings::default()

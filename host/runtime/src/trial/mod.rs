@@ -25,6 +25,7 @@ use aedile_clock::{SharedClock, UnixMillis};
 use aedile_engine::Engine;
 use aedile_log::View;
 use aedile_storage::Store;
+use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
 use crate::backend::services::Services;
@@ -201,13 +202,26 @@ pub async fn trial_with_input(
     services: &Services,
     input: Option<&str>,
 ) -> Result<Trial, TrialError> {
-    input
-        .map(check_input)
-        .transpose()
-        .map_err(TrialError::Unfit)?;
-    let mut runner = runner::Runner::prepare(environment, subject).await?;
-    runner.input = input.map(str::to_owned);
-    Ok(runner.with_services(services.clone()).run(attacks).await)
+    trial_with_input_boxed(environment, subject, attacks, services, input).await
+}
+
+#[inline(never)]
+fn trial_with_input_boxed<'a>(
+    environment: &'a TestEnvironment,
+    subject: &'a Subject,
+    attacks: usize,
+    services: &'a Services,
+    input: Option<&'a str>,
+) -> BoxFuture<'a, Result<Trial, TrialError>> {
+    Box::pin(async move {
+        input
+            .map(check_input)
+            .transpose()
+            .map_err(TrialError::Unfit)?;
+        let mut runner = runner::Runner::prepare(environment, subject).await?;
+        runner.input = input.map(str::to_owned);
+        Ok(runner.with_services(services.clone()).run(attacks).await)
+    })
 }
 
 // Released names.

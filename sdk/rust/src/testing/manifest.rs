@@ -17,6 +17,9 @@ struct Manifest {
     schedule: Schedule,
     #[serde(default)]
     config_schema: Option<Value>,
+    #[serde(default)]
+    #[allow(dead_code)]
+    state_version: u32,
 }
 
 #[derive(Deserialize)]

@@ -16,6 +16,7 @@ mod quota;
 mod recovery;
 mod renewal;
 mod replay;
+mod requests;
 mod streams;
 mod takeover;
 mod undeletable;
@@ -125,6 +126,11 @@ pub const ALL: &[Bench] = &[
         name: "deploy",
         about: deploy::ABOUT,
         run: |context| Box::pin(deploy::run(context)),
+    },
+    Bench {
+        name: "requests",
+        about: requests::ABOUT,
+        run: |context| Box::pin(requests::run(context)),
     },
     Bench {
         name: "languages",

@@ -1,20 +1,17 @@
 //! Programs that open the database, the store and the engine as they do in production.
 
-use std::sync::{Arc, mpsc};
+use std::sync::mpsc;
 use std::time::Duration;
 
 use aedile_clock::SharedClock;
-use aedile_engine::Engine;
 use aedile_runtime::Observer;
 use futures_util::future::LocalBoxFuture;
 use tokio_util::sync::CancellationToken;
 
 use super::{Sim, TIMEOUT};
-use crate::leases::LeaseLink;
+use crate::logs;
 use crate::machine::Up;
-use crate::node::{LogLink, Seen, Window};
-use crate::world::Port;
-use crate::{bucket, logs, ticks};
+use crate::node::{Seen, Window};
 
 /// What a machine gives its program.
 #[derive(Debug)]
@@ -43,16 +40,8 @@ impl Sim {
         url: &str,
         main: impl FnOnce(Machine) -> LocalBoxFuture<'static, ()>,
     ) {
-        let (start, port) = (self.0.reset(machine), self.0.port(machine));
-        let shared = port.shared.clone();
-        self.0.routes.insert(url.to_owned());
-        aedile_log::internal::route(url, Some(Arc::new(LogLink(port.clone()))));
-        aedile_lease::simulation::internal::route(url, Some(Arc::new(LeaseLink { port, start })));
-        aedile_storage::internal::route(Some(bucket::transport(move || Port {
-            shared: shared.clone(),
-            machine: ticks::machine(),
-        })));
-        aedile_engine::internal::route(Some(Engine::clone(&self.0.engine)));
+        let start = self.0.reset(machine);
+        self.0.route(machine, start, url);
         logs::keep(machine);
         let host = &mut self.0.hosts[machine];
         host.up = Some(Up::with_main(Some(main(Machine {

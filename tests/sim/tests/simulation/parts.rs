@@ -1,8 +1,9 @@
 //! The parts of composites that a trim or a delete destroys.
 
+use aedile_ops::recovery::Undelete;
 use aedile_runtime::hold::{self, Target};
 use aedile_state::{Dialect, ObjectId, StreamId};
-use aedile_tests_sim::plan::Plan;
+use aedile_tests_sim::plan::{Plan, TRASH};
 use aedile_tests_sim::script::{OPERATOR, Sim};
 
 use crate::{DIALECTS, secs};
@@ -23,7 +24,7 @@ fn reclaim(sim: &mut Sim, parts: &[ObjectId]) -> std::time::Duration {
 }
 
 #[test]
-fn parts_of_a_deleted_stream_go_within_a_minute_whoever_cleans_the_composite() {
+fn parts_of_a_deleted_stream_go_after_the_trash_whoever_cleans_the_composite() {
     for dialect in DIALECTS {
         for picomq_cleans in [false, true] {
             let (mut sim, stream, composite, parts) = with_composite(Plan::quiet(dialect));
@@ -31,7 +32,8 @@ fn parts_of_a_deleted_stream_go_within_a_minute_whoever_cleans_the_composite() {
             if picomq_cleans {
                 sim.remove(composite);
             }
-            assert!(reclaim(&mut sim, &parts) < secs(60), "{dialect}");
+            let took = reclaim(&mut sim, &parts);
+            assert!((TRASH..secs(60)).contains(&took), "{dialect}: {took:?}");
         }
     }
 }
@@ -112,4 +114,142 @@ fn parts_wait_for_the_dialect_to_be_verified() {
     assert_eq!(sim.stored(&parts), parts);
     sim.verify_dialect();
     assert!(reclaim(&mut sim, &parts) < secs(60));
+}
+
+/// Replaces every node with a new process.
+fn restart(sim: &mut Sim) {
+    for node in 0..sim.picomq() {
+        sim.crash(node);
+        sim.boot(node);
+    }
+}
+
+fn record_files(sim: &Sim) -> Vec<String> {
+    let state = sim.state();
+    let manifest = state.kv_get("aedile/composites").expect("a manifest");
+    let files: Vec<serde_json::Value> = serde_json::from_slice(manifest).expect("JSON");
+    let names = files
+        .iter()
+        .map(|file| file["name"].as_str().expect("a name"));
+    names.map(|name| format!("aedile/backup/{name}")).collect()
+}
+
+#[test]
+fn parts_that_leak_while_no_node_leads_are_reclaimed_and_the_record_is_removed() {
+    let (mut sim, stream, composite, parts) = with_composite(Plan::quiet(Dialect::Retention));
+    let files = record_files(&sim);
+    restart(&mut sim);
+    sim.trim(stream, 4);
+    sim.clean(&[composite]);
+    assert!(reclaim(&mut sim, &parts) < secs(60));
+    sim.advance(secs(10));
+    assert!(!sim.has_key("aedile/composites"));
+    assert!(files.iter().all(|key| sim.object(key).is_none()));
+}
+
+#[test]
+fn a_restart_does_not_restart_the_undelete_window() {
+    let (mut sim, stream, composite, parts) = with_composite(Plan {
+        min_age: secs(120),
+        ..Plan::quiet(Dialect::Retention)
+    });
+    sim.trim(stream, 4);
+    sim.clean(&[composite]);
+    sim.advance(secs(80));
+    restart(&mut sim);
+    assert!((secs(40)..secs(60)).contains(&reclaim(&mut sim, &parts)));
+}
+
+#[test]
+fn a_hold_on_a_merged_composite_covers_its_parts_with_or_without_the_record() {
+    for is_damaged in [false, true] {
+        let (mut sim, stream, composite, parts) = with_composite(Plan::quiet(Dialect::Retention));
+        let add = async move |log: aedile_log::Log, clock| {
+            hold::add(
+                &log,
+                &clock,
+                Target::Object(composite),
+                (OPERATOR, ""),
+                None,
+            )
+            .await
+        };
+        sim.operate(add).expect("a hold");
+        let merged = sim.relink(stream, composite, &parts);
+        sim.clean(&[composite]);
+        sim.advance(secs(10));
+        if is_damaged {
+            sim.alter(&record_files(&sim)[0], |bytes| bytes[20] ^= 1);
+        }
+        restart(&mut sim);
+        sim.advance(secs(30));
+        sim.trim(stream, 4);
+        sim.clean(&[merged]);
+        sim.advance(secs(90));
+        assert_eq!(sim.stored(&parts), parts);
+    }
+}
+
+#[test]
+fn a_damaged_record_is_rebuilt_from_the_live_composites() {
+    let (mut sim, stream, composite, parts) = with_composite(Plan::quiet(Dialect::Retention));
+    let damaged = record_files(&sim).remove(0);
+    sim.alter(&damaged, |bytes| bytes[20] ^= 1);
+    restart(&mut sim);
+    sim.wait_until("it is replaced", |sim| sim.object(&damaged).is_none());
+    assert_eq!(sim.stored(&parts), parts);
+    restart(&mut sim);
+    sim.trim(stream, 4);
+    sim.clean(&[composite]);
+    reclaim(&mut sim, &parts);
+}
+
+#[test]
+fn the_record_is_compacted() {
+    let (mut sim, stream, mut composite, parts) = with_composite(Plan::quiet(Dialect::Retention));
+    let first = record_files(&sim).remove(0);
+    for _ in 0..40 {
+        composite = sim.relink(stream, composite, &parts);
+        sim.advance(secs(6));
+        assert!(record_files(&sim).len() <= 32);
+    }
+    assert_eq!(sim.object(&first), None);
+    restart(&mut sim);
+    sim.trim(stream, 4);
+    sim.clean(&[composite]);
+    reclaim(&mut sim, &parts);
+}
+
+#[test]
+fn a_role_that_cannot_write_the_record_still_reclaims_parts() {
+    let mut sim = Sim::start(Plan::quiet(Dialect::Retention));
+    sim.deny("aedile/backup/", "AccessDenied");
+    sim.commit(3);
+    let (stream, parts) = sim.commit(4);
+    sim.link(stream, &parts);
+    sim.verify_dialect();
+    sim.advance(secs(10));
+    sim.trim(stream, 4);
+    assert!(reclaim(&mut sim, &parts) < secs(60));
+    assert!(!sim.has_key("aedile/composites"));
+}
+
+#[test]
+fn undelete_finds_the_parts_in_the_trash_after_a_restart() {
+    for dialect in DIALECTS {
+        let (mut sim, stream, composite, _) = with_composite(Plan::quiet(dialect));
+        sim.stall_picomq();
+        sim.name(stream);
+        sim.delete_named(stream);
+        sim.clean(&[composite]);
+        restart(&mut sim);
+        sim.advance(secs(20));
+        let mut request = Undelete::new(&format!("stream:{}", stream.0));
+        request.write = true;
+        let report = sim.undelete(&request, secs(10)).expect("it ends");
+        let report = report.expect("it succeeds");
+        assert_eq!(report.deleted.recoverable, 4, "{dialect}");
+        let copy = StreamId(report.streams[0]);
+        assert_eq!(sim.read(&sim.state(), copy, 0).len(), 4, "{dialect}");
+    }
 }

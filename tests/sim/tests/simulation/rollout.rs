@@ -307,3 +307,29 @@ fn istio_32002_damaged_module_is_refused_until_it_is_uploaded_again() {
     sim.wait_for_key(&key("noter", "next"));
     sim.wait_for_module(&next);
 }
+
+#[test]
+fn a_failed_canary_is_rolled_back_after_a_removal_or_a_disable() {
+    let broken = Module::trapping("cleaner", "9.0.0");
+    for action in [Action::Remove, Action::Disable] {
+        let mut sim = Sim::start(sole_cleaner());
+        sim.deploy(&broken, |record| {
+            record.module = ModuleRef::Embedded;
+            record.grants = Vec::new();
+            record.enabled = false;
+        });
+        sim.revise("cleaner", action, |record| {
+            record.removed = action == Action::Remove;
+            record.fenced = true;
+        });
+        let canary = sim.deploy(&broken, |record| record.canary = 3);
+        sim.wait_until("the canary is rolled back", |sim| {
+            sim.newest("cleaner").is_some_and(|it| it.number > canary)
+        });
+        let restored = sim.newest("cleaner").expect("a revision").record;
+        assert!(
+            restored.enabled && restored.module.digest().is_none(),
+            "{action}"
+        );
+    }
+}

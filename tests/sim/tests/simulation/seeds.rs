@@ -3,39 +3,64 @@
 use std::path::Path;
 use std::time::Duration;
 
-use aedile_tests_sim::campaign::{Campaign, number};
+use aedile_tests_sim::campaign::{Campaign, Ended, Suite, number};
 use aedile_tests_sim::plan::{Fault, Plan};
 use aedile_tests_sim::run::run;
 use aedile_tests_support::evidence::Found;
 
-/// The default number of seeds, chosen to finish in a minute or two.
-const SEEDS: u64 = 60;
+/// The default number of seeds, chosen to keep an unoptimised `cargo test` short.
+const SEEDS: u64 = 4;
 
 /// The results of runs with at least this many seeds are recorded.
 const LONG: u64 = 2000;
 
-#[test]
-fn random_faults_violate_no_invariant() {
-    let campaign = Campaign::from_environment(SEEDS);
+/// Runs a suite's seeds. For a long run, also returns the evidence for `claim`.
+fn campaign(suite: Suite, claim: &str) -> Option<(Ended, Found)> {
+    let campaign = Campaign::from_environment(suite, SEEDS);
     let ended = campaign.run(Path::new(env!("CARGO_BIN_EXE_aedile-tests-sim")));
     println!("{ended}");
     assert!(ended.failures.is_empty(), "{}", ended.advice());
     let lacking = ended.lacking();
     assert!(lacking.is_empty(), "this never happened: {lacking:?}");
-    if ended.seeds >= LONG {
-        let from = match campaign.first {
-            1 => String::new(),
-            first => format!("AEDILE_SIM_SEED={first} "),
-        };
-        let found = Found::today(
-            "Simulated clusters keep every invariant",
-            format!("{from}AEDILE_SIM_SEEDS={} make simulation", ended.seeds),
-            format!(
-                "{} seeds, 0 violations, {} s",
-                ended.seeds,
-                ended.took.as_secs()
-            ),
-        );
+    if ended.seeds < LONG {
+        return None;
+    }
+    let from = match campaign.first {
+        1 => String::new(),
+        first => format!("AEDILE_SIM_SEED={first} "),
+    };
+    let found = Found::today(
+        claim,
+        format!("{from}AEDILE_SIM_SEEDS={} make simulation", ended.seeds),
+        format!(
+            "{} seeds, 0 violations, {} s",
+            ended.seeds,
+            ended.took.as_secs()
+        ),
+    );
+    Some((ended, found))
+}
+
+#[test]
+fn random_commands_do_what_the_operator_asked() {
+    if let Some((_, found)) = campaign(
+        Suite::Commands,
+        "Simulated clusters do what their operator asked",
+    ) {
+        aedile_tests_support::evidence::write("operator", &[found]).expect("written");
+    }
+}
+
+#[test]
+fn a_seed_with_commands_repeats() {
+    let plan = Plan::with_commands(number("AEDILE_SIM_SEED").unwrap_or(1));
+    assert_eq!(run(&plan, false), run(&plan, false));
+}
+
+#[test]
+fn random_faults_violate_no_invariant() {
+    if let Some((ended, found)) = campaign(Suite::Faults, "Simulated clusters keep every invariant")
+    {
         let handed = ended.fired.get("a lease was handed over");
         let handovers = Found::today(
             "Simulated ticks start under a valid lease and end before its release",

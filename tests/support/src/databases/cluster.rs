@@ -1,6 +1,5 @@
 //! A private server in a temporary directory, which a test may stop and start.
 
-use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
@@ -14,6 +13,7 @@ use tempfile::TempDir;
 use super::binaries::{self, User};
 use super::{DatabaseError, Kind};
 use crate::certificates::Certificates;
+use crate::port::Port;
 
 /// The startup timeout.
 const START: Duration = Duration::from_secs(60);
@@ -33,7 +33,7 @@ pub struct Cluster {
     /// The server executable.
     program: PathBuf,
     user: Option<User>,
-    port: u16,
+    port: Port,
     /// The connection limit.
     connections: u32,
     watch: Option<Child>,
@@ -121,16 +121,12 @@ impl Cluster {
                 output: String::from_utf8_lossy(&made.stderr).into_owned(),
             });
         }
-        // A port that is free now; the server fails if it is taken meanwhile.
-        let port = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?
-            .local_addr()?
-            .port();
         let mut cluster = Self {
             kind,
             directory,
             program,
             user,
-            port,
+            port: Port::reserve()?,
             connections,
             watch: None,
         };
@@ -140,7 +136,7 @@ impl Cluster {
 
     /// The port on 127.0.0.1.
     pub fn port(&self) -> u16 {
-        self.port
+        self.port.number()
     }
 
     /// The URL of a database on this server.
@@ -149,7 +145,7 @@ impl Cluster {
             Kind::Mariadb => "mariadb://root",
             Kind::Postgres | Kind::Sqlite => "postgres://postgres",
         };
-        format!("{login}@127.0.0.1:{}/{database}", self.port)
+        format!("{login}@127.0.0.1:{}/{database}", self.port())
     }
 
     /// The URL of the maintenance database, which always exists.
@@ -210,7 +206,7 @@ impl Cluster {
     /// The server's arguments. Durability is relaxed, but sufficient for the crashes that tests
     /// cause.
     fn arguments(&self) -> Vec<String> {
-        let (directory, port) = (self.directory.path().display(), self.port);
+        let (directory, port) = (self.directory.path().display(), self.port());
         match self.kind {
             Kind::Mariadb => vec![
                 "--no-defaults".to_owned(),

@@ -1,7 +1,6 @@
 //! A private PgBouncer in front of a private server. It uses transaction mode, so each
 //! transaction may run on a different server connection.
 
-use std::net::{Ipv4Addr, TcpListener};
 use std::path::PathBuf;
 use std::process::{Child, Stdio};
 use std::sync::Arc;
@@ -13,6 +12,7 @@ use tempfile::TempDir;
 use super::DatabaseError;
 use super::binaries::{self, User};
 use super::cluster::{Cluster, WATCH};
+use crate::port::Port;
 
 /// The startup timeout.
 const START: Duration = Duration::from_secs(30);
@@ -21,7 +21,7 @@ const START: Duration = Duration::from_secs(30);
 #[derive(Debug)]
 pub struct Pooler {
     directory: TempDir,
-    port: u16,
+    port: Port,
     watch: Option<Child>,
 }
 
@@ -49,18 +49,17 @@ impl Pooler {
         if let Some(user) = user {
             std::os::unix::fs::chown(directory.path(), Some(user.uid), Some(user.gid))?;
         }
-        let port = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?
-            .local_addr()?
-            .port();
+        let port = Port::reserve()?;
         let settings = directory.path().join("pgbouncer.ini");
         std::fs::write(
             &settings,
             format!(
                 "[databases]\n* = host=127.0.0.1 port={} user=postgres\n\
-                 [pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\n\
+                 [pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {}\n\
                  unix_socket_dir =\nauth_type = any\npool_mode = transaction\n\
                  default_pool_size = {connections}\nmax_client_conn = 100\n{setting}\n",
-                cluster.port()
+                cluster.port(),
+                port.number()
             ),
         )?;
         let log = std::fs::File::create(directory.path().join("pooler.log"))?;
@@ -96,7 +95,7 @@ impl Pooler {
     pub fn url(&self, database: &str) -> String {
         format!(
             "postgres://postgres@127.0.0.1:{}/{database}?sslmode=disable",
-            self.port
+            self.port.number()
         )
     }
 }

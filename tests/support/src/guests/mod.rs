@@ -14,4 +14,4 @@ mod trial;
 pub use build::{Import, component, embed, guest, guests, imports, module, section};
 pub use double::{Behaviour, Double};
 pub use memory::{Peak, resident};
-pub use trial::{Trial, engine, first, grants};
+pub use trial::{Trial, engine, first, grants, new_engine};

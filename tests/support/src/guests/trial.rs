@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use aedile_clock::{SharedClock, SystemClock};
 use aedile_engine::{
-    Control, Engine, EngineOptions, Grants, Limits, LoadError, Plugin, Tick, TickEnd, TickInput,
+    CompileOptions, Control, Engine, EngineOptions, Grants, Limits, LoadError, Plugin, Tick,
+    TickEnd, TickInput,
 };
 use tokio_util::sync::CancellationToken;
 
@@ -17,10 +18,16 @@ const HANG_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// The engine shared by the tests of one binary.
 pub fn engine() -> &'static Engine {
-    static ENGINE: LazyLock<Engine> = LazyLock::new(|| {
-        Engine::new(EngineOptions::default(), Arc::new(SystemClock)).expect("an engine")
-    });
+    static ENGINE: LazyLock<Engine> = LazyLock::new(new_engine);
     &ENGINE
+}
+
+/// An engine with the default options. It caches code on disk, because compiling takes seconds
+/// in a debug build.
+pub fn new_engine() -> Engine {
+    let clock = Arc::new(SystemClock);
+    Engine::with_compiler(EngineOptions::default(), CompileOptions::default(), clock)
+        .expect("an engine")
 }
 
 /// Grants from their texts.

@@ -1,70 +1,22 @@
-//! `aedile plugin run` and `aedile plugin logs`.
+//! `aedile plugin logs`.
 
 use std::time::Duration;
 
 use aedile_log::RunRecord;
 use aedile_ops::follow::{Event, Follower};
 use aedile_ops::format;
-use aedile_ops::runs::{self, POLL_INTERVAL, Requested, RunFeed};
+use aedile_ops::runs::{POLL_INTERVAL, RunFeed};
 use aedile_runtime::activity::LogExcerpt;
 use aedile_runtime::runs::failed;
 use clap::ArgMatches;
 use serde_json::{Value, json};
 
-use super::{cluster, flags, name, refused};
+use super::{cluster, name, refused};
 use crate::commands::{self, LISTED};
-use crate::config::{Config, Source};
+use crate::config::Config;
 use crate::exit::Exit;
 use crate::output::style::Style;
-use crate::output::{self, progress};
-use crate::{settings, signals};
-
-/// `aedile plugin run`.
-pub(crate) async fn run(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Exit> {
-    // Scripts set AEDILE_WAIT for rollouts, so only the flag makes this command wait.
-    let timeout = match config.source(settings::WAIT) {
-        Some(Source::Flag) => flags::wait(config)?,
-        _ => Duration::ZERO,
-    };
-    let name = name(leaf)?;
-    let (author, cluster) = (flags::author(config)?, cluster(config, None)?);
-    let json = config.switch(settings::JSON)?;
-    let request = runs::request_with_input(
-        &cluster,
-        name,
-        &author,
-        config.text(settings::INPUT),
-        timeout,
-    );
-    let Requested { at, run, .. } =
-        progress::during(&cluster.clock, "waiting for the tick", request, || None).await?;
-    let (outcome, exit) = match &run {
-        None if timeout.is_zero() => ("asked", Exit::Ok),
-        None => ("timed-out", Exit::Plugin),
-        Some(run) if failed(run) || run.outcome == "lease-lost" => ("failed", Exit::Plugin),
-        Some(_) => ("succeeded", Exit::Ok),
-    };
-    if json {
-        let mut document = json!({"outcome": outcome, "plugin": name, "who": author.who, "at": at});
-        if let Some(run) = &run {
-            document["run"] = as_json(run);
-        }
-        output::json(&document)?;
-        return Ok(exit);
-    }
-    output::line(&match &run {
-        Some(run) => as_text(run),
-        None if timeout.is_zero() => {
-            format!("requested a tick of {name}: the current or next leader runs it within seconds")
-        }
-        None => format!(
-            "timed out after {} waiting for a tick of {name}; the request is not withdrawn. Check \
-             the leader with `aedile status` and the plugin with `aedile plugin show {name}`",
-            format::span(timeout)
-        ),
-    });
-    Ok(exit)
-}
+use crate::{output, settings, signals};
 
 /// `aedile plugin logs`.
 pub(crate) async fn logs(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Exit> {
@@ -140,7 +92,7 @@ async fn print_logs(config: &Config, name: &str, feed: &mut RunFeed) -> anyhow::
     Ok(())
 }
 
-fn as_json(run: &RunRecord) -> Value {
+pub(super) fn as_json(run: &RunRecord) -> Value {
     let mut value = commands::runs::as_json(run);
     value["log"] = json!(run.detail["log"].as_array().unwrap_or(&Vec::new()));
     value["log_left_out"] = run.detail["log_left_out"].as_u64().unwrap_or(0).into();
@@ -167,7 +119,7 @@ fn describe(event: &Event) -> Option<String> {
 }
 
 /// A run's log lines, followed by its result.
-fn as_text(run: &RunRecord) -> String {
+pub(super) fn as_text(run: &RunRecord) -> String {
     let mut lines = commands::runs::log_lines(&run.detail, Style::stdout());
     lines.push(result(run));
     lines.join("\n")

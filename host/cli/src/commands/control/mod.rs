@@ -4,18 +4,21 @@ mod activity;
 mod diff;
 pub(crate) mod flags;
 mod input;
+mod keys;
 mod prune;
 mod render;
+pub(crate) mod requested;
 mod show;
 mod write;
 
-pub(crate) use activity::{logs, run};
+pub(crate) use activity::logs;
 pub(crate) use diff::diff;
+pub(crate) use keys::keys;
 pub(crate) use prune::prune;
 pub(crate) use show::{deployed, history, show};
 pub(crate) use write::{change, export};
 
-use aedile_ops::{Author, Change, Cluster};
+use aedile_ops::{Author, Change, Cluster, Edit};
 use aedile_runtime::control;
 use clap::ArgMatches;
 
@@ -33,7 +36,7 @@ fn name(leaf: &ArgMatches) -> Result<&str, aedile_ops::Error> {
     aedile_ops::check_name(leaf.get_one::<String>("name").map_or("", String::as_str))
 }
 
-/// The configured cluster. The settings for new modules are parsed only if `change` has one,
+/// The configured cluster. The settings for new modules must be valid only if `change` has one,
 /// so that an unreadable key file cannot block a rollback.
 pub(crate) fn cluster(config: &Config, change: Option<&Change>) -> anyhow::Result<Cluster> {
     let mut cluster = commands::database(config)?;
@@ -48,7 +51,21 @@ pub(crate) fn cluster(config: &Config, change: Option<&Change>) -> anyhow::Resul
         cluster.trust = config.trust()?;
         cluster.orphans = config.orphans()?;
     }
+    if let Some(Change::Edit(_, Edit::Rollback(_))) = change {
+        cluster.compile = config.compile();
+        cluster.engine = or_default(config.engine());
+        cluster.trust = or_default(config.trust());
+        cluster.orphans = or_default(config.orphans());
+    }
     Ok(cluster)
+}
+
+/// A setting for a rollback's preflight.
+fn or_default<T: Default>(setting: Result<T, impl std::fmt::Display>) -> T {
+    setting.unwrap_or_else(|error| {
+        tracing::warn!("{error}; the preflight uses the default instead");
+        T::default()
+    })
 }
 
 /// The author of an action, whose reason is in the setting `reason`.

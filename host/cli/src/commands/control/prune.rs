@@ -3,13 +3,16 @@
 use std::num::NonZeroU64;
 
 use aedile_ops::format;
+use aedile_ops::removal::Purge;
 use clap::ArgMatches;
 use serde_json::json;
 
-use super::{cluster, flags, name};
+use super::{cluster, flags, name, refused};
+use crate::commands::LISTED;
 use crate::commands::uninstall::amounts;
 use crate::config::Config;
 use crate::exit::Exit;
+use crate::output::stderr;
 use crate::{output, settings};
 
 /// Deletes a plugin's oldest revisions.
@@ -22,6 +25,8 @@ pub(crate) async fn prune(config: &Config, leaf: &ArgMatches) -> anyhow::Result<
         .map(|keep| NonZeroU64::new(keep).ok_or_else(zero))
         .transpose()?;
     let mut cluster = cluster(config, None)?;
+    let limit = (!config.switch(settings::EVERY)?).then_some(LISTED);
+    let mut preview = None;
     let (pruned, purged) = if config.switch(settings::PURGE)? {
         if keep.is_some() {
             let reason = "cannot be used with --purge, which keeps only the removal";
@@ -30,8 +35,16 @@ pub(crate) async fn prune(config: &Config, leaf: &ArgMatches) -> anyhow::Result<
                 .into());
         }
         cluster.storage = Some(config.storage()?);
-        let (pruned, purged) = cluster.purge(name, dry_run).await?;
-        (pruned, Some(purged))
+        if dry_run {
+            let purge = preview.insert(cluster.preview_purge(name).await?);
+            (purge.history.clone(), Some(purge.removed))
+        } else {
+            if !config.switch(settings::YES)? && output::is_interactive() {
+                confirm(&cluster.preview_purge(name).await?, limit)?;
+            }
+            let (pruned, purged) = cluster.purge(name, dry_run).await?;
+            (pruned, Some(purged))
+        }
     } else {
         (cluster.prune(name, keep, dry_run).await?, None)
     };
@@ -40,6 +53,10 @@ pub(crate) async fn prune(config: &Config, leaf: &ArgMatches) -> anyhow::Result<
         document["dry_run"] = dry_run.into();
         if let Some(purged) = purged {
             document["purged"] = json!(purged);
+        }
+        if let Some(purge) = &preview {
+            document["keys"] = json!(purge.keys);
+            document["files"] = json!(purge.files);
         }
         output::json(&document)?;
         return Ok(Exit::Ok);
@@ -54,8 +71,57 @@ pub(crate) async fn prune(config: &Config, leaf: &ArgMatches) -> anyhow::Result<
     if let Some(purged) = &purged {
         output::line(&format!("  and {}", amounts(purged).join(" and ")));
     }
+    if let Some(purge) = &preview {
+        for line in contents(purge, limit) {
+            output::line(&line);
+        }
+    }
     if pruned.limited {
         output::line("  that revision is kept because a running node or a rollback needs it");
     }
     Ok(Exit::Ok)
+}
+
+/// Lists the plugin's own keys and files.
+fn contents(purge: &Purge, limit: Option<usize>) -> Vec<String> {
+    let mut lines = Vec::new();
+    for (title, names) in [
+        ("its keys:", &purge.keys),
+        (
+            "its files, which may be the only copy of exported data:",
+            &purge.files,
+        ),
+    ] {
+        if !names.is_empty() {
+            let (shown, more) = output::cut(names, limit);
+            lines.push(title.to_owned());
+            lines.extend(
+                shown
+                    .iter()
+                    .chain(&more)
+                    .map(|it| format!("  {}", it.escape_debug())),
+            );
+        }
+    }
+    lines
+}
+
+/// Shows a purge, and fails unless the operator agrees to it.
+fn confirm(purge: &Purge, limit: Option<usize>) -> anyhow::Result<()> {
+    let name = &purge.history.plugin;
+    let revisions = format::count(purge.history.revisions as u64, "revision");
+    let [keys, files] = amounts(&purge.removed);
+    stderr::line(&format!(
+        "purging {name} deletes {revisions}, {keys} and {files}, including unused modules"
+    ));
+    for line in contents(purge, limit) {
+        stderr::line(&line);
+    }
+    stderr::line("Delete them permanently? [y/N]");
+    let mut answer = String::new();
+    std::io::stdin().read_line(&mut answer)?;
+    match answer.trim().to_lowercase().as_str() {
+        "y" | "yes" => Ok(()),
+        _ => Err(refused("the purge was not confirmed; nothing was deleted")),
+    }
 }

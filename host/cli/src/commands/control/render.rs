@@ -52,6 +52,12 @@ pub(super) fn report(report: &Report, cron: Option<&str>, now: UnixMillis) {
             format!("  {grant} is destructive: it can remove live data or the means to restore it");
         line(&style.warn(&text));
     }
+    if let Some(waiting @ 1..) = report.waiting_runs {
+        line(&style.warn(&format!(
+            "  {} waiting for this plugin: aedile runs requested --plugin {name}",
+            format::count(waiting, "requested run")
+        )));
+    }
     for note in &report.notes {
         line(&format!("  {note}"));
     }

@@ -3,11 +3,14 @@
 use aedile_log::NodeRecord;
 use aedile_ops::{format, rollout};
 use aedile_runtime::control::{self, Damaged, ModuleRef, Record, Revision};
+use aedile_runtime::internal::{Heartbeat, cluster_plugins, state_version};
+use aedile_runtime::{LeaseStatus, PluginStatus, Wanted, WantedState};
 use aedile_state::State;
 use clap::ArgMatches;
 use serde_json::{Value, json};
 
 use super::{cluster, name, refused, render};
+use crate::commands::status::word;
 use crate::commands::{self, LISTED};
 use crate::config::Config;
 use crate::exit::Exit;
@@ -23,13 +26,21 @@ pub(crate) async fn show(config: &Config, leaf: &ArgMatches) -> anyhow::Result<E
     let view = reader.view().await?;
     let now = reader.database_now().await?.0;
     let nodes = reader.nodes().await?;
+    let rows = reader.lease_rows().await?.into_iter();
     reader.close().await;
+    let leases: Vec<_> = rows.map(|row| LeaseStatus::new(row, now)).collect();
+    let mut plugins = cluster_plugins(None, &nodes, &leases, now).into_iter();
+    let in_cluster = plugins.find(|plugin| plugin.status.name == name);
+    let on_probation = in_cluster
+        .as_ref()
+        .is_some_and(|it| it.is_on_probation(&view.state));
+    let state_version = state_version(&view.state, name);
     let newest = control::latest(&view.state, name);
     let defaults = cluster(config, None)?.builtin_defaults(name)?;
     let local = matches!(&newest, Some(Ok(revision))
         if control::uses_local_settings(&view.state, name, revision.number));
-    let on_nodes: Vec<(&NodeRecord, &Value)> = rollout::live(&nodes, now)
-        .filter_map(|record| Some((record, rollout::plugin(&record.status, name)?)))
+    let on_nodes: Vec<(&NodeRecord, PluginStatus)> = rollout::live(&nodes, now)
+        .filter_map(|record| Some((record, Heartbeat::of(record).plugin(name)?.clone())))
         .collect();
     if newest.is_none() && defaults.is_none() && on_nodes.is_empty() {
         return Err(refused(format!(
@@ -48,9 +59,22 @@ pub(crate) async fn show(config: &Config, leaf: &ArgMatches) -> anyhow::Result<E
             "built_in": defaults.is_some(),
             "local_settings": local,
             "nodes": on_nodes,
+            "cluster": in_cluster,
+            "on_probation": on_probation,
+            "state_version": state_version,
         }))?;
     } else {
         print(name, newest.as_ref(), defaults.as_ref(), local, now);
+        if state_version > 0 {
+            output::line(&format!("state     version {state_version}"));
+        }
+        if let Some(plugin) = in_cluster.filter(|plugin| plugin.leads) {
+            let state = word(&plugin.status.state);
+            output::line(&format!("status    {state} on the leader, {}", plugin.node));
+        }
+        if on_probation {
+            output::line("probation until a tick completes work");
+        }
         print_nodes(&on_nodes, now);
     }
     Ok(match newest {
@@ -201,7 +225,7 @@ fn schedule(record: &Record) -> String {
     text
 }
 
-fn print_nodes(on_nodes: &[(&NodeRecord, &Value)], now: i64) {
+fn print_nodes(on_nodes: &[(&NodeRecord, PluginStatus)], now: i64) {
     output::line("");
     output::line(&Style::stdout().bold("on the nodes"));
     if on_nodes.is_empty() {
@@ -218,42 +242,49 @@ fn print_nodes(on_nodes: &[(&NodeRecord, &Value)], now: i64) {
     ]);
     let mut details = Vec::new();
     for (record, status) in on_nodes {
-        let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-        let wanted = &status["wanted"];
-        let number = |value: &Value| value.as_u64().map_or("-".to_owned(), |n| n.to_string());
-        let digest = text(&status["digest"]);
         table.row([
             record.node.clone(),
             format::ago(record.seen.0, now),
-            format!("{} ({})", text(&status["version"]), format::short(&digest)),
-            number(&status["revision"]),
-            text(&status["state"]),
-            match wanted["state"].as_str() {
-                Some("canary") => format!(
-                    "revision {}: canary, {} of {} ticks, {} differ",
-                    number(&wanted["number"]),
-                    number(&wanted["done"]),
-                    number(&wanted["of"]),
-                    number(&wanted["differing"]),
-                ),
-                Some(state) => format!("revision {}: {state}", number(&wanted["number"])),
-                None => "-".to_owned(),
-            },
+            format!("{} ({})", status.version, format::short(&status.digest)),
+            status.revision.map_or("-".to_owned(), |it| it.to_string()),
+            word(&status.state),
+            status.wanted.as_ref().map_or("-".to_owned(), desired),
         ]);
-        for (what, value) in [
-            ("", &wanted["reason"]),
-            ("to grant it: ", &wanted["command"]),
-            ("differs: ", &wanted["last"]),
-            ("last failure: ", &status["error"]),
-            ("rolled back: ", &status["rolled_back_from"]["why"]),
+        let rollout = match status.wanted.as_ref().map(|wanted| &wanted.state) {
+            Some(WantedState::Refused { reason } | WantedState::Retrying { reason, .. }) => {
+                ("", Some(reason))
+            }
+            Some(WantedState::NeedsApproval { command, .. }) => ("to grant it: ", Some(command)),
+            Some(WantedState::Canary { last, .. }) => ("differs: ", last.as_ref()),
+            _ => ("", None),
+        };
+        for (what, reason) in [
+            rollout,
+            ("last failure: ", status.error.as_ref()),
+            (
+                "rolled back: ",
+                status.rolled_back_from.as_ref().map(|it| &it.why),
+            ),
         ] {
-            if let Some(reason) = value.as_str() {
+            if let Some(reason) = reason {
                 details.push(format!("  {}: {what}{reason}", record.node));
             }
         }
     }
     commands::plugin::print_indented(&table);
     details.iter().for_each(|line| output::line(line));
+}
+
+fn desired(Wanted { number, state, .. }: &Wanted) -> String {
+    match state {
+        WantedState::Canary {
+            done,
+            of,
+            differing,
+            ..
+        } => format!("revision {number}: canary, {done} of {of} ticks, {differing} differ"),
+        state => format!("revision {number}: {}", state.as_str()),
+    }
 }
 
 /// List the revisions of a plugin.

@@ -42,6 +42,9 @@ pub(crate) async fn change(
     if action == "deploy" {
         settings_file::warn_if_overlooked(config, path(leaf, "file"), &report.plugin);
     }
+    if !report.notes.is_empty() {
+        document["notes"] = json!(report.notes);
+    }
     if let Some(file) = &report.settings_file {
         document["settings_file"] = json!(file);
     }
@@ -92,7 +95,10 @@ async fn parse(config: &Config, leaf: &ArgMatches, action: &str) -> anyhow::Resu
         "remove" => Change::Edit(name()?, Edit::Remove),
         "rollback" => {
             let to = flags::number(config, settings::REVISION)?;
-            Change::Edit(name()?, Edit::Rollback(to))
+            match config.switch(settings::FORCE)? {
+                true => Change::Edit(name()?, Edit::ForceRollback(to)),
+                false => Change::Edit(name()?, Edit::Rollback(to)),
+            }
         }
         _ => anyhow::bail!("the command `plugin {action}` has no handler"),
     })

@@ -9,7 +9,8 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use aedile_log::NodeRecord;
-use aedile_runtime::Observer;
+use aedile_runtime::internal::Heartbeat;
+use aedile_runtime::{Observer, Role};
 
 /// A node writes its row at most every two seconds.
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
@@ -49,6 +50,8 @@ pub(super) async fn watch(observer: &Observer, name: &str, heartbeat: Duration) 
 async fn foreign_row(observer: &Observer, name: &str) -> Option<NodeRecord> {
     let rows = observer.log().records().nodes().await.ok()?;
     rows.into_iter().find(|row| {
-        row.node == name && row.started != observer.started() && row.status["role"] != "stopped"
+        row.node == name
+            && row.started != observer.started()
+            && Heartbeat::of(row).status.role != Role::Stopped
     })
 }

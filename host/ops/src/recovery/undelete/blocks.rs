@@ -1,8 +1,10 @@
 //! Finds a deleted stream's blocks in the store, and rewrites them for another stream.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::Arc;
 
-use aedile_state::{StreamId, is_composite};
+use aedile_state::{ObjectId, StreamId, is_composite};
 use aedile_storage::internal::{IndexEntry, Layout, Source, finish_object, layout, read};
 use aedile_storage::{LeftoverKind, StorageError, Store, object_key};
 use bytes::Bytes;
@@ -32,8 +34,15 @@ impl Block {
     }
 }
 
+/// The parts of the composites that the leader has recorded.
+pub(super) type Recorded = BTreeMap<ObjectId, Arc<[ObjectId]>>;
+
 /// The blocks that still exist, in offset order and without overlaps.
-pub(super) async fn find(store: &Store, partition: &Partition) -> Result<Vec<Block>, StorageError> {
+pub(super) async fn find(
+    store: &Store,
+    partition: &Partition,
+    recorded: &Recorded,
+) -> Result<Vec<Block>, StorageError> {
     let stream = partition.stream;
     let readable = partition.objects.values().filter(|object| {
         object
@@ -41,15 +50,16 @@ pub(super) async fn find(store: &Store, partition: &Partition) -> Result<Vec<Blo
             .iter()
             .any(|range| range.stream == stream.id && range.end_offset > stream.start_offset)
     });
-    // A composite's catalog size is that of its parts.
-    let mut wanted: Vec<_> = readable
-        .map(|it| {
-            (
-                it.id.0,
-                Some(it.size).filter(|size| *size > 0 && !is_composite(it.attributes)),
-            )
-        })
-        .collect();
+    let mut wanted = Vec::new();
+    for object in readable {
+        // A composite's catalog size is that of its parts.
+        let size = Some(object.size).filter(|size| *size > 0 && !is_composite(object.attributes));
+        match recorded.get(&object.id).filter(|parts| !parts.is_empty()) {
+            // The composite itself is deleted long before its parts.
+            Some(parts) => wanted.extend(parts.iter().map(|part| (part.0, None))),
+            None => wanted.push((object.id.0, size)),
+        }
+    }
     let mut blocks = Vec::new();
     // PicoMQ never links one composite from another.
     for _ in 0..2 {

@@ -14,11 +14,12 @@ use aedile_clock::SharedClock;
 use aedile_log::Log;
 use aedile_log::internal::StoredLog;
 use aedile_runtime::hold::{self, Target};
+use aedile_runtime::internal::recorded_parts;
 use aedile_runtime::{RuntimeOptions, verify_store};
 use aedile_state::{Command, Registry, State, StreamId, Value};
 use aedile_storage::Store;
 
-use self::blocks::Block;
+use self::blocks::{Block, Recorded};
 use self::copy::{Copy, completed, propose};
 use self::history::Deletion;
 pub use self::report::{
@@ -55,7 +56,9 @@ impl Cluster {
         reader.close().await;
         let (state, log) = read?;
         store.check().await?;
-        let (deletions, warnings) = history::read(&store, log, state.dialect(), progress).await?;
+        let (deletions, mut warnings) =
+            history::read(&store, log, state.dialect(), progress).await?;
+        let recorded = read_record(&store, &state, &mut warnings).await?;
         let (registry, mut streams) = (Registry::of(&state), Vec::new());
         for deletion in deletions.iter().take(limit) {
             progress.set(format!(
@@ -64,7 +67,7 @@ impl Cluster {
             ));
             streams.push(describe(
                 deletion,
-                &find_blocks(&store, deletion).await?,
+                &find_blocks(&store, deletion, &recorded).await?,
                 &state,
                 &registry,
             ));
@@ -121,7 +124,7 @@ pub async fn undelete(
             "the store fails verification: {reason}"
         )));
     }
-    let (deletions, warnings) = history::read(
+    let (deletions, mut warnings) = history::read(
         store,
         StoredLog::of_log(log).await?,
         state.dialect(),
@@ -131,7 +134,9 @@ pub async fn undelete(
     let deletion = find_deletion(&deletions, &request.name, &state)?;
     let name = new_name(request, deletion)?;
     let now = log.database_now().await?.0;
-    let blocks = find_blocks(store, deletion).await?;
+    let latest = log.catch_up(CATCH_UP).await?;
+    let recorded = read_record(store, &latest.state, &mut warnings).await?;
+    let blocks = find_blocks(store, deletion, &recorded).await?;
     let deleted = describe(deletion, &blocks, &state, &Registry::of(&state));
     let mut report = UndeleteReport {
         outcome: UndeleteOutcome::Preview,
@@ -315,10 +320,28 @@ fn in_use(name: &str) -> String {
     )
 }
 
-async fn find_blocks(store: &Store, deletion: &Deletion) -> Result<Vec<Vec<Block>>, Error> {
+/// Without the record, only the parts of composites that still exist are found.
+async fn read_record(
+    store: &Store,
+    state: &State,
+    warnings: &mut Vec<String>,
+) -> Result<Recorded, Error> {
+    Ok(recorded_parts(store, state)
+        .await?
+        .unwrap_or_else(|reason| {
+            warnings.push(format!("the record of composites is unusable: {reason}"));
+            Recorded::new()
+        }))
+}
+
+async fn find_blocks(
+    store: &Store,
+    deletion: &Deletion,
+    recorded: &Recorded,
+) -> Result<Vec<Vec<Block>>, Error> {
     let mut all = Vec::new();
     for partition in &deletion.partitions {
-        all.push(blocks::find(store, partition).await?);
+        all.push(blocks::find(store, partition, recorded).await?);
     }
     Ok(all)
 }

@@ -9,7 +9,7 @@ use aedile_storage::{KeyKind, Leftover, LeftoverKind, key_kind};
 
 use crate::control::compat::require_confirmed;
 use crate::control::hold::Holds;
-use crate::guard::{LinkIndex, LinkState, NotOrphan, known};
+use crate::guard::{LinkIndex, NotOrphan, Protection, Protections};
 
 /// Why an upload or a version is kept.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,8 +39,8 @@ impl fmt::Display for Retained {
             Self::Undated => f.write_str("the store does not show when it began"),
             Self::UnverifiedDialect(reason) => f.write_str(reason),
             Self::Referenced(reason) => reason.fmt(f),
-            Self::MaybeLinked(by) => write!(f, "the unreadable live composite {by} may link it"),
-            Self::HeldComposite(by) => write!(f, "it may be a part of the held object {by}"),
+            Self::MaybeLinked(by) => Protection::MaybeLinked(*by).fmt(f),
+            Self::HeldComposite(by) => Protection::MaybeHeld(*by).fmt(f),
             Self::StreamHold(reason) => write!(f, "its streams are unknown, and {reason}"),
             Self::WithinGrace => f.write_str("its grace period has not ended"),
         }
@@ -173,23 +173,12 @@ impl Rules<'_> {
 
     fn judge_version(&self, id: ObjectId) -> Result<(), Retained> {
         for state in [self.state, self.linked] {
-            if let Some(reason) = known(state, self.links, id) {
-                return Err(Retained::Referenced(reason));
+            match Protections::new(state, self.links, self.holds).of(id) {
+                Some(Protection::Referenced(reason)) => return Err(Retained::Referenced(reason)),
+                Some(Protection::MaybeLinked(by)) => return Err(Retained::MaybeLinked(by)),
+                Some(Protection::MaybeHeld(by)) => return Err(Retained::HeldComposite(by)),
+                None => {}
             }
-            if let Some(unreadable) = self.links.holds_back(state, id) {
-                return Err(Retained::MaybeLinked(unreadable.composite));
-            }
-        }
-        // PicoMQ's cleaner ignores holds. Once it has deleted a held composite, versions are
-        // the only copy of the parts, and any older object could be one of them.
-        let unreadable = |held: &ObjectId| {
-            !self.state.is_live(*held)
-                && !self.state.is_reserved(*held)
-                && !matches!(self.links.known(*held), Some(LinkState::Links(_)))
-        };
-        let mut newer = self.holds.objects.range(id..).map(|(held, _)| *held);
-        if let Some(by) = newer.find(unreadable) {
-            return Err(Retained::HeldComposite(by));
         }
         self.judge_stream_holds()
     }

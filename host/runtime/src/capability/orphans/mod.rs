@@ -31,7 +31,10 @@ use crate::control::compat::require_confirmed;
 use crate::control::uncommitted::Uncommitted;
 use crate::guard::delete::Recheck;
 use crate::guard::holds::{check_no_new_stream_hold, held_orphans};
-use crate::guard::{CHUNK, Deletion, Guards, OrphanOptions, READ_CONCURRENCY, Refusal, known};
+use crate::guard::{
+    CHUNK, Deletion, Guards, OrphanOptions, Protection, Protections, READ_CONCURRENCY, Refusal,
+    known,
+};
 use crate::model::lock;
 use crate::model::orphan::Orphan;
 use crate::model::reclaimed::Reclaimed;
@@ -410,7 +413,8 @@ impl OrphanSweeper {
                 }
             }
         }
-        let grace = self.options.grace;
+        // An orphan may be a part whose composite is still within the undelete window.
+        let grace = self.options.grace.max(guards.window.length());
         let inspection = &mut listing.inspection;
         inspection.retain(|id| orphans.binary_search_by_key(id, |orphan| orphan.id).is_ok());
         let mut aged = ages::age(&after.state, &mut orphans, inspection, now, grace);
@@ -531,7 +535,11 @@ impl OrphanSweeper {
     ) -> Result<(), BackendError> {
         // These checks query the store and can be slow, so they come before the final view.
         let holds = guards.backend.fresh().await?;
-        let held = held_orphans(&guards.backend, &holds.state, chunk).await?;
+        let mut held = held_orphans(&guards.backend, &holds.state, chunk).await?;
+        for part in Box::pin(guards.parts.retained(guards, &holds.state, chunk)).await? {
+            let reason = "it is a part in the trash or within the undelete window";
+            held.entry(part).or_insert_with(|| reason.to_owned());
+        }
         guards
             .trust
             .verify_for_sweep(&guards.backend, &holds.state)
@@ -542,12 +550,17 @@ impl OrphanSweeper {
             if let Some(doubt) = links.doubt(state) {
                 return Err(BackendError::Unavailable(doubt));
             }
+            let protections = Protections::new(state, &links, &guards.holds(state));
             let mut approved = Vec::with_capacity(ids.len());
             for &id in ids {
                 if let Some(text) = held.get(&id) {
                     answers.insert(id, Deletion::Refused(Refusal::Retained(text.clone())));
-                } else if let Some(known) = known(state, &links, id) {
-                    let text = known.to_string();
+                } else if let Some(protection) = protections.of(id) {
+                    let text = protection.to_string();
+                    if matches!(protection, Protection::MaybeHeld(_)) {
+                        answers.insert(id, Deletion::Refused(Refusal::Retained(text)));
+                        continue;
+                    }
                     tracing::info!(object = id.0, reason = %text, "object is no longer an orphan");
                     answers.insert(id, Deletion::Refused(Refusal::Conflict(text)));
                 } else {

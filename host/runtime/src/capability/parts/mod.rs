@@ -1,27 +1,30 @@
 //! Deletes the parts that PicoMQ leaks when a trim or a delete destroys their composite.
 //!
 //! This needs no listing and no grace period, because there is positive evidence for each part: the
-//! composite linked it, and its own index shows that nothing in it can be read. The evidence belongs
-//! to one term. Without it, a part is left to the orphan sweep.
+//! composite linked it, and its own index shows that nothing in it can be read. The links are kept in
+//! a stored record. A part of a composite that no leader has read is left to the orphan sweep.
 
 mod calls;
 mod evidence;
 mod judge;
+mod persist;
+pub(crate) mod record;
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use aedile_state::{ObjectId, Operation, State};
+use aedile_clock::BootInstant;
+use aedile_state::{ObjectId, Operation, State, StreamId};
 use aedile_storage::{Block, Composite, DeleteOutcome, ObjectIndex};
 
-use self::evidence::{Evidence, Leak};
-use self::judge::Verdict;
+use self::evidence::Evidence;
+use self::judge::{Delays, Verdict};
 use crate::backend::{Backend, BackendError, DeleteCandidate};
 use crate::control::compat::require_confirmed;
 use crate::guard::delete::Recheck;
-use crate::guard::{CHUNK, Deletion, Guards, LinkState, READ_CONCURRENCY};
+use crate::guard::{CHUNK, Deletion, Guards, LinkState, Protections, READ_CONCURRENCY};
 use crate::model::lock;
 use crate::model::reclaimed::Reclaimed;
 
@@ -31,6 +34,9 @@ const READS_PER_STEP: usize = 2048;
 const MARKS_PER_STEP: usize = 10_000;
 /// The delay before a part's requests are repeated.
 const RETRY_DELAY: Duration = Duration::from_secs(30);
+
+/// How the report of blocked parts begins, in a pass and in a node's notes on the store.
+pub const PARTS_BLOCKED: &str = "leaked parts cannot be deleted";
 
 /// What one step did.
 #[derive(Debug, Default)]
@@ -61,9 +67,60 @@ struct Inspected {
 
 /// The leaked parts of one term.
 #[derive(Debug, Default)]
-pub(crate) struct LeakedParts(Mutex<Evidence>);
+pub(crate) struct LeakedParts {
+    evidence: Mutex<Evidence>,
+    stored: Mutex<persist::Stored>,
+    /// When and why the last parts that were due could not be deleted.
+    blocked: Mutex<Option<(BootInstant, String)>>,
+}
 
 impl LeakedParts {
+    /// Why parts that are due cannot be deleted, if the last attempt found a reason.
+    pub(crate) fn blocked(&self) -> Option<String> {
+        let blocked = lock(&self.blocked);
+        let (_, reason) = blocked.as_ref()?;
+        Some(format!("{PARTS_BLOCKED}: {reason}"))
+    }
+
+    /// Those of the objects that are in the trash or the undelete window. The links of the live
+    /// composites in `state` must have been read.
+    pub(crate) async fn retained(
+        &self,
+        guards: &Guards<impl Backend>,
+        state: &State,
+        ids: &[ObjectId],
+    ) -> Result<Vec<ObjectId>, BackendError> {
+        let Some(delays) = self.follow(guards, state).await? else {
+            return Ok(Vec::new());
+        };
+        let evidence = lock(&self.evidence);
+        let waits = |id: &ObjectId| {
+            let origin = evidence.origin(*id);
+            origin.is_some_and(|entry| !delays.have_passed(state, entry))
+        };
+        Ok(ids.iter().copied().filter(waits).collect())
+    }
+
+    /// Brings the record up to date with `state`. `None` if no recorded composite is destroyed.
+    async fn follow(
+        &self,
+        guards: &Guards<impl Backend>,
+        state: &State,
+    ) -> Result<Option<Delays>, BackendError> {
+        self.load(guards, &guards.backend.latest().state).await?;
+        let any_destroyed = lock(&self.evidence).learn_live(state, &guards.links.lock());
+        let mut delays = None;
+        if any_destroyed {
+            let now = guards.backend.now().await?.0;
+            lock(&self.evidence).settle(state, &guards.links.lock(), now);
+            let window = guards.window.length();
+            let trash = guards.services.trash(window);
+            delays = Some(Delays { now, window, trash });
+        }
+        self.save(guards).await?;
+        Ok(delays)
+    }
+
     /// Learns the links of the composites among these marked objects, before they are deleted. One
     /// that cannot be read is left to the orphan sweep, and does not delay its own deletion.
     pub(crate) async fn learn_marked(
@@ -72,12 +129,12 @@ impl LeakedParts {
         state: &State,
         ids: impl Iterator<Item = ObjectId>,
     ) -> Result<(), BackendError> {
-        let unknown = lock(&self.0).unknown(state, ids);
+        let unknown = lock(&self.evidence).unknown(state, ids);
         let mut unread = Vec::new();
         for id in unknown {
             let cached = guards.links.lock().known(id);
             match cached {
-                Some(LinkState::Links(parts)) => lock(&self.0).learn(state, id, parts),
+                Some(LinkState::Links(parts)) => lock(&self.evidence).learn(state, id, parts),
                 _ => unread.push(id.0),
             }
         }
@@ -92,7 +149,7 @@ impl LeakedParts {
                 Ok(_) => Vec::new(),
                 Err(_) => continue,
             };
-            lock(&self.0).learn(
+            lock(&self.evidence).learn(
                 state,
                 ObjectId(id),
                 parts.into_iter().map(ObjectId).collect(),
@@ -108,6 +165,7 @@ impl LeakedParts {
         plugin: &str,
     ) -> Result<Step, BackendError> {
         let mut step = Step::default();
+        self.preload(guards).await;
         let view = guards.backend.latest();
         let mut missing = guards.links.lock().missing(&view.state, guards.boot());
         if missing.len() > READS_PER_STEP {
@@ -130,34 +188,50 @@ impl LeakedParts {
                 .take(MARKS_PER_STEP),
         )
         .await?;
-        lock(&self.0).update(state, &guards.links.lock(), guards.boot());
-        let due = self.due(guards, state, &mut step);
+        let Some(delays) = self.follow(guards, state).await? else {
+            *lock(&self.blocked) = None;
+            return Ok(step);
+        };
+        let due = self.due(guards, state, delays, &mut step);
         if !due.is_empty() {
             match self.check_cluster(guards, state).await? {
                 Ok(()) => {
-                    let parts = self.inspect(guards, due, &mut step).await?;
+                    let parts = self.inspect(guards, due, delays, &mut step).await?;
                     self.delete(guards, plugin, &parts, &mut step).await?;
+                    lock(&self.evidence).settle(state, &guards.links.lock(), delays.now);
+                    self.save(guards).await?;
                 }
                 Err(reason) => (step.problem, step.more) = (Some(reason), false),
             }
+            *lock(&self.blocked) = step.problem.clone().map(|reason| (guards.boot(), reason));
         }
-        step.waiting = lock(&self.0).waiting();
+        // Parts that were not even retried have since been held.
+        lock(&self.blocked).take_if(|(at, _)| guards.boot().since(*at) > 2 * RETRY_DELAY);
+        step.waiting = lock(&self.evidence).waiting();
         Ok(step)
     }
 
-    /// The next parts that nothing refers to.
+    /// The next parts that nothing protects, with their composites.
     fn due(
         &self,
         guards: &Guards<impl Backend>,
         state: &State,
+        delays: Delays,
         step: &mut Step,
-    ) -> Vec<(ObjectId, Leak)> {
-        let (mut evidence, links) = (lock(&self.0), guards.links.lock());
-        let window = (guards.window.cutoff(), guards.window.length());
-        let (mut due, more) = evidence.due(guards.boot(), window, CHUNK);
+    ) -> Vec<(ObjectId, ObjectId)> {
+        let holds = guards.holds(state);
+        let (mut evidence, links) = (lock(&self.evidence), guards.links.lock());
+        let is_due = |entry: &record::Entry| {
+            let is_held = entry
+                .stream
+                .is_some_and(|it| holds.streams.contains_key(&it));
+            !is_held && delays.have_passed(state, entry)
+        };
+        let (mut due, more) = evidence.due(guards.boot(), is_due, CHUNK);
         step.more = more;
-        due.retain(|&(part, leak)| {
-            let verdict = judge::by_references(state, &links, part, leak.composite);
+        let protections = Protections::new(state, &links, &holds);
+        due.retain(|&(part, composite)| {
+            let verdict = judge::by_references(state, &protections, part, composite);
             if verdict == Verdict::Forget {
                 evidence.forget(part);
             }
@@ -186,17 +260,18 @@ impl LeakedParts {
     async fn inspect(
         &self,
         guards: &Guards<impl Backend>,
-        due: Vec<(ObjectId, Leak)>,
+        due: Vec<(ObjectId, ObjectId)>,
+        delays: Delays,
         step: &mut Step,
     ) -> Result<BTreeMap<ObjectId, Inspected>, BackendError> {
         let store = guards.backend.store();
         let composites: BTreeMap<_, _> = due
             .iter()
-            .map(|(part, leak)| (part.0, leak.composite))
+            .map(|&(part, composite)| (part.0, composite))
             .collect();
         let ids: Vec<u64> = composites.keys().copied().collect();
         for (part, _) in due {
-            lock(&self.0).postpone(part, guards.boot() + RETRY_DELAY);
+            lock(&self.evidence).postpone(part, guards.boot() + RETRY_DELAY);
         }
         let mut sized = Vec::new();
         for (id, found) in guards
@@ -207,7 +282,7 @@ impl LeakedParts {
                 Ok(Some(stored)) if !guards.backend.gone(ObjectId(id)) => {
                     sized.push((id, Some(stored.size)))
                 }
-                Ok(_) => lock(&self.0).forget(ObjectId(id)),
+                Ok(_) => lock(&self.evidence).forget(ObjectId(id)),
                 Err(error) => step.fail(ObjectId(id), error),
             }
         }
@@ -219,6 +294,15 @@ impl LeakedParts {
             let (part, composite, size) = (ObjectId(id), composites[&id], size.unwrap_or(0));
             match index {
                 Ok(ObjectIndex::LastBlocks(blocks)) => {
+                    let mut evidence = lock(&self.evidence);
+                    if let Some(&stream) = blocks.keys().next() {
+                        evidence.set_stream(composite, StreamId(stream));
+                    }
+                    // Only now may it turn out to be in the trash.
+                    let origin = evidence.origin(part);
+                    if !origin.is_some_and(|entry| delays.have_passed(&view.state, entry)) {
+                        continue;
+                    }
                     match judge::by_index(&view.state, &blocks) {
                         Verdict::Delete => drop(parts.insert(
                             part,
@@ -229,10 +313,10 @@ impl LeakedParts {
                             },
                         )),
                         Verdict::Wait => {}
-                        Verdict::Forget => lock(&self.0).forget(part),
+                        Verdict::Forget => evidence.forget(part),
                     }
                 }
-                Ok(_) => lock(&self.0).forget(part),
+                Ok(_) => lock(&self.evidence).forget(part),
                 Err(error) => step.fail(part, error),
             }
         }
@@ -258,10 +342,13 @@ impl LeakedParts {
         let candidates: Vec<_> = parts.iter().map(candidate).collect();
         let mut check = Recheck::new(guards, None, |state: &State, ids: &[ObjectId]| {
             require_confirmed(state).map_err(BackendError::Unavailable)?;
+            let holds = guards.holds(state);
             let links = guards.links.lock();
+            let protections = Protections::new(state, &links, &holds);
             let is_deletable = |id: &ObjectId| {
                 parts.get(id).is_some_and(|part| {
-                    judge::by_references(state, &links, *id, part.composite) == Verdict::Delete
+                    judge::by_references(state, &protections, *id, part.composite)
+                        == Verdict::Delete
                         && judge::by_index(state, &part.blocks) == Verdict::Delete
                 })
             };
@@ -276,9 +363,9 @@ impl LeakedParts {
                     let size = parts.get(&id).map_or(0, |part| part.size);
                     reclaimed += Reclaimed::object(Some(size));
                     (step.deleted, step.bytes) = (step.deleted + 1, step.bytes + size);
-                    lock(&self.0).forget(id);
+                    lock(&self.evidence).forget(id);
                 }
-                DeleteOutcome::Absent => lock(&self.0).forget(id),
+                DeleteOutcome::Absent => lock(&self.evidence).forget(id),
                 DeleteOutcome::NotSent => {}
                 DeleteOutcome::Throttled => step.fail(id, "the store is throttling requests"),
                 DeleteOutcome::Retry(reason) | DeleteOutcome::Denied(reason) => {

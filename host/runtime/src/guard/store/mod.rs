@@ -20,6 +20,7 @@ mod verdict_tests;
 
 use aedile_log::{Log, Reader, View};
 use aedile_storage::Store;
+use futures_util::future::BoxFuture;
 
 pub(super) use audit::StoreAudit;
 pub use confirm::{ConfirmStore, StoreConfirmation, confirm_store};
@@ -98,18 +99,21 @@ pub async fn verify_store_with_reader(
     verify(reader, view, store, options.confirm_empty_store).await
 }
 
-async fn verify(
-    catalog: &dyn Catalog,
-    view: &View,
-    store: &Store,
+#[inline(never)]
+fn verify<'a>(
+    catalog: &'a dyn Catalog,
+    view: &'a View,
+    store: &'a Store,
     attested: bool,
-) -> Result<StoreVerdict, RuntimeError> {
-    let inspector = Inspector {
-        store,
-        catalog: Some(catalog),
-        attested,
-        suspects: &[],
-        candidates: &[],
-    };
-    Ok(StoreVerdict::of(&inspector.gather(&view.state).await?))
+) -> BoxFuture<'a, Result<StoreVerdict, RuntimeError>> {
+    Box::pin(async move {
+        let inspector = Inspector {
+            store,
+            catalog: Some(catalog),
+            attested,
+            suspects: &[],
+            candidates: &[],
+        };
+        Ok(StoreVerdict::of(&inspector.gather(&view.state).await?))
+    })
 }

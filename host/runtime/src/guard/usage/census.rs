@@ -1,9 +1,10 @@
 //! Counts the pages of a listing, and turns the counts into a report.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
 use aedile_state::{ObjectId, State};
+use aedile_storage::internal::ARCHIVE_PREFIX;
 use aedile_storage::{ListingPage, Skipped, StorageError};
 
 use super::Category::{
@@ -11,10 +12,12 @@ use super::Category::{
     NoncurrentVersions, Orphaned, Parked, Reserved, WalAndIndex,
 };
 use super::classify::{Class, Classifier, Object, key_category};
+use super::leaked::{Origin, Trash};
 use super::spared::Spared;
 use super::streams::Streams;
 use super::tally::Tally;
 use super::{BackupUsage, PAGE, Usage};
+use crate::capability::parts::record;
 use crate::control::compat::require_confirmed;
 use crate::guard::store::StoreAudit;
 use crate::guard::{OrphanOptions, StoreVerdict};
@@ -48,6 +51,9 @@ pub(super) struct Census {
     tallies: BTreeMap<Category, Tally>,
     streams: Streams,
     spared: Spared,
+    /// The leaked parts of recorded composites.
+    pub(super) origins: HashMap<ObjectId, Origin>,
+    trash: Trash,
     /// The ids and sizes of the objects listed since the last batch was sorted.
     batch: Vec<(ObjectId, u64)>,
     /// The unclassified rest of the previous batch.
@@ -78,6 +84,8 @@ impl Census {
             tallies: LISTED.map(|category| (category, Tally::default())).into(),
             streams: Streams::default(),
             spared: Spared::default(),
+            origins: HashMap::new(),
+            trash: Trash::default(),
             batch: Vec::new(),
             sorted: Default::default(),
             backup: None,
@@ -109,10 +117,8 @@ impl Census {
         let unissued = rules.state.next_object_id();
         for stored in &page.objects {
             let Some(id) = stored.id.map(ObjectId) else {
-                if stored
-                    .key
-                    .starts_with(aedile_storage::internal::ARCHIVE_PREFIX)
-                {
+                let name = stored.key.strip_prefix(ARCHIVE_PREFIX);
+                if name.is_some_and(|name| !name.starts_with(record::FOLDER)) {
                     let backup = self.backup.get_or_insert_default();
                     backup.bytes = backup.bytes.saturating_add(stored.size);
                     backup.written_at = backup.written_at.max(stored.modified.0);
@@ -209,6 +215,11 @@ impl Census {
                 Class::Part(composite) => self.streams.add(rules, composite, size),
                 _ => class.is_garbage(),
             };
+            if class == Class::Orphan
+                && let Some(ends) = self.origins.get(&id).and_then(|it| it.trash_ends)
+            {
+                self.trash.add(size, ends);
+            }
             self.possible_parts += u64::from(class == Class::PossiblePart);
             self.disputed += u64::from(class == Class::Disputed);
             self.tally(class.category()).add(size, reclaimable);
@@ -238,6 +249,7 @@ impl Census {
         }
         if refusal.is_none() {
             usage.notes.extend(self.spared.notes());
+            usage.notes.extend(self.trash.note());
         }
         for (&category, tally) in &self.tallies {
             let exact = match category {

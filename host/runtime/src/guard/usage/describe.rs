@@ -9,12 +9,14 @@ use humantime::format_duration;
 
 use super::LinkIndex;
 use super::classify::{Class, Classifier, Object};
+use super::leaked;
 use crate::capability::orphans::ages;
+use crate::capability::parts::record;
 use crate::control::compat::require_confirmed;
 
 /// Says what an issued object is that is neither live, reserved nor marked, and what its deletion
 /// waits for. `now` is the database's time, and `blocked` the leader's reason to delete no orphan.
-/// Reads every live composite.
+/// Reads the live composites that are not recorded.
 ///
 /// # Errors
 /// The store cannot tell whether it has the object.
@@ -30,13 +32,28 @@ pub async fn describe_uncatalogued(
             "it is gone: it is not in the catalog, the destroyed queue or the store".to_owned(),
         );
     };
-    let rules = Classifier::load(state.clone(), LinkIndex::default(), now, store, clock).await;
+    let entries = Box::pin(leaked::read_record(store, state)).await;
+    let mut links = LinkIndex::default();
+    record::add_links(&entries, &mut links, state, clock.boot());
+    let rules = Classifier::load(state.clone(), links, now, store, clock).await;
     let mut object = [Object {
         id,
         size: stored.size,
         class: rules.classify(id),
     }];
     rules.apply_stream_holds(&mut object).await;
+    if object[0].class == Class::Orphan
+        && let Some(origin) = leaked::origins(&entries, state, now).get(&id)
+    {
+        let fate = match origin.trash_ends {
+            Some(ends) => format!("the trash keeps it {}", leaked::kept_until(ends)),
+            None => "the plugin `parts` deletes it if none of its records can be read".to_owned(),
+        };
+        let composite = origin.composite;
+        return Ok(format!(
+            "it is a part of the destroyed composite {composite}; {fate}"
+        ));
+    }
     Ok(match object[0].class {
         Class::Part(composite) => {
             format!("it is a part of the live composite {composite}, and cannot be deleted")

@@ -7,6 +7,7 @@
 mod census;
 mod classify;
 pub(crate) mod describe;
+mod leaked;
 mod leftovers;
 mod saved;
 mod spared;
@@ -101,6 +102,9 @@ impl Scan {
         let view = reader.view().await.map_err(RuntimeError::Log)?;
         let audit = Box::pin(StoreAudit::begin(reader, &view, store)).await;
         let mut census = Census::new(&view.state, audit);
+        let record = Box::pin(leaked::read_record(store, &view.state)).await;
+        census.origins = leaked::origins(&record, &view.state, now);
+        drop(record);
         let mut rules = Classifier::load(view.state, LinkIndex::default(), now, store, clock).await;
 
         let mut listing = Listing::default();

@@ -11,6 +11,7 @@ use aedile_engine::Engine;
 use aedile_lease::{Freezer, Keeper};
 use aedile_log::Log;
 use aedile_storage::Store;
+use futures_util::future::BoxFuture;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
@@ -77,60 +78,71 @@ impl Runtime {
         parts: Parts,
         services: Services,
     ) -> Result<RuntimeHandle, RuntimeError> {
-        // Plugins that take longer continue loading in the background.
-        let opened = open(&options, &parts, &services, (options.catch_up, true)).await;
-        let (sources, set) = match opened {
-            Ok(opened) => opened,
-            Err(error) => {
-                close(parts.keeper, parts.log).await;
-                return Err(error);
-            }
-        };
-        let path = options.plugin_dir.clone();
-        let log = parts.log.clone();
-        let tries = RetryPolicy::Backoff(options.retries);
-        let (context, keeper) = build_context(options, parts, services, set, tries);
-        let stop = CancellationToken::new();
-        let status = watch::Sender::new(Arc::new(StatusBuilder::new(&context).build()));
-        let receiver = status.subscribe();
-        let views = log.views();
-        let follow = sources.follow(context.plugins.set.clone(), views, stop.clone(), path);
-        let follow = tokio::spawn(follow);
-        let stops = context.deps.options.stop_file.clone().map(|path| {
-            let (stops, clock) = (context.plugins.stops.clone(), context.deps.clock.clone());
-            tokio::spawn(stop_file::follow(path, stops, clock, stop.clone()))
-        });
-        let supervisor = Supervisor::new(context.clone(), keeper, status);
-        let (stopping, ended) = (stop.clone(), stop.clone().drop_guard());
-        let (store, clock) = (context.deps.store.clone(), context.deps.clock.clone());
-        let watchdog = context.watchdog.clone();
-        let work = tokio::spawn(async move {
-            let supervised = supervisor.run(stopping);
-            watchdog.register("the scheduler").run(supervised).await;
-            // Stop the other tasks even if the supervisor ended on its own.
-            drop(ended);
-            let _ = follow.await;
-            if let Some(stops) = stops {
-                let _ = stops.await;
-            }
-            log.close().await;
-            if clock
-                .timeout(CLEANUP_TIMEOUT, store.settle())
-                .await
-                .is_err()
-            {
-                let objects = store.leave();
-                tracing::info!(
-                    objects,
-                    "stopped before removing the empty directories of deleted objects"
-                );
-            }
-        });
-        Ok(RuntimeHandle {
-            context,
-            status: receiver,
-            stop,
-            work: Some(work),
+        Self::start_with_boxed(options, parts, services).await
+    }
+
+    #[inline(never)]
+    fn start_with_boxed(
+        options: RuntimeOptions,
+        parts: Parts,
+        services: Services,
+    ) -> BoxFuture<'static, Result<RuntimeHandle, RuntimeError>> {
+        Box::pin(async move {
+            // Plugins that take longer continue loading in the background.
+            let opened = open(&options, &parts, &services, (options.catch_up, true)).await;
+            let (sources, set) = match opened {
+                Ok(opened) => opened,
+                Err(error) => {
+                    close(parts.keeper, parts.log).await;
+                    return Err(error);
+                }
+            };
+            let path = options.plugin_dir.clone();
+            let log = parts.log.clone();
+            let tries = RetryPolicy::Backoff(options.retries);
+            let (context, keeper) = build_context(options, parts, services, set, tries);
+            let stop = CancellationToken::new();
+            let status = watch::Sender::new(Arc::new(StatusBuilder::new(&context).build()));
+            let receiver = status.subscribe();
+            let views = log.views();
+            let follow = sources.follow(context.plugins.set.clone(), views, stop.clone(), path);
+            let follow = tokio::spawn(follow);
+            let stops = context.deps.options.stop_file.clone().map(|path| {
+                let (stops, clock) = (context.plugins.stops.clone(), context.deps.clock.clone());
+                tokio::spawn(stop_file::follow(path, stops, clock, stop.clone()))
+            });
+            let supervisor = Supervisor::new(context.clone(), keeper, status);
+            let (stopping, ended) = (stop.clone(), stop.clone().drop_guard());
+            let (store, clock) = (context.deps.store.clone(), context.deps.clock.clone());
+            let watchdog = context.watchdog.clone();
+            let work = tokio::spawn(async move {
+                let supervised = supervisor.run(stopping);
+                watchdog.register("the scheduler").run(supervised).await;
+                // Stop the other tasks even if the supervisor ended on its own.
+                drop(ended);
+                let _ = follow.await;
+                if let Some(stops) = stops {
+                    let _ = stops.await;
+                }
+                log.close().await;
+                if clock
+                    .timeout(CLEANUP_TIMEOUT, store.settle())
+                    .await
+                    .is_err()
+                {
+                    let objects = store.leave();
+                    tracing::info!(
+                        objects,
+                        "stopped before removing the empty directories of deleted objects"
+                    );
+                }
+            });
+            Ok(RuntimeHandle {
+                context,
+                status: receiver,
+                stop,
+                work: Some(work),
+            })
         })
     }
 
@@ -163,31 +175,44 @@ impl Runtime {
         wait: Option<Duration>,
         stop: CancellationToken,
     ) -> Result<WithReclaimed<Outcome>, RuntimeError> {
-        let set = match open(
-            &options,
-            &parts,
-            &services,
-            (load_timeout(&parts.engine), false),
-        )
-        .await
-        {
-            Ok((_, set)) => set,
-            Err(error) => {
-                close(parts.keeper, parts.log).await;
-                return Err(error);
+        Self::run_until_idle_with_boxed(options, parts, services, wait, stop).await
+    }
+
+    #[inline(never)]
+    fn run_until_idle_with_boxed(
+        options: RuntimeOptions,
+        parts: Parts,
+        services: Services,
+        wait: Option<Duration>,
+        stop: CancellationToken,
+    ) -> BoxFuture<'static, Result<WithReclaimed<Outcome>, RuntimeError>> {
+        Box::pin(async move {
+            let set = match open(
+                &options,
+                &parts,
+                &services,
+                (load_timeout(&parts.engine), false),
+            )
+            .await
+            {
+                Ok((_, set)) => set,
+                Err(error) => {
+                    close(parts.keeper, parts.log).await;
+                    return Err(error);
+                }
+            };
+            let (context, keeper) = build_context(options, parts, services, set, RetryPolicy::Once);
+            let mut election = Election::new(keeper);
+            let outcome = crate::node::pass::run(&context, &mut election, wait, &stop).await;
+            election.stop(&context).await;
+            context.deps.log.clone().close().await;
+            tokio::select! {
+                biased;
+                () = context.deps.store.settle() => {}
+                () = stop.cancelled() => {}
             }
-        };
-        let (context, keeper) = build_context(options, parts, services, set, RetryPolicy::Once);
-        let mut election = Election::new(keeper);
-        let outcome = crate::node::pass::run(&context, &mut election, wait, &stop).await;
-        election.stop(&context).await;
-        context.deps.log.clone().close().await;
-        tokio::select! {
-            biased;
-            () = context.deps.store.settle() => {}
-            () = stop.cancelled() => {}
-        }
-        outcome
+            outcome
+        })
     }
 }
 

@@ -8,7 +8,7 @@ use aedile_state::State;
 
 use super::Deployed;
 use super::fetch::Job;
-use super::select::{Base, Entry, LoadState, choose};
+use super::select::{Base, Choice, Entry, LoadState, choose};
 use crate::control::rollback::AUTOMATIC_AUTHOR;
 use crate::control::{self, Action, ModuleRef, StoredModule, grant_command, revision_key};
 use crate::model::report::Problem;
@@ -106,8 +106,8 @@ impl Deployment {
         let wants = builtin.map(|loaded| loaded.manifest().grants.as_slice());
         let choice = choose(&self.entries, now, wants, self.complete());
         self.retry_at = choice.retry_at;
-        for (index, beyond) in choice.ruled_out {
-            self.entries[index].load_state = LoadState::NeedsApproval(beyond);
+        for (index, beyond) in &choice.ruled_out {
+            self.entries[*index].load_state = LoadState::NeedsApproval(beyond.clone());
         }
         let base = match choice.base {
             Base::Entry(index) => self.ready(index),
@@ -115,8 +115,7 @@ impl Deployment {
             Base::Nothing => None,
             Base::Wait => self.chosen.as_ref().and_then(|chosen| chosen.base.clone()),
         };
-        let canary = choice.canary.then(|| self.ready(0)).flatten();
-        self.run(base, canary);
+        self.run(&choice, base);
         self.forget();
         choice
             .load
@@ -153,16 +152,23 @@ impl Deployment {
     }
 
     /// Whether the latest revision enables the plugin. Disabling takes effect at once,
-    /// whichever version is loaded.
-    fn enabled(&self) -> bool {
-        match self.entries.first().map(|entry| &entry.record) {
-            Some(Ok(record)) => record.enabled,
-            _ => true,
-        }
+    /// whichever version is loaded. `None` if it is unreadable, or leaves that to each node.
+    fn enabled(&self) -> Option<bool> {
+        let record = self.entries.first()?.record.as_ref().ok()?;
+        (!record.removed).then_some(record.enabled)
     }
 
-    fn run(&mut self, base: Option<Arc<LoadedPlugin>>, canary: Option<Arc<LoadedPlugin>>) {
-        let enabled = self.enabled();
+    fn run(&mut self, choice: &Choice, base: Option<Arc<LoadedPlugin>>) {
+        let canary = choice.canary.then(|| self.ready(0)).flatten();
+        let enabled = match (self.enabled(), choice.base, base.as_ref()) {
+            // A fallback follows the latest revision, even if it was written while disabled.
+            (Some(enabled), Base::Entry(_), _) => enabled,
+            // The built-in module is the live version until its canary is decided.
+            (Some(enabled), Base::Embedded, _) if canary.is_some() => enabled,
+            (Some(false), ..) => false,
+            (_, Base::Wait, _) => self.chosen.as_ref().is_none_or(|chosen| chosen.enabled),
+            (.., base) => base.is_none_or(|base| base.settings.enabled),
+        };
         let number = canary.as_ref().and_then(|canary| canary.revision);
         let same = |chosen: &Chosen| {
             let base_is = match (&chosen.base, &base) {
@@ -179,12 +185,11 @@ impl Deployment {
             self.chosen = None;
             return;
         };
-        let disables = !enabled && stem.settings.enabled;
-        let loaded = if canary.is_none() && !disables {
+        let loaded = if canary.is_none() && enabled == stem.settings.enabled {
             stem
         } else {
             let mut loaded = LoadedPlugin::clone(&stem);
-            loaded.settings.enabled &= enabled;
+            loaded.settings.enabled = enabled;
             loaded.canary_only = base.is_none();
             loaded.canary = canary.map(|canary| {
                 Arc::new(Canary {

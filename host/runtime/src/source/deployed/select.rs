@@ -87,7 +87,7 @@ pub(super) struct Choice {
 }
 
 /// Selects the latest revision that can run. A fallback to an older revision never restores
-/// a revoked grant and never goes back past a removal.
+/// a revoked grant and never goes back past a removal or a rollback.
 ///
 /// `builtin` lists the grants of the built-in module of this name, if any. `complete` is
 /// true if `entries` reach back to the first revision.
@@ -110,7 +110,11 @@ pub(super) fn choose(
             continue;
         };
         if record.removed {
-            if index == 0 && builtin.is_some() {
+            // A removal makes the built-in module live, and a canary does not replace it.
+            let is_canary = |later: &Entry| later.record.as_ref().is_ok_and(|it| it.canary > 0);
+            if entries[..index].iter().all(is_canary)
+                && builtin.is_some_and(|wants| beyond(wants, ceiling.as_ref()).is_empty())
+            {
                 choice.base = Base::Embedded;
             }
             return choice;
@@ -123,7 +127,7 @@ pub(super) fn choose(
             });
         }
         let is_canary = entry.canary() > 0;
-        if is_canary && index > 0 {
+        if record.canary > 0 && index > 0 {
             // This canary was superseded without being promoted.
             continue;
         }
@@ -157,6 +161,9 @@ pub(super) fn choose(
                 choice.retry_at = Some(sooner);
             }
             _ => {}
+        }
+        if record.action == Action::Rollback {
+            return choice;
         }
     }
     if let Some(wants) = builtin.filter(|_| complete)

@@ -1,11 +1,19 @@
 //! Follows a plugin's run history, and runs a plugin on request.
 
+mod requested;
+
 use std::time::Duration;
 
-use aedile_log::{Log, LogError, Reader, RunRecord};
+use aedile_log::{LogError, Reader, RunRecord};
 use aedile_runtime::control;
+pub use aedile_runtime::control::{RequestedRun, RunState};
+use aedile_runtime::internal::Heartbeat;
 
-use crate::{Author, Cluster, Editor, Error, check_name, rollout};
+pub use self::requested::{
+    Requested, RunQueue, cancel, find, input_to_repeat, is_id, list, repeat, request,
+    request_with_input, wait,
+};
+use crate::{Cluster, Error, check_name};
 
 /// How often to look for new runs.
 pub const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -66,103 +74,15 @@ impl RunFeed {
     /// The database cannot be read.
     pub async fn plugin_exists(&self) -> Result<bool, Error> {
         let (name, nodes) = (&self.plugin, self.reader.nodes().await?);
-        let mut statuses = nodes.iter().map(|node| &node.status);
+        let mut heartbeats = nodes.iter().map(Heartbeat::of);
         Ok(aedile_builtins::find(name).is_some()
-            || statuses.any(|status| rollout::plugin(status, name).is_some())
+            || heartbeats.any(|node| node.plugin(name).is_some())
             || control::latest(&self.reader.view().await?.state, name).is_some())
     }
 
     /// Closes the database connection.
     pub async fn close(self) {
         self.reader.close().await;
-    }
-}
-
-/// A request for a tick, and its result so far.
-#[derive(Clone, Debug)]
-#[non_exhaustive]
-pub struct Requested {
-    /// The request's time, in Unix milliseconds.
-    pub at: i64,
-    /// The run that served the request, if it was recorded in time.
-    pub run: Option<RunRecord>,
-}
-
-/// Asks the leader for a tick, and waits up to `timeout` for its result. A timeout does not
-/// withdraw the request.
-///
-/// # Errors
-/// The plugin is unknown or disabled, or the database fails.
-pub async fn request(
-    cluster: &Cluster,
-    plugin: &str,
-    author: &Author,
-    timeout: Duration,
-) -> Result<Requested, Error> {
-    request_with_input(cluster, plugin, author, None, timeout).await
-}
-
-/// [`request`] with JSON text as the run's input.
-///
-/// # Errors
-/// As [`Editor::request_run`].
-pub async fn request_with_input(
-    cluster: &Cluster,
-    plugin: &str,
-    author: &Author,
-    input: Option<&str>,
-    timeout: Duration,
-) -> Result<Requested, Error> {
-    let defaults = cluster.builtin_defaults(plugin)?;
-    let log = cluster.open_log().await?;
-    let result = async {
-        let editor = Editor::new(&log, plugin, author, defaults)?;
-        if timeout.is_zero() {
-            let at = editor.request_run(&cluster.clock, input).await?;
-            return Ok(Requested { at, run: None });
-        }
-        let mut feed = RunFeed::open(cluster, plugin).await?;
-        let result = async {
-            // Skip the runs that precede the request.
-            feed.poll(1).await?;
-            let at = editor.request_run(&cluster.clock, input).await?;
-            let served = served(cluster, &log, &mut feed, &author.who, at);
-            let run = cluster.clock.timeout(timeout, served).await;
-            let run = run.ok().transpose()?;
-            Ok::<_, Error>(Requested { at, run })
-        }
-        .await;
-        feed.close().await;
-        result
-    }
-    .await;
-    log.close().await;
-    result
-}
-
-/// Waits for the run that serves a request. A run that appears while the request is pending
-/// may belong to an earlier request, or to a leader that lost its lease.
-async fn served(
-    cluster: &Cluster,
-    log: &Log,
-    feed: &mut RunFeed,
-    who: &str,
-    at: i64,
-) -> Result<RunRecord, Error> {
-    loop {
-        let pending = control::run_requests(&log.view().state)
-            .iter()
-            .any(|request| request.plugin == feed.plugin && request.at_ms == at);
-        if !pending {
-            let requested = |run: &RunRecord| {
-                let authors = run.detail["asked_by"].as_array();
-                authors.is_some_and(|authors| authors.iter().any(|author| author == who))
-            };
-            if let Some(run) = feed.poll(usize::MAX).await?.into_iter().rfind(requested) {
-                return Ok(run);
-            }
-        }
-        cluster.clock.sleep(POLL_INTERVAL).await;
     }
 }
 

@@ -1,0 +1,4 @@
+SDK ?= ../../../sdk/c
+OUT ?= checkpoint.wasm
+
+include ../../c-archive/Makefile

@@ -1,0 +1,146 @@
+//! Requested runs.
+
+use std::sync::Arc;
+
+use aedile_ops::Author;
+use aedile_ops::runs::{RequestedRun, RunQueue, input_to_repeat};
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{Query, State};
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+
+use super::actions::{Done, author, editor};
+use super::name::Name;
+use super::runs::limit;
+use crate::response::{Json, Problem};
+use crate::state::AppState;
+
+type App = State<Arc<AppState>>;
+
+/// A request for a run.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct RunNow {
+    /// Any value of up to 16 KiB, for a plugin with the grant `run.input`.
+    input: Option<serde_json::Value>,
+    /// The name to record in the history: 1 to 128 characters.
+    #[schema(nullable = false)]
+    who: Option<String>,
+    /// The latest revision that you have seen. If another is the latest, nothing is written.
+    #[schema(nullable = false)]
+    revision: Option<u64>,
+}
+
+/// A request to repeat a run.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct RepeatRun {
+    /// The name to record in the history: 1 to 128 characters.
+    #[schema(nullable = false)]
+    who: Option<String>,
+}
+
+/// A request to cancel a run.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct CancelRun {
+    /// The name to record in the history: 1 to 128 characters.
+    #[schema(nullable = false)]
+    who: Option<String>,
+    /// The reason to record in the history: up to 500 characters.
+    #[serde(default)]
+    why: String,
+}
+
+/// A run that has been queued.
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct QueuedRun {
+    #[serde(flatten)]
+    #[schema(inline)]
+    done: Done,
+    request: RequestedRun,
+}
+
+/// The unfinished runs in their order, then the latest others.
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct RequestedRuns {
+    requests: Vec<RequestedRun>,
+}
+
+/// Query parameters of `GET /api/v1/requested-runs`.
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(deny_unknown_fields)]
+pub(super) struct RequestedQuery {
+    /// Only runs of this plugin.
+    plugin: Option<String>,
+    /// Maximum number of runs. Default: 50.
+    #[param(minimum = 1, maximum = 1000)]
+    limit: Option<usize>,
+}
+
+fn queue(app: &AppState) -> RunQueue<'_> {
+    RunQueue::new(app.observer.log())
+}
+
+async fn submit(
+    app: &AppState,
+    plugin: &str,
+    author: &Author,
+    input: Option<&str>,
+) -> Result<Json<QueuedRun>, Problem> {
+    let request = editor(app, plugin, author)?
+        .submit_run(&app.clock, input)
+        .await?;
+    let Json(done) = Done::with_note("asked", format!("run {} is queued", request.id));
+    Ok(Json(QueuedRun { done, request }))
+}
+
+/// `POST /api/v1/plugins/{plugin}/run`.
+pub(super) async fn run(
+    State(app): App,
+    Name(name): Name,
+    Json(body): Json<RunNow>,
+) -> Result<Json<QueuedRun>, Problem> {
+    let author = author(body.who, String::new(), body.revision)?;
+    let input = body.input.map(|input| input.to_string());
+    submit(&app, &name, &author, input.as_deref()).await
+}
+
+/// `GET /api/v1/requested-runs`.
+pub(super) async fn list(
+    State(app): App,
+    query: Result<Query<RequestedQuery>, QueryRejection>,
+) -> Result<Json<RequestedRuns>, Problem> {
+    let Query(query) = query?;
+    let requests = queue(&app)
+        .list(query.plugin.as_deref(), limit(query.limit)?)
+        .await?;
+    Ok(Json(RequestedRuns { requests }))
+}
+
+/// `GET /api/v1/requested-runs/{request}`.
+pub(super) async fn one(State(app): App, Name(id): Name) -> Result<Json<RequestedRun>, Problem> {
+    Ok(Json(queue(&app).find(&id).await?))
+}
+
+/// `POST /api/v1/requested-runs/{request}/cancel`.
+pub(super) async fn cancel(
+    State(app): App,
+    Name(id): Name,
+    Json(body): Json<CancelRun>,
+) -> Result<Json<RequestedRun>, Problem> {
+    let author = author(body.who, body.why, None)?;
+    Ok(Json(queue(&app).cancel(&id, &author).await?))
+}
+
+/// `POST /api/v1/requested-runs/{request}/repeat`.
+pub(super) async fn repeat(
+    State(app): App,
+    Name(id): Name,
+    Json(body): Json<RepeatRun>,
+) -> Result<Json<QueuedRun>, Problem> {
+    let author = author(body.who, String::new(), None)?;
+    let earlier = queue(&app).find(&id).await?;
+    submit(&app, &earlier.plugin, &author, input_to_repeat(&earlier)?).await
+}

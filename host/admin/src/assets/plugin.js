@@ -1,0 +1,59 @@
+// The cards of a plugin's page: its configuration, grants and stored state.
+
+import { h } from './dom.js';
+import { bytes, count, number } from './text.js';
+
+/**
+ * @typedef {object} Settings
+ * @property {object | null} config
+ * @property {string[]} grants
+ * @property {string[]} destructive
+ * @property {string[]} kv_prefixes
+ */
+/** @typedef {{ settings: Settings | null, cluster: { node: string } }} Plugin */
+/** @typedef {{ plugin: string, state_version: number, keys: { key: string, bytes: number }[], more: number }} Keys */
+
+const MAX_KEYS = 10;
+
+/** @type {(id: string, title: string, ...content: unknown[]) => unknown} */
+const card = (id, title, ...content) =>
+  h('section', { class: 'panel card', id, key: id, 'aria-labelledby': `${id}-title` },
+    h('h2', { id: `${id}-title` }, title), content);
+
+/** @param {unknown[]} text */
+const remark = (...text) => h('p', { class: 'calm' }, text);
+
+/** @param {Plugin} plugin */
+function configuration({ settings, cluster }) {
+  if (!settings) return remark('No node reports it.');
+  if (settings.config === null) return remark(`See the settings file on ${cluster.node}.`);
+  if (Object.keys(settings.config).length === 0) return remark('The defaults.');
+  return h('pre', { class: 'log', tabindex: 0 }, JSON.stringify(settings.config, null, 2));
+}
+
+/** @param {Plugin} plugin */
+function grants({ settings }) {
+  if (!settings) return remark('No node reports them.');
+  if (settings.grants.length === 0) return remark('None.');
+  return h('ul', { class: 'items' },
+    settings.grants.map((grant) => h('li', null, h('code', null, grant),
+      settings.destructive.includes(grant) && h('small', { class: 'chip warn' }, 'destructive'))),
+    settings.kv_prefixes.map((prefix) => h('li', null, h('code', null, `kv-prefix=${prefix}`))));
+}
+
+/** @param {Keys} state */
+function stored({ plugin, state_version: version, keys, more }) {
+  const total = keys.length + more;
+  return [
+    remark(`${count(total, 'key')}, state version ${version}.`),
+    h('ul', { class: 'items' }, keys.slice(0, MAX_KEYS).map((entry) =>
+      h('li', null, h('span', null, h('code', null, entry.key)), bytes(entry.bytes)))),
+    total > MAX_KEYS && remark(`${number(total - MAX_KEYS)} more; see `, h('code', null, `aedile plugin keys list ${plugin}`)),
+  ];
+}
+
+/** @param {{ plugin: Plugin, keys: Keys }} page */
+export const pluginCards = ({ plugin, keys }) => h('div', { class: 'cards settings', key: 'settings' },
+  card('configuration', 'Configuration', configuration(plugin)),
+  card('grants', 'Grants', grants(plugin)),
+  card('stored-state', 'Stored state', stored(keys)));

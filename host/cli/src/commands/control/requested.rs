@@ -1,0 +1,232 @@
+//! `aedile plugin run`, and the `aedile runs` commands for requested runs.
+
+use std::time::Duration;
+
+use aedile_ops::format;
+use aedile_ops::runs::{self, Requested, RequestedRun, RunState};
+use clap::ArgMatches;
+use serde_json::json;
+
+use super::{activity, cluster, flags, name};
+use crate::commands::{self, LISTED};
+use crate::config::{Config, Source};
+use crate::exit::Exit;
+use crate::output::table::{Align, Table};
+use crate::output::{self, progress};
+use crate::settings;
+
+const WAITING: &str = "waiting for the run";
+/// The characters of an input that a list shows.
+const INPUT_WIDTH: usize = 40;
+
+/// Scripts set `AEDILE_WAIT` for rollouts, so only the flag makes these commands wait.
+fn timeout(config: &Config) -> anyhow::Result<Duration> {
+    Ok(match config.source(settings::WAIT) {
+        Some(Source::Flag) => flags::wait(config)?,
+        _ => Duration::ZERO,
+    })
+}
+
+/// `aedile plugin run`.
+pub(crate) async fn run(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Exit> {
+    let timeout = timeout(config)?;
+    let name = name(leaf)?;
+    let author = flags::author(config)?;
+    let cluster = cluster(config, None)?;
+    let input = config.text(settings::INPUT);
+    report(
+        config,
+        runs::request_with_input(&cluster, name, &author, input, timeout),
+    )
+    .await
+}
+
+/// `aedile runs repeat`.
+pub(crate) async fn repeat(config: &Config, id: &str) -> anyhow::Result<Exit> {
+    let author = flags::author(config)?;
+    report(
+        config,
+        runs::repeat(&cluster(config, None)?, id, &author, timeout(config)?),
+    )
+    .await
+}
+
+/// Awaits a request, and prints its result or that it is queued.
+async fn report(
+    config: &Config,
+    request: impl Future<Output = Result<Requested, aedile_ops::Error>>,
+) -> anyhow::Result<Exit> {
+    let json = config.switch(settings::JSON)?;
+    let timeout = timeout(config)?;
+    let Requested {
+        at, run, request, ..
+    } = progress::during(&commands::clock(), WAITING, request, || None).await?;
+    let RequestedRun {
+        id, plugin, who, ..
+    } = &request;
+    let state = request.state.as_str();
+    let (outcome, exit) = match request.state {
+        RunState::Succeeded => (state, Exit::Ok),
+        RunState::Failed | RunState::Cancelled => (state, Exit::Plugin),
+        _ if timeout.is_zero() => ("asked", Exit::Ok),
+        _ => ("timed-out", Exit::Plugin),
+    };
+    if json {
+        let mut document =
+            json!({"outcome": outcome, "plugin": plugin, "who": who, "at": at, "request": request});
+        if let Some(run) = &run {
+            document["run"] = activity::as_json(run);
+        }
+        output::json(&document)?;
+        return Ok(exit);
+    }
+    if let Some(run) = &run {
+        output::line(&activity::as_text(run));
+    }
+    match (request.state, &request.reason) {
+        (RunState::Succeeded, _) => {}
+        (RunState::Failed | RunState::Cancelled, Some(reason)) => {
+            output::line(&format!("run {id} {state} ({reason})"))
+        }
+        (RunState::Failed, None) => output::line(&format!("to try again: aedile runs repeat {id}")),
+        _ if timeout.is_zero() => output::line(&format!(
+            "requested run {id}; for its result: aedile runs show {id} --wait"
+        )),
+        _ => {
+            output::line(&format!(
+                "timed out after {}; run {id} is {state} and is not withdrawn. Check the leader with \
+                 `aedile status` and the plugin with `aedile plugin show {plugin}`",
+                format::span(timeout)
+            ));
+            if let Some(last) = &request.last_run {
+                output::line(&format!("last tick: {}: {}", last.outcome, last.summary));
+            }
+        }
+    }
+    Ok(exit)
+}
+
+/// `aedile runs show` with the id of a requested run.
+pub(crate) async fn show(config: &Config, id: &str) -> anyhow::Result<Exit> {
+    let cluster = commands::database(config)?;
+    let timeout = timeout(config)?;
+    if !timeout.is_zero() {
+        return report(config, runs::wait(&cluster, id, timeout)).await;
+    }
+    let request = runs::find(&cluster, id).await?;
+    if config.switch(settings::JSON)? {
+        output::json(&json!({"request": request}))?;
+        return Ok(Exit::Ok);
+    }
+    output::line(&format!("run {id}: {}", request.state.as_str()));
+    let last = request.last_run.as_ref();
+    for (label, value) in [
+        (
+            "requested",
+            Some(format!("{} by {}", format::time(request.at), request.who)),
+        ),
+        ("input", request.input),
+        ("attempts", Some(request.attempts.to_string())),
+        ("retry at", request.retry_at.map(format::time)),
+        ("ended", request.ended.map(format::time)),
+        ("reason", request.reason),
+        (
+            "last tick",
+            last.map(|run| format!("{}: {}", run.outcome, run.summary)),
+        ),
+        (
+            "details",
+            last.map(|run| format!("aedile runs show {}", run.run)),
+        ),
+    ] {
+        if let Some(value) = value {
+            output::line(&format!("{label:<10}{value}"));
+        }
+    }
+    Ok(Exit::Ok)
+}
+
+/// `aedile runs cancel`.
+pub(crate) async fn cancel(config: &Config, id: &str) -> anyhow::Result<Exit> {
+    let json = config.switch(settings::JSON)?;
+    let request = runs::cancel(&commands::database(config)?, id, &flags::author(config)?).await?;
+    if json {
+        output::json(&json!({"request": request}))?;
+    } else if request.state == RunState::Cancelled {
+        output::line(&format!(
+            "cancelled run {id} after {}",
+            format::count(u64::from(request.attempts), "attempt")
+        ));
+    } else {
+        output::line(&format!(
+            "cancelling run {id}: its current tick ends first, and may complete it. For the \
+             outcome: aedile runs show {id} --wait"
+        ));
+    }
+    Ok(Exit::Ok)
+}
+
+/// `aedile runs requested`.
+pub(crate) async fn list(config: &Config) -> anyhow::Result<Exit> {
+    let json = config.switch(settings::JSON)?;
+    let limit = if config.switch(settings::EVERY)? {
+        usize::MAX
+    } else {
+        LISTED
+    };
+    let plugin = config.text(settings::OF_PLUGIN);
+    let mut requests = runs::list(
+        &commands::database(config)?,
+        plugin,
+        limit.saturating_add(1),
+    )
+    .await?;
+    let more = requests.len() > limit;
+    requests.truncate(limit);
+    if json {
+        output::json(&json!({"requests": requests, "more": more}))?;
+        return Ok(Exit::Ok);
+    }
+    if requests.is_empty() {
+        output::line("no requested runs; `aedile plugin run NAME` requests one");
+        return Ok(Exit::Ok);
+    }
+    let columns = [
+        "id",
+        "state",
+        "attempts",
+        "requested",
+        "by",
+        "input",
+        "result",
+    ];
+    let mut table = Table::new(&columns.map(|name| (name, Align::Left)));
+    for request in requests {
+        table.row([
+            request.id,
+            request.state.as_str().to_owned(),
+            request.attempts.to_string(),
+            format::time(request.at),
+            request.who,
+            abbreviate(request.input.as_deref().unwrap_or("-")),
+            request
+                .reason
+                .or(request.last_run.map(|run| run.summary))
+                .unwrap_or_default(),
+        ]);
+    }
+    table.print(0);
+    if more {
+        output::line("… more requested runs exist; --all lists them");
+    }
+    Ok(Exit::Ok)
+}
+
+/// The beginning of an input, on one line.
+fn abbreviate(input: &str) -> String {
+    let line = Vec::from_iter(input.split_whitespace()).join(" ");
+    match line.char_indices().nth(INPUT_WIDTH) {
+        Some((end, _)) => format!("{}…", &line[..end]),
+        None => line,
+    }
+}

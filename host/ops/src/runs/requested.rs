@@ -1,0 +1,362 @@
+//! Requests runs, and finds, awaits, cancels and repeats them by id.
+
+use std::time::Duration;
+
+use aedile_clock::{SharedClock, UnixMillis};
+use aedile_log::{Log, RUNS_KEPT, RunRecord};
+use aedile_runtime::control::{self, RequestedRun, RunState};
+use aedile_runtime::internal::{Tables, cancel_run, plugin_of};
+use aedile_runtime::runs::{self, Run};
+
+use super::{PAGE, POLL_INTERVAL};
+use crate::{Author, Cluster, Editor, Error, ErrorKind, check_name};
+
+/// How long a lookup waits for the end of the log.
+const CATCH_UP: Duration = Duration::from_secs(5);
+
+/// A requested run, and its result so far.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Requested {
+    /// The request's time, in Unix milliseconds.
+    pub at: i64,
+    /// The history entry with its last tick, if a tick ended it in time.
+    pub run: Option<RunRecord>,
+    /// Its id and state.
+    pub request: RequestedRun,
+}
+
+/// The requested runs of a cluster, through an open log. [`Editor::submit_run`] adds one.
+#[derive(Clone, Copy, Debug)]
+pub struct RunQueue<'a> {
+    log: &'a Log,
+}
+
+impl<'a> RunQueue<'a> {
+    /// Uses this log, which may be a node's.
+    pub fn new(log: &'a Log) -> Self {
+        Self { log }
+    }
+
+    /// See [`find`].
+    ///
+    /// # Errors
+    /// [`Error::UnknownRun`], or the database fails.
+    pub async fn find(&self, id: &str) -> Result<RequestedRun, Error> {
+        // The request may have been made through another node.
+        let view = self.log.catch_up(CATCH_UP).await?;
+        Tables::Log(self.log)
+            .find(&view.state, id)
+            .await?
+            .ok_or_else(|| unknown(id))
+    }
+
+    /// See [`list`].
+    ///
+    /// # Errors
+    /// The name is invalid, or the database fails.
+    pub async fn list(
+        &self,
+        plugin: Option<&str>,
+        limit: usize,
+    ) -> Result<Vec<RequestedRun>, Error> {
+        let plugin = plugin.map(check_name).transpose()?;
+        Ok(Tables::Log(self.log)
+            .list(&self.log.view().state, plugin, limit)
+            .await?)
+    }
+
+    /// See [`cancel`].
+    ///
+    /// # Errors
+    /// The run is unknown, has succeeded or has failed; or the database fails.
+    pub async fn cancel(&self, id: &str, author: &Author) -> Result<RequestedRun, Error> {
+        control::check_who(&author.who).map_err(Error::setting("who"))?;
+        control::check_why(&author.why).map_err(Error::setting("why"))?;
+        let mut request = self.find(id).await?;
+        if !request.state.is_final() {
+            let separator = if author.why.is_empty() { "" } else { ": " };
+            let reason = format!("cancelled by {}{separator}{}", author.who, author.why);
+            cancel_run(self.log, id, &reason).await?;
+            request = self.find(id).await?;
+        }
+        match request.state {
+            RunState::Cancelled | RunState::Cancelling => Ok(request),
+            state => Err(Error::Precondition(format!(
+                "cannot cancel run {id}: it has already {}",
+                state.as_str()
+            ))),
+        }
+    }
+
+    /// Waits up to `timeout` for a run to end, also through outages of the database.
+    ///
+    /// # Errors
+    /// The run has left the queue without a recorded outcome, or the history cannot be read.
+    pub async fn wait(
+        &self,
+        clock: &SharedClock,
+        mut request: RequestedRun,
+        timeout: Duration,
+    ) -> Result<Requested, Error> {
+        let began = clock.boot();
+        let mut outage = None;
+        while !request.state.is_final() && clock.boot().since(began) < timeout {
+            clock.sleep(POLL_INTERVAL.min(timeout)).await;
+            outage = None;
+            match self.refresh(&request).await {
+                Ok(current) => request = current,
+                Err(error) if error.kind() == ErrorKind::Database => outage = Some(error),
+                Err(error) => return Err(error),
+            }
+        }
+        match outage {
+            Some(error) => Err(error),
+            None => Ok(Requested {
+                at: request.at,
+                run: self.result(&request).await,
+                request,
+            }),
+        }
+    }
+
+    async fn refresh(&self, request: &RequestedRun) -> Result<RequestedRun, Error> {
+        match Tables::Log(self.log)
+            .find(&self.log.view().state, &request.id)
+            .await?
+        {
+            Some(current) => Ok(current),
+            None => self.served_by_earlier_release(request).await,
+        }
+    }
+
+    /// A leader of an earlier release records only who asked for a run. That identifies it if the
+    /// author had no other.
+    async fn served_by_earlier_release(
+        &self,
+        request: &RequestedRun,
+    ) -> Result<RequestedRun, Error> {
+        let mut candidates = self.log.records().runs(RUNS_KEPT).await?;
+        candidates.retain(|run| {
+            run.plugin == request.plugin
+                && run.ended.0 >= request.at
+                && run.detail["requests"].is_null()
+                && lists(run, "asked_by", &request.who)
+                && !matches!(run.outcome.as_str(), "more" | "lease-lost")
+        });
+        let [run] = &candidates[..] else {
+            return Err(Error::Backend(
+                format!(
+                    "run {} has ended, but its outcome is not recorded, probably because the leader \
+                     runs an earlier release; see `aedile plugin logs {}`",
+                    request.id, request.plugin
+                )
+                .into(),
+            ));
+        };
+        let mut request = request.clone();
+        request.state = if runs::failed(run) {
+            RunState::Failed
+        } else {
+            RunState::Succeeded
+        };
+        request.attempts += 1;
+        request.ended = Some(run.ended.0);
+        request.last_run = Some(Run::new(run));
+        Ok(request)
+    }
+
+    /// The history entry of the tick that ended a run. If the history has lost it, the entry has no
+    /// number and no details.
+    async fn result(&self, request: &RequestedRun) -> Option<RunRecord> {
+        let last = request.last_run.clone()?;
+        let decided = if last.failed {
+            RunState::Failed
+        } else {
+            RunState::Succeeded
+        };
+        if request.state != decided {
+            return None;
+        }
+        let is_own = |run: &RunRecord| {
+            Run::new(run) == last
+                && (run.detail["requests"].is_null() || lists(run, "requests", &request.id))
+        };
+        for limit in [PAGE, RUNS_KEPT] {
+            let recent = self.log.records().runs(limit).await.unwrap_or_default();
+            if let Some(run) = recent.into_iter().find(is_own) {
+                return Some(run);
+            }
+        }
+        Some(RunRecord {
+            id: 0,
+            plugin: last.plugin,
+            version: last.version,
+            digest: last.digest,
+            node: last.node,
+            epoch: last.epoch,
+            started: UnixMillis(last.started),
+            ended: UnixMillis(last.ended),
+            outcome: last.outcome,
+            summary: last.summary,
+            detail: serde_json::json!({}),
+        })
+    }
+}
+
+fn lists(run: &RunRecord, field: &str, text: &str) -> bool {
+    run.detail[field]
+        .as_array()
+        .is_some_and(|list| list.iter().any(|item| item == text))
+}
+
+fn unknown(id: &str) -> Error {
+    Error::UnknownRun { id: id.to_owned() }
+}
+
+/// Whether the text has the form of a requested run's id.
+pub fn is_id(text: &str) -> bool {
+    plugin_of(text).is_some()
+}
+
+/// Asks the leader for a run, and waits up to `timeout` for its result. A timeout does not
+/// withdraw the request.
+///
+/// # Errors
+/// The plugin is unknown or disabled, its queue is full, or the database fails.
+pub async fn request(
+    cluster: &Cluster,
+    plugin: &str,
+    author: &Author,
+    timeout: Duration,
+) -> Result<Requested, Error> {
+    request_with_input(cluster, plugin, author, None, timeout).await
+}
+
+/// [`request`] with JSON text as the run's input.
+///
+/// # Errors
+/// As [`Editor::request_run`].
+pub async fn request_with_input(
+    cluster: &Cluster,
+    plugin: &str,
+    author: &Author,
+    input: Option<&str>,
+    timeout: Duration,
+) -> Result<Requested, Error> {
+    let defaults = cluster.builtin_defaults(plugin)?;
+    let log = cluster.open_log().await?;
+    let result = Box::pin(async {
+        let editor = Editor::new(&log, plugin, author, defaults)?;
+        let request = editor.submit_run(&cluster.clock, input).await?;
+        RunQueue::new(&log)
+            .wait(&cluster.clock, request, timeout)
+            .await
+    })
+    .await;
+    log.close().await;
+    result
+}
+
+/// The input with which to repeat a run.
+///
+/// # Errors
+/// The run has not ended, so its work would be done twice.
+pub fn input_to_repeat(earlier: &RequestedRun) -> Result<Option<&str>, Error> {
+    if earlier.state.is_final() {
+        return Ok(earlier.input.as_deref());
+    }
+    Err(Error::Precondition(format!(
+        "cannot repeat run {}: it is still {}; wait for it, or cancel it",
+        earlier.id,
+        earlier.state.as_str()
+    )))
+}
+
+/// Requests a new run with the plugin and input of one that has ended.
+///
+/// # Errors
+/// As [`find`], [`input_to_repeat`] and [`request_with_input`].
+pub async fn repeat(
+    cluster: &Cluster,
+    id: &str,
+    author: &Author,
+    timeout: Duration,
+) -> Result<Requested, Error> {
+    let earlier = find(cluster, id).await?;
+    request_with_input(
+        cluster,
+        &earlier.plugin,
+        author,
+        input_to_repeat(&earlier)?,
+        timeout,
+    )
+    .await
+}
+
+/// Waits up to `timeout` for the run with this id.
+///
+/// # Errors
+/// As [`RunQueue::find`] and [`RunQueue::wait`].
+pub async fn wait(cluster: &Cluster, id: &str, timeout: Duration) -> Result<Requested, Error> {
+    let log = cluster.open_log().await?;
+    let queue = RunQueue::new(&log);
+    let result = async {
+        queue
+            .wait(&cluster.clock, queue.find(id).await?, timeout)
+            .await
+    }
+    .await;
+    log.close().await;
+    result
+}
+
+/// Cancels a run. A waiting one ends at once. A running one is [`RunState::Cancelling`] until its
+/// current tick has ended, and that tick can still complete it.
+///
+/// # Errors
+/// As [`RunQueue::cancel`].
+pub async fn cancel(cluster: &Cluster, id: &str, author: &Author) -> Result<RequestedRun, Error> {
+    let log = cluster.open_log().await?;
+    let result = RunQueue::new(&log).cancel(id, author).await;
+    log.close().await;
+    result
+}
+
+/// The requested run with this id. Needs only read access.
+///
+/// # Errors
+/// [`Error::UnknownRun`], or the database fails.
+pub async fn find(cluster: &Cluster, id: &str) -> Result<RequestedRun, Error> {
+    let reader = cluster.reader().await?;
+    let found = async {
+        Tables::Reader(&reader)
+            .find(&reader.view().await?.state, id)
+            .await
+    }
+    .await;
+    reader.close().await;
+    found?.ok_or_else(|| unknown(id))
+}
+
+/// Up to `limit` requested runs: the unfinished ones in their order, then the latest others. Needs
+/// only read access.
+///
+/// # Errors
+/// The name is invalid, or the database fails.
+pub async fn list(
+    cluster: &Cluster,
+    plugin: Option<&str>,
+    limit: usize,
+) -> Result<Vec<RequestedRun>, Error> {
+    let plugin = plugin.map(check_name).transpose()?;
+    let reader = cluster.reader().await?;
+    let found = async {
+        Tables::Reader(&reader)
+            .list(&reader.view().await?.state, plugin, limit)
+            .await
+    }
+    .await;
+    reader.close().await;
+    Ok(found?)
+}

@@ -1,0 +1,70 @@
+//! Health markers: what a revision's successful ticks have shown.
+
+use aedile_state::{Command, State};
+use serde::{Deserialize, Serialize};
+
+use super::{ModuleRef, history, state_version};
+
+/// Key prefix of the markers.
+pub(super) const HEALTHY_PREFIX: &str = "aedile/plugin-good/";
+
+/// The marker of a revision that has had a successful tick.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Marker {
+    /// Whether no successful tick has done any work yet.
+    pub(crate) idle: bool,
+    /// The state version of the revision's module.
+    pub(crate) state_version: u32,
+}
+
+impl Marker {
+    fn read(state: &State, name: &str, number: u64) -> Option<Self> {
+        let value = state.kv_get(&healthy_key(name, number))?;
+        // Releases up to 0.1.1 write `1`, and test only whether the key exists.
+        Some(serde_json::from_slice(value).unwrap_or_default())
+    }
+
+    /// The command that stores this marker; `None` if the stored one says as much.
+    pub(crate) fn write(self, state: &State, name: &str, number: u64) -> Option<Command> {
+        if Self::read(state, name, number).is_some_and(|stored| self.idle || !stored.idle) {
+            return None;
+        }
+        let key = healthy_key(name, number);
+        let value = serde_json::json!(self).to_string().into_bytes();
+        Some(match self.idle {
+            true => Command::PutKvIfAbsent { key, value },
+            false => Command::PutKv { key, value },
+        })
+    }
+}
+
+pub(super) fn healthy_key(name: &str, number: u64) -> String {
+    format!("{HEALTHY_PREFIX}{name}/{number:010}")
+}
+
+/// Whether a revision has had a successful tick. It can still be rolled back automatically until
+/// such a tick has done work.
+pub fn is_healthy(state: &State, name: &str, number: u64) -> bool {
+    state.kv_get(&healthy_key(name, number)).is_some()
+}
+
+/// Whether a revision has completed work, which rules out its automatic rollback.
+pub(crate) fn has_passed_probation(state: &State, name: &str, number: u64) -> bool {
+    Marker::read(state, name, number).is_some_and(|marker| !marker.idle)
+}
+
+/// Returns a test of whether the log alone shows that a module knows the plugin's stored state.
+pub fn knows_state(state: &State, name: &str) -> impl Fn(&ModuleRef) -> bool + use<> {
+    let stored = state_version::read(state, name);
+    let mut modules = Vec::new();
+    if stored > 0 {
+        for revision in history(state, name).into_iter().flatten() {
+            let marker = Marker::read(state, name, revision.number);
+            if marker.is_some_and(|marker| marker.state_version >= stored) {
+                modules.push(revision.record.module);
+            }
+        }
+    }
+    move |module| stored == 0 || modules.iter().any(|it| it.digest() == module.digest())
+}

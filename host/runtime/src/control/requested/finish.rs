@@ -1,0 +1,172 @@
+//! Ends requests, and moves their outcomes from the replicated state to the history.
+
+use std::collections::BTreeSet;
+
+use aedile_clock::UnixMillis;
+use aedile_log::internal::OF_REQUEST;
+use aedile_log::{Answer, Log, LogError, RunRecord};
+use aedile_state::{Command, State};
+use async_trait::async_trait;
+
+use super::lookup::Tables;
+use super::queue::{self, CANCEL, OUTCOME, PROGRESS};
+use super::{RequestedRun, RunState, plugin_of};
+use crate::control::ControlError;
+
+/// Commands per proposal.
+const BATCH: usize = 128;
+
+/// Writes keys: an operator directly, and a leader under its fence.
+#[async_trait]
+pub(crate) trait KeyWriter: Sync {
+    fn log(&self) -> &Log;
+
+    async fn append(&self, commands: Vec<Command>) -> Result<Vec<Answer>, ControlError>;
+
+    /// Fails unless every command is known to be in the log.
+    async fn write(&self, commands: Vec<Command>) -> Result<(), ControlError> {
+        for batch in commands.chunks(BATCH) {
+            let answers = self.append(batch.to_vec()).await?;
+            if !answers
+                .iter()
+                .all(|it| matches!(it, Answer::Applied(_) | Answer::Redundant(_)))
+            {
+                return Err(ControlError::Request);
+            }
+        }
+        Ok(())
+    }
+}
+
+#[async_trait]
+impl KeyWriter for Log {
+    fn log(&self) -> &Log {
+        self
+    }
+
+    async fn append(&self, commands: Vec<Command>) -> Result<Vec<Answer>, ControlError> {
+        Ok(self.propose(commands).await?)
+    }
+}
+
+/// The command that gives a request its outcome, unless it has one.
+pub(crate) fn decide(mut outcome: RequestedRun, now: UnixMillis) -> Command {
+    outcome.ended = Some(now.0);
+    Command::PutKvIfAbsent {
+        key: format!("{OUTCOME}{}", outcome.id),
+        value: serde_json::to_vec(&outcome).unwrap_or_default(),
+    }
+}
+
+/// Cancels a request. If a leader is running it, that leader ends it after the current tick.
+/// Does nothing if it has ended.
+///
+/// # Errors
+/// A write failed or was not confirmed.
+pub async fn cancel_run(log: &Log, id: &str, reason: &str) -> Result<(), ControlError> {
+    let Some(request) = queue::find(&log.view().state, id) else {
+        return Ok(());
+    };
+    log.write(vec![request.cancel(reason)]).await?;
+    end_cancelled(log, &request.plugin).await
+}
+
+/// Cancels the requests that a removal has made void, without waiting for a leader.
+///
+/// # Errors
+/// A write failed or was not confirmed.
+pub async fn record_cancellations(log: &Log, plugin: &str) -> Result<(), ControlError> {
+    let state = &log.view().state;
+    let void =
+        queue::pending(state, plugin).filter_map(|it| Some(it.cancel(&it.cancellation(state)?)));
+    log.write(void.collect()).await?;
+    end_cancelled(log, plugin).await
+}
+
+/// Ends the plugin's requests that are cancelled, and that no leader is running.
+pub(crate) async fn end_cancelled(
+    writer: &impl KeyWriter,
+    plugin: &str,
+) -> Result<(), ControlError> {
+    let log = writer.log();
+    let view = log.view();
+    let mut cancelled: Vec<_> = queue::pending(&view.state, plugin).collect();
+    cancelled.retain(|request| request.cancellation(&view.state).is_some());
+    let leases = Tables::Log(log).leases_for(&cancelled).await?;
+    cancelled.retain(|request| !request.is_running(&leases));
+    if !cancelled.is_empty() {
+        let now = log.database_now().await?;
+        let outcomes = cancelled.iter().map(|request| {
+            decide(
+                request.record(RunState::Cancelled, request.cancellation(&view.state)),
+                now,
+            )
+        });
+        writer.write(outcomes.collect()).await?;
+    }
+    // A leader of an earlier release would run whatever is still queued.
+    let state = &log.view().state;
+    let ended =
+        queue::keys(state, plugin).filter(|key| queue::has_outcome(state, &queue::id(plugin, key)));
+    writer
+        .write(ended.map(|key| Command::DeleteKv { key }).collect())
+        .await
+}
+
+/// The ids of a plugin that have left its queue but still have keys.
+pub(crate) fn ended_ids(state: &State, plugin: &str) -> BTreeSet<String> {
+    let mut ids = BTreeSet::new();
+    for prefix in [PROGRESS, CANCEL, OUTCOME] {
+        let all = state
+            .kv_scan(prefix, None)
+            .map(|(key, _)| &key[prefix.len()..]);
+        ids.extend(
+            all.filter(|id| plugin_of(id) == Some(plugin))
+                .map(str::to_owned),
+        );
+    }
+    for key in queue::keys(state, plugin) {
+        ids.remove(&queue::id(plugin, &key));
+    }
+    ids
+}
+
+/// The outcome that the state holds for a request.
+pub(super) fn outcome(state: &State, id: &str) -> Option<RequestedRun> {
+    serde_json::from_slice(state.kv_get(&format!("{OUTCOME}{id}"))?).ok()
+}
+
+/// Copies a request's outcome to the history, unless that has one.
+pub(crate) async fn archive(log: &Log, state: &State, id: &str) -> Result<(), LogError> {
+    let Some(outcome) = outcome(state, id) else {
+        return Ok(());
+    };
+    if Tables::Log(log).archived(id).await?.is_some() {
+        return Ok(());
+    }
+    let row = RunRecord {
+        id: 0,
+        plugin: format!("{OF_REQUEST}{}", outcome.plugin),
+        version: String::new(),
+        digest: outcome.id.clone(),
+        node: String::new(),
+        epoch: 0,
+        started: UnixMillis(outcome.at),
+        ended: UnixMillis(outcome.ended.unwrap_or(outcome.at)),
+        // Earlier releases list the row as a run, and take any other word for a failure.
+        outcome: "done".to_owned(),
+        summary: format!("{id} {}", outcome.state.as_str()),
+        detail: serde_json::json!(outcome),
+    };
+    log.records().run(&row).await
+}
+
+/// The commands that delete what remains of an ended request.
+pub(crate) fn forget(state: &State, id: &str) -> Vec<Command> {
+    [PROGRESS, CANCEL, OUTCOME]
+        .into_iter()
+        .map(|prefix| format!("{prefix}{id}"))
+        .filter(|key| state.kv_get(key).is_some())
+        .map(|key| Command::DeleteKv { key })
+        .collect()
+}

@@ -1,0 +1,143 @@
+//! Finds requested runs, wherever they are in their life.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use aedile_log::internal::RequestRows;
+use aedile_log::{Log, LogError, Reader};
+use aedile_state::State;
+
+use super::queue::{self, OUTCOME, Pending};
+use super::{RequestedRun, RunState, finish, plugin_of};
+use crate::model::status::{LeaseStatus, lease_statuses};
+
+/// Access to the leases and the history. They must be read after the state, from which outcomes
+/// move to the history.
+#[derive(Clone, Copy, Debug)]
+pub enum Tables<'a> {
+    /// Through a log client.
+    Log(&'a Log),
+    /// Without write access.
+    Reader(&'a Reader),
+}
+
+impl Tables<'_> {
+    /// The requested run with this id.
+    ///
+    /// # Errors
+    /// The database fails.
+    pub async fn find(self, state: &State, id: &str) -> Result<Option<RequestedRun>, LogError> {
+        if let Some(request) = queue::find(state, id) {
+            let leases = self.leases_for(std::slice::from_ref(&request)).await?;
+            return Ok(Some(describe(&request, state, &leases)));
+        }
+        Ok(self
+            .archived(id)
+            .await?
+            .or_else(|| finish::outcome(state, id)))
+    }
+
+    /// Up to `limit` requested runs: the unfinished ones in their order, then the latest others.
+    ///
+    /// # Errors
+    /// The database fails.
+    pub async fn list(
+        self,
+        state: &State,
+        plugin: Option<&str>,
+        limit: usize,
+    ) -> Result<Vec<RequestedRun>, LogError> {
+        let is_wanted = |name: &str| plugin.is_none_or(|plugin| plugin == name);
+        let mut pending = Vec::new();
+        for name in queue::plugins(state) {
+            if is_wanted(name) {
+                pending.extend(queue::pending(state, name).take(limit));
+            }
+        }
+        let leases = self.leases_for(&pending).await?;
+        let rows = RequestRows {
+            plugin,
+            id: None,
+            limit: u32::try_from(limit).unwrap_or(u32::MAX),
+        };
+        let archived = self.read(rows).await?;
+        let decided = state
+            .kv_scan(OUTCOME, None)
+            .filter_map(|(key, _)| finish::outcome(state, &key[OUTCOME.len()..]))
+            .filter(|run| is_wanted(&run.plugin));
+        let unfinished = pending
+            .iter()
+            .map(|request| describe(request, state, &leases));
+        // Later entries replace earlier ones, so the oldest row of the history wins.
+        let mut by_id = BTreeMap::new();
+        by_id.extend(
+            unfinished
+                .chain(decided)
+                .chain(archived)
+                .map(|run| (run.id.clone(), run)),
+        );
+        let mut runs: Vec<_> = by_id.into_values().collect();
+        runs.sort_by_key(|run| (run.ended.map(Reverse), run.at));
+        runs.truncate(limit);
+        Ok(runs)
+    }
+
+    /// The history's first outcome for an id.
+    pub(super) async fn archived(self, id: &str) -> Result<Option<RequestedRun>, LogError> {
+        let Some(plugin) = plugin_of(id) else {
+            return Ok(None);
+        };
+        let rows = RequestRows {
+            plugin: Some(plugin),
+            id: Some(id),
+            limit: u32::MAX,
+        };
+        Ok(self.read(rows).await?.pop())
+    }
+
+    async fn read(self, rows: RequestRows<'_>) -> Result<Vec<RequestedRun>, LogError> {
+        let rows = match self {
+            Self::Log(log) => rows.of_log(log).await?,
+            Self::Reader(reader) => rows.of_reader(reader).await?,
+        };
+        Ok(rows
+            .into_iter()
+            .filter_map(|row| serde_json::from_value(row.detail).ok())
+            .collect())
+    }
+
+    /// The leases, if any of these requests is claimed.
+    pub(crate) async fn leases_for(
+        self,
+        requests: &[Pending],
+    ) -> Result<Vec<LeaseStatus>, LogError> {
+        if requests
+            .iter()
+            .all(|request| request.progress.claim.is_none())
+        {
+            return Ok(Vec::new());
+        }
+        match self {
+            Self::Log(log) => lease_statuses(log).await,
+            Self::Reader(reader) => {
+                let now = reader.database_now().await?.0;
+                let rows = reader.lease_rows().await?.into_iter();
+                Ok(rows.map(|row| LeaseStatus::new(row, now)).collect())
+            }
+        }
+    }
+}
+
+fn describe(request: &Pending, state: &State, leases: &[LeaseStatus]) -> RequestedRun {
+    let reason = request.cancellation(state);
+    let state = if reason.is_some() {
+        RunState::Cancelling
+    } else if request.is_running(leases) {
+        RunState::Running
+    } else if request.progress.retry_at.is_some() {
+        RunState::Retrying
+    } else {
+        RunState::Waiting
+    };
+    request.record(state, reason)
+}

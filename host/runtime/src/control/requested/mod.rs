@@ -1,0 +1,102 @@
+//! Requested runs: a queue for each plugin in the replicated state, and their results in the
+//! history table.
+//!
+//! | Key | Written by | Value |
+//! |---|---|---|
+//! | `aedile/plugin/NAME/run/…` | The operator, once | The request |
+//! | `aedile/plugin-run/progress/ID` | The leader | Its attempts, and the term that is running it |
+//! | `aedile/plugin-run/cancel/ID` | The operator | Why it is to be cancelled |
+//! | `aedile/plugin-run/outcome/ID` | Whoever ends it first | The finished [`RequestedRun`] |
+//!
+//! 1. A leader writes its claim and then looks for a cancellation; an operator does the reverse.
+//!    The log orders the two, so a run is never reported as cancelled while a term may tick it.
+//! 2. An outcome leaves the state only after the history has it, and the history's first row for
+//!    an id takes precedence. A late writer therefore cannot change a reported outcome.
+
+pub(crate) mod finish;
+pub(crate) mod lookup;
+pub(crate) mod queue;
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::runs::Run;
+
+/// The state of a requested run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum RunState {
+    /// It waits for a leader, for earlier requests, or for its plugin to be enabled.
+    Waiting,
+    /// A leader is running it.
+    Running,
+    /// It waits for its next attempt, after a `retry`.
+    Retrying,
+    /// It is to be cancelled. A tick in progress can still complete it.
+    Cancelling,
+    /// Its last tick succeeded.
+    Succeeded,
+    /// Its last tick failed, or it has no attempts left.
+    Failed,
+    /// An operator cancelled it, or removed its plugin.
+    Cancelled,
+}
+
+impl RunState {
+    /// Whether the run has ended.
+    pub fn is_final(self) -> bool {
+        matches!(self, Self::Succeeded | Self::Failed | Self::Cancelled)
+    }
+
+    /// The state's name in JSON.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Waiting => "waiting",
+            Self::Running => "running",
+            Self::Retrying => "retrying",
+            Self::Cancelling => "cancelling",
+            Self::Succeeded => "succeeded",
+            Self::Failed => "failed",
+            Self::Cancelled => "cancelled",
+        }
+    }
+}
+
+/// A run that an operator requested. Times are Unix milliseconds by the database clock.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct RequestedRun {
+    /// The plugin's name, a hyphen and 16 hexadecimal digits.
+    pub id: String,
+    /// The plugin's name.
+    pub plugin: String,
+    /// Who requested it.
+    pub who: String,
+    /// When it was requested.
+    pub at: i64,
+    /// Its input, as JSON text.
+    pub input: Option<String>,
+    /// Its state.
+    pub state: RunState,
+    /// How often a leader has started or resumed it.
+    pub attempts: u32,
+    /// When its next attempt is due.
+    pub retry_at: Option<i64>,
+    /// When it ended.
+    pub ended: Option<i64>,
+    /// Why it was cancelled or given up.
+    pub reason: Option<String>,
+    /// Its latest entry in the run history, with the plugin's summary or error.
+    pub last_run: Option<Run>,
+}
+
+/// The plugin that an id belongs to; `None` if the text is not an id.
+pub fn plugin_of(id: &str) -> Option<&str> {
+    let (plugin, digits) = id.rsplit_once('-')?;
+    let is_hex = digits
+        .bytes()
+        .all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'));
+    (super::is_name(plugin) && digits.len() == 16 && is_hex).then_some(plugin)
+}

@@ -1,0 +1,233 @@
+//! The requests that have not ended.
+
+use std::collections::BTreeSet;
+
+use aedile_state::{Command, State};
+use serde::{Deserialize, Serialize};
+
+use super::{RequestedRun, RunState};
+use crate::control::read::read;
+use crate::control::{Action, ChangeError, PREFIX, is_name, revision_key};
+use crate::model::runs::Run;
+use crate::model::status::LeaseStatus;
+
+pub(super) const PROGRESS: &str = "aedile/plugin-run/progress/";
+pub(super) const CANCEL: &str = "aedile/plugin-run/cancel/";
+pub(super) const OUTCOME: &str = "aedile/plugin-run/outcome/";
+
+/// The size of one plugin's queue. Every snapshot contains it.
+const MAX_REQUESTS: usize = 1000;
+const MAX_BYTES: usize = 1 << 20;
+
+/// The value of a request's key.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct StoredRequest {
+    pub(crate) v: u64,
+    pub(crate) who: String,
+    pub(crate) at_ms: i64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) input: Option<String>,
+    /// The plugin's latest revision that the author saw. Earlier releases did not store it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) revision: Option<u64>,
+}
+
+/// The term that is running a request.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Claim {
+    pub(crate) lease: String,
+    pub(crate) epoch: u64,
+}
+
+/// What leaders have done with a request.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Progress {
+    pub(crate) attempts: u32,
+    /// The attempts since a tick last succeeded, including the current one.
+    pub(crate) unsuccessful: u32,
+    pub(crate) claim: Option<Claim>,
+    pub(crate) retry_at: Option<i64>,
+    pub(crate) last_run: Option<Run>,
+}
+
+/// A request without an outcome.
+#[derive(Clone, Debug)]
+pub(crate) struct Pending {
+    pub(crate) key: String,
+    pub(crate) id: String,
+    pub(crate) plugin: String,
+    pub(crate) stored: StoredRequest,
+    pub(crate) progress: Progress,
+}
+
+pub(crate) fn prefix(plugin: &str) -> String {
+    format!("{PREFIX}{plugin}/run/")
+}
+
+/// A request's id. It is the FNV-1a hash of the key, so requests of earlier releases have one too.
+pub(crate) fn id(plugin: &str, key: &str) -> String {
+    let hash = key.bytes().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
+        (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
+    });
+    format!("{plugin}-{hash:016x}")
+}
+
+pub(super) fn has_outcome(state: &State, id: &str) -> bool {
+    state.kv_get(&format!("{OUTCOME}{id}")).is_some()
+}
+
+/// The plugins that have any key of a request.
+pub(crate) fn plugins(state: &State) -> BTreeSet<&str> {
+    let queued = state.kv_scan(PREFIX, None).filter_map(|(key, _)| {
+        let (plugin, rest) = key[PREFIX.len()..].split_once('/')?;
+        (rest.starts_with("run/") && is_name(plugin)).then_some(plugin)
+    });
+    let mut plugins: BTreeSet<&str> = queued.collect();
+    for prefix in [PROGRESS, CANCEL, OUTCOME] {
+        let keys = state.kv_scan(prefix, None);
+        plugins.extend(keys.filter_map(|(key, _)| super::plugin_of(&key[prefix.len()..])));
+    }
+    plugins
+}
+
+/// A plugin's queue, oldest first.
+pub(crate) fn pending<'a>(state: &'a State, plugin: &'a str) -> impl Iterator<Item = Pending> + 'a {
+    keys(state, plugin).filter_map(move |key| Pending::read(state, plugin, &key))
+}
+
+/// The keys of a plugin's requests, oldest first.
+pub(crate) fn keys<'a>(state: &'a State, plugin: &str) -> impl Iterator<Item = String> + use<'a> {
+    let prefix = prefix(plugin);
+    let after = move |key: Option<&str>| Some(state.kv_scan(&prefix, key).next()?.0.to_owned());
+    std::iter::successors(after(None), move |key| after(Some(key)))
+}
+
+/// The pending request with this id.
+pub(crate) fn find(state: &State, wanted: &str) -> Option<Pending> {
+    let plugin = super::plugin_of(wanted)?;
+    let key = keys(state, plugin).find(|key| id(plugin, key) == wanted)?;
+    Pending::read(state, plugin, &key)
+}
+
+/// The number of a plugin's requests that have yet to run.
+pub fn waiting_runs(state: &State, plugin: &str) -> usize {
+    pending(state, plugin)
+        .filter(|request| request.cancellation(state).is_none())
+        .count()
+}
+
+/// Fails if a plugin's queue is full.
+pub(crate) fn check_room(state: &State, plugin: &str) -> Result<(), ChangeError> {
+    let sizes: Vec<usize> = state
+        .kv_scan(&prefix(plugin), None)
+        .map(|(_, value)| value.len())
+        .collect();
+    if sizes.len() < MAX_REQUESTS && sizes.iter().sum::<usize>() < MAX_BYTES {
+        return Ok(());
+    }
+    Err(ChangeError::Refused(format!(
+        "the queue of `{plugin}` is full: {} requested runs are waiting, and the limit is \
+         {MAX_REQUESTS} or 1 MiB. Wait, or cancel some; see `aedile runs requested --plugin {plugin}`",
+        sizes.len()
+    )))
+}
+
+impl Pending {
+    /// An unreadable value counts as a request without an input, because an extra tick is harmless.
+    pub(crate) fn read(state: &State, plugin: &str, key: &str) -> Option<Self> {
+        let stored = serde_json::from_slice(state.kv_get(key)?).unwrap_or_default();
+        let mut request = Self::new(plugin, key.to_owned(), stored);
+        if let Some(progress) = state.kv_get(&format!("{PROGRESS}{}", request.id)) {
+            request.progress = serde_json::from_slice(progress).unwrap_or_default();
+        }
+        request.is_queued(state).then_some(request)
+    }
+
+    pub(crate) fn new(plugin: &str, key: String, stored: StoredRequest) -> Self {
+        Self {
+            id: id(plugin, &key),
+            key,
+            plugin: plugin.to_owned(),
+            stored,
+            progress: Progress::default(),
+        }
+    }
+
+    /// Whether it still has no outcome.
+    pub(crate) fn is_queued(&self, state: &State) -> bool {
+        state.kv_get(&self.key).is_some() && !has_outcome(state, &self.id)
+    }
+
+    /// Whether the term that claimed it still lasts. Read `leases` after the request.
+    pub(crate) fn is_running(&self, leases: &[LeaseStatus]) -> bool {
+        let Some(claim) = &self.progress.claim else {
+            return false;
+        };
+        leases
+            .iter()
+            .any(|it| it.name == claim.lease && it.epoch == claim.epoch && it.left_ms > 0)
+    }
+
+    /// Why it must not run any more. A removal cancels it by itself, so that neither a crash nor a
+    /// race can leave it for a later deploy.
+    pub(crate) fn cancellation(&self, state: &State) -> Option<String> {
+        if let Some(reason) = state.kv_get(&format!("{CANCEL}{}", self.id)) {
+            return Some(String::from_utf8_lossy(reason).into_owned());
+        }
+        let seen = revision_key(&self.plugin, self.stored.revision.unwrap_or(0));
+        let removal = state
+            .kv_scan(&format!("{PREFIX}{}/rev/", self.plugin), Some(&seen))
+            .filter_map(|(key, value)| read(&self.plugin, key, value).ok())
+            .filter(|later| {
+                self.stored.revision.is_some() || later.record.at_ms >= self.stored.at_ms
+            })
+            .find(|later| later.record.action == Action::Remove)?;
+        Some(format!(
+            "{} removed the plugin in revision {}",
+            removal.record.who, removal.number
+        ))
+    }
+
+    pub(crate) fn enqueue(&self) -> Command {
+        Command::PutKvIfAbsent {
+            key: self.key.clone(),
+            value: serde_json::to_vec(&self.stored).unwrap_or_default(),
+        }
+    }
+
+    pub(crate) fn save_progress(&self) -> Command {
+        Command::PutKv {
+            key: format!("{PROGRESS}{}", self.id),
+            value: serde_json::to_vec(&self.progress).unwrap_or_default(),
+        }
+    }
+
+    pub(crate) fn cancel(&self, reason: &str) -> Command {
+        Command::PutKvIfAbsent {
+            key: format!("{CANCEL}{}", self.id),
+            value: reason.into(),
+        }
+    }
+
+    /// Its record in this state.
+    pub(crate) fn record(&self, state: RunState, reason: Option<String>) -> RequestedRun {
+        RequestedRun {
+            id: self.id.clone(),
+            plugin: self.plugin.clone(),
+            who: self.stored.who.clone(),
+            at: self.stored.at_ms,
+            input: self.stored.input.clone(),
+            state,
+            attempts: self.progress.attempts,
+            retry_at: if state == RunState::Retrying {
+                self.progress.retry_at
+            } else {
+                None
+            },
+            ended: None,
+            reason,
+            last_run: self.progress.last_run.clone(),
+        }
+    }
+}

@@ -1,0 +1,105 @@
+//! The document in a node's heartbeat row.
+
+use std::collections::BTreeMap;
+
+use aedile_log::NodeRecord;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::model::activity::Activity;
+use crate::model::status::{PluginStatus, Status};
+
+/// What a node reports about itself.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Heartbeat {
+    /// Its roles, plugins and backlog.
+    #[serde(flatten)]
+    pub status: Status,
+    /// Its `NodeConfig`, which belongs to a later layer.
+    #[serde(default)]
+    pub(crate) config: Value,
+    /// What its plugins are doing.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) activity: BTreeMap<String, Activity>,
+    /// The permissions of the plugins that have no revision.
+    #[serde(default)]
+    pub permissions: BTreeMap<String, Permissions>,
+}
+
+/// What a plugin may do.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Permissions {
+    /// The grants that it runs with.
+    pub grants: Vec<String>,
+    /// The prefixes that it may write below, in addition to its own.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub kv_prefixes: Vec<String>,
+}
+
+impl Heartbeat {
+    /// Reads a row. A field that another version omits or writes differently has its default, and
+    /// does not hide the other fields of the node or of a plugin.
+    pub fn of(node: &NodeRecord) -> Self {
+        #[derive(Default, Deserialize)]
+        struct Listed {
+            plugins: Vec<Value>,
+        }
+        Self::deserialize(&node.status).unwrap_or_else(|_| {
+            let mut heartbeat: Self = readable_fields(&node.status);
+            let listed = Listed::deserialize(&node.status).unwrap_or_default();
+            heartbeat.status.plugins = listed.plugins.iter().map(readable_fields).collect();
+            heartbeat.status.node.clone_from(&node.node);
+            heartbeat
+        })
+    }
+
+    /// The status of a plugin, if the node knows it.
+    pub fn plugin(&self, name: &str) -> Option<&PluginStatus> {
+        self.status
+            .plugins
+            .iter()
+            .find(|plugin| plugin.name == name)
+    }
+}
+
+fn readable_fields<T: Default + Serialize + DeserializeOwned>(document: &Value) -> T {
+    let mut readable = json!(T::default());
+    for (field, value) in document.as_object().into_iter().flatten() {
+        let mut candidate = json!(T::default());
+        candidate[field] = value.clone();
+        if T::deserialize(candidate).is_ok() {
+            readable[field] = value.clone();
+        }
+    }
+    T::deserialize(readable).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use aedile_clock::UnixMillis;
+
+    use super::*;
+    use crate::model::status::Role;
+
+    #[test]
+    fn an_unreadable_field_does_not_hide_the_others() {
+        let heartbeat = Heartbeat::of(&NodeRecord {
+            node: "a".to_owned(),
+            started: UnixMillis(0),
+            seen: UnixMillis(0),
+            version: "9.0.0".to_owned(),
+            applied_index: 0,
+            status: json!({
+                "role": "holder",
+                "backlog": "another format",
+                "plugins": [{"name": "job", "revision": 4, "wanted": {"state": "later-word"}}],
+            }),
+        });
+        assert_eq!(heartbeat.status.role, Role::Holder);
+        let plugin = heartbeat.plugin("job").expect("the plugin");
+        assert_eq!(plugin.revision, Some(4));
+        assert_eq!(plugin.wanted, None);
+    }
+}

@@ -1,0 +1,151 @@
+//! Ends the requests that will never run, and clears ended ones from the replicated state.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use aedile_clock::{BootInstant, watch};
+
+use super::requests::QueueOwner;
+use crate::control::requested::finish::{self, KeyWriter as _};
+use crate::control::requested::queue;
+use crate::control::{self, ControlError};
+use crate::model::error::chain;
+use crate::model::heartbeat::Heartbeat;
+use crate::model::status::PluginState;
+use crate::source::PluginSet;
+
+const INTERVAL: Duration = Duration::from_secs(1);
+/// How long no node may have a plugin before its requests are cancelled. A node may be
+/// restarting, or compiling the file.
+const ABSENCE: Duration = Duration::from_secs(120);
+/// How long the history may refuse outcomes before they are dropped. A node needs no privilege
+/// on that table, and the state must not grow without it.
+const HISTORY_OUTAGE: Duration = Duration::from_secs(600);
+
+pub(super) const FILE_REMOVED: &str = "the plugin's file was removed";
+
+pub(super) struct Sweep<'a> {
+    owner: &'a QueueOwner,
+    /// Since when this node has lacked each plugin that has requests.
+    absent: BTreeMap<String, BootInstant>,
+    history_failing_since: Option<BootInstant>,
+}
+
+/// Sweeps until the term ends. A round without requests makes no queries.
+pub(super) async fn sweep_requests(owner: &QueueOwner, set: watch::Receiver<Arc<PluginSet>>) {
+    let mut sweep = Sweep::new(owner);
+    let rounds = async {
+        loop {
+            let now = set.borrow().clone();
+            sweep.round(&now).await;
+            owner.clock.sleep(INTERVAL).await;
+        }
+    };
+    // Every step is fenced or can be repeated, so a round may end anywhere.
+    owner.stop.run_until_cancelled(rounds).await;
+}
+
+impl<'a> Sweep<'a> {
+    pub(super) fn new(owner: &'a QueueOwner) -> Self {
+        Self {
+            owner,
+            absent: BTreeMap::new(),
+            history_failing_since: None,
+        }
+    }
+
+    pub(super) async fn round(&mut self, set: &PluginSet) {
+        let view = self.owner.log().view();
+        let plugins = queue::plugins(&view.state);
+        self.absent
+            .retain(|name, _| plugins.contains(name.as_str()));
+        for plugin in plugins {
+            let enabled = set
+                .plugins
+                .get(plugin)
+                .filter(|loaded| loaded.settings.enabled);
+            if enabled.and_then(|loaded| loaded.settings.lease.as_ref())
+                != self.owner.lease.as_ref()
+            {
+                continue;
+            }
+            if let Err(error) = self.sweep(set, plugin).await {
+                tracing::warn!(
+                    plugin,
+                    error = chain(&error),
+                    "failed to update requested runs"
+                );
+            }
+        }
+    }
+
+    async fn sweep(&mut self, set: &PluginSet, plugin: &str) -> Result<(), ControlError> {
+        let owner = self.owner;
+        let view = owner.log().view();
+        let is_gone = self.is_gone(set, plugin).await?;
+        if is_gone || !set.orphaned_requests.is_empty() {
+            let orphaned = queue::pending(&view.state, plugin)
+                .filter(|request| is_gone || set.orphaned_requests.contains(&request.key))
+                .filter(|request| request.cancellation(&view.state).is_none());
+            owner
+                .write(
+                    orphaned
+                        .map(|request| request.cancel(FILE_REMOVED))
+                        .collect(),
+                )
+                .await?;
+        }
+        finish::end_cancelled(owner, plugin).await?;
+        let view = owner.log().view();
+        let mut deletes = Vec::new();
+        for id in finish::ended_ids(&view.state, plugin) {
+            match finish::archive(owner.log(), &view.state, &id).await {
+                Ok(()) => self.history_failing_since = None,
+                Err(error) => {
+                    let now = owner.clock.boot();
+                    let since = *self.history_failing_since.get_or_insert_with(|| {
+                        tracing::warn!(
+                            plugin,
+                            error = chain(&error),
+                            "failed to record a requested run"
+                        );
+                        now
+                    });
+                    if now.since(since) < HISTORY_OUTAGE {
+                        break;
+                    }
+                    tracing::warn!(id, "dropping an outcome that the history does not accept");
+                }
+            }
+            deletes.extend(finish::forget(&view.state, &id));
+        }
+        owner.write(deletes).await
+    }
+
+    /// Whether a plugin's file was removed while this node was not watching.
+    async fn is_gone(&mut self, set: &PluginSet, plugin: &str) -> Result<bool, ControlError> {
+        let log = self.owner.log();
+        let is_deployed = || {
+            control::latest(&log.view().state, plugin)
+                .is_some_and(|it| !it.is_ok_and(|it| it.record.removed))
+        };
+        if set.has(plugin) || is_deployed() {
+            self.absent.remove(plugin);
+            return Ok(false);
+        }
+        let now = self.owner.clock.boot();
+        if now.since(*self.absent.entry(plugin.to_owned()).or_insert(now)) < ABSENCE {
+            return Ok(false);
+        }
+        self.absent.remove(plugin);
+        let since = log.database_now().await?.0 - ABSENCE.as_millis() as i64;
+        let mut nodes = log.records().nodes().await?;
+        nodes.retain(|node| node.seen.0 >= since);
+        Ok(nodes.iter().all(|node| {
+            Heartbeat::of(node)
+                .plugin(plugin)
+                .is_none_or(|it| it.state == PluginState::Absent)
+        }))
+    }
+}
