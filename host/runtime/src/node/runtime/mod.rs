@@ -11,7 +11,7 @@ use aedile_engine::Engine;
 use aedile_lease::{Freezer, Keeper};
 use aedile_log::Log;
 use aedile_storage::Store;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, LocalBoxFuture};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
@@ -185,7 +185,7 @@ impl Runtime {
         services: Services,
         wait: Option<Duration>,
         stop: CancellationToken,
-    ) -> BoxFuture<'static, Result<WithReclaimed<Outcome>, RuntimeError>> {
+    ) -> LocalBoxFuture<'static, Result<WithReclaimed<Outcome>, RuntimeError>> {
         Box::pin(async move {
             let set = match open(
                 &options,
