@@ -8,3 +8,7 @@ mod release_4f33a1e {
 mod release_c876ba0 {
     include!("../../../tests/compat/released/c876ba0/sdk-api.rs.in");
 }
+
+mod release_946db57 {
+    include!("../../../tests/compat/released/946db57/sdk-api.rs.in");
+}
