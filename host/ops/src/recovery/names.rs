@@ -29,6 +29,12 @@ fn text_at(record: &[u8], at: usize) -> Option<(&str, usize)> {
     Some((str::from_utf8(text).ok()?, at + 4 + text.len()))
 }
 
+/// The optional number at `at`: a flag and eight bytes.
+fn optional_at(record: &[u8], at: usize) -> Option<Option<i64>> {
+    let (flag, value) = record.get(at..)?.split_first()?;
+    Some(Some(i64::from_be_bytes(*value.first_chunk()?)).filter(|_| *flag == 1))
+}
+
 /// The stream in a name or partition record of any version.
 pub(super) fn stream_of(record: &[u8]) -> Option<StreamId> {
     Some(StreamId(u64::from_be_bytes(
@@ -42,6 +48,12 @@ pub(super) fn topic_of(record: &[u8]) -> Option<(u128, &str)> {
         u128::from_be_bytes(*record.get(1..)?.first_chunk()?),
         text_at(record, 17)?.0,
     ))
+}
+
+/// The number of partitions in a topic record of any version.
+pub(super) fn partition_count(record: &[u8]) -> Option<u32> {
+    let (_, at) = text_at(record, 17)?;
+    Some(u32::from_be_bytes(*record.get(at..)?.first_chunk()?))
 }
 
 /// The topic and the partition in a partition's key.
@@ -126,11 +138,7 @@ fn revive(
     (deadline_at, sealed_at): (usize, usize),
     now: i64,
 ) -> Option<(Vec<u8>, bool)> {
-    let optional = |at: usize| {
-        let (flag, value) = record.get(at..)?.split_first()?;
-        Some(Some(i64::from_be_bytes(*value.first_chunk()?)).filter(|_| *flag == 1))
-    };
-    let (ttl, expiry) = (optional(at)?, optional(at + 9)?);
+    let (ttl, expiry) = (optional_at(&record, at)?, optional_at(&record, at + 9)?);
     let expired = expiry.is_some_and(|expiry| expiry <= now);
     let restarted = ttl.map(|seconds| now.saturating_add(seconds.saturating_mul(1000)));
     let deadline = expiry.filter(|_| !expired).or(restarted).unwrap_or(0);
@@ -142,6 +150,33 @@ fn revive(
         record[at + 9..at + EXPIRY_BYTES].fill(0);
     }
     Some((record, expired))
+}
+
+/// The name and topic records whose TTL must start again at `now`. Their deadlines date from the
+/// backup, and PicoMQ deletes a stream as soon as it finds that one has passed.
+pub(super) fn restarted_ttls(state: &State, now: i64) -> Records {
+    let restart = |(key, record): (&str, &[u8])| {
+        let (at, deadline_at) = if key.starts_with('/') {
+            let (_, at) = text_at(record, 9).filter(|_| record[0] == STREAM_VERSION)?;
+            (at, at + EXPIRY_BYTES + 1)
+        } else {
+            let is_known = |_: &_| (1..=NEWEST_TOPIC_VERSION).contains(&record[0]);
+            let (_, at) = text_at(record, text_at(record, 17).filter(is_known)?.1 + 4)?;
+            (at, at + EXPIRY_BYTES)
+        };
+        let (None, Some(ttl)) = (optional_at(record, at + 9)?, optional_at(record, at)?) else {
+            return None;
+        };
+        let mut record = record.to_vec();
+        let deadline: &mut [u8; 8] = record.get_mut(deadline_at..)?.first_chunk_mut()?;
+        let restarted = now.saturating_add(ttl.saturating_mul(1000));
+        *deadline = restarted.max(i64::from_be_bytes(*deadline)).to_be_bytes();
+        Some((key.to_owned(), record))
+    };
+    let records = state
+        .kv_scan("/", None)
+        .chain(state.kv_scan("topic/", None));
+    records.filter_map(restart).collect()
 }
 
 /// The records that give a stream a new name, in the layout that the cluster uses.
@@ -181,8 +216,8 @@ pub(super) fn new_name(
         if dialect.is_prerelease() {
             return Ok(vec![(name.to_owned(), record)]);
         }
-        // No external id, and no Kafka producers.
-        record.extend([0; 16 + 4 + 8]);
+        // No external id, Kafka producers, schema or Kafka topic. Earlier releases ignore the rest.
+        record.extend([0; 16 + 4 + 8 + 4 + 1 + 4]);
         return Ok(vec![
             (index_key(stream), name.into()),
             (name.to_owned(), record),
@@ -242,6 +277,12 @@ mod tests {
     }
 
     #[test]
+    fn new_name_has_every_field_of_picomq_0_1_1() {
+        let record = record(Dialect::Kafka);
+        assert_eq!(record[text_at(&record, 9).unwrap().1..], [0; 73]);
+    }
+
+    #[test]
     fn ttl_restarts_and_a_seal_and_a_past_expiry_are_removed() {
         let optional = |value: i64| [&[u8::from(value > 0)][..], &value.to_be_bytes()].concat();
         let (name, topic) = (record(Dialect::Kafka), record(Dialect::Retention));
@@ -261,6 +302,15 @@ mod tests {
                 1 => revived_name(&record, 1000),
                 _ => revived_topic(&record, "/a/b", 1000),
             };
+            let restored = |value: Vec<u8>| {
+                let (mut state, key) =
+                    (State::new(), ["topic/a.b", "/a/b"][sealed_flag].to_owned());
+                state.apply(&Command::PutKv { key, value }).unwrap();
+                restarted_ttls(&state, 1000).pop().map(|(_, record)| record)
+            };
+            assert_eq!(restored(with(60, 0, 5)), Some(with(60, 0, 61_000)));
+            assert_eq!(restored(with(60, 0, 99_000)), Some(with(60, 0, 99_000)));
+            assert_eq!(restored(with(0, 900, 900)), None);
             let mut sealed = with(0, 0, 0);
             sealed[at + EXPIRY_BYTES + 8 * (1 - sealed_flag)] = 1;
             assert_eq!(revived(sealed), Ok((with(0, 0, 0), false)));

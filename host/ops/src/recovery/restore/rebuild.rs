@@ -369,6 +369,9 @@ impl Rebuild<'_> {
             );
             self.repair
                 .set_key(GENERATION_KEY, Some(generation.to_string().as_bytes()));
+            for (key, record) in names::restarted_ttls(base, self.evidence.now) {
+                self.repair.set_key(&key, Some(&record));
+            }
             // The store may have a new address, so nodes verify it again.
             self.repair.set_key(STORE_KEY, None);
         } else {
