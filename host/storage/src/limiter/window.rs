@@ -2,6 +2,9 @@
 
 /// The minimum fraction of the configured concurrency.
 const MIN_SHARE: f64 = 1.0 / 64.0;
+/// The fraction to start with. By default that is three bulk deletes, whose 3000 keys fit in the
+/// 3500 that a partition of S3 takes per second.
+const INITIAL_SHARE: f64 = 1.0 / 4.0;
 
 /// A congestion window, as a fraction of the configured concurrency. It doubles every round
 /// trip until the store throttles, then halves and grows by one request per round trip.
@@ -15,7 +18,7 @@ pub(super) struct Window {
 impl Window {
     pub(super) fn new() -> Self {
         Self {
-            share: MIN_SHARE,
+            share: INITIAL_SHARE,
             slow_start: true,
         }
     }
@@ -65,11 +68,11 @@ mod tests {
     fn it_starts_slowly_halves_and_grows_back() {
         let mut window = Window::new();
         let mut seen = vec![window.concurrency(32)];
-        for _ in 0..5 {
+        for _ in 0..2 {
             round(&mut window, 32);
             seen.push(window.concurrency(32));
         }
-        assert_eq!(seen, [1, 2, 4, 8, 16, 32], "doubled with each round trip");
+        assert_eq!(seen, [8, 16, 32], "doubled with each round trip");
         window.halve();
         assert_eq!(window.concurrency(32), 16);
         window.halve();
