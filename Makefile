@@ -19,7 +19,7 @@ CONTRACT = --test contract
 CLI = --test cli
 INTEGRATION = --test isolation --test compile --test admin --test e2e --test service
 SLOW = --test examples --test runs
-# Tests that need a server or a tool are marked `#[ignore]`. Only `make chaos` runs `chaos::`.
+# Tests that need a server, a tool or optimisation are marked `#[ignore]`. Only `make chaos` runs `chaos::`.
 EVERY = --include-ignored --skip chaos::
 # The modules of `admin` and `e2e` that need a browser or deployment tools.
 ECOSYSTEM = browser:: monitoring:: containers:: install:: schema::generated
@@ -132,7 +132,7 @@ simulation: export AEDILE_SIM_SEEDS ?= 2000
 simulation: export RUSTFLAGS += --cfg aedile_fault_injection
 simulation:
 	AEDILE_SIM_SEEDS= $(SIMULATE) --test mutants
-	$(SIMULATE) --test simulation -- --nocapture seeds::
+	$(SIMULATE) --test simulation -- --include-ignored --nocapture seeds::
 
 conformance:
 	$(TEST) --test conformance -- --nocapture

@@ -80,8 +80,9 @@ impl Nodes {
             return adopted;
         };
         let mut exceptions = Vec::new();
-        for (name, value) in &own.values {
-            match theirs.values.get(name) {
+        let their_settings = theirs.settings();
+        for (name, value) in &own.settings() {
+            match their_settings.get(name) {
                 Some(other) if other == value => {}
                 Some(Some(other)) if !is_own(name) => {
                     adopted.values.insert(name.clone(), other.clone());
@@ -120,7 +121,7 @@ impl Nodes {
     /// Describes the values that the leader runs with, and how `own` differs.
     pub(crate) fn describe(&self, own: &NodeConfig) -> String {
         let leader = self.leader();
-        let values = &leader.map_or(own, |(_, config)| config).values;
+        let values = leader.map_or(own, |(_, config)| config).settings();
         let values: Vec<_> = SHARED
             .iter()
             .filter_map(|&name| Some(format!("--{name} {}", shown(values.get(name)?))))
@@ -143,7 +144,7 @@ impl Nodes {
         for name in SHARED {
             let values = self
                 .contenders()
-                .filter_map(|(node, config)| Some((node, shown(config.values.get(name)?))));
+                .filter_map(|(node, config)| Some((node, shown(config.settings().get(name)?))));
             warnings.extend(groups(values).map(|groups| {
                 format!("nodes differ in --{name}: {groups}; each leader uses its own value")
             }));

@@ -100,7 +100,6 @@ pub mod internal {
         GENERATION_KEY, Header, counters, decode, encode_snapshot, generation,
     };
     pub use crate::capability::parts::PARTS_BLOCKED;
-    pub use crate::capability::parts::record::recorded_parts;
     pub use crate::control::cluster_plugins::{ClusterPlugin, RunningSettings, cluster_plugins};
     pub use crate::control::confirm::write_keys;
     pub use crate::control::health::knows_state;
@@ -113,6 +112,7 @@ pub mod internal {
     pub use crate::control::state_version::{
         key as state_version_key, read as state_version, write as put_state_version,
     };
+    pub use crate::guard::composites::{RecordedParts, recorded_parts};
     pub use crate::guard::keys::{MAX_KEY_BYTES, PLUGINS as PLUGIN_KEYS};
     pub use crate::guard::store::record::KEY as STORE_KEY;
     pub use crate::guard::usage::describe::describe_uncatalogued;

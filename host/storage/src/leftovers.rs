@@ -211,12 +211,13 @@ impl Store {
     }
 
     /// Aborts an upload or permanently deletes a noncurrent version, with one request.
-    /// Refuses current versions, and keys of anything but data objects and the write-ahead log.
+    /// Refuses current versions, and keys of anything but data objects, the write-ahead log and
+    /// Aedile's own files.
     pub async fn remove_leftover(&self, entry: &Leftover, gate: Gate<'_>) -> DeleteOutcome {
         // Without an id, the request would delete the object itself.
         let known = matches!(
             (key_kind(&entry.key), entry.kind),
-            (KeyKind::Data(_), _) | (KeyKind::Wal, LeftoverKind::Version)
+            (KeyKind::Data(_), _) | (KeyKind::Wal | KeyKind::Module, LeftoverKind::Version)
         );
         if entry.id.is_empty() || entry.current || !known {
             return DeleteOutcome::Denied(

@@ -245,6 +245,30 @@ async fn wal_versions_need_their_own_grace_and_a_purged_delete_counts_once() {
     assert_eq!(bucket.aedile(0, "status")["reclaimed"]["objects"], 2);
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn own_files_lose_their_noncurrent_versions_and_can_be_purged_despite_a_folder_marker() {
+    let bucket = Bucket::new(1).await;
+    bucket.set_versioning("Enabled").await;
+    let (deleted, replaced) = ("aedile/data/notes/old", "aedile/data/notes/report");
+    for key in [deleted, replaced, replaced] {
+        bucket.put(key).await;
+    }
+    bucket.server.send("DELETE", deleted, b"").await;
+    bucket.aedile(0, "run --until-idle");
+    bucket.outlast_grace().await;
+    assert_eq!(bucket.plan("--enable versions --version-grace 1h"), [0, 0]);
+    let before = bucket.current().await;
+    bucket.aedile(0, "run --until-idle --enable versions --version-grace 1s");
+    assert_eq!(bucket.keys(Version).await, BTreeSet::new());
+    assert_eq!(bucket.current().await, before);
+
+    bucket.server.put("aedile/data/", b"").await;
+    let warnings = bucket.aedile(0, "uninstall --purge --yes")["warnings"].to_string();
+    assert!(warnings.contains("noncurrent versions"), "{warnings}");
+    let left = bucket.store.list("aedile/", None, 10).await.unwrap();
+    assert!(left.iter().all(|it| it.key.ends_with('/')), "{left:?}");
+}
+
 /// A guest that passes these entries to a function, claiming that each is old and eligible.
 fn removing_guest(
     interface: &str,

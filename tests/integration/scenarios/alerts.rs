@@ -357,6 +357,7 @@ fn unreadable_row_raises_alerts() {
 }
 
 #[test]
+#[ignore = "slow without optimisation"]
 fn node_that_keeps_restarting_raises_an_alert() {
     let mut node = healthy("");
     for _ in 0..8 {

@@ -80,7 +80,8 @@ fn plan_and_usage_take_the_leaders_settings_unless_they_are_given() {
     assert_eq!(plan["totals"]["deletes"], 1);
     let own = "uses its own --min-age (0s here, 1d there)";
     assert_says(&plan["settings"].to_string(), own);
-    assert_says(&cluster.aedile(0, "check"), own);
+    let unset = "uses its own --min-age (unset here, 1d there)";
+    assert_says(&cluster.aedile(0, "check"), unset);
     cluster.abandon(STREAM, 0..1);
     let usage = cluster.json(0, "usage");
     assert_says(
@@ -114,7 +115,7 @@ fn nodes_that_differ_are_reported() {
         let output = cluster.aedile(0, command);
         for difference in [
             "version: 0.1.0 on old",
-            "--min-age: 0s on b and old, 1d on a",
+            "--min-age: 0s on old, 1d on a, unset on b",
             "--orphan-grace: 1d on a, 2d on b",
             "--upload-grace: 1d on a, 2h on b",
             "--version-grace: 35d on a, unset on b",

@@ -122,10 +122,59 @@ fn usage_and_explain_show_the_trash() {
     let (stream, parts) = cluster.commit(2);
     cluster.link(stream, &parts);
     cluster.leading("anna", "");
-    cluster.wait_for_key("aedile/composites");
+    cluster.wait_until("it is recorded", |sim| !sim.record_files().is_empty());
     cluster.delete(stream);
     cluster.advance(std::time::Duration::from_secs(90));
     let notes = cluster.json(0, "usage")["notes"].to_string();
     assert!(notes.contains("the trash has 2 of"), "{notes}");
     cluster.prints(&format!("explain {}", parts[0].0), "trash");
+}
+
+#[test]
+fn usage_follows_the_leaders_window_and_orphans_respect_the_trash() {
+    let mut cluster = Cluster::new(aedile_state::Dialect::Base, 3);
+    let (stream, parts) = cluster.commit(2);
+    let composite = cluster.link(stream, &parts);
+    let orphans = "run --until-idle --enable orphans --orphan-grace 0s --orphan-breaker-count 0";
+    cluster.aedile(0, orphans);
+    cluster.delete(stream);
+    cluster.clean(&[composite]);
+    let trash = |cluster: &mut Cluster| {
+        let usage = cluster.json(0, "usage");
+        assert_eq!(usage["categories"]["orphaned"]["reclaimable_bytes"], 0);
+        let notes = usage["notes"].as_array().unwrap().iter();
+        let mut notes = notes.map(ToString::to_string);
+        notes
+            .find(|note| note.contains("the trash has 2 of"))
+            .unwrap()
+    };
+    cluster.aedile(0, orphans);
+    assert_eq!(cluster.stored(&parts), parts);
+    let day = trash(&mut cluster);
+    cluster.aedile(0, "run --until-idle --min-age 3d");
+    assert!(trash(&mut cluster) > day, "it expires later");
+    cluster.advance(aedile_tests_sim::plan::TRASH);
+    cluster.aedile(0, "run --until-idle --min-age 0s");
+    assert_eq!(cluster.stored(&parts), []);
+}
+
+#[test]
+fn a_hold_on_a_missing_object_is_reported_when_it_blocks_parts() {
+    let mut cluster = Cluster::new(aedile_state::Dialect::Base, 3);
+    let (stream, parts) = cluster.commit(2);
+    let composite = cluster.link(stream, &parts);
+    cluster.aedile(0, "run --until-idle");
+    let missing = cluster.reserve();
+    cluster.aedile(0, &format!("hold add {missing}"));
+    cluster.trim(stream, 2);
+    cluster.destroy_without_parts(stream, composite);
+    let output = cluster.aedile(6, "run --until-idle");
+    assert!(
+        output.contains(&format!("held object {missing}")),
+        "{output}"
+    );
+    assert_eq!(cluster.stored(&parts), parts);
+    cluster.aedile(0, &format!("hold rm {missing}"));
+    cluster.aedile(0, "run --until-idle");
+    assert_eq!(cluster.stored(&parts), []);
 }

@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::plan::Plan;
 use crate::run::{Outcome, run};
+use crate::script::trash;
 
 /// Events that must occur in a long campaign, so that no invariant holds merely because it
 /// was never exercised.
@@ -90,17 +91,20 @@ pub enum Suite {
     Faults,
     /// [`Plan::with_commands`].
     Commands,
+    /// Merges, trims, deletes, holds and undeletes of streams with composites.
+    Trash,
 }
 
 impl Suite {
     /// All suites.
-    pub const ALL: [Self; 2] = [Self::Faults, Self::Commands];
+    pub const ALL: [Self; 3] = [Self::Faults, Self::Commands, Self::Trash];
 
     /// The beginning of its test's name.
     pub fn name(self) -> &'static str {
         match self {
             Self::Faults => "random_faults",
             Self::Commands => "random_commands",
+            Self::Trash => "random_deletions",
         }
     }
 
@@ -109,6 +113,14 @@ impl Suite {
         match self {
             Self::Faults => Plan::of(seed),
             Self::Commands => Plan::with_commands(seed),
+            Self::Trash => trash::plan(seed),
+        }
+    }
+
+    fn run(self, plan: &Plan, told: bool) -> Outcome {
+        match self {
+            Self::Faults | Self::Commands => run(plan, told),
+            Self::Trash => trash::run(plan),
         }
     }
 
@@ -116,6 +128,7 @@ impl Suite {
         match self {
             Self::Faults => &KINDS,
             Self::Commands => &COMMAND_KINDS,
+            Self::Trash => &trash::KINDS,
         }
     }
 }
@@ -185,7 +198,7 @@ fn shrink(suite: Suite, plan: Plan, violation: (Duration, String)) -> (Plan, (Du
             let mut fewer = kept.clone();
             fewer.drain(start..(start + size).min(kept.len()));
             let plan = suite.plan(seed).keep(&fewer);
-            if let Some(violation) = run(&plan, false).violation {
+            if let Some(violation) = suite.run(&plan, false).violation {
                 found = (plan, violation);
                 kept = fewer;
                 shorter = true;
@@ -286,7 +299,7 @@ pub fn share(suite: Suite, first: u64, end: u64, step: usize) -> Ended {
         if told {
             eprintln!("seed {seed}");
         }
-        ended.add(seed, run(&plan(suite, seed), told));
+        ended.add(seed, suite.run(&plan(suite, seed), told));
         if ended.failures.len() >= ENOUGH {
             break;
         }

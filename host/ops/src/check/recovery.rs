@@ -157,7 +157,7 @@ fn reach(
         LeasePolicy::OnRequest => "set --min-age with --take-over, or enable bucket versioning",
         _ => "enable bucket versioning, because PicoMQ's own cleaner deletes the rest at once",
     };
-    let shared = "reaches only records in objects that a live stream shares";
+    let shared = "reaches only records in objects that a live stream shares, or in the trash";
     match versioned {
         Some(true) => (
             "reaches every record until its noncurrent version expires".to_owned(),

@@ -76,13 +76,21 @@ impl Cluster {
         let blocks = |it: &LeaseStatus| {
             it.frozen.is_some() || (it.last_holder == RESERVED && it.left_ms > 0)
         };
-        let report = Uninstalled {
+        let mut report = Uninstalled {
             written: request.write,
             removed: selection.totals,
             tables: internal::own_tables(reader).await?,
             releases_lease: leases.iter().any(blocks),
             warnings: warnings(&view),
         };
+        if let Some(store) = &store
+            && store.may_have_versions().await == Some(true)
+        {
+            report.warnings.push(format!(
+                "the bucket keeps deleted files as noncurrent versions; expire those below \
+                 `{OWN_PREFIX}` with a lifecycle rule"
+            ));
+        }
         if request.write && selection.totals != Removed::default() {
             let log = self.open_log().await?;
             let check = async || require_unused(reader, &log.view()).await.map(drop);

@@ -10,7 +10,7 @@ use crate::control::{NodeConfig, builtin_record};
 use crate::model::options::{Builtin, RuntimeOptions};
 
 /// How long the leaked parts of a deleted stream are kept by default.
-pub(crate) const DEFAULT_TRASH: Duration = Duration::from_hours(24);
+const DEFAULT_TRASH: Duration = Duration::from_hours(24);
 
 /// Optional outside services. The default has none.
 #[derive(Clone, Debug, Default)]
@@ -92,6 +92,7 @@ impl Services {
         NodeConfig {
             contends: options.contends,
             values: values.map(|(name, value)| (name.to_owned(), value)).into(),
+            has_trash: options.min_age.is_zero() && !self.trash(options.min_age).is_zero(),
             plugins: standby.chain(loaded).collect(),
         }
     }

@@ -22,6 +22,8 @@ pub struct NodeConfig {
     pub contends: bool,
     /// Settings by the name of their flag, in the syntax of that flag. `None` is unset.
     pub values: BTreeMap<String, Option<String>>,
+    /// Whether it keeps a trash because `--min-age` is unset. `values` has `0ms` either way.
+    pub(crate) has_trash: bool,
     /// The configured settings of the built-in plugins. `None` is too large to report.
     pub plugins: BTreeMap<String, Option<Record>>,
 }
@@ -32,6 +34,16 @@ impl NodeConfig {
         Self::in_heartbeat(&Heartbeat::of(node))
     }
 
+    /// Like [`Self::values`], but `--min-age` is `None` if it is unset. Unlike `0s`, that keeps
+    /// a trash.
+    pub fn settings(&self) -> BTreeMap<String, Option<String>> {
+        let mut values = self.values.clone();
+        if let Some(min_age) = values.get_mut("min-age").filter(|_| self.has_trash) {
+            *min_age = None;
+        }
+        values
+    }
+
     pub(super) fn in_heartbeat(heartbeat: &Heartbeat) -> Self {
         Self::deserialize(&heartbeat.config).unwrap_or_else(|_| {
             let window = heartbeat.status.undelete_window.unwrap_or_default();
@@ -39,7 +51,7 @@ impl NodeConfig {
             Self {
                 contends: heartbeat.status.role != Role::Ineligible,
                 values: [("min-age".to_owned(), Some(min_age))].into(),
-                plugins: BTreeMap::new(),
+                ..Self::default()
             }
         })
     }

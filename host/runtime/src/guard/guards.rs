@@ -9,10 +9,11 @@ use aedile_state::{Changes, Command, ObjectId, Operation, State};
 use tokio_util::task::TaskTracker;
 
 use super::append_budget::AppendBudgets;
+use super::composites::Delays;
 use super::delete::DeleteState;
 use super::holds::{HoldFilter, RetentionRules, unread_held_objects};
 use super::ledger::Ledger;
-use super::link_cache::LinkCache;
+use super::link_loader::LinkLoader;
 use super::{
     DeferredDeletes, Deletion, OrphanOptions, OrphanSweeper, StoreTrust, WITHOUT_GUARD, Window,
     term,
@@ -84,7 +85,7 @@ pub(crate) struct Guards<B> {
     pub(crate) services: Services,
     pub(crate) append_budgets: AppendBudgets,
     pub(super) holds: HoldFilter,
-    pub(crate) links: LinkCache,
+    pub(crate) links: LinkLoader,
     pub(super) deletes: DeleteState,
 }
 
@@ -117,7 +118,7 @@ impl<B: Backend> Guards<B> {
             services: Services::default(),
             append_budgets: AppendBudgets::new(None),
             holds: HoldFilter::default(),
-            links: LinkCache::default(),
+            links: LinkLoader::default(),
             deletes: DeleteState::default(),
         }
     }
@@ -171,7 +172,7 @@ impl<B: Backend> Guards<B> {
     /// An object must then pass the checks in both. That is enough: a new composite links only
     /// objects that were live, reserved, unallocated or linked by a live composite just before.
     pub(crate) async fn final_views(&self) -> Result<(Option<Arc<View>>, Arc<View>), BackendError> {
-        self.parts.preload(self).await;
+        self.links.preload(&self.backend).await;
         let mut linked: Option<Arc<View>> = None;
         for round in 0..ROUNDS {
             self.authority()?;
@@ -229,6 +230,13 @@ impl<B: Backend> Guards<B> {
     /// The holds in `state`.
     pub(crate) fn holds(&self, state: &State) -> Arc<Holds> {
         self.holds.of(state)
+    }
+
+    /// How long this node keeps bytes that nothing refers to.
+    pub(crate) fn delays(&self) -> Delays {
+        let window = self.window.length();
+        let trash = self.services.trash(window);
+        Delays { window, trash }
     }
 
     /// The holds in `state` and the current cutoff of the undelete window.

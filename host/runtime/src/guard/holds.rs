@@ -1,4 +1,4 @@
-//! Retains marked objects that are protected by an operator hold or the undelete window.
+//! Supplies what [`Protections`] needs to know about holds, and releases those that expire.
 //!
 //! Retention is neither a conflict nor a failure. Retained marks are hidden from plugins,
 //! and deletes of them are refused.
@@ -17,7 +17,9 @@ use aedile_state::{ObjectId, Operation, State, StreamId};
 use aedile_storage::{Contents, StorageError, Store};
 
 use super::links::LinkState;
-use super::{Item, LinkIndex, READ_CONCURRENCY, item, term};
+use super::{
+    Basis, Item, LinkIndex, Protection, Protections, READ_CONCURRENCY, Streams, item, term,
+};
 use crate::backend::{Backend, BackendError};
 use crate::control::hold::{HoldIndex, Holds, holds, release};
 use crate::model::lock;
@@ -26,25 +28,6 @@ use crate::model::lock;
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(10);
 /// Objects read between lease checks.
 const BATCH: usize = 512;
-
-/// Why a marked object is retained.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum RetainReason {
-    /// An operator hold protects it.
-    Held(String),
-    /// Its mark is within the undelete window.
-    UndeleteWindow,
-}
-
-impl RetainReason {
-    /// The message for operators.
-    pub(super) fn text(self) -> String {
-        match self {
-            Self::Held(text) => text,
-            Self::UndeleteWindow => "the mark is within the undelete window (--min-age)".to_owned(),
-        }
-    }
-}
 
 /// Caches which marked objects contain data from held streams.
 #[derive(Debug, Default)]
@@ -56,89 +39,37 @@ pub(super) struct HeldStreamCache {
     /// Objects that are not in the store.
     absent: HashSet<ObjectId>,
     /// Objects with such data, or with an unreadable index.
-    held: HashMap<ObjectId, Owner>,
-}
-
-#[derive(Clone, Debug)]
-enum Owner {
-    Stream(StreamId),
-    Unknown(String),
+    held: HashMap<ObjectId, Streams>,
 }
 
 /// The holds of one view and the cutoff of the undelete window.
 #[derive(Clone, Debug)]
 pub(super) struct RetentionRules {
     holds: Arc<Holds>,
-    ripe: u64,
-}
-
-/// The reason for a hold on the object, on a composite that links it, or on an unreadable
-/// object that may link it.
-pub(super) fn object_hold(
-    holds: &Holds,
-    state: &State,
-    links: &LinkIndex,
-    id: ObjectId,
-) -> Option<String> {
-    if holds.objects.is_empty() {
-        return None;
-    }
-    let reason = |id| holds.objects.get(&id);
-    let mut known = std::iter::once(id).chain(links.linking(id));
-    known.find_map(reason).cloned().or_else(|| {
-        let reason = links.may_link(state, id).find_map(reason)?;
-        Some(format!(
-            "a held object that cannot be read may link it: {reason}"
-        ))
-    })
-}
-
-/// The reason for an [`object_hold`] on anything that a mark with this operation deletes.
-pub(super) fn mark_hold(
-    holds: &Holds,
-    state: &State,
-    links: &LinkIndex,
-    id: ObjectId,
-    operation: Operation,
-) -> Option<String> {
-    let own = object_hold(holds, state, links, id);
-    if own.is_none()
-        && operation == Operation::DeepDelete
-        && !holds.objects.is_empty()
-        && let Some(LinkState::Links(parts)) = links.known(id)
-    {
-        return parts.iter().find_map(|&part| {
-            let reason = object_hold(holds, state, links, part)?;
-            Some(format!("its part {part}: {reason}"))
-        });
-    }
-    own
+    cutoff: u64,
 }
 
 impl RetentionRules {
-    pub(super) fn new(holds: Arc<Holds>, ripe: u64) -> Self {
-        Self { holds, ripe }
+    pub(super) fn new(holds: Arc<Holds>, cutoff: u64) -> Self {
+        Self { holds, cutoff }
     }
 
-    /// Why a part of a deletable composite is retained: it is held, directly or through
-    /// another composite, or its own mark is within the undelete window.
+    /// Why a part of a deletable composite is retained.
     pub(super) fn part_reason(
         &self,
         state: &State,
         links: &LinkIndex,
         part: ObjectId,
-    ) -> Option<String> {
-        if let Some(reason) = object_hold(&self.holds, state, links, part) {
-            return Some(reason);
-        }
-        let (place, operation) = state.youngest_mark(part)?;
-        let young = place >= self.ripe && operation != Operation::KeepData;
-        young.then(|| RetainReason::UndeleteWindow.text())
+    ) -> Option<Protection> {
+        let cutoff = self.cutoff;
+        // Its streams are those of the composite, which has been checked.
+        let streams = || Streams::NONE;
+        Protections::new(state, links, &self.holds).of(part, Basis::DeepPart { cutoff }, streams)
     }
 
     /// Whether there are no holds and no undelete window.
     pub(super) fn is_empty(&self) -> bool {
-        self.ripe == u64::MAX && self.holds.is_empty()
+        self.cutoff == u64::MAX && self.holds.is_empty()
     }
 }
 
@@ -163,47 +94,24 @@ impl HoldFilter {
         state: &State,
         links: &LinkIndex,
         id: ObjectId,
-    ) -> Option<RetainReason> {
-        if retention.is_empty() {
-            return None;
-        }
-        let (place, operation) = state.youngest_mark(id)?;
-        if place >= retention.ripe {
-            return Some(RetainReason::UndeleteWindow);
-        }
-        if operation == Operation::KeepData || retention.holds.is_empty() {
-            return None;
-        }
-        let holds = &retention.holds;
-        let has_parts = matches!(links.known(id), Some(LinkState::Links(_)));
-        mark_hold(holds, state, links, id, operation)
-            .or_else(|| {
-                self.stream_hold(holds, id, has_parts && operation == Operation::DeepDelete)
-            })
-            .map(RetainReason::Held)
-    }
-
-    /// Why a stream hold protects the object. An object not yet read counts as protected.
-    fn stream_hold(&self, holds: &Holds, id: ObjectId, deletes_parts: bool) -> Option<String> {
-        let (first, reason) = holds.streams.first_key_value()?;
-        let stream_cache = lock(&self.stream_cache);
-        let known = Arc::ptr_eq(&stream_cache.streams, &holds.streams);
-        if known && stream_cache.free.contains(&id) {
-            // PicoMQ's cleaner deletes a composite without its parts.
-            return (deletes_parts && stream_cache.absent.contains(&id)).then(|| {
-                format!("{reason}, and the streams of a missing composite's parts are unknown")
-            });
-        }
-        Some(match stream_cache.held.get(&id).filter(|_| known) {
-            Some(Owner::Stream(stream)) => {
-                let reason = holds.streams.get(stream).unwrap_or(reason);
-                format!("it contains data from stream {stream}: {reason}")
+    ) -> Option<Protection> {
+        let RetentionRules { holds, cutoff } = retention;
+        let streams = || {
+            let deletes_parts = matches!(state.youngest_mark(id), Some((_, Operation::DeepDelete)))
+                && links.parts(id).is_some();
+            let cache = lock(&self.stream_cache);
+            let is_current = Arc::ptr_eq(&cache.streams, &holds.streams);
+            match cache.held.get(&id) {
+                Some(streams) if is_current => streams.clone(),
+                // PicoMQ's cleaner deletes a composite without its parts.
+                _ if is_current && deletes_parts && cache.absent.contains(&id) => {
+                    Streams::Unknown("the composite is missing, and its parts remain".to_owned())
+                }
+                _ if is_current && cache.free.contains(&id) => Streams::NONE,
+                _ => Streams::Unknown("it has not been read yet".to_owned()),
             }
-            Some(Owner::Unknown(why)) => {
-                format!("{reason}, and the object's streams cannot be determined: {why}")
-            }
-            None => format!("not yet checked for data from stream {first}: {reason}"),
-        })
+        };
+        Protections::new(state, links, holds).of(id, Basis::Mark { cutoff: *cutoff }, streams)
     }
 
     /// Determines which marked objects contain data from held streams. Sends no requests if
@@ -213,7 +121,8 @@ impl HoldFilter {
         backend: &impl Backend,
         state: &State,
     ) -> Result<(), BackendError> {
-        let streams = self.of(state).streams.clone();
+        let holds = self.of(state);
+        let streams = holds.streams.clone();
         let unread: Vec<u64> = {
             let mut stream_cache = lock(&self.stream_cache);
             if !stream_cache.streams.keys().eq(streams.keys()) {
@@ -244,22 +153,17 @@ impl HoldFilter {
                 return Ok(());
             }
             for (id, found) in found {
-                let owner = match found {
-                    // The object stays protected and is read again on the next tick.
-                    Err(_) => continue,
-                    Ok(Contents::Absent) => {
-                        stream_cache.absent.insert(ObjectId(id));
-                        None
-                    }
-                    Ok(Contents::Unreadable(why)) => Some(Owner::Unknown(why)),
-                    Ok(Contents::Streams(of)) => {
-                        let mut of = of.into_iter().map(StreamId);
-                        of.find(|id| streams.contains_key(id)).map(Owner::Stream)
-                    }
+                // After a failure, the object stays protected and is read again on the next tick.
+                let (id, Ok(contents)) = (ObjectId(id), found) else {
+                    continue;
                 };
-                match owner {
-                    None => drop(stream_cache.free.insert(ObjectId(id))),
-                    Some(owner) => drop(stream_cache.held.insert(ObjectId(id), owner)),
+                if matches!(contents, Contents::Absent) {
+                    stream_cache.absent.insert(id);
+                }
+                let found = streams_in(contents);
+                match found.hold(&holds) {
+                    None => drop(stream_cache.free.insert(id)),
+                    Some(_) => drop(stream_cache.held.insert(id, found)),
                 }
             }
         }
@@ -332,7 +236,7 @@ impl HoldFilter {
         }
         marked.extend(lock(&self.stream_cache).held.keys());
         let held = |id| match self.retain_reason(retention, state, links, id) {
-            Some(RetainReason::Held(reason)) => Some((id, state.mark(id)?.1, reason)),
+            Some(Protection::Held(reason)) => Some((id, state.mark(id)?.1, reason)),
             _ => None,
         };
         marked.into_iter().filter_map(held).collect()
@@ -353,39 +257,29 @@ pub(super) fn unread_held_objects(
         .collect()
 }
 
-/// Returns the orphans that a stream hold protects or may protect, with the reasons.
-pub(crate) async fn held_orphans(
-    backend: &impl Backend,
-    state: &State,
-    ids: &[ObjectId],
-) -> Result<HashMap<ObjectId, String>, BackendError> {
-    let held = Holds::of(state).streams;
-    if held.is_empty() {
-        return Ok(HashMap::new());
+fn streams_in(contents: Contents) -> Streams {
+    match contents {
+        Contents::Absent => Streams::NONE,
+        Contents::Streams(ids) => Streams::Known(ids.into_iter().map(StreamId).collect()),
+        Contents::Unreadable(why) => Streams::Unknown(why),
     }
-    term::until_end(backend, held_by_streams(backend.store(), &held, ids)).await
 }
 
-/// Returns the objects that contain or may contain data of the `held` streams, with the reasons.
-pub(super) async fn held_by_streams(
+/// Reads the streams of each object, if any stream is held.
+pub(crate) async fn read_streams(
     store: &Store,
-    held: &BTreeMap<StreamId, String>,
+    holds: &Holds,
     ids: &[ObjectId],
-) -> HashMap<ObjectId, String> {
+) -> HashMap<ObjectId, Streams> {
+    if holds.streams.is_empty() {
+        return HashMap::new();
+    }
     let ids: Vec<u64> = ids.iter().map(|id| id.0).collect();
     let found = store.contents_many(&ids, READ_CONCURRENCY).await;
-    let why = |found: Result<Contents, StorageError>| match found {
-        Ok(Contents::Absent) => None,
-        Ok(Contents::Streams(of)) => of
-            .into_iter()
-            .find_map(|id| held.get(&StreamId(id)))
-            .cloned(),
-        Ok(Contents::Unreadable(why)) => Some(why),
-        Err(error) => Some(error.to_string()),
-    };
+    let failed = |error: StorageError| Streams::Unknown(error.to_string());
     found
         .into_iter()
-        .filter_map(|(id, found)| Some((ObjectId(id), why(found)?)))
+        .map(|(id, found)| (ObjectId(id), found.map_or_else(failed, streams_in)))
         .collect()
 }
 

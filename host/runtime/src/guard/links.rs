@@ -2,7 +2,8 @@
 //!
 //! A composite holds no data itself. It links to other objects, its *parts*, which major
 //! compaction removes from the catalog. The composite's bytes are thus the only record that
-//! a part is still in use. Objects are immutable, so each composite is read once per term.
+//! a part is still in use. Objects are immutable, so each composite is read only once, and
+//! later terms take its links from the [record](super::composites).
 //!
 //! # Unreadable live composites
 //! PicoMQ's compaction lists a stream's committed objects, *then* reserves the composite's
@@ -16,7 +17,7 @@
 //! An unreadable composite therefore blocks only older objects that were not live when it
 //! was first found unreadable. See [`LinkIndex::holds_back`].
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,6 +25,7 @@ use aedile_clock::BootInstant;
 use aedile_state::{ObjectId, Operation, State};
 use aedile_storage::Composite;
 
+use super::composites::Record;
 use crate::control::hold::{self, Target};
 
 /// Delay before rereading an unreadable composite, which the operator may have restored.
@@ -67,10 +69,10 @@ pub struct UnreadableComposite {
 pub struct LinkIndex {
     /// The parts of each object that was read; empty for plain objects.
     read: HashMap<ObjectId, Arc<[ObjectId]>>,
-    /// The first composite that links each part.
-    first: HashMap<ObjectId, ObjectId>,
-    /// Any further composites that link each part.
-    more: HashMap<ObjectId, Vec<ObjectId>>,
+    /// Pairs of a part and a composite that links it.
+    by_part: BTreeSet<(ObjectId, ObjectId)>,
+    /// The recorded composites, whose links are never pruned.
+    pub(crate) composites: Record,
     /// Objects that could not be read.
     unread: BTreeMap<ObjectId, Unread>,
     /// The size at which the index is next pruned.
@@ -112,21 +114,18 @@ impl LinkIndex {
             });
     }
 
-    fn add(&mut self, id: ObjectId, links: Arc<[ObjectId]>) {
+    /// Records an object's parts.
+    pub(crate) fn add(&mut self, id: ObjectId, links: Arc<[ObjectId]>) {
         self.unread.remove(&id);
-        if self.read.contains_key(&id) {
-            return;
+        if !self.read.contains_key(&id) {
+            self.by_part.extend(links.iter().map(|&part| (part, id)));
+            self.read.insert(id, links);
         }
-        for &part in &*links {
-            let first = *self.first.entry(part).or_insert(id);
-            if first != id {
-                let more = self.more.entry(part).or_default();
-                if more.last() != Some(&id) {
-                    more.push(id);
-                }
-            }
-        }
-        self.read.insert(id, links);
+    }
+
+    /// The object's parts, if it has been read.
+    pub(crate) fn parts(&self, id: ObjectId) -> Option<Arc<[ObjectId]>> {
+        self.read.get(&id).cloned()
     }
 
     /// The object's link state, or `None` if no read was attempted.
@@ -191,26 +190,26 @@ impl LinkIndex {
             .collect()
     }
 
-    /// Drops objects that are not live, marked or held, if the index has grown enough. Must
-    /// not be called while an older view is still used for decisions.
+    /// Drops objects that are not live, marked, held or recorded, if the index has grown enough.
+    /// Must not be called while an older view is still used for decisions.
     pub(super) fn prune(&mut self, state: &State) {
-        let referenced = |id: &ObjectId| protects_parts(state, *id);
         if self.read.len() < self.prune_at {
             return;
         }
-        self.unread.retain(|id, _| referenced(id));
-        let read = std::mem::take(&mut self.read);
-        self.first.clear();
-        self.more.clear();
-        for (id, links) in read.into_iter().filter(|(id, _)| referenced(id)) {
-            self.add(id, links);
+        self.unread.retain(|&id, _| protects_parts(state, id));
+        let is_needed = |id| protects_parts(state, id) || self.composites.get(id).is_some();
+        for (id, parts) in self.read.extract_if(|&id, _| !is_needed(id)) {
+            for &part in &*parts {
+                self.by_part.remove(&(part, id));
+            }
         }
         self.prune_at = 2 * self.read.len() + SLACK;
     }
 
-    pub(super) fn linking(&self, part: ObjectId) -> impl Iterator<Item = ObjectId> + '_ {
-        let more = self.more.get(&part).into_iter().flatten();
-        self.first.get(&part).into_iter().chain(more).copied()
+    /// The known composites that link an object, oldest first.
+    pub(super) fn linking(&self, part: ObjectId) -> impl DoubleEndedIterator<Item = ObjectId> + '_ {
+        let pairs = (part, ObjectId(0))..=(part, ObjectId(u64::MAX));
+        self.by_part.range(pairs).map(|&(_, composite)| composite)
     }
 
     /// A live composite that links the object.

@@ -1,12 +1,13 @@
 //! Safety checks on deletes and writes, which no plugin or grant can relax.
 //!
 //! [`judge()`] decides whether the catalog allows deleting a marked object, and [`known`]
-//! whether a stored object is still referenced. A delete must also pass the parked list,
-//! operator holds, the undelete window and store verification ([`verify_store`]). The lease
-//! is checked before every request.
+//! whether a stored object is still referenced. `Protections::of` adds operator holds, the
+//! undelete window and the trash. A delete must also pass the parked list and store verification
+//! ([`verify_store`]). The lease is checked before every request.
 
 mod append_budget;
 mod clock;
+pub(crate) mod composites;
 mod decision;
 pub(crate) mod delete;
 mod guards;
@@ -16,8 +17,7 @@ mod judge;
 mod judge_tests;
 pub(crate) mod keys;
 mod ledger;
-
-mod link_cache;
+mod link_loader;
 mod links;
 #[cfg(test)]
 mod links_tests;
@@ -52,7 +52,7 @@ pub(crate) use delete::{CallLimit, Deletion, NOT_SENT, Refusal};
 pub(crate) use guards::{Guards, Item, item};
 pub(crate) use keys::KeyRule;
 pub(crate) use parking::update_parked;
-pub(crate) use protection::{Protection, Protections};
+pub(crate) use protection::{Basis, Protection, Protections, Streams};
 pub(crate) use store::StoreTrust;
 pub(crate) use store::record::confirmed_at;
 pub(crate) use window::{Window, ripe};

@@ -1,21 +1,30 @@
-//! Decides whether the catalog or a hold protects bytes that have no mark of their own: leaked
-//! parts, orphans and noncurrent versions. What is unknown is kept.
+//! Decides whether stored bytes are protected. Every path that deletes an object or one of its
+//! versions asks [`Protections::of`] just before the request. What is unknown is kept.
 
+use std::cell::OnceCell;
 use std::fmt;
+use std::time::Duration;
 
-use aedile_state::{ObjectId, State};
+use aedile_state::{ObjectId, Operation, State, StreamId};
 
+use super::composites::Delays;
 use super::{LinkIndex, LinkState, NotOrphan, known};
 use crate::control::hold::Holds;
 
 /// Why an object's bytes must be kept.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Protection {
     Referenced(NotOrphan),
     /// This live composite cannot be read, and may link the object.
     MaybeLinked(ObjectId),
     /// The links of this held object are unknown, and may include the object.
     MaybeHeld(ObjectId),
+    /// A hold covers it, for this reason.
+    Held(String),
+    /// Its mark is within the undelete window.
+    YoungMark,
+    /// It has not been unreferenced for long enough to leave the trash or the undelete window.
+    Trash,
 }
 
 impl fmt::Display for Protection {
@@ -24,7 +33,53 @@ impl fmt::Display for Protection {
             Self::Referenced(reason) => reason.fmt(f),
             Self::MaybeLinked(by) => write!(f, "the unreadable live composite {by} may link it"),
             Self::MaybeHeld(by) => write!(f, "it may be a part of the held object {by}"),
+            Self::Held(reason) => f.write_str(reason),
+            Self::YoungMark => f.write_str("the mark is within the undelete window (--min-age)"),
+            Self::Trash => f.write_str("it is in the trash or within the undelete window"),
         }
+    }
+}
+
+/// Why an object is a candidate for deletion.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Basis {
+    /// It is marked, and [`judge`](super::judge()) has checked the mark against the catalog. Marks
+    /// below `cutoff` have left the undelete window.
+    Mark { cutoff: u64 },
+    /// The same for a composite marked DeepDelete that links it.
+    DeepPart { cutoff: u64 },
+    /// Nothing has referred to it for at least `age`, at database time `now`.
+    Unreferenced {
+        age: Duration,
+        now: i64,
+        delays: Delays,
+    },
+}
+
+/// The streams that have records in an object.
+#[derive(Clone, Debug)]
+pub(crate) enum Streams {
+    Known(Vec<StreamId>),
+    /// They are unknown, for this reason.
+    Unknown(String),
+}
+
+impl Streams {
+    pub(crate) const NONE: Self = Self::Known(Vec::new());
+
+    /// The hold that covers or may cover these streams.
+    pub(crate) fn hold(&self, holds: &Holds) -> Option<Protection> {
+        let reason = match self {
+            Self::Known(streams) => streams.iter().find_map(|stream| {
+                let reason = holds.streams.get(stream)?;
+                Some(format!("it contains data from stream {stream}: {reason}"))
+            })?,
+            Self::Unknown(why) => {
+                let reason = holds.streams.values().next()?;
+                format!("its streams are unknown ({why}), and {reason}")
+            }
+        };
+        Some(Protection::Held(reason))
     }
 }
 
@@ -32,35 +87,117 @@ impl fmt::Display for Protection {
 pub(crate) struct Protections<'a> {
     state: &'a State,
     links: &'a LinkIndex,
-    /// The newest held object whose links are unknown. PicoMQ's cleaner ignores holds, so it may
-    /// be a deleted composite, and any older object may be its part.
-    unknown_hold: Option<ObjectId>,
+    holds: &'a Holds,
+    unknown_hold: OnceCell<Option<ObjectId>>,
 }
 
 impl<'a> Protections<'a> {
-    /// `links` must cover the live composites of `state`.
-    pub(crate) fn new(state: &'a State, links: &'a LinkIndex, holds: &Holds) -> Self {
-        let is_unknown = |held: &ObjectId| {
-            !state.is_live(*held)
-                && !state.is_reserved(*held)
-                && !matches!(links.known(*held), Some(LinkState::Links(_)))
-        };
+    /// `links` must cover the live and the held composites of `state`.
+    pub(crate) fn new(state: &'a State, links: &'a LinkIndex, holds: &'a Holds) -> Self {
         Self {
             state,
             links,
-            unknown_hold: holds.objects.keys().copied().rfind(is_unknown),
+            holds,
+            unknown_hold: OnceCell::new(),
         }
     }
 
-    /// Why the object must be kept. Holds on streams need its index, and are checked separately.
-    pub(crate) fn of(&self, id: ObjectId) -> Option<Protection> {
+    /// Why the object must be kept. `streams` is called only while a stream is held.
+    pub(crate) fn of(
+        &self,
+        id: ObjectId,
+        basis: Basis,
+        streams: impl FnOnce() -> Streams,
+    ) -> Option<Protection> {
+        let stream_hold = || match self.holds.streams.is_empty() {
+            true => None,
+            false => streams().hold(self.holds),
+        };
+        match basis {
+            Basis::Mark { cutoff } if cutoff == u64::MAX && self.holds.is_empty() => None,
+            Basis::Mark { cutoff } => match self.state.youngest_mark(id)? {
+                (place, _) if place >= cutoff => Some(Protection::YoungMark),
+                (_, Operation::KeepData) => None,
+                (_, operation) => {
+                    let held = self.mark_hold(id, operation).map(Protection::Held);
+                    held.or_else(stream_hold)
+                }
+            },
+            Basis::DeepPart { cutoff } => {
+                let is_young =
+                    |(place, operation)| place >= cutoff && operation != Operation::KeepData;
+                let is_young = self.state.youngest_mark(id).is_some_and(is_young);
+                let held = self.object_hold(id).map(Protection::Held);
+                held.or_else(stream_hold)
+                    .or(is_young.then_some(Protection::YoungMark))
+            }
+            Basis::Unreferenced { age, now, delays } => {
+                let is_young = || self.is_young(id, age, now, delays);
+                self.reference(id)
+                    .or_else(stream_hold)
+                    .or_else(|| is_young().then_some(Protection::Trash))
+            }
+        }
+    }
+
+    /// What refers to an object, or may.
+    fn reference(&self, id: ObjectId) -> Option<Protection> {
         if let Some(reason) = known(self.state, self.links, id) {
             return Some(Protection::Referenced(reason));
         }
         if let Some(unreadable) = self.links.holds_back(self.state, id) {
             return Some(Protection::MaybeLinked(unreadable.composite));
         }
-        let held = self.unknown_hold.filter(|held| id < *held);
-        held.map(Protection::MaybeHeld)
+        // PicoMQ's cleaner ignores holds, so a missing held object may have been a composite.
+        let is_unknown = |held: &ObjectId| {
+            !self.state.is_live(*held)
+                && !self.state.is_reserved(*held)
+                && !matches!(self.links.known(*held), Some(LinkState::Links(_)))
+        };
+        let newest = || self.holds.objects.keys().copied().rfind(is_unknown);
+        let held = self.unknown_hold.get_or_init(newest);
+        held.filter(|held| id < *held).map(Protection::MaybeHeld)
+    }
+
+    /// Whether an unreferenced object is still in the trash or the undelete window. Its own `age`
+    /// and the record are each enough to show that it is not.
+    fn is_young(&self, id: ObjectId, age: Duration, now: i64, delays: Delays) -> bool {
+        match self.links.origin(id) {
+            Some((_, entry)) => age.max(entry.age(now)) < entry.delay(self.state, delays),
+            None if self.links.composites.may_lack_trash(delays, now) => age < delays.trash,
+            None => age < delays.window,
+        }
+    }
+
+    /// The reason for a hold on the object, on a composite that links it, or on an unreadable
+    /// object that may link it.
+    pub(super) fn object_hold(&self, id: ObjectId) -> Option<String> {
+        if self.holds.objects.is_empty() {
+            return None;
+        }
+        let reason = |id| self.holds.objects.get(&id);
+        let mut known = std::iter::once(id).chain(self.links.linking(id));
+        known.find_map(reason).cloned().or_else(|| {
+            let reason = self.links.may_link(self.state, id).find_map(reason)?;
+            Some(format!(
+                "a held object that cannot be read may link it: {reason}"
+            ))
+        })
+    }
+
+    /// The reason for a hold on any object that a mark with this operation deletes.
+    pub(super) fn mark_hold(&self, id: ObjectId, operation: Operation) -> Option<String> {
+        let own = self.object_hold(id);
+        if own.is_none()
+            && operation == Operation::DeepDelete
+            && !self.holds.objects.is_empty()
+            && let Some(LinkState::Links(parts)) = self.links.known(id)
+        {
+            return parts.iter().find_map(|&part| {
+                let reason = self.object_hold(part)?;
+                Some(format!("its part {part}: {reason}"))
+            });
+        }
+        own
     }
 }

@@ -5,6 +5,7 @@ mod picomq;
 mod programs;
 mod recovery;
 mod servers;
+pub(crate) mod trash;
 
 use std::future::Future;
 use std::sync::{Arc, mpsc};

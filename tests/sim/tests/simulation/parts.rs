@@ -124,27 +124,16 @@ fn restart(sim: &mut Sim) {
     }
 }
 
-fn record_files(sim: &Sim) -> Vec<String> {
-    let state = sim.state();
-    let manifest = state.kv_get("aedile/composites").expect("a manifest");
-    let files: Vec<serde_json::Value> = serde_json::from_slice(manifest).expect("JSON");
-    let names = files
-        .iter()
-        .map(|file| file["name"].as_str().expect("a name"));
-    names.map(|name| format!("aedile/backup/{name}")).collect()
-}
-
 #[test]
-fn parts_that_leak_while_no_node_leads_are_reclaimed_and_the_record_is_removed() {
+fn parts_that_leak_while_no_node_leads_are_reclaimed_and_leave_the_record() {
     let (mut sim, stream, composite, parts) = with_composite(Plan::quiet(Dialect::Retention));
-    let files = record_files(&sim);
+    assert_eq!(sim.recorded_composites(), [composite].into());
     restart(&mut sim);
     sim.trim(stream, 4);
     sim.clean(&[composite]);
     assert!(reclaim(&mut sim, &parts) < secs(60));
     sim.advance(secs(10));
-    assert!(!sim.has_key("aedile/composites"));
-    assert!(files.iter().all(|key| sim.object(key).is_none()));
+    assert_eq!(sim.recorded_composites(), [].into());
 }
 
 #[test]
@@ -179,7 +168,7 @@ fn a_hold_on_a_merged_composite_covers_its_parts_with_or_without_the_record() {
         sim.clean(&[composite]);
         sim.advance(secs(10));
         if is_damaged {
-            sim.alter(&record_files(&sim)[0], |bytes| bytes[20] ^= 1);
+            sim.alter(&sim.record_files()[0], |bytes| bytes[20] ^= 1);
         }
         restart(&mut sim);
         sim.advance(secs(30));
@@ -193,10 +182,12 @@ fn a_hold_on_a_merged_composite_covers_its_parts_with_or_without_the_record() {
 #[test]
 fn a_damaged_record_is_rebuilt_from_the_live_composites() {
     let (mut sim, stream, composite, parts) = with_composite(Plan::quiet(Dialect::Retention));
-    let damaged = record_files(&sim).remove(0);
+    let damaged = sim.record_files().remove(0);
     sim.alter(&damaged, |bytes| bytes[20] ^= 1);
     restart(&mut sim);
-    sim.wait_until("it is replaced", |sim| sim.object(&damaged).is_none());
+    sim.wait_until("it is replaced", |sim| {
+        !sim.record_files().contains(&damaged)
+    });
     assert_eq!(sim.stored(&parts), parts);
     restart(&mut sim);
     sim.trim(stream, 4);
@@ -205,13 +196,30 @@ fn a_damaged_record_is_rebuilt_from_the_live_composites() {
 }
 
 #[test]
+fn a_leader_notices_damage_and_rewrites_the_record_from_memory() {
+    let (mut sim, stream, composite, _) = with_composite(Plan {
+        min_age: secs(600),
+        ..Plan::quiet(Dialect::Retention)
+    });
+    sim.delete(stream);
+    sim.clean(&[composite]);
+    sim.advance(secs(10));
+    sim.alter(&sim.record_files()[0], Vec::clear);
+    assert_eq!(sim.recorded_composites(), [].into());
+    sim.wait_until("it is rewritten", |sim| {
+        sim.recorded_composites().contains(&composite)
+    });
+}
+
+#[test]
+#[ignore = "slow without optimisation"]
 fn the_record_is_compacted() {
     let (mut sim, stream, mut composite, parts) = with_composite(Plan::quiet(Dialect::Retention));
-    let first = record_files(&sim).remove(0);
-    for _ in 0..40 {
+    let first = sim.record_files().remove(0);
+    for _ in 0..210 {
         composite = sim.relink(stream, composite, &parts);
         sim.advance(secs(6));
-        assert!(record_files(&sim).len() <= 32);
+        assert!(sim.record_files().len() <= 100);
     }
     assert_eq!(sim.object(&first), None);
     restart(&mut sim);
@@ -231,7 +239,7 @@ fn a_role_that_cannot_write_the_record_still_reclaims_parts() {
     sim.advance(secs(10));
     sim.trim(stream, 4);
     assert!(reclaim(&mut sim, &parts) < secs(60));
-    assert!(!sim.has_key("aedile/composites"));
+    assert!(sim.record_files().is_empty());
 }
 
 #[test]

@@ -56,6 +56,7 @@ fn hold_survives_handovers_and_ends_on_time() {
 }
 
 #[test]
+#[ignore = "slow without optimisation"]
 fn hold_ends_although_a_query_has_timed_out_during_the_term() {
     // The leader reads the time every 10 s. Some of these partitions swallow that query.
     for seed in 0..12 {
@@ -77,6 +78,7 @@ fn hold_ends_although_a_query_has_timed_out_during_the_term() {
 }
 
 #[test]
+#[ignore = "slow without optimisation"]
 fn holders_of_several_leases_release_an_expired_hold_once() {
     for seed in 0..6 {
         let mut sim = Sim::start(Plan {

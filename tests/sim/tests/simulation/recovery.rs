@@ -59,6 +59,7 @@ fn assert_restorable(sim: &mut Sim, context: &str) -> Base {
 }
 
 #[test]
+#[ignore = "slow without optimisation"]
 fn restore_rolls_an_old_backup_forward() {
     for (seed, dialect) in (0..24).zip(DIALECTS.iter().cycle()) {
         let mut sim = Sim::start(Plan {
@@ -74,6 +75,7 @@ fn restore_rolls_an_old_backup_forward() {
 }
 
 #[test]
+#[ignore = "slow without optimisation"]
 fn backups_survive_failovers_and_outages() {
     for (seed, dialect) in (100..104).zip(DIALECTS.iter().cycle()) {
         let mut sim = Sim::start(Plan {
@@ -168,6 +170,7 @@ fn assert_undeleted(sim: &Sim, name: &str, offsets: std::ops::Range<u64>) {
 }
 
 #[test]
+#[ignore = "slow without optimisation"]
 fn undeleted_stream_outlives_its_original_objects() {
     for dialect in DIALECTS {
         let (mut sim, ids) = after_a_deletion(dialect);
@@ -197,6 +200,7 @@ fn undeleted_stream_outlives_its_original_objects() {
 }
 
 #[test]
+#[ignore = "slow without optimisation"]
 fn undelete_can_be_killed_at_any_point() {
     for dialect in [Dialect::Kafka, Dialect::Retention] {
         let mut interrupted = 0;

@@ -52,6 +52,14 @@ fn random_commands_do_what_the_operator_asked() {
 }
 
 #[test]
+fn random_deletions_stay_recoverable_and_are_then_reclaimed() {
+    let claim = "Simulated deletions can be undone while protected, and are then reclaimed";
+    if let Some((_, found)) = campaign(Suite::Trash, claim) {
+        aedile_tests_support::evidence::write("trash", &[found]).expect("written");
+    }
+}
+
+#[test]
 fn a_seed_with_commands_repeats() {
     let plan = Plan::with_commands(number("AEDILE_SIM_SEED").unwrap_or(1));
     assert_eq!(run(&plan, false), run(&plan, false));
@@ -72,6 +80,7 @@ fn random_faults_violate_no_invariant() {
 }
 
 #[test]
+#[ignore = "slow without optimisation"]
 fn a_seed_repeats() {
     let first = number("AEDILE_SIM_SEED").unwrap_or(1);
     for seed in first..first + 10 {
@@ -82,6 +91,7 @@ fn a_seed_repeats() {
 }
 
 #[test]
+#[ignore = "slow without optimisation"]
 fn a_wrong_bucket_or_a_clock_jump_loses_nothing() {
     let long = Duration::from_secs(15);
     let mut foreign_requests = 0;

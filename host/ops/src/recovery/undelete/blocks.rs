@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::Arc;
 
-use aedile_state::{ObjectId, StreamId, is_composite};
+use aedile_runtime::internal::RecordedParts;
+use aedile_state::{StreamId, is_composite};
 use aedile_storage::internal::{IndexEntry, Layout, Source, finish_object, layout, read};
 use aedile_storage::{LeftoverKind, StorageError, Store, object_key};
 use bytes::Bytes;
@@ -34,14 +34,11 @@ impl Block {
     }
 }
 
-/// The parts of the composites that the leader has recorded.
-pub(super) type Recorded = BTreeMap<ObjectId, Arc<[ObjectId]>>;
-
 /// The blocks that still exist, in offset order and without overlaps.
 pub(super) async fn find(
     store: &Store,
     partition: &Partition,
-    recorded: &Recorded,
+    recorded: &RecordedParts,
 ) -> Result<Vec<Block>, StorageError> {
     let stream = partition.stream;
     let readable = partition.objects.values().filter(|object| {
@@ -50,15 +47,17 @@ pub(super) async fn find(
             .iter()
             .any(|range| range.stream == stream.id && range.end_offset > stream.start_offset)
     });
-    let mut wanted = Vec::new();
-    for object in readable {
+    // A composite is deleted long before its parts. If the last one was never recorded, an
+    // earlier one of the stream may have been.
+    let composites = recorded
+        .iter()
+        .filter(|(id, (of, _))| *of == Some(stream.id) || partition.objects.contains_key(id));
+    let parts = composites.flat_map(|(_, (_, parts))| parts.iter());
+    let mut wanted: BTreeMap<u64, Option<u64>> = parts.map(|part| (part.0, None)).collect();
+    for object in readable.filter(|object| !recorded.contains_key(&object.id)) {
         // A composite's catalog size is that of its parts.
         let size = Some(object.size).filter(|size| *size > 0 && !is_composite(object.attributes));
-        match recorded.get(&object.id).filter(|parts| !parts.is_empty()) {
-            // The composite itself is deleted long before its parts.
-            Some(parts) => wanted.extend(parts.iter().map(|part| (part.0, None))),
-            None => wanted.push((object.id.0, size)),
-        }
+        wanted.insert(object.id.0, size);
     }
     let mut blocks = Vec::new();
     // PicoMQ never links one composite from another.

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use aedile_log::internal::StoredLog;
-use aedile_runtime::internal::{self as archive, generation};
+use aedile_runtime::internal::{self as archive, Chain, generation};
 use aedile_state::{
     Action, Command, Dialect, Entry, ObjectId, ObjectKind, ObjectRef, State, Stream, StreamId,
     codec,
@@ -44,6 +44,14 @@ pub(super) struct Deletion {
     pub(super) in_progress: bool,
 }
 
+impl Deletion {
+    /// Whether earlier parts of the archive can add nothing to it.
+    fn is_settled(&self) -> bool {
+        let count = (self.topic.as_ref()).map_or(Some(1), |(_, it)| names::partition_count(it));
+        self.time.is_some() && count.is_some_and(|count| count as usize == self.partitions.len())
+    }
+}
+
 #[derive(Debug, Default)]
 struct History {
     state: State,
@@ -58,20 +66,61 @@ struct History {
 }
 
 /// The deletions, newest first, and warnings about the parts of the archive that were skipped.
-pub(super) async fn read(
+pub(super) type Deletions = (Vec<Deletion>, Vec<String>);
+
+/// Finds every deletion.
+pub(super) async fn all(
     store: &Store,
-    log: StoredLog,
+    log: &StoredLog,
     dialect: Dialect,
     progress: &Progress,
-) -> Result<(Vec<Deletion>, Vec<String>), Error> {
+) -> Result<Deletions, Error> {
+    read(store, &archive::list(store).await?, log, dialect, progress).await
+}
+
+/// Finds the deletions back to the latest that is `wanted`. It starts with the database's rows
+/// alone, and then doubles the number of chains before them.
+pub(super) async fn back_to(
+    store: &Store,
+    log: &StoredLog,
+    dialect: Dialect,
+    wanted: impl Fn(&Deletion) -> bool,
+    progress: &Progress,
+) -> Result<Deletions, Error> {
+    let is_found = |(deletions, _): &Deletions| {
+        let latest = deletions.iter().find(|deletion| wanted(deletion));
+        latest.is_some_and(Deletion::is_settled)
+    };
+    let mut found = read(store, &[], log, dialect, progress).await?;
+    if is_found(&found) {
+        return Ok(found);
+    }
+    let chains = archive::list(store).await?;
+    let mut count = 0;
+    while !is_found(&found) && count < chains.len() {
+        count = (2 * count).clamp(1, chains.len());
+        let newest = &chains[chains.len() - count..];
+        found = read(store, newest, log, dialect, progress).await?;
+    }
+    Ok(found)
+}
+
+/// Replays consecutive chains, and then the database's rows.
+async fn read(
+    store: &Store,
+    chains: &[Chain],
+    log: &StoredLog,
+    dialect: Dialect,
+    progress: &Progress,
+) -> Result<Deletions, Error> {
     let (mut history, mut warnings) = (History::default(), Vec::new());
-    for chain in archive::list(store).await? {
+    for chain in chains {
         progress.set(format!("replaying {}", chain.name));
-        let problem =
-            match replay(store, &chain, Some(dialect), |step| history.follow(step)).await? {
-                Ok(replay) => replay.damage,
-                Err(Unusable::Damaged(reason) | Unusable::Dialect(reason)) => Some(reason),
-            };
+        let problem = match replay(store, chain, Some(dialect), |step| history.follow(step)).await?
+        {
+            Ok(replay) => replay.damage,
+            Err(Unusable::Damaged(reason) | Unusable::Dialect(reason)) => Some(reason),
+        };
         warnings.extend(problem.map(|reason| {
             format!(
                 "the chain {} is incomplete: {reason}",

@@ -1,11 +1,12 @@
 //! Restores a deleted stream on a running cluster, by copying its records into a new stream.
 //!
-//! `history` finds the deletion, `blocks` its records, and `copy` makes the new streams. The name
-//! is written last, and only if it is free.
+//! `history` finds the deletion, `holds` protects its records, `blocks` finds them, and `copy` makes
+//! the new streams. The name is written last, and only if it is free.
 
 mod blocks;
 mod copy;
 mod history;
+mod holds;
 mod report;
 
 use std::time::Duration;
@@ -13,25 +14,21 @@ use std::time::Duration;
 use aedile_clock::SharedClock;
 use aedile_log::Log;
 use aedile_log::internal::StoredLog;
-use aedile_runtime::hold::{self, Target};
-use aedile_runtime::internal::recorded_parts;
+use aedile_runtime::internal::{RecordedParts, recorded_parts};
 use aedile_runtime::{RuntimeOptions, verify_store};
 use aedile_state::{Command, Registry, State, StreamId, Value};
 use aedile_storage::Store;
 
-use self::blocks::{Block, Recorded};
+use self::blocks::Block;
 use self::copy::{Copy, completed, propose};
 use self::history::Deletion;
+use self::holds::SourceHolds;
 pub use self::report::{
     DeletedPartition, DeletedStream, DeletedStreams, Undelete, UndeleteOutcome, UndeleteReport,
 };
 use super::{Progress, names, offsets};
 use crate::{Cluster, Error};
 
-/// Who holds the deleted streams while they are copied.
-const HOLDER: &str = "undelete";
-/// When those holds end if the command is interrupted.
-const HOLD_MS: i64 = 24 * 3_600_000;
 const CATCH_UP: Duration = Duration::from_secs(30);
 const NAME_BYTES: usize = 249;
 
@@ -57,7 +54,7 @@ impl Cluster {
         let (state, log) = read?;
         store.check().await?;
         let (deletions, mut warnings) =
-            history::read(&store, log, state.dialect(), progress).await?;
+            history::all(&store, &log, state.dialect(), progress).await?;
         let recorded = read_record(&store, &state, &mut warnings).await?;
         let (registry, mut streams) = (Registry::of(&state), Vec::new());
         for deletion in deletions.iter().take(limit) {
@@ -124,18 +121,75 @@ pub async fn undelete(
             "the store fails verification: {reason}"
         )));
     }
-    let (deletions, mut warnings) = history::read(
-        store,
-        StoredLog::of_log(log).await?,
-        state.dialect(),
-        progress,
-    )
-    .await?;
-    let deletion = find_deletion(&deletions, &request.name, &state)?;
+    let stored = StoredLog::of_log(log).await?;
+    let wanted = |deletion: &Deletion| is_wanted(deletion, &request.name);
+    let found = history::back_to(store, &stored, state.dialect(), wanted, progress);
+    let (deletions, warnings) = found.await?;
+    drop(stored);
+    let deletion = deletions.iter().find(|deletion| wanted(deletion));
+    let deletion = deletion.ok_or_else(|| unknown_deletion(&request.name, &state))?;
     let name = new_name(request, deletion)?;
+
+    // Finding the blocks takes a request for each, and their protection may be about to end.
+    let holds = SourceHolds::new(log, deletion);
+    let had_holds = !holds.existing().is_empty();
+    if request.write && !is_copied(&state, deletion) {
+        holds.add(clock, &name).await?;
+    }
+    let preview = preview(log, store, request, deletion, name, warnings).await;
+    let (mut report, blocks) = match preview {
+        Ok(preview) => preview,
+        Err(error) => {
+            // A refused request changes nothing, but an interrupted one keeps its holds.
+            if request.write && !had_holds {
+                holds.release().await?;
+            }
+            return Err(error);
+        }
+    };
+    if !request.write {
+        return Ok(report);
+    }
+
+    let now_ms = log.database_now().await?.0;
+    let mut streams = Vec::new();
+    for (partition, blocks) in deletion.partitions.iter().zip(&blocks) {
+        let record_key = match deletion.topic {
+            Some(_) => &partition.record.0,
+            None => &report.name,
+        };
+        let copy = Copy {
+            log,
+            store,
+            partition,
+            blocks,
+            record_key,
+            now_ms,
+        };
+        streams.push(copy.run(progress).await?);
+    }
+    let is_restored = report.outcome == UndeleteOutcome::Unchanged;
+    publish(log, deletion, &report.name, &streams, is_restored).await?;
+    holds.release().await?;
+    report.streams = streams.iter().map(|stream| stream.0).collect();
+    if !is_restored {
+        report.outcome = UndeleteOutcome::Restored;
+    }
+    Ok(report)
+}
+
+/// Finds each partition's blocks, and checks that the request can be carried out.
+async fn preview(
+    log: &Log,
+    store: &Store,
+    request: &Undelete,
+    deletion: &Deletion,
+    name: String,
+    mut warnings: Vec<String>,
+) -> Result<(UndeleteReport, Vec<Vec<Block>>), Error> {
     let now = log.database_now().await?.0;
-    let latest = log.catch_up(CATCH_UP).await?;
-    let recorded = read_record(store, &latest.state, &mut warnings).await?;
+    let state = log.catch_up(CATCH_UP).await?.state.clone();
+    let recorded = read_record(store, &state, &mut warnings).await?;
     let blocks = find_blocks(store, deletion, &recorded).await?;
     let deleted = describe(deletion, &blocks, &state, &Registry::of(&state));
     let mut report = UndeleteReport {
@@ -155,89 +209,31 @@ pub async fn undelete(
     report
         .warnings
         .extend(expired.then(|| "its expiry time has passed, and is removed".to_owned()));
-    let is_restored = check(&state, deletion, request, &report)?;
-    if !request.write {
-        report.outcome = if is_restored {
-            UndeleteOutcome::Unchanged
-        } else {
-            UndeleteOutcome::Preview
-        };
-        return Ok(report);
+    if check(&state, deletion, request, &report)? {
+        report.outcome = UndeleteOutcome::Unchanged;
     }
-
-    let targets: Vec<_> = deletion
-        .partitions
-        .iter()
-        .map(|it| Target::Stream(it.stream.id))
-        .collect();
-    for &target in targets.iter().filter(|_| !is_restored) {
-        hold::add(
-            log,
-            clock,
-            target,
-            (HOLDER, &report.name),
-            Some(now + HOLD_MS),
-        )
-        .await?;
-    }
-    let mut streams = Vec::new();
-    for (partition, blocks) in deletion.partitions.iter().zip(&blocks) {
-        let record_key = if deletion.topic.is_some() {
-            &partition.record.0
-        } else {
-            &report.name
-        };
-        streams.push(
-            Copy {
-                log,
-                store,
-                partition,
-                blocks,
-                record_key,
-                now_ms: now,
-            }
-            .run(progress)
-            .await?,
-        );
-    }
-    publish(log, deletion, &report.name, &streams, is_restored).await?;
-    let mut holds = hold::holds(&log.view().state);
-    holds.retain(|hold| hold.who == HOLDER && targets.contains(&hold.target));
-    if !holds.is_empty() {
-        hold::remove(log, &holds).await?;
-    }
-    report.streams = streams.iter().map(|stream| stream.0).collect();
-    report.outcome = if is_restored {
-        UndeleteOutcome::Unchanged
-    } else {
-        UndeleteOutcome::Restored
-    };
-    Ok(report)
+    Ok((report, blocks))
 }
 
-fn find_deletion<'a>(
-    deletions: &'a [Deletion],
-    wanted: &str,
-    state: &State,
-) -> Result<&'a Deletion, Error> {
-    let id = wanted
-        .strip_prefix("stream:")
-        .and_then(|id| id.parse().ok())
-        .map(StreamId);
-    let matches = |deletion: &&Deletion| match id {
-        Some(id) => deletion
-            .partitions
-            .iter()
-            .any(|partition| partition.stream.id == id),
-        None => is_same_name(deletion, &deletion.name, wanted),
+/// Whether the deletion has this name, or a partition `stream:ID`.
+fn is_wanted(deletion: &Deletion, wanted: &str) -> bool {
+    let id = wanted.strip_prefix("stream:").map(str::parse);
+    match id {
+        Some(Ok(id)) => (deletion.partitions.iter()).any(|it| it.stream.id == StreamId(id)),
+        _ => is_same_name(deletion, &deletion.name, wanted),
+    }
+}
+
+fn unknown_deletion(wanted: &str, state: &State) -> Error {
+    let exists = match Registry::contains(state, wanted) {
+        true => "a stream of that name exists, and ",
+        false => "",
     };
-    deletions.iter().find(matches).ok_or_else(|| {
-        let exists = if Registry::contains(state, wanted) { "a stream of that name exists, and " } else { "" };
-        Error::Precondition(format!(
-            "cannot undelete `{}`: {exists}neither the archive nor the log has its deletion; `aedile undelete` lists the known ones",
-            wanted.escape_debug()
-        ))
-    })
+    Error::Precondition(format!(
+        "cannot undelete `{}`: {exists}neither the archive nor the log has its deletion; \
+         `aedile undelete` lists the known ones",
+        wanted.escape_debug()
+    ))
 }
 
 fn is_same_name(deletion: &Deletion, one: &str, other: &str) -> bool {
@@ -325,19 +321,19 @@ async fn read_record(
     store: &Store,
     state: &State,
     warnings: &mut Vec<String>,
-) -> Result<Recorded, Error> {
+) -> Result<RecordedParts, Error> {
     Ok(recorded_parts(store, state)
         .await?
         .unwrap_or_else(|reason| {
             warnings.push(format!("the record of composites is unusable: {reason}"));
-            Recorded::new()
+            RecordedParts::new()
         }))
 }
 
 async fn find_blocks(
     store: &Store,
     deletion: &Deletion,
-    recorded: &Recorded,
+    recorded: &RecordedParts,
 ) -> Result<Vec<Vec<Block>>, Error> {
     let mut all = Vec::new();
     for partition in &deletion.partitions {

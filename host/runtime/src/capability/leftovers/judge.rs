@@ -9,7 +9,8 @@ use aedile_storage::{KeyKind, Leftover, LeftoverKind, key_kind};
 
 use crate::control::compat::require_confirmed;
 use crate::control::hold::Holds;
-use crate::guard::{LinkIndex, NotOrphan, Protection, Protections};
+use crate::guard::composites::Delays;
+use crate::guard::{Basis, LinkIndex, NotOrphan, Protection, Protections, Streams};
 
 /// Why an upload or a version is kept.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,12 +22,7 @@ pub(super) enum Retained {
     /// The store reports neither when the upload began nor when a part was written.
     Undated,
     UnverifiedDialect(String),
-    Referenced(NotOrphan),
-    /// A live composite that cannot be read may link the object.
-    MaybeLinked(ObjectId),
-    /// This held object is missing or unreadable, and may link the object.
-    HeldComposite(ObjectId),
-    StreamHold(String),
+    Protected(Protection),
     WithinGrace,
 }
 
@@ -38,10 +34,7 @@ impl fmt::Display for Retained {
             Self::NoSuccessor => f.write_str("the store does not show when it became noncurrent"),
             Self::Undated => f.write_str("the store does not show when it began"),
             Self::UnverifiedDialect(reason) => f.write_str(reason),
-            Self::Referenced(reason) => reason.fmt(f),
-            Self::MaybeLinked(by) => Protection::MaybeLinked(*by).fmt(f),
-            Self::HeldComposite(by) => Protection::MaybeHeld(*by).fmt(f),
-            Self::StreamHold(reason) => write!(f, "its streams are unknown, and {reason}"),
+            Self::Protected(protection) => protection.fmt(f),
             Self::WithinGrace => f.write_str("its grace period has not ended"),
         }
     }
@@ -58,6 +51,11 @@ pub(super) fn data_object(key: &str) -> Option<ObjectId> {
 /// Whether the entry is a version of a write-ahead log object.
 pub(crate) fn is_wal_version(entry: &Leftover) -> bool {
     entry.kind == LeftoverKind::Version && key_kind(&entry.key) == KeyKind::Wal
+}
+
+/// Whether the entry is a version of a backup, a module or another file of Aedile's.
+fn is_own_version(entry: &Leftover) -> bool {
+    entry.kind == LeftoverKind::Version && key_kind(&entry.key) == KeyKind::Module
 }
 
 /// An entry, with the times that determine its age.
@@ -108,6 +106,7 @@ pub(crate) struct Rules<'a> {
     pub(crate) links: &'a LinkIndex,
     pub(crate) holds: &'a Holds,
     pub(crate) database_time: UnixMillis,
+    pub(crate) delays: Delays,
     pub(crate) grace: Duration,
     /// `None` keeps all versions of the write-ahead log.
     pub(crate) wal_grace: Option<Duration>,
@@ -122,71 +121,60 @@ impl Rules<'_> {
             return Err(Retained::Current);
         }
         require_confirmed(self.state).map_err(Retained::UnverifiedDialect)?;
-        self.judge_references(entry)?;
-        let since = observed.since.ok_or(match entry.kind {
-            LeftoverKind::Upload => Retained::Undated,
-            LeftoverKind::Version => Retained::NoSuccessor,
-        })?;
         // With the earlier of the two clocks, one that runs ahead cannot shorten the grace.
         let now = observed.store_time.min(self.database_time);
-        let age = u64::try_from(now.0.saturating_sub(since.0)).unwrap_or(0);
-        if Duration::from_millis(age) < grace {
-            return Err(Retained::WithinGrace);
+        let age = observed.since.map(|since| {
+            Duration::from_millis(u64::try_from(now.0.saturating_sub(since.0)).unwrap_or(0))
+        });
+        if let Some(protection) = self.protection(entry, age.unwrap_or(Duration::MAX)) {
+            return Err(Retained::Protected(protection));
         }
-        Ok(())
+        match (age, entry.kind) {
+            (None, LeftoverKind::Upload) => Err(Retained::Undated),
+            (None, LeftoverKind::Version) => Err(Retained::NoSuccessor),
+            (Some(age), _) if age < grace => Err(Retained::WithinGrace),
+            (Some(_), _) => Ok(()),
+        }
     }
 
     /// Whether the catalog and the holds allow removing the entry, whatever its age.
     pub(crate) fn is_unreferenced(&self, entry: &Leftover) -> bool {
-        self.grace_of(entry).is_some() && self.judge_references(entry).is_ok()
+        self.grace_of(entry).is_some() && self.protection(entry, Duration::MAX).is_none()
     }
 
     /// `None` if no entry of this key may be removed.
     fn grace_of(&self, entry: &Leftover) -> Option<Duration> {
-        match data_object(&entry.key) {
-            Some(_) => Some(self.grace),
-            None => self.wal_grace.filter(|_| is_wal_version(entry)),
+        if data_object(&entry.key).is_some() || is_own_version(entry) {
+            return Some(self.grace);
         }
+        self.wal_grace.filter(|_| is_wal_version(entry))
     }
 
-    fn judge_references(&self, entry: &Leftover) -> Result<(), Retained> {
+    fn protection(&self, entry: &Leftover, age: Duration) -> Option<Protection> {
+        let streams = || Streams::Unknown("old versions are not read".to_owned());
+        let (now, delays) = (self.database_time.0, self.delays);
         match (data_object(&entry.key), entry.kind) {
-            (Some(id), LeftoverKind::Upload) => self.judge_upload(id).map_err(Retained::Referenced),
-            (Some(id), LeftoverKind::Version) => self.judge_version(id),
-            // PicoMQ never reads a noncurrent version of its write-ahead log.
-            (None, _) => self.judge_stream_holds(),
+            (Some(id), LeftoverKind::Upload) => self.upload_in_use(id).map(Protection::Referenced),
+            (Some(id), LeftoverKind::Version) => {
+                [self.state, self.linked].iter().find_map(|state| {
+                    let basis = Basis::Unreferenced { age, now, delays };
+                    Protections::new(state, self.links, self.holds).of(id, basis, streams)
+                })
+            }
+            // Neither PicoMQ nor Aedile reads a noncurrent version of its other files.
+            (None, _) => streams().hold(self.holds),
         }
     }
 
     /// An upload for a live object is an abandoned attempt. Aborting it leaves the object.
-    fn judge_upload(&self, id: ObjectId) -> Result<(), NotOrphan> {
+    fn upload_in_use(&self, id: ObjectId) -> Option<NotOrphan> {
         if id >= self.state.next_object_id() {
-            Err(NotOrphan::Unissued)
+            Some(NotOrphan::Unissued)
         } else if self.state.is_reserved(id) {
-            Err(NotOrphan::Reserved)
-        } else if self.holds.objects.contains_key(&id) {
-            Err(NotOrphan::Held)
+            Some(NotOrphan::Reserved)
         } else {
-            Ok(())
-        }
-    }
-
-    fn judge_version(&self, id: ObjectId) -> Result<(), Retained> {
-        for state in [self.state, self.linked] {
-            match Protections::new(state, self.links, self.holds).of(id) {
-                Some(Protection::Referenced(reason)) => return Err(Retained::Referenced(reason)),
-                Some(Protection::MaybeLinked(by)) => return Err(Retained::MaybeLinked(by)),
-                Some(Protection::MaybeHeld(by)) => return Err(Retained::HeldComposite(by)),
-                None => {}
-            }
-        }
-        self.judge_stream_holds()
-    }
-
-    fn judge_stream_holds(&self) -> Result<(), Retained> {
-        match self.holds.streams.values().next() {
-            Some(reason) => Err(Retained::StreamHold(reason.clone())),
-            None => Ok(()),
+            let is_held = self.holds.objects.contains_key(&id);
+            is_held.then_some(NotOrphan::Held)
         }
     }
 }

@@ -18,7 +18,7 @@ use aedile_clock::UnixMillis;
 use aedile_storage::{DeleteOutcome, Leftover, LeftoverKind, StorageError};
 use futures_util::future::{join_all, try_join_all};
 
-use self::judge::{Observed, Retained, Rules, is_wal_version};
+use self::judge::{Observed, Retained, Rules, data_object};
 use self::scan::{Cursor, Scope};
 use crate::backend::{Backend, BackendError, Effect, Mode};
 use crate::control::hold::Holds;
@@ -91,7 +91,7 @@ fn freed(entry: &Leftover) -> Reclaimed {
         LeftoverKind::Upload => Reclaimed::object(None),
         LeftoverKind::Version if entry.delete_marker => Reclaimed::default(),
         LeftoverKind::Version => Reclaimed {
-            purged_objects: (!is_wal_version(entry)).into(),
+            purged_objects: data_object(&entry.key).is_some().into(),
             ..Reclaimed::object(Some(entry.size))
         },
     }
@@ -365,6 +365,7 @@ impl<'a, B: Backend> Leftovers<'a, B> {
             linked: &linked.as_ref().unwrap_or(&view).state,
             holds: &Holds::of(&view.state),
             database_time,
+            delays: self.guards.delays(),
             grace: self.grace,
             wal_grace: self.guards.services.wal_version_grace,
         };

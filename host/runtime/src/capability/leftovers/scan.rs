@@ -44,7 +44,7 @@ impl Cursor {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Scope {
     pub(super) kind: LeftoverKind,
-    /// Whether it includes the write-ahead log, and not only data objects.
+    /// Whether it includes the write-ahead log.
     pub(super) wal: bool,
 }
 
@@ -52,6 +52,7 @@ impl Scope {
     pub(super) fn covers(self, key: &str) -> bool {
         match key_kind(key) {
             KeyKind::Data(_) => true,
+            KeyKind::Module => self.kind == LeftoverKind::Version,
             KeyKind::Wal => self.wal,
             _ => false,
         }

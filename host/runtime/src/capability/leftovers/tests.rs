@@ -7,11 +7,13 @@ use aedile_state::{Command, Dialect, ObjectId, Operation, State};
 use aedile_storage::LeftoverKind::{Upload, Version};
 use aedile_storage::{Composite, Leftover, LeftoverKind, object_key};
 
-use super::judge::Retained::{self, HeldComposite, MaybeLinked, Referenced, WithinGrace};
+use super::judge::Retained::{self, Protected, WithinGrace};
 use super::judge::{Observed, Rules, observe};
 use crate::control::hold::{self, Holds};
 use crate::guard::LinkIndex;
 use crate::guard::NotOrphan::{Held, Linked, Live, Marked, Reserved, Unissued};
+use crate::guard::Protection::{self, MaybeHeld, MaybeLinked, Referenced};
+use crate::guard::composites::Delays;
 use crate::guard::testing::{NOW, World, ids};
 
 const GRACE_MS: i64 = 1000;
@@ -19,6 +21,7 @@ const GRACE_MS: i64 = 1000;
 struct Catalog {
     world: World,
     links: LinkIndex,
+    delays: Delays,
 }
 
 impl Catalog {
@@ -26,6 +29,7 @@ impl Catalog {
         Self {
             world: World::new(),
             links: LinkIndex::default(),
+            delays: Delays::default(),
         }
     }
 
@@ -56,6 +60,7 @@ impl Catalog {
             linked: &self.world.state,
             holds: &Holds::of(&self.world.state),
             database_time: UnixMillis(NOW),
+            delays: self.delays,
             grace: Duration::from_millis(GRACE_MS.unsigned_abs()),
             wal_grace: None,
         };
@@ -98,12 +103,12 @@ fn eligibility_follows_the_catalog() {
     ] {
         assert_eq!(
             catalog.judge(&old(Upload, id)),
-            upload.map(Referenced),
+            upload.map(Referenced).map(Protected),
             "{id}"
         );
         assert_eq!(
             catalog.judge(&old(Version, id)),
-            version.map(Referenced),
+            version.map(Referenced).map(Protected),
             "{id}"
         );
     }
@@ -111,7 +116,7 @@ fn eligibility_follows_the_catalog() {
     catalog.hold("stream/99");
     assert!(matches!(
         catalog.judge(&old(Version, deleted)),
-        Some(Retained::StreamHold(_))
+        Some(Protected(Protection::Held(_)))
     ));
     assert_eq!(catalog.judge(&old(Upload, deleted)), None);
 
@@ -135,7 +140,7 @@ fn unreadable_and_held_composites_protect_their_possible_parts() {
         |catalog: &Catalog| [older, parts[0], newer].map(|id| catalog.judge(&old(Version, id)));
 
     catalog.read(composite, Composite::Absent);
-    let reason = Some(MaybeLinked(composite));
+    let reason = Some(Protected(MaybeLinked(composite)));
     assert_eq!(verdicts(&catalog), [reason.clone(), reason, None]);
 
     catalog
@@ -145,13 +150,13 @@ fn unreadable_and_held_composites_protect_their_possible_parts() {
     assert_eq!(verdicts(&catalog), [None, None, None]);
 
     catalog.hold(&format!("object/{composite}"));
-    let reason = Some(HeldComposite(composite));
+    let reason = Some(Protected(MaybeHeld(composite)));
     assert_eq!(verdicts(&catalog), [reason.clone(), reason, None]);
 
     catalog.read(composite, Composite::Links(ids(&parts)));
     assert!(matches!(
         verdicts(&catalog),
-        [None, Some(Referenced(_)), None]
+        [None, Some(Protected(Referenced(_))), None]
     ));
 }
 
@@ -164,7 +169,7 @@ fn foreign_keys_and_current_versions_are_kept() {
         for key in [
             format!("/{key}"),
             format!("{key}.bak"),
-            format!("aedile/{key}"),
+            format!("other/{key}"),
             String::new(),
         ] {
             let mut observed = old(kind, id);
@@ -179,6 +184,34 @@ fn foreign_keys_and_current_versions_are_kept() {
         observed.entry.current = true;
         assert_eq!(catalog.judge(&observed), Some(Retained::Current));
     }
+}
+
+#[test]
+fn only_noncurrent_versions_of_own_files_are_removed() {
+    let mut catalog = Catalog::new();
+    let [mut upload, mut version] = [Upload, Version].map(|kind| old(kind, ObjectId(0)));
+    for observed in [&mut upload, &mut version] {
+        observed.entry.key = "aedile/backup/file".to_owned();
+    }
+    assert_eq!(catalog.judge(&upload), Some(Retained::NotData));
+    assert_eq!(catalog.judge(&version), None);
+    catalog.hold("stream/99");
+    assert!(matches!(catalog.judge(&version), Some(Protected(_))));
+    version.since = Some(UnixMillis(NOW));
+    assert_eq!(Catalog::new().judge(&version), Some(WithinGrace));
+    version.entry.current = true;
+    assert_eq!(Catalog::new().judge(&version), Some(Retained::Current));
+}
+
+#[test]
+fn a_version_outlasts_the_undelete_window() {
+    let mut catalog = Catalog::new();
+    let mut version = old(Version, catalog.deleted());
+    catalog.delays.window = Duration::from_secs(60);
+    version.since = Some(UnixMillis(NOW - 59_999));
+    assert_eq!(catalog.judge(&version), Some(Protected(Protection::Trash)));
+    version.since = Some(UnixMillis(NOW - 60_000));
+    assert_eq!(catalog.judge(&version), None);
 }
 
 #[test]

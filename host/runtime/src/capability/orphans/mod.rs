@@ -30,10 +30,10 @@ use crate::backend::{Backend, BackendError};
 use crate::control::compat::require_confirmed;
 use crate::control::uncommitted::Uncommitted;
 use crate::guard::delete::Recheck;
-use crate::guard::holds::{check_no_new_stream_hold, held_orphans};
+use crate::guard::holds::{check_no_new_stream_hold, read_streams};
 use crate::guard::{
-    CHUNK, Deletion, Guards, OrphanOptions, Protection, Protections, READ_CONCURRENCY, Refusal,
-    known,
+    Basis, CHUNK, Deletion, Guards, OrphanOptions, Protection, Protections, READ_CONCURRENCY,
+    Refusal, Streams, known,
 };
 use crate::model::lock;
 use crate::model::orphan::Orphan;
@@ -398,6 +398,8 @@ impl OrphanSweeper {
         let now = guards.backend.now().await?.0;
         let mut found = listing.found.clone();
         let mut orphans = Vec::with_capacity(listing.kept.len());
+        // The record explains these, so they do not suggest lost metadata.
+        let mut recorded = 0;
         {
             let links = guards.links.lock();
             for &(id, size) in &listing.kept {
@@ -409,6 +411,7 @@ impl OrphanSweeper {
                     found.candidates -= 1;
                     found.bytes -= size;
                 } else {
+                    recorded += u64::from(links.origin(id).is_some());
                     orphans.push(Orphan::new(id, size));
                 }
             }
@@ -437,7 +440,7 @@ impl OrphanSweeper {
             breaker_count,
             ..self.options
         }
-        .breaker(found.candidates, found.objects);
+        .breaker(found.candidates - recorded, found.objects);
         // Only a dry run sweeps while the dialect is not confirmed.
         found.held = breaker.clone().or(require_confirmed(&after.state).err());
         let last = Found::new(orphans, |orphan| found.held.is_none() && is_ripe(orphan));
@@ -535,11 +538,10 @@ impl OrphanSweeper {
     ) -> Result<(), BackendError> {
         // These checks query the store and can be slow, so they come before the final view.
         let holds = guards.backend.fresh().await?;
-        let mut held = held_orphans(&guards.backend, &holds.state, chunk).await?;
-        for part in Box::pin(guards.parts.retained(guards, &holds.state, chunk)).await? {
-            let reason = "it is a part in the trash or within the undelete window";
-            held.entry(part).or_insert_with(|| reason.to_owned());
-        }
+        let held = guards.holds(&holds.state);
+        let read = read_streams(guards.backend.store(), &held, chunk);
+        let streams = guards.read_store(read).await?;
+        let (now, delays) = (guards.backend.now().await?.0, guards.delays());
         guards
             .trust
             .verify_for_sweep(&guards.backend, &holds.state)
@@ -550,22 +552,27 @@ impl OrphanSweeper {
             if let Some(doubt) = links.doubt(state) {
                 return Err(BackendError::Unavailable(doubt));
             }
-            let protections = Protections::new(state, &links, &guards.holds(state));
+            let held = guards.holds(state);
+            let protections = Protections::new(state, &links, &held);
             let mut approved = Vec::with_capacity(ids.len());
             for &id in ids {
-                if let Some(text) = held.get(&id) {
-                    answers.insert(id, Deletion::Refused(Refusal::Retained(text.clone())));
-                } else if let Some(protection) = protections.of(id) {
-                    let text = protection.to_string();
-                    if matches!(protection, Protection::MaybeHeld(_)) {
-                        answers.insert(id, Deletion::Refused(Refusal::Retained(text)));
+                let orphan = lock(&self.last).at(Stage::Eligible, id);
+                let age = orphan.map_or(Duration::ZERO, |orphan| orphan.age.counted);
+                let unread = || Streams::Unknown("it has not been read".to_owned());
+                let streams = || streams.get(&id).cloned().unwrap_or_else(unread);
+                let basis = Basis::Unreferenced { age, now, delays };
+                let refusal = match protections.of(id, basis, streams) {
+                    None => {
+                        approved.push(id);
                         continue;
                     }
-                    tracing::info!(object = id.0, reason = %text, "object is no longer an orphan");
-                    answers.insert(id, Deletion::Refused(Refusal::Conflict(text)));
-                } else {
-                    approved.push(id);
-                }
+                    Some(used @ (Protection::Referenced(_) | Protection::MaybeLinked(_))) => {
+                        tracing::info!(object = id.0, reason = %used, "object is no longer an orphan");
+                        Refusal::Conflict(used.to_string())
+                    }
+                    Some(protection) => Refusal::Retained(protection.to_string()),
+                };
+                answers.insert(id, Deletion::Refused(refusal));
             }
             Ok(approved)
         };
@@ -609,12 +616,14 @@ impl OrphanSweeper {
         checked
     }
 
-    /// Returns a fresh view after reading the links of all its live and marked composites.
+    /// Returns a fresh view after reading the record, and the links of all its live and marked
+    /// composites.
     pub(crate) async fn known_composites(
         &self,
         guards: &Guards<impl Backend>,
     ) -> Result<Arc<View>, BackendError> {
         let view = guards.synced_view().await?;
+        guards.links.load_record(&guards.backend).await?;
         if let Some(doubt) = guards.links.lock().doubt(&view.state) {
             return Err(BackendError::Unavailable(doubt));
         }

@@ -9,76 +9,98 @@ use std::time::Duration;
 use aedile_state::{ObjectId, State, StreamId};
 use aedile_storage::Block;
 
-use super::record::Entry;
-use crate::control::hold::{self, Target};
-use crate::guard::Protections;
+use super::queue::{Part, is_leaked};
+use crate::control::hold::Holds;
+use crate::guard::composites::Delays;
+use crate::guard::{Basis, LinkIndex, Protection, Protections, Streams};
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The last block of each stream in a part's index.
+pub(super) type Blocks = BTreeMap<u64, Block>;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     Delete,
-    /// Something that may pass protects it.
-    Wait,
-    /// It is in use, or is left to the orphan sweep.
+    /// A protection applies, which may pass.
+    Wait(Protection),
+    /// It is in use, or is left to a newer composite or the orphan sweep.
     Forget,
 }
 
-/// How long the parts of a destroyed composite are kept, as of one database time.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Delays {
-    pub(super) now: i64,
-    /// Applies to every part.
-    pub(super) window: Duration,
-    /// Applies to the parts of a deleted stream.
-    pub(super) trash: Duration,
+/// The rules of one view, at one database time.
+pub(super) struct Judge<'a> {
+    state: &'a State,
+    links: &'a LinkIndex,
+    holds: &'a Holds,
+    protections: Protections<'a>,
+    now: i64,
+    delays: Delays,
 }
 
-impl Delays {
-    pub(super) fn have_passed(&self, state: &State, entry: &Entry) -> bool {
-        let Some(destroyed) = entry.destroyed else {
-            return false;
+impl<'a> Judge<'a> {
+    pub(super) fn new(
+        state: &'a State,
+        links: &'a LinkIndex,
+        holds: &'a Holds,
+        (now, delays): (i64, Delays),
+    ) -> Self {
+        Self {
+            state,
+            links,
+            holds,
+            protections: Protections::new(state, links, holds),
+            now,
+            delays,
+        }
+    }
+
+    /// Whether any part of a composite can be due. It spares judging each part in the trash.
+    pub(super) fn may_be_due(&self, composite: ObjectId) -> bool {
+        let (delays, streams) = self.assumed(composite);
+        let entry = self.links.composites.get(composite);
+        entry.is_some_and(|entry| entry.age(self.now) >= entry.delay(self.state, delays))
+            && Streams::Known(streams).hold(self.holds).is_none()
+    }
+
+    /// Whether a part is worth reading.
+    pub(super) fn before_reading(&self, part: Part) -> Verdict {
+        let (delays, streams) = self.assumed(part.composite);
+        self.judge(part, delays, streams)
+    }
+
+    /// The delays and streams of parts that have not been read. Only an index can show an unknown
+    /// stream, and with it whether the trash applies.
+    fn assumed(&self, composite: ObjectId) -> (Delays, Vec<StreamId>) {
+        let entry = self.links.composites.get(composite);
+        let (mut delays, stream) = (self.delays, entry.and_then(|entry| entry.stream));
+        if stream.is_none() {
+            delays.trash = delays.window;
+        }
+        (delays, Vec::from_iter(stream))
+    }
+
+    /// Whether a part with this index can be deleted.
+    pub(super) fn with_index(&self, part: Part, blocks: &Blocks) -> Verdict {
+        let is_unreadable = |(&id, block): (&u64, &Block)| match self.state.stream(StreamId(id)) {
+            Some(stream) => block.end_offset <= stream.start_offset,
+            None => StreamId(id) < self.state.next_stream_id(),
         };
-        let age = u64::try_from(self.now.saturating_sub(destroyed)).unwrap_or(0);
-        let age = Duration::from_millis(age);
-        let is_deleted = entry.stream.is_some_and(|id| state.stream(id).is_none());
-        age >= self.window && (!is_deleted || age >= self.trash)
+        if blocks.is_empty() || !blocks.iter().all(is_unreadable) {
+            return Verdict::Forget;
+        }
+        let streams = blocks.keys().copied().map(StreamId).collect();
+        self.judge(part, self.delays, streams)
     }
-}
 
-/// Judges a part by what refers to it.
-pub(super) fn by_references(
-    state: &State,
-    protections: &Protections<'_>,
-    part: ObjectId,
-    composite: ObjectId,
-) -> Verdict {
-    if state.is_live(part) || state.is_live(composite) {
-        return Verdict::Forget;
-    }
-    // The composite's bytes may be gone, so its hold and its mark are checked by id.
-    let is_protected = protections.of(part).is_some()
-        || state.mark(composite).is_some()
-        || hold::held(state, Target::Object(composite)).is_some();
-    if is_protected {
-        Verdict::Wait
-    } else {
-        Verdict::Delete
-    }
-}
-
-/// Judges a part by the last block of each stream in its index.
-pub(super) fn by_index(state: &State, blocks: &BTreeMap<u64, Block>) -> Verdict {
-    let is_unreadable = |(&id, block): (&u64, &Block)| match state.stream(StreamId(id)) {
-        Some(stream) => block.end_offset <= stream.start_offset,
-        None => StreamId(id) < state.next_stream_id(),
-    };
-    if blocks.is_empty() || !blocks.iter().all(is_unreadable) {
-        Verdict::Forget
-    } else if blocks
-        .keys()
-        .any(|&id| hold::held(state, Target::Stream(StreamId(id))).is_some())
-    {
-        Verdict::Wait
-    } else {
-        Verdict::Delete
+    fn judge(&self, part: Part, delays: Delays, streams: Vec<StreamId>) -> Verdict {
+        let is_live = self.state.is_live(part.id) || self.state.is_live(part.composite);
+        if is_live || !is_leaked(self.links, part) {
+            return Verdict::Forget;
+        }
+        let (age, now) = (Duration::ZERO, self.now);
+        let basis = Basis::Unreferenced { age, now, delays };
+        let protection = self
+            .protections
+            .of(part.id, basis, || Streams::Known(streams));
+        protection.map_or(Verdict::Delete, Verdict::Wait)
     }
 }

@@ -5,10 +5,9 @@
 //! a stored record. A part of a composite that no leader has read is left to the orphan sweep.
 
 mod calls;
-mod evidence;
 mod judge;
-mod persist;
-pub(crate) mod record;
+mod queue;
+mod writer;
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -17,14 +16,15 @@ use std::time::Duration;
 
 use aedile_clock::BootInstant;
 use aedile_state::{ObjectId, Operation, State, StreamId};
-use aedile_storage::{Block, Composite, DeleteOutcome, ObjectIndex};
+use aedile_storage::{Composite, DeleteOutcome, ObjectIndex};
 
-use self::evidence::Evidence;
-use self::judge::{Delays, Verdict};
+use self::judge::{Blocks, Judge, Verdict};
+use self::queue::{Part, Queue};
+use self::writer::Writer;
 use crate::backend::{Backend, BackendError, DeleteCandidate};
 use crate::control::compat::require_confirmed;
 use crate::guard::delete::Recheck;
-use crate::guard::{CHUNK, Deletion, Guards, LinkState, Protections, READ_CONCURRENCY};
+use crate::guard::{CHUNK, Deletion, Guards, Protection, READ_CONCURRENCY};
 use crate::model::lock;
 use crate::model::reclaimed::Reclaimed;
 
@@ -60,16 +60,16 @@ impl Step {
 
 /// A part whose index has been read.
 struct Inspected {
-    composite: ObjectId,
+    part: Part,
     size: u64,
-    blocks: BTreeMap<u64, Block>,
+    blocks: Blocks,
 }
 
 /// The leaked parts of one term.
 #[derive(Debug, Default)]
 pub(crate) struct LeakedParts {
-    evidence: Mutex<Evidence>,
-    stored: Mutex<persist::Stored>,
+    queue: Mutex<Queue>,
+    writer: Writer,
     /// When and why the last parts that were due could not be deleted.
     blocked: Mutex<Option<(BootInstant, String)>>,
 }
@@ -82,45 +82,6 @@ impl LeakedParts {
         Some(format!("{PARTS_BLOCKED}: {reason}"))
     }
 
-    /// Those of the objects that are in the trash or the undelete window. The links of the live
-    /// composites in `state` must have been read.
-    pub(crate) async fn retained(
-        &self,
-        guards: &Guards<impl Backend>,
-        state: &State,
-        ids: &[ObjectId],
-    ) -> Result<Vec<ObjectId>, BackendError> {
-        let Some(delays) = self.follow(guards, state).await? else {
-            return Ok(Vec::new());
-        };
-        let evidence = lock(&self.evidence);
-        let waits = |id: &ObjectId| {
-            let origin = evidence.origin(*id);
-            origin.is_some_and(|entry| !delays.have_passed(state, entry))
-        };
-        Ok(ids.iter().copied().filter(waits).collect())
-    }
-
-    /// Brings the record up to date with `state`. `None` if no recorded composite is destroyed.
-    async fn follow(
-        &self,
-        guards: &Guards<impl Backend>,
-        state: &State,
-    ) -> Result<Option<Delays>, BackendError> {
-        self.load(guards, &guards.backend.latest().state).await?;
-        let any_destroyed = lock(&self.evidence).learn_live(state, &guards.links.lock());
-        let mut delays = None;
-        if any_destroyed {
-            let now = guards.backend.now().await?.0;
-            lock(&self.evidence).settle(state, &guards.links.lock(), now);
-            let window = guards.window.length();
-            let trash = guards.services.trash(window);
-            delays = Some(Delays { now, window, trash });
-        }
-        self.save(guards).await?;
-        Ok(delays)
-    }
-
     /// Learns the links of the composites among these marked objects, before they are deleted. One
     /// that cannot be read is left to the orphan sweep, and does not delay its own deletion.
     pub(crate) async fn learn_marked(
@@ -129,13 +90,14 @@ impl LeakedParts {
         state: &State,
         ids: impl Iterator<Item = ObjectId>,
     ) -> Result<(), BackendError> {
-        let unknown = lock(&self.evidence).unknown(state, ids);
         let mut unread = Vec::new();
-        for id in unknown {
-            let cached = guards.links.lock().known(id);
-            match cached {
-                Some(LinkState::Links(parts)) => lock(&self.evidence).learn(state, id, parts),
-                _ => unread.push(id.0),
+        {
+            let (mut queue, links) = (lock(&self.queue), guards.links.lock());
+            for id in queue.unknown(state, &links, ids) {
+                match links.parts(id) {
+                    Some(parts) => queue.learn(id, parts),
+                    None => unread.push(id.0),
+                }
             }
         }
         unread.truncate(READS_PER_STEP);
@@ -149,91 +111,101 @@ impl LeakedParts {
                 Ok(_) => Vec::new(),
                 Err(_) => continue,
             };
-            lock(&self.evidence).learn(
-                state,
-                ObjectId(id),
-                parts.into_iter().map(ObjectId).collect(),
-            );
+            lock(&self.queue).learn(ObjectId(id), parts.into_iter().map(ObjectId).collect());
         }
         Ok(())
     }
 
-    /// Follows the composites, and deletes some parts that are due.
+    /// Brings the record up to date, and deletes some parts that are due.
     pub(crate) async fn step(
         &self,
         guards: &Guards<impl Backend>,
         plugin: &str,
     ) -> Result<Step, BackendError> {
-        let mut step = Step::default();
-        self.preload(guards).await;
-        let view = guards.backend.latest();
+        let (mut step, backend) = (Step::default(), &guards.backend);
+        guards.links.load_record(backend).await?;
+        let view = backend.latest();
         let mut missing = guards.links.lock().missing(&view.state, guards.boot());
         if missing.len() > READS_PER_STEP {
             missing.truncate(READS_PER_STEP);
-            guards
-                .links
-                .load(&guards.backend, &view.state, &missing)
-                .await?;
+            guards.links.load(backend, &view.state, &missing).await?;
             step.more = true;
             return Ok(step);
         }
         let view = guards.synced_view().await?;
         let state = &view.state;
-        self.learn_marked(
-            guards,
-            state,
-            state
-                .marks_after(None)
-                .map(|(_, id, _)| id)
-                .take(MARKS_PER_STEP),
-        )
-        .await?;
-        let Some(delays) = self.follow(guards, state).await? else {
-            *lock(&self.blocked) = None;
-            return Ok(step);
-        };
-        let due = self.due(guards, state, delays, &mut step);
-        if !due.is_empty() {
-            match self.check_cluster(guards, state).await? {
-                Ok(()) => {
-                    let parts = self.inspect(guards, due, delays, &mut step).await?;
-                    self.delete(guards, plugin, &parts, &mut step).await?;
-                    lock(&self.evidence).settle(state, &guards.links.lock(), delays.now);
-                    self.save(guards).await?;
-                }
-                Err(reason) => (step.problem, step.more) = (Some(reason), false),
-            }
-            *lock(&self.blocked) = step.problem.clone().map(|reason| (guards.boot(), reason));
+        let marks = state.marks_after(None).map(|(_, id, _)| id);
+        self.learn_marked(guards, state, marks.take(MARKS_PER_STEP))
+            .await?;
+        let any_destroyed = lock(&self.queue).record(state, &mut guards.links.lock());
+        if any_destroyed {
+            let now = backend.now().await?.0;
+            lock(&self.queue).settle(state, &mut guards.links.lock(), now);
+            self.reclaim(guards, plugin, state, now, &mut step).await?;
+            lock(&self.queue).settle(state, &mut guards.links.lock(), now);
         }
+        self.writer.save(guards).await?;
+        step.waiting = lock(&self.queue).waiting();
         // Parts that were not even retried have since been held.
-        lock(&self.blocked).take_if(|(at, _)| guards.boot().since(*at) > 2 * RETRY_DELAY);
-        step.waiting = lock(&self.evidence).waiting();
+        let is_over = |at| step.waiting == 0 || guards.boot().since(at) > 2 * RETRY_DELAY;
+        lock(&self.blocked).take_if(|(at, _)| is_over(*at));
         Ok(step)
     }
 
-    /// The next parts that nothing protects, with their composites.
+    /// Deletes the next parts that are due at database time `now`.
+    async fn reclaim(
+        &self,
+        guards: &Guards<impl Backend>,
+        plugin: &str,
+        state: &State,
+        now: i64,
+        step: &mut Step,
+    ) -> Result<(), BackendError> {
+        let due = self.due(guards, state, now, step);
+        if !due.is_empty() {
+            // A crash while they are deleted must not lose the rest.
+            self.writer.save(guards).await?;
+            match self.check_cluster(guards, state).await? {
+                Ok(()) => {
+                    let parts = self.inspect(guards, &due, now, step).await?;
+                    self.delete(guards, plugin, &parts, now, step).await?;
+                    let mut queue = lock(&self.queue);
+                    for &part in &due {
+                        queue.postpone(part, guards.boot() + RETRY_DELAY);
+                    }
+                }
+                Err(reason) => (step.problem, step.more) = (Some(reason), false),
+            }
+        }
+        if !due.is_empty() || step.problem.is_some() {
+            *lock(&self.blocked) = step.problem.clone().map(|reason| (guards.boot(), reason));
+        }
+        Ok(())
+    }
+
+    /// The next parts that nothing protects.
     fn due(
         &self,
         guards: &Guards<impl Backend>,
         state: &State,
-        delays: Delays,
+        now: i64,
         step: &mut Step,
-    ) -> Vec<(ObjectId, ObjectId)> {
+    ) -> Vec<Part> {
         let holds = guards.holds(state);
-        let (mut evidence, links) = (lock(&self.evidence), guards.links.lock());
-        let is_due = |entry: &record::Entry| {
-            let is_held = entry
-                .stream
-                .is_some_and(|it| holds.streams.contains_key(&it));
-            !is_held && delays.have_passed(state, entry)
-        };
-        let (mut due, more) = evidence.due(guards.boot(), is_due, CHUNK);
+        let (mut queue, links) = (lock(&self.queue), guards.links.lock());
+        let judge = Judge::new(state, &links, &holds, (now, guards.delays()));
+        let (mut due, more) = queue.due(guards.boot(), |id| judge.may_be_due(id), CHUNK);
         step.more = more;
-        let protections = Protections::new(state, &links, &holds);
-        due.retain(|&(part, composite)| {
-            let verdict = judge::by_references(state, &protections, part, composite);
-            if verdict == Verdict::Forget {
-                evidence.forget(part);
+        due.retain(|&part| {
+            let verdict = judge.before_reading(part);
+            match &verdict {
+                Verdict::Forget => queue.remove(part),
+                // Unlike other holds, this one keeps parts that the operator did not name.
+                Verdict::Wait(hold @ Protection::MaybeHeld(_)) => {
+                    let reason = || format!("object {}: {hold}, which is missing", part.id);
+                    step.problem.get_or_insert_with(reason);
+                }
+                Verdict::Delete | Verdict::Wait(_) => {}
             }
             verdict == Verdict::Delete
         });
@@ -256,68 +228,54 @@ impl LeakedParts {
         }
     }
 
-    /// Reads the parts' sizes and indexes, and returns those that have no readable record.
+    /// Reads the parts' sizes and indexes, and returns those that can be deleted.
     async fn inspect(
         &self,
         guards: &Guards<impl Backend>,
-        due: Vec<(ObjectId, ObjectId)>,
-        delays: Delays,
+        due: &[Part],
+        now: i64,
         step: &mut Step,
     ) -> Result<BTreeMap<ObjectId, Inspected>, BackendError> {
         let store = guards.backend.store();
-        let composites: BTreeMap<_, _> = due
-            .iter()
-            .map(|&(part, composite)| (part.0, composite))
-            .collect();
-        let ids: Vec<u64> = composites.keys().copied().collect();
-        for (part, _) in due {
-            lock(&self.evidence).postpone(part, guards.boot() + RETRY_DELAY);
-        }
+        let due: BTreeMap<u64, Part> = due.iter().map(|&part| (part.id.0, part)).collect();
+        let ids: Vec<u64> = due.keys().copied().collect();
         let mut sized = Vec::new();
-        for (id, found) in guards
-            .read_store(store.head_many(&ids, READ_CONCURRENCY))
-            .await?
-        {
+        let heads = store.head_many(&ids, READ_CONCURRENCY);
+        for (id, found) in guards.read_store(heads).await? {
             match found {
                 Ok(Some(stored)) if !guards.backend.gone(ObjectId(id)) => {
-                    sized.push((id, Some(stored.size)))
+                    sized.push((id, Some(stored.size)));
                 }
-                Ok(_) => lock(&self.evidence).forget(ObjectId(id)),
+                Ok(_) => lock(&self.queue).remove(due[&id]),
                 Err(error) => step.fail(ObjectId(id), error),
             }
         }
-        let indexes = guards
-            .read_store(store.indexes(&sized, READ_CONCURRENCY))
-            .await?;
-        let (view, mut parts) = (guards.backend.latest(), BTreeMap::new());
+        let indexes = store.indexes(&sized, READ_CONCURRENCY);
+        let indexes = guards.read_store(indexes).await?;
+
+        let view = guards.backend.latest();
+        let holds = guards.holds(&view.state);
+        let (mut queue, mut links) = (lock(&self.queue), guards.links.lock());
+        let mut parts = BTreeMap::new();
         for ((id, index), (_, size)) in indexes.into_iter().zip(sized) {
-            let (part, composite, size) = (ObjectId(id), composites[&id], size.unwrap_or(0));
-            match index {
-                Ok(ObjectIndex::LastBlocks(blocks)) => {
-                    let mut evidence = lock(&self.evidence);
-                    if let Some(&stream) = blocks.keys().next() {
-                        evidence.set_stream(composite, StreamId(stream));
-                    }
-                    // Only now may it turn out to be in the trash.
-                    let origin = evidence.origin(part);
-                    if !origin.is_some_and(|entry| delays.have_passed(&view.state, entry)) {
-                        continue;
-                    }
-                    match judge::by_index(&view.state, &blocks) {
-                        Verdict::Delete => drop(parts.insert(
-                            part,
-                            Inspected {
-                                composite,
-                                size,
-                                blocks,
-                            },
-                        )),
-                        Verdict::Wait => {}
-                        Verdict::Forget => evidence.forget(part),
-                    }
+            let (part, size) = (due[&id], size.unwrap_or(0));
+            let blocks = match index {
+                Ok(ObjectIndex::LastBlocks(blocks)) => blocks,
+                Ok(_) => Blocks::new(),
+                Err(error) => {
+                    step.fail(part.id, error);
+                    continue;
                 }
-                Ok(_) => lock(&self.evidence).forget(part),
-                Err(error) => step.fail(part, error),
+            };
+            if let Some(mut entry) = links.composites.get(part.composite) {
+                entry.stream = entry.stream.or(blocks.keys().next().copied().map(StreamId));
+                links.composites.set(part.composite, Some(entry));
+            }
+            let judge = Judge::new(&view.state, &links, &holds, (now, guards.delays()));
+            match judge.with_index(part, &blocks) {
+                Verdict::Delete => drop(parts.insert(part.id, Inspected { part, size, blocks })),
+                Verdict::Wait(_) => {}
+                Verdict::Forget => queue.remove(part),
             }
         }
         Ok(parts)
@@ -328,29 +286,28 @@ impl LeakedParts {
         guards: &Guards<impl Backend>,
         plugin: &str,
         parts: &BTreeMap<ObjectId, Inspected>,
+        now: i64,
         step: &mut Step,
     ) -> Result<(), BackendError> {
         if parts.is_empty() {
             return Ok(());
         }
         guards.authority()?;
-        let candidate = |(&id, part): (&ObjectId, &Inspected)| DeleteCandidate {
-            id,
+        let candidate = |Inspected { part, .. }: &Inspected| DeleteCandidate {
+            id: part.id,
             operation: Operation::Delete,
             part_of: Some(part.composite),
         };
-        let candidates: Vec<_> = parts.iter().map(candidate).collect();
+        let candidates: Vec<_> = parts.values().map(candidate).collect();
         let mut check = Recheck::new(guards, None, |state: &State, ids: &[ObjectId]| {
             require_confirmed(state).map_err(BackendError::Unavailable)?;
-            let holds = guards.holds(state);
-            let links = guards.links.lock();
-            let protections = Protections::new(state, &links, &holds);
+            let (holds, links) = (guards.holds(state), guards.links.lock());
+            let judge = Judge::new(state, &links, &holds, (now, guards.delays()));
             let is_deletable = |id: &ObjectId| {
-                parts.get(id).is_some_and(|part| {
-                    judge::by_references(state, &protections, *id, part.composite)
-                        == Verdict::Delete
-                        && judge::by_index(state, &part.blocks) == Verdict::Delete
-                })
+                let verdict = parts
+                    .get(id)
+                    .map(|it| judge.with_index(it.part, &it.blocks));
+                verdict == Some(Verdict::Delete)
             };
             Ok(ids.iter().copied().filter(is_deletable).collect())
         });
@@ -358,14 +315,16 @@ impl LeakedParts {
         let checked = check.finish();
         let mut reclaimed = Reclaimed::default();
         for (id, outcome) in outcomes {
+            let Some(&Inspected { part, size, .. }) = parts.get(&id) else {
+                continue;
+            };
             match &outcome {
                 DeleteOutcome::Deleted => {
-                    let size = parts.get(&id).map_or(0, |part| part.size);
                     reclaimed += Reclaimed::object(Some(size));
                     (step.deleted, step.bytes) = (step.deleted + 1, step.bytes + size);
-                    lock(&self.evidence).forget(id);
+                    lock(&self.queue).remove(part);
                 }
-                DeleteOutcome::Absent => lock(&self.evidence).forget(id),
+                DeleteOutcome::Absent => lock(&self.queue).remove(part),
                 DeleteOutcome::NotSent => {}
                 DeleteOutcome::Throttled => step.fail(id, "the store is throttling requests"),
                 DeleteOutcome::Retry(reason) | DeleteOutcome::Denied(reason) => {

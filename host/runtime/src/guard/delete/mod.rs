@@ -267,7 +267,7 @@ impl<B: Backend> Guards<B> {
                         candidates.push(id);
                         continue;
                     }
-                    Some(stay) => Refusal::Retained(stay.text()),
+                    Some(stay) => Refusal::Retained(stay.to_string()),
                 },
                 Verdict::NotMarked => {
                     self.refuse(id, "the object is not in the destroyed queue");

@@ -1,7 +1,7 @@
 //! Counts the pages of a listing, and turns the counts into a report.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 
 use aedile_state::{ObjectId, State};
 use aedile_storage::internal::ARCHIVE_PREFIX;
@@ -12,13 +12,13 @@ use super::Category::{
     NoncurrentVersions, Orphaned, Parked, Reserved, WalAndIndex,
 };
 use super::classify::{Class, Classifier, Object, key_category};
-use super::leaked::{Origin, Trash};
 use super::spared::Spared;
 use super::streams::Streams;
 use super::tally::Tally;
+use super::trash::Trash;
 use super::{BackupUsage, PAGE, Usage};
-use crate::capability::parts::record;
 use crate::control::compat::require_confirmed;
+use crate::guard::composites::manifest;
 use crate::guard::store::StoreAudit;
 use crate::guard::{OrphanOptions, StoreVerdict};
 use crate::model::error::{RuntimeError, chain};
@@ -51,8 +51,6 @@ pub(super) struct Census {
     tallies: BTreeMap<Category, Tally>,
     streams: Streams,
     spared: Spared,
-    /// The leaked parts of recorded composites.
-    pub(super) origins: HashMap<ObjectId, Origin>,
     trash: Trash,
     /// The ids and sizes of the objects listed since the last batch was sorted.
     batch: Vec<(ObjectId, u64)>,
@@ -84,7 +82,6 @@ impl Census {
             tallies: LISTED.map(|category| (category, Tally::default())).into(),
             streams: Streams::default(),
             spared: Spared::default(),
-            origins: HashMap::new(),
             trash: Trash::default(),
             batch: Vec::new(),
             sorted: Default::default(),
@@ -118,7 +115,7 @@ impl Census {
         for stored in &page.objects {
             let Some(id) = stored.id.map(ObjectId) else {
                 let name = stored.key.strip_prefix(ARCHIVE_PREFIX);
-                if name.is_some_and(|name| !name.starts_with(record::FOLDER)) {
+                if name.is_some_and(|name| !name.starts_with(manifest::FOLDER)) {
                     let backup = self.backup.get_or_insert_default();
                     backup.bytes = backup.bytes.saturating_add(stored.size);
                     backup.written_at = backup.written_at.max(stored.modified.0);
@@ -215,10 +212,8 @@ impl Census {
                 Class::Part(composite) => self.streams.add(rules, composite, size),
                 _ => class.is_garbage(),
             };
-            if class == Class::Orphan
-                && let Some(ends) = self.origins.get(&id).and_then(|it| it.trash_ends)
-            {
-                self.trash.add(size, ends);
+            if let Class::Trash { until } = class {
+                self.trash.add(size, until);
             }
             self.possible_parts += u64::from(class == Class::PossiblePart);
             self.disputed += u64::from(class == Class::Disputed);
@@ -264,7 +259,11 @@ impl Census {
         }
 
         let unreadable = self.unreadable_composite(rules);
-        let candidates = self.tally(Orphaned).objects + self.tally(Reserved).reclaimable_objects;
+        let orphaned = self
+            .tally(Orphaned)
+            .objects
+            .saturating_sub(self.trash.objects);
+        let candidates = orphaned + self.tally(Reserved).reclaimable_objects;
         let breaker = orphans.breaker(candidates, self.data_objects);
         let undecided = require_confirmed(state)
             .err()

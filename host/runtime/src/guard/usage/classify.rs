@@ -9,8 +9,8 @@ use aedile_storage::{KeyKind, Store, key_kind};
 use super::Category;
 use crate::control::hold::Holds;
 use crate::control::parked::Parked;
-use crate::guard::holds::{held_by_streams, mark_hold, object_hold, unread_held_objects};
-use crate::guard::{LinkIndex, LinkState, NotOrphan, READ_CONCURRENCY, known};
+use crate::guard::holds::{read_streams, unread_held_objects};
+use crate::guard::{LinkIndex, LinkState, NotOrphan, Protections, READ_CONCURRENCY, known};
 
 /// Composites read per batch.
 const BATCH: usize = 512;
@@ -36,6 +36,10 @@ pub(super) enum Class {
     Abandoned,
     /// An orphan, now or as soon as the cleaner has removed the marks that refer to it.
     Orphan,
+    /// A part of a destroyed composite, which is kept until this database time.
+    Trash {
+        until: i64,
+    },
     /// An orphan or an overdue upload that the sweep keeps because of its index.
     Spared,
     Unissued,
@@ -50,7 +54,7 @@ impl Class {
             Self::Held => Category::Held,
             Self::Parked => Category::Parked,
             Self::Reserved | Self::Abandoned => Category::Reserved,
-            Self::Orphan | Self::Spared => Category::Orphaned,
+            Self::Orphan | Self::Trash { .. } | Self::Spared => Category::Orphaned,
             Self::Unissued => Category::Foreign,
         }
     }
@@ -141,7 +145,7 @@ impl Classifier {
     /// Classifies an object, except for [stream holds](Self::apply_stream_holds).
     pub(super) fn classify(&self, id: ObjectId) -> Class {
         let Self { state, links, .. } = self;
-        let held = || object_hold(&self.holds, state, links, id).is_some();
+        let held = || self.protections().object_hold(id).is_some();
         match known(state, links, id) {
             Some(NotOrphan::Unissued) => return Class::Unissued,
             Some(NotOrphan::Live) => return Class::Live,
@@ -162,8 +166,22 @@ impl Classifier {
         } else {
             self.by_mark(id)
                 .or_else(|| self.by_mark(links.left_to(state, id, |_| false)?))
+                .or_else(|| self.by_record(id))
                 .unwrap_or(Class::Orphan)
         }
+    }
+
+    fn protections(&self) -> Protections<'_> {
+        Protections::new(&self.state, &self.links, &self.holds)
+    }
+
+    /// The class of a leaked part that the last leader's settings still keep.
+    fn by_record(&self, id: ObjectId) -> Option<Class> {
+        let (_, entry) = self.links.origin(id)?;
+        let delay = entry.delay(&self.state, self.links.composites.manifest().delays()?);
+        let left = i64::try_from(delay.saturating_sub(entry.age(self.now)).as_millis()).ok()?;
+        let until = self.now.saturating_add(left);
+        (left > 0).then_some(Class::Trash { until })
     }
 
     /// The class of everything that the mark of `id` deletes, if it deletes anything.
@@ -182,7 +200,7 @@ impl Classifier {
 
     /// Whether a hold on an object would block this operation.
     pub(super) fn is_held(&self, id: ObjectId, operation: Operation) -> bool {
-        mark_hold(&self.holds, &self.state, &self.links, id, operation).is_some()
+        self.protections().mark_hold(id, operation).is_some()
     }
 
     /// Reclassifies the garbage that a stream hold protects. While a stream is held, this
@@ -191,13 +209,16 @@ impl Classifier {
         if self.holds.streams.is_empty() {
             return;
         }
-        let garbage = objects.iter().filter(|object| object.class.is_garbage());
+        let is_garbage = |class: Class| class.is_garbage() || matches!(class, Class::Trash { .. });
+        let garbage = objects.iter().filter(|object| is_garbage(object.class));
         let ids: Vec<ObjectId> = garbage.map(|object| object.id).collect();
-        let held = held_by_streams(&self.store, &self.holds.streams, &ids).await;
-        for object in objects
-            .iter_mut()
-            .filter(|object| held.contains_key(&object.id))
-        {
+        let streams = read_streams(&self.store, &self.holds, &ids).await;
+        let is_held = |id| {
+            streams
+                .get(&id)
+                .is_some_and(|it| it.hold(&self.holds).is_some())
+        };
+        for object in objects.iter_mut().filter(|object| is_held(object.id)) {
             object.class = Class::Held;
         }
     }

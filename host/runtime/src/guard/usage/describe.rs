@@ -9,9 +9,8 @@ use humantime::format_duration;
 
 use super::LinkIndex;
 use super::classify::{Class, Classifier, Object};
-use super::leaked;
+use super::trash;
 use crate::capability::orphans::ages;
-use crate::capability::parts::record;
 use crate::control::compat::require_confirmed;
 
 /// Says what an issued object is that is neither live, reserved nor marked, and what its deletion
@@ -32,9 +31,7 @@ pub async fn describe_uncatalogued(
             "it is gone: it is not in the catalog, the destroyed queue or the store".to_owned(),
         );
     };
-    let entries = Box::pin(leaked::read_record(store, state)).await;
-    let mut links = LinkIndex::default();
-    record::add_links(&entries, &mut links, state, clock.boot());
+    let links = LinkIndex::of_record(store, state).await;
     let rules = Classifier::load(state.clone(), links, now, store, clock).await;
     let mut object = [Object {
         id,
@@ -42,19 +39,18 @@ pub async fn describe_uncatalogued(
         class: rules.classify(id),
     }];
     rules.apply_stream_holds(&mut object).await;
-    if object[0].class == Class::Orphan
-        && let Some(origin) = leaked::origins(&entries, state, now).get(&id)
-    {
-        let fate = match origin.trash_ends {
-            Some(ends) => format!("the trash keeps it {}", leaked::kept_until(ends)),
-            None => "the plugin `parts` deletes it if none of its records can be read".to_owned(),
-        };
-        let composite = origin.composite;
-        return Ok(format!(
-            "it is a part of the destroyed composite {composite}; {fate}"
-        ));
-    }
+    let origin = rules.links.origin(id).map(|(composite, _)| composite);
+    let leaked = |fate: &str| {
+        let composite = origin.unwrap_or(id);
+        format!("it is a part of the destroyed composite {composite}; {fate}")
+    };
     Ok(match object[0].class {
+        Class::Trash { until } => {
+            leaked(&format!("the trash keeps it until {}", trash::time(until)))
+        }
+        Class::Orphan if origin.is_some() => {
+            leaked("the plugin `parts` deletes it if none of its records can be read")
+        }
         Class::Part(composite) => {
             format!("it is a part of the live composite {composite}, and cannot be deleted")
         }

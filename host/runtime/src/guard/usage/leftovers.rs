@@ -12,6 +12,7 @@ use super::tally::Tally;
 use super::{Category, PAGE, Scan, Usage};
 use crate::capability::leftovers::judge::{Rules, is_wal_version};
 use crate::guard::READ_CONCURRENCY;
+use crate::guard::composites::Delays;
 
 /// Adds the categories that the store can list to `usage`.
 pub(super) async fn measure(scan: &Scan, view: &Classifier, usage: &mut Usage) {
@@ -25,6 +26,7 @@ pub(super) async fn measure(scan: &Scan, view: &Classifier, usage: &mut Usage) {
         links: &view.links,
         holds: &view.holds,
         database_time: UnixMillis(view.now),
+        delays: Delays::default(),
         grace: Duration::ZERO,
         wal_grace: Some(Duration::ZERO),
     };

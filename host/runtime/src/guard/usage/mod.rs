@@ -7,7 +7,6 @@
 mod census;
 mod classify;
 pub(crate) mod describe;
-mod leaked;
 mod leftovers;
 mod saved;
 mod spared;
@@ -15,6 +14,7 @@ mod streams;
 mod tally;
 #[cfg(test)]
 mod tests;
+mod trash;
 
 use std::sync::Mutex;
 
@@ -102,10 +102,8 @@ impl Scan {
         let view = reader.view().await.map_err(RuntimeError::Log)?;
         let audit = Box::pin(StoreAudit::begin(reader, &view, store)).await;
         let mut census = Census::new(&view.state, audit);
-        let record = Box::pin(leaked::read_record(store, &view.state)).await;
-        census.origins = leaked::origins(&record, &view.state, now);
-        drop(record);
-        let mut rules = Classifier::load(view.state, LinkIndex::default(), now, store, clock).await;
+        let links = LinkIndex::of_record(store, &view.state).await;
+        let mut rules = Classifier::load(view.state, links, now, store, clock).await;
 
         let mut listing = Listing::default();
         let first = listing.next(store, PAGE).await.map_err(failed)?;

@@ -1,11 +1,13 @@
-//! Reads composites from the store and caches their links for one term.
+//! Fills a term's link index from the record of composites, and from the composites that it lacks.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use aedile_state::{ObjectId, Operation, State};
 use aedile_storage::Composite;
 
+use super::composites::manifest::Manifest;
 use super::links::LinkState;
 use super::{LinkIndex, READ_CONCURRENCY, term};
 use crate::backend::{Backend, BackendError};
@@ -22,11 +24,42 @@ const MAX_LINKS: usize = 2_000_000;
 
 /// A term's [`LinkIndex`], filled from the store on demand.
 #[derive(Debug, Default)]
-pub(crate) struct LinkCache(Mutex<LinkIndex>);
+pub(crate) struct LinkLoader {
+    index: Mutex<LinkIndex>,
+    has_preloaded: AtomicBool,
+}
 
-impl LinkCache {
+impl LinkLoader {
     pub(crate) fn lock(&self) -> MutexGuard<'_, LinkIndex> {
-        lock(&self.0)
+        lock(&self.index)
+    }
+
+    /// Tries once per term to read the record. After a failure, the composites are read instead.
+    pub(crate) async fn preload(&self, backend: &impl Backend) {
+        if self.has_preloaded.load(Ordering::Relaxed) {
+            return;
+        }
+        if let Err(error) = self.load_record(backend).await {
+            tracing::debug!(?error, "the record of composites was not loaded");
+        }
+        self.has_preloaded.store(true, Ordering::Relaxed);
+    }
+
+    /// Reads the record, if it has changed since this term last read or wrote it.
+    pub(crate) async fn load_record(&self, backend: &impl Backend) -> Result<(), BackendError> {
+        let known = self.lock().composites.manifest().clone();
+        let manifest = Manifest::of(&backend.latest().state);
+        if manifest == known {
+            return Ok(());
+        }
+        let read = term::until_end(backend, Box::pin(manifest.read(backend.store()))).await?;
+        let read = read.map_err(|error| BackendError::Unavailable(error.to_string()))?;
+        let mut index = self.lock();
+        // Otherwise another call has been faster, and may have a newer manifest.
+        if *index.composites.manifest() == known {
+            index.load_record(manifest, read);
+        }
+        Ok(())
     }
 
     /// Reads and caches the links of `ids`.

@@ -1,0 +1,180 @@
+//! Keeps the record of composites up to date, and queues the parts of the destroyed ones.
+//!
+//! The queue follows from the record, so a new leader rebuilds it.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use aedile_clock::BootInstant;
+use aedile_state::{MarkSize, ObjectId, State};
+
+use crate::control::hold::{self, Target};
+use crate::guard::LinkIndex;
+use crate::guard::composites::Entry;
+
+/// The composites kept until a plugin first asks, which it never does if it is disabled.
+const MAX_UNCLAIMED: usize = 10_000;
+
+/// A part, with the last composite that linked it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Part {
+    pub(super) composite: ObjectId,
+    pub(super) id: ObjectId,
+}
+
+/// What is left of a destroyed composite.
+#[derive(Debug, Default)]
+struct Leak {
+    /// Sorted.
+    parts: VecDeque<ObjectId>,
+    not_before: BootInstant,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Queue {
+    leaks: BTreeMap<ObjectId, Leak>,
+    /// The parts of objects that were first read when they were marked, if they have any.
+    marked: BTreeMap<ObjectId, Arc<[ObjectId]>>,
+    /// The last part that the current round has reached.
+    cursor: Option<Part>,
+    is_claimed: bool,
+}
+
+/// Whether no newer composite has taken a part over. A link to a newer object is damage.
+pub(super) fn is_leaked(links: &LinkIndex, part: Part) -> bool {
+    let origin = links.origin(part.id);
+    part.id < part.composite && origin.is_some_and(|(composite, _)| composite == part.composite)
+}
+
+impl Queue {
+    /// Those of the marked objects that may be composites whose links are still to be learned.
+    pub(super) fn unknown(
+        &self,
+        state: &State,
+        links: &LinkIndex,
+        ids: impl Iterator<Item = ObjectId>,
+    ) -> Vec<ObjectId> {
+        if !self.is_claimed && self.marked.len() >= MAX_UNCLAIMED {
+            return Vec::new();
+        }
+        ids.filter(|&id| matches!(state.mark_size(id), MarkSize::Linked(_)))
+            .filter(|&id| links.composites.get(id).is_none() && !self.marked.contains_key(&id))
+            .collect()
+    }
+
+    /// Keeps the parts of a marked object for the next [`Self::record`].
+    pub(super) fn learn(&mut self, marked: ObjectId, parts: Arc<[ObjectId]>) {
+        self.marked.insert(marked, parts);
+    }
+
+    /// Records the live composites of `state`, and those that were learned from their marks.
+    /// Returns whether any recorded one is not live.
+    pub(super) fn record(&mut self, state: &State, links: &mut LinkIndex) -> bool {
+        self.is_claimed = true;
+        let is_done = |&id: &ObjectId, parts: &mut Arc<[ObjectId]>| {
+            !parts.is_empty() || state.mark(id).is_none()
+        };
+        for (id, parts) in self.marked.extract_if(.., is_done) {
+            if !parts.is_empty() && links.composites.get(id).is_none() {
+                links.add(id, parts);
+                links.composites.set(id, Some(Entry::default()));
+            }
+        }
+        for id in state.composites() {
+            // A restore can bring back one that is recorded as destroyed.
+            let is_current = |entry: Entry| entry.destroyed.is_none();
+            if !links.composites.get(id).is_some_and(is_current) && links.is_composite(id) {
+                let object = state.object(id);
+                let stream = object.and_then(|it| it.ranges.first().map(|range| range.stream));
+                let destroyed = None;
+                links.composites.set(id, Some(Entry { stream, destroyed }));
+            }
+        }
+        let is_destroyed = |id| !state.is_live(id) && links.composites.get(id).is_some();
+        self.leaks.retain(|&id, _| is_destroyed(id));
+        links.composites.iter().any(|(id, _)| !state.is_live(id))
+    }
+
+    /// Dates and queues the destroyed composites, and removes the entries that are no longer
+    /// needed. `now` must have been read after `state`.
+    pub(super) fn settle(&mut self, state: &State, links: &mut LinkIndex, now: i64) {
+        let is_destroyed = |&(id, _): &(ObjectId, Entry)| {
+            id < state.next_object_id()
+                && !state.is_live(id)
+                && !state.is_reserved(id)
+                && !state.has_disputed_mark(id)
+        };
+        let destroyed: Vec<_> = links.composites.iter().filter(is_destroyed).collect();
+        for (composite, mut entry) in destroyed {
+            if !self.leaks.contains_key(&composite) {
+                let mut parts = links.parts(composite).unwrap_or_default().to_vec();
+                // An unreadable successor may still use the parts, so their wait has not begun.
+                if parts
+                    .iter()
+                    .any(|&id| links.holds_back(state, id).is_some())
+                {
+                    continue;
+                }
+                parts.retain(|&id| is_leaked(links, Part { composite, id }));
+                parts.sort_unstable();
+                parts.dedup();
+                self.leaks.entry(composite).or_default().parts = parts.into();
+            }
+            entry.destroyed.get_or_insert(now);
+            let is_needed = !self.leaks[&composite].parts.is_empty()
+                || state.mark(composite).is_some()
+                || hold::held(state, Target::Object(composite)).is_some();
+            links.composites.set(composite, is_needed.then_some(entry));
+            if !is_needed {
+                self.leaks.remove(&composite);
+            }
+        }
+    }
+
+    /// The next parts of the composites that are due, and whether the round has more.
+    pub(super) fn due(
+        &mut self,
+        now: BootInstant,
+        is_due: impl Fn(ObjectId) -> bool,
+        limit: usize,
+    ) -> (Vec<Part>, bool) {
+        let cursor = self.cursor;
+        let current = cursor.map(|part| part.composite);
+        let leaks = self.leaks.range(current.unwrap_or(ObjectId(0))..);
+        let due: Vec<Part> = leaks
+            .filter(|&(&composite, leak)| now >= leak.not_before || Some(composite) == current)
+            .filter(|&(&composite, _)| is_due(composite))
+            .flat_map(|(&composite, leak)| {
+                let done =
+                    (leak.parts).partition_point(|&id| Some(Part { composite, id }) <= cursor);
+                leak.parts
+                    .range(done..)
+                    .map(move |&id| Part { composite, id })
+            })
+            .take(limit)
+            .collect();
+        self.cursor = due.last().copied().filter(|_| due.len() == limit);
+        (due, self.cursor.is_some())
+    }
+
+    /// Delays the next round of a part's composite, if the part is still queued.
+    pub(super) fn postpone(&mut self, part: Part, until: BootInstant) {
+        if let Some(leak) = self.leaks.get_mut(&part.composite)
+            && leak.parts.binary_search(&part.id).is_ok()
+        {
+            leak.not_before = until;
+        }
+    }
+
+    pub(super) fn remove(&mut self, part: Part) {
+        if let Some(leak) = self.leaks.get_mut(&part.composite)
+            && let Ok(at) = leak.parts.binary_search(&part.id)
+        {
+            leak.parts.remove(at);
+        }
+    }
+
+    pub(super) fn waiting(&self) -> u64 {
+        self.leaks.values().map(|it| it.parts.len() as u64).sum()
+    }
+}

@@ -1,0 +1,180 @@
+//! Stores a term's changes to the record of composites.
+
+use std::sync::Mutex;
+use std::time::Duration;
+
+use aedile_clock::BootInstant;
+use aedile_storage::internal::{ARCHIVE_PREFIX, archive_key};
+
+use crate::backend::{Backend, BackendError};
+use crate::guard::Guards;
+use crate::guard::composites::file;
+use crate::guard::composites::manifest::{self, FOLDER, Manifest};
+use crate::model::entropy::nonce;
+use crate::model::lock;
+
+/// The most replaced files that are deleted at a time.
+const PRUNE_FILES: usize = 200;
+/// The delay before a failed write is repeated.
+const RETRY_DELAY: Duration = Duration::from_secs(60);
+/// How often one of the stored files is read back.
+const VERIFY_INTERVAL: Duration = Duration::from_secs(60);
+/// The proposer of the manifest's keys.
+const PROPOSER: &str = "aedile";
+
+fn unavailable(error: impl ToString) -> BackendError {
+    BackendError::Unavailable(error.to_string())
+}
+
+/// Writes the record during one term.
+#[derive(Debug, Default)]
+pub(super) struct Writer(Mutex<Progress>);
+
+#[derive(Debug, Default)]
+struct Progress {
+    /// When the last write failed, if it did.
+    failed_at: Option<BootInstant>,
+    /// When a file was last read back, and how many have been.
+    verified_at: Option<BootInstant>,
+    verified: usize,
+    /// Whether a file was damaged after this term had read or written it.
+    needs_base: bool,
+}
+
+impl Writer {
+    /// Stores what has changed. A failure is logged, and does not stop deletion.
+    pub(super) async fn save(&self, guards: &Guards<impl Backend>) -> Result<(), BackendError> {
+        let is_recent = |at| guards.boot().since(at) < RETRY_DELAY;
+        let is_paused = lock(&self.0).failed_at.is_some_and(is_recent);
+        if is_paused || guards.backend.is_dry_run() {
+            return Ok(());
+        }
+        self.verify(guards).await?;
+        let needs_base = lock(&self.0).needs_base;
+        if !needs_base && !is_changed(guards) {
+            return Ok(());
+        }
+        let result = Box::pin(write(guards, needs_base)).await;
+        let mut progress = lock(&self.0);
+        match result {
+            Ok(()) => (progress.failed_at, progress.needs_base) = (None, false),
+            Err(BackendError::Unavailable(reason)) => {
+                if progress.failed_at.replace(guards.boot()).is_none() {
+                    tracing::warn!(%reason, "failed to update the record of composites");
+                }
+            }
+            Err(lost) => return Err(lost),
+        }
+        Ok(())
+    }
+
+    /// Reads the files back in turn, so that damage is repaired while this term still knows what
+    /// they held.
+    async fn verify(&self, guards: &Guards<impl Backend>) -> Result<(), BackendError> {
+        let turn = {
+            let (mut progress, now) = (lock(&self.0), guards.boot());
+            if now.since(*progress.verified_at.get_or_insert(now)) < VERIFY_INTERVAL {
+                return Ok(());
+            }
+            (progress.verified_at, progress.verified) = (Some(now), progress.verified + 1);
+            progress.verified
+        };
+        let manifest = guards.links.lock().composites.manifest().clone();
+        let damage = Box::pin(manifest.damage(guards.backend.store(), turn));
+        if let Some(reason) = guards.read_store(damage).await?
+            && !std::mem::replace(&mut lock(&self.0).needs_base, true)
+        {
+            tracing::warn!("rewriting the record of composites: {reason}");
+        }
+        Ok(())
+    }
+}
+
+fn is_changed(guards: &Guards<impl Backend>) -> bool {
+    let record = &guards.links.lock().composites;
+    let delays = record.manifest().delays();
+    record.is_damaged()
+        || !record.unsaved().is_empty()
+        || delays.is_some_and(|delays| delays != guards.delays())
+}
+
+async fn write(guards: &Guards<impl Backend>, needs_base: bool) -> Result<(), BackendError> {
+    let backend = &guards.backend;
+    let view = backend.latest();
+    if let Some(reason) = guards.trust.refusal_of_writes(backend, &view.state).await? {
+        return Err(unavailable(reason));
+    }
+    let is_damaged = guards.links.lock().composites.is_damaged();
+    let rebuilt_at = match is_damaged {
+        true => Some(backend.now().await?.0),
+        false => None,
+    };
+    let (before, changes, is_base, bytes) = {
+        let links = guards.links.lock();
+        let (before, changes) = (
+            links.composites.manifest().clone(),
+            links.composites.unsaved(),
+        );
+        let is_base = needs_base || is_damaged || before.needs_base();
+        let entries = match is_base {
+            true => Vec::from_iter(links.composites.iter().map(|(id, it)| (id, Some(it)))),
+            false => changes.clone(),
+        };
+        let linked = entries
+            .into_iter()
+            .map(|(id, it)| (id, it.zip(links.parts(id))));
+        (
+            before,
+            changes,
+            is_base,
+            file::encode(&Vec::from_iter(linked)),
+        )
+    };
+    let (nonce, delays) = (nonce(backend.clock()), guards.delays());
+    let file = match is_base {
+        true => before.next_base(&bytes, nonce, delays, rebuilt_at),
+        false => before.next_file(&bytes, nonce, delays),
+    };
+    let (key, gate) = (archive_key(&file.name()).map_err(unavailable)?, || {
+        backend.authority()
+    });
+    let put = backend.store().put_file(&key, bytes.into(), &gate);
+    guards.read_store(put).await?.map_err(unavailable)?;
+
+    guards.propose(PROPOSER, vec![file.commit()]).await?;
+    let view = backend.fresh().await?;
+    if !Manifest::of(&view.state).contains(&file) {
+        // Another leader was faster. The next step reads its file, and writes these changes again.
+        return match Manifest::of(&view.state) == before {
+            true => Err(unavailable("its manifest was not committed")),
+            false => Ok(()),
+        };
+    }
+    let mut after = before.clone();
+    after.push(file);
+    let replaced = after.delete_replaced(&view.state);
+    guards.links.lock().composites.saved(&changes, after);
+    if !replaced.is_empty() {
+        guards.propose(PROPOSER, replaced).await?;
+        // The files of the previous manifest stay, for commands and backups that still have it.
+        prune(guards, before.first_number()).await?;
+    }
+    Ok(())
+}
+
+/// Deletes the files with numbers below `first`, including those of interrupted writes.
+async fn prune(guards: &Guards<impl Backend>, first: u64) -> Result<(), BackendError> {
+    let (store, gate) = (guards.backend.store(), || guards.backend.authority());
+    let prefix = format!("{ARCHIVE_PREFIX}{FOLDER}");
+    let listed = guards.read_store(store.list(&prefix, None, PRUNE_FILES));
+    for stored in listed.await?.map_err(unavailable)? {
+        let name = stored.key.strip_prefix(ARCHIVE_PREFIX).unwrap_or_default();
+        if manifest::number_of(name).is_some_and(|number| number < first)
+            && let Ok(key) = archive_key(name)
+        {
+            let delete = store.delete_file(&key, &gate);
+            guards.read_store(delete).await?.map_err(unavailable)?;
+        }
+    }
+    Ok(())
+}

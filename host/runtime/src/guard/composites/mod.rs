@@ -1,0 +1,177 @@
+//! The durable record of composites: the parts and the stream of each, and when it was destroyed.
+//!
+//! The bulk is in files in the store. The replicated state has a manifest with their checksums, so
+//! a file is believed only by the history that wrote it. In memory, the links are in the
+//! [`LinkIndex`], and the rest is in its [`Record`].
+
+pub(crate) mod file;
+pub(crate) mod manifest;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use aedile_state::{ObjectId, State, StreamId};
+use aedile_storage::{StorageError, Store};
+use serde::{Deserialize, Serialize};
+
+use self::file::Contents;
+use self::manifest::Manifest;
+use super::LinkIndex;
+
+/// How long bytes are kept once nothing refers to them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Delays {
+    /// The undelete window, which applies to every object.
+    pub(crate) window: Duration,
+    /// Applies to the parts of a deleted stream instead. It is never shorter.
+    pub(crate) trash: Duration,
+}
+
+/// What is known about a composite besides its links.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Entry {
+    /// Unknown if the composite was never seen live, until a part has been read.
+    pub(crate) stream: Option<StreamId>,
+    /// A database time at which it had already been destroyed.
+    pub(crate) destroyed: Option<i64>,
+}
+
+impl Entry {
+    /// How long the parts are kept once the composite is destroyed. An unknown stream counts as
+    /// deleted.
+    pub(crate) fn delay(self, state: &State, delays: Delays) -> Duration {
+        match self.stream.and_then(|id| state.stream(id)) {
+            Some(_) => delays.window,
+            None => delays.trash,
+        }
+    }
+
+    /// How long the composite is known to have been destroyed, at database time `now`.
+    pub(crate) fn age(self, now: i64) -> Duration {
+        elapsed(self.destroyed.unwrap_or(now), now)
+    }
+}
+
+fn elapsed(since: i64, now: i64) -> Duration {
+    Duration::from_millis(u64::try_from(now.saturating_sub(since)).unwrap_or(0))
+}
+
+/// The record as a term or a command knows it.
+#[derive(Debug, Default)]
+pub(crate) struct Record {
+    entries: BTreeMap<ObjectId, Entry>,
+    /// The composites whose entries differ from the stored ones.
+    unsaved: BTreeSet<ObjectId>,
+    /// The manifest that was last read or written.
+    manifest: Manifest,
+    /// Whether its files cannot be used.
+    is_damaged: bool,
+}
+
+impl Record {
+    pub(crate) fn get(&self, composite: ObjectId) -> Option<Entry> {
+        self.entries.get(&composite).copied()
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (ObjectId, Entry)> {
+        self.entries.iter().map(|(&id, &entry)| (id, entry))
+    }
+
+    /// Changes or removes an entry. The index must have the composite's links.
+    pub(crate) fn set(&mut self, composite: ObjectId, entry: Option<Entry>) {
+        let before = match entry {
+            Some(entry) => self.entries.insert(composite, entry),
+            None => self.entries.remove(&composite),
+        };
+        if before != entry {
+            self.unsaved.insert(composite);
+        }
+    }
+
+    /// The changes that have not been stored.
+    pub(crate) fn unsaved(&self) -> Vec<(ObjectId, Option<Entry>)> {
+        self.unsaved.iter().map(|&id| (id, self.get(id))).collect()
+    }
+
+    /// Notes that `changes` have been stored under this manifest.
+    pub(crate) fn saved(&mut self, changes: &[(ObjectId, Option<Entry>)], manifest: Manifest) {
+        for &(id, entry) in changes {
+            if self.get(id) == entry {
+                self.unsaved.remove(&id);
+            }
+        }
+        (self.manifest, self.is_damaged) = (manifest, false);
+    }
+
+    pub(crate) fn manifest(&self) -> &Manifest {
+        &self.manifest
+    }
+
+    pub(crate) fn is_damaged(&self) -> bool {
+        self.is_damaged
+    }
+
+    /// Whether the entries of parts that are still in the trash may have been lost to damage.
+    pub(super) fn may_lack_trash(&self, delays: Delays, now: i64) -> bool {
+        let is_recent = |at| elapsed(at, now) < delays.trash;
+        self.is_damaged || self.manifest.rebuilt_at().is_some_and(is_recent)
+    }
+}
+
+impl LinkIndex {
+    /// Takes what was read under a manifest. Unsaved changes stay. After damage, so does all the
+    /// rest, and the record is rebuilt from it.
+    pub(super) fn load_record(&mut self, manifest: Manifest, read: Result<Contents, String>) {
+        let record = &mut self.composites;
+        (record.manifest, record.is_damaged) = (manifest, read.is_err());
+        let stored = match read {
+            Ok(stored) => stored,
+            Err(reason) => {
+                tracing::warn!(
+                    "the record of composites is unusable, and the leader rebuilds it from the \
+                     live ones: {reason}"
+                );
+                return;
+            }
+        };
+        record.entries.retain(|id, _| record.unsaved.contains(id));
+        for (id, (entry, parts)) in stored {
+            if !self.composites.unsaved.contains(&id) {
+                self.add(id, parts);
+                self.composites.entries.insert(id, entry);
+            }
+        }
+    }
+
+    /// An index with the recorded links. If the record cannot be read, it is empty.
+    pub(super) async fn of_record(store: &Store, state: &State) -> Self {
+        let (mut links, manifest) = (Self::default(), Manifest::of(state));
+        let read = Box::pin(manifest.read(store)).await;
+        links.load_record(manifest, read.map_err(|error| error.to_string()).flatten());
+        links
+    }
+
+    /// The newest recorded composite that links a part. A merge gives the parts to a newer
+    /// composite, which is destroyed later.
+    pub(crate) fn origin(&self, part: ObjectId) -> Option<(ObjectId, Entry)> {
+        let mut newest_first = self.linking(part).rev();
+        newest_first.find_map(|id| Some((id, self.composites.get(id)?)))
+    }
+}
+
+/// The stream, if it is known, and the parts of each recorded composite.
+pub type RecordedParts = BTreeMap<ObjectId, (Option<StreamId>, Arc<[ObjectId]>)>;
+
+/// Reads the record. The inner error says why it cannot be used.
+///
+/// # Errors
+/// A request fails.
+pub async fn recorded_parts(
+    store: &Store,
+    state: &State,
+) -> Result<Result<RecordedParts, String>, StorageError> {
+    let read = Manifest::of(state).read(store).await?;
+    let parts = |(id, (entry, parts)): (ObjectId, file::Linked)| (id, (entry.stream, parts));
+    Ok(read.map(|all| all.into_iter().map(parts).collect()))
+}

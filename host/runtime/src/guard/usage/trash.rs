@@ -1,0 +1,40 @@
+//! Adds up the leaked parts that wait in the trash or the undelete window.
+
+use std::time::{Duration, UNIX_EPOCH};
+
+/// Formats a database time.
+pub(super) fn time(millis: i64) -> impl std::fmt::Display {
+    let since_epoch = Duration::from_millis(u64::try_from(millis).unwrap_or(0));
+    humantime::format_rfc3339_seconds(UNIX_EPOCH + since_epoch)
+}
+
+/// The listed objects that are in the trash.
+#[derive(Debug, Default)]
+pub(super) struct Trash {
+    pub(super) objects: u64,
+    bytes: u64,
+    /// When the first and the last of them expire.
+    expiries: Option<(i64, i64)>,
+}
+
+impl Trash {
+    pub(super) fn add(&mut self, size: u64, until: i64) {
+        self.objects += 1;
+        self.bytes = self.bytes.saturating_add(size);
+        let (first, last) = self.expiries.unwrap_or((until, until));
+        self.expiries = Some((first.min(until), last.max(until)));
+    }
+
+    pub(super) fn note(&self) -> Option<String> {
+        let (first, last) = self.expiries?;
+        let (first, last) = (time(first).to_string(), time(last).to_string());
+        let when = match first == last {
+            true => format!("at {last}"),
+            false => format!("between {first} and {last}"),
+        };
+        Some(format!(
+            "the trash has {} of the orphaned objects ({} bytes); they expire {when}",
+            self.objects, self.bytes
+        ))
+    }
+}
