@@ -34,6 +34,8 @@ pub enum Task {
     Sweep,
     /// Sweep a store and delete all its orphans.
     DeleteOrphans,
+    /// Record the composites, and delete their leaked parts.
+    Reclaim,
     /// Measure a store, as `aedile usage` does.
     Usage,
     /// List a store's keys without processing them.
@@ -121,6 +123,10 @@ pub async fn run(task: Task, input: &str) -> anyhow::Result<()> {
             let listed = node::sweep(&clock, serde_json::from_str(input)?, deletes).await?;
             (clock.boot().since(start).as_secs_f64(), listed, 0)
         }
+        Task::Reclaim => {
+            let waiting = node::reclaim(&clock, serde_json::from_str(input)?).await?;
+            (clock.boot().since(start).as_secs_f64(), waiting, 0)
+        }
         Task::Usage => {
             let listed = node::usage(&clock, serde_json::from_str(input)?).await?;
             (clock.boot().since(start).as_secs_f64(), listed, 0)
@@ -203,6 +209,7 @@ pub async fn spawn(binary: &Path, task: Task, input: &str) -> anyhow::Result<Rep
     let output = tokio::process::Command::new(binary)
         .args(["child", &task.word(), input])
         .stdout(Stdio::piped())
+        .kill_on_drop(true)
         .spawn()?
         .wait_with_output()
         .await?;

@@ -41,6 +41,26 @@ pub(crate) enum Way {
     Native,
 }
 
+/// Acquires the lease and starts a term.
+pub(crate) async fn begin(
+    engine: Arc<Engine>,
+    options: RuntimeOptions,
+    url: &MetaUrl,
+    store: Store,
+    clock: &SharedClock,
+) -> anyhow::Result<Ticks> {
+    // A node reads this setting when it starts, not in its first tick.
+    store.deletes_free_space().await;
+    let parts = Parts {
+        clock: clock.clone(),
+        engine,
+        log: Log::open(url, LogOptions::default(), clock.clone()).await?,
+        keeper: Keeper::start(LeaseOptions::new(url.expose(), "bench"), clock.clone())?,
+        store,
+    };
+    Ok(Ticks::begin(options, parts, WAIT).await?)
+}
+
 /// The shipped cleaner, loaded into an engine.
 pub(crate) struct Module {
     engine: Arc<Engine>,
@@ -83,16 +103,7 @@ impl Module {
         store: Store,
         clock: &SharedClock,
     ) -> anyhow::Result<Ticks> {
-        // A node reads this setting when it starts, not in its first tick.
-        store.deletes_free_space().await;
-        let parts = Parts {
-            clock: clock.clone(),
-            engine: self.engine.clone(),
-            log: Log::open(url, LogOptions::default(), clock.clone()).await?,
-            keeper: Keeper::start(LeaseOptions::new(url.expose(), "bench"), clock.clone())?,
-            store,
-        };
-        Ok(Ticks::begin(options, parts, WAIT).await?)
+        begin(self.engine.clone(), options, url, store, clock).await
     }
 
     /// Runs one tick and returns whether work remains.

@@ -7,6 +7,8 @@ use std::fmt;
 pub enum Unit {
     /// The named items per second.
     PerSecond(&'static str),
+    /// A number of the named items.
+    Count(&'static str),
     /// Seconds.
     Seconds,
     /// Milliseconds.
@@ -27,6 +29,7 @@ impl fmt::Display for Unit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::PerSecond(what) => write!(f, "{what}/s"),
+            Self::Count(what) => f.write_str(what),
             Self::Seconds => f.write_str("s"),
             Self::Milliseconds => f.write_str("ms"),
             Self::Microseconds => f.write_str("µs"),

@@ -1,12 +1,15 @@
 //! Node workloads that run in a child process, on a database and store that the parent
 //! prepared.
 
+use std::fmt::Debug;
 use std::num::NonZeroU32;
 use std::time::Duration;
 
 use aedile_clock::SharedClock;
 use aedile_engine::wit::DeleteOutcome;
+use aedile_engine::{Engine, EngineOptions};
 use aedile_log::{MetaUrl, Reader};
+use aedile_runtime::bench::Ticks;
 use aedile_runtime::usage::Scan;
 use aedile_runtime::{OrphanOptions, RuntimeOptions};
 use aedile_storage::{Credentials, StorageUri, Store, StoreOptions};
@@ -15,7 +18,7 @@ use anyhow::Context as _;
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 
-use crate::cleaning::Module;
+use crate::cleaning::{self, Module};
 use crate::other;
 
 /// The number of keys per page, matching the orphan sweep.
@@ -85,7 +88,35 @@ pub(crate) async fn sweep(
     Ok(usize::try_from(listed)?)
 }
 
-fn answer<T>(call: aedile_engine::Call<T>) -> anyhow::Result<T> {
+/// Starts a term that has loaded no plugin.
+pub(crate) async fn term(clock: &SharedClock, place: &Place) -> anyhow::Result<Ticks> {
+    let engine = Engine::new(EngineOptions::default(), clock.clone())?;
+    let (options, store) = (RuntimeOptions::default(), place.store(clock)?);
+    cleaning::begin(engine.into(), options, &place.url()?, store, clock).await
+}
+
+/// Does the work of the plugin `parts`. Returns the number of parts that still wait.
+pub(crate) async fn reclaim_in(ticks: &Ticks) -> anyhow::Result<usize> {
+    let (mut host, _) = ticks.host("parts").await?;
+    loop {
+        let step = answer(host.reclaim_parts().await)?;
+        anyhow::ensure!(step.problem.is_none(), "{:?}", step.problem);
+        if !step.more {
+            return Ok(usize::try_from(step.waiting)?);
+        }
+    }
+}
+
+/// [`reclaim_in`] a term of its own, which verifies the store first.
+pub(crate) async fn reclaim(clock: &SharedClock, place: Place) -> anyhow::Result<usize> {
+    let ticks = term(clock, &place).await?;
+    anyhow::ensure!(!ticks.is_store_refused().await?, "the store is refused");
+    let waiting = reclaim_in(&ticks).await;
+    ticks.end().await;
+    waiting
+}
+
+fn answer<T>(call: Result<Result<T, impl Debug>, aedile_engine::Fatal>) -> anyhow::Result<T> {
     match call {
         Ok(answer) => answer.map_err(|error| anyhow::anyhow!("{error:?}")),
         Err(fatal) => anyhow::bail!("{fatal}"),
@@ -150,8 +181,8 @@ pub(crate) async fn archive(clock: &SharedClock, place: Place) -> anyhow::Result
     Ok(figures)
 }
 
-/// Restores into a new database, and returns the number of streams.
-pub(crate) async fn restore(place: Place) -> anyhow::Result<usize> {
+/// The cluster as an operator's commands reach it.
+pub(crate) fn operator(place: &Place) -> anyhow::Result<aedile_ops::Cluster> {
     let keys = [
         ("AWS_ACCESS_KEY_ID", ACCESS_KEY_ID),
         ("AWS_SECRET_ACCESS_KEY", SECRET_ACCESS_KEY),
@@ -159,6 +190,12 @@ pub(crate) async fn restore(place: Place) -> anyhow::Result<usize> {
     let keys = keys.map(|(name, value)| (name.to_owned(), value.to_owned()));
     let mut cluster = aedile_ops::Cluster::new(place.url()?);
     cluster.storage = Some(place.storage.parse::<StorageUri>()?.with_variables(keys));
+    Ok(cluster)
+}
+
+/// Restores into a new database, and returns the number of streams.
+pub(crate) async fn restore(place: Place) -> anyhow::Result<usize> {
+    let cluster = operator(&place)?;
     let report = cluster.restore(true, &Default::default()).await?;
     let is_whole = report.streams.iter().all(|stream| stream.gaps.is_empty());
     anyhow::ensure!(is_whole, "the restore has gaps");

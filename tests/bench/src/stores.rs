@@ -99,20 +99,11 @@ impl Bucket {
 
     /// A plain `object_store` client for the bucket, without Aedile's storage layer.
     pub(crate) fn plain(&self) -> anyhow::Result<AmazonS3> {
-        let uri: url::Url = self.server.uri().trim_start_matches("-2@").parse()?;
-        let mut store = AmazonS3Builder::new()
-            .with_bucket_name(uri.host_str().unwrap_or_default())
-            .with_access_key_id(ACCESS_KEY_ID)
-            .with_secret_access_key(SECRET_ACCESS_KEY)
-            .with_allow_http(true);
-        for (name, value) in uri.query_pairs() {
-            store = match &*name {
-                "endpoint" => store.with_endpoint(value),
-                "region" => store.with_region(value),
-                _ => store,
-            };
-        }
-        Ok(store.build()?)
+        plain(&self.uri())
+    }
+
+    pub(crate) fn uri(&self) -> String {
+        self.server.uri()
     }
 
     pub(crate) fn store(&self, context: &Context) -> anyhow::Result<Store> {
@@ -127,6 +118,24 @@ impl Bucket {
         let uri = self.server.uri().parse()?;
         Ok(Store::open(&uri, options, context.clock.clone())?)
     }
+}
+
+/// A plain `object_store` client for a storage URI.
+pub(crate) fn plain(uri: &str) -> anyhow::Result<AmazonS3> {
+    let uri: url::Url = uri.trim_start_matches("-2@").parse()?;
+    let mut store = AmazonS3Builder::new()
+        .with_bucket_name(uri.host_str().unwrap_or_default())
+        .with_access_key_id(ACCESS_KEY_ID)
+        .with_secret_access_key(SECRET_ACCESS_KEY)
+        .with_allow_http(true);
+    for (name, value) in uri.query_pairs() {
+        store = match &*name {
+            "endpoint" => store.with_endpoint(value),
+            "region" => store.with_region(value),
+            _ => store,
+        };
+    }
+    Ok(store.build()?)
 }
 
 /// Deletes objects in bulk, without per-object outcomes.

@@ -65,6 +65,11 @@ impl World {
         rows
     }
 
+    /// Takes the commands recorded since the last call.
+    pub(crate) fn take_commands(&mut self) -> Vec<Command> {
+        std::mem::take(&mut self.commands)
+    }
+
     pub(crate) fn apply(&mut self, command: Command) -> Value {
         let outcome = self.state.apply(&command);
         if self.keep {

@@ -12,6 +12,8 @@ mod growth;
 mod languages;
 mod metrics;
 mod orphans;
+mod parts;
+mod pass;
 mod quota;
 mod recovery;
 mod renewal;
@@ -48,6 +50,11 @@ pub const ALL: &[Bench] = &[
         run: |context| Box::pin(cleaner::run(context)),
     },
     Bench {
+        name: "pass",
+        about: pass::ABOUT,
+        run: |context| Box::pin(pass::run(context)),
+    },
+    Bench {
         name: "undeletable",
         about: undeletable::ABOUT,
         run: |context| Box::pin(undeletable::run(context)),
@@ -56,6 +63,11 @@ pub const ALL: &[Bench] = &[
         name: "quota",
         about: quota::ABOUT,
         run: |context| Box::pin(quota::run(context)),
+    },
+    Bench {
+        name: "parts",
+        about: parts::ABOUT,
+        run: |context| Box::pin(parts::run(context)),
     },
     Bench {
         name: "orphans",
