@@ -47,7 +47,11 @@ async fn a_throttled_request_is_sent_again_in_the_same_call() {
 
 #[tokio::test]
 async fn closed_gate_stops_throttled_retries() {
-    let (server, store) = with(0..10).await;
+    let (server, _) = with(0..10).await;
+    // The gate counts arrivals, so it must not be asked while a request is on its way.
+    let mut options = options();
+    options.concurrency = 1;
+    let store = open(&server.uri(), options);
     server
         .faults()
         .refuse(Kind::Bulk, 503, "SlowDown", usize::MAX);
@@ -208,14 +212,16 @@ async fn deleted_in(store: &Store, clock: &Arc<Watched>, seconds: u64) -> usize 
 async fn pgbackrest_2704_a_rate_of_300_keys_is_kept_to_a_twentieth() {
     for bulk in [true, false] {
         let (server, _) = with(0..0).await;
+        let mut options = options();
         if !bulk {
             server.faults().refuse(Kind::Bulk, 501, "", 1);
+            // No second bulk request leaves before the first is refused.
+            options.concurrency = 1;
         }
         let clock = Arc::new(Watched {
             manual: ManualClock::new(UnixMillis(0)),
             rests: watch::Sender::default(),
         });
-        let mut options = options();
         options.keys_per_second = std::num::NonZeroU32::new(300);
         let store = open_on(&server.uri(), options, clock.clone());
         let mut asked = 0;
