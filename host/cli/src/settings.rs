@@ -174,10 +174,11 @@ settings! {
          and preview the effect with `aedile plan --enable orphans,trimmed`.";
     MIN_AGE = "min-age", "AEDILE_MIN_AGE", Some("DURATION"), file: true, secret: false,
         scope: Pass, heading: "Deletion",
-        "How long to keep a destroyed object before deleting it [default: 0s]",
+        "How long to keep a destroyed object before deleting it [default: only the trash is kept]",
         "The undelete window: 1s to 365d, or 0s to disable it. It starts when a node first sees \
          the mark, applies to every plugin and survives restarts. The leader uses its own \
-         value, so set the same one on all nodes. PicoMQ's cleaner ignores it.";
+         value, so set the same one on all nodes. PicoMQ's cleaner ignores it. Any value, even \
+         0s, replaces the trash, which keeps a deleted stream's leaked parts for 24 hours.";
     PICOMQ_URL = "picomq-url", "AEDILE_PICOMQ_URL", Some("URL"), file: true, secret: true,
         scope: Pass, heading: "PicoMQ",
         "Send trims to this PicoMQ stream listener [default: append them to the log]",

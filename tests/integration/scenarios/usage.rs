@@ -128,6 +128,13 @@ fn usage_and_explain_show_the_trash() {
     let notes = cluster.json(0, "usage")["notes"].to_string();
     assert!(notes.contains("the trash has 2 of"), "{notes}");
     cluster.prints(&format!("explain {}", parts[0].0), "trash");
+
+    let file = cluster.record_files().remove(0);
+    cluster.alter(&file, Vec::clear);
+    let usage = cluster.json(0, "usage");
+    assert_eq!(usage["categories"]["orphaned"]["reclaimable_bytes"], 0);
+    assert!(usage["notes"].to_string().contains("unusable"), "{usage}");
+    cluster.prints("check", "the record of composites is unusable");
 }
 
 #[test]

@@ -108,7 +108,7 @@ fn note(state: &State, target: Target) -> &'static str {
             ": it is not in the catalog, but any copy or version in the store is kept"
         }
         Target::Stream(id) if state.stream(id).is_none() => {
-            ": the stream is deleted, but its objects still in the destroyed queue are kept"
+            ": the stream is deleted, but its objects still in the destroyed queue or the trash are kept"
         }
         _ => "",
     }

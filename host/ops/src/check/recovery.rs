@@ -87,6 +87,12 @@ pub(super) async fn check(
             findings.warn(BACKUP, format!("the backups are unknown: {error}"), fix);
         }
     }
+    let record = archive::recorded_parts(store, state).await;
+    if let Err(reason) = record.map_err(|error| error.to_string()).flatten() {
+        let text = format!("the record of composites is unusable: {reason}");
+        let fix = "put the file back or allow reading it, before a new leader rebuilds the record";
+        findings.warn(UNDELETE, text, fix);
+    }
     let nodes = Nodes::read(reader).await.unwrap_or_default();
     let window = nodes.leader().map_or(node.runtime.min_age, |(leader, _)| {
         let window = Heartbeat::of(leader).status.undelete_window;

@@ -141,7 +141,7 @@ impl<'a> Protections<'a> {
     }
 
     /// What refers to an object, or may.
-    fn reference(&self, id: ObjectId) -> Option<Protection> {
+    pub(super) fn reference(&self, id: ObjectId) -> Option<Protection> {
         if let Some(reason) = known(self.state, self.links, id) {
             return Some(Protection::Referenced(reason));
         }
@@ -164,8 +164,10 @@ impl<'a> Protections<'a> {
     fn is_young(&self, id: ObjectId, age: Duration, now: i64, delays: Delays) -> bool {
         match self.links.origin(id) {
             Some((_, entry)) => age.max(entry.age(now)) < entry.delay(self.state, delays),
-            None if self.links.composites.may_lack_trash(delays, now) => age < delays.trash,
-            None => age < delays.window,
+            None if self.links.composites.time_in_doubt(delays, now).is_zero() => {
+                age < delays.window
+            }
+            None => age < delays.trash,
         }
     }
 

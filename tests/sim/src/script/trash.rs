@@ -247,7 +247,7 @@ impl Scenario {
         let Fate::Deleted(trash_ends) = stream.fate else {
             return;
         };
-        if !stream.is_recorded || now >= stream.protected_until() {
+        if now >= stream.protected_until() {
             return;
         }
         let mut request = Undelete::new(&format!("stream:{}", stream.id));

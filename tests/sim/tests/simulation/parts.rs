@@ -261,3 +261,33 @@ fn undelete_finds_the_parts_in_the_trash_after_a_restart() {
         assert_eq!(sim.read(&sim.state(), copy, 0).len(), 4, "{dialect}");
     }
 }
+
+#[test]
+fn undelete_finds_parts_that_the_record_has_lost() {
+    let (mut sim, stream, composite, _) = with_composite(Plan::quiet(Dialect::Retention));
+    sim.stall_picomq();
+    sim.name(stream);
+    sim.delete_named(stream);
+    sim.clean(&[composite]);
+    sim.alter(&sim.record_files()[0], Vec::clear);
+    restart(&mut sim);
+    sim.advance(secs(90));
+    let request = Undelete::new(&format!("stream:{}", stream.0));
+    let report = sim.undelete(&request, secs(10)).expect("it ends");
+    assert_eq!(report.expect("it succeeds").deleted.recoverable, 4);
+}
+
+#[test]
+fn a_denied_read_is_not_taken_for_damage() {
+    let (mut sim, stream, composite, parts) = with_composite(Plan::quiet(Dialect::Retention));
+    sim.deny(
+        "aedile/backup/composites/00000000000000000000-",
+        "AccessDenied",
+    );
+    restart(&mut sim);
+    sim.trim(stream, 4);
+    sim.clean(&[composite]);
+    sim.advance(secs(30));
+    sim.allow();
+    reclaim(&mut sim, &parts);
+}

@@ -1,6 +1,6 @@
 //! Restores a deleted stream on a running cluster, by copying its records into a new stream.
 //!
-//! `history` finds the deletion, `holds` protects its records, `blocks` finds them, and `copy` makes
+//! `history` finds the deletion, `holds` protects its records, `sources` finds them, and `copy` makes
 //! the new streams. The name is written last, and only if it is free.
 
 mod blocks;
@@ -8,13 +8,13 @@ mod copy;
 mod history;
 mod holds;
 mod report;
+mod sources;
 
 use std::time::Duration;
 
 use aedile_clock::SharedClock;
 use aedile_log::Log;
 use aedile_log::internal::StoredLog;
-use aedile_runtime::internal::{RecordedParts, recorded_parts};
 use aedile_runtime::{RuntimeOptions, verify_store};
 use aedile_state::{Command, Registry, State, StreamId, Value};
 use aedile_storage::Store;
@@ -26,6 +26,7 @@ use self::holds::SourceHolds;
 pub use self::report::{
     DeletedPartition, DeletedStream, DeletedStreams, Undelete, UndeleteOutcome, UndeleteReport,
 };
+use self::sources::Sources;
 use super::{Progress, names, offsets};
 use crate::{Cluster, Error};
 
@@ -55,7 +56,7 @@ impl Cluster {
         store.check().await?;
         let (deletions, mut warnings) =
             history::all(&store, &log, state.dialect(), progress).await?;
-        let recorded = read_record(&store, &state, &mut warnings).await?;
+        let mut sources = Sources::new(&store, &state, progress, &mut warnings).await;
         let (registry, mut streams) = (Registry::of(&state), Vec::new());
         for deletion in deletions.iter().take(limit) {
             progress.set(format!(
@@ -64,7 +65,7 @@ impl Cluster {
             ));
             streams.push(describe(
                 deletion,
-                &find_blocks(&store, deletion, &recorded).await?,
+                &sources.find(deletion).await?,
                 &state,
                 &registry,
             ));
@@ -136,7 +137,7 @@ pub async fn undelete(
     if request.write && !is_copied(&state, deletion) {
         holds.add(clock, &name).await?;
     }
-    let preview = preview(log, store, request, deletion, name, warnings).await;
+    let preview = preview(log, store, request, deletion, name, warnings, progress).await;
     let (mut report, blocks) = match preview {
         Ok(preview) => preview,
         Err(error) => {
@@ -186,11 +187,12 @@ async fn preview(
     deletion: &Deletion,
     name: String,
     mut warnings: Vec<String>,
+    progress: &Progress,
 ) -> Result<(UndeleteReport, Vec<Vec<Block>>), Error> {
     let now = log.database_now().await?.0;
     let state = log.catch_up(CATCH_UP).await?.state.clone();
-    let recorded = read_record(store, &state, &mut warnings).await?;
-    let blocks = find_blocks(store, deletion, &recorded).await?;
+    let mut sources = Sources::new(store, &state, progress, &mut warnings).await;
+    let blocks = sources.find(deletion).await?;
     let deleted = describe(deletion, &blocks, &state, &Registry::of(&state));
     let mut report = UndeleteReport {
         outcome: UndeleteOutcome::Preview,
@@ -314,32 +316,6 @@ fn in_use(name: &str) -> String {
         "the name `{}` is in use; choose another with --as",
         name.escape_debug()
     )
-}
-
-/// Without the record, only the parts of composites that still exist are found.
-async fn read_record(
-    store: &Store,
-    state: &State,
-    warnings: &mut Vec<String>,
-) -> Result<RecordedParts, Error> {
-    Ok(recorded_parts(store, state)
-        .await?
-        .unwrap_or_else(|reason| {
-            warnings.push(format!("the record of composites is unusable: {reason}"));
-            RecordedParts::new()
-        }))
-}
-
-async fn find_blocks(
-    store: &Store,
-    deletion: &Deletion,
-    recorded: &RecordedParts,
-) -> Result<Vec<Vec<Block>>, Error> {
-    let mut all = Vec::new();
-    for partition in &deletion.partitions {
-        all.push(blocks::find(store, partition, recorded).await?);
-    }
-    Ok(all)
 }
 
 fn describe(

@@ -178,7 +178,11 @@ impl LeakedParts {
             }
         }
         if !due.is_empty() || step.problem.is_some() {
-            *lock(&self.blocked) = step.problem.clone().map(|reason| (guards.boot(), reason));
+            let blocked = step.problem.clone().map(|reason| (guards.boot(), reason));
+            let before = std::mem::replace(&mut *lock(&self.blocked), blocked);
+            if let (None, Some(reason)) = (before, &step.problem) {
+                tracing::warn!("{PARTS_BLOCKED}: {reason}");
+            }
         }
         Ok(())
     }

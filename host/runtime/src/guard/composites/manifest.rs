@@ -53,13 +53,10 @@ impl File {
         }
     }
 
-    /// Reads it. The inner error says why it cannot be used.
+    /// Reads it. The inner error says how it is damaged. A refused request is no sign of that.
     async fn read(&self, store: &Store) -> Result<Result<Bytes, String>, StorageError> {
         let source = self.source();
-        let bytes = match storage::read(store, &source, 0..self.size).await {
-            Err(error @ StorageError::Denied { .. }) => return Ok(Err(error.to_string())),
-            bytes => bytes?,
-        };
+        let bytes = storage::read(store, &source, 0..self.size).await?;
         let intact = bytes.filter(|bytes| hex::encode(Sha256::digest(bytes)) == self.sha256);
         Ok(intact.ok_or_else(|| format!("{} is missing or damaged", source.key)))
     }

@@ -112,10 +112,16 @@ impl Record {
         self.is_damaged
     }
 
-    /// Whether the entries of parts that are still in the trash may have been lost to damage.
-    pub(super) fn may_lack_trash(&self, delays: Delays, now: i64) -> bool {
-        let is_recent = |at| elapsed(at, now) < delays.trash;
-        self.is_damaged || self.manifest.rebuilt_at().is_some_and(is_recent)
+    /// How much longer an object without an entry may be a part in the trash, because entries were
+    /// lost to damage.
+    pub(super) fn time_in_doubt(&self, delays: Delays, now: i64) -> Duration {
+        let lost_at = self
+            .is_damaged
+            .then_some(now)
+            .or(self.manifest.rebuilt_at());
+        lost_at.map_or(Duration::ZERO, |at| {
+            delays.trash.saturating_sub(elapsed(at, now))
+        })
     }
 }
 
@@ -129,8 +135,8 @@ impl LinkIndex {
             Ok(stored) => stored,
             Err(reason) => {
                 tracing::warn!(
-                    "the record of composites is unusable, and the leader rebuilds it from the \
-                     live ones: {reason}"
+                    "the record of composites is unusable: {reason}; if it is damaged, the leader \
+                     rebuilds it from the live ones"
                 );
                 return;
             }

@@ -10,7 +10,9 @@ use super::Category;
 use crate::control::hold::Holds;
 use crate::control::parked::Parked;
 use crate::guard::holds::{read_streams, unread_held_objects};
-use crate::guard::{LinkIndex, LinkState, NotOrphan, Protections, READ_CONCURRENCY, known};
+use crate::guard::{
+    LinkIndex, LinkState, NotOrphan, Protection, Protections, READ_CONCURRENCY, known,
+};
 
 /// Composites read per batch.
 const BATCH: usize = 512;
@@ -36,7 +38,7 @@ pub(super) enum Class {
     Abandoned,
     /// An orphan, now or as soon as the cleaner has removed the marks that refer to it.
     Orphan,
-    /// A part of a destroyed composite, which is kept until this database time.
+    /// It is or may be a part of a destroyed composite, and is kept until this database time.
     Trash {
         until: i64,
     },
@@ -175,11 +177,23 @@ impl Classifier {
         Protections::new(&self.state, &self.links, &self.holds)
     }
 
-    /// The class of a leaked part that the last leader's settings still keep.
+    /// The class of an unreferenced object that is kept because it is a part, or may be one. The
+    /// settings are those of the last leader.
     fn by_record(&self, id: ObjectId) -> Option<Class> {
-        let (_, entry) = self.links.origin(id)?;
-        let delay = entry.delay(&self.state, self.links.composites.manifest().delays()?);
-        let left = i64::try_from(delay.saturating_sub(entry.age(self.now)).as_millis()).ok()?;
+        if !self.holds.objects.is_empty()
+            && let Some(Protection::MaybeHeld(_)) = self.protections().reference(id)
+        {
+            return Some(Class::Held);
+        }
+        let record = &self.links.composites;
+        let delays = record.manifest().delays()?;
+        let left = match self.links.origin(id) {
+            Some((_, entry)) => entry
+                .delay(&self.state, delays)
+                .saturating_sub(entry.age(self.now)),
+            None => record.time_in_doubt(delays, self.now),
+        };
+        let left = i64::try_from(left.as_millis()).ok()?;
         let until = self.now.saturating_add(left);
         (left > 0).then_some(Class::Trash { until })
     }

@@ -45,6 +45,11 @@ pub async fn describe_uncatalogued(
         format!("it is a part of the destroyed composite {composite}; {fate}")
     };
     Ok(match object[0].class {
+        Class::Trash { until } if origin.is_none() => format!(
+            "nothing refers to it, but the record of composites was damaged, so it may be a part \
+             in the trash until {}",
+            trash::time(until)
+        ),
         Class::Trash { until } => {
             leaked(&format!("the trash keeps it until {}", trash::time(until)))
         }
