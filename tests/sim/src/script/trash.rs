@@ -295,13 +295,15 @@ impl Scenario {
         self.sim.inject(fault);
     }
 
-    /// Stores a snapshot, once the archive has the rows that it replaces.
+    /// Stores a snapshot, once the archive has the rows that it replaces. Rows between two chains
+    /// are not archived.
     fn snapshot(&mut self) {
         let before = self.now();
         self.sim.advance(secs(6));
         let chains = self.sim.backups().chains;
-        let newest = chains.first().and_then(|chain| chain.times);
-        if newest.is_some_and(|[_, last]| last > before) {
+        if let [chain] = &chains[..]
+            && chain.times.is_some_and(|[_, last]| last > before)
+        {
             self.sim.verify_dialect();
         }
     }
