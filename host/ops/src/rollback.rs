@@ -32,7 +32,7 @@ pub(crate) async fn with_preflight(
     let mut report = draft(editor, to)?;
     if report.outcome != Outcome::Unchanged {
         let subject = format!("the rollback of `{}`", editor.name);
-        let checked = preflight(cluster, editor, &mut report).await;
+        let checked = preflight(cluster, editor, to, &mut report).await;
         checked
             .map_err(PreflightFailed)
             .map_err(Error::refused(&subject))?;
@@ -43,6 +43,7 @@ pub(crate) async fn with_preflight(
 async fn preflight(
     cluster: &Cluster,
     editor: &Editor<'_>,
+    to: Option<u64>,
     report: &mut Report,
 ) -> Result<(), Error> {
     let name = editor.name;
@@ -56,6 +57,15 @@ async fn preflight(
         _ => &report.record,
     };
     let module = Upload::restore(cluster, name, &record.module).await?;
+    let lacks_approval =
+        |it: control::Revision| !missing_grants(module.requested(), &it.record).is_empty();
+    let revision = control::revision(&editor.log.view().state, name, target).and_then(Result::ok);
+    if to.is_none() && !is_local && revision.is_some_and(lacks_approval) {
+        return Err(Error::Precondition(format!(
+            "revision {target} never ran, because its grants were not approved; choose a revision \
+             with --to, or stop the plugin with `aedile plugin disable {name}`"
+        )));
+    }
     report.first_tick = Some(module.first_tick(cluster, record).await?);
     let missing = missing_grants(module.requested(), record);
     if !missing.is_empty() {

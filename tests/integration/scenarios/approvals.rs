@@ -35,6 +35,10 @@ fn sweep_is_approved_however_the_plugin_was_enabled() {
             assert_says(&cluster.aedile(2, &run(input)), reason);
         }
         assert_eq!(cluster.rows().len(), rows);
+        assert_says(
+            &cluster.aedile(6, &run(r#"{"approve":4} --wait"#)),
+            "too small",
+        );
         assert_eq!(cluster.stored(&orphans), orphans);
         cluster.aedile(0, &run(r#"{"approve":5} --wait"#));
         assert_eq!(cluster.stored(&orphans), []);

@@ -342,3 +342,22 @@ fn finished_ticks_are_recorded_while_a_long_one_runs() {
         );
     }
 }
+
+#[test]
+fn rejected_inputs_neither_delay_the_schedule_nor_roll_back() {
+    let (mut cluster, node) = running();
+    deploy(&mut cluster, &job("2.0.0"));
+    cluster.put("2", REJECT);
+    for _ in 0..6 {
+        cluster.aedile(6, "plugin run job --input 2 --wait");
+    }
+    assert_eq!(cluster.newest("job").unwrap().record.action, Action::Deploy);
+    assert!(!cluster.output(&node).contains("quarantined"));
+
+    cluster.aedile(0, "plugin set job --every 2s");
+    cluster.aedile(6, "plugin run job --input 2 --wait");
+    cluster.advance(secs(1));
+    let before = inputs(&cluster).len();
+    cluster.advance(secs(10));
+    assert!(inputs(&cluster).len() >= before + 3);
+}

@@ -173,3 +173,13 @@ fn removal_returns_a_disabled_builtin_to_its_configuration() {
     cluster.aedile(0, "plugin remove expiry --wait");
     cluster.plugin_on(&node, "expiry", |it| it.state == PluginState::Waiting);
 }
+
+#[test]
+fn default_target_is_never_a_revision_that_awaited_approval() {
+    let mut cluster = Cluster::new(Base, 4);
+    let file = cluster.module(&job("1.0.0", WRITE, WRITE));
+    cluster.aedile(0, &format!("plugin deploy {file}"));
+    cluster.aedile(0, "plugin grant job commands.put-kv");
+    assert_says(&cluster.aedile(2, "plugin rollback job"), "never ran");
+    assert_eq!(cluster.newest("job").unwrap().number, 2);
+}

@@ -363,6 +363,9 @@ impl Config {
             match value::boolean(dir) {
                 Ok(true) => {}
                 Ok(false) => options.cache_dir = None,
+                Err(_) if ["none", "disabled"].contains(&&*dir.to_lowercase()) => {
+                    options.cache_dir = None
+                }
                 Err(_) => options.cache_dir = Some(dir.into()),
             }
         }

@@ -48,6 +48,7 @@ fn a_switch_is_not_taken_for_the_name_of_the_cache() {
     for off in ["'off'", "'OFF'", "'no'", "false"] {
         assert_eq!(dir(off), None, "{off}");
     }
+    assert_eq!([dir("'None'"), dir("'disabled'")], [None, None]);
     assert_eq!(dir("true"), load(&[], None).unwrap().compile().cache_dir);
     assert_eq!(dir("'./off'"), Some("./off".into()));
 }

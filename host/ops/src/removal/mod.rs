@@ -93,8 +93,8 @@ impl Selection {
         {
             StoreVerdict::Verified(_) | StoreVerdict::Damaged(_) => return Ok(()),
             StoreVerdict::Refused(reason) => reason,
-            _ => "nothing shows that the store belongs to this database; delete its files below \
-                  `aedile/` yourself if it does"
+            _ => "nothing shows that the store belongs to this database; if it does, run `aedile \
+                  store confirm` first"
                 .to_owned(),
         };
         Err(Error::Unsafe(format!("nothing was removed: {reason}")))

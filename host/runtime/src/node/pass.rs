@@ -10,6 +10,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::backend::{BackendError, Live};
 use crate::control::lease_history::record;
+use crate::control::requested::queue::waiting_runs;
 use crate::guard::{Guards, update_parked};
 use crate::model::error::RuntimeError;
 use crate::model::reclaimed::{Reclaimed, WithReclaimed};
@@ -186,6 +187,10 @@ async fn lead(
                 lease,
                 "skipping plugin: a single pass does not acquire named leases"
             );
+            if let requests @ 1.. = waiting_runs(&context.deps.log.view().state, name) {
+                let text = "requested runs wait for a node that holds the plugin's lease";
+                tracing::warn!(plugin = name, lease, requests, "{text}");
+            }
         }
     }
     let identity = Arc::new(LeaderIdentity {

@@ -210,6 +210,7 @@ impl PluginHealthRegistry {
                     loaded.timetable.wait(ticked.took, entropy)
                 }
             }
+            Some(_) if ticked.rejects_input() => loaded.timetable.wait(ticked.took, entropy),
             Some(failure) => {
                 let text = ticked.end.text.clone();
                 let wait = entry.breaker.failed(failure, text, &self.policy, entropy);

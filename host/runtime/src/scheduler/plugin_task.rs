@@ -254,10 +254,9 @@ async fn tick_until_stopped(
             Box::pin(task.requests.ticked(&ticked, run)).await;
         }
         task.judge(&loaded, &ticked).await;
-        if !ticked.requests.is_empty()
-            && (ticked.end.lost || matches!(ticked.end.failure, Some(Failure::Retry(_))))
-        {
-            // The queue repeats a requested run, with its input.
+        let is_retried = ticked.end.lost || matches!(ticked.end.failure, Some(Failure::Retry(_)));
+        if (is_retried && !ticked.requests.is_empty()) || ticked.rejects_input() {
+            // The queue repeats or ends a requested run, and the schedule goes on as it was.
             task.interrupt().await;
             task.resume(&loaded).await;
             continue;

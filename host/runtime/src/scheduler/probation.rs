@@ -55,6 +55,7 @@ impl Probation {
             }
             // A store that throttles is not the version's fault.
             Some(Failure::Retry(_)) => Verdict::Undecided,
+            Some(_) if ticked.rejects_input() => Verdict::Undecided,
             Some(Failure::Reject | Failure::Fault) => {
                 self.failures = self.failures.saturating_add(1);
                 let stays = after == 0 || mutant(Mutant::KeepsBadRevisions);

@@ -120,6 +120,7 @@ impl Requests {
 
     /// Names the current run's requests and their authors in a tick's result.
     pub(super) fn attribute(&self, ticked: &mut TickResult) {
+        ticked.had_input = self.input().is_some();
         for request in &self.serving {
             ticked.asked.push(request.stored.who.clone());
             ticked.requests.push(request.id.clone());

@@ -21,6 +21,7 @@ use crate::host::notes::{TickRecord, TickRecorder};
 use crate::host::{KvQuota, PluginHost};
 use crate::model::entropy::tick_seed;
 use crate::model::reclaimed::Reclaimed;
+use crate::model::schedule::Failure;
 use crate::model::tick::{TickOutcome, describe};
 use crate::source::LoadedPlugin;
 
@@ -43,6 +44,8 @@ pub(crate) struct TickResult {
     pub(crate) asked: Vec<String>,
     /// The ids of those requests.
     pub(crate) requests: Vec<String>,
+    /// Whether it had a request's input.
+    pub(crate) had_input: bool,
     pub(crate) took: Duration,
     pub(crate) end: TickOutcome,
     pub(crate) more: bool,
@@ -79,6 +82,11 @@ impl TickResult {
         self.should_continue() || self.continues() && self.done > 0
     }
 
+    /// Whether it rejected a request's input. That fails the request, but is no fault of the plugin.
+    pub(crate) fn rejects_input(&self) -> bool {
+        self.had_input && self.end.failure == Some(Failure::Reject)
+    }
+
     /// A result with no work done.
     pub(super) fn ended(started: UnixMillis, end: &TickEnd) -> Self {
         Self {
@@ -86,6 +94,7 @@ impl TickResult {
             now: None,
             asked: Vec::new(),
             requests: Vec::new(),
+            had_input: false,
             took: Duration::ZERO,
             end: describe(end),
             more: false,
@@ -104,11 +113,7 @@ impl TickResult {
     }
 
     #[cfg(test)]
-    pub(super) fn for_test(
-        text: &str,
-        failure: Option<crate::model::schedule::Failure>,
-        lost: bool,
-    ) -> Self {
+    pub(super) fn for_test(text: &str, failure: Option<Failure>, lost: bool) -> Self {
         let mut ticked = Self::ended(UnixMillis(0), &TickEnd::LeaseLost);
         text.clone_into(&mut ticked.end.text);
         ticked.end.failure = failure;

@@ -245,7 +245,10 @@ fn print_nodes(on_nodes: &[(&NodeRecord, PluginStatus)], now: i64) {
         table.row([
             record.node.clone(),
             format::ago(record.seen.0, now),
-            format!("{} ({})", status.version, format::short(&status.digest)),
+            match format::short(&status.digest) {
+                "" => "-".to_owned(),
+                digest => format!("{} ({digest})", status.version),
+            },
             status.revision.map_or("-".to_owned(), |it| it.to_string()),
             word(&status.state),
             status.wanted.as_ref().map_or("-".to_owned(), desired),

@@ -34,6 +34,12 @@ impl<B: Backend> PluginHost<B> {
         let portion = self
             .tracked(async move { guards.orphans.step(&guards, &plugin, approved).await })
             .await?;
+        if let Ok(SweepStep { found, .. }) = &portion
+            && let Some(reason) = found.held.as_ref().filter(|_| approved > 0)
+        {
+            let text = format!("the approval of {approved} is too small: {reason}");
+            return Ok(Err(HostError::InvalidArgument(text)));
+        }
         Ok(portion.map(|portion| {
             self.advanced.fetch_or(portion.advanced, Ordering::Relaxed);
             let SweepStep {
