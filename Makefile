@@ -112,6 +112,7 @@ check:
 	cargo fmt --all --check $(GUESTS)
 	cargo clippy --workspace --all-targets -- -D warnings
 	cargo clippy --workspace $(INTEGRATION) -- -D warnings
+	cargo check -p aedile # as it is released, without the simulator's features
 	cargo clippy $(GUESTS) --all-targets --features kv-ttl/next -- -D warnings
 	cargo doc --workspace --no-deps $(UNIT)
 	cargo doc $(GUESTS) --no-deps -p aedile-plugin

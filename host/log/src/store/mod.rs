@@ -280,7 +280,7 @@ pub(crate) fn connect<'a>(
         if let Some(store) = simulated::routed(url, options, clock) {
             return Ok(store);
         }
-        Ok(match url.backend() {
+        let store: Arc<dyn Store> = match url.backend() {
             Backend::Sqlite => {
                 Arc::new(sqlite::Sqlite::connect(url, access, options, clock).await?)
             }
@@ -290,7 +290,8 @@ pub(crate) fn connect<'a>(
             Backend::Mariadb => {
                 Arc::new(mariadb::Mariadb::connect(url, access, options, clock).await?)
             }
-        })
+        };
+        Ok(store)
     })
 }
 
