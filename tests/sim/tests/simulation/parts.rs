@@ -3,6 +3,7 @@
 use aedile_ops::recovery::Undelete;
 use aedile_runtime::hold::{self, Target};
 use aedile_state::{Dialect, ObjectId, StreamId};
+use aedile_storage::object_key;
 use aedile_tests_sim::plan::{Plan, TRASH};
 use aedile_tests_sim::script::{OPERATOR, Sim};
 
@@ -272,6 +273,26 @@ fn undelete_finds_parts_that_the_record_has_lost() {
     sim.alter(&sim.record_files()[0], Vec::clear);
     restart(&mut sim);
     sim.advance(secs(90));
+    let request = Undelete::new(&format!("stream:{}", stream.0));
+    let report = sim.undelete(&request, secs(10)).expect("it ends");
+    assert_eq!(report.expect("it succeeds").deleted.recoverable, 4);
+}
+
+#[test]
+fn undelete_finds_parts_that_are_recorded_without_their_stream() {
+    let (mut sim, _, other, _) = with_composite(Plan::quiet(Dialect::Retention));
+    sim.stall_picomq();
+    let (stream, parts) = sim.commit(4);
+    sim.name(stream);
+    // The leader learns of the first composite from its mark, and can never read the second.
+    let composite = sim.link(stream, &parts);
+    let merged = sim.relink(stream, composite, &parts);
+    sim.deny(object_key(merged.0).leak(), "AccessDenied");
+    sim.advance(secs(10));
+    assert_eq!(sim.recorded_composites(), [other, composite].into());
+    sim.delete_named(stream);
+    sim.clean(&[merged]);
+    sim.allow();
     let request = Undelete::new(&format!("stream:{}", stream.0));
     let report = sim.undelete(&request, secs(10)).expect("it ends");
     assert_eq!(report.expect("it succeeds").deleted.recoverable, 4);

@@ -114,8 +114,10 @@ impl<'a> Sources<'a> {
 
     async fn list_unreferenced(&self) -> Result<Vec<(ObjectId, Block)>, StorageError> {
         let (store, state) = (self.store, self.state);
-        let recorded = self.recorded.values().flat_map(|(_, parts)| parts.iter());
-        let recorded: HashSet<ObjectId> = recorded.copied().collect();
+        // The parts of a composite whose stream is unknown may belong to any stream.
+        let attributed = self.recorded.values().filter(|(of, _)| of.is_some());
+        let attributed = attributed.flat_map(|(_, parts)| parts.iter());
+        let attributed: HashSet<ObjectId> = attributed.copied().collect();
         let (mut listing, mut listed, mut found) = (Listing::default(), 0, Vec::new());
         while !listing.is_complete() {
             let page = listing.next(store, PAGE).await?.objects;
@@ -124,7 +126,7 @@ impl<'a> Sources<'a> {
                 .set(format!("looking for parts among {listed} objects"));
             let candidates = Vec::from_iter(page.iter().filter_map(|stored| {
                 let id = ObjectId(stored.id?);
-                let is_known = state.is_live(id) || recorded.contains(&id);
+                let is_known = state.is_live(id) || attributed.contains(&id);
                 (!is_known).then(|| (id, Source::from(stored)))
             }));
             let reads =
