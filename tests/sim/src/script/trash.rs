@@ -51,6 +51,8 @@ pub(crate) fn plan(seed: u64) -> Plan {
     Plan {
         seed,
         nodes: 2,
+        // Otherwise the nodes store snapshots too, which drop rows that the archive lacks.
+        stock: true,
         ttl: secs(3),
         min_age: secs(if random.in_thousand(300) { 20 } else { 0 }),
         ..Plan::quiet(*random.pick(&dialects).unwrap_or(&Dialect::Base))
