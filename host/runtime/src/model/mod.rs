@@ -23,6 +23,12 @@ pub(crate) mod usage;
 pub(crate) mod watchdog;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+/// The time between two Unix times in milliseconds, or zero if `to` is the earlier one.
+pub(crate) fn elapsed(from: i64, to: i64) -> Duration {
+    Duration::from_millis(u64::try_from(to.saturating_sub(from)).unwrap_or(0))
+}
 
 /// Locks `mutex`, ignoring poisoning so that a panic in one task does not spread.
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

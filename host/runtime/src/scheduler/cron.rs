@@ -14,6 +14,7 @@ use super::last_run;
 use crate::backend::Backend;
 use crate::control::{self, Action, Record};
 use crate::guard::Guards;
+use crate::model::elapsed;
 use crate::model::report::Problem;
 use crate::model::timetable::{Cron, Timetable};
 use crate::source::{LoadedPlugin, PluginSet};
@@ -40,8 +41,7 @@ pub(crate) struct Next {
 /// The wake-up for the first run after `done`.
 pub(crate) fn next(cron: &Cron, done: UnixMillis, now: UnixMillis) -> Option<Next> {
     let slot = cron.after(done)?;
-    let left = u64::try_from(slot.0.saturating_sub(now.0)).unwrap_or(0);
-    let left = Duration::from_millis(left);
+    let left = elapsed(now.0, slot.0);
     Some(if left > NEAR {
         Next {
             wait: left * 9 / 10,

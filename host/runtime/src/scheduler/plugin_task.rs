@@ -18,6 +18,7 @@ use crate::backend::Backend as _;
 use crate::control::health::has_passed_probation;
 use crate::control::rollback::is_withdrawn;
 use crate::control::stop_file::StopList;
+use crate::model::elapsed;
 use crate::model::schedule::{Failure, Interval};
 use crate::model::timetable::{Cron, Timetable};
 use crate::model::watchdog::{STALL_LIMIT, Watched};
@@ -355,8 +356,7 @@ impl PluginTask {
             probation::mark_healthy(&term.guards, loaded, Verdict::Idle).await;
             let now = self.now().await?;
             if last_run::is_plausible(last, now) {
-                let elapsed = u64::try_from(now.0.saturating_sub(last.0)).unwrap_or(0);
-                wait = period.wait(Duration::from_millis(elapsed), &term.guards.entropy);
+                wait = period.wait(elapsed(last.0, now.0), &term.guards.entropy);
                 term.health.due_in(&self.name, Some(wait));
             }
         }

@@ -21,6 +21,7 @@ use crate::control::requested::queue::{self, Claim, Pending};
 use crate::control::requested::{RequestedRun, RunState};
 use crate::control::{self, ControlError, SHARED_LEASE};
 use crate::guard::Guards;
+use crate::model::elapsed;
 use crate::model::runs::Run;
 use crate::model::schedule::Failure;
 use crate::model::status::WantedState;
@@ -226,11 +227,8 @@ impl Requests {
             .map(|request| request.progress.retry_at)
             .min()??;
         if self.backoff.is_none_or(|(known, _)| known != retry_at) {
-            let left = u64::try_from(retry_at.saturating_sub(self.now().await.0)).unwrap_or(0);
-            self.backoff = Some((
-                retry_at,
-                clock.boot() + Duration::from_millis(left).min(MAX_DELAY),
-            ));
+            let left = elapsed(self.now().await.0, retry_at);
+            self.backoff = Some((retry_at, clock.boot() + left.min(MAX_DELAY)));
         }
         self.backoff
             .map(|(_, until)| until)

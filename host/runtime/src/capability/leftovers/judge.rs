@@ -11,6 +11,7 @@ use crate::control::compat::require_confirmed;
 use crate::control::hold::Holds;
 use crate::guard::composites::Delays;
 use crate::guard::{Basis, LinkIndex, NotOrphan, Protection, Protections, Streams};
+use crate::model::elapsed;
 
 /// Why an upload or a version is kept.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -123,9 +124,7 @@ impl Rules<'_> {
         require_confirmed(self.state).map_err(Retained::UnverifiedDialect)?;
         // With the earlier of the two clocks, one that runs ahead cannot shorten the grace.
         let now = observed.store_time.min(self.database_time);
-        let age = observed.since.map(|since| {
-            Duration::from_millis(u64::try_from(now.0.saturating_sub(since.0)).unwrap_or(0))
-        });
+        let age = observed.since.map(|since| elapsed(since.0, now.0));
         if let Some(protection) = self.protection(entry, age.unwrap_or(Duration::MAX)) {
             return Err(Retained::Protected(protection));
         }

@@ -94,7 +94,7 @@ fn is_changed(guards: &Guards<impl Backend>) -> bool {
     let record = &guards.links.lock().composites;
     let delays = record.manifest().delays();
     record.is_damaged()
-        || !record.unsaved().is_empty()
+        || record.has_unsaved()
         || delays.is_some_and(|delays| delays != guards.delays())
 }
 
@@ -143,9 +143,10 @@ async fn write(guards: &Guards<impl Backend>, needs_base: bool) -> Result<(), Ba
 
     guards.propose(PROPOSER, vec![file.commit()]).await?;
     let view = backend.fresh().await?;
-    if !Manifest::of(&view.state).contains(&file) {
+    let stored = Manifest::of(&view.state);
+    if !stored.contains(&file) {
         // Another leader was faster. The next step reads its file, and writes these changes again.
-        return match Manifest::of(&view.state) == before {
+        return match stored == before {
             true => Err(unavailable("its manifest was not committed")),
             false => Ok(()),
         };

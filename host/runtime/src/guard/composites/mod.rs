@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use self::file::Contents;
 use self::manifest::Manifest;
 use super::LinkIndex;
+use crate::model::elapsed;
 
 /// How long bytes are kept once nothing refers to them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -53,10 +54,6 @@ impl Entry {
     }
 }
 
-fn elapsed(since: i64, now: i64) -> Duration {
-    Duration::from_millis(u64::try_from(now.saturating_sub(since)).unwrap_or(0))
-}
-
 /// The record as a term or a command knows it.
 #[derive(Debug, Default)]
 pub(crate) struct Record {
@@ -87,6 +84,10 @@ impl Record {
         if before != entry {
             self.unsaved.insert(composite);
         }
+    }
+
+    pub(crate) fn has_unsaved(&self) -> bool {
+        !self.unsaved.is_empty()
     }
 
     /// The changes that have not been stored.

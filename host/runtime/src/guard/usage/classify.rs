@@ -109,14 +109,9 @@ impl Classifier {
         store: &Store,
         clock: &SharedClock,
     ) -> Self {
-        let boot = clock.boot();
+        let (boot, holds) = (clock.boot(), Holds::of(&state));
         let mut unread = links.missing(&state, boot);
-        unread.extend(unread_held_objects(
-            &Holds::of(&state),
-            &state,
-            &links,
-            boot,
-        ));
+        unread.extend(unread_held_objects(&holds, &state, &links, boot));
         unread.extend(deep_marks(&state).filter(|&id| links.needs_read(id, boot)));
         for batch in unread.chunks(BATCH) {
             let ids: Vec<u64> = batch.iter().map(|id| id.0).collect();
@@ -128,7 +123,7 @@ impl Classifier {
             }
         }
         Self {
-            holds: Holds::of(&state),
+            holds,
             parked: Parked::read(&state)
                 .objects()
                 .map(|object| object.id)
