@@ -57,10 +57,15 @@ async fn preflight(
         _ => &report.record,
     };
     let module = Upload::restore(cluster, name, &record.module).await?;
-    let lacks_approval =
-        |it: control::Revision| !missing_grants(module.requested(), &it.record).is_empty();
+    let lacks_approval = |it: &control::Record| {
+        it.module == record.module && !missing_grants(module.requested(), it).is_empty()
+    };
     let revision = control::revision(&editor.log.view().state, name, target).and_then(Result::ok);
-    if to.is_none() && !is_local && revision.is_some_and(lacks_approval) {
+    // If the latest revision awaits the same approval, the rollback stops nothing.
+    let latest = report.previous.as_ref().and_then(Option::as_ref);
+    let stops_plugin = revision.is_some_and(|it| lacks_approval(&it.record))
+        && !latest.is_some_and(lacks_approval);
+    if to.is_none() && !is_local && stops_plugin {
         return Err(Error::Precondition(format!(
             "revision {target} never ran, because its grants were not approved; choose a revision \
              with --to, or stop the plugin with `aedile plugin disable {name}`"
