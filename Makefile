@@ -35,14 +35,15 @@ REAL_TIME = AEDILE_TEST_BINARY=$${AEDILE_TEST_BINARY:-$(BIN_DIR)/aedile} MAKEFLA
 # Most tests wait for servers and clocks more than they compute.
 test test-services test-integration test-ecosystem: export RUST_TEST_THREADS ?= $(shell echo $$((4 * $$(getconf _NPROCESSORS_ONLN))))
 
-# These values fail any test that uses a database server without being marked `#[ignore]`.
+# These values fail any test that uses a database server or a tool without being marked `#[ignore]`.
+test: export AEDILE_TEST_WITHOUT_TOOLS = 1
 test: export AEDILE_TEST_POSTGRES_URL = unavailable-in-make-test
 test: export AEDILE_TEST_MARIADB_URL = unavailable-in-make-test
 test: export AEDILE_SIM_SEEDS = 4
 test:
 	cargo test --no-fail-fast --profile $(TEST_PROFILE)
 	@echo 'Passed. Left to `make test-all`: PostgreSQL, MariaDB, S3 and registry contracts, end-to-end'
-	@echo 'and API tests, model checks, more seeds, guest languages, the browser, packaging and linters.'
+	@echo 'and API tests, alert rules, model checks, more seeds, guest languages, the browser, packaging and linters.'
 
 test-all: TEST_PROFILE = thorough
 test-all: export AEDILE_SIM_SEEDS ?= 200

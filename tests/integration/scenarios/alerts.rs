@@ -190,6 +190,7 @@ fn every_alert_has_a_test() {
 }
 
 #[test]
+#[ignore = "needs promtool"]
 fn healthy_node_raises_no_alert_until_it_goes_down_or_has_a_twin() {
     let samples = healthy("").samples;
     samples.raises(&[]);
@@ -200,6 +201,7 @@ fn healthy_node_raises_no_alert_until_it_goes_down_or_has_a_twin() {
 }
 
 #[test]
+#[ignore = "needs promtool"]
 fn held_data_that_picomq_deletes_raises_an_alert() {
     let mut node = Monitored::start(Cluster::new(Retention, 3), "");
     node.until(leads);
@@ -216,6 +218,7 @@ fn held_data_that_picomq_deletes_raises_an_alert() {
 }
 
 #[test]
+#[ignore = "needs promtool"]
 fn failing_plugins_blocked_deletes_and_invalid_tokens_raise_alerts() {
     let mut cluster = Cluster::new(Base, 8);
     destroy_damaged_composite(&mut cluster);
@@ -255,6 +258,7 @@ fn failing_plugins_blocked_deletes_and_invalid_tokens_raise_alerts() {
 }
 
 #[test]
+#[ignore = "needs promtool"]
 fn picomq_node_that_leads_and_deletes_nothing_raises_an_alert() {
     let mut node = Monitored::start(
         backlog(Plan {
@@ -272,6 +276,7 @@ fn picomq_node_that_leads_and_deletes_nothing_raises_an_alert() {
 }
 
 #[test]
+#[ignore = "needs promtool"]
 fn stopped_plugins_and_a_wrong_clock_raise_alerts() {
     let mut cluster = backlog(plan(Base));
     cluster.reserve();
@@ -290,6 +295,7 @@ fn stopped_plugins_and_a_wrong_clock_raise_alerts() {
 }
 
 #[test]
+#[ignore = "needs promtool"]
 fn database_clock_far_ahead_raises_alerts() {
     let mut cluster = backlog(plan(Base));
     cluster.inject(Fault::Step(0, -3_600_000));
@@ -303,6 +309,7 @@ fn database_clock_far_ahead_raises_alerts() {
 }
 
 #[test]
+#[ignore = "needs promtool"]
 fn orphan_with_uncommitted_records_raises_an_alert_until_it_is_held() {
     let mut cluster = Cluster::new(Base, 3);
     let id = cluster.abandon(STREAM, 3..4);
@@ -315,6 +322,7 @@ fn orphan_with_uncommitted_records_raises_an_alert_until_it_is_held() {
 }
 
 #[test]
+#[ignore = "needs promtool"]
 fn tripped_orphan_breaker_raises_an_alert() {
     let mut cluster = Cluster::new(Base, 5);
     for offset in 0..5 {
@@ -326,6 +334,7 @@ fn tripped_orphan_breaker_raises_an_alert() {
 }
 
 #[test]
+#[ignore = "needs promtool"]
 fn flaky_then_unreachable_database_raises_alerts() {
     let mut node = healthy("");
     let machine = node.node.machine;
@@ -346,6 +355,7 @@ fn flaky_then_unreachable_database_raises_alerts() {
 }
 
 #[test]
+#[ignore = "needs promtool"]
 fn unreadable_row_raises_alerts() {
     let mut node = healthy("");
     node.cluster.poison_log();
@@ -369,6 +379,7 @@ fn node_that_keeps_restarting_raises_an_alert() {
 }
 
 #[test]
+#[ignore = "needs promtool"]
 fn lasting_freeze_raises_only_its_own_alert() {
     let mut node = healthy("");
     node.post(
@@ -384,6 +395,7 @@ fn lasting_freeze_raises_only_its_own_alert() {
 }
 
 #[test]
+#[ignore = "needs promtool"]
 fn named_lease_that_nobody_holds_raises_an_alert() {
     let mut cluster = Cluster::new(Base, 5);
     cluster.write(
@@ -404,6 +416,7 @@ fn named_lease_that_nobody_holds_raises_an_alert() {
 }
 
 #[test]
+#[ignore = "needs promtool"]
 fn unwritable_archive_raises_an_alert() {
     let mut cluster = backlog(plan(Base));
     cluster.deny("aedile/backup/", "AccessDenied");
@@ -413,6 +426,7 @@ fn unwritable_archive_raises_an_alert() {
 }
 
 #[test]
+#[ignore = "needs promtool"]
 fn blocked_parts_raise_an_alert_and_parts_in_the_trash_do_not() {
     let mut node = Monitored::start(Cluster::new(Base, 1), "");
     let [(deleted, _), (trimmed, composite)] = [(); 2].map(|()| {

@@ -23,11 +23,20 @@ pub fn text(path: &str) -> String {
     std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
+/// Fails within `make test`, so that a test which needs a tool cannot pass there by luck.
+fn require_tools(name: &str) {
+    assert!(
+        std::env::var_os("AEDILE_TEST_WITHOUT_TOOLS").is_none(),
+        "`make test` needs only Rust: mark this test `#[ignore = \"needs {name}\"]`"
+    );
+}
+
 /// A command for a system program.
 ///
 /// # Panics
 /// If it is not on `PATH`.
 pub fn program(name: &str) -> Command {
+    require_tools(name);
     let path = std::env::var_os("PATH").unwrap_or_default();
     let mut folders = std::env::split_paths(&path);
     let found = folders.find_map(|folder| Some(folder.join(name)).filter(|path| path.is_file()));
@@ -39,6 +48,7 @@ pub fn program(name: &str) -> Command {
 /// # Panics
 /// The program is not installed.
 pub fn packaged(suite: &str, name: &str) -> Command {
+    require_tools(name);
     let path = root().join(format!("target/toolchains/{suite}/bin/{name}"));
     assert!(
         path.is_file(),
