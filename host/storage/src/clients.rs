@@ -18,6 +18,8 @@ use crate::{S3Location, StorageError, StorageUri, StoreOptions};
 
 /// The time limit of a server-side copy, which takes longer the larger the object is.
 pub(crate) const COPY_TIMEOUT: Duration = Duration::from_secs(300);
+/// The longest that any request may take.
+pub(crate) const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// The ways to reach a bucket.
 pub(crate) struct Routes {
@@ -42,9 +44,9 @@ pub(crate) struct Clients {
     /// For bulk deletes. Never retries, because the caller decides that.
     pub(crate) bulk: AmazonS3,
     /// For single-object deletes and plugin files. Never retries. Its own timeout is
-    /// [`COPY_TIMEOUT`], so callers must set theirs.
+    /// [`TRANSFER_TIMEOUT`], so callers must set theirs.
     pub(crate) single: AmazonS3,
-    /// For reads. Retries within the request timeout.
+    /// For reads. Retries within the request timeout, and has the same timeout as `single`.
     pub(crate) reader: AmazonS3,
 }
 
@@ -128,15 +130,13 @@ impl Clients {
     fn build(builder: AmazonS3Builder, options: &StoreOptions) -> object_store::Result<Self> {
         let builder = builder.with_retry(retries(0, options.request_timeout));
         let bulk = builder.clone().build()?;
-        let builder = builder.with_credentials(bulk.credentials().clone());
-        let single = builder
-            .clone()
-            .with_disable_bulk_delete(true)
+        let builder = builder
+            .with_credentials(bulk.credentials().clone())
             .with_config(
                 AmazonS3ConfigKey::Client(ClientConfigKey::Timeout),
-                format!("{}s", COPY_TIMEOUT.as_secs()),
-            )
-            .build()?;
+                format!("{}s", TRANSFER_TIMEOUT.as_secs()),
+            );
+        let single = builder.clone().with_disable_bulk_delete(true).build()?;
         let reader = builder
             .with_retry(retries(options.read_retries, options.request_timeout))
             .build()?;

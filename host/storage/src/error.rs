@@ -26,7 +26,7 @@ pub enum StorageError {
     },
     /// The directory does not exist. It is never created.
     #[error(
-        "storage directory {} does not exist; start PicoMQ with it first, mount it, or correct --storage",
+        "storage directory {} does not exist; mount it, or correct --storage",
         path.display()
     )]
     MissingDirectory {

@@ -358,7 +358,10 @@ impl S3Store {
             }
             Ok((bytes.freeze(), size))
         };
-        match self.request(request).await {
+        match self
+            .request_within(self.transfer_limit(length), request)
+            .await
+        {
             Ok((read, _)) => Ok(Some(read)),
             Err((_, Some(refusal))) if refusal.no_key() => Ok(None),
             // The range starts past the end of the object.
@@ -374,11 +377,20 @@ impl S3Store {
     pub(crate) async fn put_key(&self, key: &str, bytes: Bytes) -> Result<(), StorageError> {
         let clients = self.clients().await?;
         let path = Path::from(key);
+        let limit = self.transfer_limit(bytes.len() as u64);
         let request = clients.reader.put(&path, bytes.into());
-        match self.request(request).await {
+        match self.request_within(limit, request).await {
             Ok(_) => Ok(()),
             Err((error, _)) => Err(error),
         }
+    }
+
+    /// The request timeout, plus the time that `bytes` take over a slow link.
+    fn transfer_limit(&self, bytes: u64) -> Duration {
+        const BYTES_PER_SECOND: u64 = 128 << 10;
+        let transfer = Duration::from_secs(bytes / BYTES_PER_SECOND);
+        self.request_timeout
+            .saturating_add(transfer.min(crate::clients::TRANSFER_TIMEOUT))
     }
 
     /// Runs a request under the request timeout. A failure includes the service's error

@@ -30,7 +30,8 @@ impl S3Store {
         let path = exact_path(key.as_str());
         let sent = match &write {
             FileWrite::Put(bytes) => {
-                self.request(client.put(&path, bytes.clone().into()).map_ok(drop))
+                let limit = self.transfer_limit(bytes.len() as u64);
+                self.request_within(limit, client.put(&path, bytes.clone().into()).map_ok(drop))
                     .await
             }
             FileWrite::Copy(source) => {
