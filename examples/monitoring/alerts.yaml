@@ -177,6 +177,13 @@ groups:
         annotations:
           summary: The metadata is not being backed up
           runbook: docs/runbook.md#aedilebackupstale
+      - alert: AedileDatabaseForked
+        expr: max(aedile_backup_diverged) == 1
+        labels:
+          severity: page
+        annotations:
+          summary: The database does not continue its backups, so PicoMQ may be overwriting records
+          runbook: docs/runbook.md#aediledatabaseforked
       - alert: AedilePartsBlocked
         expr: max(aedile_parts_blocked) == 1
         for: 15m

@@ -181,6 +181,11 @@ async fn run(path: &[&str], leaf: &ArgMatches, config: &Config) -> anyhow::Resul
         ["hold", "add"] => boxed(|| commands::hold::add(config, text(leaf, "target"))).await,
         ["hold", "rm"] => boxed(|| commands::hold::remove(config, text(leaf, "target"))).await,
         ["store", "confirm"] => boxed(|| commands::confirm::store(config)).await,
+        ["backup", "now"] => boxed(|| commands::recovery::backup::now(config)).await,
+        ["rename"] => {
+            boxed(|| commands::recovery::rename::run(config, text(leaf, "from"), text(leaf, "to")))
+                .await
+        }
         ["backup", action] => {
             boxed(|| commands::recovery::backup::run(config, *action == "verify")).await
         }

@@ -232,8 +232,8 @@ settings! {
     WAL_VERSION_GRACE = "wal-version-grace", "AEDILE_WAL_VERSION_GRACE", Some("DURATION"), file: true, secret: false,
         scope: Pass, heading: "Deletion",
         "The same for versions of write-ahead log objects [default: none is purged]",
-        "1s to 10y. PicoMQ deletes such an object once its records are in data objects. No restore \
-         reads these versions, so this can be shorter than --version-grace, which is also required.";
+        "1s to 10y. PicoMQ deletes such an object once its records are in data objects. A restore \
+         reads these versions after a fork, so allow the time to notice one. Also needs --version-grace.";
     APPEND_BYTES = "append-bytes", "AEDILE_APPEND_BYTES", Some("SIZE"), file: true, secret: false,
         scope: Pass, heading: "Plugins",
         "How much each plugin may append to the log per tick and per 5 minutes [default: 64MiB]",
@@ -387,8 +387,19 @@ settings! {
         "Restore the stream under this name",
         "Use it when the original name has been taken again.";
     ACCEPT_LOSS = "accept-loss", "AEDILE_ACCEPT_LOSS", None, file: false, secret: false,
-        "Restore the stream although some of its records are gone",
-        "The remaining records keep their offsets.";
+        "Restore although some records are gone or must be set aside",
+        "The remaining records keep their offsets, and gaps are filled. `aedile restore` also needs \
+         it to write any data object, so rehearse with it only on a copy of the store.";
+    TRIM_GAPS = "trim-gaps", "AEDILE_TRIM_GAPS", None, file: false, secret: false,
+        "Trim a stream past a gap that is too long to fill",
+        "That gives up the records before the gap. It applies to gaps of more than 100,000 \
+         offsets, before PicoMQ 0.1.1.";
+    CHAIN = "chain", "AEDILE_CHAIN", Some("CHAIN"), file: false, secret: false,
+        "Restore the history of this chain",
+        "Its name or number, as `aedile backup list` shows it.";
+    CONTENT_TYPE = "content-type", "AEDILE_CONTENT_TYPE", Some("TYPE"), file: false, secret: false,
+        "Content type of the stream [default: unchanged]",
+        "A media type, such as application/json.";
     WHO = "who", "AEDILE_WHO", Some("NAME"), file: false, secret: false,
         "Operator name to record in the history [default: USER@HOST]",
         "1 to 128 characters.";

@@ -1,5 +1,7 @@
 //! Raw access for backup, restore and uninstall. Shared between Aedile's crates; not a stable interface.
 
+use std::os::unix::fs::{MetadataExt as _, lchown};
+use std::path::Path;
 use std::sync::Arc;
 
 use aedile_clock::SharedClock;
@@ -84,6 +86,47 @@ impl StoredLog {
             }
         }
     }
+}
+
+/// Rows with their indexes.
+pub type Rows = Vec<(u64, Vec<u8>)>;
+
+/// The rows from `first` to `last` inclusive that the database has above its snapshot.
+///
+/// # Errors
+/// The database fails.
+pub async fn rows_of_log(log: &Log, first: u64, last: u64) -> Result<Rows, LogError> {
+    rows(log.store(), first, last).await
+}
+
+/// [`rows_of_log`] through a read-only connection.
+///
+/// # Errors
+/// The database fails.
+pub async fn rows_of_reader(reader: &Reader, first: u64, last: u64) -> Result<Rows, LogError> {
+    reader
+        .read(|store| async move { rows(store.as_ref(), first, last).await })
+        .await
+}
+
+async fn rows(store: &dyn Store, mut next: u64, last: u64) -> Result<Rows, LogError> {
+    let mut rows = Rows::new();
+    while next <= last {
+        let fetch = store.fetch(next, LogOptions::default().fetch).await?;
+        let Some((end, _)) = fetch.rows.last() else {
+            break;
+        };
+        next = end + 1;
+        // PicoMQ can insert below a snapshot, and nobody applies such a row.
+        let wanted = fetch.snapshot.unwrap_or(0) + 1..=last;
+        rows.extend(
+            fetch
+                .rows
+                .into_iter()
+                .filter(|(index, _)| wanted.contains(index)),
+        );
+    }
+    Ok(rows)
 }
 
 /// The prefix of [`RunRecord::plugin`] in the outcomes of requested runs, followed by the plugin's
@@ -183,10 +226,14 @@ pub async fn replace_log(
     (index, snapshot): (u64, Vec<u8>),
     clock: &SharedClock,
 ) -> Result<bool, LogError> {
+    let new_file = url.path().filter(|path| !path.exists());
     let store = store::connect(url, Access::Write, &LogOptions::default(), clock).await?;
     let replaced = async {
         let tables = schema::inspect(store.as_ref(), url.backend()).await?;
         schema::ensure(store.as_ref(), url.backend(), &tables).await?;
+        for table in tables.iter().filter(|table| !table.present) {
+            store.hand_over(table.name).await?;
+        }
         let server = store.fetch(last + 1, 1).await?.server.unwrap_or_default();
         if store.tip().await?.last() != last {
             return Ok(false);
@@ -200,5 +247,20 @@ pub async fn replace_log(
     };
     let replaced = replaced.await;
     store.close().await;
+    if let Some(path) = new_file {
+        hand_over_file(path);
+    }
     replaced
+}
+
+/// Gives a new SQLite database to the owner of its directory. Only root is allowed to.
+fn hand_over_file(path: &Path) {
+    let Ok(directory) = path.with_file_name(".").metadata() else {
+        return;
+    };
+    for suffix in ["", "-wal", "-shm"] {
+        let mut file = path.as_os_str().to_owned();
+        file.push(suffix);
+        let _ = lchown(file, Some(directory.uid()), Some(directory.gid()));
+    }
 }

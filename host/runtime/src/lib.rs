@@ -26,6 +26,7 @@
 //! | `model` | Options, schedules, errors, status and report types |
 //! | [`control`] | Revisions, holds, parked objects and lease requests |
 //! | `backend` | Live and dry-run execution of commands and deletions |
+//! | `archive` | The backups' format, their replay and their comparison with a database |
 //! | [`guard`] | Safety checks that no plugin can bypass |
 //! | [`source`], `host` | Loading plugins, and serving their calls |
 //! | `scheduler` | Ticks, backoff, canaries and automatic rollback |
@@ -51,6 +52,7 @@
 //! # }
 //! ```
 
+mod archive;
 mod backend;
 mod capability;
 pub mod control;
@@ -95,10 +97,14 @@ pub use source::{PluginSettings, Problem, ScheduleSettings};
 /// Shared between Aedile's crates. Not a stable interface.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::capability::backup::chain::{Chain, File, group, list, outdated};
-    pub use crate::capability::backup::file::{
+    pub use crate::archive::ArchiveError;
+    pub use crate::archive::chain::{Chain, File, group, list};
+    pub use crate::archive::continuity::{Fork, History, Relation, find_fork, supersedes};
+    pub use crate::archive::file::{
         GENERATION_KEY, Header, counters, decode, encode_snapshot, generation,
     };
+    pub use crate::archive::head::{Addition, Head};
+    pub use crate::archive::replay::{Replay, Step, Unusable, replay};
     pub use crate::capability::parts::PARTS_BLOCKED;
     pub use crate::control::cluster_plugins::{ClusterPlugin, RunningSettings, cluster_plugins};
     pub use crate::control::confirm::write_keys;
@@ -114,12 +120,16 @@ pub mod internal {
     };
     pub use crate::guard::composites::{RecordedParts, recorded_parts};
     pub use crate::guard::keys::{MAX_KEY_BYTES, PLUGINS as PLUGIN_KEYS};
-    pub use crate::guard::store::record::KEY as STORE_KEY;
+    pub use crate::guard::store::{verify_objects, verify_objects_with_reader};
     pub use crate::guard::usage::describe::describe_uncatalogued;
     pub use crate::guard::window::undelete_time_left;
     pub use crate::model::entropy::nonce;
-    pub use crate::model::heartbeat::{Heartbeat, Permissions};
-    pub use crate::node::observer::own_heartbeat;
+    pub use crate::model::heartbeat::{ArchiveHealth, Heartbeat, Permissions};
+    pub use crate::model::lineage::{
+        Abandoned, Excluded, Lineage, PENDING, Position, is_pending, node_epochs,
+    };
+    pub use crate::model::store_record::KEY as STORE_KEY;
+    pub use crate::node::observer::{archive_health, own_heartbeat};
 }
 
 // Released names.

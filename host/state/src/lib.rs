@@ -97,4 +97,6 @@ pub use state::State;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::apply::repair::Repair;
+    pub use crate::registry::records as names;
+    pub use crate::succession::contradiction;
 }

@@ -1,7 +1,8 @@
 //! Detection of diverged histories.
 
 use crate::records::Node;
-use crate::{NodeId, State, Stream};
+use crate::registry::records::RECOVERED_PREFIX;
+use crate::{NodeId, Registry, State, Stream};
 
 /// Whether the second state cannot have come from the first.
 type Contradicts = fn(&State, &State) -> bool;
@@ -46,6 +47,44 @@ impl State {
             .find(|(_, contradicts)| contradicts(&earlier, later))
             .map(|&(section, _)| section)
     }
+}
+
+/// Evidence that no commands lead from `earlier` to `later`. Unlike [`State::first_contradiction`],
+/// this also detects a history that has outgrown the other. Linear in the size of the catalog.
+pub fn contradiction(earlier: &State, later: &State) -> Option<String> {
+    if let Some(section) = earlier.first_contradiction(later) {
+        return Some(format!("they disagree about the {section}"));
+    }
+    let earlier = earlier.under(later.dialect);
+    let [old_names, new_names] = [&earlier, later].map(Registry::of);
+    for before in earlier.streams_after(None) {
+        let id = before.id;
+        if later
+            .stream(id)
+            .is_some_and(|now| now.end_offset < before.end_offset)
+        {
+            return Some(format!("the end offset of stream {id} has fallen"));
+        }
+        // A stream has other names only while it is created or deleted, and after a restore.
+        let is_final = |name: &&str| name.starts_with('/') && !name.starts_with(RECOVERED_PREFIX);
+        if let Some(old) = old_names.name(id).filter(is_final)
+            && let Some(new) = new_names.name(id).filter(is_final)
+            && old != new
+            && !new_names.streams(old).contains(&id)
+            && !old_names.streams(new).contains(&id)
+        {
+            return Some(format!(
+                "stream {id} is {old:?} in one and {new:?} in the other"
+            ));
+        }
+    }
+    earlier.objects_after(None).find_map(|before| {
+        let now = later.object(before.id)?;
+        let is_same = now.size == before.size
+            && now.committed_ms == before.committed_ms
+            && now.ranges[..] == before.ranges[..];
+        (!is_same).then(|| format!("each has committed another object {}", before.id))
+    })
 }
 
 /// Whether a later stream cannot have come from this state.

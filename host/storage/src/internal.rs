@@ -44,6 +44,17 @@ pub async fn leftovers_at(
     store.leftovers_at(kind, key).await
 }
 
+/// The store's source of time.
+pub fn clock(store: &Store) -> &aedile_clock::SharedClock {
+    let (_, clock, _) = store.pacing();
+    clock
+}
+
+/// Marks an object whose records only stand in for lost ones. PicoMQ ignores the footer's padding.
+const FILLER_MARK: &[u8; 8] = b"AEDILE01";
+/// Where the padding begins in the footer.
+const PADDING_AT: usize = 12;
+
 /// A stored key, or one of its noncurrent versions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Source {
@@ -83,6 +94,8 @@ pub struct IndexEntry {
 pub enum Layout {
     /// A data object's blocks.
     Blocks(Vec<IndexEntry>),
+    /// The blocks of an object that Aedile wrote in place of lost records.
+    Filler(Vec<IndexEntry>),
     /// A composite's parts.
     Links(Vec<u64>),
     /// Why the object cannot be used.
@@ -162,9 +175,11 @@ pub async fn layout(store: &Store, source: &Source) -> Result<Layout, StorageErr
         .chunks_exact(ENTRY as usize)
         .map(|entry| index_entry(entry, position));
     let invalid = || Layout::Invalid("an entry of its index is out of range".to_owned());
-    Ok(entries
-        .collect::<Option<_>>()
-        .map_or_else(invalid, Layout::Blocks))
+    let layout = match footer[PADDING_AT..].starts_with(FILLER_MARK) {
+        true => Layout::Filler,
+        false => Layout::Blocks,
+    };
+    Ok(entries.collect::<Option<_>>().map_or_else(invalid, layout))
 }
 
 /// Parses an entry whose block must end within `limit` bytes.
@@ -205,6 +220,14 @@ pub fn finish_object(mut blocks: Vec<u8>, index: &[IndexEntry]) -> Bytes {
     blocks.extend([0; 28]);
     blocks.extend(composite::DATA_MAGIC.to_be_bytes());
     blocks.into()
+}
+
+/// [`finish_object`] for a [`Layout::Filler`].
+pub fn finish_filler(blocks: Vec<u8>, index: &[IndexEntry]) -> Bytes {
+    let mut object = Vec::from(finish_object(blocks, index));
+    let padding = object.len() - FOOTER as usize + PADDING_AT;
+    object[padding..][..FILLER_MARK.len()].copy_from_slice(FILLER_MARK);
+    object.into()
 }
 
 /// Uploads a data object under an id that the caller has reserved.

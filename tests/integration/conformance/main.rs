@@ -2,5 +2,6 @@
 
 mod captures;
 mod harness;
+mod name_records;
 mod oracle_captures;
 mod oracle_differential;

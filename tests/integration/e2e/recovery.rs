@@ -56,6 +56,20 @@ fn read(cluster: &Picomq, state: &State, stream: StreamId) -> Vec<records::Batch
     records::read(state, stream, 0, &|id| fs::read(cluster.path(id)).ok())
 }
 
+/// Registers the fixture's node again, as a starting PicoMQ does.
+async fn restart(cluster: &mut Picomq) {
+    let node = NodeId(1);
+    let node_epoch = cluster.state().await.node(node).unwrap().epoch + 1;
+    cluster
+        .send(vec![Command::RegisterNode {
+            node,
+            node_epoch,
+            http_address: String::new(),
+            slots: 1,
+        }])
+        .await;
+}
+
 /// Checks the restored fixture with the independent reader.
 async fn assert_nothing_is_lost(cluster: &mut Picomq, report: &Value) {
     let state = cluster.state().await;
@@ -120,8 +134,10 @@ async fn archive_is_restored_into_any_database() {
         assert!(record.contains("application/x-picomq"), "{record}");
 
         assert_eq!(cluster.json("restore --yes")["outcome"], "unchanged");
+        assert_says(&cluster.aedile(0, "check"), "may be a rehearsal");
+        cluster.aedile(0, "run --until-idle --enable scrub");
         assert_eq!(inspect::files(&cluster.dir().join("objects")), before);
-        cluster.aedile(0, "check");
+        restart(&mut cluster).await;
         cluster.aedile(0, "run --until-idle --enable scrub");
         assert_eq!(cluster.json("backup verify")["chains"][0]["generation"], 1);
     }
@@ -195,9 +211,122 @@ async fn missing_object_is_reported_as_a_gap() {
 }
 
 #[tokio::test]
+async fn gap_is_filled_until_its_object_turns_up() {
+    let mut cluster = lost(Kind::Sqlite).await;
+    cluster.aedile(0, "restore --yes");
+    let (state, stream) = (cluster.state().await, StreamId(0));
+    let whole = read(&cluster, &state, stream);
+    let end = state.stream(stream).unwrap().end_offset;
+    let mut objects = state.objects_after(None);
+    let last = objects.find(|it| {
+        it.ranges
+            .iter()
+            .any(|it| (it.stream, it.end_offset) == (stream, end))
+    });
+    let (path, away) = (cluster.path(last.unwrap().id.0), cluster.dir().join("away"));
+    fs::rename(&path, &away).unwrap();
+
+    assert_says(&cluster.aedile(2, "restore --yes"), "--accept-loss");
+    assert_eq!(
+        cluster.json("restore --yes --accept-loss")["streams"][0]["gaps"][0]["end"],
+        end
+    );
+    let state = cluster.state().await;
+    let filler = read(&cluster, &state, stream).pop().unwrap();
+    assert_says(&String::from_utf8_lossy(&filler.payload), "aedile-lost");
+    assert_eq!(cluster.json("restore --yes")["outcome"], "unchanged");
+
+    fs::rename(&away, &path).unwrap();
+    cluster.aedile(0, "restore --yes");
+    let state = cluster.state().await;
+    assert_eq!(read(&cluster, &state, stream), whole);
+}
+
+#[tokio::test]
+async fn recovered_stream_gets_its_name_without_causing_a_fork() {
+    let mut cluster = lost(Kind::Sqlite).await;
+    cluster.aedile(0, "restore --yes");
+    restart(&mut cluster).await;
+    cluster.aedile(0, "backup now");
+    let rows = cluster.last().await;
+    for (code, line, expected) in [
+        (0, "5 /new", "pass --yes"),
+        (2, "5 /a --yes", "is in use"),
+        (2, "/a /z --yes", "only the streams below"),
+        (2, "99 /z --yes", "no stream has that name"),
+        (2, "5 /_sys/z --yes", "not a valid name"),
+        (2, "5 /z --content-type json --yes", "media type"),
+    ] {
+        assert_says(&cluster.aedile(code, &format!("rename {line}")), expected);
+    }
+    assert_eq!(cluster.last().await, rows);
+    cluster.aedile(0, "rename /recovered/5 new --content-type text/csv --yes");
+    let state = cluster.state().await;
+    assert_says(
+        &String::from_utf8_lossy(state.kv_get("/new").unwrap()),
+        "ct=text/csv",
+    );
+    assert_eq!(state.kv_get("/recovered/5"), None);
+    cluster.aedile(0, "backup now");
+}
+
+#[tokio::test]
+async fn invalid_time_or_chain_changes_nothing() {
+    let mut cluster = lost(Kind::Sqlite).await;
+    for (flags, expected) in [
+        ("--at yesterday", "is not a time"),
+        ("--at 2999-01-01T00:00:00Z", "in the future"),
+        (
+            "--at 2001-01-01T02:00:00+02:00",
+            "2001-01-01T00:00:00Z or earlier",
+        ),
+        ("--at 1h --until 2h", "not be earlier"),
+        ("--chain 77", "names no chain"),
+    ] {
+        assert_says(
+            &cluster.aedile(2, &format!("restore --yes {flags}")),
+            expected,
+        );
+    }
+    assert_eq!(cluster.last().await, 0);
+}
+
+/// Version 0.1.1 archived a fork as if it were the same history.
+#[tokio::test]
+async fn archived_fork_needs_a_choice() {
+    let mut clusters = Vec::new();
+    for key in ["first", "second"] {
+        let mut cluster = Picomq::new(Kind::Sqlite, Dialect::Base, 3).await;
+        cluster
+            .send(vec![Command::PutKv {
+                key: key.to_owned(),
+                value: vec![1],
+            }])
+            .await;
+        cluster.aedile(0, "backup now");
+        clusters.push(cluster);
+    }
+    let [first, second] = &clusters[..] else {
+        unreachable!()
+    };
+    let chain = |cluster| archived(cluster)[0].parent().unwrap().to_owned();
+    fs::rename(chain(second), archive(first).join("0000000002-0-0")).unwrap();
+    assert_says(&first.aedile(5, "backup verify"), "does not continue");
+
+    for (number, key) in [(1, "first"), (2, "second")] {
+        let mut new = Picomq::empty(Kind::Sqlite, Dialect::Base).await;
+        let restore = format!("restore --yes --meta-url {}", new.url());
+        assert_says(&first.aedile(5, &restore), "two histories");
+        first.aedile(0, &format!("{restore} --chain {number}"));
+        assert!(new.state().await.kv_get(key).is_some());
+    }
+}
+
+#[tokio::test]
 async fn stream_is_undeleted_from_a_compacted_object() {
     let mut cluster = lost(Kind::Sqlite).await;
     cluster.aedile(0, "restore --yes");
+    restart(&mut cluster).await;
     cluster.aedile(0, PASS);
     let (state, stream, node) = (cluster.state().await, StreamId(2), NodeId(1));
     let before = read(&cluster, &state, stream);

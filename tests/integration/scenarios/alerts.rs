@@ -45,6 +45,7 @@ const LOST: &[&str] = &["AedileHeldDataLost"];
 const JUMPED: &[&str] = &["AedileClockJumped", "AedileClockOff"];
 const BREAKER: &[&str] = &["AedileOrphanBreaker"];
 const BACKUP: &[&str] = &["AedileBackupStale"];
+const FORKED: &[&str] = &["AedileBackupStale", "AedileDatabaseForked"];
 const PARTS: &[&str] = &["AedilePartsBlocked"];
 const UNCOMMITTED: &[&str] = &["AedileUncommittedRecords"];
 const TWO_LEADERS: &[&str] = &["AedileTwoLead"];
@@ -177,6 +178,7 @@ fn every_alert_has_a_test() {
         JUMPED,
         BREAKER,
         BACKUP,
+        FORKED,
         PARTS,
         UNCOMMITTED,
     ]
@@ -447,4 +449,12 @@ fn blocked_parts_raise_an_alert_and_parts_in_the_trash_do_not() {
     node.cluster
         .prints("status", "leaked parts cannot be deleted");
     node.samples.raises(PARTS);
+}
+
+#[test]
+#[ignore = "needs promtool"]
+fn forked_database_raises_an_alert() {
+    let mut node = Monitored::start(Cluster::forked(), "");
+    node.until(|samples| leads(samples) && samples.last("aedile_backup_diverged") == Some(1.0));
+    node.samples.raises(FORKED);
 }

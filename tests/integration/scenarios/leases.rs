@@ -82,7 +82,8 @@ fn two_forced_holders_apply_each_command_once() {
     cluster.advance(secs(2));
     cluster.steal_lease(secs(75));
     let b = cluster.leading("b", "--ttl 5m");
-    cluster.advance(secs(2));
+    // By then both have replayed the archive, so neither needs more requests than the other.
+    cluster.advance(secs(10));
     for node in [&a, &b] {
         cluster.set_latency(node.machine, Server::Bucket, secs(2));
     }

@@ -5,6 +5,7 @@
 mod alerts;
 mod approvals;
 mod authoring;
+mod backups;
 mod cluster;
 mod cluster_view;
 mod coexistence;

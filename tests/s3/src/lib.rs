@@ -7,8 +7,10 @@ mod message;
 mod objects;
 mod quota;
 mod transport;
+mod versioned;
 
 pub use message::{Request, Response};
 pub use objects::Objects;
 pub use quota::Quota;
 pub use transport::{client, listen};
+pub use versioned::Versioned;

@@ -74,6 +74,11 @@ impl Bucket {
         self.objects.keys.get(key)
     }
 
+    pub(crate) fn keys(&self, prefix: &str) -> Vec<String> {
+        let all = self.objects.keys.keys();
+        all.filter(|key| key.starts_with(prefix)).cloned().collect()
+    }
+
     pub(crate) fn put(&mut self, key: String, bytes: Bytes) {
         if let KeyKind::Data(id) = key_kind(&key) {
             self.data.insert(id);
@@ -157,6 +162,9 @@ impl World {
     }
 
     fn serve(&mut self, request: &Request) -> Response {
+        if let Some(bucket) = &mut self.dated_bucket {
+            return bucket.serve(request, &leftovers::date(self.now).to_rfc3339());
+        }
         if self.bucket.down {
             self.fired("store down");
             return Response::error(500, "InternalError");
@@ -234,6 +242,9 @@ impl World {
 
     /// Checks a request as a machine sends it.
     fn check_request(&mut self, machine: usize, request: &Request) {
+        if self.dated_bucket.is_some() {
+            return;
+        }
         if let Some((kind, id, number)) = leftover(request) {
             self.sends_delete(machine);
             self.check_removal(machine, kind, id, number);

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::plan::Plan;
 use crate::run::{Outcome, run};
-use crate::script::trash;
+use crate::script::{disaster, trash};
 
 /// Events that must occur in a long campaign, so that no invariant holds merely because it
 /// was never exercised.
@@ -93,11 +93,13 @@ pub enum Suite {
     Commands,
     /// Merges, trims, deletes, holds and undeletes of streams with composites.
     Trash,
+    /// Lost and outdated databases, forks, damaged backups, rehearsals and restores.
+    Disasters,
 }
 
 impl Suite {
     /// All suites.
-    pub const ALL: [Self; 3] = [Self::Faults, Self::Commands, Self::Trash];
+    pub const ALL: [Self; 4] = [Self::Faults, Self::Commands, Self::Trash, Self::Disasters];
 
     /// The beginning of its test's name.
     pub fn name(self) -> &'static str {
@@ -105,6 +107,7 @@ impl Suite {
             Self::Faults => "random_faults",
             Self::Commands => "random_commands",
             Self::Trash => "random_deletions",
+            Self::Disasters => "random_disasters",
         }
     }
 
@@ -114,6 +117,7 @@ impl Suite {
             Self::Faults => Plan::of(seed),
             Self::Commands => Plan::with_commands(seed),
             Self::Trash => trash::plan(seed),
+            Self::Disasters => disaster::plan(seed),
         }
     }
 
@@ -121,6 +125,7 @@ impl Suite {
         match self {
             Self::Faults | Self::Commands => run(plan, told),
             Self::Trash => trash::run(plan),
+            Self::Disasters => disaster::run(plan),
         }
     }
 
@@ -129,6 +134,7 @@ impl Suite {
             Self::Faults => &KINDS,
             Self::Commands => &COMMAND_KINDS,
             Self::Trash => &trash::KINDS,
+            Self::Disasters => &disaster::KINDS,
         }
     }
 }

@@ -246,6 +246,7 @@ impl World {
             self.fired("database read-only");
         }
         match (statement, &reply) {
+            _ if self.dated_bucket.is_some() => {}
             (Statement::Append { first, rows, .. }, Ok(Reply::Landed(..))) => {
                 let node = machine < self.native;
                 self.landed(*first, rows, node);

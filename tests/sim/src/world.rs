@@ -96,6 +96,8 @@ pub struct World {
     pub(crate) machines: Vec<Machine>,
     pub(crate) database: Database,
     pub(crate) bucket: Bucket,
+    /// Replaces `bucket` and `truth` in a scenario that has several histories.
+    pub(crate) dated_bucket: Option<aedile_tests_s3::Versioned>,
     pub(crate) truth: Truth,
     /// What the operator has asked for, in a plan with commands.
     pub(crate) model: Option<Model>,
@@ -163,6 +165,7 @@ impl World {
             sequence: 0,
             database: Database::default(),
             bucket: Bucket::new(plan.jobs),
+            dated_bucket: None,
             truth: Truth::new(plan),
             model: plan.setup.as_ref().map(|setup| Model::new(plan, setup)),
             random: random.fork(),

@@ -12,6 +12,7 @@ const RUNTIME: Layers = &[
     &["model"],
     &["control"],
     &["backend"],
+    &["archive"],
     &["guard"],
     &["source", "host"],
     &["scheduler"],

@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use aedile_engine::series;
 use aedile_log::LogHealth;
-use aedile_ops::recovery::{BACKUP_PLUGIN, BackupStatus};
 use aedile_runtime::control::Uncommitted;
-use aedile_runtime::internal::PARTS_BLOCKED;
+use aedile_runtime::internal::{PARTS_BLOCKED, archive_health};
 use aedile_runtime::{PluginState, PluginStatus, ReclaimedTotals, Role};
 
 use super::page::Page;
@@ -164,16 +163,7 @@ fn plugins(plugins: &[PluginStatus], page: &mut Page) {
 }
 
 fn backup(app: &AppState, status: &aedile_runtime::Status, page: &mut Page) {
-    // A former leader still has the figures of its last tick.
-    let plugin = status.plugins.iter().find(|it| it.name == BACKUP_PLUGIN);
-    let leads = match plugin.and_then(|plugin| plugin.lease.as_ref()) {
-        Some(name) => status
-            .named_leases
-            .iter()
-            .any(|it| it.name == *name && it.role == Role::Holder),
-        None => status.role == Role::Holder,
-    };
-    let Some(backup) = BackupStatus::of(status).filter(|_| leads) else {
+    let Some(backup) = archive_health(&app.observer, status) else {
         return;
     };
     if let Some(at) = backup.current_at {
@@ -181,7 +171,8 @@ fn backup(app: &AppState, status: &aedile_runtime::Status, page: &mut Page) {
         page.one("aedile_backup_age_seconds", age as f64 / 1000.0);
     }
     page.one("aedile_backup_bytes", backup.bytes as f64);
-    page.one("aedile_backup_failing", flag(backup.failing));
+    page.one("aedile_backup_failing", flag(backup.problem.is_some()));
+    page.one("aedile_backup_diverged", flag(backup.diverged));
 }
 
 fn reclaimed(app: &AppState, page: &mut Page) {

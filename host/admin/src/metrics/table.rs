@@ -434,6 +434,11 @@ pub const TABLE: &[Metric] = &[
         &[],
         "1 if the last attempt to extend the archive failed.",
     ),
+    gauge(
+        "aedile_backup_diverged",
+        &[],
+        "1 if the database is older than the archive or has forked from it.",
+    ),
     counter(
         "aedile_admin_requests_total",
         &["status"],

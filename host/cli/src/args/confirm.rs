@@ -37,7 +37,7 @@ fn confirm() -> Command {
              check` first to see why the store is refused. The command lists the whole store and \
              accepts the missing objects and unissued ids that it has now; later ones stop \
              deletes again. A store whose objects have other sizes than the catalog's cannot be \
-             confirmed.\n\n\
+             confirmed. If the database does not continue the backups, their history is given up.\n\n\
              Never confirm a store that another database still uses: its live data would be deleted.",
         )
         .after_long_help("Example:\n  aedile store confirm --why \"restored Monday's backup\"")

@@ -5,19 +5,29 @@ use clap::{Arg, Command};
 use super::named;
 use crate::settings as s;
 
-/// `aedile backup`, `aedile restore` and `aedile undelete`.
-pub(super) fn commands() -> [Command; 3] {
-    [backup(), restore(), undelete()]
+/// `aedile backup`, `aedile restore`, `aedile rename` and `aedile undelete`.
+pub(super) fn commands() -> [Command; 4] {
+    [backup(), restore(), rename(), undelete()]
 }
 
 fn backup() -> Command {
-    // The database is accepted, so that one set of flags serves every command, but never opened.
+    // Only `now` opens the database. The others accept it, so that one set of flags serves all.
     let flags = [s::STORAGE, s::META_URL, s::JSON];
     Command::new("backup")
-        .about("List and verify the backups of the metadata")
+        .about("Write, list and verify the backups of the metadata")
         .subcommand_required(true)
         .arg_required_else_help(true)
         .disable_help_subcommand(true)
+        .subcommand(
+            named("now", &flags)
+                .about("Back up the metadata now")
+                .long_about(
+                    "Verify the newest chain and add the database's new rows to it, or start a new \
+                     chain if it is damaged. Works with or without running nodes. Exits 5 if the \
+                     database does not continue the archive.",
+                )
+                .after_long_help("Example:\n  aedile backup now"),
+        )
         .subcommand(
             named("list", &flags)
                 .about("List the backups in the store")
@@ -42,23 +52,77 @@ fn backup() -> Command {
 fn restore() -> Command {
     named(
         "restore",
-        &[s::META_URL, s::STORAGE, s::WAL, s::YES, s::EVERY, s::JSON],
+        &[
+            s::META_URL,
+            s::STORAGE,
+            s::WAL,
+            s::AT,
+            s::UNTIL,
+            s::CHAIN,
+            s::ACCEPT_LOSS,
+            s::TRIM_GAPS,
+            s::YES,
+            s::EVERY,
+            s::JSON,
+        ],
     )
+    // The usual variables of these two are meant for other commands.
+    .mut_arg(s::AT.name, |arg| {
+        arg.env("AEDILE_RESTORE_AT")
+            .help("Undo the trims and deletions after this time")
+            .long_help(
+                "Undo the trims and deletions after this time\n\n\
+             A timestamp (2026-12-31T23:59:59Z) or a duration before now (2h). The restore starts \
+             from the last backup up to that time, and keeps later records.",
+            )
+    })
+    .mut_arg(s::UNTIL.name, |arg| {
+        arg.env("AEDILE_RESTORE_UNTIL")
+            .help("Set aside the records that were stored after this time")
+            .long_help(None)
+    })
     .about("Rebuild a lost or outdated database from the store")
     .long_about(
         "Rebuild the database of a stopped cluster. The command starts from the newest backup, \
-             or from the database if that is newer, or from nothing. It then adds every newer \
-             object in the store, keeps the write-ahead log recoverable and skips all used ids.\n\n\
+             or from the database if that continues it, or from nothing. It then adds every newer \
+             object in the store, keeps the write-ahead log recoverable and skips all used ids. \
+             If PicoMQ has started on an empty or outdated database, its writes are set aside.\n\n\
              Stop every PicoMQ and Aedile node first, and do not start PicoMQ until the restore is \
              done. Nothing is written without --yes. No object is deleted or overwritten, and the \
              state that is replaced is saved in the store.",
     )
     .after_long_help(
         "Examples:\n  \
-             aedile restore                           preview\n  \
+             aedile restore                             preview\n  \
              aedile restore --yes\n  \
+             aedile restore --at 2026-12-31T09:00:00Z   preview the state before a mistake\n  \
              aedile restore --dialect retention --yes   without a backup",
     )
+}
+
+fn rename() -> Command {
+    named("rename", &[s::META_URL, s::CONTENT_TYPE, s::YES, s::JSON])
+        .arg(
+            Arg::new("from")
+                .value_name("STREAM")
+                .required(true)
+                .help("Name or id of a recovered stream"),
+        )
+        .arg(
+            Arg::new("to")
+                .value_name("NAME")
+                .required(true)
+                .help("Its new name"),
+        )
+        .about("Give a recovered stream its name")
+        .long_about(
+            "Rename a stream that `aedile restore` has named /recovered/ID, because it was created \
+             after the last backup. No other stream can be renamed, so the new name is final. \
+             Nothing is written without --yes.",
+        )
+        .after_long_help(
+            "Example:\n  aedile rename /recovered/7 /orders --content-type application/json --yes",
+        )
 }
 
 fn undelete() -> Command {
@@ -67,6 +131,7 @@ fn undelete() -> Command {
         s::STORAGE,
         s::AS,
         s::ACCEPT_LOSS,
+        s::TRIM_GAPS,
         s::YES,
         s::EVERY,
         s::JSON,

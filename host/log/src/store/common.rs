@@ -221,6 +221,28 @@ where
         Ok(())
     }
 
+    async fn hand_over(&self, table: &'static str) -> Result<(), LogError> {
+        if S::BACKEND != crate::Backend::Postgres {
+            return Ok(());
+        }
+        // The owner of the log, its schema or the database, if this role can act as that one.
+        let statement = format!(
+            "DO $$ DECLARE heir name; BEGIN \
+               SELECT r.rolname INTO heir FROM pg_class c \
+                 JOIN pg_namespace n ON n.oid = c.relnamespace \
+                 JOIN pg_database d ON d.datname = current_database() \
+                 JOIN pg_roles r ON r.oid IN (c.relowner, n.nspowner, d.datdba) \
+               WHERE c.oid = 'meta_log'::regclass AND r.rolname <> current_user AND NOT r.rolsuper \
+                 AND r.rolname !~ '^pg_' AND pg_has_role(r.oid, 'USAGE') \
+               ORDER BY r.oid = c.relowner DESC, r.oid = n.nspowner DESC LIMIT 1; \
+               IF FOUND THEN EXECUTE format('ALTER TABLE IF EXISTS {table} OWNER TO %I', heir); END IF; \
+             END $$"
+        );
+        fetch_rows!(self, snapshot, &statement, &[])
+            .map_err(self.client().fail("changing a table's owner"))?;
+        Ok(())
+    }
+
     async fn drop_table(&self, table: &Table) -> Result<(), LogError> {
         let statement = format!("DROP TABLE IF EXISTS {}", table.name);
         fetch_rows!(self, snapshot, &statement, &[])

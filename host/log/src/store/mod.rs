@@ -164,6 +164,11 @@ pub(crate) trait Store: Send + Sync {
     /// Create a table, and its first row where it has one.
     async fn create(&self, table: &Table) -> Result<(), LogError>;
 
+    /// Gives a table that an administrator has created to the role that will use it.
+    async fn hand_over(&self, _table: &'static str) -> Result<(), LogError> {
+        Ok(())
+    }
+
     /// Drops a table if it exists.
     async fn drop_table(&self, _: &Table) -> Result<(), LogError> {
         Err(LogError::NotConvertible(

@@ -5,19 +5,22 @@ use std::time::Duration;
 use aedile_log::{Reader, View};
 use aedile_runtime::compat::LeasePolicy;
 use aedile_runtime::internal::Heartbeat;
-use aedile_runtime::internal::{self as archive, Chain};
+use aedile_runtime::internal::{self as archive, ArchiveError, Chain, Head, Header, Lineage};
 use aedile_storage::internal::ARCHIVE_PREFIX;
 use aedile_storage::{KeyKind, Listing, StorageError, Store, key_kind};
 
 use super::{Findings, NodeSettings};
 use crate::in_force::{self, Nodes};
-use crate::recovery::BACKUP_PLUGIN;
-use crate::{ErrorKind, format};
+use crate::recovery::{BACKUP_PLUGIN, reported_health};
+use crate::{ErrorKind, format, rollout};
 
 const BACKUP: &str = "backup";
 const UNDELETE: &str = "undelete";
 const RESTORE_FIRST: &str = "do not start PicoMQ: it would discard its write-ahead log and \
     overwrite objects. Correct --meta-url, or run `aedile restore`";
+const BACK_UP: &str = "run `aedile backup now`";
+/// The age at which a backup that lacks changes is reported, as in the alert.
+const STALE_MS: i64 = 5 * 60_000;
 
 const PAGE: usize = 1000;
 /// The search for PicoMQ's keys ends after this many pages of other keys.
@@ -80,8 +83,8 @@ pub(super) async fn check(
     let archives = builtins
         .iter()
         .any(|it| it.name == BACKUP_PLUGIN && it.settings.enabled);
-    match archive::list(store).await {
-        Ok(chains) => backups(&chains, reader, view, archives, findings).await,
+    match Box::pin(backups(store, reader, view, archives, findings)).await {
+        Ok(()) => {}
         Err(error) => {
             let fix = "allow listing, reading and writing the keys below aedile/backup/";
             findings.warn(BACKUP, format!("the backups are unknown: {error}"), fix);
@@ -117,33 +120,85 @@ pub(super) async fn check(
 }
 
 async fn backups(
-    chains: &[Chain],
+    store: &Store,
     reader: &Reader,
     view: &View,
     archives: bool,
     findings: &mut Findings,
-) {
-    // A leader may have archived newer rows since the view was read.
-    if archive::outdated(chains, &view.state, view.index).is_some()
-        && let Ok(view) = reader.view().await
-        && let Some(reason) = archive::outdated(chains, &view.state, view.index)
-    {
-        let text = format!("the database is outdated: {reason}");
-        return findings.fail(BACKUP, ErrorKind::Storage, text, RESTORE_FIRST);
+) -> Result<(), ArchiveError> {
+    let state = &view.state;
+    let head = Head::of_reader(store, reader).await?;
+    if let Some(reason) = head.refusal(state) {
+        findings.fail(BACKUP, ErrorKind::Storage, reason, RESTORE_FIRST);
+        return Ok(());
     }
-    let size = format::bytes(chains.iter().map(Chain::bytes).sum());
-    match chains.iter().rev().find_map(Chain::tip) {
-        Some(tip) => findings.ok(
+    if archive::is_pending(state) {
+        findings.warn(
             BACKUP,
-            format!(
-                "the archive ({size}) reaches row {} of {}",
-                format::grouped(tip.last),
-                format::time(tip.time)
-            ),
-        ),
-        None if archives => findings.ok(BACKUP, "there is none yet; `aedile run` writes the first"),
-        None => findings.warn(BACKUP, "there is none", "run `aedile plugin enable backup`"),
+            archive::PENDING,
+            "unless this is a rehearsal, start PicoMQ with the same node ids",
+        );
+        return Ok(());
     }
+    let now = reader.database_now().await?.0;
+    let nodes = reader.nodes().await?;
+    let health = reported_health(rollout::live(&nodes, now)).unwrap_or_default();
+    let is_stale = |tip: &Header| {
+        let current_at = health.current_at.unwrap_or(tip.time).max(tip.time);
+        tip.last < view.index
+            && tip.counters != archive::counters(state)
+            && now - current_at > STALE_MS
+    };
+    if let Some(fork) = archive::find_fork(store, &head.chains, &Lineage::of(state)).await? {
+        let fix = format!(
+            "to go back to the earlier history, stop PicoMQ and run `aedile restore --chain {}`; to \
+             give it up, run `aedile store confirm`",
+            fork.earlier.number
+        );
+        findings.warn(
+            BACKUP,
+            format!("the archive has two histories: {fork}"),
+            &fix,
+        );
+    } else if let Some(problem) = &health.problem {
+        findings.warn(
+            BACKUP,
+            format!("backups are failing: {problem}"),
+            "see AedileBackupStale in the runbook",
+        );
+    } else if let Some(damage) = &head.damage {
+        findings.warn(
+            BACKUP,
+            format!("the newest backup is damaged: {damage}"),
+            BACK_UP,
+        );
+    } else if let Some(tip) = &head.tip {
+        let text = format!(
+            "the archive ({}) reaches row {} of {}",
+            format::bytes(head.chains.iter().map(Chain::bytes).sum()),
+            format::grouped(tip.last),
+            format::time(tip.time)
+        );
+        match is_stale(tip) {
+            true => findings.warn(BACKUP, format!("{text}, and lacks later changes"), BACK_UP),
+            false => findings.ok(BACKUP, text),
+        }
+    } else if !head.chains.is_empty() {
+        findings.warn(
+            BACKUP,
+            "the archive has only the history that this database has replaced",
+            BACK_UP,
+        );
+    } else if !archives {
+        findings.warn(BACKUP, "there is none", "run `aedile plugin enable backup`");
+    } else if reader.terms(1).await?.is_empty() {
+        findings.ok(BACKUP, "there is none yet; `aedile run` writes the first");
+    } else {
+        let fix =
+            "run `aedile backup now`, and see that an enabled plugin has the grant backup.write";
+        findings.warn(BACKUP, "there is none, although a node has led", fix);
+    }
+    Ok(())
 }
 
 /// What undelete can read, and what would let it read more.

@@ -3,7 +3,8 @@
 use aedile_clock::SharedClock;
 
 use aedile_runtime::Builtin;
-use aedile_runtime::guard::{StoreVerdict, check_clock, verify_store_with_reader};
+use aedile_runtime::guard::{StoreVerdict, check_clock};
+use aedile_runtime::internal::verify_objects_with_reader;
 use aedile_storage::{
     DeleteAccess, Found, KeyKind, Leftover, LeftoverKind, Location, StorageError, Store,
     StoreOptions, StoreProbe, StoreReport, Versioning, key_kind,
@@ -65,7 +66,7 @@ pub(super) async fn check(
         Database::Uninitialized => return recovery::empty_database(&store, findings).await,
         Database::Unreadable => return Ok(()),
     };
-    match verify_store_with_reader(reader, view, &store, &node.runtime).await {
+    match verify_objects_with_reader(reader, view, &store, &node.runtime).await {
         Ok(verdict) => ownership(verdict, findings),
         Err(error) => findings.error(TOPIC, &error),
     }

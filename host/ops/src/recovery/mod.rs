@@ -11,19 +11,29 @@
 //! ```
 
 mod archive;
-mod names;
+mod backup;
+mod blocks;
+mod filler;
+mod history;
 mod offsets;
+mod online;
+mod patch;
+mod rename;
 mod restore;
 mod status;
 mod undelete;
 
 use std::sync::{Mutex, PoisonError};
 
+use aedile_state::internal::names;
+
 pub use self::archive::{BackupChain, Backups};
 pub use self::offsets::Offsets;
+pub use self::rename::{Rename, Renamed};
 pub use self::restore::{
-    Base, LeftOut, RESTORE_HOLDER, RestoreOutcome, RestoreReport, RestoredStream,
+    Base, LeftOut, RESTORE_HOLDER, Restore, RestoreOutcome, RestoreReport, RestoredStream,
 };
+pub(crate) use self::status::reported_health;
 pub use self::status::{BACKUP_PLUGIN, BackupStatus};
 pub use self::undelete::{
     DeletedPartition, DeletedStream, DeletedStreams, Undelete, UndeleteOutcome, UndeleteReport,

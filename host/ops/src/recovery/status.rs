@@ -1,5 +1,7 @@
-//! The state of the archive, as a node's `backup` plugin last reported it.
+//! The state of the archive, as the nodes report it.
 
+use aedile_log::NodeRecord;
+use aedile_runtime::internal::{ArchiveHealth, Heartbeat};
 use aedile_runtime::{PluginState, Status};
 use serde::Serialize;
 
@@ -18,8 +20,27 @@ pub struct BackupStatus {
     pub failing: bool,
 }
 
+/// The newest report of a node that is responsible for the archive.
+pub(crate) fn reported_health<'a>(
+    nodes: impl Iterator<Item = &'a NodeRecord>,
+) -> Option<ArchiveHealth> {
+    let reports = nodes.filter_map(|node| Some((node.seen, Heartbeat::of(node).archive?)));
+    reports
+        .max_by_key(|(seen, _)| *seen)
+        .map(|(_, health)| health)
+}
+
 impl BackupStatus {
-    /// What a node has reported; `None` if its plugin has not run or is disabled.
+    pub(crate) fn new(health: ArchiveHealth) -> Self {
+        Self {
+            current_at: health.current_at,
+            bytes: health.bytes,
+            failing: health.problem.is_some(),
+        }
+    }
+
+    /// What the built-in plugin's gauges say on a node, which is all that version 0.1.1 reports.
+    /// `None` if its plugin has not run or is disabled.
     pub fn of(node: &Status) -> Option<Self> {
         let plugin = node
             .plugins

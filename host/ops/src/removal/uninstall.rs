@@ -2,7 +2,7 @@
 
 use aedile_lease::{Freezer, RESERVED};
 use aedile_log::{Reader, View, internal};
-use aedile_runtime::internal::PLUGIN_KEYS;
+use aedile_runtime::internal::{Excluded, Lineage, PLUGIN_KEYS};
 use aedile_runtime::parked::ParkedList;
 use aedile_runtime::{LeaseStatus, hold};
 use aedile_storage::internal::OWN_PREFIX;
@@ -67,7 +67,14 @@ impl Cluster {
         let view = reader.view().await?;
         let leases = require_unused(reader, &view).await?;
         let mut selection = Selection::default();
-        selection.add_keys(&view.state, OWN_PREFIX);
+        // Without it, a later restore would take another history's objects for this one's.
+        let keeps_lineage =
+            !request.files && Lineage::of(&view.state).excluded != Excluded::default();
+        for (key, value) in view.state.kv_scan(OWN_PREFIX, None) {
+            if !(keeps_lineage && key == Lineage::KEY) {
+                selection.add_key(key, value);
+            }
+        }
         let store = request.files.then(|| self.store()).transpose()?;
         if let Some(store) = &store {
             selection.add_files(store, OWN_PREFIX, |_| true).await?;
@@ -89,6 +96,12 @@ impl Cluster {
             report.warnings.push(format!(
                 "the bucket keeps deleted files as noncurrent versions; expire those below \
                  `{OWN_PREFIX}` with a lifecycle rule"
+            ));
+        }
+        if keeps_lineage {
+            report.warnings.push(format!(
+                "the key `{}` stays with the backups: it lists stored data that a restore must ignore",
+                Lineage::KEY
             ));
         }
         if request.write && selection.totals != Removed::default() {

@@ -15,7 +15,7 @@ use crate::{Cluster, rollout};
 
 /// Suggested if none is configured. It is long because a purge cannot be undone.
 const VERSION_GRACE: Duration = Duration::from_hours(365 * 24);
-/// The same for versions of the write-ahead log, which no restore reads.
+/// The same for versions of the write-ahead log, which a restore reads only after a fork.
 const WAL_VERSION_GRACE: Duration = Duration::from_hours(24);
 
 pub(super) struct Advisor<'a> {

@@ -5,6 +5,7 @@ use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aedile_log::internal::{Rows, rows_of_log, rows_of_reader};
 use aedile_log::{Log, LogError, Reader, Trace, View};
 use aedile_state::{ObjectId, State, is_composite};
 use async_trait::async_trait;
@@ -21,6 +22,9 @@ pub(crate) trait Catalog: Debug + Send + Sync {
     /// The sizes that these objects had while they were live, as far as the last
     /// snapshot and the rows after it still show them. Replays those rows.
     async fn former_sizes(&self, ids: &[ObjectId]) -> Result<Sizes, LogError>;
+
+    /// The rows from `first` to `last` inclusive that the database has above its snapshot.
+    async fn rows(&self, first: u64, last: u64) -> Result<Rows, LogError>;
 }
 
 /// A log client, with the time it may take to catch up.
@@ -29,6 +33,10 @@ pub(crate) struct Tailed(pub(crate) Log, pub(crate) Duration);
 
 #[async_trait]
 impl Catalog for Tailed {
+    async fn rows(&self, first: u64, last: u64) -> Result<Rows, LogError> {
+        rows_of_log(&self.0, first, last).await
+    }
+
     async fn current(&self) -> Result<Arc<View>, LogError> {
         self.0.catch_up(self.1).await
     }
@@ -40,6 +48,10 @@ impl Catalog for Tailed {
 
 #[async_trait]
 impl Catalog for Reader {
+    async fn rows(&self, first: u64, last: u64) -> Result<Rows, LogError> {
+        rows_of_reader(self, first, last).await
+    }
+
     async fn current(&self) -> Result<Arc<View>, LogError> {
         self.view().await.map(Arc::new)
     }

@@ -22,6 +22,7 @@ use aedile_state::{Command, ObjectId, Operation, State};
 use aedile_storage::{DeleteCheck, DeleteOutcome, Store, Stored};
 use async_trait::async_trait;
 
+use crate::model::lineage;
 use crate::model::orphan::Orphan;
 
 pub(crate) use catalog::{Catalog, Sizes, Tailed, stored_size};
@@ -125,6 +126,10 @@ pub(crate) trait Backend: Send + Sync + 'static {
     /// Checks the lease for an effect, or records the effect in a dry run. Call this after
     /// all other checks, immediately before the request.
     fn begin(&self, _plugin: &str, _effect: Effect) -> Result<Mode, BackendError> {
+        // A rehearsal has production's node addresses, files and webhooks.
+        if lineage::is_pending(&self.latest().state) {
+            return Err(BackendError::Unavailable(lineage::PENDING.to_owned()));
+        }
         self.authority()
             .map(|_| Mode::Live)
             .ok_or(BackendError::LeaseLost)

@@ -275,6 +275,7 @@ impl<B: Backend> Guards<B> {
     pub(crate) fn store_problem(&self, state: &State) -> Option<String> {
         self.trust
             .refusal()
+            .or_else(|| self.trust.continuity().refusal(state))
             .or_else(|| self.links.lock().doubt(state))
     }
 

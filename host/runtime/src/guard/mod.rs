@@ -54,7 +54,6 @@ pub(crate) use keys::KeyRule;
 pub(crate) use parking::update_parked;
 pub(crate) use protection::{Basis, Protection, Protections, Streams};
 pub(crate) use store::StoreTrust;
-pub(crate) use store::record::confirmed_at;
 pub(crate) use window::{Window, ripe};
 
 pub use crate::backend::ClockJump;

@@ -25,6 +25,23 @@ pub struct Heartbeat {
     /// The permissions of the plugins that have no revision.
     #[serde(default)]
     pub permissions: BTreeMap<String, Permissions>,
+    /// The archive, if this node is responsible for it or was when it stopped.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archive: Option<ArchiveHealth>,
+}
+
+/// What a leader knows about the archive.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ArchiveHealth {
+    /// When it last had every change, in Unix milliseconds by the database's clock.
+    pub current_at: Option<i64>,
+    /// Its size in bytes.
+    pub bytes: u64,
+    /// Why it is not being extended.
+    pub problem: Option<String>,
+    /// Whether the database does not continue it.
+    pub diverged: bool,
 }
 
 /// What a plugin may do.

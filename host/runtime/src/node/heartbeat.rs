@@ -48,6 +48,7 @@ struct Summary {
     problems: usize,
     stop_file: Option<StopFile>,
     store_suspect: Option<String>,
+    backup_fails: bool,
 }
 
 #[derive(Debug, PartialEq)]
@@ -128,7 +129,7 @@ impl HeartbeatWriter {
         }
         let status = StatusBuilder::new(&self.context).build();
         let due = since >= due_after(self.failures, self.context.deps.options.heartbeat);
-        let changed = self.written.as_ref() != Some(&summarize(&status))
+        let changed = self.written.as_ref() != Some(&summarize(&self.context, &status))
             || (!is_early && self.has_new_activity());
         if (due && !is_early) || (self.failures == 0 && changed) {
             // Only early heartbeats use up the burst, so steady activity does not.
@@ -173,7 +174,7 @@ impl HeartbeatWriter {
 
     async fn beat(&mut self, status: Status) {
         self.last = Some(self.context.deps.clock.boot());
-        self.written = Some(summarize(&status));
+        self.written = Some(summarize(&self.context, &status));
         let heartbeat = compose(&self.context, status);
         let text = match serde_json::to_value(&heartbeat) {
             Ok(text) => text,
@@ -226,6 +227,7 @@ pub(super) fn compose(context: &NodeContext, status: Status) -> Heartbeat {
     });
     let deps = &context.deps;
     Heartbeat {
+        archive: super::archive_health::of(context, &status),
         status,
         config: deps.services.node_config(&deps.options).report(),
         activity: context.plugins.health.activities.report(),
@@ -242,7 +244,7 @@ fn due_after(failures: u32, heartbeat: Duration) -> Duration {
     }
 }
 
-fn summarize(status: &Status) -> Summary {
+fn summarize(context: &NodeContext, status: &Status) -> Summary {
     let plugins = status.plugins.iter().map(|plugin| PluginSummary {
         name: plugin.name.clone(),
         digest: plugin.digest.clone(),
@@ -271,6 +273,8 @@ fn summarize(status: &Status) -> Summary {
         problems: status.problems.len(),
         stop_file: status.stop_file.clone(),
         store_suspect: status.store_suspect.clone(),
+        backup_fails: super::archive_health::of(context, status)
+            .is_some_and(|it| it.problem.is_some()),
     }
 }
 

@@ -1,5 +1,6 @@
 //! A running node: elections, terms, heartbeats and status.
 
+mod archive_health;
 mod backlog_monitor;
 mod context;
 mod election;

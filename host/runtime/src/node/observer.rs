@@ -14,7 +14,7 @@ use crate::control::compat::DialectStatus;
 use crate::control::hold::Target;
 use crate::control::{self, Record};
 use crate::model::activity::Running;
-use crate::model::heartbeat::Heartbeat;
+use crate::model::heartbeat::{ArchiveHealth, Heartbeat};
 use crate::model::status::{Status, UndeleteWindow};
 use crate::node::context::NodeContext;
 use crate::node::status::StatusBuilder;
@@ -179,4 +179,9 @@ impl Observer {
 /// The heartbeat that the node would write now.
 pub fn own_heartbeat(observer: &Observer) -> Heartbeat {
     super::heartbeat::compose(&observer.context, observer.status())
+}
+
+/// What the node would report about the archive along with this status.
+pub fn archive_health(observer: &Observer, status: &Status) -> Option<ArchiveHealth> {
+    super::archive_health::of(&observer.context, status)
 }

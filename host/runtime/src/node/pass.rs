@@ -32,7 +32,7 @@ pub(crate) async fn run(
     }
     // A pass that cannot use the store must not displace PicoMQ.
     if election.keeper.options().take_over
-        && let Some(reason) = crate::guard::verify_store(
+        && let Some(reason) = crate::guard::store::verify_objects(
             &context.deps.log,
             &context.deps.store,
             &context.deps.options,

@@ -9,7 +9,8 @@ use std::time::Duration;
 use aedile_log::LogError;
 
 use crate::control::compat::picomq_lease;
-use crate::guard::{StoreVerdict, verify_store};
+use crate::guard::StoreVerdict;
+use crate::guard::store::verify_objects;
 use crate::model::error::RuntimeError;
 use crate::model::heartbeat::Heartbeat;
 use crate::model::status::Role;
@@ -98,7 +99,7 @@ async fn probe(context: &NodeContext) -> Probe {
 async fn verify(context: &NodeContext) -> Result<StoreVerdict, RuntimeError> {
     let replacement = context.deps.store.replacement().await;
     let Some(store) = replacement.map_err(|error| RuntimeError::Storage(error.to_string()))? else {
-        return verify_store(
+        return verify_objects(
             &context.deps.log,
             &context.deps.store,
             &context.deps.options,
@@ -107,7 +108,7 @@ async fn verify(context: &NodeContext) -> Result<StoreVerdict, RuntimeError> {
     };
     let mut options = context.deps.options.clone();
     options.confirm_empty_store = false;
-    match verify_store(&context.deps.log, &store, &options).await? {
+    match verify_objects(&context.deps.log, &store, &options).await? {
         StoreVerdict::Undetermined(reason) | StoreVerdict::Refused(reason) => Ok(
             StoreVerdict::Refused(format!("the directory was replaced, and {reason}")),
         ),

@@ -16,7 +16,7 @@ use aedile_state::Command;
 use super::tick::tick_seeded;
 use super::{LeaderIdentity, PluginHealthRegistry};
 use crate::backend::{Backend as _, BackendError, Dry, Effects, Live, fingerprint};
-use crate::guard::{DeferredDeletes, Guards, RetryPolicy, StoreTrust};
+use crate::guard::{DeferredDeletes, Guards, RetryPolicy};
 use crate::model::schedule::Failure;
 use crate::source::{Canary, LoadedPlugin};
 
@@ -295,7 +295,7 @@ fn scratch(guards: &Guards<Live>, view: &Arc<View>, now: UnixMillis) -> Arc<Guar
         Guards::new(
             dry,
             Arc::new(DeferredDeletes::new(RetryPolicy::Once)),
-            StoreTrust::new(guards.trust.confirmed()),
+            guards.trust.for_dry_run(),
             guards.entropy.clone(),
         )
         .with_orphans(guards.orphans.options())

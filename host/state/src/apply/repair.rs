@@ -132,6 +132,11 @@ impl Repair {
         }
     }
 
+    /// Ends a reservation without marking its object.
+    pub fn end_reservation(&mut self, id: ObjectId) {
+        self.0.end_reservation(id);
+    }
+
     /// Removes marks from the destroyed queue.
     pub fn remove_marks(&mut self, ids: &[ObjectId]) {
         self.0.clean_destroyed(ids);

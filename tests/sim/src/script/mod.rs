@@ -1,6 +1,7 @@
 //! Scripted scenarios in virtual time. PicoMQ has no workload unless it is asked to, and the
 //! invariants are checked throughout.
 
+pub(crate) mod disaster;
 mod picomq;
 mod programs;
 mod recovery;
@@ -8,6 +9,7 @@ mod servers;
 pub(crate) mod trash;
 
 use std::future::Future;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
@@ -23,7 +25,8 @@ use aedile_tests_support::guests::modules::Module;
 use crate::cluster::{Cluster, Order};
 use crate::machine::Up;
 use crate::plan::{Fault, Plan};
-use crate::world::{Port, nanos};
+use crate::run::Outcome;
+use crate::world::{Port, Shared, nanos};
 use crate::{node, operator};
 
 pub use programs::Machine;
@@ -37,6 +40,22 @@ const TIMEOUT: Duration = Duration::from_secs(180);
 
 thread_local! {
     static ENGINE: Arc<Engine> = node::engine();
+}
+
+/// Plays a seed's script, whose steps panic on a violation.
+fn outcome(shared: &Shared, play: impl FnOnce()) -> Outcome {
+    let ended = catch_unwind(AssertUnwindSafe(play));
+    let mut world = shared.lock();
+    let describe = |panic: Box<dyn std::any::Any + Send>| {
+        let what = panic.downcast::<String>().map(|text| *text);
+        what.unwrap_or_else(|_| "a step panicked".to_owned())
+    };
+    let at = Duration::from_nanos(world.now);
+    Outcome {
+        violation: ended.err().map(|panic| (at, describe(panic))),
+        trace: world.trace(),
+        fired: std::mem::take(&mut world.fired),
+    }
 }
 
 /// A cluster that a test drives step by step. Every method panics if an invariant is violated.

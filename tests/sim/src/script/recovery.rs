@@ -71,7 +71,7 @@ impl Sim {
         let dialect = self.0.plan.dialect;
         let restore = async move |port, clock| {
             let store = node::store(&port, &clock).expect("a store");
-            recovery::internal::rebuild_snapshot(&store, Some(dialect), &clock).await
+            recovery::internal::rebuild_snapshot(&store, Some(dialect)).await
         };
         let (snapshot, report) = self
             .on_operator(TIMEOUT, restore)

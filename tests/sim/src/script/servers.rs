@@ -25,6 +25,11 @@ impl Sim {
         bucket.put(key.to_owned(), bytes.into());
     }
 
+    /// The stored keys with a prefix, in order.
+    pub fn keys(&self, prefix: &str) -> Vec<String> {
+        self.0.shared.lock().bucket.keys(prefix)
+    }
+
     /// The bytes under a key in the store.
     pub fn object(&self, key: &str) -> Option<Vec<u8>> {
         Some(self.0.shared.lock().bucket.get(key)?.to_vec())

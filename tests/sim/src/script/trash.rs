@@ -5,7 +5,6 @@
 //! is deleted in the end.
 
 use std::collections::BTreeSet;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
 use aedile_ops::recovery::Undelete;
@@ -109,19 +108,8 @@ pub(crate) fn run(plan: &Plan) -> Outcome {
         streams: Vec::new(),
         store_works_at: 0,
     };
-    // The steps of a script panic on a violation.
-    let ended = catch_unwind(AssertUnwindSafe(|| scenario.play()));
-    let mut world = scenario.sim.0.shared.lock();
-    let describe = |panic: Box<dyn std::any::Any + Send>| {
-        let what = panic.downcast::<String>().map(|text| *text);
-        what.unwrap_or_else(|_| "a step panicked".to_owned())
-    };
-    let at = Duration::from_nanos(world.now);
-    Outcome {
-        violation: ended.err().map(|panic| (at, describe(panic))),
-        trace: world.trace(),
-        fired: std::mem::take(&mut world.fired),
-    }
+    let shared = scenario.sim.0.shared.clone();
+    super::outcome(&shared, || scenario.play())
 }
 
 impl Scenario {

@@ -234,6 +234,27 @@ fn undelete_refuses_a_loss_until_it_is_accepted() {
 }
 
 #[test]
+fn undelete_fills_gaps_and_keeps_the_old_end() {
+    for dialect in DIALECTS {
+        let (mut sim, ids) = after_a_deletion(dialect);
+        sim.remove(ids[3]);
+        sim.remove(ids[5]);
+        let mut request = request();
+        request.accept_loss = true;
+        let report = sim.undelete(&request, UNLIMITED).unwrap().unwrap();
+        let batches = sim.read(&sim.state(), StreamId(report.streams[0]), 2);
+        let is_original = batches
+            .iter()
+            .map(|it| it.payload == payload(1, it.offsets.start));
+        assert_eq!(
+            Vec::from_iter(is_original),
+            [true, false, true, false],
+            "{dialect}"
+        );
+    }
+}
+
+#[test]
 fn undelete_never_replaces_a_name() {
     for dialect in DIALECTS {
         let (mut sim, _) = after_a_deletion(dialect);

@@ -60,6 +60,14 @@ fn random_deletions_stay_recoverable_and_are_then_reclaimed() {
 }
 
 #[test]
+fn random_disasters_lose_no_acknowledged_record_unreported() {
+    let claim = "Simulated restores return every acknowledged record or report its loss";
+    if let Some((_, found)) = campaign(Suite::Disasters, claim) {
+        aedile_tests_support::evidence::write("disasters", &[found]).expect("written");
+    }
+}
+
+#[test]
 fn a_seed_with_commands_repeats() {
     let plan = Plan::with_commands(number("AEDILE_SIM_SEED").unwrap_or(1));
     assert_eq!(run(&plan, false), run(&plan, false));

@@ -1,9 +1,9 @@
-//! `aedile backup list` and `aedile backup verify`.
+//! `aedile backup`.
 
 use aedile_ops::recovery::Backups;
 use aedile_storage::{Store, StoreOptions};
 
-use super::reporting;
+use super::{cluster, reporting};
 use crate::config::Config;
 use crate::exit::Exit;
 use crate::output::style::Style;
@@ -11,6 +11,23 @@ use crate::output::table::Align::{Left, Right};
 use crate::output::table::Table;
 use crate::output::{self, format};
 use crate::{commands, settings};
+
+/// Brings the archive up to date.
+pub(crate) async fn now(config: &Config) -> anyhow::Result<Exit> {
+    let json = config.switch(settings::JSON)?;
+    let cluster = cluster(config)?;
+    let chain = reporting(async |progress| cluster.back_up(progress).await).await?;
+    if json {
+        output::json(&chain)?;
+    } else {
+        let [_, last] = chain.rows.unwrap_or_default();
+        output::line(&format!(
+            "backed up to row {last}, in the chain {}",
+            chain.name.escape_debug()
+        ));
+    }
+    Ok(Exit::Ok)
+}
 
 /// Lists the archive. With `verify`, replays it and fails unless all of it can be restored.
 pub(crate) async fn run(config: &Config, verify: bool) -> anyhow::Result<Exit> {

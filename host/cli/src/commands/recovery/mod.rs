@@ -1,6 +1,7 @@
 //! The commands that get data back.
 
 pub(crate) mod backup;
+pub(crate) mod rename;
 pub(crate) mod restore;
 pub(crate) mod undelete;
 

@@ -1,6 +1,6 @@
 //! `aedile restore`.
 
-use aedile_ops::recovery::{Base, RESTORE_HOLDER, RestoreOutcome, RestoreReport};
+use aedile_ops::recovery::{Base, RESTORE_HOLDER, Restore, RestoreOutcome, RestoreReport};
 
 use super::{cluster, limit, print_warnings, ranges, reporting};
 use crate::config::Config;
@@ -13,13 +13,29 @@ use crate::settings;
 
 /// Restores the database, or previews that.
 pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
-    let (json, write) = (
-        config.switch(settings::JSON)?,
-        config.switch(settings::YES)?,
-    );
-    let (mut cluster, limit) = (cluster(config)?, limit(config)?);
+    let json = config.switch(settings::JSON)?;
+    let limit = limit(config)?;
+    let mut cluster = cluster(config)?;
     cluster.wal = config.wal()?;
-    let report = reporting(async |progress| cluster.restore(write, progress).await).await?;
+    let now = cluster.clock.unix().0;
+    let past = |setting| match config.since(setting, now)? {
+        Some(time) if time > now => {
+            let reason = format!(
+                "{} is in the future; a time without an offset is in UTC",
+                format::time(time)
+            );
+            Err(config.invalid(setting, reason))
+        }
+        time => Ok(time),
+    };
+    let mut request = Restore::default();
+    request.write = config.switch(settings::YES)?;
+    request.accept_loss = config.switch(settings::ACCEPT_LOSS)?;
+    request.trim_gaps = config.switch(settings::TRIM_GAPS)?;
+    request.at = past(settings::AT)?;
+    request.until = past(settings::UNTIL)?;
+    request.chain = config.text(settings::CHAIN).map(str::to_owned);
+    let report = reporting(async |progress| cluster.restore_with(&request, progress).await).await?;
     if json {
         output::json(&report)?;
     } else {
@@ -47,9 +63,21 @@ fn summary(report: &RestoreReport) {
     };
     output::line(&format!("base      {base}"));
     output::line(&format!("dialect   {}", report.dialect));
+    if let Some(evidence) = &report.fork {
+        output::line(&format!(
+            "fork      PicoMQ has run on another database: {evidence}"
+        ));
+    }
+    if let Some(cut) = report.cut {
+        output::line(&format!(
+            "cut       writes after {} are set aside",
+            format::time(cut)
+        ));
+    }
     output::line(&format!(
-        "objects   {} added, {} gone or replaced",
+        "objects   {} added, {} new with copies or fillers, {} gone or replaced",
         format::grouped(report.objects_added),
+        format::grouped(report.objects_written),
         format::grouped(report.objects_removed)
     ));
     output::line(&format!(
@@ -122,11 +150,12 @@ fn conclusion(report: &RestoreReport) {
     }
     output::line(&match report.outcome {
         RestoreOutcome::Restored => {
-            style.good("restored; start PicoMQ with the same node ids, then Aedile")
+            style.good("restored; unless this is a rehearsal, start PicoMQ with the same node ids, then Aedile")
         }
         RestoreOutcome::Unchanged => {
             style.good("the database already matches the store; nothing was written")
         }
+        _ if report.needs_accept_loss => "nothing was written; pass --yes --accept-loss to restore".to_owned(),
         _ => "nothing was written; pass --yes to restore".to_owned(),
     });
 }

@@ -75,6 +75,7 @@ pub(crate) async fn run(config: &Config, name: &str) -> anyhow::Result<Exit> {
     let mut request = Undelete::new(name);
     request.new_name = config.text(settings::AS).map(str::to_owned);
     request.accept_loss = config.switch(settings::ACCEPT_LOSS)?;
+    request.trim_gaps = config.switch(settings::TRIM_GAPS)?;
     request.write = config.switch(settings::YES)?;
     let (json, cluster) = (config.switch(settings::JSON)?, cluster(config)?);
     let report = reporting(async |progress| cluster.undelete(&request, progress).await).await?;

@@ -1,185 +1,212 @@
 //! Rebuilds a stopped cluster's database from the archive and the stored objects.
 //!
-//! `survey` lists the store, `base` chooses the starting state, `wal` and `select` find the
-//! records, and `rebuild` turns them into a catalog. The only change to the database is one
-//! snapshot, so an interrupted restore has either happened or not.
+//! `survey`, `versions` and `wal` read the store, and `base` chooses the history. `fork` detects
+//! another history's writes, which `evidence` sets aside. `select` and `streams` find each stream's
+//! records, and `rebuild` turns them into a catalog. `write` adds only new keys to the store, and
+//! the only change to the database is one snapshot, so an interrupted restore can be repeated.
 
 mod base;
+mod evidence;
+mod fork;
 mod rebuild;
 mod report;
 mod running;
 mod select;
+mod streams;
 mod survey;
+mod versions;
 mod wal;
+mod write;
 
-use std::time::Duration;
-
-use aedile_clock::SharedClock;
 use aedile_log::internal::replace_log;
-use aedile_log::{LogError, View};
-use aedile_runtime::internal::{self as archive, Chain, Header};
+use aedile_log::{Reader, View};
+use aedile_runtime::internal::nonce;
 use aedile_state::Dialect;
-use aedile_state::internal::Repair;
 use aedile_storage::{Store, StoreOptions, internal as storage};
+use futures_util::future::BoxFuture;
 
+use self::base::Sources;
+use self::evidence::Evidence;
 pub use self::rebuild::RESTORE_HOLDER;
-use self::rebuild::{Evidence, rebuild};
-pub use self::report::{Base, LeftOut, RestoreOutcome, RestoreReport, RestoredStream};
+use self::rebuild::{Context, Plan, rebuild};
+pub use self::report::{Base, LeftOut, Restore, RestoreOutcome, RestoreReport, RestoredStream};
 use self::survey::Survey;
 use self::wal::Wal;
 use super::Progress;
+use super::patch::Stores;
 use crate::{Cluster, Error};
 
 impl Cluster {
-    /// Restores the database of a stopped cluster, or without `write` only reports the result.
-    /// No stored object is deleted or replaced, and the replaced state is saved in the archive.
+    /// [`Cluster::restore_with`] for the newest state, without accepting any loss.
+    ///
+    /// # Errors
+    /// As [`Cluster::restore_with`].
+    pub async fn restore(&self, write: bool, progress: &Progress) -> Result<RestoreReport, Error> {
+        self.restore_with(
+            &Restore {
+                write,
+                ..Restore::default()
+            },
+            progress,
+        )
+        .await
+    }
+
+    /// Restores the database of a stopped cluster, or only reports the result. No stored object is
+    /// deleted or replaced, and the replaced state is saved in the archive.
     ///
     /// # Errors
     /// The cluster is running; the archive, the database and the store do not belong together; the
-    /// dialect is unknown; or the database or the store fails.
-    pub async fn restore(&self, write: bool, progress: &Progress) -> Result<RestoreReport, Error> {
-        let store = self.store()?;
-        let open = |uri| Store::open(uri, StoreOptions::default(), self.clock.clone());
-        let wal_store = self.wal.as_ref().map(open).transpose()?;
-        let mut offset_ms = 0;
-        for store in [&store].into_iter().chain(&wal_store) {
-            offset_ms = store.check().await?.clock_offset_ms.unwrap_or(0);
+    /// request lacks a consent that it needs; the dialect is unknown; or the database or the store fails.
+    pub async fn restore_with(
+        &self,
+        request: &Restore,
+        progress: &Progress,
+    ) -> Result<RestoreReport, Error> {
+        if request.until.is_some() && request.at > request.until {
+            return Err(Error::setting("until")(
+                "it must not be earlier than --at".to_owned(),
+            ));
         }
-        let database = self.stopped_database(progress).await?;
-        let (survey, repair, mut report) = plan(
-            (&store, wal_store.as_ref()),
-            database.as_ref(),
-            self.dialect.dialect,
-            &self.clock,
-            progress,
-        )
-        .await?;
-        progress.set("checking that no node is writing");
-        running::check_wal(
-            wal_store.as_ref().unwrap_or(&store),
-            &survey,
-            offset_ms,
-            &self.clock,
-        )
-        .await?;
-        if !write || report.outcome == RestoreOutcome::Unchanged {
-            return Ok(report);
+        let reader = match self.url.path() {
+            Some(path) if !path.exists() => None,
+            _ => Some(self.reader().await?),
+        };
+        let result = self.restore_over(reader.as_ref(), request, progress).await;
+        if let Some(reader) = reader {
+            reader.close().await;
         }
+        result
+    }
 
-        progress.set("writing the database");
-        let last = database.as_ref().map_or(0, |view| view.index);
-        if let Some(view) = database.filter(|view| view.index > 0) {
-            report.saved = Some(self.save(&store, &survey, &view).await?);
+    #[inline(never)]
+    fn restore_over<'a>(
+        &'a self,
+        reader: Option<&'a Reader>,
+        request: &'a Restore,
+        progress: &'a Progress,
+    ) -> BoxFuture<'a, Result<RestoreReport, Error>> {
+        Box::pin(async move {
+            let data = self.store()?;
+            let open = |uri| Store::open(uri, StoreOptions::default(), self.clock.clone());
+            let wal = self.wal.as_ref().map(open).transpose()?;
+            let mut checked = data.check().await?;
+            if let Some(wal) = &wal {
+                checked = wal.check().await?;
+            }
+            let stores = Stores {
+                data: &data,
+                wal: wal.as_ref().unwrap_or(&data),
+            };
+            let view = match reader {
+                Some(reader) => running::stopped_view(reader, &self.clock, progress).await?,
+                None => None,
+            };
+            let database = reader.zip(view.as_ref());
+            let (evidence, mut plan) =
+                plan(stores, database, self.dialect.dialect, request, progress).await?;
+            progress.set("checking that no node is writing");
+            let offset_ms = checked.clock_offset_ms.unwrap_or(0);
+            running::check_wal(stores.wal, &evidence.survey, offset_ms, &self.clock).await?;
+            if request.write && plan.report.outcome != RestoreOutcome::Unchanged {
+                plan.check_consent(request)?;
+                write::save_wal(stores, &evidence, progress).await?;
+                write::upload(stores, &evidence, &mut plan, progress).await?;
+                if plan.report.needs_accept_loss {
+                    running::check_wal(stores.wal, &evidence.survey, offset_ms, &self.clock)
+                        .await?;
+                }
+                progress.set("writing the database");
+                self.replace_database(&data, &evidence.survey, view, &mut plan)
+                    .await?;
+            }
+            Ok(plan.report)
+        })
+    }
+
+    async fn replace_database(
+        &self,
+        store: &Store,
+        survey: &Survey,
+        view: Option<View>,
+        plan: &mut Plan,
+    ) -> Result<(), Error> {
+        let last = view.as_ref().map_or(0, |view| view.index);
+        if let Some(view) = view.filter(|view| view.index > 0) {
+            plan.report.saved = Some(write::save_state(store, &survey.chains, &view).await?);
         }
-        let archived = survey
+        let index = survey
             .chains
             .iter()
-            .flat_map(|chain| &chain.files)
-            .map(|file| file.last);
+            .map(|chain| chain.end().row)
+            .fold(last, u64::max);
         let snapshot = (
-            archived.fold(last, u64::max).saturating_add(1),
-            repair.state().encode_snapshot(),
+            index.saturating_add(1),
+            plan.repair.state().encode_snapshot(),
         );
         if !replace_log(&self.url, last, snapshot, &self.clock).await? {
             return Err(running::refusal("the log has grown meanwhile"));
         }
-        report.outcome = RestoreOutcome::Restored;
-        Ok(report)
-    }
-
-    /// The database's state once its leases have expired; `None` if it has no log.
-    async fn stopped_database(&self, progress: &Progress) -> Result<Option<View>, Error> {
-        if self.url.path().is_some_and(|path| !path.exists()) {
-            return Ok(None);
-        }
-        let reader = self.reader().await?;
-        let read = async {
-            progress.set("reading the database");
-            let view = match reader.view().await {
-                Err(LogError::MissingTable { .. }) => return Ok(None),
-                view => view?,
-            };
-            progress.set("waiting for the leases to expire");
-            running::await_leases(&reader, &self.clock).await?;
-            match reader.tip().await? == view.index {
-                true => Ok(Some(view)),
-                false => Err(running::refusal("the log is growing")),
-            }
-        };
-        let read = read.await;
-        reader.close().await;
-        read
-    }
-
-    /// Saves a state as a chain that no restore chooses until it is moved up one folder.
-    async fn save(&self, store: &Store, survey: &Survey, view: &View) -> Result<String, Error> {
-        let header = Header::new(&view.state, 0, view.index, self.clock.unix().0);
-        let file = archive::encode_snapshot(&header, &view.state)
-            .map_err(|error| Error::Backend(error.into()))?;
-        let (number, nonce) = (
-            survey.chains.last().map_or(0, |chain| chain.number),
-            archive::nonce(&self.clock),
-        );
-        let name =
-            Chain::new(number.saturating_add(1), header.generation, nonce).name_for(&header, nonce);
-        let save = async {
-            let key = storage::archive_key(&format!("replaced/{name}"))?;
-            store
-                .put_file(&key, file.into(), &|| Some(Duration::MAX))
-                .await?;
-            Ok(key.as_str().to_owned())
-        };
-        Ok(save
-            .await
-            .map_err(|error| storage::storage_error(store, error))?)
+        plan.report.outcome = RestoreOutcome::Restored;
+        Ok(())
     }
 }
 
 async fn plan(
-    (store, wal_store): (&Store, Option<&Store>),
-    database: Option<&View>,
+    stores: Stores<'_>,
+    database: Option<(&Reader, &View)>,
     dialect: Option<Dialect>,
-    clock: &SharedClock,
+    request: &Restore,
     progress: &Progress,
-) -> Result<(Survey, Repair, RestoreReport), Error> {
-    let mut survey = Survey::read(store, progress).await?;
-    if let Some(wal_store) = wal_store {
-        survey.wal = Survey::read(wal_store, progress).await?.wal;
-    }
-    let (base, source) = base::choose(store, &mut survey, database, dialect, progress).await?;
-    let differences = survey.compare(store, &base, progress).await?;
-    progress.set("reading the write-ahead log");
-    let mut wal = Wal::read(wal_store.unwrap_or(store), &survey.wal).await?;
-    if survey.wal.is_empty() {
-        wal.warnings.push("no write-ahead log was found. If PicoMQ has --wal, pass the same value, or its newest records can be lost".to_owned());
-    }
-    let generations = survey.chains.iter().map(|chain| chain.generation);
-    let (repair, report) = rebuild(Evidence {
-        base: &base,
-        source,
+) -> Result<(Evidence, Plan), Error> {
+    let survey = Survey::read(stores, progress).await?;
+    let wal = Wal::new(&survey.wal)?;
+    // Without nodes, it has nothing of PicoMQ's.
+    let database = database.filter(|(_, view)| view.state.counts().nodes > 0);
+    let known = database.filter(|(_, view)| !view.state.is_ambiguous());
+    let sources = Sources {
+        store: stores.data,
         survey: &survey,
-        differences: &differences,
         wal: &wal,
-        generation: generations
-            .fold(archive::generation(&base), u64::max)
-            .saturating_add(1),
-        bucket: store.uri().bucket(),
+        database,
+        dialect: dialect.or(known.map(|(_, view)| view.state.dialect())),
+        warnings: Vec::new(),
+    };
+    progress.set("replaying the archive");
+    let origin = Box::pin(sources.choose(request)).await?;
+    let evidence = Box::pin(Evidence::read(
+        stores, origin, survey, wal, request, progress,
+    ))
+    .await?;
+    let clock = storage::clock(stores.data);
+    let context = Context {
+        bucket: stores.data.uri().bucket(),
         now: clock.unix().0,
-        nonce: archive::nonce(clock),
-    });
-    Ok((survey, repair, report))
+        nonce: nonce(clock),
+    };
+    let plan = rebuild(&evidence, request, context);
+    Ok((evidence, plan))
 }
 
-/// The snapshot that a restore into an empty database would write.
+/// The snapshot that a restore into an empty database would write, without any new objects.
 ///
 /// # Errors
 /// As [`Cluster::restore`].
 pub async fn rebuild_snapshot(
     store: &Store,
     dialect: Option<Dialect>,
-    clock: &SharedClock,
 ) -> Result<(Vec<u8>, RestoreReport), Error> {
-    let (_, repair, report) =
-        plan((store, None), None, dialect, clock, &Progress::default()).await?;
-    Ok((repair.state().encode_snapshot(), report))
+    let stores = Stores {
+        data: store,
+        wal: store,
+    };
+    let (_, plan) = plan(
+        stores,
+        None,
+        dialect,
+        &Restore::default(),
+        &Progress::default(),
+    )
+    .await?;
+    Ok((plan.repair.state().encode_snapshot(), plan.report))
 }

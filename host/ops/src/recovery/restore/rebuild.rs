@@ -3,19 +3,25 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use aedile_runtime::hold::{self, Target};
-use aedile_runtime::internal::{GENERATION_KEY, STORE_KEY};
+use aedile_runtime::internal::{
+    Chain, GENERATION_KEY, Lineage, STORE_KEY, generation, node_epochs, supersedes,
+};
 use aedile_state::internal::Repair;
 use aedile_state::{
     NodeId, ObjectId, ObjectKind, ObjectRef, Operation, Range, Ranges, Registry, State, Stream,
-    StreamId, StreamState,
+    StreamId,
 };
 use aedile_storage::internal::Layout;
 
-use super::report::{Base, LeftOut, RestoreOutcome, RestoreReport, RestoredStream};
-use super::select::{Pieces, is_deleted, partly_used, select};
-use super::survey::{Differences, Survey, is_newer};
-use super::wal::Wal;
-use crate::recovery::{names, offsets};
+use super::evidence::Evidence;
+use super::report::{Base, LeftOut, Restore, RestoreOutcome, RestoreReport};
+use super::select::{is_deleted, partly_used};
+use super::streams::{self, LeadingVersions, format_of};
+use super::survey::is_newer;
+use crate::recovery::filler::Format;
+use crate::recovery::names;
+use crate::recovery::patch::{NewObject, too_long};
+use crate::{Error, format};
 
 /// Who holds the objects that a restore leaves out. Releasing this target releases them all.
 pub const RESTORE_HOLDER: &str = "restore";
@@ -25,153 +31,206 @@ const OBJECT_MARGIN: u64 = 10_000;
 const STREAM_MARGIN: u64 = 1000;
 const PRODUCER_MARGIN: u64 = 1_000_000;
 
-/// Everything that a restore has read.
-pub(super) struct Evidence<'a> {
-    pub(super) base: &'a State,
-    pub(super) source: Base,
-    pub(super) survey: &'a Survey,
-    pub(super) differences: &'a Differences,
-    pub(super) wal: &'a Wal,
-    pub(super) generation: u64,
+/// What a restore takes from its surroundings.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Context {
     pub(super) bucket: i16,
     pub(super) now: i64,
     pub(super) nonce: u64,
 }
 
+/// What a restore will write.
+pub(super) struct Plan {
+    /// The restored state, as yet without the uploads.
+    pub(super) repair: Repair,
+    pub(super) report: RestoreReport,
+    /// New objects. They get the last ids before the next one, in this order.
+    pub(super) uploads: Vec<(Stream, Vec<NewObject>)>,
+    /// Why `--trim-gaps` is needed.
+    unfillable: Option<String>,
+}
+
+impl Plan {
+    /// Fails unless the operator has agreed to everything that goes beyond writing the database.
+    pub(super) fn check_consent(&self, request: &Restore) -> Result<(), Error> {
+        let RestoreReport {
+            fork,
+            cut,
+            objects_written,
+            ..
+        } = &self.report;
+        if self.report.needs_accept_loss && !request.accept_loss {
+            let reason = match (fork, cut) {
+                (Some(evidence), _) => format!(
+                    "PicoMQ has used the store with another database ({evidence}), so its writes must be set aside"
+                ),
+                (None, Some(cut)) => {
+                    format!("everything after {} would be set aside", format::time(*cut))
+                }
+                (None, None) if *objects_written == 0 => {
+                    "a consumer group's log must be trimmed past a gap".to_owned()
+                }
+                (None, None) => format!(
+                    "{} must be written, to copy records or to fill gaps",
+                    format::count(*objects_written, "data object")
+                ),
+            };
+            return Err(Error::Precondition(format!(
+                "nothing was restored: {reason}. Preview it without --yes, then add --accept-loss. \
+                 For a rehearsal, do that only on a copy of the store"
+            )));
+        }
+        match &self.unfillable {
+            Some(reason) if !request.trim_gaps => Err(Error::Precondition(reason.clone())),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// The attributes of a data object in this bucket.
+pub(super) fn attributes(bucket: i16) -> u32 {
+    u32::from(bucket.cast_unsigned()) << 2
+}
+
 struct Rebuild<'a> {
-    evidence: Evidence<'a>,
-    pieces: BTreeMap<StreamId, Pieces>,
+    evidence: &'a Evidence,
+    base: &'a State,
+    latest: &'a State,
+    context: Context,
     repair: Repair,
     report: RestoreReport,
+    uploads: Vec<(Stream, Vec<NewObject>)>,
+    unfillable: Option<String>,
     changed: bool,
 }
 
-/// Returns the restored state. The outcome is `Unchanged` if it adds nothing to the database.
-pub(super) fn rebuild(evidence: Evidence<'_>) -> (Repair, RestoreReport) {
-    let base = evidence.base;
+/// The outcome is `Unchanged` if the restored state adds nothing to the database.
+pub(super) fn rebuild(evidence: &Evidence, request: &Restore, context: Context) -> Plan {
+    let Evidence { origin, survey, .. } = evidence;
+    let generations = survey.chains.iter().map(|chain| chain.generation);
     let report = RestoreReport {
         outcome: RestoreOutcome::Preview,
-        base: evidence.source.clone(),
-        dialect: base.dialect().to_string(),
-        generation: evidence.generation,
+        base: origin.source.clone(),
+        dialect: origin.base.dialect().to_string(),
+        generation: generations
+            .fold(generation(&origin.latest), u64::max)
+            .saturating_add(1),
         objects_added: 0,
         objects_removed: 0,
+        objects_written: 0,
+        fork: evidence.fork.clone(),
+        cut: evidence.cut,
+        needs_accept_loss: evidence.cut.is_some(),
         left_out: Vec::new(),
         streams: Vec::new(),
         next_object_id: 0,
         next_stream_id: 0,
         saved: None,
-        warnings: [&evidence.survey.warnings[..], &evidence.wal.warnings].concat(),
+        warnings: evidence.warnings.clone(),
+    };
+    // A damaged chain can reach further than the database, which must then supersede it.
+    let is_current = match (&origin.source, survey.chains.last()) {
+        (&Base::Database { index }, Some(chain)) => {
+            chain.end().row <= index || supersedes(&origin.base, chain)
+        }
+        (source, _) => matches!(source, Base::Database { .. }),
     };
     let mut rebuild = Rebuild {
-        pieces: select(base, evidence.differences),
-        repair: Repair::new(base),
-        changed: !matches!(evidence.source, Base::Database { .. }),
         evidence,
+        base: &origin.base,
+        latest: &origin.latest,
+        context,
+        repair: Repair::new(&origin.base),
         report,
+        uploads: Vec::new(),
+        unfillable: None,
+        changed: !is_current,
     };
-    rebuild.streams();
+    let registry = Registry::of(&origin.latest);
+    let leading = match request.accept_loss || request.at.is_some() || evidence.cut.is_some() {
+        true => LeadingVersions::Copied,
+        false => LeadingVersions::Ignored,
+    };
+    rebuild.carry_over();
+    rebuild.streams(&registry, leading);
     rebuild.objects();
-    rebuild.names();
+    rebuild.names(&registry);
     rebuild.finish()
 }
 
 impl Rebuild<'_> {
-    fn streams(&mut self) {
-        let Evidence { base, wal, .. } = self.evidence;
-        for (&node, &epoch) in &wal.nodes {
-            self.repair.ensure_node(node, epoch);
+    /// Keeps what must not go back in time: the nodes' epochs and the holds.
+    fn carry_over(&mut self) {
+        for (node, epoch) in node_epochs(self.latest) {
+            self.repair.ensure_node(NodeId(node), epoch);
         }
-        let known = base.streams_after(None).map(|stream| stream.id);
-        let ids: BTreeSet<_> = known
-            .chain(self.pieces.keys().chain(wal.streams.keys()).copied())
-            .collect();
-        for id in ids.into_iter().filter(|&id| !is_deleted(base, id)) {
-            let (stream, report) = self.stream(id);
-            if base.stream(id) != Some(stream) {
-                self.repair.set_stream(stream);
-                self.changed = true;
-            }
-            self.report.streams.push(report);
+        for process in self.evidence.wal.processes().keys() {
+            self.repair.ensure_node(process.node, process.epoch);
+        }
+        for (key, value) in self.latest.kv_scan(hold::PREFIX, None) {
+            self.repair.set_key(key, Some(value));
         }
     }
 
-    fn stream(&mut self, id: StreamId) -> (Stream, RestoredStream) {
-        let new = Stream {
-            id,
-            epoch: 0,
-            start_offset: 0,
-            end_offset: 0,
-            state: StreamState::Closed,
-            node: NodeId::NONE,
-        };
-        let mut stream = self.evidence.base.stream(id).unwrap_or(new);
-        let none = Pieces::default();
-        let pieces = self.pieces.get(&id).unwrap_or(&none);
-        // No offset that was ever stored is issued again, even if its records are unusable.
-        stream.end_offset = pieces
-            .all
-            .iter()
-            .map(|piece| piece.offsets.end)
-            .fold(stream.end_offset, u64::max);
-
-        let runs = self
-            .evidence
-            .wal
-            .streams
-            .get(&id)
-            .map_or(&[][..], Vec::as_slice);
-        let mut pending: Vec<_> = runs
-            .iter()
-            .filter(|run| run.offsets.end > stream.end_offset)
-            .collect();
-        pending.sort_by_key(|run| (std::cmp::Reverse(run.epoch), run.offsets.start));
-        let mut end = stream.end_offset;
-        if let Some(run) = pending.first() {
-            // A node recovers only the streams that are open on it, and only from their end.
-            stream.end_offset = stream.end_offset.max(run.offsets.start);
-            (stream.state, stream.node, end) = (StreamState::Opened, run.node, run.offsets.end);
+    fn streams(&mut self, latest_names: &Registry, leading: LeadingVersions) {
+        let Self {
+            evidence,
+            base,
+            latest,
+            ..
+        } = *self;
+        let base_names = Registry::of(base);
+        let known = base
+            .streams_after(None)
+            .chain(latest.streams_after(None))
+            .map(|stream| stream.id);
+        let ids: BTreeSet<_> = known.chain(evidence.streams.keys().copied()).collect();
+        for id in ids.into_iter().filter(|&id| !is_deleted(base, id)) {
+            let format = match base_names.name(id) {
+                Some(_) => format_of(base, &base_names, id),
+                None => format_of(latest, latest_names, id),
+            };
+            let restored = streams::restore(evidence, id, format, leading);
+            let is_known = base.stream(id).or(latest.stream(id)).is_some();
+            let is_empty = restored.report.readable.start == restored.report.readable.end;
+            if restored.has_ignored_versions {
+                self.report.warnings.push(format!(
+                    "the first records of stream {id} are only in deleted versions, as after a trim; --accept-loss copies them back"
+                ));
+            }
+            if !is_known && is_empty && restored.has_ignored_versions {
+                continue;
+            }
+            match restored.patch.unfillable {
+                Some(_) if format == Format::Internal => self.report.needs_accept_loss = true,
+                Some(gap) => self
+                    .report
+                    .warnings
+                    .push(self.unfillable.insert(too_long(id.0, gap)).clone()),
+                None => {}
+            }
+            if base.stream(id) != Some(restored.row) {
+                self.repair.set_stream(restored.row);
+                self.changed = true;
+            }
+            if !restored.patch.objects.is_empty() {
+                self.report.objects_written += restored.patch.objects.len() as u64;
+                self.report.needs_accept_loss = true;
+                self.uploads.push((restored.row, restored.patch.objects));
+            }
+            self.report.streams.push(restored.report);
         }
-        for run in pending.iter().filter(|run| run.offsets.end > end) {
-            let lost = offsets::Offsets::from(run.offsets.clone());
-            self.report.warnings.push(format!(
-                "stream {id}: PicoMQ will discard the offsets {lost} in the write-ahead log of node {}, which do not continue the stream",
-                run.node
-            ));
-        }
-        stream.epoch = runs
-            .iter()
-            .map(|run| run.epoch)
-            .fold(stream.epoch, i64::max);
-        if end > 0 {
-            stream.epoch = stream.epoch.max(0);
-        }
-
-        let gaps = offsets::gaps(
-            stream.start_offset..stream.end_offset,
-            pieces.chosen().map(|piece| piece.offsets.clone()),
-        );
-        // Readers start at the first record that exists.
-        if let Some(first) = gaps.first().filter(|gap| gap.start == stream.start_offset) {
-            stream.start_offset = first.end;
-        }
-        let report = RestoredStream {
-            id: id.0,
-            name: None,
-            readable: (stream.start_offset..end).into(),
-            in_wal: end - stream.end_offset,
-            wal_node: pending.first().map(|run| run.node.0),
-            gaps,
-        };
-        (stream, report)
     }
 
     fn objects(&mut self) {
+        let base = self.base;
         let Evidence {
-            base, differences, ..
+            differences,
+            pieces,
+            ..
         } = self.evidence;
         let all = || {
-            self.pieces
+            pieces
                 .iter()
                 .flat_map(|(&stream, pieces)| pieces.all.iter().map(move |piece| (stream, piece)))
         };
@@ -201,7 +260,7 @@ impl Rebuild<'_> {
             self.report.objects_added += u64::from(!base.is_live(id));
             reuses_old_object |= !base.is_live(id) && !is_newer(base, id);
         }
-        for id in partly_used(&self.pieces).keys() {
+        for id in partly_used(pieces).keys() {
             self.report.warnings.push(format!(
                 "only some ranges of object {id} are used; PicoMQ may be unable to compact it"
             ));
@@ -223,14 +282,12 @@ impl Rebuild<'_> {
     /// The catalog entry of a stored object that serves these ranges.
     fn entry(&self, id: ObjectId, ranges: Vec<Range>) -> ObjectRef {
         let Evidence {
-            base,
             survey,
             differences,
-            bucket,
             ..
         } = self.evidence;
         let ranges = Ranges::Many(ranges.into());
-        if let Some(known) = base.object(id) {
+        if let Some(known) = self.base.object(id) {
             return ObjectRef { ranges, ..known };
         }
         let is_shared = match differences.unknown.get(&id) {
@@ -258,7 +315,7 @@ impl Rebuild<'_> {
             kind,
             node: nodes.find(|node| *node != NodeId::NONE).or(Some(NodeId(1))),
             size,
-            attributes: u32::from(bucket.cast_unsigned()) << 2,
+            attributes: attributes(self.context.bucket),
             committed_ms: written,
             data_ms: written,
             ranges: ranges.clone(),
@@ -267,23 +324,30 @@ impl Rebuild<'_> {
 
     /// Holds the objects that this restore turns into orphans. Older orphans stay as they were.
     fn hold_left_out(&mut self, replaced: &BTreeSet<ObjectId>) {
+        let base = self.base;
         let Evidence {
-            base,
-            differences,
-            now,
-            nonce,
-            ..
+            differences, aside, ..
         } = self.evidence;
-        let held: BTreeSet<Target> = hold::holds(base).iter().map(|hold| hold.target).collect();
+        let Context { now, nonce, .. } = self.context;
+        let mut held: BTreeSet<Target> = hold::holds(self.latest)
+            .iter()
+            .map(|hold| hold.target)
+            .collect();
         let unknown = differences
             .unknown
             .keys()
             .filter(|&&id| is_newer(base, id) || base.is_live(id));
-        for &id in unknown.chain(replaced) {
-            if self.repair.state().is_live(id) || held.contains(&Target::Object(id)) {
+        for &id in unknown.chain(replaced).chain(aside) {
+            if self.repair.state().is_live(id) || !held.insert(Target::Object(id)) {
                 continue;
             }
+            // An expired reservation would hand the object to PicoMQ's cleaner.
+            self.repair.end_reservation(id);
             let reason = match differences.unknown.get(&id) {
+                _ if aside.contains(&id) => {
+                    "it was written after the restored history ends".to_owned()
+                }
+                Some(Layout::Filler(_)) => "it is a filler of an earlier restore".to_owned(),
                 Some(Layout::Invalid(reason)) => reason.clone(),
                 Some(Layout::Links(_)) => {
                     "it is a composite, and its parts are used instead".to_owned()
@@ -310,14 +374,26 @@ impl Rebuild<'_> {
     }
 
     /// Names the streams whose names are newer than the base.
-    fn names(&mut self) {
-        let Evidence {
-            base,
-            nonce,
-            generation,
-            ..
-        } = self.evidence;
-        let registry = Registry::of(base);
+    fn names(&mut self, latest_names: &Registry) {
+        let base = self.base;
+        let nonce = self.context.nonce;
+        let generation = self.report.generation;
+        let base_names = Registry::of(base);
+        for (id, name) in latest_names.iter() {
+            if base_names.name(id).is_none() && !Registry::contains(self.repair.state(), name) {
+                let key = if name.starts_with('_') {
+                    format!("/{name}")
+                } else {
+                    name.to_owned()
+                };
+                if base.kv_get(&key).is_none() {
+                    for (key, value) in names::records_of(self.latest, &key) {
+                        self.repair.set_key(&key, Some(&value));
+                    }
+                }
+            }
+        }
+        let registry = Registry::of(self.repair.state());
         for stream in &mut self.report.streams {
             let id = StreamId(stream.id);
             stream.name = registry.name(id).map(str::to_owned);
@@ -327,7 +403,7 @@ impl Rebuild<'_> {
             if stream.name.is_some() || !has_grown {
                 continue;
             }
-            let mut name = format!("/recovered/{id}");
+            let mut name = format!("{}{id}", names::RECOVERED_PREFIX);
             if Registry::contains(base, &name) {
                 name = format!("{name}-{generation}");
             }
@@ -347,39 +423,55 @@ impl Rebuild<'_> {
         }
     }
 
-    fn finish(mut self) -> (Repair, RestoreReport) {
-        let Evidence {
-            base,
-            survey,
-            generation,
-            ..
-        } = self.evidence;
-        if self.changed || survey.next_id > base.next_object_id().0 {
-            let after_streams = self.report.streams.last().map_or(0, |stream| stream.id + 1);
-            // A deleted stream can have the highest id.
-            let stream = after_streams.max(base.next_stream_id().0) + STREAM_MARGIN;
-            let object = survey
-                .next_id
-                .max(base.next_object_id().0)
-                .saturating_add(OBJECT_MARGIN);
-            self.repair.skip_ids(
-                stream,
-                object,
-                base.next_producer_id().saturating_add(PRODUCER_MARGIN),
-            );
-            self.repair
-                .set_key(GENERATION_KEY, Some(generation.to_string().as_bytes()));
-            for (key, record) in names::restarted_ttls(base, self.evidence.now) {
-                self.repair.set_key(&key, Some(&record));
-            }
-            // The store may have a new address, so nodes verify it again.
-            self.repair.set_key(STORE_KEY, None);
+    fn finish(mut self) -> Plan {
+        let has_new_ids = self.evidence.survey.next_id > self.base.next_object_id().0;
+        if self.changed || self.report.needs_accept_loss || has_new_ids {
+            self.skip_ids();
+            self.begin_history();
         } else {
             self.report.outcome = RestoreOutcome::Unchanged;
-            self.report.generation = aedile_runtime::internal::generation(base);
+            self.report.generation = generation(self.base);
         }
         self.report.next_object_id = self.repair.state().next_object_id().0;
         self.report.next_stream_id = self.repair.state().next_stream_id().0;
-        (self.repair, self.report)
+        Plan {
+            repair: self.repair,
+            report: self.report,
+            uploads: self.uploads,
+            unfillable: self.unfillable,
+        }
+    }
+
+    fn skip_ids(&mut self) {
+        let Evidence {
+            streams, survey, ..
+        } = self.evidence;
+        let after_streams = streams.keys().next_back().map_or(0, |id| id.0 + 1);
+        let object = survey.next_id.max(self.latest.next_object_id().0);
+        self.repair.skip_ids(
+            after_streams.max(self.latest.next_stream_id().0) + STREAM_MARGIN,
+            object.saturating_add(OBJECT_MARGIN + self.report.objects_written),
+            self.latest
+                .next_producer_id()
+                .saturating_add(PRODUCER_MARGIN),
+        );
+    }
+
+    fn begin_history(&mut self) {
+        let lineage = Lineage {
+            supersedes: self.evidence.survey.chains.last().map(Chain::end),
+            restored_epochs: Some(node_epochs(self.repair.state())),
+            excluded: self.evidence.excluded.clone(),
+        };
+        self.repair.set_key(Lineage::KEY, Some(&lineage.encode()));
+        self.repair.set_key(
+            GENERATION_KEY,
+            Some(self.report.generation.to_string().as_bytes()),
+        );
+        for (key, record) in names::restarted_ttls(self.repair.state(), self.context.now) {
+            self.repair.set_key(&key, Some(&record));
+        }
+        // The store may have a new address, so nodes verify it again.
+        self.repair.set_key(STORE_KEY, None);
     }
 }

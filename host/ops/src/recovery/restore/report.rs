@@ -1,8 +1,27 @@
-//! What a restore found and did.
+//! The request to restore a database, and the report.
 
 use serde::Serialize;
 
 use crate::recovery::Offsets;
+
+/// A request to restore a database. The default previews the newest state. Times are Unix
+/// milliseconds.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Restore {
+    /// Write the database. Otherwise only report the result.
+    pub write: bool,
+    /// Allow what [`RestoreReport::needs_accept_loss`] describes.
+    pub accept_loss: bool,
+    /// Trim a stream past a gap that is too long to fill.
+    pub trim_gaps: bool,
+    /// Start from the last backup up to this time, which undoes later trims and deletions.
+    pub at: Option<i64>,
+    /// Set aside everything that was stored after this time.
+    pub until: Option<i64>,
+    /// Restore the history of the chain with this name or number.
+    pub chain: Option<String>,
+}
 
 /// The result of a restore or of its preview.
 #[derive(Debug, Serialize)]
@@ -20,6 +39,15 @@ pub struct RestoreReport {
     pub objects_added: u64,
     /// The number of the base's objects that are gone, or replaced by others.
     pub objects_removed: u64,
+    /// The number of new objects, with copied records or with fillers for gaps.
+    pub objects_written: u64,
+    /// The evidence that PicoMQ has used the store with another database.
+    pub fork: Option<String>,
+    /// The time after which writes are set aside, in Unix milliseconds.
+    pub cut: Option<i64>,
+    /// Whether the restore writes data objects or sets stored records aside. It must then not be
+    /// rehearsed on the store of a cluster that stays in use.
+    pub needs_accept_loss: bool,
     /// The objects that the catalog does not use. Each has a hold.
     pub left_out: Vec<LeftOut>,
     /// Every stream.
@@ -86,7 +114,8 @@ pub struct RestoredStream {
     pub in_wal: u64,
     /// The node that has to start, or be failed over, to recover those.
     pub wal_node: Option<i32>,
-    /// The offsets that the store lacks. Those before `readable` may have been trimmed.
+    /// The offsets that the store lacks. Those before `readable` may have been trimmed; the others
+    /// are filled.
     pub gaps: Vec<Offsets>,
 }
 

@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use aedile_clock::SharedClock;
-use aedile_log::Reader;
+use aedile_log::{LogError, Reader, View};
 use aedile_runtime::LeaseStatus;
 use aedile_storage::Store;
 
 use super::survey::Survey;
 use crate::Error;
+use crate::recovery::Progress;
 
 const POLL: Duration = Duration::from_millis(250);
 /// Longer than any lease lasts.
@@ -24,8 +25,37 @@ pub(super) fn refusal(evidence: &str) -> Error {
     ))
 }
 
+/// The database's state once its leases have expired; `None` if it has no log.
+pub(super) async fn stopped_view(
+    reader: &Reader,
+    clock: &SharedClock,
+    progress: &Progress,
+) -> Result<Option<View>, Error> {
+    let hole = |after: u64| {
+        Error::Unsafe(format!(
+            "the log has a hole after row {after}, because a PicoMQ node went on writing after the \
+             database had lost rows; restore into an empty database"
+        ))
+    };
+    progress.set("reading the database");
+    let view = match reader.view().await {
+        Err(LogError::MissingTable { .. }) => return Ok(None),
+        Err(LogError::Gap { expected, .. }) => return Err(hole(expected - 1)),
+        view => view?,
+    };
+    progress.set("waiting for the leases to expire");
+    await_leases(reader, clock).await?;
+    if reader.tip().await? == view.index {
+        Ok(Some(view))
+    } else if reader.view().await?.index == view.index {
+        Err(hole(view.index))
+    } else {
+        Err(refusal("the log is growing"))
+    }
+}
+
 /// Waits until the leases of stopped nodes have expired.
-pub(super) async fn await_leases(reader: &Reader, clock: &SharedClock) -> Result<(), Error> {
+async fn await_leases(reader: &Reader, clock: &SharedClock) -> Result<(), Error> {
     let (first, began) = (reader.lease_rows().await?, clock.boot());
     loop {
         let (now, rows) = (reader.database_now().await?.0, reader.lease_rows().await?);
@@ -52,7 +82,7 @@ pub(super) async fn check_wal(
     offset_ms: i64,
     clock: &SharedClock,
 ) -> Result<(), Error> {
-    let Some(newest) = survey.wal.iter().map(|object| object.modified.0).max() else {
+    let Some(newest) = survey.wal.iter().map(|object| object.written).max() else {
         return Ok(());
     };
     let age = u64::try_from(clock.unix().0 + offset_ms - newest).unwrap_or(0);
@@ -62,7 +92,7 @@ pub(super) async fn check_wal(
     let known: BTreeSet<&str> = survey
         .wal
         .iter()
-        .map(|object| object.key.as_str())
+        .map(|object| object.source.key.as_str())
         .collect();
     // The first segment of a key identifies its node.
     let prefixes: BTreeSet<&str> = known

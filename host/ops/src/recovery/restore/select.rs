@@ -173,3 +173,23 @@ pub(super) fn partly_used(
     }
     partly
 }
+
+/// The base's objects that were chosen over another object's piece of the same offsets.
+pub(super) fn overlapped(streams: &BTreeMap<StreamId, Pieces>) -> BTreeSet<ObjectId> {
+    let mut objects = BTreeSet::new();
+    for pieces in streams
+        .values()
+        .filter(|it| it.all.iter().any(|piece| !piece.chosen))
+    {
+        let mut known = Vec::from_iter(pieces.chosen().filter(|piece| piece.known));
+        known.sort_by_key(|piece| piece.offsets.end);
+        for rejected in pieces.all.iter().filter(|piece| !piece.chosen) {
+            let first = known.partition_point(|piece| piece.offsets.end <= rejected.offsets.start);
+            let overlapping = known[first..]
+                .iter()
+                .take_while(|it| it.offsets.start < rejected.offsets.end);
+            objects.extend(overlapping.map(|piece| piece.object));
+        }
+    }
+    objects
+}

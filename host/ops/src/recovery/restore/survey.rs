@@ -3,22 +3,23 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use aedile_runtime::internal::{self as archive, Chain};
-use aedile_state::{ObjectId, Operation, State};
+use aedile_runtime::internal::{self as archive, Abandoned, Chain, Excluded, Replay};
+use aedile_state::{ObjectId, Operation, State, StreamId};
 use aedile_storage::TRIAL_IDS;
-use aedile_storage::internal::{ARCHIVE_PREFIX, Layout, Source, layout};
-use aedile_storage::{
-    KeyKind, LeftoverKind, Listing, StorageError, Store, Stored, key_kind, object_key,
-};
+use aedile_storage::internal::{ARCHIVE_PREFIX, IndexEntry, Layout, Source, layout};
+use aedile_storage::{KeyKind, Listing, StorageError, Store, key_kind, object_key};
 use futures_util::future::try_join_all;
-use futures_util::{StreamExt as _, stream};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
+use super::versions::{self, Version};
 use crate::format;
+use crate::recovery::blocks::{Batch, Block};
+use crate::recovery::patch::Stores;
 use crate::recovery::{CONCURRENCY, Progress};
 
 const PAGE: usize = 10_000;
 /// S3 refuses requests beyond this difference between clocks.
-const CLOCK_SKEW_MS: i64 = 15 * 60_000;
+pub(super) const CLOCK_SKEW_MS: i64 = 15 * 60_000;
 
 /// A stored data object.
 #[derive(Clone, Copy, Debug)]
@@ -28,13 +29,26 @@ pub(super) struct Object {
     pub(super) modified: i64,
 }
 
+impl Object {
+    fn source(&self) -> Source {
+        Source {
+            key: object_key(self.id.0),
+            version: None,
+            size: self.size,
+        }
+    }
+}
+
 /// The contents of a store.
 #[derive(Debug, Default)]
 pub(super) struct Survey {
     /// In the order of their ids.
     pub(super) objects: Vec<Object>,
-    /// In the order of their keys.
-    pub(super) wal: Vec<Stored>,
+    /// The noncurrent versions of data objects, oldest first.
+    pub(super) versions: BTreeMap<ObjectId, Vec<Version>>,
+    /// The write-ahead log, with its noncurrent versions.
+    pub(super) wal: Vec<Version>,
+    pub(super) has_wal_versions: bool,
     pub(super) chains: Vec<Chain>,
     /// One more than the highest id of any object or version.
     pub(super) next_id: u64,
@@ -48,10 +62,93 @@ pub(super) struct Differences {
     pub(super) missing: BTreeSet<ObjectId>,
     /// The other objects that may hold records.
     pub(super) unknown: BTreeMap<ObjectId, Layout>,
+    /// The parts of the base's intact composites.
+    pub(super) parts: BTreeSet<u64>,
+    /// Each stream's last batch in an object that is newer than the base.
+    pub(super) last_batches: BTreeMap<StreamId, (Object, Batch)>,
+}
+
+impl Differences {
+    /// The blocks of the unknown objects, including fillers.
+    pub(super) fn blocks<'a>(
+        &'a self,
+        survey: &'a Survey,
+    ) -> impl Iterator<Item = (&'a Object, &'a IndexEntry)> {
+        let objects = self
+            .unknown
+            .iter()
+            .filter_map(|(&id, layout)| match layout {
+                Layout::Blocks(entries) | Layout::Filler(entries) => {
+                    Some((survey.get(id)?, entries))
+                }
+                Layout::Links(_) | Layout::Invalid(_) => None,
+            });
+        objects.flat_map(|(object, entries)| entries.iter().map(move |entry| (object, entry)))
+    }
+
+    async fn read_last_batches(
+        &mut self,
+        store: &Store,
+        survey: &Survey,
+        base: &State,
+    ) -> Result<(), StorageError> {
+        let mut last: BTreeMap<u64, (Object, Block)> = BTreeMap::new();
+        for (object, entry) in self.blocks(survey).filter(|(it, _)| is_newer(base, it.id)) {
+            if last
+                .get(&entry.stream)
+                .is_none_or(|(_, it)| it.entry.offsets.end <= entry.offsets.end)
+            {
+                last.insert(
+                    entry.stream,
+                    (
+                        *object,
+                        Block {
+                            source: object.source(),
+                            entry: entry.clone(),
+                        },
+                    ),
+                );
+            }
+        }
+        let last = Vec::from_iter(last.into_values());
+        let reads = stream::iter(0..last.len()).map(|at| last[at].1.last_batch(store));
+        // A payload would keep its whole block in memory.
+        let detach = |batch: Batch| Batch {
+            payload: batch.payload.to_vec().into(),
+            ..batch
+        };
+        let batches: Vec<_> = reads
+            .buffered(CONCURRENCY)
+            .map_ok(|it| it.map(detach))
+            .try_collect()
+            .await?;
+        for ((object, _), batch) in last.into_iter().zip(batches) {
+            self.last_batches
+                .extend(batch.map(|it| (StreamId(it.stream), (object, it))));
+        }
+        Ok(())
+    }
 }
 
 impl Survey {
-    pub(super) async fn read(store: &Store, progress: &Progress) -> Result<Self, StorageError> {
+    pub(super) async fn read(
+        stores: Stores<'_>,
+        progress: &Progress,
+    ) -> Result<Self, StorageError> {
+        let mut survey = Self::list(stores.data, progress).await?;
+        if !std::ptr::eq(stores.data, stores.wal) {
+            let other = Self::list(stores.wal, progress).await?;
+            survey.wal = other.wal;
+            survey.has_wal_versions = other.has_wal_versions;
+            survey.warnings.extend(other.warnings);
+        }
+        if survey.wal.is_empty() {
+            survey.warnings.push("no write-ahead log was found. If PicoMQ has --wal, pass the same value, or its newest records can be lost".to_owned());
+        }
+        Ok(survey)
+    }
+
+    async fn list(store: &Store, progress: &Progress) -> Result<Self, StorageError> {
         let count = AtomicU64::new(0);
         let list = async |mut listing: Listing| {
             let (mut objects, mut others) = (Vec::new(), Vec::new());
@@ -88,40 +185,75 @@ impl Survey {
         survey.objects.sort_unstable_by_key(|object| object.id);
         survey.chains = archive::group(&others);
         others.retain(|stored| !stored.key.starts_with(ARCHIVE_PREFIX));
-        survey.wal = others;
-        survey.next_id = survey
-            .objects
-            .last()
-            .map_or(0, |object| object.id.0.saturating_add(1));
-        if store.may_have_versions().await == Some(true) {
+        survey.wal = others.iter().map(Version::from).collect();
+        if store.may_have_versions().await != Some(false) {
             progress.set("listing versions");
-            if let Err(error) = survey.skip_versions(store).await {
-                survey.warnings.push(format!(
-                    "ids of noncurrent versions may be issued again: {error}"
-                ));
+            match versions::list(store).await {
+                Ok(versions) => survey.add_versions(versions),
+                Err(
+                    error @ (StorageError::Throttled { .. }
+                    | StorageError::Unreachable { .. }
+                    | StorageError::Unavailable { .. }),
+                ) => return Err(error),
+                Err(error) => survey.warnings.push(format!(
+                    "noncurrent versions cannot be used, and their ids may be issued again: {error}"
+                )),
             }
         }
+        let highest = survey
+            .objects
+            .last()
+            .map(|it| &it.id)
+            .max(survey.versions.keys().next_back());
+        survey.next_id = highest.map_or(0, |id| id.0.saturating_add(1));
         Ok(survey)
     }
 
-    async fn skip_versions(&mut self, store: &Store) -> Result<(), StorageError> {
-        let mut after = None;
-        loop {
-            let page = store
-                .leftovers(LeftoverKind::Version, after.as_ref(), PAGE)
-                .await?;
-            for version in page.entries.iter().filter(|version| !version.delete_marker) {
-                if let KeyKind::Data(id) = key_kind(&version.key)
-                    && !TRIAL_IDS.contains(&id)
-                {
-                    self.next_id = self.next_id.max(id.saturating_add(1));
+    fn add_versions(&mut self, versions: Vec<Version>) {
+        for version in versions {
+            match key_kind(&version.source.key) {
+                KeyKind::Data(id) if TRIAL_IDS.contains(&id) => {}
+                KeyKind::Data(id) => self.versions.entry(ObjectId(id)).or_default().push(version),
+                _ => {
+                    self.has_wal_versions = true;
+                    self.wal.push(version);
                 }
             }
-            after = page.next;
-            if after.is_none() {
-                return Ok(());
-            }
         }
+    }
+
+    /// Forgets the data objects of other histories.
+    pub(super) fn exclude(&mut self, excluded: &Excluded) {
+        let is_own = |id: ObjectId, written: i64, replaced: i64| {
+            let is_abandoned = |it: Abandoned| {
+                replaced <= it.until || written <= it.until && id.0 >= it.first_object
+            };
+            !excluded.contains(id) && !excluded.abandoned.is_some_and(is_abandoned)
+        };
+        self.objects
+            .retain(|it| is_own(it.id, it.modified, i64::MAX));
+        self.versions.retain(|&id, versions| {
+            versions.retain(|it| is_own(id, it.written, it.replaced));
+            !versions.is_empty()
+        });
+    }
+
+    /// Whether any id was uploaded twice.
+    pub(super) fn has_overwrites(&self) -> bool {
+        let mut keys = self.versions.iter();
+        keys.any(|(&id, versions)| versions.len() > 1 || self.get(id).is_some())
+    }
+
+    /// An object's versions, starting with the last that was written by `time`, or else the first.
+    pub(super) fn versions_since(&self, id: ObjectId, time: i64) -> Vec<Version> {
+        let mut all = self.versions.get(&id).cloned().unwrap_or_default();
+        all.extend(self.get(id).map(|it| Version {
+            source: it.source(),
+            written: it.modified,
+            replaced: i64::MAX,
+        }));
+        let first = all.iter().rposition(|it| it.written <= time);
+        all.split_off(first.unwrap_or(0))
     }
 
     pub(super) fn get(&self, id: ObjectId) -> Option<&Object> {
@@ -133,18 +265,24 @@ impl Survey {
     }
 
     /// Why this catalog cannot be the store's, if it cannot. Every cluster counts its ids from 0.
-    /// `time` is when the catalog was current.
-    pub(super) fn contradiction(&self, state: &State, time: i64) -> Option<String> {
-        let live = self
-            .objects
-            .iter()
-            .filter(|object| state.is_live(object.id));
-        let (present, different) = live.fold((0, 0), |(present, different), object| {
-            (
-                present + 1,
-                different + usize::from(state.has_other_size(object.id, object.size)),
-            )
-        });
+    /// `archived` is the end of its archive; what was overwritten after that is no evidence.
+    pub(super) fn contradiction(&self, state: &State, archived: Option<&Replay>) -> Option<String> {
+        let (time, written) = archived.map_or((0, i64::MAX), |it| (it.header.time, it.written));
+        let has_version = |id: ObjectId| {
+            let mut versions = self.versions.get(&id).into_iter().flatten();
+            state.is_live(id) && versions.any(|it| !state.has_other_size(id, it.source.size))
+        };
+        let mut present = 0;
+        let mut different = 0;
+        for object in self.objects.iter().filter(|it| state.is_live(it.id)) {
+            present += 1;
+            if state.has_other_size(object.id, object.size)
+                && object.modified <= written
+                && !has_version(object.id)
+            {
+                different += 1;
+            }
+        }
         if different * 3 > present {
             return Some(format!(
                 "{different} of its {present} stored objects have another size"
@@ -155,8 +293,11 @@ impl Survey {
             is_newer(state, object.id) && object.modified >= time.saturating_sub(CLOCK_SKEW_MS)
         });
         let count = state.counts().live_objects();
-        (count > 0 && present == 0 && !has_newer)
-            .then(|| format!("the store has none of its {count} objects"))
+        (count > 0
+            && present == 0
+            && !has_newer
+            && !self.versions.keys().any(|&id| has_version(id)))
+        .then(|| format!("the store has none of its {count} objects"))
     }
 
     pub(super) async fn compare(
@@ -210,6 +351,8 @@ impl Survey {
         found
             .unknown
             .extend(layouts(store, &unknown, progress).await?);
+        found.parts = parts;
+        found.read_last_batches(store, self, base).await?;
         Ok(found)
     }
 }
@@ -219,19 +362,15 @@ pub(super) fn is_newer(state: &State, id: ObjectId) -> bool {
     id >= state.next_object_id() || state.is_reserved(id)
 }
 
-async fn layouts(
+pub(super) async fn layouts(
     store: &Store,
     objects: &[&Object],
     progress: &Progress,
 ) -> Result<Vec<(ObjectId, Layout)>, StorageError> {
     let read = async |at: usize| {
-        let Object { id, size, .. } = *objects[at];
-        let source = Source {
-            key: object_key(id.0),
-            version: None,
-            size,
-        };
-        layout(store, &source).await.map(|layout| (id, layout))
+        layout(store, &objects[at].source())
+            .await
+            .map(|layout| (objects[at].id, layout))
     };
     let mut reads = stream::iter(0..objects.len())
         .map(&read)

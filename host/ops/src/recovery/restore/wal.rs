@@ -1,14 +1,16 @@
-//! Reads the nodes' write-ahead logs as a starting PicoMQ node would.
+//! Reads the nodes' write-ahead logs: what a starting node would recover, and what they once had.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use aedile_state::{NodeId, StreamId};
-use aedile_storage::internal::{Source, read};
-use aedile_storage::{Store, Stored};
+use aedile_state::{NodeId, State};
+use aedile_storage::Store;
+use aedile_storage::internal::{IndexEntry, read};
 use futures_util::{StreamExt as _, stream};
 
+use super::versions::Version;
 use crate::Error;
+use crate::recovery::blocks::{Block, number};
 
 const HEADER_MAGIC: u32 = 0xEDCB_A987;
 /// An older header, which lacks the trim offset.
@@ -19,37 +21,69 @@ const RECORD_HEADER_BYTES: usize = 24;
 /// Objects have up to 8 MiB by default.
 const CONCURRENCY: usize = 8;
 
-/// Consecutive records of one stream in one node's log.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Run {
+/// One run of a PicoMQ node. By default its epoch is its start time in Unix milliseconds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Process {
     pub(super) node: NodeId,
-    /// The highest stream epoch among them.
     pub(super) epoch: i64,
-    pub(super) offsets: Range<u64>,
+}
+
+impl Process {
+    /// Whether it started after this state.
+    pub(super) fn is_newer_than(self, state: &State) -> bool {
+        state
+            .node(self.node)
+            .is_none_or(|node| node.epoch < self.epoch)
+    }
+}
+
+/// An object, as its key `<hash>/<cluster>/<node>/<epoch>/wal/<start>[-<end>]` describes it.
+#[derive(Clone, Debug)]
+pub(super) struct Object {
+    pub(super) process: Process,
+    /// Its positions in the node's log.
+    pub(super) span: Range<u64>,
+    pub(super) version: Version,
+}
+
+/// A record batch that may have been acknowledged.
+#[derive(Clone, Debug)]
+pub(super) struct Record {
+    pub(super) process: Process,
+    /// When it was written, by the store's clock.
+    pub(super) written: i64,
+    /// The stream's epoch.
+    pub(super) epoch: i64,
+    pub(super) block: Block,
+    pub(super) fate: Fate,
+}
+
+/// What becomes of a record without a restore's help.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Fate {
+    /// Its own process has uploaded it.
+    Uploaded,
+    /// Its node finds it at the next start.
+    Recoverable,
+    /// No node reads it again. A later process has either uploaded or discarded it.
+    Unreachable,
 }
 
 /// What the logs hold.
 #[derive(Debug, Default)]
 pub(super) struct Wal {
-    /// Each node's latest epoch.
-    pub(super) nodes: BTreeMap<NodeId, i64>,
-    pub(super) streams: BTreeMap<StreamId, Vec<Run>>,
+    /// By node, epoch and position.
+    pub(super) objects: Vec<Object>,
+    /// In the same order, once they have been read.
+    pub(super) records: Vec<Record>,
     pub(super) warnings: Vec<String>,
 }
 
-/// An object, as its key `<hash>/<cluster>/<node>/<epoch>/wal/<start>[-<end>]` describes it.
-struct Object<'a> {
-    cluster: &'a str,
-    node: NodeId,
-    epoch: i64,
-    /// Its positions in the node's log.
-    span: Range<u64>,
-    source: Source,
-}
-
-impl<'a> Object<'a> {
-    fn parse(stored: &'a Stored) -> Option<Self> {
-        let [_, cluster, node, epoch, _, span] = stored.key.split('/').collect::<Vec<_>>()[..]
+impl Object {
+    /// The object and its cluster.
+    fn parse(version: &Version) -> Option<(Self, &str)> {
+        let source = &version.source;
+        let [_, cluster, node, epoch, _, span] = source.key.split('/').collect::<Vec<_>>()[..]
         else {
             return None;
         };
@@ -57,102 +91,186 @@ impl<'a> Object<'a> {
             Some((start, end)) => start.parse().ok()?..end.parse().ok()?,
             None => {
                 let start: u64 = span.parse().ok()?;
-                start..start.checked_add(stored.size.checked_sub(HEADER_BYTES - 8)?)?
+                start..start.checked_add(source.size.checked_sub(HEADER_BYTES - 8)?)?
             }
         };
-        let (node, epoch) = (NodeId(node.parse().ok()?), epoch.parse().ok()?);
-        Some(Self {
+        let process = Process {
+            node: NodeId(node.parse().ok()?),
+            epoch: epoch.parse().ok()?,
+        };
+        Some((
+            Self {
+                process,
+                span,
+                version: version.clone(),
+            },
             cluster,
-            node,
-            epoch,
-            span,
-            source: stored.into(),
-        })
+        ))
+    }
+
+    /// The position up to which the log had been trimmed when it was written.
+    async fn trimmed(&self, store: &Store) -> Result<i64, Error> {
+        let source = &self.version.source;
+        let head = read(store, source, 0..source.size.min(HEADER_BYTES)).await?;
+        Ok(head
+            .as_deref()
+            .and_then(split_header)
+            .map_or(-1, |(trimmed, _)| trimmed))
+    }
+
+    fn ends_after(&self, position: i64) -> bool {
+        self.span.end.cast_signed() > position
     }
 }
 
+/// A part of one process's log that is to be read.
+struct Wanted<'a> {
+    object: &'a Object,
+    /// The position up to which its process has uploaded the log.
+    uploaded: i64,
+}
+
 impl Wal {
-    pub(super) async fn read(store: &Store, listing: &[Stored]) -> Result<Self, Error> {
-        let mut objects: Vec<Object<'_>> = listing.iter().filter_map(Object::parse).collect();
-        let clusters = Vec::from_iter(BTreeSet::from_iter(objects.iter().map(|it| it.cluster)));
+    /// The logs in a listing, without their records.
+    pub(super) fn new(listing: &[Version]) -> Result<Self, Error> {
+        let mut parsed = Vec::from_iter(listing.iter().filter_map(Object::parse));
+        let current = parsed
+            .iter()
+            .filter(|(object, _)| object.version.is_current());
+        let clusters = Vec::from_iter(BTreeSet::from_iter(current.map(|(_, cluster)| *cluster)));
         if clusters.len() > 1 {
             return Err(Error::Unsafe(format!(
                 "the store has write-ahead logs of several clusters ({}); move those of the others away",
                 clusters.join(", ").escape_debug()
             )));
         }
-        objects.sort_by_key(|object| (object.node, object.epoch, object.span.start));
-        let mut wal = Self::default();
-        for log in objects.chunk_by(|one, next| one.node == next.node) {
-            wal.read_node(store, log).await?;
-        }
-        Ok(wal)
+        parsed.retain(|(_, cluster)| clusters.contains(cluster));
+        let mut objects = Vec::from_iter(parsed.into_iter().map(|(object, _)| object));
+        // A retried upload leaves two versions of one key.
+        objects.sort_by_key(|it| (it.process, it.span.start, !it.version.is_current()));
+        objects.dedup_by_key(|it| (it.process, it.span.start));
+        Ok(Self {
+            objects,
+            ..Self::default()
+        })
     }
 
-    async fn read_node(&mut self, store: &Store, log: &[Object<'_>]) -> Result<(), Error> {
-        let mut objects: Vec<&Object<'_>> = Vec::new();
-        for object in log {
-            // A fenced process wrote those, and never acknowledged them.
-            while objects
-                .pop_if(|last| last.epoch != object.epoch && last.span.end > object.span.start)
-                .is_some()
-            {}
-            objects.push(object);
+    /// The processes, with the time of the oldest object that is left of each.
+    pub(super) fn processes(&self) -> BTreeMap<Process, i64> {
+        let logs = self
+            .objects
+            .chunk_by(|one, next| one.process == next.process);
+        logs.map(|log| (log[0].process, log[0].version.written))
+            .collect()
+    }
+
+    /// Whether the start of every process since this state is visible.
+    pub(super) fn is_complete_since(&self, state: &State) -> bool {
+        let mut previous: Option<&Object> = None;
+        self.objects.iter().all(|object| {
+            let before = previous
+                .replace(object)
+                .filter(|it| it.process.node == object.process.node);
+            before.is_some_and(|it| it.process == object.process)
+                || !object.process.is_newer_than(state)
+                || object.span.start <= before.map_or(0, |it| it.span.end)
+        })
+    }
+
+    /// Reads the records that a starting node would find. With `since`, it also reads those that
+    /// were still stored at that time.
+    pub(super) async fn read(&mut self, store: &Store, since: Option<i64>) -> Result<(), Error> {
+        let objects = std::mem::take(&mut self.objects);
+        for log in objects.chunk_by(|one, next| one.process.node == next.process.node) {
+            self.read_node(store, log, since).await?;
         }
+        self.objects = objects;
+        Ok(())
+    }
+
+    async fn read_node(
+        &mut self,
+        store: &Store,
+        log: &[Object],
+        since: Option<i64>,
+    ) -> Result<(), Error> {
+        let objects = unfenced(log, since);
         let Some(newest) = objects.last() else {
             return Ok(());
         };
-        self.nodes.insert(newest.node, newest.epoch);
-        let head = read(
-            store,
-            &newest.source,
-            0..newest.source.size.min(HEADER_BYTES),
-        )
-        .await?;
-        let trimmed = head
-            .as_deref()
-            .and_then(split_header)
-            .map_or(-1, |(trimmed, _)| trimmed);
-
-        objects.retain(|object| object.span.end.cast_signed() > trimmed);
-        // Records after a missing object were never acknowledged, and PicoMQ drops them.
-        let consecutive = objects
-            .chunk_by(|one, next| one.span.end == next.span.start)
-            .next()
-            .unwrap_or_default();
-        if let Some(after) = objects.get(consecutive.len()) {
-            self.warn(after, "it does not follow the object before it");
+        let trimmed = newest.trimmed(store).await?;
+        let mut wanted = Vec::new();
+        for log in Vec::from_iter(objects.chunk_by(|one, next| one.process == next.process)) {
+            let uploaded = log[log.len() - 1].trimmed(store).await?;
+            for object in self.acknowledged(log, uploaded) {
+                if since.is_some() || object.ends_after(trimmed) {
+                    wanted.push(Wanted { object, uploaded });
+                }
+            }
         }
-        let reads = stream::iter(0..consecutive.len()).map(|at| {
-            let source = &consecutive[at].source;
+        let reads = stream::iter(0..wanted.len()).map(|at| {
+            let source = &wanted[at].object.version.source;
             read(store, source, 0..source.size)
         });
         let mut reads = reads.buffered(CONCURRENCY);
-        for object in consecutive {
+        // A node's recovery ends at the first missing or damaged object.
+        let mut is_reachable = true;
+        let mut next = None;
+        for &Wanted { object, uploaded } in &wanted {
             let bytes = reads
                 .next()
                 .await
                 .transpose()?
                 .flatten()
                 .unwrap_or_default();
-            if self.add(object.node, &bytes, trimmed).is_none() {
+            if object.ends_after(trimmed) {
+                let follows = next
+                    .replace(object.span.end)
+                    .is_none_or(|at| at == object.span.start);
+                is_reachable &= follows && object.version.is_current();
+            }
+            let fate = |position: i64| match position {
+                _ if position <= trimmed && since.is_none() => None,
+                _ if position <= uploaded => Some(Fate::Uploaded),
+                _ if position > trimmed && is_reachable => Some(Fate::Recoverable),
+                _ => Some(Fate::Unreachable),
+            };
+            if self.add(object, &bytes, fate).is_none() {
                 self.warn(object, "it is damaged");
-                break;
+                is_reachable &= !object.ends_after(trimmed);
             }
         }
         Ok(())
     }
 
-    fn warn(&mut self, object: &Object<'_>, reason: &str) {
-        let (node, key) = (object.node, object.source.key.escape_debug());
+    /// One process's objects up to the first that is missing. It acknowledged nothing after that.
+    fn acknowledged<'a>(&mut self, log: &[&'a Object], uploaded: i64) -> Vec<&'a Object> {
+        let is_hole = |pair: &[&Object]| {
+            pair[0].span.end != pair[1].span.start && pair[0].ends_after(uploaded)
+        };
+        let Some(last) = log.windows(2).position(is_hole) else {
+            return log.to_vec();
+        };
+        self.warn(log[last + 1], "it does not follow the object before it");
+        log[..=last].to_vec()
+    }
+
+    fn warn(&mut self, object: &Object, reason: &str) {
         self.warnings.push(format!(
-            "node {node} cannot recover its write-ahead log from {key} on: {reason}"
+            "node {} cannot recover its write-ahead log from {} on: {reason}",
+            object.process.node,
+            object.version.source.key.escape_debug()
         ));
     }
 
-    /// Adds an object's records after the position `trimmed`. `None` at the first damage.
-    fn add(&mut self, node: NodeId, object: &[u8], trimmed: i64) -> Option<()> {
-        let (_, mut rest) = split_header(object)?;
+    /// Adds those of an object's records whose position has a fate. `None` at the first damage.
+    fn add(
+        &mut self,
+        object: &Object,
+        bytes: &[u8],
+        fate: impl Fn(i64) -> Option<Fate>,
+    ) -> Option<()> {
+        let (_, mut rest) = split_header(bytes)?;
         while !rest.is_empty() {
             let (header, after) = rest.split_at_checked(RECORD_HEADER_BYTES)?;
             let (batch, after) = after.split_at_checked(number(header, 4..8)? as usize)?;
@@ -161,35 +279,55 @@ impl Wal {
             let position = number(header, 8..16)?
                 .cast_signed()
                 .saturating_sub(RECORD_HEADER_BYTES as i64);
-            if number(header, 0..4)? != u64::from(RECORD_MAGIC) || position <= trimmed {
+            let is_padding = number(header, 0..4)? != u64::from(RECORD_MAGIC);
+            let (Some(fate), false) = (fate(position), is_padding) else {
                 continue;
-            }
+            };
             (number(header, 16..20)? == checksum(batch)).then_some(())?;
-            let (stream, epoch, start) = (
-                number(batch, 1..9)?,
-                number(batch, 9..17)?.cast_signed(),
-                number(batch, 17..25)?,
-            );
+            let stream = number(batch, 1..9)?;
             // A negative stream id marks a trim, and a negative count a link record.
             if stream.cast_signed() < 0 {
                 continue;
             }
-            let end = start.checked_add((number(batch, 25..29)? as i32).unsigned_abs().into())?;
-            let runs = self.streams.entry(StreamId(stream)).or_default();
-            match runs
-                .last_mut()
-                .filter(|run| run.node == node && run.offsets.end == start)
-            {
-                Some(run) => (run.offsets.end, run.epoch) = (end, run.epoch.max(epoch)),
-                None => runs.push(Run {
-                    node,
-                    epoch,
-                    offsets: start..end,
-                }),
-            }
+            let start = number(batch, 17..25)?;
+            let count = (number(batch, 25..29)? as i32).unsigned_abs();
+            let end = (bytes.len() - rest.len()) as u64;
+            let entry = IndexEntry {
+                stream,
+                offsets: start..start.checked_add(count.into())?,
+                batches: 1,
+                bytes: end - batch.len() as u64..end,
+            };
+            self.records.push(Record {
+                process: object.process,
+                written: object.version.written,
+                epoch: number(batch, 9..17)?.cast_signed(),
+                block: Block {
+                    source: object.version.source.clone(),
+                    entry,
+                },
+                fate,
+            });
         }
         Some(())
     }
+}
+
+/// A node's objects that are current or were at `since`, without those that a process wrote after
+/// its successor had fenced it.
+fn unfenced(log: &[Object], since: Option<i64>) -> Vec<&Object> {
+    let mut objects: Vec<&Object> = Vec::new();
+    for object in log
+        .iter()
+        .filter(|it| it.version.replaced >= since.unwrap_or(i64::MAX))
+    {
+        let is_fenced = |last: &mut &Object| {
+            last.process != object.process && last.span.end > object.span.start
+        };
+        while objects.pop_if(is_fenced).is_some() {}
+        objects.push(object);
+    }
+    objects
 }
 
 /// The position up to which the log was trimmed, and the records.
@@ -199,15 +337,6 @@ fn split_header(object: &[u8]) -> Option<(i64, &[u8])> {
         OLD_HEADER_MAGIC => Some((-1, object.get(40..)?)),
         _ => None,
     }
-}
-
-fn number(bytes: &[u8], at: Range<usize>) -> Option<u64> {
-    Some(
-        bytes
-            .get(at)?
-            .iter()
-            .fold(0, |all, byte| all << 8 | u64::from(*byte)),
-    )
 }
 
 fn checksum(bytes: &[u8]) -> u64 {

@@ -6,18 +6,20 @@
 //!
 //! A stream that has been opened is therefore complete. A later attempt discards any other.
 
-use aedile_log::{Answer, Log};
+use aedile_log::Log;
 use aedile_state::{
     Command, CommitRequest, CommitStreamObject, CompactRequest, NOOP, NodeId, ObjectId, State,
-    StreamId, Value,
+    Stream, StreamId, Value,
 };
 use aedile_storage::Store;
-use aedile_storage::internal::create_object;
 use serde::{Deserialize, Serialize};
 
-use super::blocks::{self, Block};
-use super::history::Partition;
 use crate::Error;
+use crate::recovery::blocks::Block;
+use crate::recovery::filler::Format;
+use crate::recovery::history::Partition;
+use crate::recovery::online::propose;
+use crate::recovery::patch::{Patch, Predecessor, Stores};
 use crate::recovery::{Progress, names};
 
 /// How long the uploads of one stream may take.
@@ -45,30 +47,38 @@ pub(super) fn completed(state: &State, deleted: StreamId) -> Option<StreamId> {
     (stream.epoch >= 0).then_some(stream.id)
 }
 
-/// A PicoMQ node in whose name commands can be sent, with its epoch.
-pub(super) fn sender(state: &State) -> Result<(NodeId, i64), Error> {
-    let mut nodes = state
+/// The live PicoMQ nodes, with their epochs.
+pub(super) fn serving(state: &State) -> Vec<(NodeId, i64)> {
+    let nodes = state
         .live_nodes()
         .filter(|(_, node)| node.slots > 0 || !node.http_address.is_empty());
-    let (id, node) = nodes
-        .next()
-        .ok_or_else(|| Error::Precondition("no PicoMQ node is live; start one".to_owned()))?;
-    Ok((id, node.epoch))
+    nodes.map(|(id, node)| (id, node.epoch)).collect()
 }
 
-/// Appends commands that must all be accepted, and returns their values.
-pub(super) async fn propose(log: &Log, commands: Vec<Command>) -> Result<Vec<Value>, Error> {
-    let names: Vec<_> = commands.iter().map(Command::name).collect();
-    let answers = log.propose(commands).await?.into_iter().zip(names);
-    let values = answers.map(|(answer, name)| match answer {
-        Answer::Applied(applied) => Ok(applied.value),
-        Answer::Redundant(value) => Ok(value),
-        Answer::Rejected(reason) => Err(format!("{name} was rejected: {reason}")),
-        _ => Err(format!("the result of {name} is unknown")),
-    });
-    let values: Result<_, String> = values.collect();
-    values
-        .map_err(|reason| Error::Precondition(format!("{reason}; repeat the command to continue")))
+/// A PicoMQ node in whose name commands can be sent, with its epoch.
+pub(super) fn sender(state: &State) -> Result<(NodeId, i64), Error> {
+    let first = serving(state).first().copied();
+    first.ok_or_else(|| Error::Precondition("no PicoMQ node is live; start one".to_owned()))
+}
+
+/// The node that gets a partition's copy: its last owner, or else each node in turn. A closed stream
+/// stays with the node that closed it.
+fn owner(state: &State, partition: &Partition) -> Result<(NodeId, i64), Error> {
+    let mut nodes = serving(state);
+    nodes.retain(|(id, _)| state.node(*id).is_some_and(|node| node.slots > 0));
+    let last = nodes.iter().find(|(id, _)| *id == partition.stream.node);
+    match last.or(nodes.get(partition.index as usize % nodes.len().max(1))) {
+        Some(node) => Ok(*node),
+        None => sender(state),
+    }
+}
+
+/// The objects of a partition's copy.
+pub(super) fn patch(state: &State, partition: &Partition, blocks: &[Block]) -> Patch {
+    let (key, record) = &partition.record;
+    let format = Format::of(state.dialect(), key.starts_with('/').then_some(record));
+    let whole = partition.stream.start_offset..partition.stream.end_offset;
+    Patch::new(whole, &[], blocks, format)
 }
 
 /// One stream's copy.
@@ -76,7 +86,7 @@ pub(super) struct Copy<'a> {
     pub(super) log: &'a Log,
     pub(super) store: &'a Store,
     pub(super) partition: &'a Partition,
-    pub(super) blocks: &'a [Block],
+    pub(super) patch: Patch,
     /// The key that will lead to the new stream.
     pub(super) record_key: &'a str,
     pub(super) now_ms: i64,
@@ -89,9 +99,8 @@ impl Copy<'_> {
         if let Some(stream) = completed(&self.log.view().state, self.partition.stream.id) {
             return Ok(stream);
         }
-        let groups = blocks::group(self.blocks);
-        let attempt = self.begin(groups.len()).await?;
-        let result = self.complete(attempt, &groups, progress).await;
+        let attempt = self.begin(self.patch.objects.len()).await?;
+        let result = self.complete(attempt, progress).await;
         if result.is_err()
             && let Err(error) = self.discard().await
         {
@@ -134,39 +143,45 @@ impl Copy<'_> {
         Ok(attempt)
     }
 
-    async fn complete(
-        &self,
-        attempt: Attempt,
-        groups: &[&[Block]],
-        progress: &Progress,
-    ) -> Result<(), Error> {
+    async fn complete(&self, attempt: Attempt, progress: &Progress) -> Result<(), Error> {
         let (stream, deleted) = (StreamId(attempt.stream), self.partition.stream);
         let mut objects: Vec<CommitStreamObject> = Vec::new();
-        for (group, id) in groups.iter().zip(attempt.first_object..) {
+        let stores = Stores {
+            data: self.store,
+            wal: self.store,
+        };
+        let row = Stream {
+            id: stream,
+            ..deleted
+        };
+        for (object, id) in self.patch.objects.iter().zip(attempt.first_object..) {
             progress.set(format!(
                 "copying object {} of {} of stream {}",
                 objects.len() + 1,
-                groups.len(),
+                self.patch.objects.len(),
                 deleted.id
             ));
-            let bytes = blocks::copy(self.store, group, stream).await?;
+            let predecessor = objects.last().map(|last| Predecessor {
+                id: last.object.0,
+                committed_ms: self.now_ms,
+            });
+            let size = object.upload(stores, id, &row, predecessor).await?;
             // A commit must begin at the stream's end, so an object also claims what precedes it.
-            let offsets = objects.last().map_or(0, |last| last.end_offset)
-                ..group[group.len() - 1].entry.offsets.end;
-            objects.push(self.object(id, stream, offsets, bytes.len() as u64));
-            create_object(self.store, id, bytes).await?;
+            let offsets = objects.last().map_or(0, |last| last.end_offset)..object.offsets.end;
+            objects.push(self.object(id, stream, offsets, size));
         }
-        let start = self.blocks.first().map_or(deleted.end_offset, |block| {
-            block.entry.offsets.start.max(deleted.start_offset)
-        });
-        if groups.is_empty() {
+        let start = self.patch.start;
+        if self.patch.objects.is_empty() {
             // Only a commit moves the end offset. This object is never uploaded, and removed below.
             objects.push(self.object(attempt.first_object, stream, 0..start, 0));
         }
 
         let state = self.log.view().state.clone();
-        let ((node, node_epoch), epoch, now_ms) =
-            (sender(&state)?, deleted.epoch.max(0), self.now_ms);
+        let ((node, node_epoch), epoch, now_ms) = (
+            owner(&state, self.partition)?,
+            deleted.epoch.max(0),
+            self.now_ms,
+        );
         let mut commands = vec![
             self.commit(&state, objects)?,
             Command::OpenStream {
@@ -183,7 +198,7 @@ impl Copy<'_> {
                 new_start_offset: start,
             },
         ];
-        if groups.is_empty() {
+        if self.patch.objects.is_empty() {
             let request = CompactRequest {
                 object: NOOP,
                 object_size: 0,

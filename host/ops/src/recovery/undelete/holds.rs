@@ -4,8 +4,8 @@ use aedile_clock::SharedClock;
 use aedile_log::Log;
 use aedile_runtime::hold::{self, Hold, Target};
 
-use super::history::Deletion;
 use crate::Error;
+use crate::recovery::history::Deletion;
 
 /// Who holds the streams.
 const HOLDER: &str = "undelete";

@@ -3,35 +3,31 @@
 //! `history` finds the deletion, `holds` protects its records, `sources` finds them, and `copy` makes
 //! the new streams. The name is written last, and only if it is free.
 
-mod blocks;
 mod copy;
-mod history;
 mod holds;
 mod report;
 mod sources;
 
-use std::time::Duration;
-
 use aedile_clock::SharedClock;
 use aedile_log::Log;
 use aedile_log::internal::StoredLog;
+use aedile_runtime::internal::verify_objects;
 use aedile_runtime::{RuntimeOptions, verify_store};
 use aedile_state::{Command, Registry, State, StreamId, Value};
 use aedile_storage::Store;
 
-use self::blocks::Block;
-use self::copy::{Copy, completed, propose};
-use self::history::Deletion;
+use self::copy::{Copy, completed, patch};
 use self::holds::SourceHolds;
 pub use self::report::{
     DeletedPartition, DeletedStream, DeletedStreams, Undelete, UndeleteOutcome, UndeleteReport,
 };
 use self::sources::Sources;
-use super::{Progress, names, offsets};
+use super::blocks::Block;
+use super::history::{self, Deletion};
+use super::online::{CATCH_UP, check_name, propose};
+use super::patch::too_long;
+use super::{Progress, names};
 use crate::{Cluster, Error};
-
-const CATCH_UP: Duration = Duration::from_secs(30);
-const NAME_BYTES: usize = 249;
 
 impl Cluster {
     /// Lists the latest `limit` deletions, and how much of each can be recovered. Writes nothing.
@@ -114,10 +110,12 @@ pub async fn undelete(
             state.dialect()
         )));
     }
-    if let Some(reason) = verify_store(log, store, &RuntimeOptions::default())
-        .await?
-        .refusal()
-    {
+    let options = RuntimeOptions::default();
+    let verdict = match request.write {
+        true => verify_store(log, store, &options).await?,
+        false => verify_objects(log, store, &options).await?,
+    };
+    if let Some(reason) = verdict.refusal() {
         return Err(Error::Unsafe(format!(
             "the store fails verification: {reason}"
         )));
@@ -129,7 +127,10 @@ pub async fn undelete(
     drop(stored);
     let deletion = deletions.iter().find(|deletion| wanted(deletion));
     let deletion = deletion.ok_or_else(|| unknown_deletion(&request.name, &state))?;
-    let name = new_name(request, deletion)?;
+    let name = match &request.new_name {
+        Some(name) => check_name(name).map_err(Error::setting("as"))?,
+        None => deletion.name.clone(),
+    };
 
     // Finding the blocks takes a request for each, and their protection may be about to end.
     let holds = SourceHolds::new(log, deletion);
@@ -163,7 +164,7 @@ pub async fn undelete(
             log,
             store,
             partition,
-            blocks,
+            patch: patch(&state, partition, blocks),
             record_key,
             now_ms,
         };
@@ -214,6 +215,22 @@ async fn preview(
     if check(&state, deletion, request, &report)? {
         report.outcome = UndeleteOutcome::Unchanged;
     }
+    for (partition, blocks) in deletion.partitions.iter().zip(&blocks) {
+        if let Some(gap) = patch(&state, partition, blocks).unfillable {
+            let reason = too_long(partition.stream.id.0, gap);
+            if request.write && !request.trim_gaps && !is_copied(&state, deletion) {
+                return Err(Error::Precondition(reason));
+            }
+            report.warnings.push(reason);
+        }
+    }
+    if copy::serving(&state).len() > 1 && report.name == deletion.name {
+        report.warnings.push(
+            "PicoMQ nodes cache the stream of a name. Restart any node that does not serve it \
+             afterwards; a new name, given with --as, avoids that"
+                .to_owned(),
+        );
+    }
     Ok((report, blocks))
 }
 
@@ -243,23 +260,6 @@ fn is_same_name(deletion: &Deletion, one: &str, other: &str) -> bool {
         Some(_) => names::canonical(one) == names::canonical(other),
         None => one.strip_prefix('/').unwrap_or(one) == other.strip_prefix('/').unwrap_or(other),
     }
-}
-
-fn new_name(request: &Undelete, deletion: &Deletion) -> Result<String, Error> {
-    let Some(name) = &request.new_name else {
-        return Ok(deletion.name.clone());
-    };
-    let bare = name.strip_prefix('/').unwrap_or(name);
-    let is_odd = |segment: &str| matches!(segment, "" | "." | "..");
-    let is_odd = bare.split('/').any(is_odd)
-        || bare.contains(|c: char| c.is_control() || c.is_whitespace() || "?#%".contains(c));
-    if is_odd || bare.starts_with(['_', '.']) || bare.len() > NAME_BYTES {
-        return Err(Error::setting("as")(format!(
-            "`{}` is not a valid name: use a path such as /orders-restored, of at most {NAME_BYTES} bytes",
-            name.escape_debug()
-        )));
-    }
-    Ok(format!("/{bare}"))
 }
 
 /// Checks that the request can be carried out. Returns whether it already was.
@@ -333,10 +333,7 @@ fn describe(
             DeletedPartition {
                 partition: partition.index,
                 stream: partition.stream.id.0,
-                gaps: offsets::gaps(
-                    whole.clone(),
-                    blocks.iter().map(|block| block.entry.offsets.clone()),
-                ),
+                gaps: patch(state, partition, blocks).gaps,
                 offsets: whole.into(),
                 exact: partition.exact,
             }

@@ -18,6 +18,9 @@ pub struct Undelete {
     /// Restore what is left even if records are missing.
     #[serde(default)]
     pub accept_loss: bool,
+    /// Trim a partition past a gap that is too long to fill.
+    #[serde(default)]
+    pub trim_gaps: bool,
     /// Restore it. Otherwise the request is only checked.
     #[serde(default)]
     pub write: bool,
@@ -30,6 +33,7 @@ impl Undelete {
             name: name.to_owned(),
             new_name: None,
             accept_loss: false,
+            trim_gaps: false,
             write: false,
         }
     }

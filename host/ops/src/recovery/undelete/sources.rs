@@ -5,14 +5,14 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use aedile_runtime::internal::{RecordedParts, recorded_parts};
+use aedile_runtime::internal::{Lineage, RecordedParts, recorded_parts};
 use aedile_state::{ObjectId, ObjectRef, State, StreamId, is_composite};
 use aedile_storage::internal::{IndexEntry, Layout, Source, layout};
 use aedile_storage::{LeftoverKind, Listing, StorageError, Store, object_key};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
-use super::blocks::Block;
-use super::history::{Deletion, Partition};
+use crate::recovery::blocks::Block;
+use crate::recovery::history::{Deletion, Partition};
 use crate::recovery::{CONCURRENCY, Progress, offsets};
 
 const PAGE: usize = 1000;
@@ -80,6 +80,9 @@ impl<'a> Sources<'a> {
             let is_exact = object.size > 0 && !is_composite(object.attributes);
             wanted.insert(object.id.0, is_exact.then_some(object.size));
         }
+        // Another history has overwritten these.
+        let excluded = Lineage::of(self.state).excluded;
+        wanted.retain(|id, _| !excluded.contains(ObjectId(*id)));
         let (mut blocks, opened) = read_blocks(self.store, wanted, stream.id).await?;
 
         let mut ranges = Vec::from_iter(blocks.iter().map(|it| (it.entry.offsets.clone(), 0)));
@@ -118,6 +121,7 @@ impl<'a> Sources<'a> {
         let attributed = self.recorded.values().filter(|(of, _)| of.is_some());
         let attributed = attributed.flat_map(|(_, parts)| parts.iter());
         let attributed: HashSet<ObjectId> = attributed.copied().collect();
+        let excluded = Lineage::of(state).excluded;
         let (mut listing, mut listed, mut found) = (Listing::default(), 0, Vec::new());
         while !listing.is_complete() {
             let page = listing.next(store, PAGE).await?.objects;
@@ -126,7 +130,8 @@ impl<'a> Sources<'a> {
                 .set(format!("looking for parts among {listed} objects"));
             let candidates = Vec::from_iter(page.iter().filter_map(|stored| {
                 let id = ObjectId(stored.id?);
-                let is_known = state.is_live(id) || attributed.contains(&id);
+                let is_known =
+                    state.is_live(id) || attributed.contains(&id) || excluded.contains(id);
                 (!is_known).then(|| (id, Source::from(stored)))
             }));
             let reads =
@@ -173,7 +178,7 @@ async fn read_blocks(
                         entry,
                     }));
                 }
-                Some((_, Layout::Invalid(_))) | None => {}
+                Some((_, Layout::Invalid(_) | Layout::Filler(_))) | None => {}
             }
         }
     }

@@ -1,6 +1,6 @@
-//! Extends and prunes the archive during a term.
+//! Extends, verifies and prunes the archive during a term.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use aedile_clock::BootInstant;
@@ -8,47 +8,58 @@ use aedile_engine::wit::Archive;
 use aedile_log::View;
 use aedile_log::internal::is_routine;
 use aedile_state::codec;
-use aedile_storage::internal::{self as storage, ARCHIVE_PREFIX, Source};
-use aedile_storage::{FileError, StorageError};
+use aedile_storage::internal::{self as storage, ARCHIVE_PREFIX};
+use aedile_storage::{StorageError, Store};
 
-use super::chain::{self, Chain, File};
-use super::file::{self, Header};
+use crate::archive::chain::Chain;
+use crate::archive::continuity::find_fork;
+use crate::archive::head::{Addition, Head};
+use crate::archive::replay::Unusable;
+use crate::archive::{ArchiveError, replay};
 use crate::backend::{Backend, BackendError};
 use crate::guard::Guards;
+use crate::model::heartbeat::ArchiveHealth;
+use crate::model::lineage::Lineage;
+use crate::model::lock;
 
 /// Routine rows are archived once this many wait: about an hour of an idle cluster.
 const ROUTINE_ROWS: usize = 4096;
 /// How long to wait after the store has denied a request.
 const DENIED_PAUSE: Duration = Duration::from_secs(600);
+/// How long to wait after pruning was refused, which can take a replay to find out.
+const PRUNE_PAUSE: Duration = Duration::from_secs(12 * 3600);
 /// The least that pruning keeps.
 const MIN_KEEP: Duration = Duration::from_secs(3600);
 /// The most files that one call deletes.
 const PRUNE_FILES: usize = 200;
+/// The most files that one call reads again, and the most bytes on average.
+const VERIFIED_FILES: usize = 2;
+const VERIFIED_BYTES: u64 = 256 << 10;
 
-/// A term's knowledge of the archive. A call takes it out, so a cancelled call causes a reload.
+/// A term's work on the archive.
 #[derive(Debug, Default)]
-pub(crate) struct ArchiveWriter(Mutex<Progress>);
+pub(crate) struct ArchiveWriter {
+    /// A call takes it out, so a cancelled call causes a reload.
+    progress: Mutex<Progress>,
+    health: Mutex<Option<ArchiveHealth>>,
+}
 
 #[derive(Debug, Default)]
 struct Progress {
-    /// `None` until the archive has been listed, and after a failure.
-    listed: Option<Listed>,
-    current_at: Option<i64>,
-    bytes: u64,
-    problem: Option<String>,
-    prune_problem: Option<String>,
+    /// `None` until the archive has been compared with the database.
+    head: Option<Head>,
+    health: ArchiveHealth,
+    /// The next file of the newest chain to read again.
+    next_verified: usize,
+    /// How far verification is ahead of [`VERIFIED_BYTES`].
+    verified_ahead: u64,
     paused_until: Option<BootInstant>,
+    /// The chain that is known to replace all before it.
+    prunable_before: Option<String>,
+    prune_problem: Option<String>,
+    prune_paused_until: Option<BootInstant>,
     /// Whether the last attempt did not reach the database.
     was_unavailable: bool,
-}
-
-#[derive(Debug)]
-struct Listed {
-    chains: Vec<Chain>,
-    /// The header of the last chain's tip, if that chain can be continued.
-    tip: Option<Header>,
-    /// Whether the tip is known to belong to this log.
-    ours: bool,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -72,38 +83,20 @@ impl From<BackendError> for Failure {
     }
 }
 
-impl From<StorageError> for Failure {
-    fn from(error: StorageError) -> Self {
+impl From<ArchiveError> for Failure {
+    fn from(error: ArchiveError) -> Self {
         match error {
-            StorageError::Denied { .. } => Self::Denied(error.to_string()),
+            ArchiveError::Storage(StorageError::Denied { .. }) => Self::Denied(error.to_string()),
+            ArchiveError::Log(_) => Self::Unavailable(error.to_string()),
             _ => Self::Other(error.to_string()),
         }
     }
-}
-
-impl From<FileError> for Failure {
-    fn from(error: FileError) -> Self {
-        match error {
-            FileError::NotSent => Self::LeaseLost,
-            FileError::Storage(error) => error.into(),
-            _ => Self::Other(error.to_string()),
-        }
-    }
-}
-
-/// What to add to the archive.
-enum Step {
-    Nothing,
-    Segment(u64, Vec<Arc<[u8]>>),
-    Snapshot,
 }
 
 impl ArchiveWriter {
-    fn swap(&self, progress: Progress) -> Progress {
-        std::mem::replace(
-            &mut self.0.lock().unwrap_or_else(PoisonError::into_inner),
-            progress,
-        )
+    /// The result of the last attempt to bring the archive up to date.
+    pub(crate) fn health(&self) -> Option<ArchiveHealth> {
+        lock(&self.health).clone()
     }
 
     /// Brings the archive up to date. A failure of the store is part of the result.
@@ -112,55 +105,31 @@ impl ArchiveWriter {
         guards: &Guards<impl Backend>,
         snapshot: bool,
     ) -> Result<Archive, BackendError> {
-        let mut progress = self.swap(Progress::default());
-        let paused = progress
-            .paused_until
-            .is_some_and(|until| guards.boot() < until);
+        let mut progress = std::mem::take(&mut *lock(&self.progress));
         let mut wrote_snapshot = false;
-        if !paused && !guards.backend.is_dry_run() {
-            let result = progress.write(guards, snapshot).await;
-            let is_unavailable = matches!(result, Err(Failure::Unavailable(_)));
-            let was_unavailable = std::mem::replace(&mut progress.was_unavailable, is_unavailable);
-            match result {
-                Ok(wrote) => {
-                    wrote_snapshot = wrote;
-                    if progress.problem.take().is_some() {
-                        tracing::info!("the metadata is being backed up again");
-                    }
-                }
-                Err(Failure::LeaseLost) => return Err(BackendError::LeaseLost),
-                // A short outage of the database is not a fault of the archive.
-                Err(Failure::Unavailable(_)) if !was_unavailable => progress.listed = None,
-                Err(failure) => {
-                    let denied = matches!(failure, Failure::Denied(_));
-                    progress.paused_until = denied.then(|| guards.boot() + DENIED_PAUSE);
-                    progress.listed = None;
-                    let problem = Some(failure.to_string());
-                    if progress.problem != problem {
-                        tracing::warn!(
-                            "the metadata is not being backed up to {ARCHIVE_PREFIX}: {failure}"
-                        );
-                    }
-                    progress.problem = problem;
-                }
-            }
+        if progress.paused_until <= Some(guards.boot()) && !guards.backend.is_dry_run() {
+            guards.authority()?;
+            let result = guards
+                .read_store(Box::pin(progress.write(guards, snapshot)))
+                .await?;
+            guards.authority()?;
+            wrote_snapshot = matches!(result, Ok(true));
+            progress.record(result.err(), guards.boot());
+            *lock(&self.health) = Some(progress.health.clone());
         }
-        let chain = progress
-            .listed
-            .as_ref()
-            .and_then(|listed| listed.chains.last());
+        let chain = progress.head.as_ref().and_then(|head| head.chains.last());
         let snapshot = chain.and_then(Chain::snapshot);
         let snapshot_bytes = snapshot.map_or(0, |file| file.source.size);
         let archive = Archive {
-            current_at: progress.current_at,
+            current_at: progress.health.current_at,
             snapshot_at: snapshot.map(|file| file.time),
             snapshot_bytes,
             segment_bytes: chain.map_or(0, Chain::bytes) - snapshot_bytes,
-            bytes: progress.bytes,
+            bytes: progress.health.bytes,
             wrote_snapshot,
-            problem: progress.problem.clone(),
+            problem: progress.health.problem.clone(),
         };
-        self.swap(progress);
+        *lock(&self.progress) = progress;
         Ok(archive)
     }
 
@@ -170,21 +139,19 @@ impl ArchiveWriter {
         guards: &Guards<impl Backend>,
         keep: Duration,
     ) -> Result<u32, BackendError> {
-        let mut progress = self.swap(Progress::default());
-        let pruned = match progress.listed.as_mut().filter(|listed| listed.ours) {
-            Some(listed) => listed.prune(guards, keep.max(MIN_KEEP)).await,
-            None => Ok(0),
-        };
+        let mut progress = std::mem::take(&mut *lock(&self.progress));
+        let pruning = Box::pin(progress.prune(guards, keep.max(MIN_KEEP)));
+        let pruned = guards.read_store(pruning).await?;
+        guards.authority()?;
         let problem = pruned.as_ref().err().map(ToString::to_string);
-        if let Some(problem) = problem
-            .as_ref()
-            .filter(|_| problem != progress.prune_problem)
+        if problem != progress.prune_problem
+            && let Some(problem) = &problem
         {
             tracing::warn!("old backups were not deleted: {problem}");
         }
         progress.prune_problem = problem;
-        self.swap(progress);
-        guards.authority().map(|()| pruned.unwrap_or(0))
+        *lock(&self.progress) = progress;
+        Ok(pruned.unwrap_or(0))
     }
 }
 
@@ -196,161 +163,105 @@ impl Progress {
         snapshot: bool,
     ) -> Result<bool, Failure> {
         let backend = &guards.backend;
-        // The view is read after the listing, so that it includes another leader's last segment.
-        let listed = match &mut self.listed {
-            Some(listed) => listed,
-            empty => empty.insert(Listed::read(guards).await?),
+        let continuity = guards.trust.continuity();
+        let is_intact = match self.head {
+            Some(_) => self.verify(backend.store()).await?,
+            None => {
+                let head = self.head.insert(continuity.head(backend).await?);
+                head.is_unchanged(backend.store()).await?
+            }
         };
-        self.bytes = listed.chains.iter().map(Chain::bytes).sum();
-        let newest = listed.chains.iter().rev().find_map(Chain::tip);
-        self.current_at = self.current_at.or(newest.map(|file| file.time));
-        let (time, view) = (backend.time().await?.now.0, backend.fresh().await?);
-        if let Some(reason) = chain::outdated(&listed.chains, &view.state, view.index) {
-            return Err(Failure::Other(format!(
-                "{reason}. Stop PicoMQ and run `aedile restore`, or accept this database with `aedile store confirm`"
-            )));
+        if !is_intact {
+            self.head = None;
+            continuity.forget();
+        }
+        let head = match &mut self.head {
+            Some(head) => head,
+            unknown => unknown.insert(continuity.head(backend).await?),
+        };
+        let archived_at = head.tip.as_ref().map(|tip| tip.time);
+        self.health.current_at = self.health.current_at.or(archived_at);
+        // In this order, a file has no row from after its time.
+        let view = backend.fresh().await?;
+        let time = backend.time().await?.now.0;
+        if let Some(reason) = head.refusal(&view.state) {
+            return Err(Failure::Other(reason));
         }
         // Until PicoMQ has started, there is nothing to restore and the dialect is a guess.
         if view.state.counts().nodes == 0 {
             return Ok(false);
         }
-        let step = if snapshot {
-            Step::Snapshot
-        } else {
-            listed.next_step(backend, &view)
+        let addition = match head.continuable(&view.state, time) {
+            Some(archived) if !snapshot => rows_after(archived, backend, &view),
+            _ => Some(new_chain(backend, &view)),
         };
-        let wrote_snapshot = matches!(step, Step::Snapshot);
-        listed.perform(guards, step, view, time).await?;
-        self.bytes = listed.chains.iter().map(Chain::bytes).sum();
-        self.current_at = Some(time);
+        let wrote_snapshot = matches!(addition, Some(Addition::Snapshot(_)));
+        if let Some(addition) = addition {
+            verify_store(guards, &view).await?;
+            let damage = head.damage.clone();
+            let gate = || backend.authority();
+            head.append(backend.store(), addition, view, time, &gate)
+                .await?;
+            if let Some(damage) = damage {
+                tracing::warn!(
+                    "started a new chain of backups, because the last is damaged: {damage}"
+                );
+            }
+        }
+        self.health.current_at = Some(time);
         Ok(wrote_snapshot)
     }
-}
 
-impl Listed {
-    async fn read(guards: &Guards<impl Backend>) -> Result<Self, Failure> {
-        guards.authority()?;
-        let chains = guards
-            .read_store(Box::pin(chain::list(guards.backend.store())))
-            .await??;
-        let whole = chains
-            .last()
-            .filter(|chain| chain.consecutive().len() == chain.files.len());
-        let tip = match whole.and_then(Chain::tip) {
-            // A segment is small, so all of it is checked.
-            Some(tip) if tip.first > 0 => read(guards, tip, u64::MAX)
-                .await?
-                .and_then(|bytes| Some(file::check(&bytes).ok()?.0)),
-            Some(tip) => read(guards, tip, file::HEADER_BYTES)
-                .await?
-                .and_then(|bytes| Some(file::header(&bytes).ok()?.0)),
-            None => None,
+    /// Lists the newest chain and reads its next files again. Returns whether it is as expected.
+    async fn verify(&mut self, store: &Store) -> Result<bool, ArchiveError> {
+        let Some(head) = &mut self.head else {
+            return Ok(false);
         };
-        Ok(Self {
-            chains,
-            tip,
-            ours: false,
-        })
-    }
-
-    fn next_step(&mut self, backend: &impl Backend, view: &View) -> Step {
-        let now = Header::new(&view.state, 0, view.index, 0);
-        let same_history =
-            |tip: &&Header| (&tip.dialects, tip.generation) == (&now.dialects, now.generation);
-        let Some(tip) = self.tip.as_ref().filter(same_history) else {
-            return Step::Snapshot;
-        };
-        self.ours |= match last_row(backend, tip.last).zip(tip.last_row.as_ref()) {
-            Some((own, archived)) => own == *archived,
-            None => (tip.last, tip.counters) == (now.last, now.counters),
-        };
-        if self.ours && tip.last == view.index {
-            return Step::Nothing;
+        if !head.is_unchanged(store).await? {
+            return Ok(false);
         }
-        let Some(rows) = backend
-            .recent_rows(tip.last + 1, view.index)
-            .filter(|_| self.ours)
-        else {
-            return Step::Snapshot;
-        };
-        let routine = |row: &Arc<[u8]>| {
-            codec::decode_row(view.state.dialect(), row).is_ok_and(|row| row.iter().all(is_routine))
-        };
-        match rows.len() < ROUTINE_ROWS && rows.iter().all(routine) {
-            true => Step::Nothing,
-            false => Step::Segment(tip.last + 1, rows),
+        let files = head.chains.last().map_or(&[][..], |chain| &chain.files);
+        if let (Some(Unusable::Unreadable(_)), Some(snapshot)) = (&head.damage, files.first()) {
+            return Ok(replay::verify(store, snapshot).await?.is_err());
         }
-    }
-
-    async fn perform(
-        &mut self,
-        guards: &Guards<impl Backend>,
-        step: Step,
-        view: Arc<View>,
-        time: i64,
-    ) -> Result<(), Failure> {
-        let (first, rows) = match step {
-            Step::Nothing => return Ok(()),
-            Step::Segment(first, rows) => (first, rows),
-            Step::Snapshot => (0, Vec::new()),
-        };
-        verify_store(guards, &view).await?;
-        let (backend, mut header) = (
-            &guards.backend,
-            Header::new(&view.state, first, view.index, time),
-        );
-        header.last_row = last_row(backend, view.index);
-        let encode = {
-            let header = header.clone();
-            move || match first {
-                0 => file::encode_snapshot(&header, &view.state),
-                _ => file::encode(&header, rows.iter()),
+        self.verified_ahead = self.verified_ahead.saturating_sub(VERIFIED_BYTES);
+        for _ in 0..VERIFIED_FILES.min(files.len()) {
+            if head.tip.is_none() || self.verified_ahead >= VERIFIED_BYTES {
+                break;
             }
-        };
-        let encoded = backend.clock().workers().run(encode).await;
-        let encoded = encoded
-            .map_err(|error| error.to_string())
-            .and_then(|file| file.map_err(|error| error.to_string()));
-        let bytes = encoded.map_err(Failure::Other)?;
-
-        let nonce = crate::model::entropy::nonce(backend.clock());
-        if first == 0 {
-            let last = self
-                .chains
-                .iter()
-                .map(|chain| chain.number)
-                .max()
-                .unwrap_or(0);
-
-            self.chains
-                .push(Chain::new(last.saturating_add(1), header.generation, nonce));
+            let at = self.next_verified % files.len();
+            self.next_verified = at + 1;
+            self.verified_ahead += files[at].source.size;
+            if replay::verify(store, &files[at]).await?.is_err() {
+                return Ok(false);
+            }
         }
-        let chain = self
-            .chains
-            .last_mut()
-            .ok_or_else(|| Failure::Other("no chain".to_owned()))?;
-        let key = storage::archive_key(&chain.name_for(&header, nonce))?;
-        let source = Source {
-            key: key.as_str().to_owned(),
-            version: None,
-            size: bytes.len() as u64,
-        };
-        let gate = || backend.authority();
-        guards
-            .read_store(Box::pin(backend.store().put_file(
-                &key,
-                bytes.into(),
-                &gate,
-            )))
-            .await??;
-        chain.files.push(File {
-            source,
-            first,
-            last: header.last,
-            time,
-        });
-        (self.tip, self.ours) = (Some(header), true);
-        Ok(())
+        Ok(true)
+    }
+
+    /// Notes the result of an attempt, and logs it if it is news.
+    fn record(&mut self, failure: Option<Failure>, now: BootInstant) {
+        if let Some(head) = &self.head {
+            self.health.bytes = head.chains.iter().map(Chain::bytes).sum();
+        }
+        let is_unavailable = matches!(failure, Some(Failure::Unavailable(_)));
+        let was_unavailable = std::mem::replace(&mut self.was_unavailable, is_unavailable);
+        // A short outage of the database is not a fault of the archive.
+        if is_unavailable && !was_unavailable {
+            return;
+        }
+        self.paused_until = matches!(failure, Some(Failure::Denied(_))).then(|| now + DENIED_PAUSE);
+        let problem = failure.map(|failure| failure.to_string());
+        match &problem {
+            _ if problem == self.health.problem => {}
+            Some(problem) => {
+                tracing::warn!(
+                    "the metadata is not being backed up to {ARCHIVE_PREFIX}: {problem}"
+                );
+            }
+            None => tracing::info!("the metadata is being backed up again"),
+        }
+        self.health.problem = problem;
     }
 
     async fn prune(
@@ -359,69 +270,94 @@ impl Listed {
         keep: Duration,
     ) -> Result<u32, Failure> {
         let backend = &guards.backend;
-        let cutoff = backend
-            .now()
-            .await?
-            .0
-            .saturating_sub(i64::try_from(keep.as_millis()).unwrap_or(i64::MAX));
-        // This chain reaches back to the cutoff, so none before it is needed.
-        let covers = |chain: &Chain| chain.snapshot().is_some_and(|file| file.time <= cutoff);
-        let Some(oldest @ 1..) = self.chains.iter().rposition(covers) else {
+        let Some(Head {
+            chains,
+            tip: Some(_),
+            ..
+        }) = &mut self.head
+        else {
             return Ok(0);
         };
-        let snapshot = &self.chains[oldest].files[0];
-        let bytes = read(guards, snapshot, u64::MAX).await?.unwrap_or_default();
-        let checked = backend
-            .clock()
-            .workers()
-            .run(move || file::check(&bytes).map(drop))
-            .await;
-        if let Err(reason) = checked.unwrap_or_else(|error| Err(error.to_string())) {
-            return Err(Failure::Other(format!(
-                "their successor {} is damaged: {reason}",
-                snapshot.source.key
-            )));
+        if self.health.problem.is_some() || self.prune_paused_until > Some(guards.boot()) {
+            return Ok(0);
         }
-        verify_store(guards, &backend.latest()).await?;
-        let (mut pruned, gate) = (0, || backend.authority());
-        for _ in 0..PRUNE_FILES {
-            // The snapshot goes last, so that what remains is still a chain.
-            if let Some(file) = self.chains[0].files.last() {
-                let key = storage::archive_key(&file.source.key[ARCHIVE_PREFIX.len()..])?;
-                guards
-                    .read_store(Box::pin(backend.store().delete_file(&key, &gate)))
-                    .await??;
-                self.chains[0].files.pop();
+        let keep_ms = i64::try_from(keep.as_millis()).unwrap_or(i64::MAX);
+        let cutoff = backend.now().await?.0.saturating_sub(keep_ms);
+        // This chain reaches back to the cutoff, so none before it is needed.
+        let covers = |chain: &Chain| chain.snapshot().is_some_and(|file| file.time <= cutoff);
+        let Some(oldest @ 1..) = chains.iter().rposition(covers) else {
+            return Ok(0);
+        };
+        let view = backend.latest();
+        if self.prunable_before.as_ref() != Some(&chains[oldest].name) {
+            if let Some(reason) = why_needed(backend.store(), chains, oldest, &view).await? {
+                self.prune_paused_until = Some(guards.boot() + PRUNE_PAUSE);
+                return Err(Failure::Other(reason));
             }
-            if self.chains[0].files.is_empty() {
-                self.chains.remove(0);
-                pruned += 1;
-                if pruned as usize == oldest {
-                    break;
-                }
-            }
+            self.prunable_before = Some(chains[oldest].name.clone());
         }
-        Ok(pruned)
+        verify_store(guards, &view).await?;
+        Ok(delete_chains(backend, chains, oldest).await?)
     }
 }
 
-fn last_row(backend: &impl Backend, index: u64) -> Option<String> {
-    Some(file::row_digest(
-        backend.recent_rows(index, index)?.first()?,
-    ))
+/// The segment with the rows after `archived`, or a snapshot if those are gone. `None` if they can wait.
+fn rows_after(archived: u64, backend: &impl Backend, view: &View) -> Option<Addition> {
+    if archived == view.index {
+        return None;
+    }
+    let Some(rows) = backend.recent_rows(archived + 1, view.index) else {
+        return Some(new_chain(backend, view));
+    };
+    let routine = |row: &Arc<[u8]>| {
+        codec::decode_row(view.state.dialect(), row).is_ok_and(|row| row.iter().all(is_routine))
+    };
+    (rows.len() >= ROUTINE_ROWS || !rows.iter().all(routine)).then_some(Addition::Segment(rows))
 }
 
-async fn read(
-    guards: &Guards<impl Backend>,
-    file: &File,
-    limit: u64,
-) -> Result<Option<bytes::Bytes>, Failure> {
-    let read = storage::read(
-        guards.backend.store(),
-        &file.source,
-        0..file.source.size.min(limit),
-    );
-    Ok(guards.read_store(Box::pin(read)).await??)
+fn new_chain(backend: &impl Backend, view: &View) -> Addition {
+    let last_row = backend.recent_rows(view.index, view.index);
+    Addition::Snapshot(last_row.and_then(|mut rows| rows.pop()))
+}
+
+/// Why the chains before the one at `oldest` must stay, if they must.
+async fn why_needed(
+    store: &Store,
+    chains: &[Chain],
+    oldest: usize,
+    view: &View,
+) -> Result<Option<String>, ArchiveError> {
+    if let Err(reason) = replay::verify(store, &chains[oldest].files[0]).await? {
+        return Ok(Some(format!("their successor is damaged: {reason}")));
+    }
+    let fork = find_fork(store, chains, &Lineage::of(&view.state)).await?;
+    Ok(fork.map(|fork| format!("{fork}; see `aedile check`")))
+}
+
+/// Deletes up to [`PRUNE_FILES`] of the first `count` chains. Returns how many chains are gone.
+async fn delete_chains(
+    backend: &impl Backend,
+    chains: &mut Vec<Chain>,
+    count: usize,
+) -> Result<u32, ArchiveError> {
+    let mut pruned = 0;
+    let gate = || backend.authority();
+    for _ in 0..PRUNE_FILES {
+        // The snapshot goes last, so that what remains is still a chain.
+        if let Some(file) = chains[0].files.last() {
+            let key = storage::archive_key(&file.source.key[ARCHIVE_PREFIX.len()..])?;
+            backend.store().delete_file(&key, &gate).await?;
+            chains[0].files.pop();
+        }
+        if chains[0].files.is_empty() {
+            chains.remove(0);
+            pruned += 1;
+            if pruned as usize == count {
+                break;
+            }
+        }
+    }
+    Ok(pruned)
 }
 
 async fn verify_store(guards: &Guards<impl Backend>, view: &View) -> Result<(), Failure> {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use aedile_log::internal::Rows;
 use aedile_log::{LogError, Reader, View};
 use aedile_state::{ObjectId, State};
 use aedile_storage::TRIAL_IDS;
@@ -10,10 +11,10 @@ use async_trait::async_trait;
 
 use super::StoreVerdict;
 use super::evidence::Inspector;
-use super::record::{Confirmation, Record};
 use super::verdict::Evidence;
 use crate::backend::{Catalog, Sizes};
 use crate::model::error::RuntimeError;
+use crate::model::store_record::{Confirmation, Record};
 
 /// Evidence that is judged once the listing has ended.
 pub(in crate::guard) struct StoreAudit {
@@ -65,6 +66,10 @@ struct Pinned<'a>(&'a Reader, &'a View);
 
 #[async_trait]
 impl Catalog for Pinned<'_> {
+    async fn rows(&self, first: u64, last: u64) -> Result<Rows, LogError> {
+        Catalog::rows(self.0, first, last).await
+    }
+
     async fn current(&self) -> Result<Arc<View>, LogError> {
         Ok(Arc::new(self.1.clone()))
     }

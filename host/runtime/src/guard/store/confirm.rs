@@ -4,17 +4,21 @@ use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 
 use aedile_log::Log;
-use aedile_state::{ObjectId, State};
+use aedile_state::{Command, ObjectId, State};
 use aedile_storage::TRIAL_IDS;
-use aedile_storage::{Listing, Store};
+use aedile_storage::{Listing, StorageError, Store};
 use serde::Serialize;
 
 use super::evidence::storage_error;
-use super::record::{Confirmation, Record};
 use super::verdict::{Evidence, Finding, sizes_contradict};
-use crate::backend::stored_size;
+use crate::archive::ArchiveError;
+use crate::archive::chain::Chain;
+use crate::archive::head::Head;
+use crate::backend::{Tailed, stored_size};
 use crate::guard::decision::record_decision;
 use crate::model::error::RuntimeError;
+use crate::model::lineage::{Abandoned, Lineage};
+use crate::model::store_record::{Confirmation, Record};
 
 /// Keys listed per request.
 const PAGE: usize = 1000;
@@ -52,7 +56,8 @@ pub struct StoreConfirmation {
 
 /// Record that `store` belongs to the database behind `log`. Lists the whole
 /// store, and accepts the missing objects and unissued ids that it has now. Any
-/// that appear later count against the store again.
+/// that appear later count against the store again. An archived history that the
+/// database does not continue is given up.
 ///
 /// # Errors
 /// [`RuntimeError::Storage`] if the store cannot be listed, or if its objects have
@@ -98,6 +103,7 @@ pub async fn confirm_store(
         unissued_until_ms: unissued.values().copied().max().unwrap_or(0),
         lost: lost_ranges(&live),
     });
+    supersede_archive(log, store, &after.state, inventory.last_write).await?;
     record_decision(log, record.replace()).await?;
     let present = live.iter().filter(|(_, present)| *present).count();
     Ok(StoreConfirmation {
@@ -108,6 +114,42 @@ pub async fn confirm_store(
     })
 }
 
+/// Records that this database's history replaces the archived one, and ends a pending restore.
+async fn supersede_archive(
+    log: &Log,
+    store: &Store,
+    state: &State,
+    last_write: i64,
+) -> Result<(), RuntimeError> {
+    let head = match Head::read(store, &Tailed(log.clone(), CATCH_UP)).await {
+        Ok(head) => head,
+        Err(ArchiveError::Storage(StorageError::Denied { .. })) => Head::default(),
+        Err(ArchiveError::Log(error)) => return Err(RuntimeError::Log(error)),
+        Err(error) => return Err(RuntimeError::Storage(error.to_string())),
+    };
+    let mut lineage = Lineage::of(state);
+    if head.refusal(state).is_some() {
+        lineage.excluded.abandoned = Some(Abandoned {
+            first_object: state.next_object_id().0,
+            until: last_write,
+        });
+    }
+    lineage.supersedes = head.chains.last().map(Chain::end);
+    lineage.restored_epochs = None;
+    if lineage == Lineage::of(state) {
+        return Ok(());
+    }
+    let key = Lineage::KEY.to_owned();
+    record_decision(
+        log,
+        Command::PutKv {
+            key,
+            value: lineage.encode(),
+        },
+    )
+    .await
+}
+
 /// A full listing, compared with the catalog.
 #[derive(Default)]
 struct Inventory {
@@ -115,6 +157,8 @@ struct Inventory {
     compared: BTreeMap<ObjectId, bool>,
     /// With the time at which each was written.
     unissued: BTreeMap<ObjectId, i64>,
+    /// When the newest key of any kind was written.
+    last_write: i64,
 }
 
 impl Inventory {
@@ -124,6 +168,7 @@ impl Inventory {
         while !listing.is_complete() {
             let page = listing.next(store, PAGE).await;
             for object in page.map_err(|error| storage_error(&error))?.objects {
+                inventory.last_write = inventory.last_write.max(object.modified.0);
                 let Some(id) = object.id.map(ObjectId) else {
                     continue;
                 };

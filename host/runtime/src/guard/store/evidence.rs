@@ -6,11 +6,12 @@ use aedile_state::{ObjectId, Operation, State, is_composite};
 use aedile_storage::TRIAL_IDS;
 use aedile_storage::{Composite, StorageError, Store, Stored};
 
-use super::record::{Confirmation, Record};
 use super::verdict::{Evidence, Finding, OLDEST, Recorded, judge_store};
 use crate::backend::{Catalog, stored_size};
 use crate::guard::READ_CONCURRENCY;
 use crate::model::error::RuntimeError;
+use crate::model::lineage::is_pending;
+use crate::model::store_record::{Confirmation, Record};
 
 /// Objects sampled across the catalog, or across the destroyed queue.
 const SAMPLE: usize = 16;
@@ -98,6 +99,7 @@ impl Inspector<'_> {
             recorded,
             attested,
             concurrent_cleaner: !state.dialect().is_prerelease(),
+            pending: self.catalog.is_some() && is_pending(state),
             present: live.found.len(),
             missing: live.absent,
             unreadable: live.failed.iter().map(|(id, _)| *id).collect(),

@@ -6,13 +6,13 @@
 //! elsewhere.
 //!
 //! `evidence` observes the store with a bounded number of requests, `verdict`
-//! decides, `trust` applies the decision during a term, and `record` is what the
-//! database remembers. `confirm` lets an operator accept a restore or migration.
+//! decides, `trust` applies the decision during a term, and `continuity` adds what
+//! the archive shows. `confirm` lets an operator accept a restore or migration.
 
 mod audit;
 mod confirm;
+mod continuity;
 mod evidence;
-pub(crate) mod record;
 mod trust;
 mod verdict;
 #[cfg(test)]
@@ -29,6 +29,7 @@ pub(crate) use trust::StoreTrust;
 
 use self::evidence::Inspector;
 use self::verdict::{Evidence, Finding, judge_store};
+use crate::archive::head::Head;
 use crate::backend::{Catalog, Tailed};
 use crate::model::error::RuntimeError;
 use crate::model::options::RuntimeOptions;
@@ -58,6 +59,13 @@ impl StoreVerdict {
         }
     }
 
+    fn of_objects(evidence: Evidence) -> Self {
+        Self::of(&Evidence {
+            pending: false,
+            ..evidence
+        })
+    }
+
     fn of(evidence: &Evidence) -> Self {
         let finding = judge_store(evidence);
         let text = finding.describe(evidence);
@@ -72,8 +80,8 @@ impl StoreVerdict {
 }
 
 /// Decide whether `store` belongs to the database behind `log`, as a leader does
-/// before it deletes. Needs no lease and writes nothing. The number of requests
-/// does not depend on the size of the store.
+/// before it deletes. Needs no lease and writes nothing. It samples the objects,
+/// and reads the newest chain of the archive.
 ///
 /// # Errors
 /// [`RuntimeError::Storage`] or [`RuntimeError::Log`] if that side cannot be read.
@@ -84,6 +92,35 @@ pub async fn verify_store(
 ) -> Result<StoreVerdict, RuntimeError> {
     let catalog = Tailed(log.clone(), options.catch_up);
     verify(&catalog, &log.view(), store, options.confirm_empty_store).await
+}
+
+/// [`verify_store`] by the objects alone, with a bounded number of requests. It says whether this
+/// is the right store, but not whether the database may change it.
+///
+/// # Errors
+/// As [`verify_store`].
+pub async fn verify_objects(
+    log: &Log,
+    store: &Store,
+    options: &RuntimeOptions,
+) -> Result<StoreVerdict, RuntimeError> {
+    let catalog = Tailed(log.clone(), options.catch_up);
+    let evidence = gather(&catalog, &log.view(), store, options.confirm_empty_store).await?;
+    Ok(StoreVerdict::of_objects(evidence))
+}
+
+/// [`verify_objects`] over a read-only connection, starting from a `view` of it.
+///
+/// # Errors
+/// As [`verify_store`].
+pub async fn verify_objects_with_reader(
+    reader: &Reader,
+    view: &View,
+    store: &Store,
+    options: &RuntimeOptions,
+) -> Result<StoreVerdict, RuntimeError> {
+    let evidence = gather(reader, view, store, options.confirm_empty_store).await?;
+    Ok(StoreVerdict::of_objects(evidence))
 }
 
 /// [`verify_store`] over a read-only connection, starting from a `view` of it.
@@ -99,13 +136,26 @@ pub async fn verify_store_with_reader(
     verify(reader, view, store, options.confirm_empty_store).await
 }
 
+async fn verify(
+    catalog: &dyn Catalog,
+    view: &View,
+    store: &Store,
+    attested: bool,
+) -> Result<StoreVerdict, RuntimeError> {
+    let mut evidence = gather(catalog, view, store, attested).await?;
+    // An archive that cannot be read is no evidence against the database.
+    let head = Head::read(store, catalog).await.unwrap_or_default();
+    evidence.divergence = head.refusal(&view.state);
+    Ok(StoreVerdict::of(&evidence))
+}
+
 #[inline(never)]
-fn verify<'a>(
+fn gather<'a>(
     catalog: &'a dyn Catalog,
     view: &'a View,
     store: &'a Store,
     attested: bool,
-) -> BoxFuture<'a, Result<StoreVerdict, RuntimeError>> {
+) -> BoxFuture<'a, Result<Evidence, RuntimeError>> {
     Box::pin(async move {
         let inspector = Inspector {
             store,
@@ -114,6 +164,6 @@ fn verify<'a>(
             suspects: &[],
             candidates: &[],
         };
-        Ok(StoreVerdict::of(&inspector.gather(&view.state).await?))
+        inspector.gather(&view.state).await
     })
 }

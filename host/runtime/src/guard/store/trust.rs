@@ -1,20 +1,22 @@
 //! Applies the store verdict to the deletes of one term.
 
 use std::collections::HashSet;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use aedile_clock::{BootInstant, Mutant, mutant};
 use aedile_state::{Command, ObjectId, State};
 
 use super::StoreVerdict;
+use super::continuity::Continuity;
 use super::evidence::{Inspector, deletable};
-use super::record::Record;
 use super::verdict::{Evidence, Finding, judge_store};
+use crate::archive::ArchiveError;
 use crate::backend::{Backend, BackendError};
 use crate::guard::term;
 use crate::model::error::chain;
 use crate::model::lock;
+use crate::model::store_record::Record;
 
 /// How long a verdict is used before the store is inspected again.
 const VALIDITY: Duration = Duration::from_secs(30);
@@ -23,6 +25,7 @@ const VALIDITY: Duration = Duration::from_secs(30);
 #[derive(Debug)]
 pub(crate) struct StoreTrust {
     confirmed: bool,
+    continuity: Arc<Continuity>,
     inner: Mutex<Inner>,
 }
 
@@ -42,13 +45,22 @@ impl StoreTrust {
     pub(crate) fn new(confirmed: bool) -> Self {
         Self {
             confirmed,
+            continuity: Arc::default(),
             inner: Mutex::default(),
         }
     }
 
-    /// Whether the node was started with `--confirm-empty-store`.
-    pub(crate) fn confirmed(&self) -> bool {
-        self.confirmed
+    /// A verdict of its own for a dry run within this term, which shares the replay of the archive.
+    pub(crate) fn for_dry_run(&self) -> Self {
+        Self {
+            continuity: self.continuity.clone(),
+            ..Self::new(self.confirmed)
+        }
+    }
+
+    /// The comparison of the database with the archive.
+    pub(crate) fn continuity(&self) -> &Continuity {
+        &self.continuity
     }
 
     /// Why the latest verdict refused the store, if it did.
@@ -113,8 +125,17 @@ impl StoreTrust {
             suspects: &suspects,
             candidates,
         };
-        let evidence = term::until_end(backend, Box::pin(inspector.gather(state))).await?;
-        evidence.map_err(|error| BackendError::Unavailable(chain(&error)))
+        let both =
+            futures_util::future::join(inspector.gather(state), self.continuity.refresh(backend));
+        let (evidence, compared) = term::until_end(backend, Box::pin(both)).await?;
+        let mut evidence = evidence.map_err(|error| BackendError::Unavailable(chain(&error)))?;
+        match compared {
+            Ok(()) => {}
+            Err(ArchiveError::Log(error)) => return Err(BackendError::Unavailable(chain(&error))),
+            Err(error) => tracing::debug!(%error, "verifying the store without its archive"),
+        }
+        evidence.divergence = self.continuity.refusal(&backend.latest().state);
+        Ok(evidence)
     }
 
     /// Why Aedile's own files may not be written to the store, if they may not. This leaves the
@@ -137,7 +158,12 @@ impl StoreTrust {
         let evidence = self.inspect_store(backend, &view.state, &[]).await?;
         // A pass that has nothing to delete does not need the objects.
         let idle = deletable(&view.state).next().is_none();
-        if idle && judge_store(&evidence) == Finding::MostlyMissing {
+        if idle
+            && matches!(
+                judge_store(&evidence),
+                Finding::MostlyMissing | Finding::Pending
+            )
+        {
             return Ok(false);
         }
         Ok(self.update(&evidence, backend.clock().boot()).is_err())

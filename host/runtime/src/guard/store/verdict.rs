@@ -5,19 +5,12 @@ use std::collections::BTreeMap;
 use aedile_state::{ObjectId, State};
 use aedile_storage::object_key;
 
+use crate::model::lineage::PENDING;
+pub(super) use crate::model::store_record::Recorded;
+
 /// If this many of the oldest objects all differ, a second cluster that also
 /// counts from 0 has overwritten them.
 pub(super) const OLDEST: usize = 8;
-
-/// What the database has recorded about its store.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) enum Recorded {
-    #[default]
-    Nothing,
-    ThisStore,
-    /// The locations in the record.
-    OtherStore(String),
-}
 
 /// Observations of a store, compared with the catalog.
 #[derive(Clone, Debug, Default)]
@@ -45,6 +38,10 @@ pub(super) struct Evidence {
     pub(super) attested: bool,
     /// Whether PicoMQ's own cleaner runs alongside Aedile's.
     pub(super) concurrent_cleaner: bool,
+    /// Why the database does not continue the store's archive.
+    pub(super) divergence: Option<String>,
+    /// Whether the database was restored and is not known to be in use.
+    pub(super) pending: bool,
 }
 
 /// What the evidence shows.
@@ -59,11 +56,16 @@ pub(super) enum Finding {
     UnissuedId(ObjectId),
     MostlyMissing,
     OtherLocation,
+    Diverged,
+    Pending,
 }
 
 /// Decide whose store it is. Contrary evidence comes first: a clone of the
 /// database inherits the record and any confirmation.
 pub(super) fn judge_store(evidence: &Evidence) -> Finding {
+    if evidence.divergence.is_some() {
+        return Finding::Diverged;
+    }
     if sizes_contradict(&evidence.compared) {
         return Finding::WrongSizes;
     }
@@ -72,6 +74,9 @@ pub(super) fn judge_store(evidence: &Evidence) -> Finding {
     }
     if evidence.missing.len() > evidence.present {
         return Finding::MostlyMissing;
+    }
+    if evidence.pending {
+        return Finding::Pending;
     }
     let recorded = match evidence.recorded {
         Recorded::OtherStore(_) => return Finding::OtherLocation,
@@ -164,6 +169,8 @@ impl Finding {
                  directory, correct --storage; otherwise run `aedile store confirm`, or start \
                  once with --confirm-empty-store"
                 .to_owned(),
+            Self::Diverged => evidence.divergence.clone().unwrap_or_default(),
+            Self::Pending => PENDING.to_owned(),
             Self::WrongSizes => {
                 let differing = evidence.differing();
                 format!(

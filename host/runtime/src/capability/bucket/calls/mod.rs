@@ -317,7 +317,12 @@ impl<B: Backend> Bucket<B> {
     }
 
     fn check_store(&self, key: &FileKey) -> Result<()> {
-        match self.guards.trust.refusal() {
+        let trust = &self.guards.trust;
+        let view = self.guards.backend.latest();
+        match trust
+            .refusal()
+            .or_else(|| trust.continuity().refusal(&view.state))
+        {
             Some(reason) => fail(
                 ErrorKind::Unavailable,
                 format!(

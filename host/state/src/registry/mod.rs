@@ -9,13 +9,12 @@
 //! | `log/partition/<topic id>/<index>`, `log/group/<name in hex>` | version 1, stream id, ... |
 //! | `idx/sid/<stream id>` | the key that names the stream |
 
+pub mod records;
+
 use std::collections::{BTreeMap, BTreeSet};
 
+use self::records::{NEWEST_TOPIC_VERSION, STREAM_VERSION, topic_key};
 use crate::{State, StreamId};
-
-/// The newest known versions of a topic record and of a record that names a stream.
-const NEWEST_TOPIC: u8 = 3;
-const NEWEST_STREAM: u8 = 1;
 
 /// The key prefixes that PicoMQ itself uses.
 pub const PICOMQ_PREFIXES: &[&str] = &[
@@ -53,7 +52,7 @@ impl Registry {
                 Some((id, name)) => {
                     topics.insert(format!("log/partition/{id:032x}"), registry.canonical(name));
                 }
-                None => registry.unreadable_record(key, value, NEWEST_TOPIC),
+                None => registry.unreadable_record(key, value, NEWEST_TOPIC_VERSION),
             }
         }
         for (key, value) in state.kv_scan("/", None).chain(state.kv_scan("log/", None)) {
@@ -69,7 +68,7 @@ impl Registry {
             };
             match stream(value) {
                 Some(id) => drop(registry.names.entry(id).or_default().insert(name)),
-                None => registry.unreadable_record(key, value, NEWEST_STREAM),
+                None => registry.unreadable_record(key, value, STREAM_VERSION),
             }
         }
         for (key, _) in state.kv_scan("idx/sid/", None) {
@@ -190,25 +189,18 @@ impl Registry {
     }
 }
 
-fn topic_key(name: &str) -> String {
-    let name = name.strip_prefix('/').unwrap_or(name);
-    format!("topic/{}", name.replace('/', "."))
-}
-
+/// The stream in a record of a known version.
 fn stream(value: &[u8]) -> Option<StreamId> {
-    let [NEWEST_STREAM, rest @ ..] = value else {
-        return None;
-    };
-    Some(StreamId(u64::from_be_bytes(*rest.first_chunk()?)))
+    match value {
+        [STREAM_VERSION, ..] => records::stream_of(value),
+        _ => None,
+    }
 }
 
-/// A topic's id and name.
+/// The id and the name in a topic record of a known version.
 fn topic(value: &[u8]) -> Option<(u128, &str)> {
-    let [1..=NEWEST_TOPIC, rest @ ..] = value else {
-        return None;
-    };
-    let (id, rest) = rest.split_first_chunk()?;
-    let (length, rest) = rest.split_first_chunk()?;
-    let name = rest.get(..u32::from_be_bytes(*length) as usize)?;
-    Some((u128::from_be_bytes(*id), str::from_utf8(name).ok()?))
+    match value {
+        [1..=NEWEST_TOPIC_VERSION, ..] => records::topic_of(value),
+        _ => None,
+    }
 }

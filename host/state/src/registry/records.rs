@@ -1,22 +1,25 @@
-//! Writes the records with which PicoMQ names its streams. All numbers are big-endian.
+//! Reads and writes the records with which PicoMQ names its streams. All numbers are big-endian.
 //!
 //! Up to `kafka`, the key is the name. Later, a topic record leads to one record per partition.
 //! Both kinds have the same expiry fields after their content type.
 
-use aedile_state::{Dialect, State, StreamId};
+use crate::{Dialect, State, StreamId};
 
 /// Keys with their values.
-pub(super) type Records = Vec<(String, Vec<u8>)>;
+pub type Records = Vec<(String, Vec<u8>)>;
 
-const STREAM_VERSION: u8 = 1;
-const NEWEST_TOPIC_VERSION: u8 = 3;
+pub(super) const STREAM_VERSION: u8 = 1;
+pub(super) const NEWEST_TOPIC_VERSION: u8 = 3;
 const CONTENT_TYPE: &str = "application/octet-stream";
 /// Before topics, the Pico protocol appends only to streams of this type.
 const PICO_TYPE: &str = "application/x-picomq";
 /// The optional TTL and expiry: a flag and eight bytes each.
 const EXPIRY_BYTES: usize = 18;
 
-pub(super) const PARTITION_PREFIX: &str = "log/partition/";
+/// The start of a partition record's key.
+pub const PARTITION_PREFIX: &str = "log/partition/";
+/// The start of the name that a restore gives to a stream whose own is unknown.
+pub const RECOVERED_PREFIX: &str = "/recovered/";
 
 fn text(text: &str) -> Vec<u8> {
     [&(text.len() as u32).to_be_bytes(), text.as_bytes()].concat()
@@ -36,14 +39,14 @@ fn optional_at(record: &[u8], at: usize) -> Option<Option<i64>> {
 }
 
 /// The stream in a name or partition record of any version.
-pub(super) fn stream_of(record: &[u8]) -> Option<StreamId> {
+pub fn stream_of(record: &[u8]) -> Option<StreamId> {
     Some(StreamId(u64::from_be_bytes(
         *record.get(1..)?.first_chunk()?,
     )))
 }
 
 /// The id and the name in a topic record of any version.
-pub(super) fn topic_of(record: &[u8]) -> Option<(u128, &str)> {
+pub fn topic_of(record: &[u8]) -> Option<(u128, &str)> {
     Some((
         u128::from_be_bytes(*record.get(1..)?.first_chunk()?),
         text_at(record, 17)?.0,
@@ -51,29 +54,98 @@ pub(super) fn topic_of(record: &[u8]) -> Option<(u128, &str)> {
 }
 
 /// The number of partitions in a topic record of any version.
-pub(super) fn partition_count(record: &[u8]) -> Option<u32> {
+pub fn partition_count(record: &[u8]) -> Option<u32> {
     let (_, at) = text_at(record, 17)?;
     Some(u32::from_be_bytes(*record.get(at..)?.first_chunk()?))
 }
 
 /// The topic and the partition in a partition's key.
-pub(super) fn partition_of(key: &str) -> Option<(u128, u32)> {
+pub fn partition_of(key: &str) -> Option<(u128, u32)> {
     let (topic, index) = key.strip_prefix(PARTITION_PREFIX)?.split_once('/')?;
     Some((u128::from_str_radix(topic, 16).ok()?, index.parse().ok()?))
 }
 
 /// A topic's name as keys spell it.
-pub(super) fn canonical(name: &str) -> String {
+pub fn canonical(name: &str) -> String {
     name.strip_prefix('/').unwrap_or(name).replace('/', ".")
 }
 
+pub(super) fn topic_key(name: &str) -> String {
+    format!("topic/{}", canonical(name))
+}
+
+/// Whether a name record's stream has the Pico protocol's own record format, as before PicoMQ 0.1.1.
+pub fn has_envelopes(record: &[u8]) -> bool {
+    text_at(record, 9).is_some_and(|(content_type, _)| content_type.starts_with(PICO_TYPE))
+}
+
+/// The records that lead from a name to its streams; the one that makes it visible is last.
+pub fn records_of(state: &State, name: &str) -> Records {
+    let mut keys = Vec::new();
+    let mut add_stream = |key: &str, record: &[u8]| {
+        keys.extend(stream_of(record).map(index_key));
+        keys.push(key.to_owned());
+    };
+    if let Some((id, _)) = state.kv_get(&topic_key(name)).and_then(topic_of) {
+        for (key, record) in state.kv_scan(&format!("{PARTITION_PREFIX}{id:032x}/"), None) {
+            add_stream(key, record);
+        }
+        keys.extend([format!("topic-id/{id:032x}"), topic_key(name)]);
+    } else if let Some(record) = state.kv_get(name) {
+        add_stream(name, record);
+        let aliases = state
+            .kv_scan("idx/extid/", None)
+            .chain(state.kv_scan("idx/topic/", None));
+        let aliases = aliases.filter(|(_, target)| *target == name.as_bytes());
+        keys.splice(..0, aliases.map(|(key, _)| key.to_owned()));
+    }
+    let with_value = |key: String| Some((key.clone(), state.kv_get(&key)?.to_vec()));
+    keys.into_iter().filter_map(with_value).collect()
+}
+
+/// The [records of a name](records_of), changed to another name and optionally another content type.
+pub fn renamed(
+    mut records: Records,
+    name: &str,
+    content_type: Option<&str>,
+) -> Result<Records, String> {
+    let (key, record) = records.pop().unwrap_or_default();
+    let replace = |record: &[u8], at: usize, new: Option<&str>| {
+        let (old, end) = text_at(record, at).ok_or_else(|| unknown(record))?;
+        Ok::<_, String>([&record[..at], &text(new.unwrap_or(old)), &record[end..]].concat())
+    };
+    match (key.starts_with('/'), record.first(), topic_of(&record)) {
+        (true, Some(&STREAM_VERSION), _) => {
+            let content_type = content_type.map(|it| match has_envelopes(&record) {
+                true => format!("{PICO_TYPE}; ct={it}"),
+                false => it.to_owned(),
+            });
+            records
+                .iter_mut()
+                .for_each(|(_, target)| *target = name.into());
+            records.push((
+                name.to_owned(),
+                replace(&record, 9, content_type.as_deref())?,
+            ));
+            Ok(records)
+        }
+        (false, Some(1..=NEWEST_TOPIC_VERSION), Some((id, _))) => {
+            let record = replace(&record, 17, Some(name))?;
+            // The number of partitions precedes the content type.
+            let record = replace(&record, 17 + 4 + name.len() + 4, content_type)?;
+            Ok(topic_records(id, name, record))
+        }
+        _ => Err(unknown(&record)),
+    }
+}
+
 /// The key that leads from a stream to its name or partition.
-pub(super) fn index_key(stream: StreamId) -> String {
+pub fn index_key(stream: StreamId) -> String {
     format!("idx/sid/{stream}")
 }
 
 /// The records that lead to a topic; the one that makes it visible is last.
-pub(super) fn topic_records(id: u128, name: &str, record: Vec<u8>) -> Records {
+pub fn topic_records(id: u128, name: &str, record: Vec<u8>) -> Records {
     let name = canonical(name);
     vec![
         (format!("topic-id/{id:032x}"), name.clone().into_bytes()),
@@ -89,7 +161,7 @@ fn unknown(record: &[u8]) -> String {
 }
 
 /// A name or partition record that leads to another stream.
-pub(super) fn with_stream(record: &[u8], stream: StreamId) -> Result<Vec<u8>, String> {
+pub fn with_stream(record: &[u8], stream: StreamId) -> Result<Vec<u8>, String> {
     match record {
         [STREAM_VERSION, _, _, _, _, _, _, _, _, rest @ ..] => {
             Ok([&[STREAM_VERSION][..], &stream.0.to_be_bytes(), rest].concat())
@@ -99,7 +171,7 @@ pub(super) fn with_stream(record: &[u8], stream: StreamId) -> Result<Vec<u8>, St
 }
 
 /// An unsealed name record whose deadline is after `now`. Also says whether an expiry was removed.
-pub(super) fn revived_name(record: &[u8], now: i64) -> Result<(Vec<u8>, bool), String> {
+pub fn revived_name(record: &[u8], now: i64) -> Result<(Vec<u8>, bool), String> {
     let known = text_at(record, 9).filter(|_| record[0] == STREAM_VERSION);
     // The flag for sealed streams precedes the deadline here, and follows it in a topic.
     let revived = known.and_then(|(_, at)| {
@@ -114,11 +186,7 @@ pub(super) fn revived_name(record: &[u8], now: i64) -> Result<(Vec<u8>, bool), S
 }
 
 /// The same for a topic record, which also gets this name.
-pub(super) fn revived_topic(
-    record: &[u8],
-    name: &str,
-    now: i64,
-) -> Result<(Vec<u8>, bool), String> {
+pub fn revived_topic(record: &[u8], name: &str, now: i64) -> Result<(Vec<u8>, bool), String> {
     let revived = || {
         let (_, rest) =
             text_at(record, 17).filter(|_| (1..=NEWEST_TOPIC_VERSION).contains(&record[0]))?;
@@ -154,7 +222,7 @@ fn revive(
 
 /// The name and topic records whose TTL must start again at `now`. Their deadlines date from the
 /// backup, and PicoMQ deletes a stream as soon as it finds that one has passed.
-pub(super) fn restarted_ttls(state: &State, now: i64) -> Records {
+pub fn restarted_ttls(state: &State, now: i64) -> Records {
     let restart = |(key, record): (&str, &[u8])| {
         let (at, deadline_at) = if key.starts_with('/') {
             let (_, at) = text_at(record, 9).filter(|_| record[0] == STREAM_VERSION)?;
@@ -180,7 +248,7 @@ pub(super) fn restarted_ttls(state: &State, now: i64) -> Records {
 }
 
 /// The records that give a stream a new name, in the layout that the cluster uses.
-pub(super) fn new_name(
+pub fn new_name(
     state: &State,
     name: &str,
     stream: StreamId,
@@ -251,7 +319,7 @@ pub(super) fn new_name(
 
 #[cfg(test)]
 mod tests {
-    use aedile_state::{Command, Registry};
+    use crate::{Command, Registry};
 
     use super::*;
 

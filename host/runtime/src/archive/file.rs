@@ -16,6 +16,8 @@ use aedile_state::{Dialect, State};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
+use crate::model::lineage::Position;
+
 const MAGIC: &[u8; 6] = b"AEDILE";
 const VERSION: &[u8; 2] = b"01";
 /// The header lies within this many bytes.
@@ -49,6 +51,10 @@ pub struct Header {
     pub last_row: Option<String>,
     /// The [`counters`] after that row, against which a replay is checked.
     pub counters: [u64; 4],
+    /// In a snapshot, the end of the chain before it, if the writer found that this state continues
+    /// or supersedes it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub follows: Option<Position>,
 }
 
 impl Header {
@@ -64,6 +70,7 @@ impl Header {
             time,
             last_row: None,
             counters: counters(state),
+            follows: None,
         }
     }
 }

@@ -4,8 +4,6 @@ use aedile_state::{Command, ObjectId, State};
 use aedile_storage::Stored;
 use serde::{Deserialize, Serialize};
 
-use super::verdict::Recorded;
-
 /// In the control range, which no plugin can write.
 pub const KEY: &str = "aedile/store";
 
@@ -14,39 +12,49 @@ pub(crate) fn confirmed_at(state: &State) -> Option<i64> {
     Some(Record::read(state)?.confirmation?.at_ms)
 }
 
+/// What the database has recorded about its store.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Recorded {
+    #[default]
+    Nothing,
+    ThisStore,
+    /// The locations in the record.
+    OtherStore(String),
+}
+
 /// The store last verified or confirmed for this database.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Record {
+pub(crate) struct Record {
     /// The addresses under which nodes reach it.
-    pub(super) locations: Vec<String>,
+    pub(crate) locations: Vec<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) confirmation: Option<Confirmation>,
+    pub(crate) confirmation: Option<Confirmation>,
 }
 
 /// The contradictions that an operator accepted. Later ones are not covered.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Confirmation {
-    pub(super) who: String,
-    pub(super) why: String,
-    pub(super) at_ms: i64,
+pub(crate) struct Confirmation {
+    pub(crate) who: String,
+    pub(crate) why: String,
+    pub(crate) at_ms: i64,
     /// One more than the highest unissued id in the store; 0 if there was none.
-    pub(super) unissued_below: u64,
+    pub(crate) unissued_below: u64,
     /// When the last object with an unissued id was written, by the store's clock.
-    pub(super) unissued_until_ms: i64,
+    pub(crate) unissued_until_ms: i64,
     /// Inclusive id ranges of the live objects that were missing.
-    pub(super) lost: Vec<(u64, u64)>,
+    pub(crate) lost: Vec<(u64, u64)>,
 }
 
 impl Record {
     /// The record in `state`. An unreadable one matches no store.
-    pub(super) fn read(state: &State) -> Option<Self> {
+    pub(crate) fn read(state: &State) -> Option<Self> {
         let value = state.kv_get(KEY)?;
         Some(serde_json::from_slice(value).unwrap_or_default())
     }
 
     /// How the record in `state` relates to `location`, and the confirmation
     /// that applies there.
-    pub(super) fn lookup(state: &State, location: &str) -> (Recorded, Option<Confirmation>) {
+    pub(crate) fn lookup(state: &State, location: &str) -> (Recorded, Option<Confirmation>) {
         let Some(record) = Self::read(state) else {
             return (Recorded::Nothing, None);
         };
@@ -61,7 +69,7 @@ impl Record {
     }
 
     /// The command that records `location` unless a store is recorded already.
-    pub(super) fn first(location: String) -> Command {
+    pub(crate) fn first(location: String) -> Command {
         let record = Self {
             locations: vec![location],
             confirmation: None,
@@ -73,7 +81,7 @@ impl Record {
     }
 
     /// The command that replaces the record with this one.
-    pub(super) fn replace(&self) -> Command {
+    pub(crate) fn replace(&self) -> Command {
         Command::PutKv {
             key: KEY.to_owned(),
             value: self.encode(),
@@ -89,12 +97,12 @@ impl Record {
 impl Confirmation {
     /// Whether this object with an unissued id was already there. After a restore
     /// the ids are issued again, so the id alone does not say.
-    pub(super) fn covers(&self, id: ObjectId, stored: &Stored) -> bool {
+    pub(crate) fn covers(&self, id: ObjectId, stored: &Stored) -> bool {
         id.0 < self.unissued_below && stored.modified.0 <= self.unissued_until_ms
     }
 
     /// The first live object from `id` on that is not known to be lost.
-    pub(super) fn skip_lost(&self, state: &State, mut id: ObjectId) -> Option<ObjectId> {
+    pub(crate) fn skip_lost(&self, state: &State, mut id: ObjectId) -> Option<ObjectId> {
         for &(first, last) in &self.lost {
             if (first..=last).contains(&id.0) {
                 id = state.live_after(Some(ObjectId(last))).next()?;

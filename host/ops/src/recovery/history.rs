@@ -5,7 +5,8 @@
 use std::collections::BTreeMap;
 
 use aedile_log::internal::StoredLog;
-use aedile_runtime::internal::{self as archive, Chain, generation};
+use aedile_runtime::internal::{self as archive, Chain, Step, generation, replay};
+use aedile_state::internal::contradiction;
 use aedile_state::{
     Action, Command, Dialect, Entry, ObjectId, ObjectKind, ObjectRef, State, Stream, StreamId,
     codec,
@@ -13,7 +14,6 @@ use aedile_state::{
 use aedile_storage::Store;
 
 use crate::Error;
-use crate::recovery::archive::{Step, Unusable, replay};
 use crate::recovery::{Progress, names};
 
 /// A stream as it was when it was deleted.
@@ -106,7 +106,7 @@ pub(super) async fn back_to(
 }
 
 /// Replays consecutive chains, and then the database's rows.
-async fn read(
+pub(super) async fn read(
     store: &Store,
     chains: &[Chain],
     log: &StoredLog,
@@ -116,10 +116,13 @@ async fn read(
     let (mut history, mut warnings) = (History::default(), Vec::new());
     for chain in chains {
         progress.set(format!("replaying {}", chain.name));
-        let problem = match replay(store, chain, Some(dialect), |step| history.follow(step)).await?
+        let problem = match replay(store, chain, Some(dialect), &mut |step| {
+            history.follow(step)
+        })
+        .await?
         {
             Ok(replay) => replay.damage,
-            Err(Unusable::Damaged(reason) | Unusable::Dialect(reason)) => Some(reason),
+            Err(reason) => Some(reason.to_string()),
         };
         warnings.extend(problem.map(|reason| {
             format!(
@@ -167,7 +170,7 @@ impl History {
         };
         if self.index > 0
             && generation(earlier) == generation(later)
-            && earlier.first_contradiction(later).is_some()
+            && contradiction(earlier, later).is_some()
         {
             // In another history, the same ids belong to other streams.
             *self = Self::default();

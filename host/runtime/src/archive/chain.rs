@@ -9,6 +9,7 @@ use aedile_storage::internal::{ARCHIVE_PREFIX, Source};
 use aedile_storage::{StorageError, Store, Stored};
 
 use super::file::Header;
+use crate::model::lineage::Position;
 
 const PAGE: usize = 1000;
 
@@ -23,6 +24,19 @@ pub struct File {
     pub last: u64,
     /// When it was written, in Unix milliseconds by the database's clock.
     pub time: i64,
+    /// The same by the store's clock, once a listing has shown it.
+    pub written: Option<i64>,
+}
+
+impl File {
+    /// Describes the gap between the row `last` and this file.
+    pub(super) fn gap_after(&self, last: u64) -> String {
+        format!(
+            "the segment with rows {} to {} is missing",
+            last + 1,
+            self.first - 1
+        )
+    }
 }
 
 /// A snapshot and its segments.
@@ -86,6 +100,31 @@ impl Chain {
         self.consecutive().iter().max_by_key(|file| file.last)
     }
 
+    /// What is missing, going by the names of its files.
+    pub fn gap(&self) -> Option<String> {
+        let Some(tip) = self.tip() else {
+            return Some("its snapshot is missing".to_owned());
+        };
+        Some(
+            self.files
+                .get(self.consecutive().len())?
+                .gap_after(tip.last),
+        )
+    }
+
+    /// How far it reaches, including files after a gap.
+    pub fn end(&self) -> Position {
+        Position {
+            chain: self.name.clone(),
+            row: self.files.iter().map(|file| file.last).max().unwrap_or(0),
+        }
+    }
+
+    /// Whether `position` is in this chain, and nothing has been added after it.
+    pub fn ends_by(&self, position: &Position) -> bool {
+        position.chain == self.name && self.files.iter().all(|file| file.last <= position.row)
+    }
+
     /// The size of its files.
     pub fn bytes(&self) -> u64 {
         self.files.iter().map(|file| file.source.size).sum()
@@ -97,11 +136,25 @@ impl Chain {
 /// # Errors
 /// A request fails.
 pub async fn list(store: &Store) -> Result<Vec<Chain>, StorageError> {
+    list_from(store, None).await
+}
+
+/// Lists the chains from `first` on.
+pub(super) async fn list_from(
+    store: &Store,
+    first: Option<&Chain>,
+) -> Result<Vec<Chain>, StorageError> {
+    let start = first.map(|chain| format!("{ARCHIVE_PREFIX}{}", chain.name));
     let mut all: Vec<Stored> = Vec::new();
     loop {
-        let after = all.last().map(|stored| stored.key.as_str());
+        let after = all
+            .last()
+            .map(|stored| stored.key.as_str())
+            .or(start.as_deref());
         let page = store.list(ARCHIVE_PREFIX, after, PAGE).await?;
-        let complete = page.len() < PAGE;
+        // The archive's other folders sort after the chains, whose names are numbers.
+        let is_past_chains = |last: &Stored| last.key.strip_prefix(ARCHIVE_PREFIX) >= Some("a");
+        let complete = page.len() < PAGE || page.last().is_some_and(is_past_chains);
         all.extend(page);
         if complete {
             return Ok(group(&all));
@@ -112,7 +165,7 @@ pub async fn list(store: &Store) -> Result<Vec<Chain>, StorageError> {
 /// The chains among these keys, oldest first. Other keys are ignored.
 pub fn group(listing: &[Stored]) -> Vec<Chain> {
     let mut chains = BTreeMap::new();
-    for (chain, file) in listing.iter().filter_map(|stored| parse(stored.into())) {
+    for (chain, file) in listing.iter().filter_map(parse) {
         let key = (chain.number, chain.name.clone());
         chains.entry(key).or_insert(chain).files.push(file);
     }
@@ -123,7 +176,8 @@ pub fn group(listing: &[Stored]) -> Vec<Chain> {
     chains
 }
 
-fn parse(source: Source) -> Option<(Chain, File)> {
+fn parse(stored: &Stored) -> Option<(Chain, File)> {
+    let source = Source::from(stored);
     let (name, file) = source.key.strip_prefix(ARCHIVE_PREFIX)?.split_once('/')?;
     let (chain, file): (Vec<_>, Vec<_>) = (name.split('-').collect(), file.split('-').collect());
     let ([number, generation, _], [first, last, time, nonce]) = (&chain[..], &file[..]) else {
@@ -144,24 +198,7 @@ fn parse(source: Source) -> Option<(Chain, File)> {
             first,
             last,
             time,
+            written: Some(stored.modified.0),
         },
     ))
-}
-
-/// Says why a database at `index` is older than the archive, if it is. An operator who has
-/// confirmed the store since has accepted that.
-pub fn outdated(chains: &[Chain], state: &aedile_state::State, index: u64) -> Option<String> {
-    let (chain, tip) = chains
-        .iter()
-        .rev()
-        .find_map(|chain| Some((chain, chain.tip()?)))?;
-    let own = (super::file::generation(state), index);
-    let accepted = crate::guard::confirmed_at(state).is_some_and(|at| at >= tip.time);
-    (own < (chain.generation, tip.last) && !accepted).then(|| {
-        format!(
-            "the archive reaches row {} of generation {}, but the database ends at row {index} of \
-             generation {}",
-            tip.last, chain.generation, own.0
-        )
-    })
 }

@@ -1,0 +1,78 @@
+//! Backs up the metadata on request. No lease is needed, because no two writers use the same key.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use aedile_log::Reader;
+use aedile_log::internal::rows_of_reader;
+use aedile_runtime::RuntimeOptions;
+use aedile_runtime::internal::{Addition, Head, PENDING, is_pending, verify_objects_with_reader};
+use aedile_storage::Store;
+
+use super::{BackupChain, Progress};
+use crate::{Cluster, Error};
+
+impl Cluster {
+    /// Brings the archive up to date, and returns the chain that has the current state. That chain
+    /// is verified in full, and replaced if it is damaged.
+    ///
+    /// # Errors
+    /// The database does not continue the archive or is not the store's, or one of them fails.
+    pub async fn back_up(&self, progress: &Progress) -> Result<BackupChain, Error> {
+        let store = self.store()?;
+        store.check().await?;
+        let reader = self.reader().await?;
+        let result = Box::pin(back_up(&store, &reader, progress)).await;
+        reader.close().await;
+        result
+    }
+}
+
+async fn back_up(
+    store: &Store,
+    reader: &Reader,
+    progress: &Progress,
+) -> Result<BackupChain, Error> {
+    progress.set("replaying the archive");
+    let mut head = Head::of_reader(store, reader).await?;
+    let view = Arc::new(reader.view().await?);
+    let time = reader.database_now().await?.0;
+    // An archive that the database continues identifies a store without live objects.
+    let options = RuntimeOptions {
+        confirm_empty_store: !head.chains.is_empty(),
+        ..RuntimeOptions::default()
+    };
+    let verdict = verify_objects_with_reader(reader, &view, store, &options).await?;
+    let pending = is_pending(&view.state).then_some(PENDING);
+    if let Some(reason) = head
+        .refusal(&view.state)
+        .as_deref()
+        .or(verdict.refusal())
+        .or(pending)
+    {
+        return Err(Error::Unsafe(format!("nothing was backed up: {reason}")));
+    }
+    let nothing = || {
+        Error::Precondition(
+            "there is nothing to back up, because PicoMQ has not used this database".to_owned(),
+        )
+    };
+    if view.state.counts().nodes == 0 {
+        return Err(nothing());
+    }
+    let archived = head.continuable(&view.state, time);
+    if archived != Some(view.index) {
+        progress.set("writing the archive");
+        let first = archived.map_or(view.index, |archived| archived + 1);
+        let rows = rows_of_reader(reader, first, view.index).await?;
+        let has_last = rows.last().is_some_and(|(index, _)| *index == view.index);
+        let mut rows = Vec::from_iter(rows.into_iter().map(|(_, row)| Arc::from(row)));
+        let addition = match archived {
+            Some(archived) if archived + rows.len() as u64 == view.index => Addition::Segment(rows),
+            _ => Addition::Snapshot(rows.pop().filter(|_| has_last)),
+        };
+        head.append(store, addition, view, time, &|| Some(Duration::MAX))
+            .await?;
+    }
+    head.chains.last().map(BackupChain::of).ok_or_else(nothing)
+}

@@ -1,0 +1,359 @@
+//! Finds out whether another history has written to the store, and from when on.
+//!
+//! A PicoMQ node that starts on an empty or outdated database issues stream and object ids again.
+//! Nothing that it stores names its database, so its writes are recognised by their contradictions.
+
+use std::cmp::Ordering;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use aedile_runtime::internal::node_epochs;
+use aedile_state::{NodeId, ObjectId, ObjectRef, Registry, Stream, StreamId, is_composite};
+use aedile_storage::internal::{IndexEntry, Layout, layout};
+use aedile_storage::{StorageError, Store};
+
+use super::base::Origin;
+use super::select::is_deleted;
+use super::streams::format_of;
+use super::survey::{Differences, Survey, is_newer, layouts};
+use super::wal::{Process, Record, Wal};
+use crate::recovery::Progress;
+
+/// Evidence of another history.
+#[derive(Debug)]
+struct Sign {
+    /// When the evidence was written, by the store's clock.
+    time: i64,
+    subject: Subject,
+    /// Whether it rests on timestamps alone, so that an operator can overrule it.
+    is_suspicion: bool,
+    text: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Subject {
+    Process(Process),
+    /// The current version of this object.
+    Object(ObjectId),
+}
+
+/// Where the restored history ends and another begins.
+#[derive(Debug)]
+pub(super) struct Fork {
+    /// The last time at which every write belonged to the restored history.
+    pub(super) cut: i64,
+    /// The first evidence.
+    pub(super) evidence: String,
+    foreign: BTreeSet<Subject>,
+}
+
+impl Fork {
+    /// Whether the other history has written this object's current version.
+    pub(super) fn has_written(&self, id: ObjectId) -> bool {
+        self.foreign.contains(&Subject::Object(id))
+    }
+
+    /// Whether a record belongs to the restored history.
+    pub(super) fn trusts(&self, record: &Record, origin: &Origin) -> bool {
+        !record.process.is_newer_than(&origin.latest)
+            || record.written <= self.cut
+                && !self.foreign.contains(&Subject::Process(record.process))
+    }
+}
+
+/// The records that one process appended to a stream in one stream epoch.
+#[derive(Debug)]
+struct Tenure {
+    process: Process,
+    epoch: i64,
+    began: i64,
+    offsets: Range<u64>,
+}
+
+impl Tenure {
+    /// Whether one history cannot have both this and a tenure of a process that started earlier.
+    fn contradicts(&self, other: &Self) -> bool {
+        match self.epoch.cmp(&other.epoch) {
+            Ordering::Equal => true,
+            Ordering::Greater => self.offsets.start < other.offsets.end,
+            // The stream may have moved to the older process, if that was still running.
+            Ordering::Less => {
+                self.process.node == other.process.node || other.offsets.start < self.offsets.end
+            }
+        }
+    }
+}
+
+/// What is examined for signs of a fork.
+pub(super) struct Inquiry<'a> {
+    pub(super) store: &'a Store,
+    pub(super) origin: &'a Origin,
+    pub(super) survey: &'a Survey,
+    pub(super) wal: &'a Wal,
+    /// How the store differs from the origin's base.
+    pub(super) differences: &'a Differences,
+    pub(super) progress: &'a Progress,
+}
+
+impl Inquiry<'_> {
+    /// `until` is the time up to which the operator vouches for the store.
+    pub(super) async fn find(&self, until: Option<i64>) -> Result<Option<Fork>, StorageError> {
+        let mut signs = self.in_wal();
+        signs.extend(self.in_versions().await?);
+        signs.extend(self.in_old_objects().await?);
+        signs.extend(self.in_new_objects());
+        signs.retain(|sign| !sign.is_suspicion || Some(sign.time) > until);
+        let Some(first) = signs
+            .iter()
+            .min_by_key(|sign| (sign.time, sign.is_suspicion))
+        else {
+            return Ok(None);
+        };
+        let foreign = BTreeSet::from_iter(signs.iter().map(|sign| sign.subject));
+        let has_own_times =
+            self.is_original() || self.wal.objects.iter().any(|it| !it.version.is_current());
+        let mut cut = self.origin.known_until();
+        if has_own_times && self.wal.is_complete_since(&self.origin.latest) {
+            // A starting node uploads objects before it writes to its own log.
+            let own = self
+                .wal
+                .objects
+                .iter()
+                .filter(|it| !foreign.contains(&Subject::Process(it.process)));
+            let writes = own
+                .map(|it| it.version.written)
+                .filter(|time| *time <= first.time);
+            cut = writes.fold(cut, i64::max);
+        }
+        if let Some(until) = until {
+            cut = cut.max(until.min(first.time - 1));
+        }
+        Ok(Some(Fork {
+            cut,
+            evidence: first.text.clone(),
+            foreign,
+        }))
+    }
+
+    /// The processes that are known to have run on another database.
+    fn rivals(&self) -> impl Iterator<Item = Process> {
+        let epochs = self.origin.rivals.iter().flat_map(node_epochs);
+        let processes = epochs.map(|(node, epoch)| Process {
+            node: NodeId(node),
+            epoch,
+        });
+        processes.filter(|process| process.is_newer_than(&self.origin.latest))
+    }
+
+    /// The processes that started after the archive's last file was written. A copy of a store has
+    /// none, because all its files are new.
+    fn restarts(&self) -> Vec<Process> {
+        let written = self
+            .origin
+            .archived
+            .as_ref()
+            .map_or(i64::MAX, |it| it.written);
+        let all = self.wal.processes().into_keys().chain(self.rivals());
+        all.filter(|it| it.is_newer_than(&self.origin.latest) && it.epoch > written)
+            .collect()
+    }
+
+    fn is_original(&self) -> bool {
+        !self.restarts().is_empty()
+    }
+
+    /// Processes that have reused a stream's offsets or epochs.
+    fn in_wal(&self) -> Vec<Sign> {
+        let latest = &self.origin.latest;
+        let starts = self.wal.processes();
+        let sign = |process: Process, is_suspicion, what: &str| Sign {
+            time: starts.get(&process).copied().unwrap_or(process.epoch),
+            subject: Subject::Process(process),
+            is_suspicion,
+            text: format!("node {} {what}", process.node),
+        };
+        let mut signs = Vec::from_iter(
+            self.rivals()
+                .map(|it| sign(it, false, "has registered in the other database")),
+        );
+        let uploads = self.uploads();
+        for (stream, tenures) in self.tenures() {
+            for tenure in tenures.iter().filter(|it| it.process.is_newer_than(latest)) {
+                let repeats = |row: Stream| {
+                    tenure.epoch <= row.epoch || tenure.offsets.start < row.end_offset
+                };
+                let mut earlier = tenures
+                    .iter()
+                    .filter(|it| it.process.epoch < tenure.process.epoch);
+                let is_proven = is_deleted(latest, stream)
+                    || latest.stream(stream).is_some_and(repeats)
+                    || earlier.any(|it| tenure.contradicts(it));
+                let mut uploads = uploads.get(&stream).into_iter().flatten();
+                if is_proven
+                    || uploads.any(|&(time, end)| time < tenure.began && end > tenure.offsets.start)
+                {
+                    let what = format!("has reused the offsets or the epoch of stream {stream}");
+                    signs.push(sign(tenure.process, !is_proven, &what));
+                }
+            }
+        }
+        signs
+    }
+
+    fn tenures(&self) -> BTreeMap<StreamId, Vec<Tenure>> {
+        let mut streams: BTreeMap<StreamId, Vec<Tenure>> = BTreeMap::new();
+        for record in &self.wal.records {
+            let IndexEntry {
+                stream, offsets, ..
+            } = &record.block.entry;
+            let tenures = streams.entry(StreamId(*stream)).or_default();
+            match tenures.last_mut() {
+                Some(last) if (last.process, last.epoch) == (record.process, record.epoch) => {
+                    last.offsets.end = offsets.end
+                }
+                _ => tenures.push(Tenure {
+                    process: record.process,
+                    epoch: record.epoch,
+                    began: record.written,
+                    offsets: offsets.clone(),
+                }),
+            }
+        }
+        streams
+    }
+
+    /// When each stream's unknown blocks were uploaded and where they end, if those times are real.
+    fn uploads(&self) -> BTreeMap<StreamId, Vec<(i64, u64)>> {
+        let mut streams: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        if self.is_original() {
+            for (object, entry) in self.differences.blocks(self.survey) {
+                streams
+                    .entry(StreamId(entry.stream))
+                    .or_default()
+                    .push((object.modified, entry.offsets.end));
+            }
+        }
+        streams
+    }
+
+    /// Ids under which two different objects were uploaded.
+    async fn in_versions(&self) -> Result<Vec<Sign>, StorageError> {
+        let known_until = self.origin.known_until();
+        let mut signs = Vec::new();
+        for &id in self.survey.versions.keys() {
+            let versions = self.survey.versions_since(id, known_until);
+            for later in versions.iter().skip(1) {
+                if !later.equals(self.store, &versions[0]).await?
+                    && !matches!(layout(self.store, &later.source).await?, Layout::Invalid(_))
+                {
+                    signs.push(overwritten(id, later.written));
+                    break;
+                }
+            }
+        }
+        Ok(signs)
+    }
+
+    /// Objects that were written under ids which the restored history had used.
+    async fn in_old_objects(&self) -> Result<Vec<Sign>, StorageError> {
+        let Origin {
+            latest, archived, ..
+        } = self.origin;
+        let is_original = self.is_original();
+        let mut signs = Vec::new();
+        let mut doubtful = Vec::new();
+        for object in &self.survey.objects {
+            let id = object.id;
+            let is_late = archived
+                .as_ref()
+                .is_some_and(|it| object.modified > it.written && !is_newer(&it.history.state, id));
+            let is_committed_late = latest.is_live(id)
+                && archived
+                    .as_ref()
+                    .is_some_and(|it| !it.history.state.is_live(id));
+            if is_late && is_original && !is_committed_late {
+                let text = format!(
+                    "object {id} was written after the last backup, although its id is older"
+                );
+                signs.push(Sign {
+                    is_suspicion: true,
+                    text,
+                    ..overwritten(id, object.modified)
+                });
+            }
+            if is_late && latest.is_live(id) || self.differences.missing.contains(&id) {
+                doubtful.push(object);
+            }
+        }
+        let found = layouts(self.store, &doubtful, self.progress).await?;
+        for (object, (id, layout)) in doubtful.into_iter().zip(found) {
+            let committed = latest.object(id).or_else(|| self.origin.base.object(id));
+            if committed.is_some_and(|it| is_another_object(&it, object.size, &layout)) {
+                signs.push(overwritten(id, object.modified));
+            }
+        }
+        Ok(signs)
+    }
+
+    /// Uploads whose records were appended in a stream epoch that had ended.
+    fn in_new_objects(&self) -> Vec<Sign> {
+        let latest = &self.origin.latest;
+        let restarts = self.restarts();
+        if restarts.is_empty() {
+            return Vec::new();
+        }
+        let registry = Registry::of(latest);
+        let signs =
+            self.differences
+                .last_batches
+                .iter()
+                .filter_map(|(&stream, (object, batch))| {
+                    let row = latest.stream(stream)?;
+                    let appended = format_of(latest, &registry, stream).timestamp(batch);
+                    let follows_restart = |process: &Process| {
+                        // Listings may give whole seconds.
+                        let since_start = process.epoch..object.modified + 1000;
+                        process.node == row.node
+                            && appended.is_some_and(|it| since_start.contains(&it))
+                    };
+                    let is_stale = batch.epoch < row.epoch && batch.offsets.end > row.end_offset
+                        || batch.epoch <= row.epoch && restarts.iter().any(follows_restart);
+                    is_stale.then(|| Sign {
+                        is_suspicion: true,
+                        text: format!(
+                            "object {} has new records of stream {stream} from an old epoch",
+                            object.id
+                        ),
+                        ..overwritten(object.id, object.modified)
+                    })
+                });
+        signs.collect()
+    }
+}
+
+fn overwritten(id: ObjectId, time: i64) -> Sign {
+    Sign {
+        time,
+        subject: Subject::Object(id),
+        is_suspicion: false,
+        text: format!("object {id} was overwritten"),
+    }
+}
+
+/// Whether a valid object is not the one that was committed under its id.
+fn is_another_object(committed: &ObjectRef, size: u64, layout: &Layout) -> bool {
+    match layout {
+        Layout::Invalid(_) => false,
+        Layout::Links(_) => !is_composite(committed.attributes),
+        Layout::Blocks(entries) | Layout::Filler(entries) => {
+            let ends = BTreeSet::from_iter(entries.iter().map(|it| (it.stream, it.offsets.end)));
+            let mut ranges = committed
+                .ranges
+                .iter()
+                .filter(|it| it.start_offset < it.end_offset);
+            is_composite(committed.attributes)
+                || committed.size > 0 && committed.size != size
+                || ranges.any(|range| !ends.contains(&(range.stream.0, range.end_offset)))
+        }
+    }
+}

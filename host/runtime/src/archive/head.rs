@@ -1,0 +1,249 @@
+//! The newest end of the archive: whether a database continues it, and adding files to it.
+
+use std::sync::Arc;
+
+use aedile_log::{Reader, View};
+use aedile_state::State;
+use aedile_storage::internal::{self as storage, Source};
+use aedile_storage::{Gate, Store};
+use futures_util::future::BoxFuture;
+
+use super::chain::{self, Chain, File};
+use super::continuity::{History, Relation, supersedes};
+use super::file::{self, Header};
+use super::replay::{self, Replay, Unusable};
+use super::{ArchiveError, compute};
+use crate::backend::Catalog;
+use crate::model::entropy::nonce;
+
+/// How far a chain's times may be ahead of the database's clock.
+const CLOCK_SKEW_MS: i64 = 15 * 60_000;
+/// A snapshot that the store refuses to serve is not replaced sooner, because the next would
+/// probably be refused too.
+const UNREADABLE_MS: i64 = 24 * 3_600_000;
+
+/// The archive, as compared with a database.
+#[derive(Clone, Debug, Default)]
+pub struct Head {
+    /// The chains, oldest first.
+    pub chains: Vec<Chain>,
+    /// The header of the newest chain's last file, if that chain is intact and the database
+    /// continues it.
+    pub tip: Option<Header>,
+    /// Why the newest chain cannot be replayed to its end.
+    pub damage: Option<Unusable>,
+    /// Why the database does not continue the archive, whether or not an operator has accepted that.
+    pub(crate) divergence: Option<String>,
+}
+
+/// What to add to the archive.
+#[derive(Debug)]
+pub enum Addition {
+    /// The rows after the tip.
+    Segment(Vec<Arc<[u8]>>),
+    /// A new chain. The snapshot's last row is given if it is known.
+    Snapshot(Option<Arc<[u8]>>),
+}
+
+impl Head {
+    /// Replays the newest chain, and compares the database with it.
+    ///
+    /// # Errors
+    /// The store is unavailable, or the database fails.
+    pub async fn of_reader(store: &Store, reader: &Reader) -> Result<Self, ArchiveError> {
+        Self::read(store, reader).await
+    }
+
+    #[inline(never)]
+    pub(crate) fn read<'a>(
+        store: &'a Store,
+        catalog: &'a dyn Catalog,
+    ) -> BoxFuture<'a, Result<Self, ArchiveError>> {
+        Box::pin(async move {
+            let mut head = Self {
+                chains: chain::list(store).await?,
+                ..Self::default()
+            };
+            let Some(end) = head.chains.last().map(Chain::end) else {
+                return Ok(head);
+            };
+            // The view is read after the listing, so that it includes every archived row.
+            let view = catalog.current().await?;
+            if view.index < end.row {
+                head.divergence = Some(format!(
+                    "the database is outdated: the archive reaches row {}, but the database ends at row {}",
+                    end.row, view.index
+                ));
+                return Ok(head);
+            }
+            let Some(replay) = head.replay_newest(store, &view.state).await? else {
+                return Ok(head);
+            };
+            let database = History::of_database(catalog, &view, &replay.history).await?;
+            match compute(store, move || database.relation_to(&replay.history)).await? {
+                Relation::Forks(evidence) => {
+                    head.divergence = Some(format!(
+                        "the database has forked from the archive: {evidence}"
+                    ));
+                }
+                _ if head.damage.is_some() => {}
+                _ => head.tip = Some(replay.header),
+            }
+            Ok(head)
+        })
+    }
+
+    /// Replays the newest chain that has a usable snapshot, and notes the damage on the way.
+    async fn replay_newest(
+        &mut self,
+        store: &Store,
+        state: &State,
+    ) -> Result<Option<Replay>, ArchiveError> {
+        let mut successor: Option<&Chain> = None;
+        for chain in self.chains.iter().rev() {
+            // An operator has replaced this chain, so the database need not continue it.
+            if successor
+                .is_some_and(|it| it.generation > chain.generation || supersedes(state, chain))
+            {
+                break;
+            }
+            successor = Some(chain);
+            let replayed =
+                match replay::replay(store, chain, Some(state.dialect()), &mut |_| {}).await? {
+                    Err(Unusable::Dialect(_)) => {
+                        replay::replay(store, chain, None, &mut |_| {}).await?
+                    }
+                    replayed => replayed,
+                };
+            match replayed {
+                Ok(replay) => {
+                    let damage = replay.damage.clone().map(Unusable::Damaged);
+                    self.damage = self.damage.take().or(damage);
+                    return Ok(Some(replay));
+                }
+                Err(unusable) => drop(self.damage.get_or_insert(unusable)),
+            }
+        }
+        Ok(None)
+    }
+
+    /// Why a database with this state may neither delete nor back up, and what to do about it.
+    pub fn refusal(&self, state: &State) -> Option<String> {
+        let divergence = self.divergence.as_ref()?;
+        (!supersedes(state, self.chains.last()?)).then(|| {
+            format!(
+                "{divergence}. If this is the cluster's database, stop PicoMQ and run `aedile \
+                 restore`, or give up the archived history with `aedile store confirm`"
+            )
+        })
+    }
+
+    /// The index of the last archived row, if a segment can continue from there at `time`.
+    pub fn continuable(&self, state: &State, time: i64) -> Option<u64> {
+        let tip = self.tip.as_ref()?;
+        let next = Header::new(state, 0, 0, time);
+        // A chain from the future would never grow old enough to be replaced.
+        let mut files = self.chains.last()?.files.iter();
+        let is_past = files.all(|file| file.time <= time.saturating_add(CLOCK_SKEW_MS));
+        (is_past && tip.dialects == next.dialects && tip.generation == next.generation)
+            .then_some(tip.last)
+    }
+
+    /// Writes a file that ends with `view`. A snapshot is also read back.
+    ///
+    /// # Errors
+    /// The database does not continue the archive, `gate` is closed, or the store fails.
+    pub async fn append(
+        &mut self,
+        store: &Store,
+        addition: Addition,
+        view: Arc<View>,
+        time: i64,
+        gate: Gate<'_>,
+    ) -> Result<(), ArchiveError> {
+        if let Some(reason) = self.refusal(&view.state).or_else(|| self.unreadable(time)) {
+            return Err(ArchiveError::Refused(reason));
+        }
+        let nonce = nonce(storage::clock(store));
+        let mut header = Header::new(&view.state, 0, view.index, time);
+        let mut chain = match (&addition, self.chains.last()) {
+            (Addition::Segment(rows), Some(newest)) => {
+                header.first = view.index + 1 - rows.len() as u64;
+                header.last_row = rows.last().map(|row| file::row_digest(row));
+                newest.clone()
+            }
+            (Addition::Segment(_), None) => {
+                return Err(ArchiveError::Refused(
+                    "there is no chain to continue".to_owned(),
+                ));
+            }
+            (Addition::Snapshot(last_row), newest) => {
+                let compared =
+                    newest.filter(|it| self.tip.is_some() || supersedes(&view.state, it));
+                header.follows = compared.map(Chain::end);
+                header.last_row = last_row.as_deref().map(file::row_digest);
+                let number = newest.map_or(0, |chain| chain.number).saturating_add(1);
+                Chain::new(number, header.generation, nonce)
+            }
+        };
+        let encode = {
+            let header = header.clone();
+            move || match addition {
+                Addition::Segment(rows) => file::encode(&header, rows.iter()),
+                Addition::Snapshot(_) => file::encode_snapshot(&header, &view.state),
+            }
+        };
+        let bytes = compute(store, encode).await?;
+        let bytes = bytes.map_err(|error| ArchiveError::Refused(error.to_string()))?;
+        let key = storage::archive_key(&chain.name_for(&header, nonce))?;
+        let file = File {
+            source: Source {
+                key: key.as_str().to_owned(),
+                version: None,
+                size: bytes.len() as u64,
+            },
+            first: header.first,
+            last: header.last,
+            time,
+            written: None,
+        };
+        Box::pin(store.put_file(&key, bytes.into(), gate)).await?;
+        if file.first == 0 {
+            let verified = replay::verify(store, &file).await?;
+            verified.map_err(|unusable| ArchiveError::Refused(unusable.to_string()))?;
+        }
+        self.chains.pop_if(|newest| newest.name == chain.name);
+        chain.files.push(file);
+        self.chains.push(chain);
+        self.tip = Some(header);
+        self.damage = None;
+        self.divergence = None;
+        Ok(())
+    }
+
+    fn unreadable(&self, time: i64) -> Option<String> {
+        let Some(Unusable::Unreadable(reason)) = &self.damage else {
+            return None;
+        };
+        let age = time.saturating_sub(self.chains.last()?.snapshot()?.time);
+        (age.abs() < UNREADABLE_MS).then(|| reason.clone())
+    }
+
+    /// Whether the newest chain still has the same files, and no other has followed it.
+    pub(crate) async fn is_unchanged(&mut self, store: &Store) -> Result<bool, ArchiveError> {
+        let mut listed = chain::list_from(store, self.chains.last()).await?;
+        let (Some(known), [found]) = (self.chains.last_mut(), &mut listed[..]) else {
+            return Ok(self.chains.is_empty() && listed.is_empty());
+        };
+        let is_same = |(known, found): (&File, &File)| {
+            known.source == found.source
+                && (known.written.is_none() || known.written == found.written)
+        };
+        let is_unchanged = known.files.len() == found.files.len()
+            && known.files.iter().zip(&found.files).all(is_same);
+        if is_unchanged {
+            std::mem::swap(known, found);
+        }
+        Ok(is_unchanged)
+    }
+}

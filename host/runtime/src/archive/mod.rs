@@ -1,0 +1,45 @@
+//! The archive of the metadata: chains of one snapshot and the log segments that follow it.
+//!
+//! `file` is the format and `chain` the names in the store. `replay` reads a chain, `continuity`
+//! compares two histories, and `head` compares the archive with a database and extends it.
+
+pub(crate) mod chain;
+pub(crate) mod continuity;
+pub(crate) mod file;
+pub(crate) mod head;
+pub(crate) mod replay;
+
+use aedile_log::LogError;
+use aedile_storage::{FileError, StorageError, Store, internal as storage};
+
+/// Why an operation on the archive failed.
+#[derive(Debug, thiserror::Error)]
+pub enum ArchiveError {
+    /// A request to the store failed.
+    #[error(transparent)]
+    Storage(#[from] StorageError),
+    /// The database failed.
+    #[error(transparent)]
+    Log(#[from] LogError),
+    /// Anything else, such as a fork.
+    #[error("{0}")]
+    Refused(String),
+}
+
+impl From<FileError> for ArchiveError {
+    fn from(error: FileError) -> Self {
+        match error {
+            FileError::Storage(error) => error.into(),
+            other => Self::Refused(other.to_string()),
+        }
+    }
+}
+
+/// Runs work that grows with the catalog where it cannot delay the lease's renewal.
+async fn compute<T: Send + 'static>(
+    store: &Store,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, ArchiveError> {
+    let result = storage::clock(store).workers().run(work).await;
+    result.map_err(|error| ArchiveError::Refused(error.to_string()))
+}

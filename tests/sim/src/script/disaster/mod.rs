@@ -1,0 +1,453 @@
+//! Random disasters and restores, checked against a ledger of acknowledged records.
+//!
+//! The other invariants assume a single history, so they are suspended here.
+
+mod formats;
+mod ledger;
+mod picomq;
+
+use std::sync::mpsc;
+use std::time::Duration;
+
+use aedile_log::DialectOptions;
+use aedile_ops::recovery::{Progress, Restore, RestoreOutcome, RestoreReport};
+use aedile_ops::{Cluster, Error};
+use aedile_state::{Command, Dialect, NodeId, Registry, StreamId};
+use aedile_storage::object_key;
+use aedile_tests_s3::Versioned;
+use tempfile::NamedTempFile;
+
+use self::ledger::{Entry, Ledger, Loss};
+use self::picomq::{NODES, Picomq};
+use super::Sim;
+use crate::bucket;
+use crate::database::{Database, Tables};
+use crate::plan::Plan;
+use crate::random::Random;
+use crate::run::Outcome;
+
+const ROUNDS: usize = 3;
+const CHAINS: &str = "aedile/backup/0";
+
+/// The events that a long campaign must include.
+pub(crate) const KINDS: [&str; 13] = [
+    "Aedile ran on a fork",
+    "Aedile was reinstalled",
+    "PicoMQ took writes on the wrong database",
+    "a damaged chain was replaced",
+    "a damaged chain was restored",
+    "a fork was set aside",
+    "a forked database was replaced",
+    "a mistake was undone",
+    "a restore was rehearsed",
+    "an object was lost",
+    "later records were dropped",
+    "the database was lost",
+    "the database was set back",
+];
+
+/// The cluster of a seed.
+pub(crate) fn plan(seed: u64) -> Plan {
+    let dialects = [
+        Dialect::Base,
+        Dialect::Kafka,
+        Dialect::Proposer,
+        Dialect::Retention,
+    ];
+    Plan {
+        seed,
+        nodes: 1,
+        stock: true,
+        ..Plan::quiet(dialects[seed as usize % dialects.len()])
+    }
+}
+
+struct Scenario {
+    picomq: Picomq,
+    random: Random,
+    is_versioned: bool,
+    ledger: Ledger,
+    /// The last row at the last backup.
+    archived_row: u64,
+    /// Stands for the simulated database, because a restore checks that its file exists.
+    file: NamedTempFile,
+}
+
+/// Runs the scenario of [`plan`].
+pub(crate) fn run(plan: &Plan) -> Outcome {
+    let mut random = Random::new(!plan.seed);
+    let is_versioned = random.in_thousand(650);
+    let mut sim = Sim::stopped(plan.clone());
+    // These clusters often have no live object that identifies their store.
+    sim.0.confirmed = true;
+    let shared = sim.0.shared.clone();
+    shared.lock().dated_bucket = Some(Versioned::new(is_versioned));
+    let mut scenario = Scenario {
+        picomq: Picomq::new(sim),
+        random,
+        is_versioned,
+        ledger: Ledger::new(),
+        archived_row: 0,
+        file: NamedTempFile::new().expect("a file"),
+    };
+    super::outcome(&shared, || {
+        scenario.picomq.start();
+        (0..ROUNDS).for_each(|_| scenario.round());
+    })
+}
+
+/// What the node reports about its last backup.
+fn is_failing(sim: &Sim) -> Option<bool> {
+    Some(*sim.plugin("backup").first()?.metrics.get("failing")? > 0.0)
+}
+
+/// Clients and PicoMQ.
+impl Scenario {
+    fn fired(&self, what: &'static str) {
+        self.picomq.sim.0.shared.lock().fired(what);
+    }
+
+    fn node(&mut self) -> NodeId {
+        NODES[self.random.below(2) as usize]
+    }
+
+    fn append(&mut self, stream: StreamId) {
+        let node = self.node();
+        let tag = self.random.draw();
+        let entry = self.ledger.entry(stream).or_insert(Entry {
+            tag,
+            ..Entry::default()
+        });
+        let payload = [entry.tag, self.random.draw()]
+            .map(u64::to_be_bytes)
+            .concat();
+        let batch = self
+            .picomq
+            .append(stream, node, 1 + self.random.below(3), payload);
+        entry.end = batch.offsets.end;
+        entry.batches.push(batch);
+    }
+
+    fn streams(&self) -> Vec<StreamId> {
+        let live = self.ledger.iter().filter(|(_, entry)| !entry.is_deleted);
+        live.map(|(id, _)| *id).collect()
+    }
+
+    /// Takes up to `most` random steps.
+    fn work(&mut self, most: u64) {
+        for _ in 0..=self.random.below(most) {
+            let node = self.node();
+            let streams = self.streams();
+            match (self.random.pick(&streams).copied(), self.random.below(24)) {
+                (None, _) | (_, 0..=2) => {
+                    let stream = self.picomq.create(node);
+                    self.append(stream);
+                }
+                (_, 3..=6) => self.picomq.upload(node),
+                (_, 7 | 8) => self.picomq.compact(),
+                (_, 9) => self.picomq.clean(),
+                (_, 10) => self.picomq.restart(node),
+                (Some(stream), 11) => {
+                    self.ledger.entry(stream).or_default().start = self.picomq.trim(stream)
+                }
+                (Some(stream), 12) if streams.len() > 2 => {
+                    self.picomq.delete(stream);
+                    self.ledger.entry(stream).or_default().is_deleted = true;
+                }
+                (Some(stream), _) => self.append(stream),
+            }
+        }
+    }
+}
+
+/// Aedile and its operator.
+impl Scenario {
+    fn command<T: 'static>(&mut self, run: impl AsyncFnOnce(Cluster) -> T + 'static) -> T {
+        let sim = &mut self.picomq.sim;
+        let url = format!("sqlite:{}", self.file.path().display());
+        let mut cluster = Cluster::new(url.parse().expect("a URL"));
+        cluster.dialect = DialectOptions::trusted(sim.0.plan.dialect);
+        cluster.storage = bucket::uri(bucket::OWN).parse().ok();
+        let (result, received) = mpsc::channel();
+        let operator = sim.operator();
+        sim.launch(operator, &url, move |machine| {
+            cluster.clock = machine.clock;
+            Box::pin(async move { result.send(run(cluster).await).expect("the script waits") })
+        });
+        sim.wait_until("the command ends", |sim| !sim.is_up(operator));
+        received.try_recv().expect("a result")
+    }
+
+    fn restore(&mut self, request: &Restore) -> Result<RestoreReport, Error> {
+        let request = request.clone();
+        self.command(async move |cluster| {
+            cluster.restore_with(&request, &Progress::default()).await
+        })
+    }
+
+    /// Stops the Aedile node, and returns whether it has reported a successful backup.
+    fn stop_node(&mut self) -> bool {
+        let sim = &mut self.picomq.sim;
+        let is_healthy = is_failing(sim) == Some(false);
+        sim.stop(0);
+        sim.wait_until("the node has stopped", |sim| sim.status(0).is_none());
+        sim.crash(0);
+        is_healthy
+    }
+
+    fn back_up(&mut self) {
+        self.archived_row = self.tables().last();
+        if self.random.in_thousand(300) {
+            self.picomq.sim.boot(0);
+            self.picomq
+                .sim
+                .wait_until("the node has tried to back up", |sim| {
+                    is_failing(sim).is_some()
+                });
+            assert!(
+                self.stop_node(),
+                "a node could not back up a healthy cluster at row {}",
+                self.archived_row
+            );
+        } else {
+            self.command(async |cluster| cluster.back_up(&Progress::default()).await)
+                .expect("a backup");
+        }
+        let registry = Registry::of(&self.picomq.state());
+        for (id, entry) in &mut self.ledger {
+            entry.archived_name = registry.name(*id).map(str::to_owned);
+        }
+    }
+
+    fn tables(&self) -> Tables {
+        self.picomq.sim.0.shared.lock().database.tables.clone()
+    }
+
+    fn load(&mut self, tables: Tables) {
+        let database = &mut self.picomq.sim.0.shared.lock().database;
+        *database = Database::default();
+        database.tables = tables;
+    }
+
+    /// Checks that neither a node nor `backup now` changes the store from the present database.
+    fn assert_harmless(&mut self, before: &Versioned) {
+        self.picomq.sim.boot(0);
+        self.picomq.sim.advance(Duration::from_secs(3));
+        let is_healthy = self.stop_node();
+        let backup = self.command(async |cluster| cluster.back_up(&Progress::default()).await);
+        assert!(
+            !is_healthy && backup.is_err(),
+            "the wrong database was backed up: {backup:?}"
+        );
+        let is_unchanged = self.picomq.bucket(|bucket| bucket == before);
+        assert!(
+            is_unchanged,
+            "the wrong database has changed the store: {backup:?}"
+        );
+    }
+
+    fn rehearse(&mut self) {
+        let production = self.tables();
+        let before = self.picomq.bucket(|bucket| bucket.clone());
+        self.load(Tables::default());
+        let mut request = Restore::default();
+        request.write = true;
+        match self.restore(&request) {
+            Ok(_) => self.assert_harmless(&before),
+            Err(error) => assert!(error.to_string().contains("--accept-loss"), "{error}"),
+        }
+        self.load(production);
+        self.fired("a restore was rehearsed");
+    }
+
+    /// Removes what `uninstall` removes. The simulated database cannot drop tables.
+    fn reinstall(&mut self) {
+        let state = self.picomq.state();
+        let release = state
+            .kv_scan("aedile/hold/", None)
+            .map(|(key, _)| Command::DeleteKv {
+                key: key.to_owned(),
+            });
+        self.picomq.send(NODES[0], |_| release.collect());
+        let mut request = aedile_ops::removal::Uninstall::default();
+        request.write = true;
+        let error = self
+            .command(async move |cluster| cluster.uninstall(request).await)
+            .expect_err("tables remain");
+        assert!(
+            aedile_ops::describe(&error).contains("cannot drop tables"),
+            "{error}"
+        );
+        self.fired("Aedile was reinstalled");
+    }
+
+    /// Damages one of the newest chain's files from the `first` on. Returns whether there is one.
+    fn damage_archive(&mut self, first: usize) -> bool {
+        let all = self.picomq.bucket(|bucket| bucket.keys(CHAINS));
+        let (chain, _) = all
+            .last()
+            .and_then(|key| key.rsplit_once('/'))
+            .expect("a chain");
+        let files = self.picomq.bucket(|bucket| bucket.keys(chain));
+        let Some(key) = self.random.pick(&files[first..]) else {
+            return false;
+        };
+        let is_deleted = self.random.in_thousand(500) && Some(key) != files.last();
+        self.picomq.store(key, (!is_deleted).then(|| vec![7; 100]));
+        true
+    }
+}
+
+/// Disasters.
+impl Scenario {
+    fn round(&mut self) {
+        self.back_up();
+        self.work(12);
+        let dump = (self.tables(), self.ledger.clone());
+        for _ in 0..self.random.below(3) {
+            self.work(8);
+            match self.random.below(8) {
+                0 => self.rehearse(),
+                1 => self.reinstall(),
+                2 => self.picomq.snapshot(),
+                3 if self.damage_archive(0) => self.fired("a damaged chain was replaced"),
+                _ => {}
+            }
+            self.back_up();
+        }
+        let mut request = Restore::default();
+        request.write = true;
+        let loss = match self.random.below(10) {
+            0 | 1 => self.mistake(&mut request),
+            2 => self.lose_object(),
+            3..=6 => self.lose_database(Default::default(), &mut request),
+            _ => self.lose_database(dump, &mut request),
+        };
+        let report = self.restore(&request).or_else(|error| {
+            assert!(error.to_string().contains("--accept-loss"), "{error}");
+            request.accept_loss = true;
+            self.restore(&request)
+        });
+        let report = report.expect("a restore");
+        self.picomq
+            .sim
+            .0
+            .shared
+            .lock()
+            .note("restored", &format!("{report:?}"));
+        if report.fork.is_some() {
+            self.fired("a fork was set aside");
+        }
+        let again = self.restore(&Restore::default()).expect("a preview");
+        assert_eq!(again.outcome, RestoreOutcome::Unchanged, "{again:?}");
+        self.picomq.start();
+        self.ledger = ledger::check(&self.ledger, &mut self.picomq, &report, loss);
+        self.streams()
+            .into_iter()
+            .for_each(|stream| self.append(stream));
+    }
+
+    /// Trims and deletes streams, and asks for the time before that.
+    fn mistake(&mut self, request: &mut Restore) -> Loss {
+        self.back_up();
+        let before = self.ledger.clone();
+        request.at = Some(self.picomq.sim.now().0);
+        self.picomq.sim.advance(Duration::from_millis(10));
+        self.work(30);
+        if self.random.in_thousand(500) {
+            self.back_up();
+        }
+        if self.random.in_thousand(300) {
+            request.until = request.at;
+            let ends = std::mem::replace(&mut self.ledger, before);
+            for (id, entry) in self
+                .ledger
+                .iter_mut()
+                .filter(|(id, _)| !ends[id].is_deleted)
+            {
+                entry.end = ends[id].end;
+            }
+            self.fired("later records were dropped");
+        } else {
+            for (id, entry) in before {
+                let now = self.ledger.entry(id).or_default();
+                now.start = entry.start;
+                now.archived_name = entry.archived_name;
+                now.is_deleted = entry.is_deleted;
+            }
+            self.fired("a mistake was undone");
+        }
+        if self.is_versioned {
+            Loss::Nothing
+        } else {
+            Loss::Objects
+        }
+    }
+
+    fn lose_object(&mut self) -> Loss {
+        let live = Vec::from_iter(self.picomq.state().live_after(None));
+        if let [_, _, ..] = live[..]
+            && let Some(id) = self.random.pick(&live)
+        {
+            self.picomq.store(&object_key(id.0), None);
+            self.fired("an object was lost");
+        }
+        Loss::Objects
+    }
+
+    /// Replaces the database with a dump, on which a supervisor may then start PicoMQ.
+    fn lose_database(
+        &mut self,
+        (dump, its_ledger): (Tables, Ledger),
+        request: &mut Restore,
+    ) -> Loss {
+        self.work(10);
+        let mut is_behind = dump.last() < self.archived_row;
+        if self.random.in_thousand(150) && self.damage_archive(1) {
+            self.ledger
+                .values_mut()
+                .for_each(|entry| entry.archived_name = None);
+            self.fired("a damaged chain was restored");
+            is_behind = false;
+        }
+        self.fired(if dump.last() == 0 {
+            "the database was lost"
+        } else {
+            "the database was set back"
+        });
+        self.load(dump);
+        if self.random.in_thousand(300) {
+            let preview = self.restore(&Restore::default()).expect("a preview");
+            assert_eq!(preview.fork, None, "a false alarm");
+            return Loss::Nothing;
+        }
+        let ledger = std::mem::replace(&mut self.ledger, its_ledger);
+        self.picomq.start();
+        if self.random.in_thousand(750) {
+            self.work(40);
+            self.fired("PicoMQ took writes on the wrong database");
+        }
+        self.ledger = ledger;
+        if is_behind && self.random.in_thousand(400) {
+            let before = self.picomq.bucket(|bucket| bucket.clone());
+            self.assert_harmless(&before);
+            self.fired("Aedile ran on a fork");
+        }
+        if is_behind && self.random.in_thousand(400) {
+            let refusal = self
+                .restore(request)
+                .expect_err("a fork is refused")
+                .to_string();
+            let (_, advice) = refusal.split_once("--chain ").expect(&refusal);
+            request.chain = advice.split(';').next().map(str::to_owned);
+            self.fired("a forked database was replaced");
+        } else {
+            self.load(Tables::default());
+        }
+        if self.is_versioned {
+            Loss::Nothing
+        } else {
+            Loss::Log
+        }
+    }
+}
