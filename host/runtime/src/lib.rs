@@ -126,7 +126,7 @@ pub mod internal {
     pub use crate::model::entropy::nonce;
     pub use crate::model::heartbeat::{ArchiveHealth, Heartbeat, Permissions};
     pub use crate::model::lineage::{
-        Abandoned, Excluded, Lineage, PENDING, Position, is_pending, node_epochs,
+        Abandoned, Excluded, Lineage, PENDING, Position, STALE_RESTORE, is_pending, node_epochs,
     };
     pub use crate::model::store_record::KEY as STORE_KEY;
     pub use crate::node::observer::{archive_health, own_heartbeat};

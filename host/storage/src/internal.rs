@@ -236,7 +236,9 @@ pub fn finish_filler(blocks: Vec<u8>, index: &[IndexEntry]) -> Bytes {
 /// The object exists already, or a request fails.
 pub async fn create_object(store: &Store, id: u64, bytes: Bytes) -> Result<(), StorageError> {
     if store.head(id).await?.is_some() {
-        let reason = format!("object {id} exists already, although its id was just issued");
+        let reason = format!(
+            "object {id} exists already, although its id was just issued; if another recovery is running, wait for it, then try again"
+        );
         return Err(StorageError::Failed {
             place: store.uri().to_string(),
             reason,

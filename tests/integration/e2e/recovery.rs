@@ -214,7 +214,9 @@ async fn missing_object_is_reported_as_a_gap() {
 async fn gap_is_filled_until_its_object_turns_up() {
     let mut cluster = lost(Kind::Sqlite).await;
     cluster.aedile(0, "restore --yes");
-    let (state, stream) = (cluster.state().await, StreamId(0));
+    let state = cluster.state().await;
+    let mut ranges = state.objects_after(None).flat_map(|it| it.ranges.to_vec());
+    let stream = ranges.find(|it| it.start_offset > 0).unwrap().stream;
     let whole = read(&cluster, &state, stream);
     let end = state.stream(stream).unwrap().end_offset;
     let mut objects = state.objects_after(None);
@@ -227,10 +229,13 @@ async fn gap_is_filled_until_its_object_turns_up() {
     fs::rename(&path, &away).unwrap();
 
     assert_says(&cluster.aedile(2, "restore --yes"), "--accept-loss");
-    assert_eq!(
-        cluster.json("restore --yes --accept-loss")["streams"][0]["gaps"][0]["end"],
-        end
-    );
+    let report = cluster.json("restore --yes --accept-loss");
+    let reported = report["streams"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .find(|it| it["id"] == stream.0);
+    assert_eq!(reported.unwrap()["gaps"][0]["end"], end);
     let state = cluster.state().await;
     let filler = read(&cluster, &state, stream).pop().unwrap();
     assert_says(&String::from_utf8_lossy(&filler.payload), "aedile-lost");
@@ -289,6 +294,23 @@ async fn invalid_time_or_chain_changes_nothing() {
         );
     }
     assert_eq!(cluster.last().await, 0);
+}
+
+#[tokio::test]
+async fn rehearsal_that_production_has_overtaken_cannot_be_confirmed() {
+    let mut cluster = Picomq::new(Kind::Sqlite, Dialect::Base, 3).await;
+    cluster.aedile(0, "backup now");
+    let scratch = "--meta-url sqlite:DIR/rehearsal.db";
+    cluster.aedile(0, &format!("restore --yes {scratch}"));
+    cluster.stream(2).await;
+    cluster.aedile(0, "backup now");
+    for command in ["restore --yes", "store confirm", "backup now", "check"] {
+        assert_says(
+            &cluster.aedile(5, &format!("{command} {scratch}")),
+            "never put to use",
+        );
+    }
+    cluster.aedile(0, "check");
 }
 
 /// Version 0.1.1 archived a fork as if it were the same history.

@@ -38,6 +38,10 @@ async fn an_older_backup_brings_back_marks_and_loses_what_was_deleted_since() {
     let restored = inspect::state(&mut raw).await;
     assert_eq!(inspect::marks(&restored).len(), 4);
     assert!(lost.is_subset(&inspect::live(&restored)));
+    // The archive shows that the database is outdated, so an operator has to accept it.
+    binary::run_for(5, &[&["run", "--until-idle"], &place[..]].concat());
+    assert_eq!(inspect::marks(&inspect::state(&mut raw).await).len(), 4);
+    binary::run_for(0, &[&["store", "confirm"], &place[..]].concat());
     // The marks that came back find no bytes and go; nothing else does.
     let pass = ["run", "--until-idle", "--enable", "scrub"];
     let output = binary::run(&[&pass[..], &place].concat());

@@ -45,7 +45,11 @@ const LOST: &[&str] = &["AedileHeldDataLost"];
 const JUMPED: &[&str] = &["AedileClockJumped", "AedileClockOff"];
 const BREAKER: &[&str] = &["AedileOrphanBreaker"];
 const BACKUP: &[&str] = &["AedileBackupStale"];
-const FORKED: &[&str] = &["AedileBackupStale", "AedileDatabaseForked"];
+const FORKED: &[&str] = &[
+    "AedileBackupStale",
+    "AedileDatabaseForked",
+    "AedileNotReady",
+];
 const PARTS: &[&str] = &["AedilePartsBlocked"];
 const UNCOMMITTED: &[&str] = &["AedileUncommittedRecords"];
 const TWO_LEADERS: &[&str] = &["AedileTwoLead"];
@@ -455,6 +459,6 @@ fn blocked_parts_raise_an_alert_and_parts_in_the_trash_do_not() {
 #[ignore = "needs promtool"]
 fn forked_database_raises_an_alert() {
     let mut node = Monitored::start(Cluster::forked(), "");
-    node.until(|samples| leads(samples) && samples.last("aedile_backup_diverged") == Some(1.0));
+    node.until(|samples| samples.last("aedile_backup_diverged") == Some(1.0));
     node.samples.raises(FORKED);
 }

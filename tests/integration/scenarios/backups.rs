@@ -85,3 +85,23 @@ fn fork_stops_deletes_and_backups_until_it_is_confirmed() {
     cluster.aedile(0, "check");
     assert!(cluster.restored().0.kv_get("fork/0").is_some());
 }
+
+#[test]
+fn node_that_does_not_take_over_a_fork_still_reports_it() {
+    let mut cluster = Cluster::forked();
+    (0..3).for_each(|id| cluster.alter(&aedile_storage::object_key(id), |bytes| bytes.push(0)));
+    let node = cluster.node("anna", "--take-over");
+    cluster.logged(&node, "has forked from the archive");
+    cluster.until("the status shows it", |it| {
+        it.json(0, "status")["backup"]["failing"] == true
+    });
+}
+
+#[test]
+fn restore_skips_an_unreadable_backup_only_with_consent() {
+    let mut cluster = Cluster::new(Base, 3);
+    cluster.aedile(0, "backup now");
+    assert!(!cluster.restored().1.needs_accept_loss);
+    cluster.deny(CHAINS, "InvalidObjectState");
+    assert!(cluster.restored().1.needs_accept_loss);
+}

@@ -27,6 +27,12 @@ pub(crate) async fn store(config: &Config) -> anyhow::Result<Exit> {
         format::count(confirmed.present, "live object"),
         format::grouped(confirmed.missing),
     ));
+    if let Some(chain) = &confirmed.superseded {
+        output::line(&format!(
+            "gave up the archived history; until it is pruned, `aedile restore --chain {}` goes back to it",
+            chain.escape_debug()
+        ));
+    }
     if confirmed.unissued > 0 {
         output::line(&format!(
             "accepted {} with ids that this database has not issued; PicoMQ will overwrite them, \

@@ -77,7 +77,7 @@ impl Backups {
                     Ok(replay) => {
                         listed.rows = listed.rows.map(|[first, _]| [first, replay.history.index]);
                         listed.times = listed.times.map(|[first, _]| [first, replay.header.time]);
-                        listed.problem = replay.damage;
+                        listed.problem = replay.damage.map(|it| it.to_string());
                         lineage.get_or_insert_with(|| Lineage::of(&replay.history.state));
                     }
                     Err(reason) => {

@@ -122,7 +122,7 @@ pub(super) async fn read(
         .await?
         {
             Ok(replay) => replay.damage,
-            Err(reason) => Some(reason.to_string()),
+            Err(reason) => Some(reason),
         };
         warnings.extend(problem.map(|reason| {
             format!(

@@ -2,7 +2,7 @@
 
 use aedile_lease::{Freezer, RESERVED};
 use aedile_log::{Reader, View, internal};
-use aedile_runtime::internal::{Excluded, Lineage, PLUGIN_KEYS};
+use aedile_runtime::internal::{Excluded, Lineage, PLUGIN_KEYS, is_pending};
 use aedile_runtime::parked::ParkedList;
 use aedile_runtime::{LeaseStatus, hold};
 use aedile_storage::internal::OWN_PREFIX;
@@ -67,9 +67,11 @@ impl Cluster {
         let view = reader.view().await?;
         let leases = require_unused(reader, &view).await?;
         let mut selection = Selection::default();
-        // Without it, a later restore would take another history's objects for this one's.
-        let keeps_lineage =
-            !request.files && Lineage::of(&view.state).excluded != Excluded::default();
+        // Without it, a later restore would take another history's objects for this one's, or a
+        // rehearsal would pass for production.
+        let keeps_lineage = !request.files
+            && (is_pending(&view.state)
+                || Lineage::of(&view.state).excluded != Excluded::default());
         for (key, value) in view.state.kv_scan(OWN_PREFIX, None) {
             if !(keeps_lineage && key == Lineage::KEY) {
                 selection.add_key(key, value);
@@ -100,7 +102,7 @@ impl Cluster {
         }
         if keeps_lineage {
             report.warnings.push(format!(
-                "the key `{}` stays with the backups: it lists stored data that a restore must ignore",
+                "the key `{}` stays with the backups: it records what a restore has decided",
                 Lineage::KEY
             ));
         }

@@ -15,6 +15,7 @@ use super::replay::{self, Replay, Unusable};
 use super::{ArchiveError, compute};
 use crate::backend::Catalog;
 use crate::model::entropy::nonce;
+use crate::model::lineage::{STALE_RESTORE, is_pending};
 
 /// How far a chain's times may be ahead of the database's clock.
 const CLOCK_SKEW_MS: i64 = 15 * 60_000;
@@ -117,7 +118,11 @@ impl Head {
                 };
             match replayed {
                 Ok(replay) => {
-                    let damage = replay.damage.clone().map(Unusable::Damaged);
+                    // A segment that cannot be read is replaced at once, unlike a snapshot.
+                    let damage = replay
+                        .damage
+                        .as_ref()
+                        .map(|it| Unusable::Damaged(it.to_string()));
                     self.damage = self.damage.take().or(damage);
                     return Ok(Some(replay));
                 }
@@ -130,12 +135,16 @@ impl Head {
     /// Why a database with this state may neither delete nor back up, and what to do about it.
     pub fn refusal(&self, state: &State) -> Option<String> {
         let divergence = self.divergence.as_ref()?;
-        (!supersedes(state, self.chains.last()?)).then(|| {
-            format!(
-                "{divergence}. If this is the cluster's database, stop PicoMQ and run `aedile \
-                 restore`, or give up the archived history with `aedile store confirm`"
-            )
-        })
+        if supersedes(state, self.chains.last()?) {
+            return None;
+        }
+        if is_pending(state) {
+            return Some(STALE_RESTORE.to_owned());
+        }
+        Some(format!(
+            "{divergence}. If this is the cluster's database, stop PicoMQ and run `aedile \
+             restore`, or give up the archived history with `aedile store confirm`"
+        ))
     }
 
     /// The index of the last archived row, if a segment can continue from there at `time`.

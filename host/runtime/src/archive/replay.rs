@@ -24,7 +24,7 @@ pub struct Replay {
     /// Whether the chain has a second dialect and none was requested.
     pub ambiguous: bool,
     /// Why the replay ended early.
-    pub damage: Option<String>,
+    pub damage: Option<Unusable>,
 }
 
 /// Why a file or a whole chain cannot be used.
@@ -185,22 +185,23 @@ impl Replay {
         file: &File,
         decoded: Result<Decoded, Unusable>,
         observe: &mut dyn FnMut(Step<'_>),
-    ) -> Result<(), String> {
+    ) -> Result<(), Unusable> {
+        let damaged = |reason: &str| Unusable::Damaged(unusable(file, reason));
         let Some(known) = (self.history.index + 1).checked_sub(file.first) else {
-            return Err(file.gap_after(self.history.index));
+            return Err(Unusable::Damaged(file.gap_after(self.history.index)));
         };
-        let (header, rows) = decoded.map_err(|unusable| unusable.to_string())?;
+        let (header, rows) = decoded?;
         let rows = rows.get(known as usize..).unwrap_or_default();
         let mut state = self.history.state.clone();
         for row in rows {
             let entries = codec::decode_row(state.dialect(), row);
-            for entry in entries.map_err(|error| unusable(file, &error.to_string()))? {
+            for entry in entries.map_err(|error| damaged(&error.to_string()))? {
                 // PicoMQ logs rejected commands too.
                 let _ = state.apply_entry(&entry);
             }
         }
         if file::counters(&state) != header.counters {
-            return Err(unusable(file, "it does not continue the rows before it"));
+            return Err(damaged("it does not continue the rows before it"));
         }
         observe(Step::Rows(rows, Some(header.time)));
         self.history.state = state;

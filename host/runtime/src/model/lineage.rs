@@ -9,6 +9,10 @@ use serde::{Deserialize, Serialize};
 pub const PENDING: &str = "no PicoMQ node has started on this database since it was restored, so \
     it may be a rehearsal; Aedile changes nothing outside the database until one does";
 
+/// Why a pending database can no longer be used.
+pub const STALE_RESTORE: &str = "this database is a restore that was never put to use, such as a \
+    rehearsal, and the cluster has moved on since; discard it, and restore into an empty database";
+
 /// The end of a chain at some time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Position {

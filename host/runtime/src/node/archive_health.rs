@@ -2,6 +2,7 @@
 
 use super::context::NodeContext;
 use crate::model::heartbeat::ArchiveHealth;
+use crate::model::lock;
 use crate::model::status::{PluginState, PluginStatus, Role, Status};
 
 /// The grant that makes a plugin responsible for backups, whatever its name.
@@ -12,7 +13,8 @@ pub(super) fn of(context: &NodeContext, status: &Status) -> Option<ArchiveHealth
     let view = context.deps.log.view();
     let leases = &context.leases;
     let written = leases.find_in_terms(|guards| guards.archive.health());
-    if let Some(reason) = leases.find_in_terms(|it| it.trust.continuity().refusal(&view.state)) {
+    let refusal = leases.find_in_terms(|it| it.trust.continuity().refusal(&view.state));
+    if let Some(reason) = refusal.or_else(|| lock(&context.store_health.divergence).clone()) {
         return Some(ArchiveHealth {
             problem: Some(reason),
             diverged: true,

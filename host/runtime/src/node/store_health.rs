@@ -47,6 +47,8 @@ impl StoreAccess {
 #[derive(Debug, Default)]
 pub(crate) struct StoreHealth {
     pub(crate) access: watch::Sender<StoreAccess>,
+    /// Why the database does not continue the archive, while the store is refused.
+    pub(crate) divergence: Mutex<Option<String>>,
     last_check: Mutex<Option<Result<(), String>>>,
 }
 

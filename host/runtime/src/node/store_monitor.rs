@@ -8,11 +8,14 @@ use std::time::Duration;
 
 use aedile_log::LogError;
 
+use crate::archive::head::Head;
+use crate::backend::Tailed;
 use crate::control::compat::picomq_lease;
 use crate::guard::StoreVerdict;
 use crate::guard::store::verify_objects;
 use crate::model::error::RuntimeError;
 use crate::model::heartbeat::Heartbeat;
+use crate::model::lock;
 use crate::model::status::Role;
 use crate::model::status::{is_gone, lease_statuses};
 use crate::node::context::NodeContext;
@@ -28,6 +31,7 @@ const PROBE: Duration = Duration::from_secs(10);
 pub(crate) async fn follow(context: &NodeContext, takes_over: bool) -> Infallible {
     let access = &context.store_health.access;
     let (mut next_probe, mut failed_before) = (context.deps.clock.boot(), false);
+    let mut archive = None;
     loop {
         let current = access.borrow().clone();
         let mut problem = current.problem().cloned();
@@ -39,9 +43,13 @@ pub(crate) async fn follow(context: &NodeContext, takes_over: bool) -> Infallibl
             // A single failed request must not move the lease.
             let excused = current == StoreAccess::Usable && !failed_before;
             failed_before = matches!(probed, Probe::Failed(_));
+            if matches!(probed, Probe::Accepted) {
+                archive = None;
+                *lock(&context.store_health.divergence) = None;
+            }
             problem = match probed {
                 Probe::Accepted => None,
-                Probe::Refused(reason) => Some(reason),
+                Probe::Refused(reason) => divergence(context, &mut archive).await.or(Some(reason)),
                 Probe::Failed(error) => (!excused).then_some(error),
             };
         }
@@ -68,6 +76,23 @@ pub(crate) async fn follow(context: &NodeContext, takes_over: bool) -> Infallibl
         }
         context.deps.clock.sleep(POLL).await;
     }
+}
+
+/// Finds out whether a refusal is due to a lost database. A node that yields has no term in which
+/// it would notice. The archive is replayed only if it has changed since the last call.
+async fn divergence(context: &NodeContext, archive: &mut Option<Head>) -> Option<String> {
+    let deps = &context.deps;
+    let is_known = match archive {
+        Some(head) => head.is_unchanged(&deps.store).await.unwrap_or(true),
+        None => false,
+    };
+    if !is_known {
+        let catalog = Tailed(deps.log.clone(), deps.options.catch_up);
+        *archive = Head::read(&deps.store, &catalog).await.ok();
+    }
+    let refusal = archive.as_ref()?.refusal(&deps.log.view().state);
+    lock(&context.store_health.divergence).clone_from(&refusal);
+    refusal
 }
 
 enum Probe {

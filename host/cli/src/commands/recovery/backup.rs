@@ -50,7 +50,9 @@ pub(crate) async fn run(config: &Config, verify: bool) -> anyhow::Result<Exit> {
 
 fn print(backups: &Backups) {
     if backups.chains.is_empty() {
-        output::line("the store has no backup; `aedile run` writes one once PicoMQ has started");
+        output::line(
+            "the store has no backup; if there should be one, see that it is mounted and that --storage is right",
+        );
         return;
     }
     let mut table = Table::new(&[

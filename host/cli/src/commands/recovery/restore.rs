@@ -149,13 +149,16 @@ fn conclusion(report: &RestoreReport) {
         output::line(&format!("the replaced state is saved as {key}"));
     }
     output::line(&match report.outcome {
-        RestoreOutcome::Restored => {
-            style.good("restored; unless this is a rehearsal, start PicoMQ with the same node ids, then Aedile")
-        }
+        RestoreOutcome::Restored => style.good(
+            "restored; unless this is a rehearsal, start PicoMQ with the same node ids, then run \
+             `aedile backup now` and start Aedile",
+        ),
         RestoreOutcome::Unchanged => {
             style.good("the database already matches the store; nothing was written")
         }
-        _ if report.needs_accept_loss => "nothing was written; pass --yes --accept-loss to restore".to_owned(),
+        _ if report.needs_accept_loss => {
+            "nothing was written; pass --yes --accept-loss to restore".to_owned()
+        }
         _ => "nothing was written; pass --yes to restore".to_owned(),
     });
 }

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use aedile_log::internal::StoredLog;
 use aedile_log::{Reader, View};
 use aedile_runtime::internal::{
-    Chain, History, Lineage, Relation, Replay, Unusable, find_fork, node_epochs, replay, supersedes,
+    Chain, History, Lineage, Relation, Replay, STALE_RESTORE, Unusable, find_fork, generation,
+    is_pending, node_epochs, replay, supersedes,
 };
 use aedile_state::{Dialect, State, Stream, StreamId};
 use aedile_storage::Store;
@@ -30,6 +31,10 @@ pub(super) struct Origin {
     pub(super) archived: Option<Replay>,
     /// The states of other histories that have used the store since.
     pub(super) rivals: Vec<State>,
+    /// Whether a restore of that history has been in use since. It may have revived deleted streams.
+    pub(super) was_restored: bool,
+    /// Why the store did not serve a file of the archive, which may be newer than the base.
+    pub(super) unreadable: Option<String>,
     pub(super) warnings: Vec<String>,
 }
 
@@ -41,6 +46,8 @@ impl Origin {
             latest: state,
             archived,
             rivals: Vec::new(),
+            was_restored: false,
+            unreadable: None,
             deleted: BTreeMap::new(),
             warnings: Vec::new(),
         }
@@ -60,6 +67,15 @@ impl Origin {
             source,
             Some(replay),
         ))
+    }
+
+    /// The end of the archive as an origin, if the database has seen a node start since.
+    pub(super) fn before_restart(&self) -> Option<Self> {
+        let archived = self.archived.as_ref()?;
+        let History { state, index, .. } = &archived.history;
+        let source = Base::Database { index: *index };
+        (node_epochs(state) != node_epochs(&self.latest))
+            .then(|| Self::new(state.clone(), source, Some(archived.clone())))
     }
 
     /// About when `latest` was current; 0 if nothing is known.
@@ -85,6 +101,7 @@ pub(super) struct Sources<'a> {
     /// The database, if PicoMQ has used it.
     pub(super) database: Option<(&'a Reader, &'a View)>,
     pub(super) dialect: Option<Dialect>,
+    pub(super) unreadable: Option<String>,
     pub(super) warnings: Vec<String>,
 }
 
@@ -104,6 +121,9 @@ impl<'a> Sources<'a> {
         if let Some(time) = request.at.or(until) {
             self.go_back(&mut origin, chains, time).await?;
         }
+        if !matches!(origin.source, Base::Database { .. }) {
+            origin.unreadable = self.unreadable;
+        }
         origin.warnings = self.warnings;
         Ok(origin)
     }
@@ -111,7 +131,13 @@ impl<'a> Sources<'a> {
     /// Replays a chain. `None`, with a warning, if it is unusable.
     async fn replay(&mut self, chain: &Chain) -> Result<Option<Replay>, Error> {
         let name = chain.name.escape_debug();
-        let (replay, warning) = match replay(self.store, chain, self.dialect, &mut |_| {}).await? {
+        let replayed = replay(self.store, chain, self.dialect, &mut |_| {}).await?;
+        if let Some(Unusable::Unreadable(reason)) =
+            replayed.as_ref().map_or_else(Some, |it| it.damage.as_ref())
+        {
+            self.unreadable = Some(reason.clone());
+        }
+        let (replay, warning) = match replayed {
             Err(Unusable::Dialect(reason)) => return Err(Error::Precondition(reason)),
             Err(reason) => (
                 None,
@@ -203,7 +229,7 @@ impl<'a> Sources<'a> {
                 Ok(Origin::new(State::in_dialect(dialect), Base::Bucket, None))
             }
             (None, None, None) => Err(Error::Precondition(format!(
-                "there is no usable archive, so pass --dialect: kafka for PicoMQ 0.1.0 and 0.1.1, retention for later releases{}",
+                "there is no usable archive, so pass --dialect: base before PicoMQ 0.1.0, kafka for 0.1.0 and 0.1.1, retention for later releases{}",
                 String::from_iter(self.warnings.iter().map(|warning| format!("; {warning}")))
             ))),
         }
@@ -227,9 +253,14 @@ impl<'a> Sources<'a> {
         {
             rivals.push(next.history.state);
         }
+        // A restore skips the used ids and offsets, so what was written after it rolls forward.
+        let count = rivals.len();
+        rivals.retain(|state| generation(state) <= chain.generation);
+        let was_restored = rivals.len() < count;
         self.warnings.extend(self.foreign(chain, &chosen));
         Ok(Origin {
             rivals,
+            was_restored,
             ..Origin::of_chain(chain, chosen)?
         })
     }
@@ -352,18 +383,27 @@ impl<'a> Sources<'a> {
     }
 
     fn forked(&self, view: &View, chain: &Chain, evidence: &str) -> Error {
-        let advice = match self.has_used_store(view) {
-            true => format!(
-                "To go back to the archived history, add --chain {}; the database's state is then \
-                 saved in the store. To give the archived history up instead, run `aedile store confirm`",
-                chain.number
-            ),
-            false => "It is another cluster's, or PicoMQ has written to it since; restore into an empty database".to_owned(),
-        };
-        Error::Unsafe(format!(
-            "the database has forked from the archive: {evidence}. {advice}"
-        ))
+        if is_pending(&view.state) {
+            Error::Unsafe(STALE_RESTORE.to_owned())
+        } else if self.has_used_store(view) {
+            choice(chain, evidence)
+        } else {
+            Error::Unsafe(format!(
+                "the database has forked from the archive: {evidence}. It is another cluster's, or \
+                 PicoMQ has written to it since; restore into an empty database"
+            ))
+        }
     }
+}
+
+/// Asks the operator to choose between a chain's history and the database's.
+pub(super) fn choice(chain: &Chain, evidence: &str) -> Error {
+    Error::Unsafe(format!(
+        "the database has forked from the archive: {evidence}. To go back to the archived history, \
+         add --chain {}; the database's state is then saved in the store. To give the archived \
+         history up instead, run `aedile store confirm`",
+        chain.number
+    ))
 }
 
 /// Finds a chain by its name or its number.

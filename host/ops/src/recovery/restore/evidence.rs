@@ -8,8 +8,8 @@ use aedile_storage::internal::{IndexEntry, Layout, Source, layout};
 use aedile_storage::{StorageError, Store};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
-use super::base::Origin;
-use super::fork::{Fork, Inquiry};
+use super::base::{Origin, choice};
+use super::fork::{Fork, Inquiry, forgotten};
 use super::report::{Base, Restore};
 use super::select::{Pieces, overlapped, select};
 use super::survey::{CLOCK_SKEW_MS, Differences, Survey, layouts};
@@ -117,7 +117,12 @@ impl Evidence {
         let time = match self.origin.source {
             Base::Archive { time, .. } => time,
             Base::Bucket if !self.survey.has_overwrites() => return None,
-            _ => self.origin.known_until(),
+            _ => self
+                .origin
+                .before_restart()
+                .as_ref()
+                .unwrap_or(&self.origin)
+                .known_until(),
         };
         Some(time.saturating_sub(CLOCK_SKEW_MS))
     }
@@ -130,11 +135,13 @@ impl Evidence {
     ) -> Result<Option<Fork>, Error> {
         progress.set("reading the write-ahead log");
         // A node that starts on another database deletes the log without uploading it.
+        let archived = self.origin.before_restart();
+        let known = &archived.as_ref().unwrap_or(&self.origin).latest;
         let has_restarted = self
             .wal
             .processes()
             .keys()
-            .any(|it| it.is_newer_than(&self.origin.latest));
+            .any(|it| it.is_newer_than(known));
         let needs_history =
             has_restarted || request.until.is_some() || self.survey.has_overwrites();
         let since = if needs_history { self.since() } else { None };
@@ -147,11 +154,30 @@ impl Evidence {
             differences: &self.differences,
             progress,
         };
-        Ok(inquiry.find(request.until).await?)
+        let fork = inquiry.find(request.until).await?;
+        // A database that has lost only unarchived rows continues the archive, but the store tells.
+        if fork.is_none()
+            && let Some((origin, chain)) = archived.as_ref().zip(self.survey.chains.last())
+            && let Some(fork) = (Inquiry { origin, ..inquiry }).find(Some(i64::MAX)).await?
+        {
+            return Err(choice(chain, &fork.evidence));
+        }
+        Ok(fork)
     }
 
     /// Gives each stream its records in the write-ahead log, and sets the others aside.
     fn sort_wal(&mut self, fork: Option<&Fork>, until: Option<i64>) {
+        let forgotten = forgotten(&self.wal, &self.origin.latest);
+        self.wal
+            .records
+            .retain(|record| !forgotten.contains(&record.process));
+        self.warnings.extend(forgotten.iter().map(|process| {
+            format!(
+                "the records that node {} logged in its epoch {} are not restored: the database lost \
+                 their history, and their offsets have been issued again",
+                process.node, process.epoch
+            )
+        }));
         for record in std::mem::take(&mut self.wal.records) {
             if fork.is_none_or(|fork| fork.trusts(&record, &self.origin)) {
                 let remains = issued(&mut self.streams, &record.block.entry);
@@ -306,7 +332,7 @@ impl Evidence {
             self.survey.has_wal_versions && self.wal.is_complete_since(&self.origin.latest);
         if fork.is_none() {
             text += ". That is taken for an ordinary restart; if it was on another database and took \
-                     writes, pass --until with a time before it";
+                     writes, streams may get its records: pass --until with a time before that start";
         }
         if !has_versions {
             text += ". A start on another database deletes the write-ahead log, and the store has no \

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use aedile_runtime::internal::node_epochs;
-use aedile_state::{NodeId, ObjectId, ObjectRef, Registry, Stream, StreamId, is_composite};
+use aedile_state::{NodeId, ObjectId, ObjectRef, Registry, State, Stream, StreamId, is_composite};
 use aedile_storage::internal::{IndexEntry, Layout, layout};
 use aedile_storage::{StorageError, Store};
 
@@ -82,6 +82,52 @@ impl Tenure {
             }
         }
     }
+}
+
+fn tenures(wal: &Wal) -> BTreeMap<StreamId, Vec<Tenure>> {
+    let mut streams: BTreeMap<StreamId, Vec<Tenure>> = BTreeMap::new();
+    for record in &wal.records {
+        let IndexEntry {
+            stream, offsets, ..
+        } = &record.block.entry;
+        let tenures = streams.entry(StreamId(*stream)).or_default();
+        match tenures.last_mut() {
+            Some(last) if (last.process, last.epoch) == (record.process, record.epoch) => {
+                last.offsets.end = offsets.end
+            }
+            _ => tenures.push(Tenure {
+                process: record.process,
+                epoch: record.epoch,
+                began: record.written,
+                offsets: offsets.clone(),
+            }),
+        }
+    }
+    streams
+}
+
+/// The processes that a later one has contradicted, in a history that went on without them. The
+/// database had lost their rows before those were archived.
+pub(super) fn forgotten(wal: &Wal, state: &State) -> BTreeSet<Process> {
+    let has_ended = |it: Process| {
+        state
+            .node(it.node)
+            .is_some_and(|node| node.epoch > it.epoch)
+    };
+    let mut processes = BTreeSet::new();
+    for tenures in tenures(wal).values() {
+        for known in tenures.iter().filter(|it| !it.process.is_newer_than(state)) {
+            let earlier = tenures
+                .iter()
+                .filter(|it| it.process.epoch < known.process.epoch && has_ended(it.process));
+            processes.extend(
+                earlier
+                    .filter(|it| known.contradicts(it))
+                    .map(|it| it.process),
+            );
+        }
+    }
+    processes
 }
 
 /// What is examined for signs of a fork.
@@ -177,7 +223,7 @@ impl Inquiry<'_> {
                 .map(|it| sign(it, false, "has registered in the other database")),
         );
         let uploads = self.uploads();
-        for (stream, tenures) in self.tenures() {
+        for (stream, tenures) in tenures(self.wal) {
             for tenure in tenures.iter().filter(|it| it.process.is_newer_than(latest)) {
                 let repeats = |row: Stream| {
                     tenure.epoch <= row.epoch || tenure.offsets.start < row.end_offset
@@ -185,7 +231,7 @@ impl Inquiry<'_> {
                 let mut earlier = tenures
                     .iter()
                     .filter(|it| it.process.epoch < tenure.process.epoch);
-                let is_proven = is_deleted(latest, stream)
+                let is_proven = is_deleted(latest, stream) && !self.origin.was_restored
                     || latest.stream(stream).is_some_and(repeats)
                     || earlier.any(|it| tenure.contradicts(it));
                 let mut uploads = uploads.get(&stream).into_iter().flatten();
@@ -198,28 +244,6 @@ impl Inquiry<'_> {
             }
         }
         signs
-    }
-
-    fn tenures(&self) -> BTreeMap<StreamId, Vec<Tenure>> {
-        let mut streams: BTreeMap<StreamId, Vec<Tenure>> = BTreeMap::new();
-        for record in &self.wal.records {
-            let IndexEntry {
-                stream, offsets, ..
-            } = &record.block.entry;
-            let tenures = streams.entry(StreamId(*stream)).or_default();
-            match tenures.last_mut() {
-                Some(last) if (last.process, last.epoch) == (record.process, record.epoch) => {
-                    last.offsets.end = offsets.end
-                }
-                _ => tenures.push(Tenure {
-                    process: record.process,
-                    epoch: record.epoch,
-                    began: record.written,
-                    offsets: offsets.clone(),
-                }),
-            }
-        }
-        streams
     }
 
     /// When each stream's unknown blocks were uploaded and where they end, if those times are real.

@@ -28,7 +28,7 @@ use futures_util::future::BoxFuture;
 use self::base::Sources;
 use self::evidence::Evidence;
 pub use self::rebuild::RESTORE_HOLDER;
-use self::rebuild::{Context, Plan, rebuild};
+use self::rebuild::{Context, Plan, check_skipped_ids, rebuild};
 pub use self::report::{Base, LeftOut, Restore, RestoreOutcome, RestoreReport, RestoredStream};
 use self::survey::Survey;
 use self::wal::Wal;
@@ -170,6 +170,7 @@ async fn plan(
         wal: &wal,
         database,
         dialect: dialect.or(known.map(|(_, view)| view.state.dialect())),
+        unreadable: None,
         warnings: Vec::new(),
     };
     progress.set("replaying the archive");
@@ -184,6 +185,7 @@ async fn plan(
         now: clock.unix().0,
         nonce: nonce(clock),
     };
+    check_skipped_ids(&evidence)?;
     let plan = rebuild(&evidence, request, context);
     Ok((evidence, plan))
 }

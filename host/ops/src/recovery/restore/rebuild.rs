@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use aedile_runtime::hold::{self, Target};
 use aedile_runtime::internal::{
-    Chain, GENERATION_KEY, Lineage, STORE_KEY, generation, node_epochs, supersedes,
+    Chain, GENERATION_KEY, Lineage, STALE_RESTORE, STORE_KEY, generation, is_pending, node_epochs,
+    supersedes,
 };
 use aedile_state::internal::Repair;
 use aedile_state::{
@@ -48,6 +49,7 @@ pub(super) struct Plan {
     pub(super) uploads: Vec<(Stream, Vec<NewObject>)>,
     /// Why `--trim-gaps` is needed.
     unfillable: Option<String>,
+    unreadable: Option<String>,
 }
 
 impl Plan {
@@ -59,6 +61,13 @@ impl Plan {
             objects_written,
             ..
         } = &self.report;
+        if !request.accept_loss
+            && let Some(reason) = &self.unreadable
+        {
+            return Err(Error::Unsafe(format!(
+                "nothing was restored: {reason}. Make it readable, or add --accept-loss to restore without it"
+            )));
+        }
         if self.report.needs_accept_loss && !request.accept_loss {
             let reason = match (fork, cut) {
                 (Some(evidence), _) => format!(
@@ -85,6 +94,19 @@ impl Plan {
             _ => Ok(()),
         }
     }
+}
+
+/// Fails if the base is an unused restore, and the cluster has since issued ids that it skipped.
+pub(super) fn check_skipped_ids(evidence: &Evidence) -> Result<(), Error> {
+    let base = &evidence.origin.base;
+    let next = base.next_stream_id();
+    let mut skipped = evidence
+        .streams
+        .range(StreamId(next.0.saturating_sub(STREAM_MARGIN))..next);
+    if is_pending(base) && skipped.next().is_some() {
+        return Err(Error::Unsafe(STALE_RESTORE.to_owned()));
+    }
+    Ok(())
 }
 
 /// The attributes of a data object in this bucket.
@@ -120,7 +142,7 @@ pub(super) fn rebuild(evidence: &Evidence, request: &Restore, context: Context) 
         objects_written: 0,
         fork: evidence.fork.clone(),
         cut: evidence.cut,
-        needs_accept_loss: evidence.cut.is_some(),
+        needs_accept_loss: evidence.cut.is_some() || origin.unreadable.is_some(),
         left_out: Vec::new(),
         streams: Vec::new(),
         next_object_id: 0,
@@ -439,6 +461,7 @@ impl Rebuild<'_> {
             report: self.report,
             uploads: self.uploads,
             unfillable: self.unfillable,
+            unreadable: self.evidence.origin.unreadable.clone(),
         }
     }
 

@@ -45,8 +45,8 @@ pub struct RestoreReport {
     pub fork: Option<String>,
     /// The time after which writes are set aside, in Unix milliseconds.
     pub cut: Option<i64>,
-    /// Whether the restore writes data objects or sets stored records aside. It must then not be
-    /// rehearsed on the store of a cluster that stays in use.
+    /// Whether the restore writes data objects, sets stored records aside or skips an unreadable
+    /// backup. It must then not be rehearsed on the store of a cluster that stays in use.
     pub needs_accept_loss: bool,
     /// The objects that the catalog does not use. Each has a hold.
     pub left_out: Vec<LeftOut>,

@@ -17,7 +17,7 @@ use crate::archive::head::Head;
 use crate::backend::{Tailed, stored_size};
 use crate::guard::decision::record_decision;
 use crate::model::error::RuntimeError;
-use crate::model::lineage::{Abandoned, Lineage};
+use crate::model::lineage::{Abandoned, Lineage, STALE_RESTORE, is_pending};
 use crate::model::store_record::{Confirmation, Record};
 
 /// Keys listed per request.
@@ -52,6 +52,8 @@ pub struct StoreConfirmation {
     pub missing: u64,
     /// Stored objects whose ids the database has not issued.
     pub unissued: u64,
+    /// The newest chain of the archived history that was given up, if the database did not continue it.
+    pub superseded: Option<String>,
 }
 
 /// Record that `store` belongs to the database behind `log`. Lists the whole
@@ -103,7 +105,15 @@ pub async fn confirm_store(
         unissued_until_ms: unissued.values().copied().max().unwrap_or(0),
         lost: lost_ranges(&live),
     });
-    supersede_archive(log, store, &after.state, inventory.last_write).await?;
+    let last_unissued = unissued.values().copied().max();
+    let superseded = supersede_archive(
+        log,
+        store,
+        &after.state,
+        inventory.last_write,
+        last_unissued,
+    )
+    .await?;
     record_decision(log, record.replace()).await?;
     let present = live.iter().filter(|(_, present)| *present).count();
     Ok(StoreConfirmation {
@@ -111,43 +121,54 @@ pub async fn confirm_store(
         present: present as u64,
         missing: (live.len() - present) as u64,
         unissued: unissued.len() as u64,
+        superseded,
     })
 }
 
 /// Records that this database's history replaces the archived one, and ends a pending restore.
+/// Returns the chain that is given up. The times are those of the newest key and unissued object.
 async fn supersede_archive(
     log: &Log,
     store: &Store,
     state: &State,
     last_write: i64,
-) -> Result<(), RuntimeError> {
+    last_unissued: Option<i64>,
+) -> Result<Option<String>, RuntimeError> {
     let head = match Head::read(store, &Tailed(log.clone(), CATCH_UP)).await {
         Ok(head) => head,
         Err(ArchiveError::Storage(StorageError::Denied { .. })) => Head::default(),
         Err(ArchiveError::Log(error)) => return Err(RuntimeError::Log(error)),
         Err(error) => return Err(RuntimeError::Storage(error.to_string())),
     };
+    let has_diverged = head.refusal(state).is_some();
+    if has_diverged && is_pending(state) {
+        return Err(RuntimeError::Storage(STALE_RESTORE.to_owned()));
+    }
     let mut lineage = Lineage::of(state);
-    if head.refusal(state).is_some() {
+    lineage.supersedes = head.chains.last().map(Chain::end);
+    lineage.restored_epochs = None;
+    // Without a chain, `restore --chain` could not undo this.
+    if has_diverged || last_unissued.is_some() && !head.chains.is_empty() {
         lineage.excluded.abandoned = Some(Abandoned {
             first_object: state.next_object_id().0,
             until: last_write,
         });
     }
-    lineage.supersedes = head.chains.last().map(Chain::end);
-    lineage.restored_epochs = None;
-    if lineage == Lineage::of(state) {
-        return Ok(());
+    if lineage != Lineage::of(state) {
+        let key = Lineage::KEY.to_owned();
+        record_decision(
+            log,
+            Command::PutKv {
+                key,
+                value: lineage.encode(),
+            },
+        )
+        .await?;
     }
-    let key = Lineage::KEY.to_owned();
-    record_decision(
-        log,
-        Command::PutKv {
-            key,
-            value: lineage.encode(),
-        },
-    )
-    .await
+    Ok(lineage
+        .supersedes
+        .filter(|_| has_diverged)
+        .map(|it| it.chain))
 }
 
 /// A full listing, compared with the catalog.

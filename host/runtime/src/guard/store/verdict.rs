@@ -184,8 +184,9 @@ impl Finding {
             Self::UnissuedId(id) => format!(
                 "the store holds object {id} ({}), an id that this database has not issued: this \
                  is the wrong bucket or directory, another cluster writes to it too, or the \
-                 database is a clone or an older backup; correct --storage or --meta-url. After \
-                 an intended restore, run `aedile store confirm`",
+                 database is a clone or an older backup; correct --storage or --meta-url. If the \
+                 database was lost or set back, stop PicoMQ and run `aedile restore`; to give up \
+                 the newer objects instead, run `aedile store confirm`",
                 object_key(id.0)
             ),
             Self::MostlyMissing => format!(

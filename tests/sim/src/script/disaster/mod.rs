@@ -101,6 +101,13 @@ fn is_failing(sim: &Sim) -> Option<bool> {
     Some(*sim.plugin("backup").first()?.metrics.get("failing")? > 0.0)
 }
 
+/// The chain that the refusal of a fork offers.
+fn advised_chain(refusal: Error) -> String {
+    let text = refusal.to_string();
+    let (_, advice) = text.split_once("--chain ").expect(&text);
+    advice.chars().take_while(char::is_ascii_digit).collect()
+}
+
 /// Clients and PicoMQ.
 impl Scenario {
     fn fired(&self, what: &'static str) {
@@ -403,7 +410,8 @@ impl Scenario {
     ) -> Loss {
         self.work(10);
         let mut is_behind = dump.last() < self.archived_row;
-        if self.random.in_thousand(150) && self.damage_archive(1) {
+        let is_damaged = self.random.in_thousand(150) && self.damage_archive(1);
+        if is_damaged {
             self.ledger
                 .values_mut()
                 .for_each(|entry| entry.archived_name = None);
@@ -434,13 +442,13 @@ impl Scenario {
             self.fired("Aedile ran on a fork");
         }
         if is_behind && self.random.in_thousand(400) {
-            let refusal = self
-                .restore(request)
-                .expect_err("a fork is refused")
-                .to_string();
-            let (_, advice) = refusal.split_once("--chain ").expect(&refusal);
-            request.chain = advice.split(';').next().map(str::to_owned);
+            request.chain = Some(advised_chain(
+                self.restore(request).expect_err("a fork is refused"),
+            ));
             self.fired("a forked database was replaced");
+        } else if !is_behind && !is_damaged && self.is_versioned && self.random.in_thousand(500) {
+            // The database continues the archive, so only the store can show a fork.
+            request.chain = self.restore(&Restore::default()).err().map(advised_chain);
         } else {
             self.load(Tables::default());
         }

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use aedile_state::internal::names;
 use aedile_state::{
     Command, CommitRange, CommitRequest, CommitStreamObject, Entry, NodeId, ObjectId, ObjectKind,
-    Sender, State, Stream, StreamId, StreamState, codec,
+    Registry, Sender, State, Stream, StreamId, StreamState, codec,
 };
 use aedile_storage::object_key;
 use aedile_tests_s3::Versioned;
@@ -414,11 +415,15 @@ impl Picomq {
 
     pub(super) fn delete(&mut self, stream: StreamId) {
         let Stream { node, epoch, .. } = self.open(stream, NODES[0]);
-        let mut names = topics::unregister(self.state.dialect(), stream);
-        names.retain(
-            |it| matches!(it, Command::DeleteKv { key } if self.state.kv_get(key).is_some()),
-        );
-        self.send(node, |_| names);
+        let registry = Registry::of(&self.state);
+        let records = names::records_of(&self.state, registry.name(stream).expect("a name"));
+        self.send(node, |_| {
+            records
+                .into_iter()
+                .rev()
+                .map(|(key, _)| Command::DeleteKv { key })
+                .collect()
+        });
         self.upload(node);
         self.close(stream);
         self.send(node, |node_epoch| {
