@@ -8,7 +8,8 @@ use aedile_runtime::{Counted, LeaseStatus, Reclaimed, ReclaimedTotals, Status};
 use serde::Serialize;
 
 use crate::in_force::Nodes;
-use crate::recovery::{BackupStatus, reported_health};
+use crate::recovery::BackupStatus;
+use crate::recovery::internal::backup_status;
 use crate::review;
 
 /// The status of a cluster. It serializes as `aedile status --json`. Times are Unix milliseconds.
@@ -115,7 +116,7 @@ impl ClusterStatus {
         let runs = reader.runs(runs).await?.into_iter();
         let divergences = reader.divergences().await?.into_iter();
         let warnings = review::cluster(&view.state, &Nodes::new(&nodes, now), own);
-        let reported = reported_health(crate::rollout::live(&nodes, now)).map(BackupStatus::new);
+        let backup = backup_status(&nodes, now);
         let nodes: Vec<_> = nodes
             .into_iter()
             .map(|it| NodeReport::new(it, now))
@@ -123,9 +124,7 @@ impl ClusterStatus {
         Ok(Self {
             now,
             warnings,
-            backup: reported.or_else(|| {
-                BackupStatus::latest(nodes.iter().filter_map(|node| node.status.as_ref()))
-            }),
+            backup,
             leases: leases.map(|row| LeaseStatus::new(row, now)).collect(),
             dialect: DialectStatus::new(&view, verification),
             state: Counted::new(&view, now),

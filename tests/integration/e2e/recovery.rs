@@ -5,12 +5,13 @@
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use std::fs;
-use std::path::PathBuf;
+use std::os::unix::fs::{MetadataExt as _, chown};
+use std::path::{Path, PathBuf};
 
 use aedile_state::{Command, Dialect, NodeId, Registry, State, StreamId, StreamState};
 use aedile_storage::object_key;
 use aedile_tests_support::captured::{Captured, fixture};
-use aedile_tests_support::databases::Kind;
+use aedile_tests_support::databases::{Database, Kind};
 use aedile_tests_support::moto::Moto;
 use aedile_tests_support::picomq::{NODE, Picomq, assert_says};
 use aedile_tests_support::{binary, catalog, inspect, records};
@@ -311,6 +312,48 @@ async fn rehearsal_that_production_has_overtaken_cannot_be_confirmed() {
         );
     }
     cluster.aedile(0, "check");
+}
+
+#[tokio::test]
+async fn tables_that_an_administrator_restores_belong_to_the_service() {
+    let cluster = lost(Kind::Sqlite).await;
+    let database = Database::create(Kind::Postgres).await.unwrap();
+    let service = database.role(&["CREATE ON SCHEMA public"]).await.unwrap();
+    let role = inspect::connect(&service)
+        .await
+        .texts("SELECT current_user::text")
+        .await
+        .unwrap();
+    let mut raw = database.raw().await.unwrap();
+    raw.run(&format!("ALTER SCHEMA public OWNER TO {}", role[0]))
+        .await
+        .unwrap();
+    cluster.aedile(0, &format!("restore --yes --meta-url {}", database.url()));
+    let owners =
+        raw.texts("SELECT DISTINCT tableowner::text FROM pg_tables WHERE schemaname = 'public'");
+    assert_eq!(owners.await.unwrap(), role);
+}
+
+/// Only root can create files for another user. Anyone else owns the directories already.
+#[tokio::test]
+async fn new_files_belong_to_the_owner_of_their_directory() {
+    let cluster = Picomq::new(Kind::Sqlite, Dialect::Base, 3).await;
+    let owner = |path: &Path| path.metadata().unwrap().uid();
+    if owner(cluster.dir()) == 0 {
+        for directory in [cluster.dir(), &cluster.dir().join("objects")] {
+            chown(directory, Some(65_532), None).unwrap();
+        }
+    }
+    cluster.aedile(0, "backup now");
+    cluster.aedile(0, "restore --yes --meta-url sqlite:DIR/new.db");
+    let backup = archived(&cluster).remove(0);
+    for path in backup
+        .ancestors()
+        .take(4)
+        .chain([&*cluster.dir().join("new.db")])
+    {
+        assert_eq!(owner(path), owner(cluster.dir()), "{path:?}");
+    }
 }
 
 /// Version 0.1.1 archived a fork as if it were the same history.

@@ -1,6 +1,8 @@
 //! A backup that reports healthy can be restored.
 
 use aedile_state::Dialect::Base;
+use aedile_tests_sim::plan::Fault;
+use aedile_tests_support::guests::modules::Module;
 use aedile_tests_support::picomq::assert_says;
 
 use crate::cluster::{Cluster, secs};
@@ -104,4 +106,59 @@ fn restore_skips_an_unreadable_backup_only_with_consent() {
     assert!(!cluster.restored().1.needs_accept_loss);
     cluster.deny(CHAINS, "InvalidObjectState");
     assert!(cluster.restored().1.needs_accept_loss);
+}
+
+#[test]
+fn verification_takes_three_requests_for_each_backup() {
+    let mut cluster = Cluster::new(Base, 3);
+    cluster.leading("anna", "");
+    let mut reads = Vec::new();
+    for n in 0..9 {
+        cluster.put("key", &n.to_string());
+        cluster.advance(secs(30));
+        reads.push(cluster.archive_reads());
+    }
+    let in_three_minutes = reads[8] - reads[2];
+    assert!((15..=21).contains(&in_three_minutes), "{reads:?}");
+}
+
+#[test]
+fn old_chains_are_pruned_unless_they_are_another_history() {
+    let mut cluster = Cluster::forked();
+    // While the first chain is unusable, nothing shows that the database has forked.
+    let snapshot = cluster.keys(CHAINS).remove(0);
+    cluster.alter(&snapshot, |bytes| bytes.reverse());
+    cluster.aedile(0, "backup now");
+    cluster.alter(&snapshot, |bytes| bytes.reverse());
+    let picomq = cluster.picomq();
+    cluster.crash(picomq);
+    cluster.advance(secs(7200));
+
+    cluster.write("aedile.toml", "plugins.backup.config.keep = '1h'");
+    let pass = "run --until-idle --config DIR/aedile.toml";
+    assert_says(&cluster.aedile(0, pass), "old backups were not deleted");
+    assert_says(&cluster.aedile(0, "check"), "two histories");
+    assert!(cluster.object(&snapshot).is_some());
+    cluster.aedile(0, "store confirm");
+    cluster.aedile(0, pass);
+    assert_eq!(cluster.object(&snapshot), None);
+    cluster.aedile(0, "backup verify");
+}
+
+#[test]
+fn chain_from_the_future_is_not_continued() {
+    let mut cluster = Cluster::new(Base, 3);
+    cluster.inject(Fault::ClockJump(secs(5)));
+    let future = cluster.json(0, "backup now")["name"].clone();
+    cluster.advance(secs(10));
+    assert_ne!(cluster.json(0, "backup now")["name"], future);
+}
+
+#[test]
+fn own_plugin_named_backup_is_reported() {
+    let mut cluster = Cluster::new(Base, 3);
+    cluster.install(&Module::noter("backup", "1.0.0", "key", "value"), "");
+    cluster.leading("anna", "--plugin-dir DIR/plugins");
+    cluster.prints("check", "has replaced the built-in one");
+    assert_eq!(cluster.json(0, "status")["backup"]["failing"], true);
 }

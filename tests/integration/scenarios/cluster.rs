@@ -144,12 +144,12 @@ impl Cluster {
         Self::with(plan(dialect), objects)
     }
 
-    /// A cluster whose database has lost an archived row, and has since outgrown the archive.
+    /// A cluster whose database has lost an archived trim, and has since outgrown the archive.
     pub(crate) fn forked() -> Self {
         let mut cluster = Self::new(Dialect::Base, 3);
         let picomq = cluster.picomq();
         cluster.crash(picomq);
-        cluster.put("archived", "1");
+        cluster.trim(STREAM, 1);
         cluster.aedile(0, "backup now");
         cluster.inject(aedile_tests_sim::plan::Fault::FailOver(1));
         (0..3).for_each(|n| cluster.put(&format!("fork/{n}"), "1"));

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use aedile_ops::recovery::BackupStatus;
+use aedile_ops::recovery::internal::backup_status;
 use aedile_runtime::activity::{self, Running};
 use aedile_runtime::compat::DialectStatus;
 use aedile_runtime::internal::ClusterPlugin;
@@ -205,6 +207,9 @@ pub(super) struct Nodes {
     /// Database time at the last poll, in Unix milliseconds.
     now: i64,
     nodes: Vec<Node>,
+    /// The state of the backups, as the nodes report it; null if none does.
+    #[schema(required, inline)]
+    backup: Option<BackupStatus>,
 }
 
 /// `GET /api/v1/nodes`.
@@ -235,6 +240,7 @@ pub(super) async fn nodes(State(app): State<Arc<AppState>>) -> Json<Nodes> {
         nodes.sort_by(|a, b| a.node.cmp(&b.node));
     }
     Json(Nodes {
+        backup: backup_status(&cache.nodes, cache.now),
         nodes,
         now: cache.now,
         database: freshness(&app),

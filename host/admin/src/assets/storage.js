@@ -47,7 +47,7 @@ import { ago, bytes, count, moment, number } from './text.js';
  * @property {string | null} error Why this node's last measurement failed.
  */
 
-/** @typedef {{name: string, state: string, metrics: Record<string, number>, last: {started: number} | null}} Plugin */
+/** @typedef {{current_at: number | null, bytes: number, failing: boolean}} Backup */
 
 /**
  * @typedef {object} Props
@@ -55,7 +55,7 @@ import { ago, bytes, count, moment, number } from './text.js';
  * @property {Latest | null} latest Null until it has loaded.
  * @property {string | null} loadError
  * @property {number} now Database time, in Unix milliseconds.
-  * @property {Plugin[]} plugins The plugins of all nodes.
+ * @property {Backup | null} archive Null if no node reports backups.
  * @property {unknown} chart
  * @property {(() => void) | null} measure Null if the node accepts no changes.
  */
@@ -130,19 +130,16 @@ function reclaimable({ totals, latest, now }) {
 }
 
 /** @param {Props} props */
-function backup({ plugins, now }) {
-  const [latest] = plugins.filter((plugin) => plugin.name === 'backup')
-    .sort((a, b) => (b.last?.started ?? 0) - (a.last?.started ?? 0));
-  const figures = latest?.state === 'disabled' ? {} : latest?.metrics ?? {};
-  const at = figures.current_at_seconds === undefined ? null : figures.current_at_seconds * 1000;
+function backup({ archive, now }) {
+  const at = archive?.current_at ?? null;
   const stale = at !== null && now - at > BACKUP_STALE_AFTER_MS;
   return h('article', { class: 'panel tile', id: 'backup' },
     h('h3', null, 'Backup'),
     at === null
-      ? h('p', { class: 'figure missing' }, latest?.state === 'disabled' ? 'Disabled' : 'Not reported yet')
-      : [h('p', { class: 'figure' }, bytes(figures.bytes ?? 0)),
+      ? h('p', { class: 'figure missing' }, 'Not reported')
+      : [h('p', { class: 'figure' }, bytes(archive?.bytes ?? 0)),
         h('p', { class: stale ? 'sub warn' : 'sub', title: moment(at) }, `Current ${ago(at, now)}`)],
-    figures.failing === 1 && h('p', { class: 'sub warn' }, 'Failing; the leader’s log says why'));
+    archive?.failing === true && h('p', { class: 'sub warn' }, 'Failing; aedile check says why'));
 }
 
 /** @param {Usage} usage */

@@ -197,7 +197,7 @@ function results(s, act) {
     totals: s.overview.reclaimed,
     latest: s.usage,
     loadError: s.usageError,
-    plugins: (s.nodes?.nodes ?? []).flatMap((node) => node.status?.plugins ?? []),
+    archive: s.nodes?.backup ?? null,
     now: now(s) + (s.overview.clock_offset_ms ?? 0),
     measure: s.overview.writes ? act.measure : null,
     chart: [

@@ -150,7 +150,7 @@ fn backup(found: &ClusterStatus) {
         )
     });
     if backup.failing {
-        alert("backup", &format!("{text}; failing, see the leader's log"));
+        alert("backup", &format!("{text}; failing, see `aedile check`"));
     } else {
         field("backup", &text);
     }

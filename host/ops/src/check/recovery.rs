@@ -12,7 +12,7 @@ use aedile_storage::{KeyKind, Listing, StorageError, Store, key_kind};
 use super::{Findings, NodeSettings};
 use crate::in_force::{self, Nodes};
 use crate::recovery::{BACKUP_PLUGIN, reported_health};
-use crate::{ErrorKind, format, rollout};
+use crate::{ErrorKind, format};
 
 const BACKUP: &str = "backup";
 const UNDELETE: &str = "undelete";
@@ -142,7 +142,7 @@ async fn backups(
     }
     let now = reader.database_now().await?.0;
     let nodes = reader.nodes().await?;
-    let health = reported_health(rollout::live(&nodes, now)).unwrap_or_default();
+    let health = reported_health(&nodes, now).unwrap_or_default();
     let is_stale = |tip: &Header| {
         let current_at = health.current_at.unwrap_or(tip.time).max(tip.time);
         tip.last < view.index

@@ -43,6 +43,7 @@ pub use self::undelete::{
 #[doc(hidden)]
 pub mod internal {
     pub use super::restore::rebuild_snapshot;
+    pub use super::status::backup_status;
     pub use super::undelete::undelete;
 }
 

@@ -2,17 +2,21 @@
 
 use aedile_log::NodeRecord;
 use aedile_runtime::internal::{ArchiveHealth, Heartbeat};
-use aedile_runtime::{PluginState, Status};
+use aedile_runtime::{PluginState, Role, Status};
 use serde::Serialize;
+use utoipa::ToSchema;
+
+use crate::rollout;
 
 /// The name of the built-in plugin that writes the archive.
 pub const BACKUP_PLUGIN: &str = "backup";
 
 /// How current and how large the archive is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
 #[non_exhaustive]
 pub struct BackupStatus {
     /// The latest time at which it had every change, in Unix milliseconds by the database's clock.
+    #[schema(required)]
     pub current_at: Option<i64>,
     /// Its size in bytes.
     pub bytes: u64,
@@ -20,25 +24,33 @@ pub struct BackupStatus {
     pub failing: bool,
 }
 
-/// The newest report of a node that is responsible for the archive.
-pub(crate) fn reported_health<'a>(
-    nodes: impl Iterator<Item = &'a NodeRecord>,
-) -> Option<ArchiveHealth> {
-    let reports = nodes.filter_map(|node| Some((node.seen, Heartbeat::of(node).archive?)));
+/// What the running nodes report at `now`. The leader's report comes first, and then the newest.
+pub(crate) fn reported_health(nodes: &[NodeRecord], now: i64) -> Option<ArchiveHealth> {
+    let reports = rollout::live(nodes, now).filter_map(|node| {
+        let Heartbeat {
+            status, archive, ..
+        } = Heartbeat::of(node);
+        Some(((status.role == Role::Holder, node.seen), archive?))
+    });
     reports
-        .max_by_key(|(seen, _)| *seen)
+        .max_by_key(|(rank, _)| *rank)
         .map(|(_, health)| health)
 }
 
-impl BackupStatus {
-    pub(crate) fn new(health: ArchiveHealth) -> Self {
-        Self {
-            current_at: health.current_at,
-            bytes: health.bytes,
-            failing: health.problem.is_some(),
-        }
-    }
+/// The state of the archive according to these heartbeats.
+pub fn backup_status(nodes: &[NodeRecord], now: i64) -> Option<BackupStatus> {
+    let Some(health) = reported_health(nodes, now) else {
+        let statuses = Vec::from_iter(nodes.iter().map(|node| Heartbeat::of(node).status));
+        return BackupStatus::latest(statuses.iter());
+    };
+    Some(BackupStatus {
+        current_at: health.current_at,
+        bytes: health.bytes,
+        failing: health.problem.is_some(),
+    })
+}
 
+impl BackupStatus {
     /// What the built-in plugin's gauges say on a node, which is all that version 0.1.1 reports.
     /// `None` if its plugin has not run or is disabled.
     pub fn of(node: &Status) -> Option<Self> {

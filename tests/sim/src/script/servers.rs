@@ -25,6 +25,11 @@ impl Sim {
         bucket.put(key.to_owned(), bytes.into());
     }
 
+    /// How many requests have read or listed the archive.
+    pub fn archive_reads(&self) -> u64 {
+        self.0.shared.lock().bucket.archive_reads
+    }
+
     /// The stored keys with a prefix, in order.
     pub fn keys(&self, prefix: &str) -> Vec<String> {
         self.0.shared.lock().bucket.keys(prefix)

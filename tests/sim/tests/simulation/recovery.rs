@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use aedile_ops::recovery::{Base, Undelete, UndeleteOutcome};
 
-use aedile_state::{Dialect, ObjectId, Registry, StreamId, StreamState};
+use aedile_state::{Command, Dialect, NodeId, ObjectId, Registry, StreamId, StreamState};
 use aedile_tests_sim::plan::{Fault, Plan};
 use aedile_tests_sim::script::Sim;
 use aedile_tests_support::records::payload;
@@ -252,6 +252,28 @@ fn undelete_fills_gaps_and_keeps_the_old_end() {
             "{dialect}"
         );
     }
+}
+
+#[test]
+fn undeleted_stream_returns_to_its_node() {
+    let (mut sim, _) = after_a_deletion(Dialect::Kafka);
+    let owner = sim.state().stream(StreamId(0)).unwrap().node;
+    let node = NodeId(owner.0 - 1);
+    sim.propose(vec![Command::RegisterNode {
+        node,
+        node_epoch: 1,
+        http_address: String::new(),
+        slots: 1,
+    }]);
+    let report = sim.undelete(&request(), UNLIMITED).unwrap().unwrap();
+    assert_eq!(
+        sim.state()
+            .stream(StreamId(report.streams[0]))
+            .unwrap()
+            .node,
+        owner
+    );
+    assert!(report.warnings.concat().contains("Restart any node"));
 }
 
 #[test]
