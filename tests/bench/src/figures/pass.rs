@@ -25,6 +25,8 @@ const AT_A_TIME: usize = 10_000;
 pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
     let own = Bucket::start().await?;
     let uri = std::env::var("AEDILE_BENCH_STORAGE").unwrap_or_else(|_| own.uri());
+    // Opening a store installs the TLS provider, which the plain client needs too.
+    own.store(context)?.check().await?;
     let bucket = plain(&uri)?;
     let is_empty = bucket.list(None).next().await.transpose()?.is_none();
     anyhow::ensure!(is_empty, "the bucket must be empty");

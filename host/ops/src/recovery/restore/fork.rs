@@ -291,11 +291,13 @@ impl Inquiry<'_> {
             let is_late = archived
                 .as_ref()
                 .is_some_and(|it| object.modified > it.written && !is_newer(&it.history.state, id));
-            let is_committed_late = latest.is_live(id)
-                && archived
-                    .as_ref()
-                    .is_some_and(|it| !it.history.state.is_live(id));
-            if is_late && is_original && !is_committed_late {
+            let is_committed_late = || {
+                latest.is_live(id)
+                    && archived
+                        .as_ref()
+                        .is_some_and(|it| !it.history.state.is_live(id))
+            };
+            if is_late && is_original && !is_committed_late() {
                 let text = format!(
                     "object {id} was written after the last backup, although its id is older"
                 );
