@@ -154,15 +154,13 @@ impl Evidence {
             differences: &self.differences,
             progress,
         };
-        let fork = inquiry.find(request.until).await?;
         // A database that has lost only unarchived rows continues the archive, but the store tells.
-        if fork.is_none()
-            && let Some((origin, chain)) = archived.as_ref().zip(self.survey.chains.last())
+        if let Some((origin, chain)) = archived.as_ref().zip(self.survey.chains.last())
             && let Some(fork) = (Inquiry { origin, ..inquiry }).find(Some(i64::MAX)).await?
         {
             return Err(choice(chain, &fork.evidence));
         }
-        Ok(fork)
+        Ok(inquiry.find(request.until).await?)
     }
 
     /// Gives each stream its records in the write-ahead log, and sets the others aside.

@@ -67,6 +67,8 @@ struct Scenario {
     random: Random,
     is_versioned: bool,
     ledger: Ledger,
+    /// What clients have done on the wrong database.
+    forked_ledger: Ledger,
     /// The last row at the last backup.
     archived_row: u64,
     /// Stands for the simulated database, because a restore checks that its file exists.
@@ -87,6 +89,7 @@ pub(crate) fn run(plan: &Plan) -> Outcome {
         random,
         is_versioned,
         ledger: Ledger::new(),
+        forked_ledger: Ledger::new(),
         archived_row: 0,
         file: NamedTempFile::new().expect("a file"),
     };
@@ -342,8 +345,17 @@ impl Scenario {
             .shared
             .lock()
             .note("restored", &format!("{report:?}"));
+        let forked = std::mem::take(&mut self.forked_ledger);
         if report.fork.is_some() {
             self.fired("a fork was set aside");
+        } else {
+            // The dump lacked nothing that mattered, so the trims and deletions since then stand.
+            for (id, entry) in &mut self.ledger {
+                if let Some(later) = forked.get(id).filter(|it| it.tag == entry.tag) {
+                    entry.start = entry.start.max(later.start);
+                    entry.is_deleted |= later.is_deleted;
+                }
+            }
         }
         let again = self.restore(&Restore::default()).expect("a preview");
         assert_eq!(again.outcome, RestoreOutcome::Unchanged, "{again:?}");
@@ -435,7 +447,7 @@ impl Scenario {
             self.work(40);
             self.fired("PicoMQ took writes on the wrong database");
         }
-        self.ledger = ledger;
+        self.forked_ledger = std::mem::replace(&mut self.ledger, ledger);
         if is_behind && self.random.in_thousand(400) {
             let before = self.picomq.bucket(|bucket| bucket.clone());
             self.assert_harmless(&before);
