@@ -252,7 +252,9 @@ impl Applier {
             Ok(state) => state,
             Err(section) => return Ok(Install::Contradicts(index, section)),
         };
-        self.view = View { index, state };
+        let view = View { index, state };
+        let stored = verification::load(store, &view).await?;
+        self.view = view;
         self.last = None;
         self.seen = index;
         self.compared = index;
@@ -260,7 +262,7 @@ impl Applier {
         self.journal.clear();
         self.recent = RecentViews::default();
         self.speculative.clear();
-        if let Some(stored) = verification::load(store, &self.view).await {
+        if let Some(stored) = stored {
             self.verify(stored);
         }
         Ok(Install::Done)

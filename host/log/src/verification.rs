@@ -6,8 +6,8 @@
 use aedile_clock::UnixMillis;
 use aedile_state::{Dialect, DialectSet};
 
-use crate::View;
 use crate::store::Store;
+use crate::{LogError, View};
 
 /// A replayed state matched a snapshot that rules out the other dialects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,14 +42,25 @@ impl Verification {
     }
 }
 
-/// The stored verification, if it agrees with a snapshot that was just installed.
-pub(crate) async fn load(store: &dyn Store, snapshot: &View) -> Option<Verification> {
-    let stored = store.verification().await.unwrap_or_else(|error| {
-        tracing::debug!(%error, "cannot read the dialect verification");
-        None
-    })?;
+/// The stored verification, if it agrees with a snapshot that is being installed.
+///
+/// A lost answer is an error: the record is not read again before the next snapshot.
+pub(crate) async fn load(
+    store: &dyn Store,
+    snapshot: &View,
+) -> Result<Option<Verification>, LogError> {
+    let stored = match store.verification().await {
+        Ok(stored) => stored,
+        Err(error @ (LogError::Unreachable { .. } | LogError::Timeout { .. })) => {
+            return Err(error);
+        }
+        Err(error) => {
+            tracing::debug!(%error, "cannot read the dialect verification");
+            None
+        }
+    };
     // A record can outlive its log, so it never decides between candidates.
-    (stored.index <= snapshot.index && !snapshot.state.is_ambiguous()).then_some(stored)
+    Ok(stored.filter(|stored| stored.index <= snapshot.index && !snapshot.state.is_ambiguous()))
 }
 
 /// Stores a verification, or with `None` revokes the stored one.
