@@ -93,8 +93,8 @@ impl<'a> Editor<'a> {
         let deployed = current.previous > 0 && current.removed.is_none();
         let runs_locally = match &current.record {
             Some(record) if deployed || record.enabled => false,
-            Some(_) => local::is_enabled(self.log, self.name).await?,
-            None => local::discover(self.log, clock, self.name).await?,
+            Some(_) => local::is_enabled(self.log, self.name, current.previous).await?,
+            None => local::discover(self.log, clock, self.name, current.previous).await?,
         };
         if runs_locally {
             // The nodes have its settings; a request needs to know only that it is enabled.

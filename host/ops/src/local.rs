@@ -16,18 +16,26 @@ use crate::rollout::live;
 const REPORT_DELAY: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Whether a live node has the plugin enabled.
-pub(crate) async fn is_enabled(log: &Log, name: &str) -> Result<bool, Error> {
-    Ok(matches!(find(&live_nodes(log).await?, name), Ok(true)))
+/// Whether a live node has the plugin enabled. `latest` is the revision that removed it, or 0.
+pub(crate) async fn is_enabled(log: &Log, name: &str, latest: u64) -> Result<bool, Error> {
+    Ok(matches!(
+        find(&live_nodes(log).await?, name, latest),
+        Ok(true)
+    ))
 }
 
 /// Like [`is_enabled`], but allows time for a new file to be reported, and fails with the
 /// reason if a node has the plugin and it would not run.
-pub(crate) async fn discover(log: &Log, clock: &SharedClock, name: &str) -> Result<bool, Error> {
+pub(crate) async fn discover(
+    log: &Log,
+    clock: &SharedClock,
+    name: &str,
+    latest: u64,
+) -> Result<bool, Error> {
     let started = clock.boot();
     loop {
         let nodes = live_nodes(log).await?;
-        let found = find(&nodes, name);
+        let found = find(&nodes, name, latest);
         if found == Ok(true) || nodes.is_empty() || clock.boot().since(started) >= REPORT_DELAY {
             return Ok(found?);
         }
@@ -41,9 +49,14 @@ pub(crate) async fn live_nodes(log: &Log) -> Result<Vec<NodeRecord>, Error> {
     Ok(live(&log.records().nodes().await?, now).cloned().collect())
 }
 
-fn find(nodes: &[NodeRecord], name: &str) -> Result<bool, ChangeError> {
+fn find(nodes: &[NodeRecord], name: &str, latest: u64) -> Result<bool, ChangeError> {
     let refuse = |reason: String| Err(ChangeError::Refused(format!("`{name}` {reason}")));
-    let nodes: Vec<Heartbeat> = nodes.iter().map(Heartbeat::of).collect();
+    // A heartbeat from before a removal still lists the deployed plugin.
+    let is_current = |node: &Heartbeat| {
+        let running = node.plugin(name).and_then(|plugin| plugin.revision);
+        running.is_none_or(|revision| revision >= latest)
+    };
+    let nodes: Vec<Heartbeat> = nodes.iter().map(Heartbeat::of).filter(is_current).collect();
     let enabled = |node: &&Heartbeat| {
         node.plugin(name)
             .is_some_and(|plugin| plugin.state != PluginState::Disabled)

@@ -121,7 +121,8 @@ impl Suite {
         }
     }
 
-    fn run(self, plan: &Plan, told: bool) -> Outcome {
+    /// Runs one plan. With `told`, it prints the events.
+    pub fn run(self, plan: &Plan, told: bool) -> Outcome {
         match self {
             Self::Faults | Self::Commands => run(plan, told),
             Self::Trash => trash::run(plan),

@@ -119,3 +119,22 @@ fn a_wrong_bucket_or_a_clock_jump_loses_nothing() {
     }
     assert!(foreign_requests > 0);
 }
+
+#[test]
+#[ignore = "slow without optimisation"]
+fn run_requested_just_after_a_removal_is_refused() {
+    for seed in [202, 779] {
+        assert_eq!(run(&Plan::with_commands(seed), false).violation, None);
+    }
+}
+
+#[test]
+#[ignore = "slow without optimisation"]
+fn lost_read_of_the_dialect_verification_does_not_stop_reclamation() {
+    for seed in [720, 996] {
+        assert_eq!(
+            Suite::Trash.run(&Suite::Trash.plan(seed), false).violation,
+            None
+        );
+    }
+}
