@@ -2,7 +2,7 @@
 
 use std::sync::Once;
 
-use rustix::fs::{StatVfsMountFlags, statvfs};
+use rustix::fs::statvfs;
 use tempfile::TempDir;
 
 /// A file system in memory, and the free bytes that a test run can need there.
@@ -16,7 +16,11 @@ const MEMORY_NEEDED: u64 = 2 << 30;
 pub fn memory_dir() -> std::io::Result<TempDir> {
     static WARNING: Once = Once::new();
     let fits = statvfs(MEMORY).is_ok_and(|fs| {
-        fs.f_bavail * fs.f_frsize >= MEMORY_NEEDED && !fs.f_flag.contains(StatVfsMountFlags::NOEXEC)
+        #[cfg(target_os = "linux")]
+        if fs.f_flag.contains(rustix::fs::StatVfsMountFlags::NOEXEC) {
+            return false;
+        }
+        fs.f_bavail * fs.f_frsize >= MEMORY_NEEDED
     });
     if fits {
         return TempDir::with_prefix_in("aedile-", MEMORY);
