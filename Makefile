@@ -1,4 +1,4 @@
-# docs/testing.md describes each target.
+# docs/design/testing.md describes each target.
 
 .PHONY: demo test test-all check test-services test-integration test-ecosystem \
 	test-install test-binaries contract-tests process-tests background-tests compute-tests \
@@ -155,7 +155,7 @@ fuzz:
 mutants:
 	tests/mutants $(MUTANTS)
 
-bench: BENCH ?= --write docs/benchmarks.md
+bench: BENCH ?= --write docs/design/benchmarks.md
 bench-quick: BENCH ?= --scale quick
 bench bench-quick:
 	@.ci/setup test

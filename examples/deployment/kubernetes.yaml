@@ -44,7 +44,7 @@ spec:
       containers:
         - name: aedile
           image: registry.example/aedile:0.1.2
-          # Pre-release PicoMQ also needs --take-over: see docs/compatibility.md.
+          # Pre-release PicoMQ also needs --take-over: see docs/reference/compatibility.md.
           args: ["run"]
           # The database URL and password, the admin token and the storage credentials.
           envFrom:

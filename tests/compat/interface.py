@@ -35,7 +35,7 @@ def records(release: Path, binary: Path) -> Iterator[str]:
     for name, schema in api["components"]["schemas"].items():
         if fields := schema.get("properties"):
             yield f"schema {name}: {' '.join(fields)}"
-    table = (release / "docs/metrics.md").read_text()
+    table = next(release.glob("docs/**/metrics.md")).read_text()
     for name, kind, labels in re.findall(r"^\| `(\w+)` \|([^|]*)\|([^|]*)\|", table, re.MULTILINE):
         members = re.findall(r"\w+", f"{kind} {labels}")
         yield f"metric {name}: {' '.join(members)}"

@@ -7,7 +7,7 @@ use aedile::settings::{self, Setting};
 use crate::text;
 
 /// Path of the page.
-pub const PAGE: &str = "docs/configuration.md";
+pub const PAGE: &str = "docs/reference/configuration.md";
 
 const HEAD: &str = "\
 # Configuration

@@ -11,7 +11,7 @@ use wit_parser::{
 use crate::root;
 
 /// Path of the page.
-pub const PAGE: &str = "docs/wit.md";
+pub const PAGE: &str = "docs/reference/wit.md";
 
 /// Directory of the C bindings.
 pub const C: &str = "sdk/c/bindings";
@@ -19,10 +19,10 @@ pub const C: &str = "sdk/c/bindings";
 const HEAD: &str = "\
 # The contract, item by item
 
-Generated from [`wit/`](../wit) by `make generated`; do not edit.
+Generated from [`wit/`](../../wit) by `make generated`; do not edit.
 
 This is the complete interface between plugins and the host. See
-[Writing plugins](writing-plugins.md) for a guide and [`sdk/`](../sdk) for language bindings.
+[Writing plugins](../plugins/first-plugin.md) for a guide and [`sdk/`](../../sdk) for language bindings.
 ";
 
 /// Returns the path and contents of each file generated from `wit/`.

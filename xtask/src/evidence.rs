@@ -5,12 +5,12 @@ use std::fmt::Write as _;
 use crate::text;
 
 /// Path of the page.
-pub const PAGE: &str = "docs/testing.md";
+pub const PAGE: &str = "docs/design/testing.md";
 
 const HEADING: &str = "\n## Long-run results\n";
 
 const INTRODUCTION: &str = "
-Generated from [tests/evidence](../tests/evidence). Each result describes the code on its date.
+Generated from [tests/evidence](../../tests/evidence). Each result describes the code on its date.
 
 | Property | Result | Command | Date |
 |---|---|---|---|

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use aedile_admin::metrics::TABLE;
 
 /// Path of the page.
-pub const PAGE: &str = "docs/metrics.md";
+pub const PAGE: &str = "docs/reference/metrics.md";
 
 const HEAD: &str = "\
 # Metrics
@@ -15,7 +15,7 @@ Generated from `host/admin/src/metrics/table.rs` by `make generated`; do not edi
 `GET /metrics` serves these in the Prometheus text format. Names include the unit.
 Counters end in `_total` and start at 0 with the process. Those of a replaced plugin version
 remain until the node restarts.
-[examples/monitoring](../examples/monitoring) has alerts and a Grafana dashboard.
+[examples/monitoring](../../examples/monitoring) has alerts and a Grafana dashboard.
 
 | name | kind | labels | meaning |
 |---|---|---|---|

@@ -170,7 +170,7 @@ settings! {
         scope: Pass, heading: "Plugins",
         "Enable optional built-in plugins, which `aedile plugin list` shows",
         "A comma-separated list. In the configuration file, set `enabled = true` under \
-         [plugins.NAME]; kv-ttl and retention also need rules there. Read docs/builtin-plugins.md first, \
+         [plugins.NAME]; kv-ttl and retention also need rules there. Read docs/reference/builtin-plugins.md first, \
          and preview the effect with `aedile plan --enable orphans,trimmed`.";
     MIN_AGE = "min-age", "AEDILE_MIN_AGE", Some("DURATION"), file: true, secret: false,
         scope: Pass, heading: "Deletion",
@@ -184,10 +184,10 @@ settings! {
         "Send trims to this PicoMQ stream listener [default: append them to the log]",
         "Any node of this database's cluster, as in http://pico:4437. A node does not notice a \
          trim that reaches only the log. Plugins also need it to read records and to delete \
-         streams by name. See docs/picomq-api.md.";
+         streams by name. See docs/reference/picomq-api.md.";
     PICOMQ_TOKEN = "picomq-token", "AEDILE_PICOMQ_TOKEN", Some("TOKEN"), file: false, secret: true,
         scope: Node, heading: "PicoMQ",
-        "Bearer token for --picomq-url; docs/picomq-api.md lists its permissions",
+        "Bearer token for --picomq-url; docs/reference/picomq-api.md lists its permissions",
         "Pass it in the environment, not on the command line. It is never printed.";
     PICOMQ_CA = "picomq-ca", "AEDILE_PICOMQ_CA", Some("FILE"), file: true, secret: false,
         scope: Node, heading: "PicoMQ",
@@ -198,7 +198,7 @@ settings! {
         "Let a plugin send HTTP requests to this origin; repeatable [default: none]",
         "A comma-separated list, such as alerts=https://hooks.example.com. To add a secret \
          header, follow the origin with a space and HEADER=file:PATH or HEADER=env:VARIABLE. The \
-         plugin also needs the grant http.send. See docs/outbound-http.md.";
+         plugin also needs the grant http.send. See docs/reference/outbound-http.md.";
     REASON = "reason", "AEDILE_REASON", Some("TEXT"), file: false, secret: false,
         "Reason for the hold",
         "Up to 500 characters, such as a ticket number.";

@@ -39,17 +39,17 @@ fn check(query: &str) {
 fn alert_rules_parse_and_use_existing_metrics() {
     let rules: Value = serde_yaml_ng::from_str(&text("examples/monitoring/alerts.yaml")).unwrap();
     let rules = rules["groups"][0]["rules"].as_array().unwrap();
-    let runbook = text("docs/runbook.md");
+    let runbook = text("docs/operate/runbook.md");
     for rule in rules {
         let name = rule["alert"].as_str().unwrap();
         check(rule["expr"].as_str().unwrap());
         let annotations = &rule["annotations"];
         assert!(annotations["summary"].is_string(), "{name}");
-        let section = format!("docs/runbook.md#{}", name.to_lowercase());
+        let section = format!("docs/operate/runbook.md#{}", name.to_lowercase());
         assert_eq!(annotations["runbook"], section);
         assert!(
             runbook.contains(&format!("\n## {name}\n")),
-            "docs/runbook.md has no section {name}"
+            "docs/operate/runbook.md has no section {name}"
         );
     }
     assert!(rules.len() >= 10);

@@ -76,7 +76,7 @@ fn credentials(env: &Environment) -> BTreeMap<String, String> {
     assert_eq!(values("EnvironmentFile"), ["-/etc/aedile/credentials"]);
     let file = env.dir().join("credentials");
     std::fs::write(&file, format!("AEDILE_META_URL={}\n", env.url())).unwrap();
-    let page = text("docs/http-api.md");
+    let page = text("docs/reference/http-api.md");
     let mut lines = page.lines();
     let line = lines
         .find(|line| line.contains("AEDILE_ADMIN_TOKEN=$("))

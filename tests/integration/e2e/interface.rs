@@ -15,7 +15,7 @@ const RELEASED: [&str; 3] = [
 const REFERENCE: &str = include_str!("../../../host/cli/reference.toml");
 // Other tests check these two against a running node.
 const OPENAPI: &str = include_str!("../../../host/admin/openapi.json");
-const METRICS: &str = include_str!("../../../docs/metrics.md");
+const METRICS: &str = include_str!("../../../docs/reference/metrics.md");
 
 /// Asserts that each released item of this kind still has all its members.
 fn assert_kept(kind: &str, members_now: impl Fn(&str) -> BTreeSet<String>) {

@@ -1,4 +1,4 @@
-//! Runs the commands of `docs/tutorial.md` in one shell, and compares their output with the page.
+//! Runs the commands of `docs/start/tutorial.md` in one shell, and compares their output with the page.
 
 use aedile_tests_support::{binary, tools};
 
@@ -36,7 +36,7 @@ fn matches(pattern: &str, text: &str) -> bool {
 
 #[test]
 fn the_tutorial_shows_the_real_output() {
-    let steps = steps(&tools::text("docs/tutorial.md"));
+    let steps = steps(&tools::text("docs/start/tutorial.md"));
     assert!(steps.len() > 10);
     let dir = tempfile::tempdir().expect("a directory");
     let mut script = "set -e; trap 'kill $(jobs -p) 2> /dev/null || true' EXIT\n".to_owned();

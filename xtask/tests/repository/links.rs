@@ -7,11 +7,6 @@ use std::fs;
 
 use xtask::{files, root, text};
 
-/// The alerts of the first release, whose rule files link to `docs/operations.md`.
-const RELEASED_ALERTS: &str = "nonode nodegone nobodyleads twolead frozen namedleaseunheld \
-    notready logstopped renewalsmissed leasechangeshands pluginquarantined pluginrefused \
-    pluginfails deletesstuck reservationsstuck objectsparked conflicts clockoff tokenguessed";
-
 /// Returns the lines outside fenced code blocks.
 fn prose(page: &str) -> impl Iterator<Item = &str> {
     let mut fenced = false;
@@ -90,11 +85,11 @@ fn the_readme_repeats_current_benchmark_results() {
         let words = words.map(|word| word.replace('_', "").trim_matches('.').to_owned());
         words.filter(|word| !word.is_empty()).collect()
     };
-    let (readme, benchmarks) = (text("README.md"), text("docs/benchmarks.md"));
+    let (readme, benchmarks) = (text("README.md"), text("docs/design/benchmarks.md"));
     let rows = Vec::from_iter(
         readme
             .lines()
-            .filter_map(|it| it.split_once("(docs/benchmarks.md#")),
+            .filter_map(|it| it.split_once("(docs/design/benchmarks.md#")),
     );
     assert!(!rows.is_empty());
     for (_, row) in rows {
@@ -111,9 +106,13 @@ fn the_readme_repeats_current_benchmark_results() {
 
 #[test]
 fn links_in_released_alert_rules_resolve() {
-    let page = text("docs/operations.md");
-    for alert in RELEASED_ALERTS.split_whitespace() {
-        assert!(has_anchor(&page, &format!("aedile{alert}")), "{alert}");
+    let released = files("tests/compat/released").into_iter();
+    let lists = Vec::from_iter(released.filter(|path| path.ends_with("/alert-links.txt")));
+    assert!(lists.len() >= 3, "{lists:?}");
+    for list in lists {
+        for link in text(&list).lines() {
+            assert!(resolves("README.md", link), "{list}: {link}");
+        }
     }
 }
 
@@ -124,7 +123,10 @@ fn the_checker_ignores_code_and_detects_missing_targets() {
     assert_eq!(relative_links(page), ["a.md#b", "f.png"]);
     assert!(has_anchor(page, "the-kv-ttl-rule-again"));
     assert!(!has_anchor(page, "comment"));
-    assert!(resolves("docs/safety.md", "../README.md#aedile"));
-    assert!(!resolves("docs/safety.md", "../README.md#missing"));
-    assert!(!resolves("docs/safety.md", "missing.md"));
+    assert!(resolves("docs/design/safety.md", "../../README.md#aedile"));
+    assert!(!resolves(
+        "docs/design/safety.md",
+        "../../README.md#missing"
+    ));
+    assert!(!resolves("docs/design/safety.md", "missing.md"));
 }

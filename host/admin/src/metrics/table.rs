@@ -1,6 +1,6 @@
 //! The name, type, labels and help text of every metric.
 //!
-//! `docs/metrics.md` is generated from this table. Tests check the exported metrics, the
+//! `docs/reference/metrics.md` is generated from this table. Tests check the exported metrics, the
 //! alerting rules and the Grafana dashboard against it.
 
 /// A Prometheus metric type.

@@ -346,7 +346,7 @@ mod tests {
 
     #[test]
     fn the_example_for_operators_suits_released_picomq() {
-        let page = include_str!("../../../../docs/install.md");
+        let page = include_str!("../../../../docs/start/install.md");
         let (_, example) = page.split_once("```toml\n").expect("an example");
         let (example, _) = example.split_once("```").expect("its end");
         let values = parse(Path::new("a.toml"), example).expect("valid").values;

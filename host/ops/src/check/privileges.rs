@@ -137,7 +137,7 @@ async fn check_need(
     need: &Need,
     findings: &mut Findings,
 ) -> Result<bool, Cause> {
-    const FIX: &str = "grant it; docs/connections.md lists the privileges";
+    const FIX: &str = "grant it; docs/reference/connections.md lists the privileges";
     let mut missing = Vec::new();
     for &privilege in need.privileges {
         if !role.has(privilege, table).await? {

@@ -1,7 +1,7 @@
 //! Decides whether a stored object is an orphan, as a pure function of a view and the link
 //! index.
 //!
-//! `docs/safety.md` explains why these rules protect live data.
+//! `docs/design/safety.md` explains why these rules protect live data.
 
 use std::fmt;
 
