@@ -34,7 +34,7 @@ pub mod wit {
     pub use super::generated::aedile::maintenance::logging::Level;
     pub use super::generated::aedile::maintenance::nodes::NodeStatus;
     pub use super::generated::aedile::maintenance::records::{
-        RecordHeader, RecordPage, StreamRecord,
+        AppendError, NewRecord, RecordHeader, RecordPage, StreamRecord,
     };
     pub use super::generated::aedile::maintenance::state::{
         Counts, KvEntry, Mark, Node, Object, ObjectKind, Reservation, Stream, StreamCursor,
@@ -44,7 +44,7 @@ pub mod wit {
         DeleteOutcome, ReclaimedParts, Refusal, Stored, Sweep,
     };
     pub use super::generated::aedile::maintenance::streams::{
-        Extent, ReadableStream, StreamEnd, StreamUsage,
+        Extent, ReadableStream, StreamDescription, StreamEnd, StreamUsage,
     };
     pub use super::generated::aedile::maintenance::types::{
         Answer, CallError, ErrorKind, HostError, Operation,

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use crate::bindings::generated::PluginPre;
 use crate::compile::LARGE_BYTES;
 use crate::load::Inspection;
+use crate::manifest::Declarations;
 use crate::run::Context;
 
 /// How many small modules are kept. Each takes a few hundred KiB.
@@ -15,7 +16,7 @@ const CAPACITY: usize = 16;
 /// A compiled and linked module.
 pub(crate) struct CompiledModule {
     pub(crate) inspection: Inspection,
-    pub(crate) state_version: u32,
+    pub(crate) declarations: Declarations,
     pub(crate) pre: PluginPre<Context>,
 }
 

@@ -19,6 +19,7 @@ use crate::compile::{CompileOptions, Compiler, LARGE_BYTES};
 use crate::error::{EngineError, LoadError};
 use crate::grant::Grants;
 use crate::load::{self, Inspection};
+use crate::manifest::Declarations;
 use crate::options::EngineOptions;
 use crate::plugin::{Code, Plugin};
 use crate::run::{Context, CpuPermits, wasi};
@@ -144,6 +145,7 @@ impl Engine {
         let mut linker = Linker::new(&wasm);
         World::add_to_linker::<_, HasSelf<Context>>(&mut linker, |context| context)
             .map_err(setup)?;
+        crate::run::interface::records::link_append(&mut linker).map_err(setup)?;
         wasi::add_to_linker(&mut linker).map_err(setup)?;
         let (ticker, background) = threads(&wasm).map_err(EngineError::Threads)?;
         let compilations = [(); 2].map(|()| Arc::new(Semaphore::new(options.compilations)));
@@ -183,16 +185,17 @@ impl Engine {
     /// # Errors
     /// See [`Engine::inspect`].
     pub fn state_version(&self, bytes: &[u8]) -> Result<u32, LoadError> {
-        self.describe(bytes).map(|(_, version)| version)
+        self.describe(bytes)
+            .map(|(_, declared)| declared.state_version)
     }
 
-    fn describe(&self, bytes: &[u8]) -> Result<(Inspection, u32), LoadError> {
+    fn describe(&self, bytes: &[u8]) -> Result<(Inspection, Declarations), LoadError> {
         let digest = load::digest(bytes);
         if let Some(cached) = self.shared.modules.get(&digest) {
-            return Ok((cached.inspection.clone(), cached.state_version));
+            return Ok((cached.inspection.clone(), cached.declarations.clone()));
         }
         let validated = load::validate(bytes, digest, &self.shared.options)?;
-        Ok((validated.inspection, validated.state_version))
+        Ok((validated.inspection, validated.declarations))
     }
 
     /// Validates, compiles and links a module without running any of its code. Recently
@@ -211,7 +214,7 @@ impl Engine {
         Ok(Plugin::new(
             self.shared.clone(),
             module.inspection.clone(),
-            module.state_version,
+            module.declarations.clone(),
             Code::Ready(module),
         ))
     }
@@ -222,12 +225,12 @@ impl Engine {
     /// # Errors
     /// See [`Engine::inspect`].
     pub fn load_deferred(&self, bytes: Arc<[u8]>) -> Result<Plugin, LoadError> {
-        let (inspection, state_version) = self.describe(&bytes)?;
+        let (inspection, declarations) = self.describe(&bytes)?;
         let code = Code::Deferred(bytes, OnceLock::new());
         Ok(Plugin::new(
             self.shared.clone(),
             inspection,
-            state_version,
+            declarations,
             code,
         ))
     }
@@ -312,7 +315,7 @@ fn build(
         .map_err(|error| load::mismatch(&error))?;
     Ok(Arc::new(CompiledModule {
         inspection: validated.inspection,
-        state_version: validated.state_version,
+        declarations: validated.declarations,
         pre,
     }))
 }

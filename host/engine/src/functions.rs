@@ -11,6 +11,8 @@ pub(crate) enum Access {
     Function,
     /// The same, but the operator must name it explicitly.
     Destructive,
+    /// The grant of this other function.
+    SameAs(&'static str),
 }
 
 /// Every function of the world. A test compares the table with `wit/`.
@@ -62,6 +64,7 @@ pub(crate) const FUNCTIONS: &[(&str, Access)] = &[
     ("labeled-metrics.gauge", Access::Function),
     ("streams.usage", Access::Function),
     ("streams.readable", Access::Function),
+    ("streams.describe", Access::Function),
     ("streams.extents", Access::Function),
     ("streams.delete", Access::Destructive),
     ("streams.delete-at", Access::Destructive),
@@ -81,6 +84,8 @@ pub(crate) const FUNCTIONS: &[(&str, Access)] = &[
     ("backup.prune", Access::Destructive),
     ("run.input", Access::Function),
     ("records.read", Access::Function),
+    ("records.append", Access::Destructive),
+    ("records.create", Access::SameAs("records.append")),
     ("nodes.status", Access::Function),
 ];
 

@@ -8,6 +8,9 @@ use crate::functions::{self, Access, FUNCTIONS};
 
 /// Permission to import all of `state` or `metrics`, or one function of another interface.
 /// `job` and `logging` need no grant.
+///
+/// An operator limits `records.append` to stream names, as in `records.append:/orders`. Such a text
+/// parses as the grant, and [`Grant::scope`] returns its prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Grant {
     /// Read the pinned view.
@@ -55,6 +58,7 @@ impl Grant {
     fn of_row((name, access): (&'static str, Access)) -> Option<Self> {
         Some(match (access, name.split_once('.')?) {
             (Access::Free, _) => return None,
+            (Access::SameAs(other), _) => return other.parse().ok(),
             (_, ("state", _)) => Self::State,
             (_, ("metrics", _)) => Self::Metrics,
             (_, ("commands", function)) => Self::Commands(function),
@@ -65,8 +69,18 @@ impl Grant {
         })
     }
 
-    /// Whether the grant can remove live data from the catalog, move it, or delete unmarked
-    /// objects or backups. Operators should give such grants explicitly.
+    /// Whether an operator must limit the grant to name prefixes.
+    pub fn needs_scope(&self) -> bool {
+        *self == Self::Commands("records.append")
+    }
+
+    /// The name prefix in the text of a grant, if it has one.
+    pub fn scope(text: &str) -> Option<&str> {
+        text.split_once(':').map(|(_, prefix)| prefix)
+    }
+
+    /// Whether the grant can remove live data from the catalog, move it, add to it, or delete
+    /// unmarked objects or backups. Operators should give such grants explicitly.
     pub fn destructive(&self) -> bool {
         let mut rows = FUNCTIONS.iter().copied();
         rows.any(|row| row.1 == Access::Destructive && Self::of_row(row) == Some(*self))
@@ -89,12 +103,14 @@ impl FromStr for Grant {
     type Err = UnknownGrant;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        match text.split_once('.') {
-            None if text == "state" => Some(Self::State),
-            None if text == "metrics" => Some(Self::Metrics),
+        let name = text.split_once(':').map_or(text, |(name, _)| name);
+        match name.split_once('.') {
+            None if name == "state" => Some(Self::State),
+            None if name == "metrics" => Some(Self::Metrics),
             None | Some(("state" | "metrics", _)) => None,
             Some((interface, function)) => Self::of(interface, function),
         }
+        .filter(|grant| grant.to_string() == name && (name == text || grant.needs_scope()))
         .ok_or_else(|| UnknownGrant {
             text: text.chars().take(64).collect(),
         })
@@ -192,6 +208,8 @@ mod tests {
             "storage.put-kv",
             "Commands.put-kv",
             "commands.put-kv ",
+            "records.create",
+            "records.read:/orders",
         ] {
             let error = text.parse::<Grant>().expect_err(text).to_string();
             assert!(error.contains("commands.clean-destroyed"), "{error}");
@@ -199,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn destructive_grants_are_those_that_unindex_or_move_live_data_or_delete_without_a_mark() {
+    fn destructive_grants_change_live_data_or_delete_without_a_mark() {
         let destructive: Vec<String> = Grant::all()
             .filter(Grant::destructive)
             .map(|grant| grant.to_string())
@@ -217,7 +235,8 @@ mod tests {
                 "streams.delete-at",
                 "uploads.abort",
                 "versions.purge",
-                "backup.prune"
+                "backup.prune",
+                "records.append"
             ]
         );
     }

@@ -6,11 +6,11 @@ use std::time::Duration;
 use async_trait::async_trait;
 
 use crate::wit::{
-    Answer, Archive, BucketEntry, CallError, Compaction, Copied, Counts, DeleteOutcome, ErrorKind,
-    Extent, HostError, KvEntry, Level, Mark, Node, NodeStatus, Object, Put, ReadableStream,
-    ReclaimedParts, RecordPage, Request, Reservation, Response, Stored, Stream, StreamAt,
-    StreamCursor, StreamEnd, StreamObject, StreamUsage, Sweep, Transfer, Trim, Upload, UploadPage,
-    Version, VersionPage,
+    Answer, AppendError, Archive, BucketEntry, CallError, Compaction, Copied, Counts,
+    DeleteOutcome, ErrorKind, Extent, HostError, KvEntry, Level, Mark, NewRecord, Node, NodeStatus,
+    Object, Put, ReadableStream, ReclaimedParts, RecordPage, Request, Reservation, Response,
+    Stored, Stream, StreamAt, StreamCursor, StreamDescription, StreamEnd, StreamObject,
+    StreamUsage, Sweep, Transfer, Trim, Upload, UploadPage, Version, VersionPage,
 };
 
 /// A host call failure that ends the tick instead of being returned to the plugin.
@@ -333,6 +333,29 @@ pub trait Host: Any + Send {
     ) -> Reply<RecordPage> {
         let _ = (id, offset, limit, max_bytes);
         Ok(unsupported("records.read"))
+    }
+
+    /// `records.create`.
+    async fn create_stream(&mut self, name: String, content_type: String) -> Reply<u64> {
+        let _ = (name, content_type);
+        Ok(unsupported("records.create"))
+    }
+
+    /// `records.append`. The batch is within the limits, and is not empty.
+    async fn append_records(
+        &mut self,
+        id: u64,
+        offset: u64,
+        items: Vec<NewRecord>,
+    ) -> Result<Result<u64, AppendError>, Fatal> {
+        let _ = (id, offset, items);
+        Ok(unsupported("records.append").map_err(AppendError::Failed))
+    }
+
+    /// `streams.describe`.
+    fn describe_stream(&mut self, name: &str) -> Result<Option<StreamDescription>, CallError> {
+        let _ = name;
+        unsupported("streams.describe")
     }
 
     /// `nodes.status`.

@@ -79,7 +79,7 @@ pub use grant::{Grant, Grants, UnknownGrant};
 pub use host::{Call, Fatal, Host, Reply};
 pub use limits::{LimitName, Limits, LimitsError};
 pub use load::{Inspection, Kind};
-pub use manifest::{MANIFEST_SECTION, Manifest, ManifestError, Schedule};
+pub use manifest::{Declarations, MANIFEST_SECTION, Manifest, ManifestError, Schedule};
 pub use options::{EngineOptions, OptionsError};
 pub use plugin::Plugin;
 pub use tick::{Control, Metrics, Tick, TickEnd, TickInput, Usage};

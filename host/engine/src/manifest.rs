@@ -31,6 +31,33 @@ pub struct Manifest {
     pub config_schema: Option<serde_json::Value>,
 }
 
+/// The fields of a manifest that say how the host must treat the plugin. They are apart from
+/// [`Manifest`] because that struct is exhaustive.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Declarations {
+    /// The newest format of its stored state that the plugin knows.
+    pub state_version: u32,
+    /// The gauges that count damage, if the plugin audits the store. A value above zero fails a pass.
+    pub audit_gauges: Vec<String>,
+    /// Whether it must use the shared lease, because PicoMQ does the same work under that.
+    pub shared_lease: bool,
+}
+
+impl Declarations {
+    /// The defaults for a manifest. Up to Aedile 0.1.1 a name implied them, and modules from then
+    /// may still be deployed.
+    pub fn implied_by(name: &str) -> Self {
+        let mut implied = Self::default();
+        match name {
+            "cleaner" | "expiry" => implied.shared_lease = true,
+            "scrub" => implied.audit_gauges = vec!["missing".to_owned(), "wrong_size".to_owned()],
+            _ => {}
+        }
+        implied
+    }
+}
+
 /// A plugin's default schedule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Schedule {
@@ -86,6 +113,8 @@ struct Raw {
     config_schema: Option<serde_json::Value>,
     #[serde(default)]
     state_version: Option<serde_json::Value>,
+    audit_gauges: Option<Vec<String>>,
+    shared_lease: Option<bool>,
 }
 
 #[derive(Deserialize)]
@@ -102,11 +131,37 @@ impl Manifest {
     /// # Errors
     /// Returns the first problem found, naming its field.
     pub fn parse(bytes: &[u8]) -> Result<Self, ManifestError> {
-        Self::parse_with_state_version(bytes).map(|(manifest, _)| manifest)
+        Self::parse_with_declarations(bytes).map(|(manifest, _)| manifest)
     }
 
-    /// Also returns `state-version`, because this struct is exhaustive and cannot gain a field.
-    pub(crate) fn parse_with_state_version(bytes: &[u8]) -> Result<(Self, u32), ManifestError> {
+    /// Reads the manifest of a trusted module, without validating the rest.
+    ///
+    /// # Errors
+    /// The manifest is missing or invalid.
+    pub fn of_module(module: &[u8]) -> Result<Self, ManifestError> {
+        for payload in wasmparser::Parser::new(0)
+            .parse_all(module)
+            .map_while(Result::ok)
+        {
+            if let wasmparser::Payload::CustomSection(section) = payload
+                && section.name() == MANIFEST_SECTION
+            {
+                return Self::parse(section.data());
+            }
+        }
+        Err(ManifestError::Missing)
+    }
+
+    /// Whether the manifest requests the grant with this name.
+    pub fn requests(&self, grant: &str) -> bool {
+        grant
+            .parse()
+            .is_ok_and(|grant| self.grants.contains(&grant))
+    }
+
+    pub(crate) fn parse_with_declarations(
+        bytes: &[u8],
+    ) -> Result<(Self, Declarations), ManifestError> {
         if bytes.len() > MAX_BYTES {
             return Err(ManifestError::TooLarge(bytes.len()));
         }
@@ -117,6 +172,10 @@ impl Manifest {
         let mut grants = Vec::with_capacity(raw.grants.len());
         for text in &raw.grants {
             let grant = text.parse().map_err(ManifestError::Grant)?;
+            if Grant::scope(text).is_some() {
+                let reason = format!("list `{grant}` without a prefix; the operator chooses that");
+                return Err(invalid_field("grants", reason));
+            }
             if !grants.contains(&grant) {
                 grants.push(grant);
             }
@@ -139,6 +198,12 @@ impl Manifest {
                 let reason = format!("it must be a whole number from 0 to {}", u32::MAX);
                 invalid_field("state-version", reason)
             })?;
+        let implied = Declarations::implied_by(&raw.name);
+        let declarations = Declarations {
+            state_version,
+            audit_gauges: raw.audit_gauges.unwrap_or(implied.audit_gauges),
+            shared_lease: raw.shared_lease.unwrap_or(implied.shared_lease),
+        };
         let manifest = Self {
             name: raw.name,
             version: raw.version,
@@ -147,7 +212,7 @@ impl Manifest {
             schedule: Schedule { interval, jitter },
             config_schema: raw.config_schema,
         };
-        Ok((manifest, state_version))
+        Ok((manifest, declarations))
     }
 }
 

@@ -13,7 +13,7 @@ use crate::grant::Grant;
 use crate::host::Host;
 use crate::limits::Limits;
 use crate::load::Inspection;
-use crate::manifest::Manifest;
+use crate::manifest::{Declarations, Manifest};
 use crate::run::{self, Context, Returned};
 use crate::text::sanitize;
 use crate::tick::{Control, Metrics, Tick, TickEnd, TickInput, Usage};
@@ -28,7 +28,7 @@ pub struct Plugin {
 struct Inner {
     shared: Arc<Shared>,
     inspection: Inspection,
-    state_version: u32,
+    declarations: Declarations,
     code: Code,
     /// Whether the last tick was CPU-heavy. The next one then starts on the background pool,
     /// instead of first blocking a thread that other plugins need.
@@ -55,14 +55,14 @@ impl Plugin {
     pub(crate) fn new(
         shared: Arc<Shared>,
         inspection: Inspection,
-        state_version: u32,
+        declarations: Declarations,
         code: Code,
     ) -> Self {
         Self {
             inner: Arc::new(Inner {
                 shared,
                 inspection,
-                state_version,
+                declarations,
                 code,
                 was_long: AtomicBool::new(false),
             }),
@@ -100,7 +100,12 @@ impl Plugin {
     /// The manifest's `state-version`: the newest format of its stored state that the plugin
     /// knows. 0 if it declares none.
     pub fn state_version(&self) -> u32 {
-        self.inner.state_version
+        self.inner.declarations.state_version
+    }
+
+    /// How the manifest asks the host to treat the plugin.
+    pub fn declarations(&self) -> &Declarations {
+        &self.inner.declarations
     }
 
     /// SHA-256 of the bytes it was loaded from, in lower-case hex.

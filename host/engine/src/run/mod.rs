@@ -6,7 +6,7 @@
 
 mod abort;
 mod context;
-mod interface;
+pub(crate) mod interface;
 mod meter;
 mod page;
 mod permits;

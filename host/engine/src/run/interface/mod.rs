@@ -8,7 +8,7 @@ mod job;
 mod logging;
 mod metrics;
 mod nodes;
-mod records;
+pub(crate) mod records;
 mod reply;
 mod run;
 mod state;

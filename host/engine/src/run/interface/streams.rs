@@ -2,7 +2,7 @@
 
 use super::reply::{Returned, sanitized};
 use crate::bindings::generated::aedile::maintenance::streams::{
-    Extent, Host, ReadableStream, StreamEnd, StreamUsage,
+    Extent, Host, ReadableStream, StreamDescription, StreamEnd, StreamUsage,
 };
 use crate::run::context::Context;
 use crate::run::page::page_len;
@@ -26,6 +26,11 @@ impl Host for Context {
         self.fit(page.map_err(sanitized), limit, |stream| {
             size_of::<u64>() + stream.usage.name.as_ref().map_or(0, String::len)
         })
+    }
+
+    async fn describe(&mut self, name: String) -> Returned<Option<StreamDescription>> {
+        let found = self.read("streams.describe", |host| host.describe_stream(&name))?;
+        Ok(found.map_err(sanitized))
     }
 
     async fn extents(&mut self, id: u64, after: Option<u64>, limit: u32) -> Returned<Vec<Extent>> {
